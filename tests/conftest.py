@@ -1,6 +1,8 @@
 """The fixtures that every suite shares: brokers that end with their test, and seeded randomness."""
 
+import os
 import random
+import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -8,9 +10,27 @@ import pytest
 
 pytest.register_assert_rewrite("support", "cluster", "kubernetes", "operations", "shop", "storage")
 
-from support import SEED  # noqa: E402 - imported after the rewrite is registered
+from cluster.members import Members  # noqa: E402 - imported after the rewrite is registered
+from support import SEED  # noqa: E402
 from support.node import Node, Nodes  # noqa: E402
 from support.qpid_clients import Qpid  # noqa: E402
+
+# Proton is compiled when it is installed, so it stays out of the environment of the core tier.
+if "PROTON" in os.environ:
+    sys.path.append(os.environ["PROTON"])
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--part", default="1/1", metavar="K/N", help="run every Nth test file, starting with the Kth")
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Divides the tests by file, because those of one file may share their brokers."""
+    part, parts = map(int, config.getoption("part").split("/"))
+    files = set(sorted({item.path for item in items})[part - 1 :: parts])
+    config.hook.pytest_deselected(items=[item for item in items if item.path not in files])
+    items[:] = [item for item in items if item.path in files]
 
 
 def pytest_report_header() -> str:
@@ -28,6 +48,13 @@ def make_node(tmp_path: Path) -> Iterator[Callable[..., Node]]:
     """Creates brokers that are not started yet. See `Nodes.make`."""
     with Nodes(tmp_path) as nodes:
         yield nodes.make
+
+
+@pytest.fixture
+def members(tmp_path: Path) -> Iterator[Members]:
+    """Creates the nodes of a cluster."""
+    with Members(tmp_path) as members:
+        yield members
 
 
 @pytest.fixture(scope="session")

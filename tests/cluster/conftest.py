@@ -5,12 +5,6 @@ import pytest
 from cluster.members import Members
 
 
-@pytest.fixture
-def members(tmp_path):
-    with Members(tmp_path) as members:
-        yield members
-
-
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory):
     with Members(tmp_path_factory.mktemp("pair")) as members:

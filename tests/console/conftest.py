@@ -18,7 +18,7 @@ def browser():
     with sync_playwright() as playwright:
         # The resolver rule keeps Chromium's own services off the network.
         flags = ["--disable-gpu", "--disable-quic", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
-        yield playwright.chromium.launch(executable_path=shutil.which("chromium"), args=flags)
+        yield playwright.chromium.launch(executable_path=shutil.which("chromium-headless-shell"), args=flags)
 
 
 @pytest.fixture

@@ -8,7 +8,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster.members import Members
 from shop import daily_operations, outages
 from shop.application import Shop
 from shop.deployments import Cluster, Single
@@ -25,12 +24,6 @@ OPERATIONS = daily_operations.ALL + outages.ALL
 
 def long(test):
     return pytest.mark.long(pytest.mark.timeout(SECONDS + 900)(test))
-
-
-@pytest.fixture
-def members(tmp_path):
-    with Members(tmp_path) as members:
-        yield members
 
 
 @pytest.fixture

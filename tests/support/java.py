@@ -14,7 +14,7 @@ def compiled(sources, into, client=None):
     archives = (newest.with_name(client) if client else newest) / "*"
     files = sorted(str(file) for file in Path(sources).glob("*.java"))
     done = subprocess.run(
-        ["javac", "-Xlint:all", "-Werror", "-cp", str(archives), "-d", str(into), *files],
+        ["javac", *(f"-J{flag}" for flag in qpid_clients.QUICK_START), "-Xlint:all", "-Werror", "-cp", str(archives), "-d", str(into), *files],
         capture_output=True,
         text=True,
         timeout=TIMEOUT,
@@ -26,7 +26,7 @@ def compiled(sources, into, client=None):
 def command(class_path, program, *arguments):
     """The command line for a program. What the client says of its own it keeps to itself."""
     quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=off"
-    return ["java", quiet, "-cp", class_path, program, *arguments]
+    return ["java", *qpid_clients.QUICK_START, quiet, "-cp", class_path, program, *arguments]
 
 
 def start(class_path, port, program, *arguments):

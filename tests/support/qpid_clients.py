@@ -12,12 +12,15 @@ from pathlib import Path
 from support import provided
 from support.waiting import TIMEOUT
 
+# The Java programs of the tests are too short-lived for the optimising compiler to pay off.
+QUICK_START = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+
 
 def command(program, *arguments):
     """The command line for a program: NAME.java and NAME.py by their paths, a tool by its name."""
     if str(program).endswith(".java"):
         quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
-        return ["java", quiet, "-cp", f"{provided('QPID_JMS')}/*", str(program), *arguments]
+        return ["java", *QUICK_START, quiet, "-cp", f"{provided('QPID_JMS')}/*", str(program), *arguments]
     if not str(program).endswith(".py"):
         program = Path(provided("QPID_PYTHON")) / "bin" / program
     return [provided("PYTHON_2"), str(program), *arguments]

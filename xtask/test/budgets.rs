@@ -13,12 +13,12 @@ const DEFAULT: u64 = 110;
 /// The budget in seconds of compiling the workspace.
 const BUILD: u64 = 800;
 
-/// The budgets in seconds of the slower jobs, by the names in the output.
+/// The budgets in seconds of the slower jobs, by the names in the output. Each part of a suite has this budget.
 const JOBS: &[(&str, u64)] = &[
-    ("rust", 900),
-    ("cluster", 800),
+    ("rust", 500),
+    ("cluster", 400),
     ("python_far_leader", 550),
-    ("console", 500),
+    ("console", 400),
     ("qpid_python", 450),
     ("amqp_1_0", 420),
     ("durability-extended", 330),
@@ -40,7 +40,7 @@ const JOBS: &[(&str, u64)] = &[
 
 /// The jobs of the long tier have no budget.
 pub fn of_job(job: &Job) -> Option<Duration> {
-    let name = job.to_string();
+    let name = job.whole_name();
     let listed = JOBS.iter().find(|(listed, _)| *listed == name).map(|(_, seconds)| *seconds);
     (job.tier < Tier::Long).then(|| Duration::from_secs(listed.unwrap_or(DEFAULT)))
 }
@@ -70,7 +70,7 @@ mod tests {
     fn every_listed_budget_belongs_to_a_job_of_ci() {
         let jobs = Selection { tier: Tier::Extended, skip_core: false, names: &[] }.jobs(ALL);
         for (name, _) in JOBS {
-            assert!(jobs.iter().any(|job| job.to_string() == *name), "{name}");
+            assert!(jobs.iter().any(|job| job.whole_name() == *name), "{name}");
         }
     }
 

@@ -52,13 +52,15 @@ pub struct Selection<'a> {
     pub names: &'a [String],
 }
 
-/// The tests of one suite that belong to one tier.
+/// The tests of one suite that belong to one tier, or a part of them.
 #[derive(Clone, Copy)]
 pub struct Job {
     /// The suite.
     pub suite: &'static Suite,
     /// The tier.
     pub tier: Tier,
+    /// The number of the part, starting at 1, if the tests are divided.
+    pub part: Option<usize>,
     /// Whether the command line has `--long`.
     pub long: bool,
     /// Whether the broker is the release build. Otherwise it is the one that was compiled with the Rust tests.
@@ -78,18 +80,32 @@ impl Selection<'_> {
             let highest = if named { self.tier.max(Tier::Extended).max(suite.tier) } else { self.tier };
             let tiers =
                 suite.tiers().filter(|tier| *tier <= highest && !(self.skip_core && *tier == Tier::Core));
-            jobs.extend(tiers.map(|tier| Job {
-                suite,
-                tier,
-                long: self.tier == Tier::Long,
-                release: tier > Tier::Core && self.tier == Tier::Long,
-            }));
+            for tier in tiers {
+                let parts = if tier == suite.tier { suite.parts } else { 1 };
+                jobs.extend((1..=parts).map(|part| Job {
+                    suite,
+                    tier,
+                    part: (parts > 1).then_some(part),
+                    long: self.tier == Tier::Long,
+                    release: tier > Tier::Core && self.tier == Tier::Long,
+                }));
+            }
         }
         jobs
     }
 }
 
 impl Job {
+    /// The name without the number of the part, as budgets and known failures use it.
+    pub fn whole_name(&self) -> String {
+        let suffix = match self.tier {
+            _ if self.is_first() => "",
+            Tier::Core | Tier::Extended => "-extended",
+            Tier::Long => "-long",
+        };
+        format!("{}{suffix}", self.suite.name)
+    }
+
     /// Whether this is the suite's lowest tier. It must have tests, while the higher ones may be empty.
     pub fn is_first(&self) -> bool {
         self.tier == self.suite.tier
@@ -135,12 +151,8 @@ impl Job {
 /// The name in the output and of the log file.
 impl fmt::Display for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let suffix = match self.tier {
-            _ if self.is_first() => "",
-            Tier::Core | Tier::Extended => "-extended",
-            Tier::Long => "-long",
-        };
-        write!(f, "{}{suffix}", self.suite.name)
+        f.write_str(&self.whole_name())?;
+        self.part.map_or(Ok(()), |part| write!(f, "-{part}"))
     }
 }
 
@@ -193,7 +205,10 @@ mod tests {
 
     #[test]
     fn a_named_suite_runs_in_any_tier_and_its_long_tests_need_the_flag() {
-        assert_eq!(names(jobs(Tier::Core, false, &["cluster"])), ["cluster", "cluster-extended"]);
+        assert_eq!(
+            names(jobs(Tier::Core, false, &["cluster"])),
+            ["cluster-1", "cluster-2", "cluster-3", "cluster-extended"]
+        );
         assert_eq!(names(jobs(Tier::Long, false, &["security"])), ["security", "security-long"]);
         assert_eq!(names(jobs(Tier::Core, false, &["kubernetes", "go"])), ["go", "kubernetes"]);
     }

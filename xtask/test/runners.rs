@@ -17,7 +17,7 @@ use crate::{cluster, sim};
 /// The directory of the AMQP 0-9-1 tests, with one directory per client language.
 pub const AMQP_0_9_1: &str = "tests/protocols/amqp_0_9_1";
 
-/// How long a job may run: several times as long as the slowest one needs on two cores.
+/// How long a job may run: at least twice what it needs on two shared cores. A slower suite is divided into parts.
 const TIME_LIMIT: Duration = Duration::from_mins(20);
 /// The limit with `--long`, or with a number of kills that the user has chosen.
 const LONG_TIME_LIMIT: Duration = Duration::from_hours(2);
@@ -126,7 +126,16 @@ fn command(job: &Job, root: &Path) -> Result<(Command, Report), TestError> {
     };
     let clients = root.join(AMQP_0_9_1);
     Ok(match job.suite.runner {
-        Runner::Cargo => (cargo_test(root, &[]), reports::cargo),
+        Runner::Cargo => {
+            // Most unit tests are in modules of this name. The second part has all other tests.
+            const UNIT: &str = "tests::";
+            let only: &[&str] = match job.part {
+                None => &[],
+                Some(1) => &["--tests", "--", UNIT],
+                Some(_) => &["--", "--skip", UNIT],
+            };
+            (cargo_test(root, only), reports::cargo)
+        }
         Runner::Lapin => {
             let only = ["--test", "amqp_0_9_1", "--", "--skip", "operation::"];
             (cargo_test(root, &only), reports::cargo)
@@ -164,6 +173,7 @@ fn cargo_test(root: &Path, more: &[&str]) -> Command {
 /// Completes a command that runs Python.
 fn pytest(mut command: Command, job: &Job, root: &Path, path: &str) -> Command {
     command.args(["-m", "pytest", "-rfEs", "--tb=short", "--durations=20", "-m", job.markers(), path]);
+    command.args(job.part.map(|part| format!("--part={part}/{}", job.suite.parts)));
     command.envs(tools::variables(root)).env("PYTHONDONTWRITEBYTECODE", "1").current_dir(root.join("tests"));
     if job.long {
         command.env("FAIRLEAD_LONG", "1");
@@ -196,7 +206,7 @@ fn qpid_python(job: &Job, root: &Path) -> (Command, Report) {
 
 /// `--long` continues with the seeds after those of `--all`. It has enough of them to repay an optimised build.
 fn simulation(job: &Job, root: &Path, cluster: bool) -> Command {
-    let (extended, long): (u32, u32) = if cluster { (100, 2_000) } else { (2_000, 10_000) };
+    let (extended, long): (u32, u32) = if cluster { (40, 2_000) } else { (1_000, 10_000) };
     let (seeds, profile) =
         if job.tier == Tier::Long { (extended..long, sim::PROFILE) } else { (0..extended, "dev") };
     let binary = BROKER.path(root, profile).with_file_name("fairlead-sim");

@@ -124,7 +124,7 @@ pub fn run(
         in_parallel(staged, workers, ToString::to_string, work, |job, result, took| {
             let name = job.to_string();
             let outcome = match result {
-                Ok(outcome) => outcome.judged(&name, known),
+                Ok(outcome) => outcome.judged(&job.whole_name(), known),
                 Err(error) => Outcome::of_failure(&name, &error),
             };
             if !outcome.failed.is_empty() {

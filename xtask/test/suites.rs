@@ -19,6 +19,8 @@ pub struct Suite {
     pub broker: Wanted,
     /// How it uses the machine, which determines when it runs.
     pub load: Load,
+    /// The number of jobs that share the tests of its lowest tier, so that each stays far below the time limit.
+    pub parts: usize,
 }
 
 /// The broker that is started for a suite.
@@ -51,7 +53,15 @@ impl Suite {
 
     /// An end-to-end suite whose tests start their own brokers. Its tier is the first one in `tools`.
     const fn new(name: &'static str, runner: Runner, tools: &'static [(Tier, &'static [Tool])]) -> Suite {
-        Suite { name, tier: tools[0].0, tools, runner, broker: Wanted::Nothing, load: Load::EndToEnd }
+        Suite {
+            name,
+            tier: tools[0].0,
+            tools,
+            runner,
+            broker: Wanted::Nothing,
+            load: Load::EndToEnd,
+            parts: 1,
+        }
     }
 
     const fn on(self, broker: Wanted) -> Suite {
@@ -60,6 +70,11 @@ impl Suite {
 
     const fn load(self, load: Load) -> Suite {
         Suite { load, ..self }
+    }
+
+    const fn in_parts(self, parts: usize) -> Suite {
+        assert!(matches!((self.runner, parts), (Runner::Pytest(_), _) | (Runner::Cargo, 2)));
+        Suite { parts, ..self }
     }
 
     /// The same tests and configuration, in a cluster.
@@ -94,9 +109,9 @@ const AMQP_1_0_CONFORMANCE: Suite =
 
 /// Every suite. tests/README.md says what each is about. Jobs with equal budgets start in this order.
 pub static ALL: &[Suite] = &[
-    Suite::new("rust", Runner::Cargo, &[(Core, &[TestBuild])]),
+    Suite::new("rust", Runner::Cargo, &[(Core, &[TestBuild])]).in_parts(2),
     QPID_PYTHON,
-    pytest("console", "console", &[(Extended, &[Python, QpidPython, Browser])]),
+    pytest("console", "console", &[(Extended, &[Python, QpidPython, Browser])]).in_parts(2),
     pytest("differential", "protocols/differential", &[(Long, &[Python, RabbitMq])]),
     pytest("security", "operations/security", &[(Extended, &[Python, QpidPython, Jms, Spring, Node, Go])]),
     pytest(
@@ -107,7 +122,8 @@ pub static ALL: &[Suite] = &[
             (Extended, &[QpidPython, Libraries]),
             (Long, &[NetworkFaults, Strace, EarlierRelease, Jms, Spring]),
         ],
-    ),
+    )
+    .in_parts(3),
     pytest(
         "bridges",
         "operations/bridges",

@@ -70,10 +70,11 @@ const NODE: Need = Need {
             && works("npm", &["-v"])
     },
 };
+/// The headless shell has the same rendering engine as the full browser, and needs half of its CPU time.
 const CHROMIUM: Need = Need {
-    name: "Chromium, as chromium",
-    packages: &["chromium", "fonts-dejavu-core"],
-    is_there: || works("chromium", &["--version"]),
+    name: "Chromium, as chromium-headless-shell",
+    packages: &["chromium-headless-shell", "fonts-dejavu-core"],
+    is_there: || works("chromium-headless-shell", &["--version"]),
 };
 const PHP: Need = Need {
     name: "PHP with php-amqplib",

@@ -170,8 +170,9 @@ fn commands_without_a_session_are_nobodys() {
 fn ten_thousand_sessions_on_one_connection() {
     let broker = Broker::start_with(&format!("{OPEN}limits: {{channels_per_connection: 10000}}\n")).unwrap();
     let mut raw = Raw::open(&broker);
-    for channel in 0..10_000 {
-        raw.attach(channel, &channel.to_be_bytes());
+    for first in (0..10_000).step_by(100) {
+        (first..first + 100).for_each(|channel| raw.ask_attach(channel, &channel.to_be_bytes()));
+        (first..first + 100).for_each(|channel| raw.await_attached(channel));
     }
     raw.ask_attach(10_000, b"one too many");
     assert_eq!(raw.detached(), Some(1));

@@ -123,14 +123,15 @@ GIB = 1 << 30
 MIB = 1 << 20
 
 
-@pytest.mark.parametrize("part", [MIB, GIB], ids=["in-parts", "in-one-message"])
-def test_queued_file_transfer(node, peers, part):
-    """A file of 1 GiB waits in a durable queue, and is fetched from there. The broker's memory does not follow what waits:
+@pytest.mark.parametrize("size", [256 * MIB, pytest.param(GIB, marks=pytest.mark.long)], ids=["256-MiB", "1-GiB"])
+@pytest.mark.parametrize("whole", [False, True], ids=["in-parts", "in-one-message"])
+def test_queued_file_transfer(node, peers, whole, size):
+    """A large file waits in a durable queue, and is fetched from there. The broker's memory does not follow what waits:
     in parts it stays near what an empty broker has; one message takes its own size once, while it moves."""
-    size = GIB
-    if part == GIB and peers.protocol == "amqp_0_10":
+    part = size if whole else MIB
+    if whole and peers.protocol == "amqp_0_10":
         # qpid.messaging joins the frames of a message in quadratic time: 64 MiB take it a minute.
-        size = part = 32 * MIB
+        size = part = size // 32
     peers.ended(peers.ready("receive", "files", "--ends", 0))
     peers.run("send-file", "/files", "--bytes", size, "--part", part)
     if part == MIB:

@@ -11,7 +11,7 @@ import pika
 import pytest
 
 from cluster.counting import Publisher
-from cluster.members import Members, start, together
+from cluster.members import start, together
 from cluster.replicas import are_current
 from operations.bridges.parts import MANY_FAULTS, ClusterNode, Relay, numbers
 from support.waiting import until
@@ -58,13 +58,6 @@ class Path:
 def stack():
     with ExitStack() as stack:
         yield stack
-
-
-@pytest.fixture
-def members(tmp_path):
-    (tmp_path / "cluster").mkdir()
-    with Members(tmp_path / "cluster") as members:
-        yield members
 
 
 @pytest.fixture

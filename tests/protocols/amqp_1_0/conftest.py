@@ -1,7 +1,6 @@
 """Fixtures: the broker that the tests share, and Proton connections to it or to a test's own broker."""
 
 import os
-import sys
 import uuid
 from contextlib import ExitStack, closing
 from types import SimpleNamespace
@@ -10,15 +9,10 @@ from urllib.parse import urlsplit
 import pytest
 
 from protocols.amqp_1_0 import programs
-from support.client import Client
-from support.node import Nodes
-
-# Proton is compiled when it is installed, so it stays out of the environment of the core tier.
-if "PROTON" in os.environ:
-    sys.path.append(os.environ["PROTON"])
-
 from protocols.amqp_1_0.peer import Peer
 from protocols.amqp_1_0.raw import Raw
+from support.client import Client
+from support.node import Nodes
 
 
 @pytest.fixture(scope="session")

@@ -12,10 +12,9 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from support import provided, waiting
+from support.qpid_clients import QUICK_START
 
 HERE = Path(__file__).parent
-# These programs are too short-lived for the optimising compiler to pay off.
-QUICK_START = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 JAVA = ["java", *QUICK_START, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
 
 

@@ -31,12 +31,6 @@ def nodes(cluster):
     return heal(cluster)
 
 
-@pytest.fixture
-def members(tmp_path):
-    with Members(tmp_path) as members:
-        yield members
-
-
 @pytest.fixture(params=[{}, REPLICATED], ids=["local", "replicated"])
 def kind(request):
     return request.param

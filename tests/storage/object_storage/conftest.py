@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from cluster.members import PORTS, Members, is_free
+from cluster.members import PORTS, is_free
 from storage.object_storage.servers import BUCKET, SETTINGS, fill
 from support.backups import Backups
 from support.seaweed import OPEN_BUCKET, PORT_COUNT, Seaweed
@@ -30,10 +30,3 @@ def backups(seaweed):
 def broker(make_node):
     """A broker whose queue `orders` has `BODIES`."""
     return fill(make_node(SETTINGS).start())
-
-
-@pytest.fixture
-def members(tmp_path):
-    (tmp_path / "cluster").mkdir()
-    with Members(tmp_path / "cluster") as members:
-        yield members

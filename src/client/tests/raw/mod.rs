@@ -59,6 +59,11 @@ impl Raw {
     /// Attach, and wait for the answer.
     pub fn attach(&mut self, channel: u16, name: &[u8]) {
         self.ask_attach(channel, name);
+        self.await_attached(channel);
+    }
+
+    /// Waits for the reply to an attach.
+    pub fn await_attached(&mut self, channel: u16) {
         self.until(Attached::CODE, Some(channel));
     }
 

@@ -9,17 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from cluster.members import Members, start, together
+from cluster.members import start, together
 from support import java, qpid_clients
 from support.waiting import TIMEOUT, until
 
 HERE = Path(__file__).parent
-
-
-@pytest.fixture
-def members(tmp_path):
-    with Members(tmp_path) as members:
-        yield members
 
 
 @pytest.fixture(scope="module", params=["6.4.0", "0.18"])

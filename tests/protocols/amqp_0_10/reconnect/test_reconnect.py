@@ -42,7 +42,7 @@ def first_and_again(lines):
 
 
 @pytest.mark.parametrize("receiver", ["receive.py", "Receive.java"])
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.long)])
 def test_a_receiver_that_is_cut_off_gets_all_and_doubles_are_flagged(node, cutting, receiver, seed):
     proxy = cutting(seed, CUTS, *room(receiver))
     _, received = together(lambda: run(node.port, "send.py"), lambda: run(proxy.port, receiver))
@@ -54,7 +54,7 @@ def test_a_receiver_that_is_cut_off_gets_all_and_doubles_are_flagged(node, cutti
 
 
 @pytest.mark.parametrize("sender", ["send.py", "Send.java"])
-@pytest.mark.parametrize("seed", [3, 4])
+@pytest.mark.parametrize("seed", [3, pytest.param(4, marks=pytest.mark.long)])
 def test_a_sender_that_is_cut_off_loses_nothing(node, cutting, sender, seed):
     proxy = cutting(seed, CUTS, *room(sender))
     sent, received = together(lambda: run(proxy.port, sender), lambda: run(node.port, "receive.py"))

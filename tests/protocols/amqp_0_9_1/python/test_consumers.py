@@ -187,8 +187,11 @@ def test_a_selector_selects_and_leaves_the_rest(connection, queue):
 
 @SELECTING
 def test_a_selector_goes_over_what_waits(connection, queue):
-    publisher = confirming(connection)
+    publisher = connection.channel()
     for number in range(3000):
+        if number == 2999:
+            # The queue keeps a channel's order, so one confirm shows that all messages have arrived.
+            publisher.confirm_delivery()
         publisher.basic_publish("", queue, str(number).encode(), BasicProperties(headers={"number": number}))
     arguments = {"x-filter-jms-selector": "number IN (1, 2999) OR JMSRedelivered"}
     inbox = Inbox(connection.channel(), queue, arguments=arguments)
