@@ -28,7 +28,11 @@ class Pika:
     """AMQP 0-9-1 with publisher confirms. A failure is a rejection without requeue."""
 
     def __init__(self, port):
-        self.connection = pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port, heartbeat=0))
+        try:
+            self.connection = pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port, heartbeat=0))
+        except ValueError as error:
+            # pika raises this if the broker is killed just after the TCP handshake.
+            raise ConnectionResetError(error) from error
         self.channel = self.connection.channel()
         self.select_mode()
 
