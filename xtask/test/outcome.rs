@@ -15,6 +15,8 @@ pub struct Outcome {
     pub passed: usize,
     /// Names of cases that failed.
     pub failed: BTreeSet<String>,
+    /// The first line of the error of each failed case, if its runner reports one.
+    pub errors: BTreeMap<String, String>,
     /// Cases skipped by their own markers.
     pub skipped: usize,
     /// Failures that are known.
@@ -59,6 +61,7 @@ impl Outcome {
     pub fn add(&mut self, suite: &str, other: Outcome) {
         self.passed += other.passed;
         self.failed.extend(other.failed.iter().map(|case| format!("{suite} {case}")));
+        self.errors.extend(other.errors.into_iter().map(|(case, error)| (format!("{suite} {case}"), error)));
         self.skipped += other.skipped;
         self.known += other.known;
         self.times.extend(other.times);

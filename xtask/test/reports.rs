@@ -72,7 +72,9 @@ pub fn pytest(text: &str) -> Outcome {
             // The id of a parameter may contain the separator too.
             let is_whole = |name: &&str| !name.contains('[') || name.ends_with(']');
             let name = rest.match_indices(" - ").map(|(at, _)| &rest[..at]).find(is_whole);
-            outcome.failed.insert(name.unwrap_or(rest).trim().to_owned());
+            let (name, error) = rest.split_at(name.unwrap_or(rest).len());
+            outcome.failed.insert(name.trim().to_owned());
+            outcome.errors.extend(error.strip_prefix(" - ").map(|error| (name.trim().into(), error.into())));
         } else if line.contains(" passed") && line.contains(" in ") {
             outcome.passed = number_before(line, " passed");
             outcome.skipped = number_before(line, " skipped");
@@ -207,6 +209,7 @@ mod tests {
         assert_eq!(cargo_failures(text), ["failures:", "", "---- a stdout ----", "why"]);
         let text = "FAILED test_x.py::test_y[1 - a] - assert 1\n1 failed, 7 passed, 3 skipped in 2.1s\n";
         check(pytest, text, 7, &["test_x.py::test_y[1 - a]"], 3);
+        assert_eq!(pytest(text).errors["test_x.py::test_y[1 - a]"], "assert 1");
         let text = "    not ok 2 - inner\nok 1 - outer\n# pass 4\n# skipped 1\n";
         check(tap, text, 4, &["inner"], 1);
         let cases = "qpid.a.B.test_c ....... pass\nqpid.a.B.test_one_dot . pass\nqpid.a.B. \\\n    test_long .... fail\n  Error: x\n";

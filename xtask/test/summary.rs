@@ -10,6 +10,8 @@ use super::tools::Tool;
 
 /// How many of the slowest tests are listed.
 const SLOWEST: usize = 20;
+/// How many characters of a failed test's error are repeated.
+const ERROR_LENGTH: usize = 600;
 
 /// The results of a whole run.
 pub struct Summary {
@@ -64,7 +66,13 @@ impl fmt::Display for Summary {
         self.total.measured.iter().try_for_each(|line| writeln!(f, "{line}"))?;
         self.warnings.iter().try_for_each(|warning| writeln!(f, "{warning}"))?;
         self.total.not_set_up.iter().try_for_each(|reason| writeln!(f, "NOT RUN {reason}"))?;
-        self.total.failed.iter().try_for_each(|name| writeln!(f, "FAILED {name}"))?;
+        for name in &self.total.failed {
+            writeln!(f, "FAILED {name}")?;
+            // A CI service may keep only the end of the output, without the tracebacks.
+            if let Some(error) = self.total.errors.get(name) {
+                writeln!(f, "    {error:.ERROR_LENGTH$}")?;
+            }
+        }
         write!(f, "finished in {} s\n{}", self.begun.elapsed().as_secs(), self.total)
     }
 }
