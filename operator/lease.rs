@@ -136,10 +136,11 @@ impl Candidate {
 
     /// Renews the lease for as long as this replica has it, and returns why that ended.
     pub async fn keep_renewing(&self, won_at: Instant) -> Error {
-        let mut renewed_at = won_at;
+        let (mut renewed_at, mut begun) = (won_at, won_at);
         loop {
-            tokio::time::sleep(RETRY_PERIOD).await;
-            let begun = Instant::now();
+            // A slow attempt has used up the pause, and the next one needs the remaining time.
+            tokio::time::sleep_until(begun + RETRY_PERIOD).await;
+            begun = Instant::now();
             let left = RENEW_DEADLINE.saturating_sub(renewed_at.elapsed());
             match tokio::time::timeout(left.min(REQUEST_TIMEOUT), self.renew()).await {
                 Ok(Ok(Holder::Us)) => renewed_at = begun,

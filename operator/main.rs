@@ -7,6 +7,7 @@
 //! - `broker_client`, `brokers`, `silence`, `tls`: access to the brokers.
 //! - `options`, `scope`: the settings, and the namespaces to manage.
 //! - `lease`: leader election.
+//! - `worker`: the threads of the controllers.
 //! - `release`, `prune`: commands for the chart's hooks.
 //! - `status`, `events`, `metrics`, `error`: reporting.
 //! - `server`: the operator's HTTP server.
@@ -31,11 +32,12 @@ mod server;
 mod silence;
 mod status;
 mod tls;
+mod worker;
 
 use clap::{Parser, Subcommand};
+use controllers::Stop;
 use error::Error;
 use futures::FutureExt;
-use kube::Client;
 use metrics::Metrics;
 use options::Options;
 use std::net::SocketAddr;
@@ -78,7 +80,7 @@ enum Command {
     ValuesSchema,
 }
 
-#[tokio::main(worker_threads = 2)]
+#[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let arguments = Arguments::parse();
     tracing_subscriber::fmt().json().with_env_filter(EnvFilter::new(&arguments.log)).init();
@@ -113,45 +115,44 @@ async fn run(arguments: Arguments) -> Result<(), Error> {
         what: "cannot register metrics".into(),
         source: std::io::Error::other(error),
     })?;
-    let (client, watches) = (kubernetes::requests().await?, kubernetes::watches().await?);
     let mut terminated = signal(SignalKind::terminate())
         .map_err(|source| Error::System { what: "cannot install the SIGTERM handler".into(), source })?;
+    let stop = async move {
+        terminated.recv().await;
+    };
     tokio::select! {
         outcome = server::serve(arguments.listen, metrics.clone()) => outcome,
-        outcome = lead(
-            client,
-            watches,
-            metrics,
-            arguments.options,
-            async move { terminated.recv().await; },
-        ) => outcome,
+        outcome = lead(metrics, arguments.options, stop.boxed().shared()) => outcome,
     }
 }
 
 /// Waits for the lease, then works until it is told to stop or another replica has the lease.
-async fn lead(
-    client: Client,
-    watches: Client,
-    metrics: Metrics,
-    options: Options,
-    end: impl Future<Output = ()> + Send + 'static,
-) -> Result<(), Error> {
-    let end = end.boxed().shared();
-    let candidate = lease::Candidate::new(client.clone(), identity()?, options.scope.clone());
+async fn lead(metrics: Metrics, options: Options, stop: Stop) -> Result<(), Error> {
+    let candidate = lease::Candidate::new(kubernetes::requests().await?, identity()?, options.scope.clone());
     let won_at = tokio::select! {
         won_at = candidate.wait_until_leading() => won_at,
-        () = end.clone() => return Ok(()),
+        () = stop.clone() => return Ok(()),
     };
     metrics.leads();
     info!("acquired the leader lease");
     let outcome = tokio::select! {
+        // The controllers end with the process.
         lost = candidate.keep_renewing(won_at) => return Err(lost),
-        () = controllers::run(client, watches, metrics, options, end.clone()) => Ok(()),
-        () = async { end.await; tokio::time::sleep(SHUTDOWN_TIMEOUT).await } => Ok(()),
+        outcome = worker::run(move || reconcile(metrics, options, stop)) => outcome,
     };
     candidate.release().await?;
     info!("released the leader lease");
     outcome
+}
+
+/// Runs the controllers. They have their own clients, so that they never occupy the connection of the lease.
+async fn reconcile(metrics: Metrics, options: Options, stop: Stop) -> Result<(), Error> {
+    let (client, watches) = (kubernetes::requests().await?, kubernetes::watches().await?);
+    tokio::select! {
+        () = controllers::run(client, watches, metrics, options, stop.clone()) => {}
+        () = async { stop.await; tokio::time::sleep(SHUTDOWN_TIMEOUT).await } => {}
+    }
+    Ok(())
 }
 
 /// Identifies this replica: the pod's name, and random characters in case a later process has the same name.

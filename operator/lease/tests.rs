@@ -82,6 +82,19 @@ async fn a_leader_without_its_api_server_stops_before_another_leads() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_keeps_the_lease_after_two_requests_have_timed_out() {
+    let (leader, cut) = candidate(&Server::default(), "leader");
+    let won_at = leader.wait_until_leading().await;
+    cut.store(true, Ordering::Relaxed);
+    let recover = async {
+        tokio::time::sleep(Duration::from_millis(7500)).await;
+        cut.store(false, Ordering::Relaxed);
+    };
+    let minute = tokio::time::timeout(Duration::from_secs(60), join(leader.keep_renewing(won_at), recover));
+    assert!(minute.await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_of_two_candidates_holds_the_lease_until_it_releases_it() {
     let server = Server::default();
     let ((one, _), (other, _)) = (candidate(&server, "one"), candidate(&server, "other"));

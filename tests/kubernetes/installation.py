@@ -1,6 +1,7 @@
 """The charts on the cluster, installed from the checkout as a new user does it."""
 
 import contextlib
+import os
 import pathlib
 import time
 
@@ -14,6 +15,9 @@ CHART = ROOT / "charts/fairlead"
 LINES = ["1 GOOG 616.47", "2 RHT 42.46", "3 VMW 78.25", "4 CSCO 23.29", "5 IBM 141.43"]
 # In the cluster there is no registry: the nodes have the images.
 IMAGES = ("--set", "image.repository=localhost/fairlead-operator", "--set", "image.tag=dev")
+# Without `--long`, the operator is not optimised, and other suites compete for the CPU. The chart's default request
+# would give it a tenth of a broker's share.
+RESOURCES = () if os.environ.get("FAIRLEAD_LONG") else ("--set", "resources.requests.cpu=100m")
 
 
 class Installation:
@@ -49,7 +53,7 @@ class Installation:
 
     def install(self):
         """Installs the operator."""
-        self.helm("install", "fairlead", CHART, *IMAGES)
+        self.helm("install", "fairlead", CHART, *IMAGES, *RESOURCES)
 
     @contextlib.contextmanager
     def upgraded(self, *options):
@@ -62,7 +66,7 @@ class Installation:
 
     def upgrade(self, *options):
         """Upgrades the operator, and waits until only its new pods run and one of them leads."""
-        self.helm("upgrade", "fairlead", CHART, *IMAGES, "--reset-values", *options)
+        self.helm("upgrade", "fairlead", CHART, *IMAGES, *RESOURCES, "--reset-values", *options)
         self.until_rolled_out()
 
     def until_rolled_out(self):
