@@ -73,7 +73,7 @@ pub async fn write(
         let checked = if cluster.spec.upgrade_paused {
             Err(Error::Paused)
         } else {
-            preflight::check(client, cluster, &set, &broker_yaml, certificate).await
+            preflight::check(client, cluster, (&set, &existing), &broker_yaml, certificate).await
         };
         match checked {
             Ok(()) => {}

@@ -17,7 +17,8 @@
 //! - `pods`, `missing`: explain why a pod is not running.
 //! - `configuration`, `refused_configuration`: track and roll back the broker's configuration.
 //! - `service_accounts`: fetches the keys that verify service account tokens.
-//! - `preflight`, `restore`, `task_pod`: test a changed pod before it replaces a running one, and restore a backup.
+//! - `preflight`, `capacity`: test a changed pod before it replaces a running one.
+//! - `restore`, `task_pod`: restore a backup, and run short-lived pods.
 //! - `volumes`: expands the volumes.
 //! - `diagnosis`, `findings`: find and collect problems that do not stop a broker.
 //!
@@ -32,6 +33,7 @@ mod bindings;
 mod bridge;
 mod broker_cluster;
 mod broker_objects;
+mod capacity;
 mod census;
 mod configuration;
 mod declared;

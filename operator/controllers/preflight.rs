@@ -2,7 +2,7 @@
 //! that the pod can be scheduled, and that the broker accepts its configuration and certificate.
 
 use super::apply::{apply, kind, remove};
-use super::{missing, pods, task_pod};
+use super::{capacity, missing, pods, task_pod};
 use crate::crd::BrokerCluster;
 use crate::error::Error;
 use crate::resources::check_pod;
@@ -13,14 +13,14 @@ use serde_json::Value;
 /// With this annotation set to `true` on a BrokerCluster, its pod is replaced without a check.
 const SKIP: &str = "fairlead.dev/skip-check";
 
-/// Starts or follows the check of a StatefulSet with this configuration and certificate.
+/// Starts or follows the check of a StatefulSet that replaces `existing`, with this configuration and certificate.
 ///
 /// # Errors
 /// [`Error::Waiting`] while the check runs, or why it has failed.
 pub async fn check(
     client: &Client,
     cluster: &BrokerCluster,
-    set: &Value,
+    (set, existing): (&Value, &Value),
     broker_yaml: &str,
     certificate: &[u8],
 ) -> Result<(), Error> {
@@ -39,7 +39,8 @@ pub async fn check(
     let has_working_sidecars =
         set["spec"]["template"]["spec"]["containers"][1].is_null() || pods::are_sidecars_stable(&pod);
     if pods::result(&pod).is_some() && has_working_sidecars {
-        return Ok(());
+        // This comes last, because the check pod may have made an autoscaler start the first node of a new pool.
+        return capacity::check(client, cluster, set, existing).await;
     }
     if let Some((code, words)) = pods::container(&pod).and_then(pods::last_failure) {
         return Err(Error::Configuration(format!(

@@ -207,6 +207,22 @@ def test_a_single_broker_names_its_node_when_that_is_off(place):
     broker.until_healthy()
 
 
+def test_a_broker_keeps_running_if_its_changed_pod_would_not_fit_beside_its_volume(place):
+    def on(node):
+        return {"nodeSelector": {"kubernetes.io/hostname": node}}
+
+    broker = Broker(place).make(placement=on("node-2"))
+    before = broker.starts()
+    broker.change(placement=on("node-1"))
+    assert "can reach the volume of pod 'broker-0'" in broker.until_degraded("Unschedulable")
+    broker.change(placement=on("node-2"), resources={"requests": {"cpu": "6400"}})
+    assert "6400000m of CPU" in broker.until_degraded("Unschedulable")
+    assert broker.starts() == before
+    broker.change(resources={"requests": {"cpu": "64m"}})
+    broker.until_healthy()
+    assert broker.pod()["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "64m"
+
+
 def test_waiting_for_ready_waits_for_the_end_of_a_rolling_update(cluster):
     before = cluster.uids()
     cluster.change(podOverlay={"metadata": {"labels": {"team": "shop"}}})

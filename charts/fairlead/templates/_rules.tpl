@@ -60,8 +60,12 @@
 {{- /* The operator's permissions outside these namespaces. All of them only read. */}}
 {{- define "fairlead.clusterRules" -}}
 # To give each pod of a cluster its zone, and to report a node that is down.
+# list: to check that a changed pod fits on a node that can reach its volume.
 - apiGroups: [""]
   resources: [nodes]
+  verbs: [get, list]
+- apiGroups: [""]
+  resources: [persistentvolumes]
   verbs: [get]
 - apiGroups: [storage.k8s.io]
   resources: [storageclasses]
