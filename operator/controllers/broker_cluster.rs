@@ -140,7 +140,7 @@ async fn apply_spec(
     findings.status.selector = Some(labels::selector(&name));
     let existing = json!(set);
     let is_cluster = members::is_cluster(client, cluster, &existing, &pods).await?;
-    services::write(context, cluster, is_cluster, findings).await?;
+    services::write(context, cluster, findings).await?;
     volumes::reconcile(client, cluster, is_cluster, findings).await?;
     if set.is_none()
         && let Some(health) = restore::reconcile(client, cluster, &image, findings).await?
@@ -158,6 +158,7 @@ async fn apply_spec(
     } else {
         single_broker::reconcile(context, cluster, &image, (existing, &pods), findings).await
     };
+    services::write_budget(client, cluster, is_cluster, findings).await?;
     let is_waiting = outcome.as_ref().map_or_else(Error::reason, |health| &health.reason) == "Waiting";
     match set.filter(|_| is_waiting) {
         Some(set) => missing::find_stall(client, &set, &pods).await?.map_or(outcome, Ok),

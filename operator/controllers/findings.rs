@@ -13,6 +13,8 @@ pub struct Findings {
     pub serves: bool,
     /// The condition `QuorumHealthy`, for a cluster of several brokers.
     pub quorum: Option<Fact>,
+    /// Whether any one member of a cluster can stop without stopping a replicated queue.
+    pub is_redundant: bool,
     /// Whether a rolling update has stopped at a pod that cannot start.
     pub has_update_failed: bool,
     /// Problems that do not keep the operator from its other steps.

@@ -20,16 +20,11 @@ use kube::{Client, ResourceExt};
 /// How long a new load balancer may take to get its address before that needs the user's attention.
 const ADDRESS_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 
-/// Writes the objects and the endpoints in the status. `is_cluster` says whether there are several brokers.
+/// Writes the Services, the PodMonitor and the endpoints in the status.
 ///
 /// # Errors
 /// The brokers would be unreachable without the Services, or the API server does not answer.
-pub async fn write(
-    context: &Context,
-    cluster: &BrokerCluster,
-    is_cluster: bool,
-    findings: &mut Findings,
-) -> Result<(), Error> {
+pub async fn write(context: &Context, cluster: &BrokerCluster, findings: &mut Findings) -> Result<(), Error> {
     let (client, name, service) = (&context.client, cluster.name_any(), kind::<Service>());
     apply(client, cluster, &service, pods_service::pods_service(cluster)).await?;
     let written =
@@ -41,11 +36,25 @@ pub async fn write(
         [Some(main), external].iter().flatten().filter_map(|it| address(cluster, it, findings)).collect();
     findings.status.endpoints = Some(endpoints(cluster, addresses.into_iter().next_back()));
     findings.tolerate(write_pod_monitor(context, cluster).await)?;
+    Ok(())
+}
+
+/// Writes the PodDisruptionBudget, after the pods were observed. `is_cluster` says whether there are several brokers.
+///
+/// # Errors
+/// When the API server does not answer.
+pub async fn write_budget(
+    client: &Client,
+    cluster: &BrokerCluster,
+    is_cluster: bool,
+    findings: &mut Findings,
+) -> Result<(), Error> {
+    let wanted = disruption_budget::disruption_budget(cluster, findings.is_redundant);
     let budget = kind::<PodDisruptionBudget>();
     findings.tolerate(if is_cluster || cluster.spec.block_evictions {
-        apply(client, cluster, &budget, disruption_budget::disruption_budget(cluster)).await
+        apply(client, cluster, &budget, wanted).await
     } else {
-        remove(client, cluster, &budget, &name).await
+        remove(client, cluster, &budget, &cluster.name_any()).await
     })?;
     Ok(())
 }

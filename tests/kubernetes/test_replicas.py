@@ -13,8 +13,8 @@ from kubernetes import nodes
 from kubernetes.authority import Authority
 from kubernetes.broker import Broker
 from kubernetes.installation import CHART, IMAGES
-from kubernetes.kube import Namespace
-from kubernetes.ledger import PERSISTENT, Ledger
+from kubernetes.kube import Namespace, Refused, run
+from kubernetes.ledger import EXCHANGE, KEY, PERSISTENT, Ledger
 from kubernetes.replicas import EXAMPLE, PODS, Cluster, eventually
 from support import ROOT
 
@@ -243,6 +243,32 @@ def test_each_node_can_be_drained_in_turn(cluster):
             finally:
                 nodes.uncordon(node)
             cluster.until_settled()
+
+
+def test_no_pod_is_evicted_until_a_replaced_member_has_its_data(cluster):
+    def may_evict():
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "cluster-2"}}
+        path = f"/api/v1/namespaces/{cluster.namespace.name}/pods/cluster-2/eviction?dryRun=All"
+        try:
+            return run("kubectl", "create", "--raw", path, "-f", "-", text_in=json.dumps(eviction))
+        except Refused as refusal:
+            if "disruption budget" not in str(refusal):
+                raise
+            return None
+
+    with cluster.connect("shop") as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        for _ in range(600):
+            channel.basic_publish(EXCHANGE, KEY, bytes(500_000), PERSISTENT)
+    before = cluster.member_ids()
+    cluster.lose_volumes(1)
+    eventually(lambda: cluster.member_ids().get("cluster-1") != before["cluster-1"], "the removal of the member")
+    assert cluster.namespace.get("pdb", "cluster")["spec"]["maxUnavailable"] == 0
+    eventually(lambda: may_evict() or cluster.status()["Ready"]["reason"] == "Ready", "the end of the replacement")
+    groups = eventually(cluster.view, "a view of the cluster")["groups"]
+    assert {sum(replica["voter"] for replica in group["replicas"]) for group in groups} == {3}
+    eventually(may_evict, "an open budget")
 
 
 def required_consent(cluster):

@@ -131,6 +131,7 @@ fn describe(state: &State, findings: &mut Findings) {
     findings.serves =
         quorum.holds != Some(false) && state.ready_pods() > 0 && state.unaccepted_replacement().is_none();
     findings.quorum = Some(quorum);
+    findings.is_redundant = state.missing_redundancy().is_none();
     findings.has_update_failed = conditions::has_update_failed(state);
     if let Some(view) = state.view() {
         findings.status.members = view.members().map(|member| member.name.clone()).collect();

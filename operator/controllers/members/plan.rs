@@ -9,9 +9,12 @@ mod scaling;
 #[cfg(test)]
 mod tests;
 
-use super::state::{State, View};
+use super::state::{Group, State, View};
 use crate::controllers::pods;
 use crate::status::Health;
+
+/// The number of replicas of a complete group.
+const REPLICAS: usize = 3;
 
 /// One change of Kubernetes or of the cluster. Repeating it is harmless.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,9 +73,18 @@ pub fn plan(state: &State) -> Plan {
         await_pods,
         restarts::roll,
         scaling::refuse_single,
+        await_redundancy,
         await_moves,
     ];
     rules.iter().find_map(|rule| rule(state)).unwrap_or_else(|| Plan { step: None, health: ready(state) })
+}
+
+/// A pod is ready as soon as it has joined, which can be long before it has the data of its replicas.
+fn await_redundancy(state: &State) -> Option<Plan> {
+    let message = state.missing_redundancy()?;
+    let lacks_voter = |group: &Group| group.replicas.iter().filter(|it| it.voter).count() < REPLICAS;
+    let is_replacing = state.view()?.groups.iter().any(lacks_voter);
+    Some(Plan::wait(if is_replacing { lost_volumes::REPLACING } else { "CatchingUp" }, message))
 }
 
 /// A single broker's queues survive the loss of its volume only when they have moved. No other step waits for that,

@@ -158,6 +158,15 @@ impl State {
         })
     }
 
+    /// Why the cluster would not survive the loss of just any one more member.
+    pub fn missing_redundancy(&self) -> Option<String> {
+        if self.view().is_none_or(|view| view.groups.is_empty()) {
+            return Some("the groups of replicated queues do not exist yet".into());
+        }
+        let mut names = (0..self.size).map(|ordinal| self.pod_name(ordinal));
+        names.find_map(|name| Some(format!("pod '{name}' must not stop yet: {}", self.stop_blocker(&name)?)))
+    }
+
     /// The number of pods that serve clients.
     pub fn ready_pods(&self) -> usize {
         self.pods.values().filter(|pod| pod.serves()).count()

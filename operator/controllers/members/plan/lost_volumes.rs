@@ -5,7 +5,7 @@ use super::super::state::{Member, State};
 use super::{Plan, Step, await_pod};
 use crate::resources::stateful_set;
 
-const REPLACING: &str = "ReplacingMember";
+pub const REPLACING: &str = "ReplacingMember";
 
 /// Pods that have all lost their volumes bootstrap a new cluster. No step is taken for that cluster without consent,
 /// because a step could delete a remaining volume of the old one.

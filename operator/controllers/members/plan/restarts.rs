@@ -1,12 +1,10 @@
 //! The rules that restart pods. The StatefulSet has the strategy `OnDelete`, so it restarts none by itself.
 
 use super::super::state::{PodState, State, View};
-use super::{Plan, Step, await_pod};
+use super::{Plan, REPLICAS, Step, await_pod};
 use crate::status::Health;
 
 const ROLLING_UPDATE: &str = "RollingUpdate";
-/// The number of replicas of a complete group.
-const REPLICAS: usize = 3;
 
 fn is_claim_terminating(state: &State, ordinal: usize) -> bool {
     state.claims.get(&ordinal).is_some_and(|claim| claim.is_terminating)

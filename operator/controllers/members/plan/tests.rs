@@ -1,7 +1,7 @@
 //! Tests the planner against a model of Kubernetes and the cluster, in which every step takes effect at once.
 
 use super::super::conditions::{cluster_quorum, has_update_failed};
-use super::super::state::{Claim, Group, Member, PodState, Replica};
+use super::super::state::{Claim, Member, PodState, Replica};
 use super::*;
 
 /// The state without views, and the one view that all healthy pods share.
@@ -403,4 +403,19 @@ fn one_lost_volume_of_a_known_cluster_needs_no_consent() {
     world.pod(0).view = Some(View { name: name(0), ..View::default() });
     assert_eq!(world.settle(), [Step::Forget(name(0))]);
     assert_eq!(world.observe().cluster_id(), world.state.known_cluster);
+}
+
+#[test]
+fn the_reason_is_ready_only_if_any_one_member_can_stop() {
+    let mut world = World::new(3);
+    world.view.groups[0].replicas[1].voter = false;
+    world.member(2).stop_blocker = Some("behind".into());
+    world.rests("ReplacingMember", "pod 'mq-2' must not stop yet: behind");
+    world.view.groups[0].replicas[1].voter = true;
+    world.rests("CatchingUp", "behind");
+    world.member(2).stop_blocker = None;
+    world.rests("Ready", "all 3");
+    // The budget must be closed before a replacement becomes ready.
+    world.fail(1);
+    assert!(world.observe().missing_redundancy().is_some());
 }
