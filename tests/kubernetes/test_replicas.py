@@ -380,6 +380,19 @@ def test_a_rotated_link_secret_holds_in_a_requested_restart(cluster):
     assert cluster.namespace.secret("cluster-link")["password"] == old[::-1]
 
 
+def test_a_recreated_statefulset_adopts_the_running_pods(cluster):
+    before = cluster.uids()
+    with Ledger(cluster) as ledger:
+        cluster.namespace.kubectl("delete", "statefulset", "cluster", "--cascade=orphan")
+        created = eventually(lambda: cluster.namespace.get("statefulset", "cluster"), "a new StatefulSet")
+        # In the first generation, it has never had another size.
+        assert (created["metadata"]["generation"], created["spec"]["replicas"]) == (1, 3)
+        eventually(lambda: all("ownerReferences" in pod["metadata"] for pod in cluster.pods().values()), "the adoption")
+        cluster.until_settled()
+        ledger.until_flowing()
+    assert cluster.uids() == before and ledger.endings() == []
+
+
 def test_a_new_brokercluster_finds_the_messages_of_a_deleted_one(cluster):
     before = cluster.member_ids()
     with Ledger(cluster, backlog=True) as ledger:

@@ -69,9 +69,9 @@ pub async fn reconcile(
 ) -> Result<Health, Error> {
     let client = &context.client;
     let inventory = Inventory::read(client, cluster, pods).await?;
-    // Only a step changes the size. A new StatefulSet therefore begins without pods.
-    let size = stateful_set::size(&set);
-    let is_new = !member_pod::is_template_of(&set);
+    // Only a step changes the size. A new StatefulSet therefore begins with the pods that it adopts, if any.
+    let size = if set.is_null() { inventory.orphaned_size() } else { stateful_set::size(&set) };
+    let is_new = !member_pod::is_template_of(&set) && !pods.iter().any(member_pod::is_member);
     let member_files = objects::write_members(client, cluster, &inventory, size, is_new).await?;
     let files = async {
         objects::write_protection(client, cluster).await?;

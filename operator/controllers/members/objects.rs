@@ -32,8 +32,8 @@ pub async fn remove_network_policy(client: &Client, cluster: &BrokerCluster) -> 
     remove(client, cluster, &kind::<NetworkPolicy>(), &cluster.name_any()).await
 }
 
-/// Writes the configuration files for `size` pods, and returns them by name. `is_new` says that the StatefulSet
-/// does not have the template of a cluster yet.
+/// Writes the configuration files for `size` pods, and returns them by name. `is_new` says that neither the
+/// StatefulSet nor a pod has the template of a cluster yet.
 pub async fn write_members(
     client: &Client,
     cluster: &BrokerCluster,

@@ -100,6 +100,13 @@ impl Inventory {
         }
     }
 
+    /// The size of a StatefulSet that was deleted without its pods, or 0. A smaller successor would delete pods.
+    pub fn orphaned_size(&self) -> usize {
+        let has_orphans = self.pods.values().any(|pod| pod.metadata.deletion_timestamp.is_none());
+        let last = self.pods.keys().chain(self.claims.keys()).max();
+        last.filter(|_| has_orphans).map_or(0, |ordinal| ordinal + 1)
+    }
+
     fn is_host_down(&self, ordinal: usize) -> bool {
         self.hosts.get(&ordinal).is_some_and(|host| host.is_down)
     }
