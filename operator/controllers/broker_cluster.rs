@@ -35,6 +35,11 @@ const CONCURRENCY: u16 = 8;
 /// at once.
 const CHECK_EVERY: Duration = Duration::from_secs(15);
 
+/// With this annotation set to `true`, the operator writes only the status of a BrokerCluster.
+const PAUSE: &str = "fairlead.dev/pause-reconciliation";
+/// The reason of the conditions during such a pause.
+const PAUSED: &str = "ReconciliationPaused";
+
 /// Runs the controller until it is stopped.
 pub async fn run(
     clusters: Store<Guarded<BrokerCluster>>,
@@ -93,13 +98,19 @@ async fn reconcile(cluster: Arc<Guarded<BrokerCluster>>, context: Arc<Context>) 
     let is_cluster = quorum.is_some();
     status.observed_generation = generation;
     status.conditions = status::conditions(&before.conditions, &health, generation, now);
-    if is_changing {
+    // A paused operator has not applied a changed spec either.
+    if is_changing || health.reason == PAUSED {
         status::hold_ready_generation(&mut status.conditions, &before.conditions);
     }
     if let Ok(BrokerCluster { spec, .. }) = &found.object {
+        let quorum = match quorum {
+            Some(quorum) => quorum,
+            None if spec.replicas > 1 => conditions::unobserved_quorum(),
+            None => conditions::single_quorum(serves || status.ready_replicas > 0),
+        };
         let facts = [
             conditions::all_replicas_ready(&status, spec.replicas),
-            quorum.unwrap_or_else(|| conditions::single_quorum(serves || status.ready_replicas > 0)),
+            quorum,
             conditions::upgrade_paused(spec.upgrade_paused, has_update_failed, &health),
         ];
         status.conditions.extend(facts.map(|fact| fact.condition(&before.conditions, generation, now)));
@@ -138,6 +149,10 @@ async fn apply_spec(
     findings.status.replicas = count(pods.len());
     findings.status.ready_replicas = count(pods.iter().filter(|pod| pods::serves(pod)).count());
     findings.status.selector = Some(labels::selector(&name));
+    if let Some(health) = pause(cluster) {
+        findings.serves = findings.status.ready_replicas > 0;
+        return Ok(health);
+    }
     let existing = json!(set);
     let is_cluster = members::is_cluster(client, cluster, &existing, &pods).await?;
     services::write(context, cluster, findings).await?;
@@ -164,6 +179,15 @@ async fn apply_spec(
         Some(set) => missing::find_stall(client, &set, &pods).await?.map_or(outcome, Ok),
         None => outcome,
     }
+}
+
+/// The state of a cluster whose reconciliation is paused. A misspelt value pauses it too, because a repair may rely on it.
+fn pause(cluster: &BrokerCluster) -> Option<Health> {
+    let value = cluster.annotations().get(PAUSE).filter(|value| *value != "false")?;
+    let message = format!(
+        "the annotation {PAUSE} is {value:?}, so the operator neither checks nor repairs the brokers: remove it to continue"
+    );
+    Some(Health { reason: PAUSED.into(), ..Health::paused(message) })
 }
 
 /// The image: the one in the spec; otherwise the one that runs already, so that no upgrade of the operator

@@ -393,6 +393,20 @@ def test_a_recreated_statefulset_adopts_the_running_pods(cluster):
     assert cluster.uids() == before and ledger.endings() == []
 
 
+def test_a_paused_operator_leaves_a_manual_change_until_it_continues(cluster):
+    annotate = ("annotate", "brokercluster", "cluster")
+    with Ledger(cluster) as ledger:
+        cluster.namespace.kubectl(*annotate, "fairlead.dev/pause-reconciliation=true")
+        cluster.until_reason("ReconciliationPaused")
+        cluster.namespace.kubectl("scale", "statefulset", "cluster", "--replicas=2")
+        status = cluster.until_status(lambda it: it["replicas"] == 2, "a status with two pods")
+        assert [status[type_]["status"] for type_ in ("Ready", "QuorumHealthy")] == ["True", "Unknown"]
+        assert cluster.namespace.get("statefulset", "cluster")["spec"]["replicas"] == 2
+        cluster.namespace.kubectl(*annotate, "fairlead.dev/pause-reconciliation-")
+        cluster.until_settled()
+        ledger.until_flowing()
+
+
 def test_a_new_brokercluster_finds_the_messages_of_a_deleted_one(cluster):
     before = cluster.member_ids()
     with Ledger(cluster, backlog=True) as ledger:

@@ -44,6 +44,12 @@ pub fn single_quorum(is_ready: bool) -> Fact {
     quorum(is_ready, "SingleBroker", "a single broker has the only copy of its queues")
 }
 
+/// The condition `QuorumHealthy` of a cluster whose members were not asked, as during a restore or a pause.
+pub fn unobserved_quorum() -> Fact {
+    quorum(false, "NotObserved", "the operator has not asked the members; the condition Ready says why")
+        .unknown()
+}
+
 /// The condition `QuorumHealthy` of a cluster.
 pub fn cluster_quorum(state: &State) -> Fact {
     if let Some(pod) = state.single_broker() {
