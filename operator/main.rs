@@ -59,7 +59,7 @@ struct Arguments {
     #[command(flatten)]
     options: Options,
     /// The address on which to serve health checks and metrics.
-    #[arg(long, env = "FAIRLEAD_LISTEN", default_value = "0.0.0.0:8080", global = true)]
+    #[arg(long, env = "FAIRLEAD_LISTEN", default_value = "[::]:8080", global = true)]
     listen: SocketAddr,
     /// The log level: error, warn, info, debug or trace. Levels can also be set per module.
     #[arg(long, env = "FAIRLEAD_LOG", default_value = "info", global = true)]

@@ -8,7 +8,8 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use std::net::SocketAddr;
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::net::TcpListener;
 
 /// Answers requests until the process ends.
@@ -17,9 +18,18 @@ use tokio::net::TcpListener;
 /// The port cannot be opened.
 pub async fn serve(address: SocketAddr, metrics: Metrics) -> Result<(), Error> {
     let what = || format!("cannot listen on {address}");
-    let listener =
-        TcpListener::bind(address).await.map_err(|source| Error::System { what: what(), source })?;
+    let listener = listen(address).await.map_err(|source| Error::System { what: what(), source })?;
     axum::serve(listener, routes(metrics)).await.map_err(|source| Error::System { what: what(), source })
+}
+
+/// The IPv6 wildcard accepts IPv4 too. A kernel without IPv6 refuses it, and gets the IPv4 wildcard instead.
+async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    match TcpListener::bind(address).await {
+        Err(error) if address.ip() == Ipv6Addr::UNSPECIFIED && error.kind() != io::ErrorKind::AddrInUse => {
+            TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await
+        }
+        bound => bound,
+    }
 }
 
 /// The routes of the port. A replica that waits for the lease counts as ready, because it takes over by

@@ -10,9 +10,10 @@
 - apiGroups: [fairlead.dev]
   resources: [brokerclusters/status, backups/status, vhosts/status, exchanges/status, queues/status, policies/status, users/status, bridges/status]
   verbs: [patch]
+# delete, also for CronJobs: OpenShift requires it for adopting an object that has lost its owner.
 - apiGroups: [apps]
   resources: [statefulsets]
-  verbs: [get, list, watch, create, patch]
+  verbs: [get, list, watch, create, patch, delete]
 # The operator reads only Secrets that have the label fairlead.dev/cluster or are named in spec.tls. RBAC cannot
 # express that restriction.
 - apiGroups: [""]
@@ -38,7 +39,7 @@
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [batch]
   resources: [cronjobs]
-  verbs: [get, create, patch]
+  verbs: [get, create, patch, delete]
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
   verbs: [get, create, patch, delete]

@@ -35,7 +35,7 @@ spec:
         - name: operator
           image: {{ include "fairlead.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [run, --listen, "0.0.0.0:8080"]
+          args: [run]
           env:
             - name: FAIRLEAD_BROKER_IMAGE
               value: {{ include "fairlead.brokerImage" . | quote }}

@@ -28,7 +28,8 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     resourceNames: [fairlead-operator]
-    verbs: [get, update]
+    # delete: OpenShift requires it for giving the Lease an owner.
+    verbs: [get, update, delete]
   # The release hook makes the account the owner of the Lease, so that both are deleted together.
   - apiGroups: [""]
     resources: [serviceaccounts]
