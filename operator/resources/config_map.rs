@@ -77,12 +77,19 @@ fn own() -> Map<String, Value> {
 fn refuse_own(spec: &BrokerClusterSpec) -> Result<(), Error> {
     let config = &spec.config;
     for (key, why) in [
-        ("listeners", "no value, because the Services use fixed ports"),
         ("data_dir", "no value, because the operator sets it to the volume's mount path"),
         ("cluster", "no value, because the operator sets it from spec.replicas"),
     ] {
         if let Some(value) = config.get(key) {
             return Err(invalid(key, value, why));
+        }
+    }
+    if let Some(listeners) = config.get("listeners") {
+        let listeners = listeners.as_object().ok_or_else(|| invalid("listeners", listeners, "a mapping"))?;
+        if let Some((key, address)) = ["amqp", "http"].into_iter().find_map(|it| listeners.get_key_value(it))
+        {
+            let expected = "no value, because the Services use fixed ports";
+            return Err(invalid(&format!("listeners.{key}"), address, expected));
         }
     }
     if let Some(tls) = config.get("tls") {
@@ -178,7 +185,8 @@ mod tests {
                 json!({ "bridges": { "allowed_hosts": [] } }),
                 "spec.config.bridges.allowed_hosts is []: expected no value",
             ),
-            (json!({ "listeners": {} }), "spec.config.listeners is {}: expected no value"),
+            (json!({ "listeners": { "http": 80 } }), "spec.config.listeners.http is 80: expected no value"),
+            (json!({ "listeners": [] }), "spec.config.listeners is []: expected a mapping"),
             (
                 json!({ "authentication": { "plain_without_tls": false } }),
                 "spec.config.authentication.plain_without_tls is false: expected true",

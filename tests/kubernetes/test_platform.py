@@ -1,5 +1,7 @@
 """Pods and Services can be adapted to a platform, and one failing step does not block the others."""
 
+import contextlib
+import http.client
 import json
 
 import pika
@@ -155,3 +157,13 @@ def test_the_previous_password_stays_valid_for_the_overlap(broker, namespace):
     eventually(is_in_force, "the third password")
     eventually(lambda: not accepts("second"), "the end of the overlap", 20)
     assert accepts("third") and not accepts(old) and broker.starts() == before
+
+
+def test_websockets_can_be_enabled(place):
+    Broker(place).make(config={"listeners": {"websocket": "all"}})
+    headers = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13"}
+    headers |= {"Sec-WebSocket-Key": "A" * 22 + "==", "Sec-WebSocket-Protocol": "amqp"}
+    eventually(lambda: Broker(place).http("GET", "overview")[0] == 200, "a route to the Service")
+    with contextlib.closing(http.client.HTTPConnection(place.address("broker"), 15672, timeout=10)) as connection:
+        connection.request("GET", "/ws", headers=headers)
+        assert connection.getresponse().status == 101
