@@ -38,7 +38,10 @@ pub fn find_state<'a>(pods: &'a [Pod], set: &Value, image: &str) -> PodState<'a>
     match problem(pod) {
         Some(problem) => PodState::Not(problem),
         None if is_ready(pod) => PodState::Ready(pod),
-        None => PodState::Not(Error::Waiting(format!("pod '{}' is starting", pod.name_any()))),
+        None => PodState::Not(Error::Waiting(match closed_gate(pod) {
+            Some(gate) => format!("pod '{}' is waiting for {gate}", pod.name_any()),
+            None => format!("pod '{}' is starting", pod.name_any()),
+        })),
     }
 }
 
@@ -52,6 +55,16 @@ pub fn is_outdated(pod: &Pod, set: &Value) -> bool {
 /// Whether a pod passes its readiness probe.
 pub fn is_ready(pod: &Pod) -> bool {
     condition(pod, "Ready").is_some_and(|(holds, _)| holds)
+}
+
+/// Describes the readiness gate, such as that of a load balancer, that holds back a pod whose containers are ready.
+pub fn closed_gate(pod: &Pod) -> Option<String> {
+    condition(pod, "ContainersReady").filter(|(holds, _)| *holds)?;
+    pod.spec.as_ref()?.readiness_gates.iter().flatten().find_map(|gate| {
+        let (is_open, message) = condition(pod, &gate.condition_type).unwrap_or_default();
+        let message = message.unwrap_or("its controller has given no reason");
+        (!is_open).then(|| format!("its readiness gate {} ({message})", gate.condition_type))
+    })
 }
 
 /// Whether the Service sends clients to a pod.
@@ -207,7 +220,7 @@ mod tests {
     fn problem_of(status: Value) -> String {
         let pod = json!({
             "metadata": { "name": "broker-0" },
-            "spec": { "containers": [{ "name": "broker", "image": "a:1" }] },
+            "spec": { "containers": [{ "name": "broker", "image": "a:1" }], "readinessGates": [{ "conditionType": "lb" }] },
             "status": status,
         });
         match find_state(&[serde_json::from_value(pod).unwrap()], &Value::Null, "a:1") {
@@ -248,6 +261,15 @@ mod tests {
         assert_eq!(
             problem_of(json!({ "conditions": [condition] })),
             "Unschedulable: pod 'broker-0' cannot be scheduled: 0/3 nodes are available"
+        );
+    }
+
+    #[test]
+    fn a_closed_readiness_gate_is_named() {
+        let gate = json!({ "type": "lb", "status": "False", "message": "registering" });
+        assert_eq!(
+            problem_of(json!({ "conditions": [{ "type": "ContainersReady", "status": "True" }, gate] })),
+            "Waiting: pod 'broker-0' is waiting for its readiness gate lb (registering)"
         );
     }
 

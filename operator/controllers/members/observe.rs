@@ -142,6 +142,7 @@ impl Inventory {
                 is_outdated: pods::is_outdated(pod, set),
                 has_wrong_zone: waiting.any(|key| key == "cluster.zone"),
                 problem: pods::problem(pod).map(|it| (it.reason().to_owned(), it.to_string())),
+                closed_gate: pods::closed_gate(pod),
                 view: contact.and_then(|contact| contact.view.clone()),
             };
             (*ordinal, state)

@@ -152,7 +152,7 @@ fn await_pod(state: &State, ordinal: usize) -> Plan {
     }
     if let Some((reason, message)) = pod.problem.as_ref().filter(|_| !pod.is_terminating) {
         let remedy = if reason == "Unschedulable" {
-            "; add or uncordon a Kubernetes node, or change spec.resources or spec.placement"
+            "; add or uncordon a Kubernetes node, or change spec.resources or spec.placement; if its volume is on a machine that is gone for good, delete its claim and the pod"
         } else if state.pods.values().any(|other| other.is_outdated) && !pod.is_outdated {
             "; the other pods are not restarted: correct the spec, or undo its last change"
         } else {
@@ -167,8 +167,14 @@ fn await_pod(state: &State, ordinal: usize) -> Plan {
     }
     Plan::wait(
         "Waiting",
-        match pod.view.as_ref().map(|view| &view.waiting_for) {
+        match pod.view.as_ref().map(|view| view.waiting_for.as_ref().or(pod.closed_gate.as_ref())) {
             _ if pod.is_terminating => format!("pod '{name}' is terminating"),
+            // The broker would advise a manual removal.
+            Some(Some(_)) if pod.view.as_ref().is_some_and(View::has_lost_own_volume) => {
+                format!(
+                    "pod '{name}' has a new volume, and joins when the operator has removed the old member"
+                )
+            }
             Some(Some(cause)) => format!("pod '{name}' is waiting for {cause}"),
             Some(None) => format!("pod '{name}' is not a ready member of the cluster yet"),
             None if pod.is_ready => format!("pod '{name}' does not respond to the operator"),

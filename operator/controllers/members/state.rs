@@ -45,6 +45,8 @@ pub struct PodState {
     pub has_wrong_zone: bool,
     /// The reason and the message, if it cannot start.
     pub problem: Option<(String, String)>,
+    /// The readiness gate that keeps it from being ready.
+    pub closed_gate: Option<String>,
     /// The cluster as its broker sees it, if the broker responds.
     pub view: Option<View>,
 }
@@ -201,6 +203,11 @@ impl View {
     /// Whether the view includes every committed change of the membership.
     pub fn is_authoritative(&self) -> bool {
         self.has_majority && !self.cut_off && self.member(&self.name).is_some_and(Member::is_up)
+    }
+
+    /// Whether the other nodes refuse this one because they know it with another volume.
+    pub fn has_lost_own_volume(&self) -> bool {
+        self.nodes.iter().any(|node| node.problem_code.as_deref() == Some("own_disk_lost"))
     }
 
     /// The members, without the peers that have not joined.

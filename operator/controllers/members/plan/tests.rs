@@ -419,3 +419,14 @@ fn the_reason_is_ready_only_if_any_one_member_can_stop() {
     world.fail(1);
     assert!(world.observe().missing_redundancy().is_some());
 }
+
+#[test]
+fn a_waiting_pod_names_its_gate_and_advises_no_manual_removal() {
+    let mut world = World::new(3);
+    world.fail(2);
+    (world.pod(2).view, world.pod(2).closed_gate) = (Some(View::default()), Some("its gate".into()));
+    world.rests("Waiting", "pod 'mq-2' is waiting for its gate");
+    let nodes = vec![Member { problem_code: Some("own_disk_lost".into()), ..Member::default() }];
+    world.pod(2).view = Some(View { waiting_for: Some("forget".into()), nodes, ..View::default() });
+    world.rests("Waiting", "joins when the operator has removed the old member");
+}
