@@ -119,6 +119,26 @@ def test_a_release_with_a_long_name_or_a_wrong_image_can_be_uninstalled(installa
     eventually(installation.leader, "an operator that leads", 30)
 
 
+def test_the_rendered_chart_is_installed_upgraded_and_uninstalled_with_kubectl(installation, broker, place):
+    def render(*options):
+        return helm(place, "template", "fairlead", CHART, *IMAGES, "--kube-version=1.34.0", *options)
+
+    installation.helm("uninstall", "fairlead", "--wait", "--timeout=60s")
+    try:
+        for level in ("info", "warn"):
+            place.kubectl("apply", "--server-side", "-f", "-", text_in=render("--no-hooks", f"--set=logLevel={level}"))
+            place.kubectl("rollout", "status", "deployment/fairlead-operator", "--timeout=60s")
+            broker.declare("Queue", level)
+        place.kubectl("create", "-f", "-", text_in=render("--show-only=templates/release.yaml"))
+        place.kubectl("wait", "--for=condition=Complete", "--timeout=60s", "job/fairlead-operator-release")
+        assert "finalizers" not in broker.namespace.get("flq", "info")["metadata"]
+    finally:
+        operator = render("--skip-tests", "--set=cluster.enabled=false,cluster.definitions=")
+        place.kubectl("delete", "--ignore-not-found", "-f", "-", text_in=operator)
+        installation.install()
+    eventually(installation.leader, "an operator that leads", 30)
+
+
 def test_a_sync_that_changes_nothing_restarts_nothing_and_keeps_passwords(installation, broker, namespace, tmp_path):
     """Does what Argo CD does at each sync: it renders the chart, applies it, and recreates the install and upgrade hooks."""
     definitions = tmp_path / "definitions.json"
