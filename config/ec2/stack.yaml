@@ -226,11 +226,14 @@ Resources:
     Type: AWS::EC2::LaunchTemplate
     Properties:
       LaunchTemplateData:
+        # A change here is a rolling update. In the node groups, it would replace all three and ignore disruption budgets.
+        InstanceType: !Ref InstanceType
         # IMDSv2 with one hop keeps the node's credentials from all pods that do not use the host's network.
         MetadataOptions: {HttpTokens: required, HttpPutResponseHopLimit: 1}
         BlockDeviceMappings:
           - {DeviceName: /dev/xvda, Ebs: {VolumeType: gp3, VolumeSize: 20, Encrypted: true}}
   # An EBS volume cannot leave its zone. With one group per zone, a failed node is replaced where its volumes are.
+  # Each group depends on the previous one, so that an update of the stack changes one zone at a time.
   NodeGroupA:
     Type: AWS::EKS::Nodegroup
     DependsOn: [NetworkAddon, ProxyAddon, PodIdentityAddon, PrivateRouteA, PrivateSubnetRoutingA]
@@ -240,31 +243,28 @@ Resources:
       NodeRole: !GetAtt NodeRole.Arn
       Version: !Ref KubernetesVersion
       AmiType: AL2023_x86_64_STANDARD
-      InstanceTypes: [!Ref InstanceType]
       LaunchTemplate: {Id: !Ref NodeTemplate, Version: !GetAtt NodeTemplate.LatestVersionNumber}
       ScalingConfig: {MinSize: !Ref NodesPerZone, DesiredSize: !Ref NodesPerZone, MaxSize: !Ref NodesPerZone}
   NodeGroupB:
     Type: AWS::EKS::Nodegroup
-    DependsOn: [NetworkAddon, ProxyAddon, PodIdentityAddon, PrivateRouteB, PrivateSubnetRoutingB]
+    DependsOn: [NodeGroupA, PrivateRouteB, PrivateSubnetRoutingB]
     Properties:
       ClusterName: !Ref Cluster
       Subnets: [!Ref PrivateSubnetB]
       NodeRole: !GetAtt NodeRole.Arn
       Version: !Ref KubernetesVersion
       AmiType: AL2023_x86_64_STANDARD
-      InstanceTypes: [!Ref InstanceType]
       LaunchTemplate: {Id: !Ref NodeTemplate, Version: !GetAtt NodeTemplate.LatestVersionNumber}
       ScalingConfig: {MinSize: !Ref NodesPerZone, DesiredSize: !Ref NodesPerZone, MaxSize: !Ref NodesPerZone}
   NodeGroupC:
     Type: AWS::EKS::Nodegroup
-    DependsOn: [NetworkAddon, ProxyAddon, PodIdentityAddon, PrivateRouteC, PrivateSubnetRoutingC]
+    DependsOn: [NodeGroupB, PrivateRouteC, PrivateSubnetRoutingC]
     Properties:
       ClusterName: !Ref Cluster
       Subnets: [!Ref PrivateSubnetC]
       NodeRole: !GetAtt NodeRole.Arn
       Version: !Ref KubernetesVersion
       AmiType: AL2023_x86_64_STANDARD
-      InstanceTypes: [!Ref InstanceType]
       LaunchTemplate: {Id: !Ref NodeTemplate, Version: !GetAtt NodeTemplate.LatestVersionNumber}
       ScalingConfig: {MinSize: !Ref NodesPerZone, DesiredSize: !Ref NodesPerZone, MaxSize: !Ref NodesPerZone}
 

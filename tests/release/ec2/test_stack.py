@@ -5,6 +5,7 @@ does not enforce IAM policies.
 """
 
 import json
+import re
 import shlex
 from pathlib import Path
 
@@ -79,6 +80,14 @@ def test_nodes_have_imdsv2_and_no_ssh(account):
     assert template["MetadataOptions"] == {"HttpTokens": "required", "HttpPutResponseHopLimit": 1}
     assert "KeyName" not in template
     assert not [rule for group in account["created"]["security_groups"] for rule in group["IpPermissions"] if rule["IpRanges"]]
+
+
+def test_an_update_changes_the_nodes_of_one_zone_at_a_time(account):
+    template = (ROOT / "config/ec2/stack.yaml").read_text()
+    chain = re.findall(r"(\w+):\s+Type: AWS::EKS::Nodegroup\s+DependsOn: \[(\w+)", template)
+    assert chain[1:] == [("NodeGroupB", "NodeGroupA"), ("NodeGroupC", "NodeGroupB")]
+    assert " InstanceTypes:" not in template
+    assert account["created"]["launch_templates"][0]["InstanceType"] == "m6i.large"
 
 
 def test_a_role_of_pods_trusts_one_service_account_and_changes_only_named_resources(account):
