@@ -25,6 +25,8 @@ cluster:
         # Send traffic directly to the pod, in any zone.
         service.beta.kubernetes.io/aws-load-balancer-nlb-target-type: ip
         service.beta.kubernetes.io/aws-load-balancer-attributes: load_balancing.cross_zone.enabled=true
+        # Otherwise all clients of a zone share one address, and so one limit on failed logins.
+        service.beta.kubernetes.io/aws-load-balancer-target-group-attributes: preserve_client_ip.enabled=true
         service.beta.kubernetes.io/aws-load-balancer-healthcheck-protocol: http
         service.beta.kubernetes.io/aws-load-balancer-healthcheck-port: "15672"
         service.beta.kubernetes.io/aws-load-balancer-healthcheck-path: /health/ready
