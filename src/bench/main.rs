@@ -18,6 +18,7 @@ mod folder;
 mod http;
 mod machine;
 mod measure;
+mod period;
 mod program;
 mod progress;
 mod relay;

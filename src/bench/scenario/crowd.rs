@@ -15,6 +15,7 @@ use crate::error::Error;
 use crate::flow::Deliveries;
 use crate::machine::raise_open_files;
 use crate::measure::{Metric, Sample, Stopwatch, histogram};
+use crate::period;
 use crate::settings::Settings;
 use crate::target::Target;
 use crate::wire::publish_template;
@@ -120,7 +121,7 @@ async fn measure(
     tally.latencies.borrow_mut().reset();
     let before = tally.received.get();
     let stopwatch = Stopwatch::start(target.process)?;
-    tokio::time::sleep(settings.duration).await;
+    period::pass(settings.duration, || tally.received.get() > before).await;
     let elapsed = stopwatch.elapsed();
     let count = tally.received.get() - before;
     let mut sample = Sample::default();

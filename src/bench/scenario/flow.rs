@@ -6,6 +6,7 @@ use super::watch::{Endless, beside};
 use crate::error::Error;
 use crate::flow::{Acknowledge, Batches, Lane, Progress, consume, publish};
 use crate::measure::{Metric, Sample, Stopwatch};
+use crate::period;
 use crate::settings::Settings;
 use crate::target::Target;
 use crate::wire::{Credit, Template};
@@ -267,14 +268,15 @@ async fn measure(
     report("measuring");
     let before = received(lanes);
     let stopwatch = Stopwatch::start(target.process)?.with_others(target.other_processes())?;
-    tokio::time::sleep(settings.duration).await;
+    period::pass(settings.duration, || received(lanes) != before).await;
+    let elapsed = stopwatch.elapsed();
     let counts: Vec<u64> =
         received(lanes).iter().zip(&before).map(|(after, before)| after - before).collect();
     let mut sample = Sample::default();
     stopwatch.finish(counts.iter().sum(), &mut sample)?;
     let most = counts.iter().copied().max().unwrap_or_default();
     if most == 0 {
-        return Err(Error::Silence { target: target.name.clone(), seconds: settings.duration.as_secs_f64() });
+        return Err(Error::Silence { target: target.name.clone(), seconds: elapsed.as_secs_f64() });
     }
     if counts.len() > 1 {
         let least = counts.iter().copied().min().unwrap_or_default();
