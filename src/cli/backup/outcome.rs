@@ -44,6 +44,7 @@ pub(super) enum Reason {
     NameInUse,
     BackupNotFound,
     BackupAmbiguous,
+    BackupArchived,
     BackupDamaged,
     BackupUnsupported,
     DataDirectoryNotEmpty,

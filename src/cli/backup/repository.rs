@@ -27,7 +27,7 @@ impl Inventory {
 }
 
 fn is_about_contents(failure: &Failure) -> bool {
-    matches!(failure.reason, Reason::BackupDamaged | Reason::BackupUnsupported)
+    matches!(failure.reason, Reason::BackupArchived | Reason::BackupDamaged | Reason::BackupUnsupported)
 }
 
 impl Repository {
@@ -118,7 +118,10 @@ impl Repository {
                 manifest => manifest?.map(|manifest| manifest.parts),
             };
             for parts in attempts.iter().filter(|parts| Some(*parts) != used.as_ref()) {
-                let owner = self.storage.get(&format!("{name}/{parts}/{OWNER}"))?;
+                let owner = match self.storage.get(&format!("{name}/{parts}/{OWNER}")) {
+                    Err(failure) if is_about_contents(&failure) => continue,
+                    owner => owner?,
+                };
                 if owner.and_then(|bytes| serde_json::from_slice(&bytes).ok()).is_some_and(|it| own.owns(&it))
                 {
                     eprintln!("deleting the leftovers in {name}/{parts}");

@@ -180,7 +180,13 @@ impl Restore {
         };
         inventory.warn_about_unusable();
         let wanted = Vec::from_iter(inventory.complete.iter().filter(|backup| is_wanted(&backup.source)));
-        Ok((newest.name.clone(), identity::check_default(newest, &wanted)?.as_deref().map(shortened)))
+        // A rule may archive only large objects, so the archived backup can be the newer one.
+        let archived = failures.rfind(|failure| failure.reason == Reason::BackupArchived);
+        let archived = archived.map(|it| format!("a backup of unknown age was skipped: {}", it.message));
+        Ok((
+            newest.name.clone(),
+            identity::check_default(newest, &wanted)?.or(archived).as_deref().map(shortened),
+        ))
     }
 }
 

@@ -41,6 +41,9 @@ fn classify(refusal: &Refusal) -> (Reason, &'static str) {
     let code = refusal.code.as_deref().unwrap_or_default();
     match (refusal.status.as_u16(), code) {
         (_, "NoSuchBucket") => (Reason::BucketNotFound, "; create the bucket, or check its name"),
+        (_, "InvalidObjectState") => {
+            (Reason::BackupArchived, "; the backup is archived, so restore its objects in S3 first")
+        }
         (507, _) => (Reason::StorageFull, ""),
         _ if code.contains("Quota") || code.contains("StorageFull") => (Reason::StorageFull, ""),
         (301 | 307, _) | (_, "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException") => {
@@ -62,6 +65,10 @@ fn failure(action: &str, error: &Error) -> Failure {
     if let Some(refusal) = cause::<Refusal>(error) {
         let (reason, remedy) = classify(refusal);
         return reason.because(format!("cannot {action}: {refusal}{remedy}"));
+    }
+    if let Some(key) = cause::<object_store::path::Error>(error) {
+        return Reason::StorageError
+            .because(format!("cannot {action}: {key}; rename or delete the objects with that key"));
     }
     let Some(silence) = cause::<NoResponse>(error) else {
         return Reason::StorageError

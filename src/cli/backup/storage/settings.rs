@@ -19,6 +19,7 @@ const ROLE: &str = "AWS_ROLE_ARN";
 const AGENT_URL: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
 const AGENT_TOKEN_FILE: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
 const ALLOW_HTTP: &str = "AWS_ALLOW_HTTP";
+const CHECKSUMS: &str = "AWS_REQUEST_CHECKSUM_CALCULATION";
 /// A request is not repeated after this time.
 const RETRY_FOR: Duration = Duration::from_secs(18);
 
@@ -115,6 +116,20 @@ fn connector() -> Result<Connector, Failure> {
     Ok(Connector(tls_config(&authorities)))
 }
 
+/// A bucket with Object Lock requires a checksum with every write, but some S3-compatible servers refuse that header.
+fn sends_checksums(endpoint: Option<&str>, setting: Option<&str>) -> Result<bool, Failure> {
+    let is_amazon = |host: &str| [".amazonaws.com", ".amazonaws.com.cn"].iter().any(|it| host.ends_with(it));
+    match setting.map(str::to_ascii_lowercase).as_deref() {
+        None => {
+            Ok(endpoint
+                .is_none_or(|url| url.parse::<Uri>().is_ok_and(|uri| uri.host().is_some_and(is_amazon))))
+        }
+        Some("when_supported") => Ok(true),
+        Some("when_required") => Ok(false),
+        Some(_) => Err(invalid(CHECKSUMS, "when_supported or when_required")),
+    }
+}
+
 pub(super) fn builder() -> Result<AmazonS3Builder, Failure> {
     let allows_http = variable(ALLOW_HTTP).map_or(Ok(false), |value| value.parse());
     let allows_http = allows_http.map_err(|_| invalid(ALLOW_HTTP, "true or false"))?;
@@ -124,8 +139,11 @@ pub(super) fn builder() -> Result<AmazonS3Builder, Failure> {
         let is_valid = value.chars().all(|it| it.is_ascii_alphanumeric() || it == '-' || it == '_');
         if is_valid { Ok(value) } else { Err(invalid(name, "a region such as eu-west-1")) }
     });
+    let endpoint = endpoint.transpose()?;
+    let has_checksums = sends_checksums(endpoint.as_deref(), variable(CHECKSUMS).as_deref())?;
     let settings = [
-        (Key::Endpoint, endpoint.transpose()?),
+        (Key::Checksum, has_checksums.then(|| "sha256".to_owned())),
+        (Key::Endpoint, endpoint),
         (Key::Region, region.transpose()?),
         (Key::Client(ClientConfigKey::AllowHttp), Some(allows_http.to_string())),
     ];
@@ -139,4 +157,18 @@ pub(super) fn builder() -> Result<AmazonS3Builder, Failure> {
         .with_http_connector(connector()?);
     let set = settings.into_iter().chain(credentials()?).filter_map(|(key, value)| Some((key, value?)));
     Ok(set.fold(builder, |builder, (key, value)| builder.with_config(key, value)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_amazon_gets_checksums_by_default() {
+        let endpoints =
+            [None, Some("https://s3.cn-north-1.amazonaws.com.cn"), Some("https://storage.example:9000")];
+        assert_eq!(endpoints.map(|it| sends_checksums(it, None).unwrap()), [true, true, false]);
+        assert!(!sends_checksums(None, Some("WHEN_REQUIRED")).unwrap());
+        assert!(sends_checksums(None, Some("yes")).is_err());
+    }
 }
