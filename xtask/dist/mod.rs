@@ -13,7 +13,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::image::{AUTHORITIES, BROKER, BUILDER, CERTIFICATES, OPERATOR, PRODUCTION, Program};
+use crate::image::{AUTHORITIES, BROKER, BUILDER, CERTIFICATES, OPERATOR, PRODUCTION, Program, RESOLVER};
 use crate::machine::{self, MachineError, Need, io, need, output, works};
 use crates::Graph;
 
@@ -72,7 +72,9 @@ pub fn run() -> Result<(), DistError> {
     let root = machine::root();
     let logs = machine::logs(&root)?;
     // These checks come first, because compiling takes minutes.
-    [&DEBIAN, &HELM, &STRIP, &BUILDER, &CERTIFICATES].into_iter().try_for_each(|tool| need(tool, &logs))?;
+    [&RESOLVER, &DEBIAN, &HELM, &STRIP, &BUILDER, &CERTIFICATES]
+        .into_iter()
+        .try_for_each(|tool| need(tool, &logs))?;
     let release = Release { staging: root.join("target/dist-staging"), output: directory(&root), root, logs };
     recreate(&release.staging)?;
     recreate(&release.output)?;

@@ -54,6 +54,12 @@ pub const CERTIFICATES: Need = Need {
     packages: &["ca-certificates"],
     is_there: || Path::new(AUTHORITIES).exists(),
 };
+/// Before 2.34, a static program needs the shared libraries of glibc to resolve a name, and the images have none.
+pub const RESOLVER: Need = Need {
+    name: "glibc 2.34 or later, without which a static program cannot resolve names (`docker build -f docker/Dockerfile .` needs none),",
+    packages: &[],
+    is_there: || says("getconf", &["GNU_LIBC_VERSION"]).is_none_or(|version| has_static_resolver(&version)),
+};
 /// The path of the CA bundle, on this machine and in the images.
 pub const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
@@ -74,6 +80,11 @@ pub struct Arguments {
     profile: String,
 }
 
+/// Takes a version such as `glibc 2.36`.
+fn has_static_resolver(version: &str) -> bool {
+    version.trim().split([' ', '.']).filter_map(|part| part.parse::<u32>().ok()).ge([2, 34])
+}
+
 /// Build both.
 ///
 /// # Errors
@@ -81,6 +92,7 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> Result<(), MachineError> {
     let root = machine::root();
     let logs = machine::logs(&root)?;
+    need(&RESOLVER, &logs)?;
     for program in [&BROKER, &OPERATOR] {
         program.compile(&root, &arguments.profile)?;
         let address = arguments
@@ -204,4 +216,15 @@ impl Program {
 fn shared_libraries(binary: &Path) -> Vec<String> {
     let report = says("ldd", &[&binary.to_string_lossy()]).unwrap_or_default();
     report.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_old_glibc_is_refused() {
+        assert_eq!(
+            ["glibc 2.9", "glibc 2.31\n", "glibc 2.34\n", "glibc 3.0"].map(super::has_static_resolver),
+            [false, false, true, true]
+        );
+    }
 }
