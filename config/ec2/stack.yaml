@@ -492,7 +492,7 @@ Resources:
   # The backups. Deleting the stack keeps them.
   BackupBucket:
     Type: AWS::S3::Bucket
-    DeletionPolicy: Retain
+    DeletionPolicy: RetainExceptOnCreate
     UpdateReplacePolicy: Retain
     Properties:
       BucketEncryption:
@@ -503,12 +503,12 @@ Resources:
       VersioningConfiguration: {Status: Enabled}
       LifecycleConfiguration:
         Rules:
-          # A backup that is killed cannot abort its upload, and S3 charges for the parts.
+          # Backups use no multipart uploads, but tools that copy them do, and S3 charges for abandoned parts.
           - {Status: Enabled, AbortIncompleteMultipartUpload: {DaysAfterInitiation: 2}}
           - {Status: Enabled, NoncurrentVersionExpiration: {NoncurrentDays: 14}, ExpiredObjectDeleteMarker: true}
   BackupBucketPolicy:
     Type: AWS::S3::BucketPolicy
-    DeletionPolicy: Retain
+    DeletionPolicy: RetainExceptOnCreate
     UpdateReplacePolicy: Retain
     Properties:
       Bucket: !Ref BackupBucket

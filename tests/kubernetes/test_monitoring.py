@@ -186,4 +186,5 @@ def test_values_select_the_monitoring_objects(installation, values, kinds):
     versions = [f"--api-versions=monitoring.coreos.com/v1/{kind}" for kind in ("PodMonitor", "PrometheusRule")]
     text = installation.helm("template", "fairlead", CHART, *IMAGES, "--kube-version=1.34.0", *versions, "--set", values)
     assert set(re.findall(r"^kind: (PodMonitor|PrometheusRule|ConfigMap)$", text, re.MULTILINE)) == kinds
-    assert ("runbook_url: docs/operating/alerts.md#fairleadbrokerdown" in text) == ("PrometheusRule" in kinds)
+    assert "runbook_url" not in text
+    assert ("runbook: docs/operating/alerts.md#fairleadbrokerdown" in text) == ("PrometheusRule" in kinds)

@@ -28,8 +28,9 @@ spec:
 {{- range $group := $alerts.groups }}
 {{- range $rule := $group.rules }}
 {{- /* Grafana and most notification templates look for the link in `runbook_url`. */}}
-{{- $link := splitList "#" $rule.annotations.runbook }}
-{{- $_ := set $rule.annotations "runbook_url" (printf "%s#%s" ($.Values.monitoring.runbookUrl | default (first $link)) (last $link)) }}
+{{- with $.Values.monitoring.runbookUrl }}
+{{- $_ := set $rule.annotations "runbook_url" (printf "%s#%s" . (last (splitList "#" $rule.annotations.runbook))) }}
+{{- end }}
 {{- end }}
 {{- end }}
 ---
