@@ -178,7 +178,7 @@ async fn flow(target: &Target, settings: &Settings) -> Result<f64, Error> {
         tokio::time::sleep(settings.warm_up).await;
         let before: u64 = lane.received().sum();
         let began = Instant::now();
-        tokio::time::sleep(settings.duration).await;
+        crate::period::pass(settings.duration, || lane.received().sum::<u64>() > before).await;
         (lane.received().sum::<u64>() - before) as f64 / began.elapsed().as_secs_f64()
     };
     let rate = tokio::select! {
