@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 /// The argument of a queue that was created because a sender used a name without saying what kind of node it means.
 const CREATED_BY_SENDER: &str = "created-by-sender";
+/// The argument that names the topic for which a queue was created. Other links may attach before it is bound.
+const CREATED_FOR_TOPIC: &str = "created-for-topic";
 
 /// Where the messages for an address are published.
 #[derive(Debug, PartialEq, Eq)]
@@ -73,7 +75,7 @@ impl Resolver {
                 Route::to_queue(name)
             }
             Address::ExistingQueue(name) => return Err(Refusal::NotFound(Resource::Queue, name).into()),
-            Address::Queue(name) => self.create_queue(&name, false).await?,
+            Address::Queue(name) => self.create_queue(&name, None).await?,
             Address::Exchange(exchange, key) => match self.exchange_kind(&exchange).await? {
                 None if !exchange.is_empty() => {
                     return Err(Refusal::NotFound(Resource::Exchange, exchange).into());
@@ -107,7 +109,9 @@ impl Resolver {
                     format_args!("unknown address '{name}'; expected the prefix {expected}"),
                 ))
             }
-            Hint::None | Hint::Queue => self.create_queue(name, is_guess).await,
+            Hint::None | Hint::Queue => {
+                self.create_queue(name, is_guess.then_some((CREATED_BY_SENDER, Value::Boolean(true)))).await
+            }
         }
     }
 
@@ -132,18 +136,37 @@ impl Resolver {
         }
     }
 
-    /// Resolves Artemis's `TOPIC::QUEUE`.
+    /// Resolves Artemis's `TOPIC::QUEUE`. In Artemis, a queue that is used directly belongs to an address of its own name.
     async fn resolve_qualified(&self, topic: &str, queue: &str) -> Result<Route, Fault> {
+        let binding = self.binding(&self.topic(topic).await?, queue).await?;
         if !self.has_queue(queue).await? {
-            let binding = self.binding(&self.topic(topic).await?, queue).await?;
-            self.create_queue(queue, false).await?;
+            self.create_queue(queue, Some((CREATED_FOR_TOPIC, Value::Text(topic.to_owned())))).await?;
             if let Err(refusal) = self.bind(&binding, Some(topic)).await {
                 // The binding's error is the one that the client needs.
                 let _ = self.delete_unused(queue).await;
                 return Err(refusal.into());
             }
+        } else if topic != queue && !self.belongs_to(queue, topic, &binding).await? {
+            return Err(Fault::new(
+                amqp_error::NOT_FOUND,
+                format_args!(
+                    "queue '{queue}' is not bound to '{topic}'; bind it, or use the address 'queue://{queue}'"
+                ),
+            ));
         }
         Ok(Route::to_queue(queue.to_owned()))
+    }
+
+    async fn belongs_to(&self, queue: &str, topic: &str, binding: &Binding) -> Result<bool, Refusal> {
+        // If the topic is a whole exchange, a binding with any key will do.
+        let key = Some(&*binding.key).filter(|_| binding.source != topic);
+        let names_topic = |it: &Argument| it.name == CREATED_FOR_TOPIC && it.value.as_text() == Some(topic);
+        Ok(self.is_bound(&binding.source, queue, key).await?
+            || self.is_bound(TOPICS, queue, Some(topic)).await?
+            || self
+                .describe_queue(queue)
+                .await?
+                .is_some_and(|it| it.settings.arguments.iter().any(names_topic)))
     }
 
     async fn topic(&self, name: &str) -> Result<Route, Fault> {
@@ -204,14 +227,16 @@ impl Resolver {
         Ok(matches!(self.engine.ask(request).await?, Reply::BindingFound(found) if found.queue))
     }
 
-    async fn create_queue(&self, name: &str, is_guess: bool) -> Result<Route, Fault> {
+    async fn create_queue(&self, name: &str, mark: Option<(&str, Value)>) -> Result<Route, Fault> {
         let name = checked_name(name)?;
         if !self.creates_queues || name.is_empty() || name.starts_with(RESERVED_PREFIX) {
             return Err(Refusal::NotFound(Resource::Queue, name).into());
         }
-        let mark =
-            || Argument { name: CREATED_BY_SENDER.to_owned(), value: Value::Boolean(true), compared: false };
-        let arguments = Vec::from_iter(is_guess.then(mark));
+        let arguments = Vec::from_iter(mark.map(|(name, value)| Argument {
+            name: name.to_owned(),
+            value,
+            compared: false,
+        }));
         let settings = Box::new(QueueSettings { durable: true, arguments, ..QueueSettings::default() });
         self.engine.ask(Request::EnsureQueue { name: name.clone(), settings }).await?;
         Ok(Route::to_queue(name))

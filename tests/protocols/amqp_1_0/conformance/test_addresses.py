@@ -26,13 +26,13 @@ def send(request, peer):
     return send
 
 
-@pytest.mark.parametrize("form", [*EXISTING_QUEUE, *ANY_QUEUE, "topic::{}"])
+@pytest.mark.parametrize("form", [*EXISTING_QUEUE, *ANY_QUEUE, "{0}::{0}"])
 def test_a_queue_is_a_target(peer, send, queue, name, form):
     send(form.format(name))
     assert peer.take(queue) == ["hello"]
 
 
-@pytest.mark.parametrize("form", [*EXISTING_QUEUE, *ANY_QUEUE, "topic::{}"])
+@pytest.mark.parametrize("form", [*EXISTING_QUEUE, *ANY_QUEUE, "{0}::{0}"])
 def test_a_queue_is_a_source_whatever_its_arguments(peer, declare, name, form):
     peer.publish(declare(name, max_length=5), "hello")
     receiver = peer.receiver(form.format(name))
@@ -137,6 +137,14 @@ def test_a_qualified_source_creates_a_queue_that_is_bound_to_the_topic(peer, nam
     peer.receiver(f"{name}.news::{name}").close()
     peer.publish(f"topic://{name}.news", "hello")
     assert peer.take(f"/queues/{name}") == ["hello"]
+
+
+@pytest.mark.parametrize("role", ROLES)
+def test_a_qualified_name_does_not_reach_the_queue_of_another_topic(peer, name, role):
+    peer.publish(f"queue://{name}-a::{name}", "for a")
+    with refused("amqp:not-found"):
+        getattr(peer, role)(f"queue://{name}-b::{name}")
+    assert peer.take(f"queue://{name}-a::{name}") == ["for a"]
 
 
 def test_a_queue_with_the_whole_qualified_name_wins(peer, declare, queue, name):
