@@ -76,6 +76,7 @@ impl World {
             connection: engine.id(),
             transport: Transport::plain(true),
             uses_sasl: true,
+            is_websocket: false,
             needs_plain: false,
             nonce: 7,
             next_token,

@@ -20,6 +20,8 @@ pub struct ConnectionConfig {
     pub mechanisms: Vec<SaslMechanism>,
     /// Whether other machines may send passwords without TLS.
     pub allow_plain: bool,
+    /// Whether local programs may use ANONYMOUS in place of the built-in user and its password.
+    pub implies_guest: bool,
     /// Whether the `user-id` of a message must be the connection's user.
     pub check_user_id: bool,
     /// Whether an address creates the queue that it names.
@@ -58,6 +60,7 @@ impl ConnectionConfig {
             identity: Arc::default(),
             mechanisms: vec![SaslMechanism::Plain],
             allow_plain: false,
+            implies_guest: false,
             check_user_id: true,
             create_queues: true,
             max_sessions: 2047,
@@ -88,6 +91,8 @@ pub struct Peer {
     pub transport: Transport,
     /// Whether the client's protocol header was that of SASL.
     pub uses_sasl: bool,
+    /// Whether the client may be a web page.
+    pub is_websocket: bool,
     /// Whether some valid credentials work only with PLAIN.
     pub needs_plain: bool,
     /// An unpredictable number for SCRAM.

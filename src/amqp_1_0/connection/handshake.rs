@@ -55,7 +55,12 @@ pub(super) struct Handshake {
 impl Handshake {
     pub(super) fn start(cx: &mut Context) -> Handshake {
         let profile = Profile::Amqp10 { nonce: cx.peer.nonce, needs_plain: cx.peer.needs_plain };
-        let sasl = Sasl::new(profile, &cx.config.mechanisms, &cx.peer.transport, cx.config.allow_plain);
+        let mut sasl = Sasl::new(profile, &cx.config.mechanisms, &cx.peer.transport, cx.config.allow_plain);
+        // RabbitMQ's clients choose ANONYMOUS when they have no user name.
+        if cx.config.implies_guest && cx.peer.transport.loopback && cx.peer.uses_sasl && !cx.peer.is_websocket
+        {
+            sasl.offer_guest();
+        }
         let mut handshake =
             Handshake { sasl, awaiting: Awaiting::SaslFrame, idle_timeout: Duration::ZERO, conclusion: None };
         if cx.peer.uses_sasl {

@@ -68,6 +68,8 @@ pub struct Authentication {
     pub required: bool,
     /// The offered mechanisms, best first; at least one.
     pub mechanisms: Vec<Mechanism>,
+    /// Whether a file lists the mechanisms.
+    pub mechanisms_given: bool,
     /// Whether passwords may be sent over the network without TLS.
     pub plain_without_tls: bool,
     /// Whether `guest` may log in from another machine.
@@ -79,6 +81,7 @@ impl Authentication {
         let authentication = Authentication {
             required: section.required("required", boolean),
             mechanisms: section.values("mechanisms", choice(&MECHANISMS)),
+            mechanisms_given: *section.place_of("mechanisms") != super::Place::BuiltIn,
             plain_without_tls: section.required("plain_without_tls", boolean),
             guest_from_anywhere: section.required("guest_from_anywhere", boolean),
         };

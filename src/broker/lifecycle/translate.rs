@@ -179,6 +179,7 @@ pub fn amqp_1_0(config: &Config, bridges: &Bridges, node: String) -> of_1_0::Con
         identity,
         mechanisms,
         allow_plain,
+        implies_guest: !config.users_given && !config.authentication.mechanisms_given,
         check_user_id,
         create_queues: config.create_queues,
         max_sessions: limits.channels_per_connection,

@@ -328,7 +328,12 @@ impl Service {
         let (connection, now, &Transport { loopback, encrypted, .. }) =
             (engine.id(), self.broker.clock().now(), transport);
         Ok(if let Sniffed::Amqp10 { uses_sasl } = *sniffed {
-            self.drive(self.adapter_1_0(transport, uses_sasl, &engine)?, SharedSessions, stream, engine)
+            self.drive(
+                self.adapter_1_0(transport, uses_sasl, &stream, &engine)?,
+                SharedSessions,
+                stream,
+                engine,
+            )
         } else if *sniffed == Sniffed::Amqp010 {
             let peer = of_0_10::Peer { connection, loopback, encrypted, nonce: nonce()? };
             let mut config = self.amqp_0_10.load_full();
@@ -349,6 +354,7 @@ impl Service {
         &self,
         transport: &Transport,
         uses_sasl: bool,
+        socket: &Socket,
         engine: &Connection,
     ) -> io::Result<of_1_0::Connection> {
         let mut names = Names::new(self.name_key, engine.id());
@@ -356,6 +362,7 @@ impl Service {
             connection: engine.id(),
             transport: transport.clone(),
             uses_sasl,
+            is_websocket: socket.is_websocket(),
             needs_plain: self.broker.needs_plain_logins(),
             nonce: nonce()?,
             next_token: Box::new(move || names.next("")),

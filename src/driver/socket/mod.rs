@@ -27,6 +27,12 @@ impl From<Stream> for Socket {
 }
 
 impl Socket {
+    /// Whether the client uses a WebSocket, and may therefore be a web page.
+    #[must_use]
+    pub fn is_websocket(&self) -> bool {
+        self.websocket.is_some()
+    }
+
     /// Wraps a stream whose WebSocket handshake is complete.
     #[must_use]
     pub fn websocket(stream: Stream) -> Socket {

@@ -146,6 +146,7 @@ enum Awaiting {
 pub struct Sasl {
     profile: Profile,
     offered: Vec<SaslMechanism>,
+    implies_guest: bool,
     awaiting: Awaiting,
 }
 
@@ -175,7 +176,16 @@ impl Sasl {
             }
             SaslMechanism::External => transport.certificate_user.is_some(),
         });
-        Sasl { profile, offered: offered.collect(), awaiting: Awaiting::Mechanism }
+        Sasl { profile, offered: offered.collect(), implies_guest: false, awaiting: Awaiting::Mechanism }
+    }
+
+    /// Offers ANONYMOUS as a short form of PLAIN with `guest` and `guest`. The engine checks those credentials as usual,
+    /// so this grants nothing that the client could not get otherwise.
+    pub fn offer_guest(&mut self) {
+        if self.offered.contains(&SaslMechanism::Plain) && !self.offered.contains(&SaslMechanism::Anonymous) {
+            self.offered.push(SaslMechanism::Anonymous);
+            self.implies_guest = true;
+        }
     }
 
     /// The names of the mechanisms that the client may choose, best first. There may be none.
@@ -279,6 +289,9 @@ impl Sasl {
         match mechanism {
             SaslMechanism::Plain => authenticate(Mechanism::Plain, plain(response)?),
             SaslMechanism::AmqPlain => authenticate(Mechanism::Plain, amqplain?(response)?),
+            SaslMechanism::Anonymous if self.implies_guest => {
+                authenticate(Mechanism::Plain, ("guest", b"guest"))
+            }
             SaslMechanism::Anonymous => authenticate(Mechanism::Anonymous, ("anonymous", &[])),
             // Client libraries send all kinds of responses. Only the certificate counts.
             SaslMechanism::External => authenticate(Mechanism::External, ("", &[])),

@@ -5,6 +5,7 @@ import hashlib
 import hmac
 import subprocess
 from pathlib import Path
+from socket import create_connection
 
 import pytest
 from proton import SSLDomain, symbol
@@ -12,7 +13,7 @@ from proton import SSLDomain, symbol
 from operations.security.broker import PASSWORD
 from operations.security.issuers import from_now
 from protocols.amqp_1_0.administration.checks import UNAUTHORIZED, assert_works, ending, refusal
-from protocols.amqp_1_0.administration.wire import AMQP_HEADER, CHALLENGE, INIT, OUTCOME, RESPONSE, SASL_HEADER, Sasl, read
+from protocols.amqp_1_0.administration.wire import AMQP_HEADER, CHALLENGE, INIT, OUTCOME, RESPONSE, SASL_HEADER, Sasl, WebSocket, read
 from protocols.amqp_1_0.peer import Management
 from support import java, provided
 from support.waiting import TIMEOUT, until
@@ -53,6 +54,16 @@ def test_sasl_may_be_skipped_only_where_anonymous_is_offered(secured, start, log
     node = start(authentication={"required": False})
     for mechanisms in (None, "ANONYMOUS", "PLAIN"):
         assert_works(log_in(node.port, "anybody", mechanisms=mechanisms))
+
+
+def test_anonymous_stands_for_the_default_login_of_a_default_broker(make_node, secured, log_in):
+    node, chosen = make_node().start(), make_node("authentication: {mechanisms: [PLAIN]}").start()
+    assert_works(log_in(node.port, mechanisms="ANONYMOUS"))
+    page = WebSocket(create_connection(("127.0.0.1", int(node.http.rsplit(":", 1)[1])), TIMEOUT))
+    for stream in [page, secured.socket(), create_connection(("127.0.0.1", chosen.port), TIMEOUT)]:
+        assert "ANONYMOUS" not in Sasl(stream).offered
+    node.put("/api/users/guest", {"password": "changed"})
+    assert refusal(log_in, node.port, mechanisms="ANONYMOUS") == ("transport", UNAUTHORIZED)
 
 
 def scram(node, bits, password):
