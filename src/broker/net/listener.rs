@@ -1,12 +1,18 @@
 //! Opens listening sockets. One socket accepts both IPv4 and IPv6 where the machine has both.
 
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 use tokio::net::TcpListener;
 
 /// The number of connections that may wait to be accepted.
 const BACKLOG: i32 = 4096;
+/// Load balancers forget a connection after a few idle minutes, and Linux's first probe would come after two hours.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(60))
+    .with_interval(Duration::from_secs(15))
+    .with_retries(8);
 
 /// Listens on `address`; port 0 picks a free one. The IPv6 wildcard address also accepts IPv4 clients. On a
 /// machine without IPv6, the IPv4 wildcard takes its place.
@@ -39,7 +45,7 @@ fn open(address: SocketAddr) -> io::Result<TcpListener> {
     socket.set_tcp_nodelay(true)?;
     // With keep-alive, a client whose machine has vanished does not keep its exclusive queues for ever, even
     // if it wants no heartbeats.
-    socket.set_keepalive(true)?;
+    socket.set_tcp_keepalive(&KEEPALIVE)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
@@ -61,6 +67,7 @@ mod tests {
         client.unwrap();
         let accepted = accepted.unwrap().0;
         assert!(accepted.nodelay().unwrap() && SockRef::from(&accepted).keepalive().unwrap());
+        assert_eq!(SockRef::from(&accepted).tcp_keepalive_time().unwrap(), Duration::from_secs(60));
     }
 
     #[tokio::test]
