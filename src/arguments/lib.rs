@@ -26,6 +26,11 @@ pub const OVERFLOWS: [(&str, Overflow); 3] = [
     ("reject-publish-dlx", Overflow::RejectDeadLetter),
 ];
 
+/// The policy key that says whether a queue's discarded messages are a problem.
+pub const DISCARDS: &str = "discards";
+/// The value of [`DISCARDS`] for a queue that is meant to discard messages.
+pub const DISCARDS_EXPECTED: &str = "expected";
+
 /// An argument of `queue.declare`.
 #[derive(Debug)]
 pub struct QueueArgument {
@@ -68,7 +73,7 @@ impl QueueArgument {
 }
 
 /// Every argument whose meaning the broker knows.
-pub static QUEUE_ARGUMENTS: [QueueArgument; 25] = [
+pub static QUEUE_ARGUMENTS: [QueueArgument; 26] = [
     QueueArgument::new(
         "x-queue-type",
         None,
@@ -204,6 +209,15 @@ pub static QUEUE_ARGUMENTS: [QueueArgument; 25] = [
         delay::LIMIT_COUNTS,
         Values::Word(&delay::LIMIT_COUNTS_VALUES, |_, _| {}),
     ),
+    // Only the findings of the management API read this.
+    QueueArgument {
+        compared: false,
+        ..QueueArgument::new(
+            "x-discards",
+            Some(DISCARDS),
+            Values::Word(&["reported", DISCARDS_EXPECTED], |_, _| {}),
+        )
+    },
     // Every queue keeps long backlogs on disk, so that the mode means nothing.
     QueueArgument::new("x-queue-mode", None, Values::Word(&["default", "lazy"], |_, _| {})),
 ];
@@ -245,7 +259,8 @@ pub fn is_in_force(argument: &Argument, settings: &QueueSettings) -> bool {
 /// Whether a policy keeps this key as it was given, because no stored field of its limits holds it.
 #[must_use]
 pub fn is_kept_as_given(policy_key: &str) -> bool {
-    [DEAD_LETTER_STRATEGY, REQUEUE_POSITION].contains(&policy_key) || delay::DELAY_KEYS.contains(&policy_key)
+    [DEAD_LETTER_STRATEGY, REQUEUE_POSITION, DISCARDS].contains(&policy_key)
+        || delay::DELAY_KEYS.contains(&policy_key)
 }
 
 /// The argument of that name, if the broker knows its meaning.

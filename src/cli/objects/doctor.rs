@@ -11,10 +11,12 @@ pub(super) fn run(call: &Call<'_>, filter: &Filter) -> Result<String, CtlError> 
         .vhost
         .as_deref()
         .map_or_else(|| "findings".to_owned(), |vhost| format!("findings/{}", segment(vhost)));
+    // This comes first, so that a round between the two requests cannot make an early, empty list look final.
+    let overview = call.api.get("overview?columns=findings_pending_seconds")?;
     let answer = call.api.get(&path)?;
     let findings = rows_of(&answer);
     if findings.is_empty() {
-        return Ok(call.done(&answer, "No problems found."));
+        return Ok(call.done(&answer, &without_findings(&overview)));
     }
     let output = if call.json {
         format!("{answer:#}\n")
@@ -24,12 +26,22 @@ pub(super) fn run(call: &Call<'_>, filter: &Filter) -> Result<String, CtlError> 
     Err(CtlError::Unmet { output, reason: format!("problems found: {}", findings.len()) })
 }
 
+/// What an empty list of findings means.
+pub(super) fn without_findings(overview: &Value) -> String {
+    match overview["findings_pending_seconds"].as_u64() {
+        None | Some(0) => "No problems found.".to_owned(),
+        Some(seconds) => format!(
+            "Not known yet: the broker has just started, and needs {seconds} s more to judge its queues."
+        ),
+    }
+}
+
 /// A name with a line break in it must not look like another finding.
-fn text(value: &Value) -> String {
+pub(super) fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().replace(|it: char| it.is_control() || is_invisible(it), "?")
 }
 
-fn describe_object(object: &Value) -> String {
+pub(super) fn describe_object(object: &Value) -> String {
     let place = if object["vhost"].is_string() {
         format!(" in virtual host '{}'", text(&object["vhost"]))
     } else {

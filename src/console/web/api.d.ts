@@ -127,13 +127,15 @@ export interface Browse {
   body_contains?: string;
   count?: number;
   died_in?: string;
+  due_after?: number;
+  due_before?: number;
   encoding?: "auto" | "base64";
   ids?: string[];
   paged?: boolean;
   reason?: "expired" | "rejected" | "maxlen" | "delivery_limit";
   routing_key?: string;
   selector?: string;
-  state?: "ready" | "unacknowledged";
+  state?: "ready" | "unacknowledged" | "delayed";
   truncate?: number;
   typed?: boolean;
   until?: string;
@@ -191,6 +193,7 @@ export interface Cluster {
   cluster_format: number;
   commit_times: CommitTimes;
   committed: number;
+  cut_links: string[];
   cut_off: boolean;
   format: number;
   format_waits_for: string[];
@@ -341,11 +344,14 @@ export interface Discard {
   body_contains?: string;
   count?: number;
   died_in?: string;
+  due_after?: number;
+  due_before?: number;
   ids?: string[];
   paged?: boolean;
   reason?: "expired" | "rejected" | "maxlen" | "delivery_limit";
   routing_key?: string;
   selector?: string;
+  state?: "ready" | "unacknowledged" | "delayed";
   until?: string;
 }
 
@@ -369,6 +375,7 @@ export interface Discards {
 }
 
 export interface Download {
+  delayed?: boolean;
   id: string;
   offset?: number;
 }
@@ -548,7 +555,7 @@ export interface File {
 
 export interface Finding {
   action: string;
-  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "falling_behind" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "limit_drops" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
+  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "limit_drops" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
   evidence: Record<string, number>;
   object: FindingObject;
   related: FindingObject[];
@@ -709,7 +716,9 @@ export interface MemoryUsage {
 }
 
 export interface Message {
+  due_at?: number;
   exchange: string;
+  failures?: number;
   id?: string;
   message_count: number;
   payload: string;
@@ -721,6 +730,7 @@ export interface Message {
 }
 
 export interface MessagePage {
+  delayed?: number;
   items: Message[];
   next: string | null;
   scanned: number;
@@ -788,12 +798,15 @@ export interface Move {
   count?: number;
   destination: string;
   died_in?: string;
+  due_after?: number;
+  due_before?: number;
   ids?: string[];
   keep_routing_key?: boolean;
   paged?: boolean;
   reason?: "expired" | "rejected" | "maxlen" | "delivery_limit";
   routing_key?: string;
   selector?: string;
+  state?: "ready" | "unacknowledged" | "delayed";
   until?: string;
 }
 
@@ -950,6 +963,7 @@ export interface Overview {
   erlang_full_version: string;
   erlang_version: string;
   exchange_types: ExchangeType[];
+  findings_pending_seconds: number;
   listeners: Listener[];
   management_version: string;
   mem_alarm: boolean;
@@ -1037,6 +1051,7 @@ export interface PolicyDefinition {
   "delayed-retry-type"?: string;
   "delivery-limit"?: number;
   "delivery-limit-counts"?: string;
+  discards?: string;
   expires?: number;
   "max-delayed"?: number;
   "max-length"?: number;
@@ -1186,7 +1201,7 @@ export interface QueueFilter {
 }
 
 export interface QueueFinding {
-  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "falling_behind" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "limit_drops" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
+  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "limit_drops" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
   severity: "critical" | "warning";
   summary: string;
 }
@@ -1281,12 +1296,15 @@ export interface Retry {
   body_contains?: string;
   count?: number;
   died_in?: string;
+  due_after?: number;
+  due_before?: number;
   ids?: string[];
   keep_routing_key?: boolean;
   paged?: boolean;
   reason?: "expired" | "rejected" | "maxlen" | "delivery_limit";
   routing_key?: string;
   selector?: string;
+  state?: "ready" | "unacknowledged" | "delayed";
   until?: string;
 }
 
@@ -1419,10 +1437,13 @@ export interface Summarise {
   after?: string;
   body_contains?: string;
   died_in?: string;
+  due_after?: number;
+  due_before?: number;
   ids?: string[];
   reason?: "expired" | "rejected" | "maxlen" | "delivery_limit";
   routing_key?: string;
   selector?: string;
+  state?: "ready" | "unacknowledged" | "delayed";
   until?: string;
 }
 

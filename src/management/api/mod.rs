@@ -118,6 +118,7 @@ fn build_overview(
         rabbitmq_version: RABBITMQ_VERSION,
         management_version: RABBITMQ_VERSION,
         node: state.options.node.clone(),
+        findings_pending_seconds: state.findings.current().pending_seconds,
         listeners: nodes::listeners(state),
         contexts: Vec::new(),
         cluster_name: cluster_name(state),

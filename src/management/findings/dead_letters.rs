@@ -1,6 +1,8 @@
 //! Follows the dead-letter routes of a virtual host, to tell the purpose of its queues and to find routes that lead nowhere.
 
 use super::queues::Purpose;
+use fairlead_arguments::{DISCARDS, DISCARDS_EXPECTED};
+use fairlead_kernel::Value;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::settings::{ExchangeKind, Limits};
 use fairlead_kernel::topology::{QueueRecord, Topology};
@@ -18,6 +20,8 @@ pub(super) struct DeadLetterRoutes<'a> {
     graves: HashSet<&'a str>,
     /// Whether each route leads to waiting queues only.
     is_retry: HashMap<Route<'a>, bool>,
+    /// The value of the key `discards`, by the name of the policy.
+    discards: HashMap<&'a str, &'a Value>,
 }
 
 fn route_of<'a>(topology: &Topology, limits: &'a Limits) -> Option<Route<'a>> {
@@ -67,7 +71,11 @@ impl<'a> DeadLetterRoutes<'a> {
                 !targets.is_empty() && targets.iter().all(|it| waiting.contains(it)),
             );
         }
-        DeadLetterRoutes { topology, waiting, graves, is_retry }
+        let discards = topology.policies().iter().filter_map(|policy| {
+            let (_, value) = policy.other_keys.iter().find(|(key, _)| key == DISCARDS)?;
+            Some((policy.name.as_str(), value))
+        });
+        DeadLetterRoutes { topology, waiting, graves, is_retry, discards: discards.collect() }
     }
 
     pub(super) fn purpose(&self, queue: &'a QueueRecord) -> Purpose {
@@ -77,7 +85,16 @@ impl<'a> DeadLetterRoutes<'a> {
             needs_no_consumers: is_waiting || self.graves.contains(&**queue.name()),
             is_part_of_retry: is_waiting
                 || route.is_some_and(|route| self.is_retry.get(&route) == Some(&true)),
+            has_dead_letter_exchange: route.is_some(),
+            expects_discards: self.discards_setting(queue) == Some(DISCARDS_EXPECTED.as_bytes()),
         }
+    }
+
+    /// The queue's argument takes precedence over its policy.
+    fn discards_setting(&self, queue: &'a QueueRecord) -> Option<&'a [u8]> {
+        let argument =
+            queue.settings().arguments.iter().find(|it| it.name.strip_prefix("x-") == Some(DISCARDS));
+        argument.map(|it| &it.value).or_else(|| self.discards.get(queue.policy()?).copied())?.as_bytes()
     }
 
     /// Why the dead letters of a queue would reach no queue.

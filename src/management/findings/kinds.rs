@@ -22,11 +22,13 @@ pub(crate) enum Code {
     NoConsumers,
     ConsumersStalled,
     ConsumerStuck,
+    NotAcknowledging,
     FallingBehind,
     Redeliveries,
     BridgeStopped,
     LimitRefuses,
     LimitDrops,
+    Discards,
     Unroutable,
     DeadLetterExchange,
     DeadLetters,
@@ -69,14 +71,14 @@ impl Code {
     pub(super) fn timing(self) -> Timing {
         match self {
             Code::MessagesUnreadable | Code::DeadLettersLost => Timing::Event(HOUR),
-            Code::LimitRefuses | Code::LimitDrops | Code::Unroutable | Code::DeadLetters => {
+            Code::LimitRefuses | Code::LimitDrops | Code::Discards | Code::Unroutable | Code::DeadLetters => {
                 Timing::Event(MINUTE)
             }
-            Code::NoConsumers
-            | Code::ConsumersStalled
-            | Code::FallingBehind
-            | Code::Redeliveries
-            | Code::BridgeStopped => Timing::Lasting(MINUTE),
+            Code::NoConsumers | Code::ConsumersStalled | Code::Redeliveries | Code::BridgeStopped => {
+                Timing::Lasting(MINUTE)
+            }
+            // Its rule covers a minute. The second round rules out a minute that began in the middle of one burst.
+            Code::FallingBehind => Timing::Lasting(1),
             _ => Timing::Lasting(0),
         }
     }
@@ -104,6 +106,12 @@ impl Code {
             }
             Code::ConsumerStuck => {
                 "Check whether the consumer hangs or forgets to acknowledge. Closing its connection requeues the messages."
+            }
+            Code::NotAcknowledging => {
+                "Check whether the consumers fail on every message, or forget to acknowledge."
+            }
+            Code::Discards => {
+                "Give the queue a dead-letter exchange. If this is intended, set `discards` to `expected` in its policy."
             }
             Code::FallingBehind => "Add consumers, raise their prefetch, or slow down the publishers.",
             Code::Redeliveries => {

@@ -3,10 +3,11 @@
 //! A task collects symptoms in rounds, so a request only reads the result, and all clients agree.
 //!
 //! - `scan`: compares all queues and exchanges with the previous round, by the rules of `queues` and `dead_letters`.
+//! - `window`: the last minute of a queue that has work.
 //! - `consumers`: single consumers that are stuck.
 //! - `nodes`: the symptoms of nodes and bridges.
 //! - `tracker`: decides when symptoms become findings, by the timings of `kinds`.
-//! - `published`: the result, indexed by object.
+//! - `published`: the result, as requests read it.
 
 mod consumers;
 mod dead_letters;
@@ -18,6 +19,7 @@ mod scan;
 #[cfg(test)]
 mod tests;
 mod tracker;
+mod window;
 
 pub(crate) use kinds::{Code, Severity};
 pub(crate) use published::{Published, QueueFinding};
@@ -39,7 +41,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
-use tracker::{Object, Tracker};
+use tracker::{Object, Symptom};
 
 /// The shortest time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -62,14 +64,15 @@ impl Findings {
 /// What one round leaves for the next.
 #[derive(Default)]
 struct Rounds {
-    tracker: Tracker,
     losses: nodes::Losses,
     consumers: consumers::FullConsumers,
-    scan: Option<Scan>,
+    scan: Scan,
+    /// The symptoms of the last scan, if another scan would find the same.
+    reusable: Option<Vec<Symptom>>,
     fingerprint: u64,
     quiet_scans: u8,
-    /// The time of the last round, in milliseconds since 1970.
-    last: u64,
+    /// The time of the first round, in milliseconds since 1970.
+    first: Option<u64>,
 }
 
 impl Rounds {
@@ -81,26 +84,36 @@ impl Rounds {
         full: &[ConsumerReport],
     ) {
         let now = state.broker.clock().now().0 / 1_000_000;
-        let seconds = (now.saturating_sub(std::mem::replace(&mut self.last, now)) + 500) / 1000;
-        let is_quiet = std::mem::replace(&mut self.fingerprint, scan::fingerprint(state)) == self.fingerprint;
-        self.quiet_scans = if is_quiet { self.quiet_scans.saturating_add(1) } else { 0 };
-        let scan = match self.scan.take() {
-            Some(scan) if self.quiet_scans > QUIET_SCANS => scan,
-            previous => Scan::new(state, previous.as_ref(), seconds),
-        };
-        let mut symptoms =
-            [nodes::of_this_node(state, &scan), nodes::of_other_nodes(state), scan.symptoms.clone()].concat();
+        let mut symptoms = self.scanned(state, now);
+        symptoms.extend(nodes::of_this_node(state, &self.scan));
+        symptoms.extend(nodes::of_other_nodes(state));
         symptoms.extend(self.losses.symptoms(state).chain(nodes::of_certificates(
             state,
             listeners,
             now / 1000,
         )));
         symptoms.extend(bridges.iter().filter_map(nodes::of_bridge));
-        let full = full.iter().map(|it| (it, scan.acknowledged(&it.vhost, &it.queue)));
-        symptoms.extend(self.consumers.symptoms(now, full));
-        self.tracker.update(now, symptoms);
-        self.scan = Some(scan);
-        state.findings.0.send_replace(Arc::new(Published::new(self.tracker.findings().cloned().collect())));
+        let acknowledged =
+            |it: &ConsumerReport| state.source.queue(&it.vhost, &it.queue).map_or(0, |it| it.acknowledged);
+        symptoms.extend(self.consumers.symptoms(now, full.iter().map(|it| (it, acknowledged(it)))));
+        let tracker = state.findings.current().tracker.next(now, symptoms);
+        let observed = now.saturating_sub(*self.first.get_or_insert(now)) / 1000;
+        let needs_history = tracker.has_undecided() || self.scan.has_work;
+        let pending_seconds =
+            if needs_history { published::NEEDED_HISTORY.saturating_sub(observed) } else { 0 };
+        state.findings.0.send_replace(Arc::new(Published { tracker, pending_seconds }));
+    }
+
+    /// The symptoms of queues and exchanges. An idle broker is not scanned again.
+    fn scanned(&mut self, state: &AppState, now: u64) -> Vec<Symptom> {
+        let is_quiet = std::mem::replace(&mut self.fingerprint, scan::fingerprint(state)) == self.fingerprint;
+        self.quiet_scans = if is_quiet { self.quiet_scans.saturating_add(1) } else { 0 };
+        if let Some(symptoms) = self.reusable.as_ref().filter(|_| is_quiet) {
+            return symptoms.clone();
+        }
+        let symptoms = self.scan.run(state, now);
+        self.reusable = (self.quiet_scans >= QUIET_SCANS && self.scan.is_settled()).then(|| symptoms.clone());
+        symptoms
     }
 }
 
@@ -121,7 +134,7 @@ pub(crate) fn start(state: AppState, listeners: Listeners) {
             }
             let bridges = state.options.bridges.observe().await;
             // An idle cluster is not asked.
-            let is_needed = rounds.scan.as_ref().is_some_and(Scan::has_shared_work);
+            let is_needed = rounds.scan.has_shared_work;
             let full = if is_needed { Scope::cluster().full_consumers(&state).await } else { Vec::new() };
             let (state, listeners) = (state.clone(), listeners.clone());
             // A round over very many queues would hold up the connections of this thread.
@@ -150,7 +163,7 @@ pub(crate) async fn all(
         Some(_) => is_visible(&it.object),
         None => sees_all || matches!(it.code, Code::MemoryAlarm | Code::DiskAlarm | Code::NoMajority),
     };
-    let shown: Vec<_> = findings.all.iter().filter(is_shown).collect();
+    let shown: Vec<_> = findings.tracker.findings().into_iter().filter(is_shown).collect();
     paging.list(
         &shown,
         |it| &it.object.name,

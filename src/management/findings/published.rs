@@ -1,11 +1,12 @@
 //! The findings of a round as requests read them.
 
 use super::kinds::{Code, Severity};
-use super::tracker::Finding;
+use super::tracker::{Finding, Tracker};
 use schemars::JsonSchema;
 use serde::Serialize;
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+
+/// The seconds of observation after which every rule can have reported a problem that was there from the start.
+pub(super) const NEEDED_HISTORY: u64 = 75;
 
 /// The worst finding of a queue.
 #[derive(Serialize, JsonSchema)]
@@ -18,29 +19,24 @@ pub(crate) struct QueueFinding {
 
 impl QueueFinding {
     pub(crate) fn new(finding: &Finding) -> QueueFinding {
-        QueueFinding { code: finding.code, severity: finding.severity, summary: finding.summary.clone() }
+        QueueFinding { code: finding.code, severity: finding.severity, summary: finding.summary.to_string() }
     }
 }
 
-/// Findings, with the most urgent ones first.
-#[derive(Default)]
+/// The result of a round.
 pub(crate) struct Published {
-    pub(super) all: Vec<Finding>,
-    /// Positions in `all`, by virtual host and name.
-    by_name: BTreeMap<Arc<str>, HashMap<Arc<str>, Vec<usize>>>,
+    pub(super) tracker: Tracker,
+    /// The seconds until the absence of findings means that nothing is wrong.
+    pub(crate) pending_seconds: u64,
+}
+
+impl Default for Published {
+    fn default() -> Published {
+        Published { tracker: Tracker::default(), pending_seconds: NEEDED_HISTORY }
+    }
 }
 
 impl Published {
-    pub(super) fn new(all: Vec<Finding>) -> Published {
-        let mut by_name = BTreeMap::<_, HashMap<_, Vec<_>>>::new();
-        for (position, finding) in all.iter().enumerate() {
-            let Some(vhost) = finding.object.vhost.clone() else { continue };
-            let names = by_name.entry(vhost).or_default();
-            names.entry(Arc::clone(&finding.object.name)).or_default().push(position);
-        }
-        Published { all, by_name }
-    }
-
     /// The findings of one object, worst first.
     pub(crate) fn of<'a>(
         &'a self,
@@ -48,7 +44,6 @@ impl Published {
         vhost: &'a str,
         name: &'a str,
     ) -> impl Iterator<Item = &'a Finding> {
-        let positions = self.by_name.get(vhost).and_then(|names| names.get(name)).into_iter().flatten();
-        positions.map(|position| &self.all[*position]).filter(move |it| it.object.kind == kind)
+        self.tracker.of(kind, vhost, name)
     }
 }

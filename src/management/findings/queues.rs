@@ -1,22 +1,34 @@
-//! The symptoms of one queue, from its figures in two successive rounds.
+//! The symptoms of one queue, from what it has acknowledged, discarded and kept waiting.
 
-use super::kinds::{Code, MINUTE};
+use super::kinds::Code;
 use super::tracker::{Object, Symptom};
+use super::window::Window;
 use fairlead_engine::report::QueueReport;
 
-/// The figures of a queue in one round. The counters only rise, except that they restart with a new leader.
+/// The counters that are compared between two rounds. They only rise, except that they restart with a new leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Figures {
-    pub(super) ready: u64,
-    pub(super) unacknowledged: u64,
-    pub(super) consumers: u64,
-    pub(super) published: u64,
+pub(super) struct Counts {
     pub(super) delivered: u64,
     pub(super) acknowledged: u64,
     pub(super) redelivered: u64,
     pub(super) refused: u64,
     pub(super) displaced: u64,
+    /// Messages that have expired, were rejected, or have reached the delivery limit.
+    pub(super) failed: u64,
     pub(super) dead_lettered: u64,
+}
+
+/// The figures of a queue in one round.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Figures {
+    pub(super) ready: u64,
+    pub(super) unacknowledged: u64,
+    pub(super) delayed: u64,
+    pub(super) consumers: u64,
+    pub(super) published: u64,
+    /// Deliveries to consumers that acknowledge.
+    pub(super) to_acknowledge: u64,
+    pub(super) counts: Counts,
 }
 
 fn messages(count: u64) -> String {
@@ -25,31 +37,38 @@ fn messages(count: u64) -> String {
 
 impl Figures {
     pub(super) fn of(report: &QueueReport) -> Figures {
-        let QueueReport {
-            ready,
-            unacknowledged,
-            consumers,
-            published,
-            delivered,
-            acknowledged,
-            redelivered,
-            refused,
-            displaced,
-            dead_lettered,
-            ..
-        } = *report;
+        // AMQP 0-10 sends rejected messages to the queue's alternate exchange.
+        let rejected = if report.settings.alternate.is_some() { 0 } else { report.traffic.rejected };
         Figures {
-            ready,
-            unacknowledged,
-            consumers,
-            published,
-            delivered,
-            acknowledged,
-            redelivered,
-            refused,
-            displaced,
-            dead_lettered,
+            ready: report.ready,
+            unacknowledged: report.unacknowledged,
+            delayed: report.delayed,
+            consumers: report.consumers,
+            published: report.published,
+            to_acknowledge: report.to_acknowledge,
+            counts: Counts {
+                delivered: report.delivered,
+                acknowledged: report.acknowledged,
+                redelivered: report.redelivered,
+                refused: report.refused,
+                displaced: report.displaced,
+                failed: report.expired + report.exhausted + rejected,
+                dead_lettered: report.dead_lettered,
+            },
         }
+    }
+
+    /// Whether there are consumers, and messages that they have not finished.
+    pub(super) fn has_work(&self) -> bool {
+        self.consumers > 0 && self.ready + self.held() > 0
+    }
+
+    pub(super) fn has_restarted_since(&self, earlier: &Figures) -> bool {
+        self.published < earlier.published || self.counts.delivered < earlier.counts.delivered
+    }
+
+    fn held(&self) -> u64 {
+        self.unacknowledged + self.delayed
     }
 }
 
@@ -60,102 +79,159 @@ pub(super) struct Purpose {
     pub(super) needs_no_consumers: bool,
     /// Its dead letters are a step of a retry with a delay, and not failures.
     pub(super) is_part_of_retry: bool,
+    pub(super) has_dead_letter_exchange: bool,
+    /// Its owner has said that it is meant to discard messages.
+    pub(super) expects_discards: bool,
 }
 
-/// Two rounds of one queue.
-pub(super) struct Change {
-    pub(super) before: Figures,
-    pub(super) now: Figures,
-    pub(super) seconds: u64,
-    pub(super) purpose: Purpose,
+/// What is remembered of a queue between rounds. It is small, because every queue that was ever used has one.
+#[derive(Default)]
+pub(super) struct History {
+    counts: Counts,
+    /// Present while the queue has work.
+    window: Option<Box<Window>>,
 }
 
-impl Change {
-    fn growth(&self, figure: fn(&Figures) -> u64) -> u64 {
-        figure(&self.now).saturating_sub(figure(&self.before))
+impl History {
+    /// A history in which what has happened so far is not news.
+    pub(super) fn starting_with(figures: &Figures) -> History {
+        History { counts: figures.counts, window: None }
     }
 
-    pub(super) fn symptoms(&self, object: &dyn Fn() -> Object) -> impl Iterator<Item = Symptom> + use<> {
-        let failures = if self.purpose.is_part_of_retry { 0 } else { self.growth(|it| it.dead_lettered) };
+    pub(super) fn is_settled(&self) -> bool {
+        self.window.as_deref().is_none_or(Window::is_settled)
+    }
+
+    /// Adds the round at `time`, in milliseconds, and returns its symptoms.
+    pub(super) fn observe(
+        &mut self,
+        time: u64,
+        now: Figures,
+        purpose: Purpose,
+        object: &dyn Fn() -> Object,
+    ) -> impl Iterator<Item = Symptom> + use<> {
+        let before = std::mem::replace(&mut self.counts, now.counts);
+        if now.has_work() {
+            self.window.get_or_insert_default().push(time, now);
+        } else {
+            self.window = None;
+        }
+        let round = Round { before, now, window: self.window.as_deref(), purpose, object };
+        let lasting = [
+            round.no_consumers(),
+            round.stalled(),
+            round.falling_behind(),
+            round.not_acknowledging(),
+            round.redeliveries(),
+        ];
+        lasting.into_iter().chain(round.events()).flatten()
+    }
+}
+
+/// One round of one queue.
+struct Round<'a> {
+    before: Counts,
+    now: Figures,
+    window: Option<&'a Window>,
+    purpose: Purpose,
+    object: &'a dyn Fn() -> Object,
+}
+
+impl Round<'_> {
+    fn growth(&self, count: fn(&Counts) -> u64) -> u64 {
+        count(&self.now.counts).saturating_sub(count(&self.before))
+    }
+
+    fn symptom(&self, code: Code, summary: String, evidence: &[(&'static str, u64)]) -> Symptom {
+        Symptom::new(code, (self.object)(), summary, evidence)
+    }
+
+    fn events(&self) -> [Option<Symptom>; 4] {
+        let Purpose { is_part_of_retry, has_dead_letter_exchange, expects_discards, .. } = self.purpose;
+        let unless =
+            |is_normal: bool, count: fn(&Counts) -> u64| if is_normal { 0 } else { self.growth(count) };
         [
-            self.backlog(object),
-            self.redeliveries(object),
-            Symptom::event(
-                Code::LimitRefuses,
-                object,
-                "The queue is full and refuses messages.",
-                self.growth(|it| it.refused),
-            ),
-            Symptom::event(
+            (Code::LimitRefuses, "The queue is full and refuses messages.", self.growth(|it| it.refused)),
+            (
                 Code::LimitDrops,
-                object,
                 "The queue is full and drops its oldest messages.",
-                self.growth(|it| it.displaced),
+                unless(expects_discards, |it| it.displaced),
             ),
-            Symptom::event(
+            (
+                Code::Discards,
+                "The queue discards messages that expire or fail, because it has no dead-letter exchange.",
+                unless(expects_discards || has_dead_letter_exchange, |it| it.failed),
+            ),
+            (
                 Code::DeadLetters,
-                object,
                 "Messages of the queue are being dead-lettered.",
-                failures,
+                unless(is_part_of_retry, |it| it.dead_lettered),
             ),
         ]
-        .into_iter()
-        .flatten()
+        .map(|(code, summary, count)| Symptom::event(code, self.object, summary, count))
     }
 
-    fn backlog(&self, object: &dyn Fn() -> Object) -> Option<Symptom> {
+    fn no_consumers(&self) -> Option<Symptom> {
+        let Figures { ready, consumers, .. } = self.now;
+        // A client that polls with basic.get is a consumer too.
+        let is_unread = consumers == 0 && self.growth(|it| it.delivered) == 0;
+        (ready > 0 && is_unread && !self.purpose.needs_no_consumers).then(|| {
+            let summary = format!("The queue has {} and no consumers.", messages(ready));
+            self.symptom(Code::NoConsumers, summary, &[("messages_ready", ready)])
+        })
+    }
+
+    fn stalled(&self) -> Option<Symptom> {
         let Figures { ready, unacknowledged, consumers, .. } = self.now;
-        let (delivered, has_grown) = (self.growth(|it| it.delivered), ready > self.before.ready);
-        if ready == 0 {
-            None
-        } else if consumers == 0 {
-            // A client that polls with basic.get is a consumer too.
-            (delivered == 0 && !self.purpose.needs_no_consumers).then(|| {
-                let summary = format!("The queue has grown to {} and has no consumers.", messages(ready));
-                let mut symptom =
-                    Symptom::new(Code::NoConsumers, object(), summary, &[("messages_ready", ready)]);
-                symptom.can_begin = has_grown;
-                symptom
-            })
-        } else if delivered == 0 {
-            (unacknowledged > 0 && self.growth(|it| it.acknowledged) == 0).then(|| {
-                let summary = format!(
-                    "The consumers hold {} and acknowledge none, with {ready} more waiting.",
-                    messages(unacknowledged)
-                );
-                let evidence = [
-                    ("messages_ready", ready),
-                    ("messages_unacknowledged", unacknowledged),
-                    ("consumers", consumers),
-                ];
-                Symptom::new(Code::ConsumersStalled, object(), summary, &evidence)
-            })
-        } else {
-            has_grown.then(|| {
-                let per_minute = |count: u64| count.saturating_mul(MINUTE) / self.seconds.max(1);
-                let (into, out) = (per_minute(self.growth(|it| it.published)), per_minute(delivered));
-                let summary = format!(
-                    "{into} messages per minute arrive and {out} are delivered; {ready} are waiting."
-                );
-                let evidence = [
-                    ("messages_ready", ready),
-                    ("published_per_minute", into),
-                    ("delivered_per_minute", out),
-                ];
-                let mut symptom = Symptom::new(Code::FallingBehind, object(), summary, &evidence);
-                symptom.is_serious = ready > out;
-                symptom
-            })
-        }
+        let is_idle = self.growth(|it| it.delivered + it.acknowledged) == 0;
+        (ready > 0 && unacknowledged > 0 && consumers > 0 && is_idle).then(|| {
+            let held = messages(unacknowledged);
+            let summary =
+                format!("The consumers hold {held} and acknowledge none, with {ready} more waiting.");
+            let evidence = [
+                ("messages_ready", ready),
+                ("messages_unacknowledged", unacknowledged),
+                ("consumers", consumers),
+            ];
+            self.symptom(Code::ConsumersStalled, summary, &evidence)
+        })
     }
 
-    fn redeliveries(&self, object: &dyn Fn() -> Object) -> Option<Symptom> {
+    fn falling_behind(&self) -> Option<Symptom> {
+        let (span, ready) = (self.window.filter(|it| it.always_had_backlog())?.span()?, self.now.ready);
+        let (into, out) = (span.growth(|it| it.published), span.growth(|it| it.counts.delivered));
+        let is_stalled = out + span.growth(|it| it.counts.acknowledged) == 0 && self.now.unacknowledged > 0;
+        (span.growth(|it| it.ready) > 0 && !is_stalled).then(|| {
+            let summary =
+                format!("{into} messages per minute arrive and {out} are delivered; {ready} are waiting.");
+            let evidence =
+                [("messages_ready", ready), ("published_per_minute", into), ("delivered_per_minute", out)];
+            let mut symptom = self.symptom(Code::FallingBehind, summary, &evidence);
+            symptom.is_serious = ready > out;
+            symptom
+        })
+    }
+
+    /// It begins only while the consumers keep taking messages, because one long task is not a problem.
+    fn not_acknowledging(&self) -> Option<Symptom> {
+        let (span, Figures { unacknowledged, delayed, .. }) = (self.window?.span()?, self.now);
+        (self.now.held() > 0 && span.growth(|it| it.counts.acknowledged) == 0).then(|| {
+            let summary = format!(
+                "The consumers take messages and acknowledge none: {unacknowledged} unacknowledged, {delayed} delayed."
+            );
+            let evidence = [("messages_unacknowledged", unacknowledged), ("messages_delayed", delayed)];
+            let mut symptom = self.symptom(Code::NotAcknowledging, summary, &evidence);
+            symptom.can_begin = span.keeps_growing(Figures::held) && span.keeps_growing(|it| it.to_acknowledge);
+            symptom
+        })
+    }
+
+    fn redeliveries(&self) -> Option<Symptom> {
         let (delivered, redelivered) = (self.growth(|it| it.delivered), self.growth(|it| it.redelivered));
         (redelivered > delivered / 2).then(|| {
             let summary = format!("{redelivered} of the last {delivered} deliveries were redeliveries.");
-            Symptom::new(
+            self.symptom(
                 Code::Redeliveries,
-                object(),
                 summary,
                 &[("delivered", delivered), ("redelivered", redelivered)],
             )

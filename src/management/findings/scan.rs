@@ -2,10 +2,11 @@
 
 use super::dead_letters::DeadLetterRoutes;
 use super::kinds::Code;
-use super::queues::{Change, Figures};
+use super::queues::{Figures, History};
 use super::tracker::{Object, Symptom};
 use crate::AppState;
 use crate::cluster::{self, full_name};
+use fairlead_kernel::QueueId;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -15,12 +16,18 @@ const LARGEST: usize = 5;
 
 type Key = (Arc<str>, Arc<str>);
 
-/// The result of a scan. It has no entry for an object whose figures are all 0.
+/// What the scans remember. It has no entry for an object whose figures are all 0.
 #[derive(Default)]
 pub(super) struct Scan {
-    queues: HashMap<Key, Figures>,
+    /// The number of finished scans.
+    count: u64,
+    /// Each history with the number of the last scan that has seen its queue.
+    queues: HashMap<QueueId, (u64, History)>,
     unroutable: HashMap<Key, u64>,
-    pub(super) symptoms: Vec<Symptom>,
+    /// Whether a queue has consumers, and messages for them.
+    pub(super) has_work: bool,
+    /// Whether one consumer could be stuck while another one works.
+    pub(super) has_shared_work: bool,
     /// The queues of this node with the most memory, and with the most bytes of messages.
     pub(super) largest: [Vec<(u64, Object)>; 2],
 }
@@ -54,39 +61,42 @@ pub(super) fn fingerprint(state: &AppState) -> u64 {
 }
 
 impl Scan {
-    /// The first scan has no predecessor, so it finds no changes.
-    pub(super) fn new(state: &AppState, previous: Option<&Scan>, seconds: u64) -> Scan {
-        let (mut scan, outages) = (Scan::default(), Outages::of(state));
+    /// Returns the symptoms at `time`, in milliseconds. The first scan has no predecessor, so it finds no events.
+    pub(super) fn run(&mut self, state: &AppState, time: u64) -> Vec<Symptom> {
+        let (mut symptoms, outages) = (Vec::new(), Outages::of(state));
+        (self.has_work, self.has_shared_work, self.largest) = Default::default();
         for vhost in state.source.vhosts() {
-            scan.add_queues(state, &vhost, &outages, (previous, seconds));
+            self.add_queues(state, &vhost, &outages, time, &mut symptoms);
         }
+        self.queues.retain(|_, (seen, _)| *seen == self.count);
+        self.add_exchanges(state, &mut symptoms);
+        self.count += 1;
+        symptoms
+    }
+
+    /// Whether a later scan of the same figures would find the same symptoms.
+    pub(super) fn is_settled(&self) -> bool {
+        self.queues.values().all(|(_, history)| history.is_settled())
+    }
+
+    fn add_exchanges(&mut self, state: &AppState, symptoms: &mut Vec<Symptom>) {
+        let earlier = std::mem::take(&mut self.unroutable);
         let mut exchanges = state.source.exchanges();
         // Qpid's management exchanges often have no subscribers.
         let own: HashSet<_> = ["qmf.default.direct", "qmf.default.topic", "qpid.management"].into();
         exchanges.retain(|it| it.traffic.dropped.messages > 0 && !own.contains(&*it.name));
         for exchange in exchanges {
             let (key, count) = ((exchange.vhost, exchange.name), exchange.traffic.dropped.messages);
-            let before = previous.map_or(count, |it| it.unroutable.get(&key).copied().unwrap_or(0));
+            let before = if self.count == 0 { count } else { earlier.get(&key).copied().unwrap_or(0) };
             let object = || Object::new("exchange", &key.0, &key.1);
-            scan.symptoms.extend(Symptom::event(
+            symptoms.extend(Symptom::event(
                 Code::Unroutable,
                 object,
                 "Messages reach no queue.",
                 count.saturating_sub(before),
             ));
-            scan.unroutable.insert(key, count);
+            self.unroutable.insert(key, count);
         }
-        scan
-    }
-
-    /// Whether one consumer could be stuck while another one works.
-    pub(super) fn has_shared_work(&self) -> bool {
-        self.queues.values().any(|it| it.consumers > 1 && it.unacknowledged > 0)
-    }
-
-    /// The number of acknowledgements of a queue.
-    pub(super) fn acknowledged(&self, vhost: &Arc<str>, queue: &Arc<str>) -> u64 {
-        self.queues.get(&(Arc::clone(vhost), Arc::clone(queue))).map_or(0, |it| it.acknowledged)
     }
 
     fn add_queues(
@@ -94,7 +104,8 @@ impl Scan {
         state: &AppState,
         vhost: &Arc<str>,
         outages: &Outages,
-        (previous, seconds): (Option<&Scan>, u64),
+        time: u64,
+        symptoms: &mut Vec<Symptom>,
     ) {
         let Some(topology) = state.broker.bridging().topology(vhost) else { return };
         // A work queue may have a time to live too, but it has had consumers. Expired messages reveal a time to live that
@@ -109,7 +120,7 @@ impl Scan {
         for record in topology.queues() {
             let Some(report) = state.source.queue(vhost, record.name()) else { continue };
             let object = || Object::new("queue", vhost, record.name());
-            let (key, now) = ((Arc::clone(vhost), Arc::clone(record.name())), Figures::of(&report));
+            let now = Figures::of(&report);
             let is_down = match (report.group, &report.node) {
                 (Some(group), _) => outages.leaderless_groups.contains(&group),
                 (None, node) => {
@@ -117,14 +128,17 @@ impl Scan {
                 }
             };
             if is_down {
-                self.symptoms.push(Symptom::new(Code::QueueDown, object(), "The queue is unavailable.", &[]));
-            } else {
-                let before = previous.map_or(now, |it| it.queues.get(&key).copied().unwrap_or_default());
-                self.symptoms.extend(
-                    Change { before, now, seconds, purpose: routes.purpose(record) }.symptoms(&object),
-                );
+                symptoms.push(Symptom::new(Code::QueueDown, object(), "The queue is unavailable.", &[]));
+                self.queues.insert(record.id(), (self.count, History::starting_with(&now)));
+            } else if now != Figures::default() {
+                let new = if self.count == 0 { History::starting_with(&now) } else { History::default() };
+                let (seen, history) = self.queues.entry(record.id()).or_insert((0, new));
+                *seen = self.count;
+                symptoms.extend(history.observe(time, now, routes.purpose(record), &object));
+                self.has_work |= now.has_work();
+                self.has_shared_work |= now.consumers > 1 && now.unacknowledged > 0;
             }
-            self.symptoms.extend(
+            symptoms.extend(
                 routes.defect(record).map(|text| Symptom::new(Code::DeadLetterExchange, object(), text, &[])),
             );
             if report.runs_here && report.bytes > 0 {
@@ -132,9 +146,6 @@ impl Scan {
                     largest.insert(largest.partition_point(|(other, _)| *other >= size), (size, object()));
                     largest.truncate(LARGEST);
                 }
-            }
-            if now != Figures::default() {
-                self.queues.insert(key, now);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The rules for queues and their timing, on invented figures.
 
 use super::kinds::Code;
-use super::queues::{Change, Figures, Purpose};
+use super::queues::{Figures, History, Purpose};
 use super::tracker::{Object, Tracker};
 
 const STEP: u64 = 5;
@@ -10,6 +10,7 @@ const STEP: u64 = 5;
 #[derive(Default)]
 struct Watched {
     tracker: Tracker,
+    history: History,
     figures: Figures,
     purpose: Purpose,
     seconds: u64,
@@ -19,16 +20,13 @@ impl Watched {
     /// Applies `change` in each round of this many seconds. Returns the codes after the last one.
     fn run(&mut self, seconds: u64, mut change: impl FnMut(&mut Figures)) -> Vec<Code> {
         for _ in 0..seconds / STEP {
-            let before = self.figures;
             change(&mut self.figures);
             self.seconds += STEP;
-            let change = Change { before, now: self.figures, seconds: STEP, purpose: self.purpose };
-            self.tracker.update(
-                self.seconds * 1000,
-                change.symptoms(&|| Object::new("queue", &"/".into(), &"q".into())),
-            );
+            let (time, object) = (self.seconds * 1000, || Object::new("queue", &"/".into(), &"q".into()));
+            let symptoms = self.history.observe(time, self.figures, self.purpose, &object);
+            self.tracker = self.tracker.next(time, symptoms.collect());
         }
-        self.tracker.findings().map(|it| it.code).collect()
+        self.tracker.findings().iter().map(|it| it.code).collect()
     }
 }
 
@@ -37,7 +35,8 @@ fn flow(consumers: u64, published: u64, handled: u64) -> impl FnMut(&mut Figures
     move |it| {
         it.ready = it.ready + published - handled;
         (it.consumers, it.published) = (consumers, it.published + published);
-        (it.delivered, it.acknowledged) = (it.delivered + handled, it.acknowledged + handled);
+        (it.counts.delivered, it.counts.acknowledged) =
+            (it.counts.delivered + handled, it.counts.acknowledged + handled);
     }
 }
 
@@ -47,7 +46,7 @@ fn a_queue_without_consumers_is_reported_after_a_minute_and_until_one_comes() {
     assert_eq!(queue.run(60, flow(0, 10, 0)), []);
     assert_eq!(queue.run(5, flow(0, 10, 0)), [Code::NoConsumers]);
     assert_eq!(queue.run(600, flow(0, 0, 0)), [Code::NoConsumers]);
-    assert_eq!(queue.tracker.findings().map(|it| it.since).collect::<Vec<_>>(), [5000]);
+    assert_eq!(queue.tracker.findings().iter().map(|it| it.since).collect::<Vec<_>>(), [5000]);
     assert_eq!(queue.run(5, flow(1, 0, 10)), []);
 }
 
@@ -60,17 +59,27 @@ fn healthy_patterns_are_not_reported() {
         [],
         "a backlog of less than a minute of work"
     );
-    let mut archive = Watched { figures: Figures { ready: 100, ..Figures::default() }, ..Watched::default() };
-    assert_eq!(archive.run(600, flow(0, 0, 0)), [], "a backlog that does not grow");
+    let mut batch = Watched::default();
+    batch.run(10, flow(1, 10_000, 10));
+    assert!((0..100).all(|_| batch.run(5, flow(1, 0, 10)).is_empty()), "a burst that is being worked off");
+    let schedule = |it: &mut Figures| {
+        (it.consumers, it.delayed, it.counts.delivered) = (1, it.delayed + 5, it.counts.delivered + 1)
+    };
+    assert_eq!(
+        Watched::default().run(600, schedule),
+        [],
+        "delayed messages for a consumer without acknowledgements"
+    );
     let mut slow =
         Watched { figures: Figures { unacknowledged: 1, ..Figures::default() }, ..Watched::default() };
     assert_eq!(slow.run(600, flow(1, 0, 0)), [], "a long task for which nothing waits");
     let mut waiting = Watched {
-        purpose: Purpose { needs_no_consumers: true, is_part_of_retry: true },
+        purpose: Purpose { needs_no_consumers: true, is_part_of_retry: true, ..Purpose::default() },
         ..Watched::default()
     };
     assert_eq!(
-        waiting.run(600, |it| (it.ready, it.dead_lettered) = (it.ready + 1, it.dead_lettered + 1)),
+        waiting
+            .run(600, |it| (it.ready, it.counts.dead_lettered) = (it.ready + 1, it.counts.dead_lettered + 1)),
         [],
         "a retry queue"
     );
@@ -81,15 +90,17 @@ fn consumers_that_stall_fall_behind_or_reject_are_told_apart() {
     let mut queue =
         Watched { figures: Figures { unacknowledged: 10, ..Figures::default() }, ..Watched::default() };
     assert_eq!(queue.run(65, flow(1, 100, 0)), [Code::ConsumersStalled]);
-    assert_eq!(queue.run(60, flow(1, 100, 10)), []);
+    assert_eq!(queue.run(5, flow(1, 100, 10)), []);
     assert_eq!(queue.run(5, flow(1, 100, 10)), [Code::FallingBehind]);
-    assert_eq!(queue.run(5, flow(1, 100, 100)), []);
+    assert_eq!(queue.run(60, flow(1, 100, 100)), []);
     assert_eq!(
-        queue.run(65, |it| (it.delivered, it.redelivered) = (it.delivered + 10, it.redelivered + 6)),
+        queue.run(65, |it| (it.counts.delivered, it.counts.redelivered) =
+            (it.counts.delivered + 10, it.counts.redelivered + 6)),
         [Code::Redeliveries]
     );
     assert_eq!(
-        queue.run(5, |it| (it.delivered, it.redelivered) = (it.delivered + 10, it.redelivered + 5)),
+        queue.run(5, |it| (it.counts.delivered, it.counts.redelivered) =
+            (it.counts.delivered + 10, it.counts.redelivered + 5)),
         []
     );
 }
@@ -97,10 +108,62 @@ fn consumers_that_stall_fall_behind_or_reject_are_told_apart() {
 #[test]
 fn an_event_is_reported_at_once_adds_up_and_ends_a_minute_after_the_last_one() {
     let mut queue = Watched::default();
-    assert_eq!(queue.run(5, |it| it.refused += 2), [Code::LimitRefuses]);
+    assert_eq!(queue.run(5, |it| it.counts.refused += 2), [Code::LimitRefuses]);
     queue.run(30, |_| {});
-    queue.run(5, |it| it.refused += 3);
-    assert_eq!(queue.tracker.findings().map(|it| it.evidence["messages"]).collect::<Vec<_>>(), [5]);
+    queue.run(5, |it| it.counts.refused += 3);
+    assert_eq!(
+        queue.tracker.findings().iter().map(|it| it.evidence[0]).collect::<Vec<_>>(),
+        [("messages", 5)]
+    );
     assert_eq!(queue.run(55, |_| {}), [Code::LimitRefuses]);
-    assert_eq!(queue.run(5, |it| it.refused = 0), [], "a counter that restarts is no event");
+    assert_eq!(queue.run(5, |it| it.counts.refused = 0), [], "a counter that restarts is no event");
+}
+
+#[test]
+fn a_backlog_from_before_a_restart_is_reported_although_it_does_not_grow() {
+    let mut queue = Watched { figures: Figures { ready: 100, ..Figures::default() }, ..Watched::default() };
+    assert_eq!(queue.run(60, |_| {}), []);
+    assert!(queue.tracker.has_undecided());
+    assert_eq!(queue.run(5, |_| {}), [Code::NoConsumers]);
+}
+
+#[test]
+fn a_consumer_whose_tasks_take_several_rounds_falls_behind() {
+    let mut queue =
+        Watched { figures: Figures { unacknowledged: 1, ..Figures::default() }, ..Watched::default() };
+    let mut handled = [0, 0, 1].into_iter().cycle();
+    assert_eq!(queue.run(70, |it| flow(1, 10, handled.next().unwrap())(it)), [Code::FallingBehind]);
+    assert_eq!(queue.run(60, |it| flow(1, 0, handled.next().unwrap())(it)), []);
+}
+
+#[test]
+fn consumers_that_keep_or_fail_every_message_are_reported_until_they_acknowledge() {
+    for (kept, failed) in [(5, 0), (0, 5)] {
+        let mut queue = Watched::default();
+        let take = |it: &mut Figures| {
+            (it.consumers, it.unacknowledged, it.delayed) =
+                (1, it.unacknowledged + kept, it.delayed + failed);
+            (it.to_acknowledge, it.counts.delivered) = (it.to_acknowledge + 5, it.counts.delivered + 5);
+        };
+        assert_eq!(queue.run(60, take), []);
+        assert_eq!(queue.run(5, take), [Code::NotAcknowledging]);
+        assert!(!queue.history.is_settled());
+        assert_eq!(queue.run(600, |_| {}), [Code::NotAcknowledging], "the publishers have stopped");
+        assert!(queue.history.is_settled());
+        assert_eq!(queue.run(5, flow(1, 1, 1)), []);
+    }
+}
+
+#[test]
+fn discards_are_reported_unless_they_are_dead_lettered_or_expected() {
+    let discard = |it: &mut Figures| (it.counts.failed, it.counts.displaced) = (1, 1);
+    let with = |purpose| Watched { purpose, ..Watched::default() };
+    let mut queue = Watched::default();
+    assert_eq!(queue.run(60, discard), [Code::LimitDrops, Code::Discards]);
+    assert_eq!(queue.run(5, discard), []);
+    assert_eq!(
+        with(Purpose { has_dead_letter_exchange: true, ..Purpose::default() }).run(5, discard),
+        [Code::LimitDrops]
+    );
+    assert_eq!(with(Purpose { expects_discards: true, ..Purpose::default() }).run(5, discard), []);
 }

@@ -2,7 +2,8 @@
 
 use super::kinds::{Code, Severity, Timing};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -39,19 +40,27 @@ pub(crate) struct Finding {
     /// When the problem was first seen, in milliseconds since 1970.
     pub(super) since: u64,
     /// The problem in a sentence.
-    pub(super) summary: String,
+    pub(super) summary: Cow<'static, str>,
     /// The numbers behind it. Their names depend on the code.
-    pub(super) evidence: BTreeMap<&'static str, u64>,
+    #[serde(serialize_with = "as_map")]
+    #[schemars(with = "BTreeMap<String, u64>")]
+    pub(super) evidence: Box<[(&'static str, u64)]>,
     /// For an alarm, the largest queues.
     pub(super) related: Vec<Object>,
     /// What to do about it.
     pub(super) action: &'static str,
 }
 
+fn as_map<S: Serializer>(pairs: &[(&'static str, u64)], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(pairs.iter().copied())
+}
+
 /// What one round has seen.
 #[derive(Clone, Debug)]
 pub(super) struct Symptom {
     finding: Finding,
+    /// The time of the last round that has seen it, in milliseconds.
+    seen: u64,
     /// Whether it can begin a problem. Otherwise it only continues one.
     pub(super) can_begin: bool,
     /// Whether it is bad enough to report. Otherwise it only counts towards the duration.
@@ -62,11 +71,10 @@ impl Symptom {
     pub(super) fn new(
         code: Code,
         object: Object,
-        summary: impl Into<String>,
+        summary: impl Into<Cow<'static, str>>,
         evidence: &[(&'static str, u64)],
     ) -> Symptom {
-        let (severity, action, evidence) =
-            (code.severity(), code.action(), evidence.iter().copied().collect());
+        let (severity, action, evidence) = (code.severity(), code.action(), evidence.into());
         let finding = Finding {
             code,
             severity,
@@ -77,14 +85,14 @@ impl Symptom {
             related: Vec::new(),
             action,
         };
-        Symptom { finding, can_begin: true, is_serious: true }
+        Symptom { finding, seen: 0, can_begin: true, is_serious: true }
     }
 
     /// An event that has affected `count` messages since the previous round, if that is not 0.
     pub(super) fn event(
         code: Code,
         object: impl FnOnce() -> Object,
-        summary: &str,
+        summary: &'static str,
         count: u64,
     ) -> Option<Symptom> {
         (count > 0).then(|| Symptom::new(code, object(), summary, &[(COUNT, count)]))
@@ -94,50 +102,89 @@ impl Symptom {
         self.finding.related = related;
         self
     }
+
+    fn key(&self) -> (&Object, Code) {
+        (&self.finding.object, self.finding.code)
+    }
 }
 
-struct Problem {
-    symptom: Symptom,
-    /// The time of the last round that has seen it, in milliseconds.
-    seen: u64,
-}
-
-/// The problems that are present or may be beginning.
+/// The problems that are present or may be beginning after one round.
+///
+/// Every queue of a broker can have a problem at once, so requests read this list and there is no second copy or index.
 #[derive(Default)]
 pub(super) struct Tracker {
-    problems: BTreeMap<(Code, Object), Problem>,
-    /// The time of the last round, in milliseconds since 1970.
+    /// Sorted by [`Symptom::key`].
+    problems: Vec<Symptom>,
+    /// The time of the round, in milliseconds since 1970.
     now: u64,
 }
 
+fn find<'a>(sorted: &'a [Symptom], like: &Symptom) -> Option<&'a Symptom> {
+    sorted.binary_search_by(|it| it.key().cmp(&like.key())).ok().map(|position| &sorted[position])
+}
+
 impl Tracker {
-    /// Takes all symptoms of the round at `now`.
-    pub(super) fn update(&mut self, now: u64, symptoms: impl IntoIterator<Item = Symptom>) {
-        let mut earlier = std::mem::take(&mut self.problems);
-        for mut symptom in symptoms {
-            let (finding, key) = (&mut symptom.finding, |it: &Finding| (it.code, it.object.clone()));
-            let before = earlier.remove(&key(finding)).map(|problem| problem.symptom.finding);
-            finding.since = before.as_ref().map_or(now, |before| before.since);
-            if let (Timing::Event(_), Some(before), Some(count)) =
-                (finding.code.timing(), &before, finding.evidence.get_mut(COUNT))
+    /// The state after the round at `now`, given all of its symptoms.
+    pub(super) fn next(&self, now: u64, mut problems: Vec<Symptom>) -> Tracker {
+        problems.retain_mut(|symptom| {
+            let before = find(&self.problems, symptom).map(|it| &it.finding);
+            (symptom.seen, symptom.finding.since) = (now, before.map_or(now, |it| it.since));
+            if let ([(COUNT, count)], Some([(COUNT, earlier)])) =
+                (&mut *symptom.finding.evidence, before.map(|it| &*it.evidence))
             {
-                *count += before.evidence.get(COUNT).unwrap_or(&0);
+                *count += earlier;
             }
-            if before.is_some() || symptom.can_begin {
-                self.problems.insert(key(&symptom.finding), Problem { symptom, seen: now });
+            before.is_some() || symptom.can_begin
+        });
+        let sort =
+            |problems: &mut [Symptom]| problems.sort_unstable_by(|left, right| left.key().cmp(&right.key()));
+        sort(&mut problems);
+        problems.dedup_by(|left, right| left.key() == right.key());
+        let current = problems.len();
+        for earlier in &self.problems {
+            if let Timing::Event(seconds) = earlier.finding.code.timing()
+                && now < earlier.seen + seconds * 1000
+                && find(&problems[..current], earlier).is_none()
+            {
+                problems.push(earlier.clone());
             }
         }
-        earlier.retain(|(code, _), problem| matches!(code.timing(), Timing::Event(seconds) if now < problem.seen + seconds * 1000));
-        self.problems.append(&mut earlier);
-        self.now = now;
+        sort(&mut problems);
+        Tracker { problems, now }
     }
 
-    /// The findings, with the most urgent kinds first.
-    pub(super) fn findings(&self) -> impl Iterator<Item = &Finding> {
-        let is_due = |Symptom { finding, is_serious, .. }: &&Symptom| match finding.code.timing() {
+    fn due<'a>(&self, Symptom { finding, is_serious, .. }: &'a Symptom) -> Option<&'a Finding> {
+        let is_due = match finding.code.timing() {
             Timing::Lasting(seconds) => *is_serious && self.now >= finding.since + seconds * 1000,
             Timing::Event(_) => true,
         };
-        self.problems.values().map(|problem| &problem.symptom).filter(is_due).map(|symptom| &symptom.finding)
+        is_due.then_some(finding)
+    }
+
+    /// The findings, with the most urgent kinds first.
+    pub(super) fn findings(&self) -> Vec<&Finding> {
+        let mut findings: Vec<_> = self.problems.iter().filter_map(|it| self.due(it)).collect();
+        findings.sort_by_key(|it| it.code);
+        findings
+    }
+
+    /// The findings of one object, worst first.
+    pub(super) fn of<'a>(
+        &'a self,
+        kind: &'a str,
+        vhost: &'a str,
+        name: &'a str,
+    ) -> impl Iterator<Item = &'a Finding> {
+        let order = move |it: &Symptom| {
+            let object = &it.finding.object;
+            (object.kind, object.vhost.as_deref(), &*object.name).cmp(&(kind, Some(vhost), name))
+        };
+        let first = self.problems.partition_point(|it| order(it).is_lt());
+        self.problems[first..].iter().take_while(move |it| order(it).is_eq()).filter_map(|it| self.due(it))
+    }
+
+    /// Whether a symptom has not lasted long enough to be reported.
+    pub(super) fn has_undecided(&self) -> bool {
+        self.problems.iter().any(|it| self.due(it).is_none())
     }
 }

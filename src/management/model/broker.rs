@@ -37,6 +37,8 @@ pub(crate) struct Overview {
     pub(crate) disk_free: Option<u64>,
     pub(crate) disk_free_limit: Option<u64>,
     pub(crate) disk_free_alarm: bool,
+    /// After startup, the seconds until the broker has enough history for all its findings. Otherwise 0.
+    pub(crate) findings_pending_seconds: u64,
     pub(crate) object_totals: ObjectTotals,
     pub(crate) queue_totals: QueueTotals,
     pub(crate) message_stats: MessageStats,

@@ -39,11 +39,16 @@ def test_limits_lost_dead_letters_an_alarm_and_a_refused_file_are_reported_to_th
     settings = {"journal": {"segment_size": "8 MiB"}, "memory": {"stop_publishers_above": "2 MiB"}}
     node = make_node(json.dumps(settings)).start()
     api, channel = Client(node), node.channel(confirms=False)
+    until(lambda: api.get("overview")["findings_pending_seconds"] == 0, "the first round")
     assert doctor(node) == (0, "No problems found.\n")
     channel.queue_declare("ring\x1bwarning", arguments={"x-max-length": 1})
     channel.queue_declare("full", arguments={"x-max-length": 1, "x-overflow": "reject-publish"})
     channel.queue_declare("lossy", arguments={"x-dead-letter-exchange": "missing"})
     channel.queue_declare("large")
+    api.put("policies/%2F/prices", pattern="^prices$", definition={"discards": "expected"})
+    for name, more in [("expiring", {}), ("prices", {}), ("ticks", {"x-discards": "expected"})]:
+        channel.queue_declare(name, arguments={"x-message-ttl": 1, **more})
+        channel.basic_publish("", name, b"")
     for key in ["ring\x1bwarning", "full"] * 3 + ["lossy"]:
         channel.basic_publish("", key, b"")
     channel.basic_publish("amq.direct", "nobody", b"")
@@ -51,7 +56,7 @@ def test_limits_lost_dead_letters_an_alarm_and_a_refused_file_are_reported_to_th
     channel.basic_publish("", "large", b"x" * (3 << 20))
     node.configure("limits: {conections: 1}")
     of_queues = {("limit_drops", "ring\x1bwarning"), ("limit_refuses", "full"), ("unroutable", "amq.direct")}
-    of_queues |= {("dead_letter_exchange", "lossy"), ("dead_letters", "lossy")}
+    of_queues |= {("dead_letter_exchange", "lossy"), ("dead_letters", "lossy"), ("discards", "expiring")}
     alarm, refused = ("memory_alarm", "fairlead"), ("configuration_refused", "fairlead")
     wait_for(api, of_queues | {alarm, refused, ("dead_letters_lost", "fairlead")})
     first = api.get("findings")[0]
@@ -134,7 +139,45 @@ def test_slow_faults_appear_within_75_seconds_and_clear_while_healthy_patterns_s
     is_faulty = False
     channel.queue_purge("abandoned")
     api.post("bridges/%2F/broken/pause")
+    channel.queue_purge("behind")
     wait_for(api, set(), idle=work)
+
+
+def test_a_restarted_broker_with_a_backlog_gives_no_all_clear_at_first(node):
+    channel = node.channel()
+    channel.queue_declare("orders", durable=True)
+    channel.basic_publish("", "orders", b"", pika.BasicProperties(delivery_mode=2))
+    node.kill()
+    api = Client(node.start())
+    until(lambda: api.get("overview")["findings_pending_seconds"] < 75, "the second round", pause=0.2)
+    code, text = doctor(node)
+    assert (code, text.split(":")[0]) == (0, "Not known yet")
+
+
+@pytest.mark.long
+def test_queues_are_judged_by_their_outcomes(node, api):
+    connection, kept, is_faulty = node.connect(), [], True
+    handlers = {
+        "never-acks": (0, {}, lambda own, tag: kept.append((own, tag))),
+        "slow": (1, {}, lambda own, tag: connection.call_later(12, lambda: own.basic_ack(tag))),
+        "failing": (10, {"x-delayed-retry-min": 600_000}, lambda own, tag: own.basic_reject(tag)),
+        "expiring": (1, {"x-message-ttl": 1000}, lambda own, tag: connection.call_later(2, lambda: own.basic_ack(tag))),
+    }
+    for queue, (prefetch, arguments, fail) in handlers.items():
+        channel = connection.channel()
+        channel.queue_declare(queue, durable=True, arguments=arguments)
+        channel.basic_qos(prefetch_count=prefetch)
+        channel.basic_consume(queue, lambda own, it, *_, fail=fail: fail(own, it.delivery_tag) if is_faulty else own.basic_ack(it.delivery_tag))
+
+    def work(pause):
+        for queue in handlers:
+            channel.basic_publish("", queue, b"job")
+        connection.sleep(pause)
+
+    faults = {("not_acknowledging", "never-acks"), ("falling_behind", "slow"), ("not_acknowledging", "failing"), ("discards", "expiring")}
+    wait_for(api, faults, deadline=75, idle=work)
+    is_faulty = False
+    wait_for(api, set(), deadline=75, idle=work)
 
 
 @pytest.mark.long

@@ -199,7 +199,8 @@ def test_a_channel_shows_its_unconfirmed_publishes_while_its_connection_is_busy(
 @pytest.mark.long
 @pytest.mark.timeout(900)
 def test_what_ten_thousand_busy_queues_cost(node, api, capsys):
-    """Prints processor times, and holds the memory of samples to 5 MB."""
+    """Prints processor times, and holds the memory of samples to 5 MB, and that of a finding to 1 kB."""
+    api.put("policies/%2F/quiet", pattern="", definition={"discards": "expected"})
     names, pid = [f"orders.region-{number:05}" for number in range(10_000)], node.process.pid
     channel = node.channel()
     for name in names:
@@ -228,10 +229,18 @@ def test_what_ten_thousand_busy_queues_cost(node, api, capsys):
     grown = resident() - before
     kept = len(sampled(api, f"queues/%2F/{names[0]}", "messages")[1]["samples"])
     lines = {f"memory, with {kept} samples of each queue": f"{grown / 1e6:.2f} MB"}
+    api.delete("policies/%2F/quiet")
+    before = resident()
+    until(lambda: publish() or api.get("findings?page=1&page_size=1")["total_count"] == len(names), "the findings", pause=1)
+    for _ in range(8):
+        await_round(api, publish, pause=1)
+    of_findings = resident() - before
+    lines["memory, with a finding for each queue"] = f"{of_findings / 1e6:.2f} MB more"
     for path in ("queues", "queues?columns=name,messages", "queues?page=1&sort=messages"):
         lines[f"GET /api/{path}"] = milliseconds(20, lambda path=path: api.get(path))
     lines["5 s without traffic"] = milliseconds(4, lambda: await_round(api, pause=5))
     with capsys.disabled():
         print("", *(f"{name}: {figure}" for name, figure in lines.items()), sep="\n")
     assert grown < 5e6 and 13 <= kept < 40, "histories have stopped growing, and still cover a minute"
+    assert of_findings < 1000 * len(names)
     assert "use pagination" in api.refused(400, "GET", f"queues?{SAMPLES}")

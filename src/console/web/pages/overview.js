@@ -28,9 +28,14 @@ import { numeric, table } from '../ui/table.js';
 
 const FINDINGS_AT_FIRST = 5;
 
+/** What an empty list of findings means. @param {Api.Overview} overview */
+const withoutFindings = ({ findings_pending_seconds: seconds }) =>
+  seconds
+    ? callout('idle', `The broker has just started, and needs ${seconds} s more to judge its queues.`)
+    : callout('ok', h('strong', {}, 'No problems found'));
+
 /** @param {Paged<Api.Finding>} findings */
 function problems({ items, total_count }) {
-  if (!items.length) return callout('ok', h('strong', {}, 'No problems found'));
   const all = !!param('all');
   // Only the order of magnitude counts, so that growing queues do not keep changing places.
   const weight = (/** @type {Api.Finding} */ { severity, evidence }) =>
@@ -139,7 +144,9 @@ export function page({ lifetime, findings }) {
   const discards = new Poll(lifetime, () => inVhost('discards'));
   return () => [
     heading('Overview', '', rangeFilter()),
-    loaded(findings, problems),
+    loaded(findings, (found) =>
+      found.items.length ? problems(found) : overview.data && withoutFindings(overview.data),
+    ),
     loaded(overview, (broker) => [
       growing.data?.total_count === 0 ? welcome(broker) : loaded(sums, traffic),
       h('div.columns', {}, card('Fastest growing queues', loaded(growing, growingQueues)), thisNode(broker)),

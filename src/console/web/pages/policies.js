@@ -33,6 +33,7 @@ const KEYS = {
   'dead-letter-strategy': 'string',
   'delivery-limit-counts': 'string',
   'requeue-position': 'string',
+  discards: 'string',
   'max-delayed': 'number',
   'delayed-retry-min': 'number',
   'delayed-retry-max': 'number',

@@ -19,18 +19,23 @@ const FINDINGS = [
   'no_consumers',
   'consumers_stalled',
   'consumer_stuck',
+  'not_acknowledging',
   'falling_behind',
   'redeliveries',
   'limit_refuses',
   'limit_drops',
+  'discards',
   'dead_letters',
   'dead_letter_exchange',
 ];
 const FIELDS =
-  'name,vhost,finding,messages_ready,messages_ready_details,messages_unacknowledged,oldest_ready_since,message_stats.publish_details,message_stats.deliver_get_details,consumers';
+  'name,vhost,finding,messages_ready,messages_ready_details,messages_unacknowledged,messages_delayed,oldest_ready_since,message_stats.publish_details,message_stats.deliver_get_details,consumers';
 
-/** @type {import('../ui/table.js').Column<Api.Queue>[]} */
-const COLUMNS = [
+/** @type {import('../ui/table.js').Column<Api.Queue>} */
+const DELAYED = numeric('Delayed', (queue) => amount(queue.messages_delayed));
+
+/** @param {Api.Queue[]} queues @returns {import('../ui/table.js').Column<Api.Queue>[]} */
+const columns = (queues) => [
   {
     title: 'Status',
     sort: 'finding',
@@ -39,6 +44,7 @@ const COLUMNS = [
   { title: 'Name', kind: 'main', sort: 'name', cell: (queue) => [objectLink('queue', queue), vhostTag(queue)] },
   numeric('Ready', readyWithTrend, 'messages_ready'),
   numeric('Unacked', (queue) => amount(queue.messages_unacknowledged), 'messages_unacknowledged'),
+  ...(queues.some((queue) => queue.messages_delayed) ? [DELAYED] : []),
   numeric('Oldest', (queue) => amount(queue.oldest_ready_since, age), 'oldest_ready_since'),
   numeric(
     'In',
@@ -115,7 +121,7 @@ export function page({ lifetime }) {
           label: 'Queues',
           key: keyOf,
           isSelected: (queue) => selected.includes(queue),
-          columns: [selectionColumn(items, selection, keyOf, ({ name }) => name), ...COLUMNS],
+          columns: [selectionColumn(items, selection, keyOf, ({ name }) => name), ...columns(items)],
           empty:
             param('finding') || param('type')
               ? noMatches()

@@ -154,6 +154,7 @@ export const trafficCharts = (stats, lengths) =>
       [
         { label: 'In', points: rates(stats?.publish_details) },
         { label: 'Out', points: rates(stats?.deliver_get_details) },
+        { label: 'Acked', points: rates(stats?.ack_details) },
       ],
       rate,
     ),

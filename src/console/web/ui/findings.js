@@ -13,6 +13,7 @@ const TITLES = {
   node_away: 'Node unavailable',
   limit_refuses: 'Full, refusing',
   limit_drops: 'Full, dropping',
+  discards: 'Discarding',
   unroutable: 'Unroutable messages',
   dead_letter_exchange: 'No dead-letter route',
   dead_letters: 'Dead-lettering',

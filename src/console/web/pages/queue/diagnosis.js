@@ -18,6 +18,7 @@ function capacityLeft({ effective_settings, messages_ready = 0, message_bytes_re
 function trend(queue) {
   const [growth, left] = [rateOf(queue.messages_ready_details), capacityLeft(queue)];
   if (left < 1) return 'the queue is at its limit';
+  if (growth < 0 && !rateOf(queue.message_stats?.deliver_get_details)) return 'the backlog shrinks without deliveries';
   if (growth < 0) return `the backlog clears in ${duration((1000 * (queue.messages_ready ?? 0)) / -growth)}`;
   if (growth === 0) return `the backlog is steady at ${plural(queue.messages_ready ?? 0, 'message')}`;
   return Number.isFinite(left)
@@ -38,6 +39,13 @@ function cause(queue) {
 }
 
 /** @param {Api.Queue} queue */
+function delays({ messages_delayed: count, next_delivery_at: due }) {
+  if (!count) return '';
+  const next = due ? `; the next is due in ${duration(Math.max(due - Date.now(), 0))}` : '';
+  return `${plural(count, 'message')} ${count === 1 ? 'is' : 'are'} delayed${next}.`;
+}
+
+/** @param {Api.Queue} queue */
 export function diagnose(queue) {
   if (queue.state === 'down')
     return 'The queue is unavailable, because its node or a majority of its replicas is down.';
@@ -45,7 +53,12 @@ export function diagnose(queue) {
     rateOf(queue.message_stats?.publish_details),
     rateOf(queue.message_stats?.deliver_get_details),
   ];
-  const flow = `In ${rate(incoming)}, out ${rate(outgoing)}`;
-  if (queue.messages_ready) return `${flow}; ${trend(queue)}. ${cause(queue)}`.trim();
-  return incoming || outgoing || queue.messages ? `${flow}; no message is waiting.` : 'The queue is empty and idle.';
+  // Deliveries alone would make a consumer that fails on every message look fast.
+  const acknowledged = rateOf(queue.message_stats?.deliver_details)
+    ? `, acknowledged ${rate(rateOf(queue.message_stats?.ack_details))}`
+    : '';
+  const flow = `In ${rate(incoming)}, out ${rate(outgoing)}${acknowledged}`;
+  if (queue.messages_ready) return [`${flow}; ${trend(queue)}.`, cause(queue), delays(queue)].filter(Boolean).join(' ');
+  if (incoming || outgoing || queue.messages) return `${flow}; no message is ready. ${delays(queue)}`.trim();
+  return delays(queue) || 'The queue is empty and idle.';
 }

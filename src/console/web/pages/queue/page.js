@@ -2,7 +2,7 @@
 
 import { path, post } from '../../lib/api.js';
 import { h } from '../../lib/dom.js';
-import { age, bytes, dateTime, pairs, plain } from '../../lib/format.js';
+import { age, bytes, pairs, plain } from '../../lib/format.js';
 import { EVERY, Poll } from '../../lib/poll.js';
 import { go, href, param, queryString } from '../../lib/router.js';
 import { forbids, lacks, session } from '../../lib/session.js';
@@ -98,19 +98,16 @@ function summary(queue, topology) {
   const { vhost } = queue;
   const centre = `queue:${queue.name}`;
   const note = h('a', { href: href(['topology'], { vhost, around: centre }) }, 'Show more');
+  /** @type {Parameters<typeof totals>[0]} */
+  const delayed = queue.messages_delayed ? [['Delayed', amount(queue.messages_delayed)]] : [];
   return [
     totals([
       ['Ready', amount(queue.messages_ready)],
       ['Unacknowledged', amount(queue.messages_unacknowledged)],
+      ...delayed,
       ['Oldest message', amount(queue.oldest_ready_since, age)],
       ['Consumers', amount(queue.consumers)],
     ]),
-    queue.messages_delayed
-      ? totals([
-          ['Delayed', amount(queue.messages_delayed)],
-          ['Next delivery', amount(queue.next_delivery_at, dateTime)],
-        ])
-      : null,
     trafficCharts(queue.message_stats, queue),
     loaded(topology, (data) =>
       graph('Flow', data, { centre, note, link: ({ kind, name }) => objectHref(kind, { vhost, name }) }),
