@@ -9,6 +9,7 @@
 //! - `ids`: the encoding of node and run ids.
 //! - `rollback`: detects a node that runs on an old copy of its data directory.
 //! - `driver`, `lease`: heartbeats and leases.
+//! - `reach`: tells a cut link from an absent node.
 //! - `log`: proposes and applies Raft log entries.
 //! - `groups`: connects the replicas of queue groups to the other nodes.
 //! - `net`: handshakes, and control, log and snapshot connections.
@@ -25,6 +26,7 @@ mod net;
 mod node;
 mod options;
 mod problem;
+mod reach;
 mod rollback;
 mod state;
 mod status;

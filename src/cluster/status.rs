@@ -51,6 +51,8 @@ pub struct Status {
     pub format_waits_for: Vec<String>,
     /// Whether others may have agreed on changes that this node does not know.
     pub cut_off: bool,
+    /// The members that this node does not hear, although another node does.
+    pub cut_links: Vec<String>,
     /// Whether this node sees a majority of the voters.
     pub has_majority: bool,
     /// Changes of this node that are not applied yet.
@@ -181,6 +183,7 @@ pub(crate) fn of(shared: &Shared) -> Status {
         cluster_format: state.roster.format(),
         format_waits_for: crate::format::waits_for(shared, state),
         cut_off: state.run.is_some() && lease::end(state) <= lease::micros(state.now),
+        cut_links: crate::reach::cut_links(state),
         has_majority: state.has_majority(),
         pending_changes: state.proposals.len() as u64,
         refused_connections: state.refused_connections,

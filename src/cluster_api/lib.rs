@@ -130,6 +130,17 @@ pub trait AgreedLog: Send + Sync {
     fn is_cut_off(&self) -> bool;
     /// Whether this node sees a majority of the voters, itself included.
     fn has_majority(&self) -> bool;
+    /// How badly a node is connected, by its own last report. `None` if this node does not hear it.
+    fn isolation(&self, node: NodeId) -> Option<Isolation>;
+}
+
+/// What a node cannot reach. A lower value is better, and all nodes that hear the node get the same value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Isolation {
+    /// Whether it hears no leader of the cluster metadata. If there is one, that leader will end the node's run.
+    pub lacks_leader: bool,
+    /// The number of running members that it does not hear.
+    pub unheard: usize,
 }
 
 /// The engine's end of a link between two runs.

@@ -97,6 +97,12 @@ def test_two_of_five_nodes_stop_only_the_queues_with_replicas_on_both(members):
     check_queues(third, queues.keys() - stopped)
     with pytest.raises(pika.exceptions.NackError):
         third.channel().basic_publish("", refused, "nacked", PERSISTENT)
+    for node in [third, *others]:
+        channel = node.channel()
+        for queue in (f"new.{node.name}.{number}" for number in range(6)):
+            channel.queue_declare(queue, durable=True)
+            channel.basic_publish("", queue, "confirmed", PERSISTENT)
+    assert "would lose the majority" in third.ctl("forget", "c1", code=1)
     together(first.start(), third, *others)
     check_queues(third, [waited_for, *rest])
 

@@ -317,3 +317,21 @@ def test_a_node_names_the_full_disk_that_stops_its_raft_log(nodes):
     ballast.unlink()
     until(lambda: victim.status()["nodes"][0]["problem"] is None, "the problem is gone")
     together(*nodes)
+
+
+def test_a_replica_catches_up_although_its_old_and_new_backlog_do_not_fit_together(nodes):
+    victim, *others = nodes
+    give_small_disk(victim)
+    with_queue(nodes, leader=1)
+    channel = others[0].channel()
+    publish(channel, range(130), MIB)
+    until(lambda: all(it["behind_bytes"] == 0 for group in victim.status()["groups"] for it in group["replicas"]), pause=0.1)
+    # The small disk would end with the process.
+    victim.pause()
+    until(lambda: others[0].states()[victim.name] == "down", pause=0.1)
+    channel.queue_purge("q")
+    publish(channel, range(130, 260), MIB)
+    victim.process.send_signal(signal.SIGCONT)
+    victim.logs("could not store a snapshot", "disk is full")
+    victim.logs("do not fit on the disk together")
+    check_replica(victim, others, range(130, 260), MIB)

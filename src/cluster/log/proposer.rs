@@ -57,6 +57,10 @@ impl AgreedLog for RunLog {
     fn has_majority(&self) -> bool {
         self.shared.upgrade().is_some_and(|shared| shared.lock().has_majority())
     }
+
+    fn isolation(&self, node: crate::NodeId) -> Option<crate::Isolation> {
+        crate::reach::isolation(&self.shared.upgrade()?.lock(), node)
+    }
 }
 
 pub async fn run(shared: Arc<Shared>, group: Group) {

@@ -221,6 +221,16 @@ impl Nodes {
     fn has_majority(&self) -> bool {
         self.run.as_ref().is_some_and(|(_, log)| log.has_majority())
     }
+
+    fn isolation(&self, node: NodeId) -> Option<fairlead_cluster_api::Isolation> {
+        self.run.as_ref()?.1.isolation(node)
+    }
+
+    /// Whether a node is this one, or is linked to it and has not fallen silent.
+    fn reaches(&self, node: NodeId) -> bool {
+        Some(node) == self.own
+            || (self.peers.contains_key(&Place::Node(node)) && self.isolation(node).is_some())
+    }
 }
 
 impl Cluster {

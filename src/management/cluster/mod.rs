@@ -86,6 +86,21 @@ impl Cluster {
                 "nothing can be declared or deleted until a majority of the nodes is available",
             );
         }
+        if !status.cut_links.is_empty() {
+            match unreachable_leaders(&status, &self.broker.groups()) {
+                Some(leaders) => {
+                    add(true, "leader_unreachable", &format!("a cut link separates this node from {leaders}"))
+                }
+                None => add(false, "link_cut", "this node cannot reach a node that others reach"),
+            }
+        }
+        if self.broker.node_alarms().iter().any(|it| *it.node != *status.name && (it.memory || it.disk)) {
+            add(
+                false,
+                "peer_alarm",
+                "another node has an alarm, which blocks publishers to its queues and replicas",
+            );
+        }
         if status
             .nodes
             .iter()
@@ -110,6 +125,27 @@ impl Cluster {
     pub(crate) fn identity(&self) -> Option<String> {
         self.node.status().cluster
     }
+}
+
+/// The leaders that a node with cut links lacks. A group without a running majority does not count, because clients
+/// would gain nothing on another node.
+fn unreachable_leaders(status: &Status, groups: &[GroupReport]) -> Option<String> {
+    if status.leader.is_none() {
+        return Some("the leader of the cluster metadata".to_owned());
+    }
+    let state_of = |name: &str| status.nodes.iter().find(|node| node.name == name).map(|node| node.state);
+    let runs = |name: &str| match state_of(name) {
+        Some(NodeState::Silent) => status.cut_links.iter().any(|it| it == name),
+        state => state == Some(NodeState::Up),
+    };
+    let is_lacking = |group: &&GroupReport| {
+        let voters = || group.replicas.iter().filter(|it| it.voter);
+        group.queues > 0
+            && group.leader.as_deref().and_then(state_of) != Some(NodeState::Up)
+            && 2 * voters().filter(|it| runs(&it.node)).count() > voters().count()
+    };
+    let lacking: Vec<u8> = groups.iter().filter(is_lacking).map(|group| group.id).collect();
+    (!lacking.is_empty()).then(|| format!("the leaders of the groups {lacking:?}"))
 }
 
 /// Why the cluster or a group would lose its majority if a node stopped.

@@ -43,6 +43,8 @@ pub(crate) struct Cluster {
     format_waits_for: Vec<String>,
     /// Whether this node is partitioned from the cluster.
     cut_off: bool,
+    /// The members that this node does not hear, although another node does.
+    cut_links: Vec<String>,
     has_majority: bool,
     pending_changes: u64,
     refused_connections: u64,
@@ -337,6 +339,7 @@ impl Cluster {
             cluster_format,
             format_waits_for,
             cut_off,
+            cut_links,
             has_majority,
             pending_changes,
             refused_connections,
@@ -369,6 +372,7 @@ impl Cluster {
             cluster_format,
             format_waits_for,
             cut_off,
+            cut_links,
             has_majority,
             pending_changes,
             refused_connections,

@@ -13,6 +13,7 @@ use fairlead_cluster_api::replication::{
 };
 use fairlead_cluster_api::{DIVERGED, NodeId};
 use fairlead_kernel::Time;
+use parking_lot::Mutex;
 use std::future::ready;
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,6 +21,8 @@ use std::sync::Arc;
 const REMOVED: &str = "the replica was removed";
 /// Milliseconds between two log lines about the progress of a snapshot.
 const REPORT_EVERY: u64 = 10_000;
+/// The longest pause after a failed snapshot, in seconds.
+const LONGEST_PAUSE: u64 = 60;
 
 /// Calls have no effect once the replica is removed.
 #[derive(Clone)]
@@ -27,6 +30,16 @@ pub(super) struct Host {
     pub(super) node: Node,
     pub(super) member: Arc<Member>,
     pub(super) replica: ReplicaId,
+    /// Rank: leaf.
+    pub(super) failures: Arc<Mutex<FailedSnapshots>>,
+}
+
+/// The snapshots that a replica could not store since its last complete one. Each attempt may fill the disk, which
+/// blocks publishers, so the attempts become rarer.
+#[derive(Default)]
+pub(super) struct FailedSnapshots {
+    count: u32,
+    retry_at: Time,
 }
 
 impl Host {
@@ -91,9 +104,12 @@ impl ReplicaHost for Host {
     }
 
     fn receive_snapshot(&self) -> Box<dyn SnapshotSink> {
+        // Without a reader there is no inventory, so the sender gives up before it reads anything.
+        let is_due = self.failures.lock().retry_at <= self.node.services.clock().now();
         let reader = self
             .store()
             .ok()
+            .filter(|_| is_due)
             .and_then(|store| self.with(|replica, _| SnapshotReader::new(store, || replica.capture())));
         Box::new(Receiving {
             host: self.clone(),
@@ -141,6 +157,32 @@ struct Receiving {
     next_report: Time,
 }
 
+impl Receiving {
+    fn note_failure(&self, error: &TransferError, is_crowded: bool, now: Time) {
+        let mut failures = self.host.failures.lock();
+        let (is_repeated, seconds) =
+            (failures.count > 0, 2_u64.saturating_pow(failures.count).min(LONGEST_PAUSE));
+        *failures =
+            FailedSnapshots { count: failures.count + 1, retry_at: now.after_milliseconds(1000 * seconds) };
+        drop(failures);
+        tracing::warn!(
+            group = self.host.member.id().0,
+            bytes = self.bytes,
+            retry_in_seconds = seconds,
+            "this node's replica could not store a snapshot: {error}"
+        );
+        // A replacement starts empty, so it needs space for the snapshot alone.
+        let reason = match error {
+            TransferError::Unreadable(reason) => reason,
+            TransferError::Failed(_) if is_crowded && is_repeated => {
+                "its old messages and a snapshot do not fit on the disk together"
+            }
+            TransferError::Failed(_) => return,
+        };
+        self.host.with(|replica, scope| replica.steering.note_damage(scope, reason));
+    }
+}
+
 impl SnapshotSink for Receiving {
     fn inventory(&self) -> Bytes {
         self.reader.as_ref().map(SnapshotReader::inventory).unwrap_or_default()
@@ -159,8 +201,10 @@ impl SnapshotSink for Receiving {
         }
         let Some(reader) = &mut self.reader else { return Box::pin(ready(Err(REMOVED.to_owned()))) };
         let stored = run_blocking(|| reader.receive(&chunk, services.runtime()));
-        if let Err(TransferError::Unreadable(reason)) = &stored {
-            self.host.with(|replica, scope| replica.steering.note_damage(scope, reason));
+        if let Err(error) = &stored {
+            // A disk that was full before the first chunk has another cause.
+            let is_crowded = self.bytes > chunk.len() && reader.competes_with_old_state();
+            self.note_failure(error, is_crowded, now);
         }
         // Waiting for the disk keeps a fast sender from filling this node's memory.
         let written = stored
@@ -180,6 +224,7 @@ impl SnapshotSink for Receiving {
                 return Err(DIVERGED.to_owned());
             }
             let store = host.store()?;
+            *host.failures.lock() = FailedSnapshots::default();
             host.with(|replica, scope| replica.install(scope, state, queues));
             let on_disk = async { store.when_durable(store.request_checkpoint().await?).await };
             if on_disk.await.is_err() {

@@ -342,7 +342,12 @@ impl Member {
             Replica::new(&scope.node.services, log, GroupState::default(), Vec::new())
         });
         if let (false, Some(replication)) = (replica.is_started(), cluster.groups.replication()) {
-            let host = Arc::new(Host { node: scope.node.clone(), member: Arc::clone(self), replica: id });
+            let host = Arc::new(Host {
+                node: scope.node.clone(),
+                member: Arc::clone(self),
+                replica: id,
+                failures: Arc::default(),
+            });
             replica.start(
                 replication
                     .start(ReplicaOptions { group: self.id, id, founders: plan.founders.clone() }, host),

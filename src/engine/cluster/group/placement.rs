@@ -106,7 +106,8 @@ impl Cluster {
 
     /// This node's incarnation, and ids in groups for the copies of some of its queues.
     pub(in crate::cluster) fn ids_for_copies(&self, count: usize) -> Option<(RunId, Vec<QueueId>)> {
-        let (nodes, mut counts) = (self.nodes.load(), self.groups.queue_counts(&BTreeMap::new()));
+        let nodes = self.nodes.load();
+        let mut counts = self.groups.queue_counts(&nodes, &BTreeMap::new());
         let run = nodes.run.as_ref()?.0;
         let next_id = |_| {
             let group = choose(&mut counts, nodes.own, true)?;
@@ -128,7 +129,7 @@ impl Cluster {
                 && self.settings.replicate.applies_to(settings)
                 && let Ok(chosen) = self.chosen_node(nodes, settings)
                 && let Some(group) = choose(
-                    counts.get_or_insert_with(|| self.groups.queue_counts(&proposed)),
+                    counts.get_or_insert_with(|| self.groups.queue_counts(nodes, &proposed)),
                     chosen.or(nodes.own),
                     chosen.is_none(),
                 )
@@ -145,10 +146,16 @@ impl Cluster {
 type Counts = BTreeMap<GroupId, (usize, NodeId)>;
 
 impl Groups {
-    fn queue_counts(&self, proposed: &BTreeMap<GroupId, usize>) -> Counts {
+    /// Leaves out the groups without a running majority, unless all are like that. A missing leader is no reason,
+    /// because every handover would then change the placement.
+    fn queue_counts(&self, nodes: &Nodes, proposed: &BTreeMap<GroupId, usize>) -> Counts {
         let known = self.known.load();
         let count = |id| Some(known.groups.get(id)?.queue_count() + proposed.get(id).unwrap_or(&0));
-        let usable = known.layout.groups.iter().filter(|(_, plan)| !plan.nodes.is_empty());
+        let reached: BTreeSet<_> = nodes.names.keys().filter(|node| nodes.reaches(**node)).collect();
+        let planned = known.layout.groups.iter().filter(|(_, plan)| !plan.nodes.is_empty());
+        let (up, down): (Vec<_>, Vec<_>) =
+            planned.partition(|(_, plan)| plan.has_majority_on(|node| reached.contains(&node)));
+        let usable = if up.is_empty() { down } else { up }.into_iter();
         usable.filter_map(|(id, plan)| Some((*id, (count(id)?, plan.preferred)))).collect()
     }
 }

@@ -94,12 +94,13 @@ impl GroupPlan {
 
     /// Whether a majority of the voters is on nodes that still belong to the cluster, not counting `without`.
     pub(super) fn keeps_majority(&self, without: Option<NodeId>) -> bool {
-        let remaining = self
-            .voters
-            .iter()
-            .filter_map(|voter| self.nodes.get(voter))
-            .filter(|node| Some(**node) != without);
-        2 * remaining.count() > self.voters.len()
+        self.has_majority_on(|node| Some(node) != without)
+    }
+
+    /// Whether a majority of the voters is on the selected nodes.
+    pub(super) fn has_majority_on(&self, selects: impl Fn(NodeId) -> bool) -> bool {
+        let nodes = self.voters.iter().filter_map(|voter| self.nodes.get(voter));
+        2 * nodes.filter(|node| selects(**node)).count() > self.voters.len()
     }
 }
 

@@ -147,15 +147,14 @@ impl Cluster {
         known.groups.values().filter_map(of).collect()
     }
 
-    /// Checks that every group with queues keeps a majority without a node.
+    /// Checks that every group with queues keeps a running majority without a node. A replica that is down may never
+    /// return, and the removed one may then have had the only other copy of a message.
     pub(in crate::cluster) fn check_removal(&self, node: NodeId) -> Result<(), String> {
         let (known, mut names) = (self.groups.known.load(), Vec::new());
-        for (id, _) in known
-            .layout
-            .groups
-            .iter()
-            .filter(|(_, plan)| plan.replica_on(node).is_some() && !plan.keeps_majority(Some(node)))
-        {
+        let nodes = self.nodes.load();
+        for (id, _) in known.layout.groups.iter().filter(|(_, plan)| {
+            plan.replica_on(node).is_some() && !plan.has_majority_on(|it| it != node && nodes.reaches(it))
+        }) {
             known.groups.get(id).inspect(|member| {
                 names.extend(member.declared().queues.values().map(|it| format!("{:?}", it.name)))
             });
@@ -165,7 +164,7 @@ impl Cluster {
             return Ok(());
         }
         Err(format!(
-            "{count} replicated queues would lose the majority of their replicas, among them {}; add a node first, or use --lost to continue with the remaining replicas",
+            "{count} replicated queues would lose the majority of their replicas, among them {}; start the other nodes or add a node first, or use --lost to continue with the remaining replicas",
             names[..shown].join(", ")
         ))
     }

@@ -8,6 +8,7 @@ use crate::store::group::{GroupLog, GroupState};
 use fairlead_cluster_api::replication::{GroupView, Replica, ReplicaId};
 use fairlead_journal::Position;
 use fairlead_kernel::Time;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,6 +19,9 @@ const SLOW_SYNC: Duration = Duration::from_secs(2);
 /// A leader hands over if its node is partitioned for this long. The delay lets a group serve its consumers if all its
 /// reachable replicas are partitioned.
 const PARTITIONED_FOR: Duration = Duration::from_secs(1);
+/// A leader hands over if another replica has been better connected for this long. Nodes notice a crash or a return
+/// at slightly different times.
+const OUTRANKED_FOR: Duration = Duration::from_secs(1);
 /// Leadership returns to the preferred node when that has been reachable for this long.
 const BALANCE_AFTER: Duration = Duration::from_secs(30);
 /// Milliseconds after which a request to Raft or to the cluster metadata is repeated.
@@ -61,6 +65,7 @@ pub(super) struct Steering {
     has_slow_disk: bool,
     preferred_since: Option<Time>,
     partitioned_since: Option<Time>,
+    outranked_since: Option<Time>,
     /// The target of the last transfer in this term. That transfer has failed if this replica still leads.
     last_target: Option<ReplicaId>,
     has_successor: bool,
@@ -85,6 +90,7 @@ impl Steering {
             has_slow_disk: false,
             preferred_since: None,
             partitioned_since: None,
+            outranked_since: None,
             last_target: None,
             has_successor: true,
             is_damaged,
@@ -124,6 +130,7 @@ impl Steering {
         if before.term != self.view.term {
             self.paused_until = Time(0);
             (self.last_target, self.preferred_since, self.partitioned_since) = (None, None, None);
+            self.outranked_since = None;
         }
         if before.membership != self.view.membership {
             self.next_request = Time(0);
@@ -186,7 +193,7 @@ impl Steering {
 
     pub(super) fn transfer(&mut self, scope: Scope<'_>, successor: ReplicaId) {
         self.raft().inspect(|raft| raft.transfer_leadership(successor));
-        self.last_target = Some(successor);
+        (self.last_target, self.outranked_since) = (Some(successor), None);
         self.pause_until(scope.now.after_milliseconds(TRANSFER_WITHIN));
     }
 
@@ -280,18 +287,28 @@ impl Steering {
         let (preferred, known) = (plan.replica_on(plan.preferred), cluster.groups.known.load());
         let may_lead =
             |replica: ReplicaId| plan.nodes.get(&replica).is_some_and(|node| known.layout.may_lead(*node));
+        // Sources need a direct link to the leader. A voluntary handover never lowers this rank, so leadership comes to rest.
+        let nodes = cluster.nodes.load();
+        let reach = |replica: ReplicaId| nodes.isolation(*plan.nodes.get(&replica)?).map(Reverse);
+        let own_reach = reach(self.id);
         let successor = plan.wanted.iter().copied().filter(is_fit).max_by_key(|replica| {
             (
                 Some(*replica) != self.last_target,
+                reach(*replica),
                 may_lead(*replica),
                 self.matched(*replica),
                 Some(*replica) == preferred,
             )
         });
-        let preferred_is_fit = preferred.as_ref().is_some_and(is_fit);
+        let best_connected = plan.wanted.iter().copied().filter(|it| is_fit(it) && reach(*it) > own_reach);
+        let best_connected =
+            best_connected.max_by_key(|it| (reach(*it), may_lead(*it), Some(*it) != self.last_target));
+        let preferred_is_fit = preferred.is_some_and(|it| is_fit(&it) && reach(it) >= own_reach);
+        self.outranked_since = best_connected.map(|_| self.outranked_since.unwrap_or(scope.now));
+        let is_outranked = self.outranked_since.is_some_and(|since| scope.now.since(since) >= OUTRANKED_FOR);
         self.has_successor = successor.is_some();
         self.preferred_since = preferred
-            .filter(|it| *it != self.id && linked.contains(it))
+            .filter(|it| *it != self.id && linked.contains(it) && reach(*it) >= own_reach)
             .map(|_| self.preferred_since.unwrap_or(scope.now));
 
         let cannot_serve = !is_reachable || (self.is_damaged && plan.wanted.len() > 1);
@@ -312,8 +329,13 @@ impl Steering {
                 Course::HandOver(successor)
             }
             _ if cannot_serve => Course::Abstain,
+            _ if is_outranked => best_connected.map_or(Course::Lead, Course::HandOver),
             (_, Some(preferred)) if is_balance_due => Course::HandOver(preferred),
-            (Some(successor), _) if !may_lead(self.id) && may_lead(successor) => Course::HandOver(successor),
+            (Some(successor), _)
+                if !may_lead(self.id) && may_lead(successor) && reach(successor) >= own_reach =>
+            {
+                Course::HandOver(successor)
+            }
             _ => Course::Lead,
         }
     }

@@ -210,6 +210,11 @@ impl SnapshotReader {
             .into()
     }
 
+    /// Whether the disk is full, and the replica's old state takes a part of it.
+    pub(crate) fn competes_with_old_state(&self) -> bool {
+        self.store.space() == Space::Full && !self.old.is_empty()
+    }
+
     /// Stores a chunk. This blocks. Returns the position of the journal's last record.
     pub(crate) fn receive(&mut self, mut chunk: &[u8], runtime: &Runtime) -> Result<Position, TransferError> {
         if self.store.space() == Space::Full {

@@ -276,6 +276,10 @@ impl AgreedLog for WatchedLog {
     fn has_majority(&self) -> bool {
         self.log.upgrade().is_some_and(|log| log.has_majority())
     }
+
+    fn isolation(&self, node: NodeId) -> Option<fairlead_cluster::Isolation> {
+        self.log.upgrade()?.isolation(node)
+    }
 }
 
 struct WatchedLink {
