@@ -13,7 +13,8 @@ import pytest
 
 from cluster.members import PERSISTENT, start, together
 from cluster.replicas import are_current, leader_of
-from support.steps import get_one
+from cluster.test_backup import as_single_broker
+from support.steps import get_bodies, get_one
 from support.waiting import pump_until, until
 
 pytestmark = pytest.mark.long
@@ -335,3 +336,48 @@ def test_a_replica_catches_up_although_its_old_and_new_backlog_do_not_fit_togeth
     victim.logs("could not store a snapshot", "disk is full")
     victim.logs("do not fit on the disk together")
     check_replica(victim, others, range(130, 260), MIB)
+
+
+def test_a_rebuilt_replica_and_a_restored_backup_share_bodies_between_queues(members, nodes):
+    first, second, victim = with_queue(nodes)
+    channel, queues = first.channel(), [f"subscriber{number}" for number in range(20)]
+    for queue in queues:
+        channel.queue_declare(queue, durable=True)
+        channel.queue_bind(queue, "amq.fanout")
+    # These two differ by the polynomial of CRC-32C, so they have the same checksum.
+    twins = [start.ljust(size, b"\0") for size in (5000, 2 * MIB) for start in (b"", bytes.fromhex("f176ec0501"))]
+    for queue, twin in zip(queues[::4], twins, strict=False):
+        channel.basic_publish("", queue, twin, PERSISTENT)
+    bodies = [body(number % 40, 100_000) for number in range(70)] + [body(0, 3 * MIB)]
+    for each in bodies:
+        channel.basic_publish("amq.fanout", "", each, PERSISTENT)
+
+    def used(node):
+        return sum(path.stat().st_blocks * 512 for path in journal_files(node)) // MIB
+
+    def check(node):
+        channel = node.channel()
+        for queue, twin in zip(queues[::4], twins, strict=False):
+            assert get_one(channel, queue).body == twin, queue
+        assert all(get_bodies(channel, queue, len(bodies)) == bodies for queue in queues)
+
+    victim.kill()
+    shutil.rmtree(victim.folder / "data")
+    until(lambda: first.states()[victim.name] == "down", pause=0.1)
+    first.ctl("forget", victim.name)
+    together(victim.start(), first, second)
+    until(lambda: are_current(nodes), "every group has three replicas again", pause=0.1)
+    print("MiB on each node:", [used(node) for node in nodes])
+    assert used(victim) <= 1.2 * min(used(first), used(second))
+    first.ctl("backup", members.folder / "backup")
+    restored = as_single_broker(members, members.folder / "backup")
+    assert sum(path.stat().st_size for path in restored.folder.glob("data/journal/*.segment")) <= used(first) * MIB
+    check(restored)
+
+    victim.kill()
+    together(victim.start(), first, second)
+    until(lambda: are_current(nodes), pause=0.1)
+    for node in (first, second):
+        node.ctl("drain", node.name)
+    until(lambda: all(leader_of(victim, queue) == victim.name for queue in queues), "the new replica leads", pause=0.1)
+    check(victim)

@@ -3,6 +3,7 @@
 //! The messages are written as copies, and one checkpoint at the end names them, as for a replica's snapshot.
 
 use super::capture::QueueCapture;
+use super::copied_bodies::CopiedBodies;
 use super::entry::{QueueHead, put_message, take_message};
 use super::transfer::{Records, store_message};
 use crate::model::AdministeredState;
@@ -62,6 +63,7 @@ struct Output {
     /// Why the writer has failed.
     failure: Arc<Mutex<String>>,
     buffer: Vec<u8>,
+    bodies: CopiedBodies,
 }
 
 /// What the checkpoint saves.
@@ -85,7 +87,13 @@ impl MergedJournal {
         let options = Options { segment_size: SEGMENT_BYTES, ..Options::default() };
         let opened = recover(Arc::new(folder), options, fatal, readers, now)?;
         Ok(MergedJournal {
-            output: Output { store: opened.store, writer: opened.writer, failure, buffer: Vec::new() },
+            output: Output {
+                store: opened.store,
+                writer: opened.writer,
+                failure,
+                buffer: Vec::new(),
+                bodies: CopiedBodies::default(),
+            },
             readers,
             now,
             contents: Contents {
@@ -178,7 +186,7 @@ impl Output {
         self.buffer.clear();
         put_message(&mut self.buffer, entry, BodyAt::Here);
         let bytes = take_message(&mut &self.buffer[..]).unwrap_or_default();
-        Ok(store_message(&self.store, queue, bytes).map_err(|error| error.to_string())?.1)
+        Ok(store_message(&self.store, &mut self.bodies, queue, bytes).map_err(|error| error.to_string())?.1)
     }
 }
 

@@ -11,9 +11,11 @@
 //! - `recovery`: rebuilds a replica at startup
 //! - `describe`: the records in words, for `fairlead journal dump`
 //! - `capture`, `transfer`: copy the queues of a replica to another one
+//! - `copied_bodies`: shares the bodies that copied queues have in common
 //! - `merging`: copies captured queues into the journal of a single broker
 
 mod capture;
+mod copied_bodies;
 mod describe;
 mod entry;
 #[cfg(test)]

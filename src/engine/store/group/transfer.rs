@@ -5,15 +5,16 @@
 //! log.
 
 use super::capture::QueueCapture;
+use super::copied_bodies::CopiedBodies;
 use super::entry::{Ranges, put_message, sequence_ranges, stored_ranges, take_message};
 use super::state::GroupState;
 use crate::model::{decode, decode_next, encode_named, write_named};
 use crate::runtime::Runtime;
 use crate::store::records::entries::{decode_page, encode_page};
 use crate::store::records::message::{BodyAt, StoredMessage};
-use crate::store::{Log, Store, kind, message_records};
+use crate::store::{Log, Store, message_records};
 use bytes::Bytes;
-use fairlead_journal::{KeptSegments, Position, ReadError, Space, StreamId};
+use fairlead_journal::{KeptSegments, Position, ReadError, Space};
 use fairlead_kernel::command::Command;
 use fairlead_kernel::queue::{OriginChange, Queue, SavedEntry, SavedMessage};
 use fairlead_kernel::{QueueId, Sequence};
@@ -185,6 +186,7 @@ pub(crate) struct SnapshotReader {
     state: Option<GroupState>,
     /// The last one is being received.
     queues: Vec<(Queue, Log)>,
+    bodies: CopiedBodies,
     has_ended: bool,
 }
 
@@ -201,6 +203,7 @@ impl SnapshotReader {
             old,
             state: None,
             queues: Vec::new(),
+            bodies: CopiedBodies::default(),
             has_ended: false,
         }
     }
@@ -257,7 +260,7 @@ impl SnapshotReader {
                 share_message(&self.store, old, entry.sequence)?
             } else {
                 let bytes = take_message(chunk).ok_or(MALFORMED)?;
-                store_message(&self.store, queue.id(), bytes)?.1
+                store_message(&self.store, &mut self.bodies, queue.id(), bytes)?.1
             };
             log.journaled_mut().into_iter().for_each(|journaled| journaled.add(position, parts.clone()));
             queue.restore_entry(&SavedEntry { position, ..entry });
@@ -274,8 +277,12 @@ impl SnapshotReader {
     ) -> Result<(), TransferError> {
         let (queue, log) = self.queues.last_mut().ok_or(MALFORMED)?;
         for _ in 0..messages {
-            let (message, (position, parts)) =
-                store_message(&self.store, queue.id(), take_message(chunk).ok_or(MALFORMED)?)?;
+            let (message, (position, parts)) = store_message(
+                &self.store,
+                &mut self.bodies,
+                queue.id(),
+                take_message(chunk).ok_or(MALFORMED)?,
+            )?;
             log.journaled_mut().into_iter().for_each(|journaled| journaled.add(position, parts.clone()));
             queue.apply(
                 &Command::TxPart { transaction, entries: &[message.entry(&[])], accepted: &[] },
@@ -313,11 +320,12 @@ pub(super) type Records = (u64, Box<[u64]>);
 
 pub(super) fn store_message<'a>(
     store: &Store,
+    bodies: &mut CopiedBodies,
     queue: QueueId,
     bytes: &'a [u8],
 ) -> Result<(StoredMessage<'a>, Records), TransferError> {
     let message = StoredMessage::decode(bytes).filter(|message| message.parts.is_empty()).ok_or(MALFORMED)?;
-    let records = store.append_whole_message((StreamId(queue.0), kind::COPY), &message, bytes);
+    let records = bodies.append(store, queue, &message, bytes);
     if records.0 == 0 { Err("the journal is closed".into()) } else { Ok((message, records)) }
 }
 
