@@ -62,8 +62,8 @@ def check_ready_nodes(hosts, queues, links):
     return len(ready)
 
 
-def terms(hosts):
-    return [[group.get("term") for group in host.status()["groups"]] for host in hosts]
+def terms(host):
+    return [group["term"] for group in host.status()["groups"]]
 
 
 def test_each_link_of_three_nodes(members):
@@ -74,19 +74,20 @@ def test_each_link_of_three_nodes(members):
             assert check_ready_nodes(hosts, queues, [link]) >= 2
             assert link[0].status()["cut_links"] == [link[1].name]
             (third,) = set(hosts) - set(link)
-            before = terms([third])
+            before = terms(third)
             time.sleep(STABLE_SECONDS)
             assert check_ready_nodes(hosts, queues, [link]) >= 2
-            settled = terms([third])
+            settled = terms(third)
             # A group may return once to a preferred node that has declared the other end down.
-            assert all(late - early <= 1 for early, late in zip(before[0], settled[0], strict=True))
+            assert all(late - early <= 1 for early, late in zip(before, settled, strict=True))
 
 
-def test_random_cuts_of_five_nodes(members):
+@pytest.mark.parametrize("half", [slice(10), slice(10, 20)], ids=["first", "second"])
+def test_random_cuts_of_five_nodes(members, half):
     generator = random.Random(int(os.environ.get("FAIRLEAD_FAULT_SEED", "1")))
     with Network() as network:
         hosts, queues = with_queues(network, members, 5)
-        for _ in range(20):
-            links = generator.sample(list(itertools.permutations(hosts, 2)), generator.randint(1, 6))
+        patterns = [generator.sample(list(itertools.permutations(hosts, 2)), generator.randint(1, 6)) for _ in range(20)]
+        for links in patterns[half]:
             cut(hosts, links)
             assert check_ready_nodes(hosts, queues, links) >= (4 if len(links) == 1 else 1)

@@ -130,8 +130,11 @@ impl Cluster {
 /// The leaders that a node with cut links lacks. A group without a running majority does not count, because clients
 /// would gain nothing on another node.
 fn unreachable_leaders(status: &Status, groups: &[GroupReport]) -> Option<String> {
-    if status.leader.is_none() {
-        return Some("the leader of the cluster metadata".to_owned());
+    match &status.leader {
+        None => return Some("the leader of the cluster metadata".to_owned()),
+        // It declares the nodes that it does not hear down, so no other node can keep serving more groups.
+        Some(leader) if *leader == status.name => return None,
+        Some(_) => {}
     }
     let state_of = |name: &str| status.nodes.iter().find(|node| node.name == name).map(|node| node.state);
     let runs = |name: &str| match state_of(name) {
