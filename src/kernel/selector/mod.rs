@@ -10,6 +10,7 @@
 
 mod erlang_term;
 mod evaluate;
+mod jms_ids;
 mod lexer;
 mod like;
 mod parser;

@@ -15,6 +15,7 @@
 use super::DEPTH_MOST;
 use super::SelectorError;
 use super::evaluate::Literal;
+use super::jms_ids::alias;
 use super::lexer::{Keyword, LocatedToken, Operator, Token, fault};
 use super::like::Pattern;
 
@@ -140,7 +141,13 @@ impl Parser<'_> {
         if let Some(comparison) = self.peek().and_then(comparison_of) {
             self.next += 1;
             let right = self.sum()?;
-            return Ok(Expression::Compare(Box::new(left), comparison, Box::new(right)));
+            return Ok(match (comparison, alias(&left, &right)) {
+                (Comparison::Equal, Some(alias)) => Expression::In(Box::new(left), vec![right, alias]),
+                (Comparison::NotEqual, Some(alias)) => {
+                    not(Expression::In(Box::new(left), vec![right, alias]))
+                }
+                _ => Expression::Compare(Box::new(left), comparison, Box::new(right)),
+            });
         }
         if self.takes_keyword(Keyword::Is) {
             let negated = self.takes_keyword(Keyword::Not);
@@ -155,7 +162,9 @@ impl Parser<'_> {
             let high = self.sum()?;
             Expression::Between(Box::new(left), Box::new(low), Box::new(high))
         } else if self.takes_keyword(Keyword::In) {
-            Expression::In(Box::new(left), self.list()?)
+            let values =
+                self.list()?.into_iter().flat_map(|it| [alias(&left, &it), Some(it)]).flatten().collect();
+            Expression::In(Box::new(left), values)
         } else if self.takes_keyword(Keyword::Like) {
             Expression::Like(Box::new(left), self.pattern()?)
         } else if negated {

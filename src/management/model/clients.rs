@@ -37,6 +37,9 @@ pub(crate) struct Connection {
     channels: u64,
     /// The client property `connection_name`, or null.
     user_provided_name: Value,
+    /// The container id of an AMQP 1.0 client.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    container_id: Option<String>,
     client_properties: Table,
     recv_oct: u64,
     recv_oct_details: LazyDetails,
@@ -50,6 +53,7 @@ impl Connection {
         let (recv_oct, recv_oct_details) = bytes.get(Kind::Data, &[0]);
         let (send_oct, send_oct_details) = bytes.get(Kind::Data, &[1]);
         let named = report.client_properties.iter().find(|(name, _)| name == "connection_name");
+        let container = report.client_properties.iter().rfind(|(name, _)| name == "container_id");
         Connection {
             name: report.name.clone(),
             node: Arc::clone(node),
@@ -69,6 +73,7 @@ impl Connection {
             timeout: report.heartbeat,
             channels: report.channels,
             user_provided_name: named.map_or(Value::Null, |(_, name)| to_json::value(name)),
+            container_id: container.and_then(|(_, id)| id.as_text()).map(str::to_owned),
             client_properties: to_json::map(&report.client_properties),
             recv_oct,
             recv_oct_details,

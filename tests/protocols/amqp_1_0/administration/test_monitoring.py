@@ -23,7 +23,7 @@ def test_sessions_and_links_are_listed_as_channels_and_consumers(secured, tenant
     expected = {"protocol": "AMQP 1.0", "vhost": name, "channels": 2, "user_provided_name": "billing", "state": "running"}
     connection = secured.connection_of(name)
     assert {key: connection[key] for key in expected} == expected
-    assert "billing-1" in connection["client_properties"].values()
+    assert "billing-1" in connection["client_properties"].values() and connection["container_id"] == "billing-1"
     [consumer] = secured.admin("GET", "consumers", name)
     assert (consumer["consumer_tag"], consumer["queue"]["name"], consumer["ack_required"]) == ("invoices", "orders", True)
     assert secured.admin("GET", "channels", consumer["channel_details"]["name"])["messages_unacknowledged"] == 1

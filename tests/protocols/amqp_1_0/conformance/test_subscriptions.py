@@ -1,5 +1,7 @@
 """Subscriptions, filters and browsing."""
 
+from uuid import UUID
+
 import pytest
 from proton import Delivery, Described, Message, Terminus, symbol, ulong
 
@@ -257,3 +259,10 @@ def test_copy_mode_consumes_from_a_subscription(peer, topic, stored):
     assert receiver.take() == ["hello"]
     receiver.detach()
     assert peer.take(stored) == []
+
+
+@pytest.mark.parametrize("condition", ["JMSMessageID = '{}'", "JMSCorrelationID IN ('{}')", "NOT JMSCorrelationID <> '{}'"])
+@pytest.mark.parametrize(("id", "shown"), [(UUID(int=1), "ID:AMQP_UUID:{}"), (7, "ID:AMQP_ULONG:{}"), ("a1", "ID:AMQP_NO_PREFIX:{}")])
+def test_a_selector_matches_an_identifier_as_jms_shows_it(peer, queue, condition, id, shown):
+    peer.publish(queue, Message(body="other", id="b", correlation_id="b"), Message(body="wanted", id=id, correlation_id=id))
+    assert peer.receiver(queue, filter=selector(condition.format(shown.format(id)))).take() == ["wanted"]
