@@ -341,6 +341,12 @@ impl Reader {
             format!("stream '{name}'")
         } else if object.fields.flag("exclusive")? {
             format!("exclusive queue '{name}'")
+        } else if name.starts_with("bridge.")
+            && name.contains(".migrate.exchange.")
+            && !name.ends_with(".parked")
+        {
+            // An export during a migration has these. Nothing would consume from their copies.
+            format!("migration buffer '{name}'")
         } else if name.starts_with(RESERVED) {
             format!("queue '{name}' with a reserved name")
         } else {

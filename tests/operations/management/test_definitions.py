@@ -80,3 +80,9 @@ def test_settings_that_would_do_nothing_are_listed_and_fail_no_import(api):
     left_out = api.post("definitions", vhosts=[{"name": "v", "default_queue_type": "stream"}], policies=policies)["left_out"]
     assert [line.split(" of ")[0].split()[-1] for line in left_out] == ["default_queue_type", "exchanges", "queues", "exchanges"]
     assert {policy["name"]: policy["definition"] for policy in api.get("policies")} == {"queues": length, "exchanges": alternate, "quorum_queues": {}}
+
+
+def test_the_buffers_of_a_migration_are_not_imported(api):
+    name = "bridge.3636a066f1b6ff18./.migrate.exchange.amq.topic"
+    imported = api.post("definitions/%2F", queues=[{"name": name}], bindings=[{"source": "amq.topic", "destination": name, "routing_key": "#"}])
+    assert len(imported["left_out"]) == 2 and api.get("queues") == []
