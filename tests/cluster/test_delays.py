@@ -8,6 +8,7 @@ from cluster.replicas import are_current, leader_of
 from cluster.test_backup import as_single_broker
 from support import provided
 from support.delays import DELAY, HOUR, TIME, bodies, now, send
+from support.messages import transfer
 from support.node import binary
 from support.steps import get_one, is_empty
 from support.waiting import until
@@ -114,3 +115,17 @@ def test_delays_are_refused_until_all_nodes_are_upgraded(members):
     upgrade(old)
     until(lambda: all(node.status()["format"] >= 9 for node in nodes), pause=0.05)
     send(new.channel(), "q", "", {DELAY: HOUR})
+
+
+def test_a_message_that_is_cancelled_as_it_becomes_due_is_delivered_or_cancelled_but_not_both(nodes):
+    nodes[0].channel().queue_declare("q", durable=True, arguments=RETRY | {"x-queue-type": "quorum"})
+    path, other = "queues/%2F/q", nodes[1]
+    fill(other)
+    cancelled = transfer(other.api, f"{path}/discard", state="delayed", due_before=now() + 60_000)
+    assert transfer(nodes[2].api, f"{path}/deliver", body_contains="retried") == 1
+    assert transfer(nodes[0].api, f"{path}/discard", state="delayed", body_contains="waiting") == len(NUMBERS)
+    nodes[0].kill()
+    channel, expected = other.channel(), len(NUMBERS) - cancelled + 1
+    received = set(bodies(channel, "q", expected))
+    assert len(received) == expected and {"retried", *NUMBERS[::2]} <= received <= {"retried", *NUMBERS}
+    assert channel.queue_purge("q").method.message_count == 0

@@ -51,7 +51,7 @@ def use_across(home, other, name):
 
 def check_format(node, older):
     """What an old node cannot read is refused until the last one is upgraded."""
-    until(lambda: (node.status()["cluster_format"], sorted(node.status()["format_waits_for"])) == (1 if older else 10, older), "the format")
+    until(lambda: (node.status()["cluster_format"], sorted(node.status()["format_waits_for"])) == (1 if older else 11, older), "the format")
     assert all(name in node.ctl("status").splitlines()[-1] for name in older)
     requests = {
         "exchanges/%2F/shards": {"type": "x-modulus-hash"},

@@ -39,11 +39,11 @@ class Pika:
     def select_mode(self):
         self.channel.confirm_delivery()
 
-    def publish(self, exchange, message, reply_to=None):
+    def publish(self, exchange, message, reply_to=None, headers=None):
         properties = pika.BasicProperties(
             correlation_id=message.id,
             priority=message.priority,
-            headers={"failures": message.failures},
+            headers={"failures": message.failures, **(headers or {})},
             user_id=message.user,
             content_type=message.content_type,
             reply_to=reply_to,

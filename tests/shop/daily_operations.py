@@ -130,6 +130,25 @@ def purge_while_a_worker_restarts(shop):
     shop.drain("carts")
 
 
+def cancel_reminders(shop):
+    """Schedules reminders for tomorrow. Those of paid carts are cancelled, and the others are sent now."""
+    paid, others = ([shop.ledger.new("carts", key) for _ in range(random.randint(1, 5))] for key in ("cart.paid", "cart.open"))
+    with shop.client() as client:
+        for message in paid + others:
+            client.publish("shop", message, headers={"x-opt-delivery-delay": 86_400_000})
+            shop.ledger.confirm(message)
+
+    def finishes(action, **filters):
+        # A request ends early if the queue gets another leader.
+        status, answer = shop.deployment.api.request("POST", f"queues/%2F/carts/{action}", {"state": "delayed", **filters})
+        return status == 200 and not answer["stopped"]
+
+    until(lambda: finishes("discard", routing_key="cart.paid"), "the reminders are cancelled")
+    shop.ledger.remove(paid, "purged")
+    until(lambda: finishes("deliver"), "the reminders are sent")
+    shop.drain("carts")
+
+
 def limit_carts(shop):
     """Sets a length limit by a policy or an import. A confirmation is refused if more would be lost than it counted."""
     policy = {"pattern": "^carts$", "definition": {"max-length": 3}}
@@ -196,6 +215,7 @@ ALL = [
     repair_payments,
     watch_the_exchange,
     purge_while_a_worker_restarts,
+    cancel_reminders,
     limit_carts,
     consider_harmful_policies,
     delete_a_campaign,

@@ -267,6 +267,7 @@ export interface Connection {
   channels: number;
   client_properties: Record<string, unknown>;
   connected_at: number;
+  container_id?: string;
   frame_max: number;
   host: string;
   name: string;

@@ -277,9 +277,13 @@ impl Clustering {
         }
     }
 
+    fn require_format(&self, format: u32, feature: &str) -> Result<(), Unavailable> {
+        let is_possible = self.0.as_ref().is_some_and(|cluster| cluster.nodes.load().format >= format);
+        is_possible.then_some(()).ok_or_else(|| Unavailable::Format(feature.to_owned()))
+    }
+
     fn check_searches_possible(&self) -> Result<(), Unavailable> {
-        let is_possible = self.0.as_ref().is_some_and(|cluster| cluster.nodes.load().format >= EIGHTH_FORMAT);
-        is_possible.then_some(()).ok_or_else(|| Unavailable::Format("this request about messages".to_owned()))
+        self.require_format(EIGHTH_FORMAT, "this request about messages")
     }
 
     async fn call(&self, owner: Owner, call: Call) -> Result<Returned, Refusal> {
@@ -307,6 +311,9 @@ impl RemoteOperations for Clustering {
     fn search(&self, owner: Owner, search: Search) -> BoxFuture<'_, Result<Found, Refusal>> {
         Box::pin(async move {
             self.check_searches_possible()?;
+            if search.filter.state == fairlead_kernel::queue::EntryState::Delayed {
+                self.require_format(super::format::ELEVENTH_FORMAT, "the state 'delayed'")?;
+            }
             Ok(*self.call(owner, Call::Search(search.into())).await?.found.ok_or(Unavailable::Leader)?)
         })
     }
@@ -314,11 +321,14 @@ impl RemoteOperations for Clustering {
     fn discard(&self, owner: Owner, discard: Discard) -> BoxFuture<'_, Result<u64, Refusal>> {
         Box::pin(async move {
             self.check_searches_possible()?;
-            let is_new = matches!(discard.messages, Discarded::Waiting { .. } | Discarded::Queue { .. });
-            if is_new
-                && self.0.as_ref().is_some_and(|it| it.nodes.load().format < super::format::TENTH_FORMAT)
-            {
-                return Err(Unavailable::Format("confirm".to_owned()).into());
+            match discard.messages {
+                Discarded::Listed(_) | Discarded::Below(_) => {}
+                Discarded::Waiting { .. } | Discarded::Queue { .. } => {
+                    self.require_format(super::format::TENTH_FORMAT, "confirm")?
+                }
+                Discarded::Delayed(..) => {
+                    self.require_format(super::format::ELEVENTH_FORMAT, "the state 'delayed'")?
+                }
             }
             Ok(self.call(owner, Call::Discard(discard.into())).await?.messages)
         })

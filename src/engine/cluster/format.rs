@@ -33,6 +33,8 @@ pub(crate) const EIGHTH_FORMAT: u32 = 8;
 pub(crate) const NINTH_FORMAT: u32 = 9;
 /// The format that adds the account of discarded messages, and confirmed destructive actions.
 pub(crate) const TENTH_FORMAT: u32 = 10;
+/// The format that adds listing, cancelling and delivering delayed messages.
+pub(crate) const ELEVENTH_FORMAT: u32 = 11;
 
 /// The first format in which other nodes understand this request.
 pub(super) fn format_of_query(query: &ClientQuery) -> u32 {

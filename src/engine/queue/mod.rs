@@ -405,15 +405,13 @@ impl Queues {
         self.runtime.janitor().remove(cell.id(), &cell.deadline);
     }
 
-    /// The approximate bytes of message bodies in a virtual host's queues.
+    /// The approximate bytes of message bodies in a virtual host's queues, including delayed messages.
     pub(crate) fn bytes_in(&self, host: &VirtualHost, now: Time) -> u64 {
         let topology = host.topology();
         host.usage().bytes(topology.queue_count(), now, || {
             let queues = self.load();
             let figures = topology.queues().filter_map(|queue| Some(&queues.get(&queue.id())?.figures));
-            figures
-                .map(|it| it.ready_bytes.load(Ordering::Relaxed) + it.unsettled_bytes.load(Ordering::Relaxed))
-                .sum()
+            figures.map(|it| it.depth.bytes.load(Ordering::Relaxed)).sum()
         })
     }
 

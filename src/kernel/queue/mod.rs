@@ -47,7 +47,7 @@ pub use dispatch::delivery_batch::{DeliveryBatch, DeliveryCursor, Following, Run
 pub use entries::cursor::{Ahead, Cursor, EntryState, Seen};
 pub use entries::stored_pages::{ReleasedPages, StoredPage};
 pub use entries::volume::Volume;
-pub use features::delays::DelayAdmission;
+pub use features::delays::{DelayAdmission, DelayEnd};
 pub use features::group_state::{GROUPS_TOLD, GroupState};
 pub use origins::{Generation, OriginChange, OriginId};
 pub use snapshot::{SavedEntry, SavedMessage, Snapshot};

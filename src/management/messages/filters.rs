@@ -11,13 +11,33 @@ use fairlead_engine::search::{Epoch, Filter, MAX_HELD_RUNS};
 use fairlead_kernel::message::DeathReason;
 use fairlead_kernel::queue::{Cursor, EntryState};
 use fairlead_kernel::selector::Selector;
-use fairlead_kernel::{QueueId, Sequence};
+use fairlead_kernel::{QueueId, Sequence, Time};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 const MAX_IDS: usize = 10_000;
 const MAX_TEXT_BYTES: usize = 1024;
-const NAMES: [&str; 8] =
-    ["selector", "routing_key", "body_contains", "died_in", "reason", "ids", "until", "after"];
+const NAMES: [&str; 11] = [
+    "selector",
+    "routing_key",
+    "body_contains",
+    "died_in",
+    "reason",
+    "ids",
+    "until",
+    "after",
+    "state",
+    "due_after",
+    "due_before",
+];
+const STATES: [(&str, EntryState); 3] = [
+    ("ready", EntryState::Ready),
+    ("unacknowledged", EntryState::Unacknowledged),
+    ("delayed", EntryState::Delayed),
+];
+
+fn state_schema(_: &mut SchemaGenerator) -> Schema {
+    one_of(STATES.map(|(name, _)| name))
+}
 
 fn reason_schema(_: &mut SchemaGenerator) -> Schema {
     one_of(DeathReason::ALL.map(DeathReason::name))
@@ -45,6 +65,14 @@ pub(super) struct Filters {
     until: Option<String>,
     /// The value of `next` in the previous page.
     after: Option<String>,
+    /// The default is `ready`, except for `deliver`. Not every request supports every state.
+    #[serde(default)]
+    #[schemars(schema_with = "state_schema")]
+    state: Option<EntryState>,
+    /// The earliest due time of a delayed message, in milliseconds since 1970.
+    due_after: Option<i64>,
+    /// A time before which a delayed message is due, in milliseconds since 1970.
+    due_before: Option<i64>,
 }
 
 impl FromFields for Filters {
@@ -67,6 +95,9 @@ impl FromFields for Filters {
             ids,
             until: fields.text("until")?,
             after: fields.text("after")?,
+            state: fields.choice("state", &STATES)?,
+            due_after: fields.integer("due_after", 0, i64::MAX)?,
+            due_before: fields.integer("due_before", 0, i64::MAX)?,
         })
     }
 }
@@ -78,15 +109,52 @@ impl Filters {
         Filters::read(fields)
     }
 
+    /// Pairs the filters with their state, which must be one of `allowed`. The first of those is the default.
+    pub(super) fn with_state(self, allowed: &[EntryState]) -> Result<(Filters, EntryState), Fault> {
+        let state = self.state.unwrap_or(allowed[0]);
+        if !allowed.contains(&state) {
+            let names: Vec<_> = STATES.iter().filter(|it| allowed.contains(&it.1)).map(|it| it.0).collect();
+            return Err(Fault::Body(format!(
+                "this request does not support that state, expected {}",
+                names.join(" or ")
+            )));
+        }
+        if state != EntryState::Delayed && self.due_after.or(self.due_before).is_some() {
+            return Err(Fault::Body("due_after and due_before require the state 'delayed'".to_owned()));
+        }
+        Ok((self, state))
+    }
+
+    /// [`Filters::with_state`] for a request that only reads.
+    pub(super) fn with_any_state(self) -> Result<(Filters, EntryState), Fault> {
+        self.with_state(&STATES.map(|(_, state)| state))
+    }
+
     pub(super) fn for_id(id: String) -> Filters {
         Filters { ids: Some(vec![id]), ..Filters::default() }
     }
 
     /// The filter, the position to begin at, and their epoch. `None` if a string is invalid or the epochs differ.
     pub(super) fn decode(self, state: EntryState) -> Option<(Filter, Cursor, Option<Epoch>)> {
-        let Filters { selector, routing_key, body_contains, died_in, reason, ids, until, after } = self;
+        let Filters {
+            selector,
+            routing_key,
+            body_contains,
+            died_in,
+            reason,
+            ids,
+            until,
+            after,
+            due_after,
+            due_before,
+            state: _,
+        } = self;
+        let time = |milliseconds: i64| Time(milliseconds.unsigned_abs().saturating_mul(1_000_000));
+        let due = due_after
+            .or(due_before)
+            .map(|_| (time(due_after.unwrap_or(0)), time(due_before.unwrap_or(i64::MAX))));
         let mut filter =
-            Filter { state, selector, routing_key, body_contains, died_in, reason, ..Filter::default() };
+            Filter { state, selector, routing_key, body_contains, died_in, reason, due, ..Filter::default() };
         let (mut from, mut epoch) = (Cursor::START, None);
         if let Some(ids) = ids {
             filter.ids =

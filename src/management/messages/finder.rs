@@ -30,6 +30,8 @@ pub(super) struct Finder {
     held: Vec<(Cursor, Cursor)>,
     /// The number of messages that consumers held then, if this request has fixed `until`.
     pub(super) unacknowledged: Option<u64>,
+    /// The number of delayed messages at the same time.
+    pub(super) delayed: Option<u64>,
 }
 
 impl Finder {
@@ -47,6 +49,7 @@ impl Finder {
         Ok(Finder {
             held: std::mem::take(&mut filter.spared),
             unacknowledged: None,
+            delayed: None,
             queue: queue.to_owned(),
             search: Search { queue: id, epoch, from, filter, collect, count: 0, milliseconds: 0 },
             deadline: Instant::now() + time,
@@ -105,6 +108,7 @@ impl Finder {
         }
         if let Some(census) = &found.census {
             (self.held, self.unacknowledged) = (census.held.clone(), Some(census.unacknowledged));
+            self.delayed = Some(census.delayed);
         }
         self.search.filter.until = Some(found.until);
         self.search.from = found.next.unwrap_or(self.search.from);

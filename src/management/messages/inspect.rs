@@ -23,8 +23,11 @@ const MAX_GROUPS: u64 = 1000;
 /// The part of a body to download.
 #[derive(JsonSchema)]
 pub(crate) struct Download {
-    /// The id of a ready or unacknowledged message.
+    /// The id of a message.
     id: String,
+    /// Whether the message is delayed, and not ready or unacknowledged.
+    #[serde(default)]
+    delayed: bool,
     /// The first byte. The response has at most 8 MiB.
     #[schemars(with = "Option<i64>")]
     offset: usize,
@@ -32,9 +35,9 @@ pub(crate) struct Download {
 
 impl FromFields for Download {
     fn read(fields: &Fields) -> Result<Self, Fault> {
-        check_names(fields, &["id", "offset"])?;
+        check_names(fields, &["id", "offset", "delayed"])?;
         let offset = fields.integer("offset", 0, i64::MAX)?.unwrap_or(0) as usize;
-        Ok(Download { id: fields.needed_text("id")?, offset })
+        Ok(Download { id: fields.needed_text("id")?, offset, delayed: fields.flag("delayed")? })
     }
 }
 
@@ -56,12 +59,12 @@ impl Output for BodyPart {
 
 /// Returns a part of a message's body.
 pub(crate) async fn body(request: QueueRequest<Download>) -> Result<BodyPart, Failure> {
-    let QueueRequest { state, manager, vhost, queue, body: Download { id, offset } } = request;
+    let QueueRequest { state, manager, vhost, queue, body: Download { id, offset, delayed } } = request;
     let mut session = Session::open(&state, &manager, vhost)?;
     let work = async move {
+        let among = if delayed { EntryState::Delayed } else { EntryState::Either };
         let collect = Collect::Messages { offset, length: ANSWER_BYTES };
-        let mut finder =
-            Finder::open(&session, &queue, (Filters::for_id(id), EntryState::Either), collect, PAGE_TIME)?;
+        let mut finder = Finder::open(&session, &queue, (Filters::for_id(id), among), collect, PAGE_TIME)?;
         let found = finder.only_message(&mut session).await?;
         if offset > found.body_bytes {
             let why =
@@ -74,7 +77,7 @@ pub(crate) async fn body(request: QueueRequest<Download>) -> Result<BodyPart, Fa
     state.reading_slots.run(work).await
 }
 
-/// The ready messages to count.
+/// The messages to count.
 #[derive(JsonSchema)]
 pub(crate) struct Summarise {
     #[serde(flatten)]
@@ -112,13 +115,13 @@ pub(crate) struct MessageSummary {
     unacknowledged: Option<u64>,
 }
 
-/// Counts ready messages by the queue and the reason of their latest death.
+/// Counts messages by the queue and the reason of their latest death.
 pub(crate) async fn summary(request: QueueRequest<Summarise>) -> Result<Json<MessageSummary>, Failure> {
     let QueueRequest { state, manager, vhost, queue, body: Summarise { filters } } = request;
     let mut session = Session::open(&state, &manager, vhost)?;
     let work = async move {
         let mut finder =
-            Finder::open(&session, &queue, (filters, EntryState::Ready), Collect::Deaths, PAGE_TIME)?;
+            Finder::open(&session, &queue, filters.with_any_state()?, Collect::Deaths, PAGE_TIME)?;
         let deaths = finder.find(&mut session, MAX_GROUPS).await?.deaths;
         session.audit("counted", &queue, None, deaths.values().sum());
         let groups = deaths.into_iter().map(|(death, count)| {

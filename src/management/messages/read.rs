@@ -18,7 +18,6 @@ use fairlead_amqp_0_9_1::translate::shown_head;
 use fairlead_engine::Broker;
 use fairlead_engine::search::Collect;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::EntryState;
 use fairlead_kernel::session::Outcome;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
@@ -42,13 +41,6 @@ const ACK_MODES: [(&str, Outcome); 4] = [
 ];
 
 const ENCODINGS: [(&str, bool); 2] = [("auto", false), ("base64", true)];
-
-const STATES: [(&str, EntryState); 2] =
-    [("ready", EntryState::Ready), ("unacknowledged", EntryState::Unacknowledged)];
-
-fn state_schema(_: &mut SchemaGenerator) -> Schema {
-    one_of(STATES.map(|(name, _)| name))
-}
 
 fn ack_mode_schema(_: &mut SchemaGenerator) -> Schema {
     one_of(ACK_MODES.map(|(name, _)| name))
@@ -118,22 +110,14 @@ pub(crate) struct Browse {
     /// Return a page after searching for at most one second.
     #[serde(default)]
     paged: bool,
-    /// The default is `ready`.
-    #[serde(default)]
-    #[schemars(schema_with = "state_schema")]
-    state: Option<EntryState>,
 }
 
 impl FromFields for Browse {
     fn read(fields: &Fields) -> Result<Self, Fault> {
         Ok(Browse {
-            filters: Filters::read_among(
-                fields,
-                &["count", "encoding", "truncate", "typed", "paged", "state"],
-            )?,
+            filters: Filters::read_among(fields, &["count", "encoding", "truncate", "typed", "paged"])?,
             options: ListingOptions::read(fields)?,
             paged: fields.flag("paged")?,
-            state: fields.choice("state", &STATES)?,
         })
     }
 }
@@ -148,6 +132,12 @@ pub(crate) struct ShownMessage {
     exchange: String,
     routing_key: String,
     redelivered: bool,
+    /// When a delayed message becomes ready, in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due_at: Option<u64>,
+    /// The failed deliveries of a delayed message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failures: Option<u16>,
     /// The number of ready messages in the queue. `get` counts those after this message.
     message_count: u64,
     properties: Properties,
@@ -172,6 +162,9 @@ pub(crate) struct MessagePage {
     /// The number of messages that consumers hold. It is omitted if the request has `until`.
     #[serde(skip_serializing_if = "Option::is_none")]
     unacknowledged: Option<u64>,
+    /// The number of delayed messages. It is omitted if the request has `until`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delayed: Option<u64>,
 }
 
 /// A page if the request has `paged`, and otherwise a list.
@@ -232,6 +225,8 @@ impl Listing {
             routing_key: message.routing_key.to_owned(),
             redelivered: received.redelivered,
             id,
+            due_at: received.delay.map(|(due, _)| due.0 / 1_000_000),
+            failures: received.delay.map(|(_, failures)| failures),
             message_count: received.remaining,
             properties: if self.options.typed {
                 Properties::decode_typed(&head, &message, broker.readers())
@@ -274,10 +269,10 @@ pub(crate) async fn browse(request: QueueRequest<Browse>) -> Result<Json<Browsed
 }
 
 async fn list(mut session: Session, queue: String, request: Browse) -> Result<Browsed, Failure> {
-    let Browse { options, filters, paged: is_paged, state } = request;
+    let Browse { options, filters, paged: is_paged } = request;
     let collect = Collect::Messages { offset: 0, length: options.truncate.min(ANSWER_BYTES) };
     let time = if is_paged { PAGE_TIME } else { SCAN_TIME };
-    let mut finder = Finder::open(&session, &queue, (filters, state.unwrap_or_default()), collect, time)?;
+    let mut finder = Finder::open(&session, &queue, filters.with_any_state()?, collect, time)?;
     finder.begin(&mut session, is_paged).await?;
     let mut listing = Listing::new(options);
     while listing.room() > 0 && !finder.has_ended {
@@ -306,6 +301,7 @@ async fn list(mut session: Session, queue: String, request: Browse) -> Result<Br
             scanned: finder.scanned,
             until,
             unacknowledged: finder.unacknowledged,
+            delayed: finder.delayed,
         }));
     }
     if !finder.has_ended && listing.room() > 0 {

@@ -29,6 +29,9 @@ pub(crate) fn add(routes: &mut Routes) {
         .post(&["/api/queues/{vhost}/{name}/discard"], transfer::discard, "Delete selected messages")
         .may_fail_with(StatusCode::CONFLICT);
     routes
+        .post(&["/api/queues/{vhost}/{name}/deliver"], transfer::deliver, "Make delayed messages ready now")
+        .may_fail_with(StatusCode::CONFLICT);
+    routes
         .post(&["/api/queues/{vhost}/{name}/edit"], edit::edit, "Replace a message by an edited copy")
         .may_fail_with(StatusCode::CONFLICT);
     routes

@@ -46,11 +46,13 @@ pub(super) struct Received {
     pub(super) position: Option<Cursor>,
     /// The length of the whole body. A search may return only a part of it.
     pub(super) body_bytes: usize,
+    /// The due time and the failed deliveries of a delayed message.
+    pub(super) delay: Option<(Time, u16)>,
 }
 
 impl Received {
     pub(super) fn from_search(found: FoundMessage, queue: QueueId, ready: u64) -> Received {
-        let FoundMessage { position, message, body_bytes, redelivered, delivery_count } = found;
+        let FoundMessage { position, message, body_bytes, redelivered, delivery_count, delay } = found;
         let delivery = Unsettled { queue, sequence: position.sequence, consumer: None };
         Received {
             message,
@@ -60,6 +62,7 @@ impl Received {
             remaining: ready,
             position: Some(position),
             body_bytes,
+            delay,
         }
     }
 }
@@ -141,6 +144,7 @@ impl Session {
                 delivery_count: it.tell_delivery_count.then_some(it.delivery_count),
                 remaining: it.remaining,
                 position: None,
+                delay: None,
                 body_bytes: it.message.body.len(),
             });
             ControlFlow::Continue(())

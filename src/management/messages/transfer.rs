@@ -1,4 +1,5 @@
-//! Moves messages to another queue, returns dead letters to the queues that dead-lettered them, or discards messages.
+//! Moves messages to another queue, returns dead letters to the queues that dead-lettered them, discards messages, or
+//! delivers delayed messages now.
 //!
 //! Each batch is found, acquired and published. A message is only removed from the source after the destination has
 //! confirmed it. After a crash, a message may therefore be in both queues, but it is never lost.
@@ -14,7 +15,7 @@ use fairlead_engine::auth::needs::Right;
 use fairlead_engine::search::{self, Collect, Discarded, Found, Search};
 use fairlead_kernel::MessageView;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::{Cursor, EntryState, Volume};
+use fairlead_kernel::queue::{Cursor, DelayEnd, EntryState, Volume};
 use fairlead_kernel::session::{Outcome, Publish};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -50,6 +51,7 @@ enum Action {
     Move(String),
     Retry,
     Discard,
+    Deliver,
 }
 
 /// A request that takes messages from a queue.
@@ -120,7 +122,7 @@ impl Selection {
     }
 }
 
-/// The messages to delete.
+/// The messages to delete, or to deliver now.
 #[derive(JsonSchema)]
 pub(crate) struct Discard {
     #[serde(flatten)]
@@ -160,13 +162,20 @@ pub(crate) async fn retry(request: QueueRequest<Retry>) -> Result<Json<Report>, 
         .await
 }
 
-/// Deletes ready messages without dead-lettering them.
+/// Deletes ready or delayed messages without dead-lettering them.
 pub(crate) async fn discard(request: QueueRequest<Discard>) -> Result<Json<Report>, Failure> {
     let QueueRequest { state, manager, vhost, queue, body: Discard { selection } } = request;
     state
         .reading_slots
         .run(run(Session::open(&state, &manager, vhost)?, queue, Action::Discard, selection, false))
         .await
+}
+
+/// Makes delayed messages ready now.
+pub(crate) async fn deliver(request: QueueRequest<Discard>) -> Result<Json<Report>, Failure> {
+    let QueueRequest { state, manager, vhost, queue, body: Discard { selection } } = request;
+    let session = Session::open(&state, &manager, vhost)?;
+    state.reading_slots.run(run(session, queue, Action::Deliver, selection, false)).await
 }
 
 async fn run(
@@ -181,9 +190,15 @@ async fn run(
         Action::Move(destination) => ("moved", Some(destination.as_str()), WHOLE_MESSAGES),
         Action::Retry => ("retried", None, WHOLE_MESSAGES),
         Action::Discard => ("discarded", None, Collect::Sequences),
+        Action::Deliver => ("made ready", None, Collect::Sequences),
     };
+    let filters = filters.with_state(match action {
+        Action::Move(_) | Action::Retry => &[EntryState::Ready],
+        Action::Discard => &[EntryState::Ready, EntryState::Delayed],
+        Action::Deliver => &[EntryState::Delayed],
+    })?;
     let time = if is_paged { PAGE_TIME } else { TIME };
-    let mut finder = Finder::open(&session, &source, (filters, EntryState::Ready), collect, time)?;
+    let mut finder = Finder::open(&session, &source, filters, collect, time)?;
     finder.spare_held();
     if let Action::Discard = action {
         finder.verify(&mut session).await?;
@@ -224,7 +239,9 @@ impl Transfer {
 
     /// Works until it has taken `count` messages, the queue has ended or the time is over.
     async fn all(&mut self, action: &Action, count: u64) -> Result<(), Failure> {
-        if let (Action::Discard, u64::MAX) = (action, count) {
+        if let (Action::Discard, u64::MAX, EntryState::Ready) =
+            (action, count, self.finder.search.filter.state)
+        {
             self.discard_in_bulk().await?;
         }
         loop {
@@ -232,7 +249,7 @@ impl Transfer {
             let result = match action {
                 Action::Move(destination) => self.move_batch(Some(destination), left).await,
                 Action::Retry => self.move_batch(None, left).await,
-                Action::Discard => self.discard_batch(left).await,
+                Action::Discard | Action::Deliver => self.batch_by_sequences(action, left).await,
             };
             result.inspect_err(|_| self.finder.rewind(from))?;
             if self.finder.has_ended || self.report.moved >= count || !self.finder.has_time() {
@@ -252,15 +269,19 @@ impl Transfer {
         Ok(())
     }
 
-    async fn discard_batch(&mut self, count: u64) -> Result<(), Failure> {
+    async fn batch_by_sequences(&mut self, action: &Action, count: u64) -> Result<(), Failure> {
         let Found { epoch, sequences, .. } =
             self.finder.find(&mut self.session, count.min(DISCARD_BATCH)).await?;
         let wanted = sequences.len() as u64;
         if wanted == 0 {
             return Ok(());
         }
-        let dropped =
-            self.session.discard(search::Discard { epoch, messages: Discarded::Listed(sequences) }).await?;
+        let messages = match (action, self.finder.search.filter.state) {
+            (Action::Deliver, _) => Discarded::Delayed(sequences, DelayEnd::Deliver),
+            (_, EntryState::Delayed) => Discarded::Delayed(sequences, DelayEnd::Cancel),
+            _ => Discarded::Listed(sequences),
+        };
+        let dropped = self.session.discard(search::Discard { epoch, messages }).await?;
         self.report.moved += dropped;
         if dropped < wanted {
             self.finder.verify(&mut self.session).await?;

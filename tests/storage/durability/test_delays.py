@@ -12,9 +12,10 @@ import pytest
 
 from support.client import Client
 from support.delays import DELAY, HOUR, TIME, bodies, now, receive, send
+from support.messages import pages, transfer
 from support.qpid_clients import Qpid
 from support.raw import Raw
-from support.steps import channel_refused, depth, get_one, is_empty, wait_depth
+from support.steps import Inbox, channel_refused, depth, get_bodies, get_one, is_empty, wait_depth
 from support.waiting import until
 
 
@@ -169,3 +170,57 @@ def test_lateness_at_10_000_messages_per_second(node, durable):
     print(f"lateness in ms: least {lateness[0]:.1f}, median {lateness[count // 2]:.1f}, p99 {lateness[count * 99 // 100]:.1f}")
     assert lateness[0] >= 0
     assert lateness[count // 2] < 100
+
+
+def test_cancelled_and_delivered_messages_stay_so_after_a_restart(node, how):
+    api, channel, path, start = Client(node), node.channel(), "queues/%2F/q", now() + 2 * HOUR
+    channel.queue_declare("q", durable=True, arguments={"x-delayed-retry-min": HOUR})
+    send(channel, "q", "retried")
+    channel.basic_nack(channel.basic_get("q")[0].delivery_tag)
+    send(channel, "q", "ready")
+    for number in range(6):
+        send(channel, "q", number, {TIME: start + number})
+
+    def waiting():
+        return [item for page in pages(api, f"{path}/browse", paged=True, state="delayed", count=2) for item in page["items"]]
+
+    retry, *others = waiting()
+    assert (retry["payload"], retry["failures"]) == ("retried", 1)
+    assert [(it["due_at"] - start, it["failures"]) for it in others] == [(number, 0) for number in range(6)]
+    for action, fields in [("discard", {"due_before": start}), ("discard", {"state": "unacknowledged"}), ("retry", {"state": "delayed"})]:
+        assert "state" in api.refused(400, "POST", f"{path}/{action}", **fields)
+    assert transfer(api, f"{path}/discard", state="delayed", due_after=start + 1, due_before=start + 4) == 3
+    assert transfer(api, f"{path}/deliver", ids=[retry["id"], others[1]["id"], others[5]["id"]]) == 2
+    node.restart(how)
+    assert [it["payload"] for it in waiting()] == ["0", "4"]
+    assert transfer(api, f"{path}/discard", state="delayed") == 2
+    assert get_bodies(node.channel(), "q", 3) == [b"ready", b"retried", b"5"]
+
+
+def test_delayed_messages_count_towards_the_quota_of_their_virtual_host(node, queue):
+    Client(node).put("vhost-limits/%2F/max-bytes", value=100_000)
+    channel = node.channel()
+    with pytest.raises(pika.exceptions.AMQPChannelError):
+        for _ in range(300):
+            send(channel, queue, "x" * 50_000, {DELAY: HOUR})
+    assert delayed(node, queue) == 2
+
+
+@pytest.mark.parametrize("limit", [{"x-max-length": 1}, {"x-max-length-bytes": 7}])
+def test_a_full_queue_refuses_delayed_publishes(node, limit):
+    channel = node.channel()
+    channel.queue_declare("q", durable=True, arguments={"x-overflow": "reject-publish", **limit})
+    for headers in [{DELAY: HOUR}, {DELAY: HOUR}, None]:
+        send(channel, "q", "body", headers)
+    with pytest.raises(pika.exceptions.NackError):
+        send(channel, "q", "body", {DELAY: HOUR})
+    get_one(channel, "q")
+    send(channel, "q", "body", {DELAY: HOUR})
+    assert delayed(node, "q") == 3
+
+
+def test_a_waiting_consumer_receives_a_message_that_is_delivered_early(node, queue):
+    send(node.channel(), queue, "early", {DELAY: HOUR})
+    inbox = Inbox(node.channel(), queue)
+    assert transfer(Client(node), f"queues/%2F/{queue}/deliver") == 1
+    assert inbox.wait(1) == [b"early"]

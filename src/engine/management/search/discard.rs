@@ -9,6 +9,7 @@ use crate::runtime::run_blocking;
 use crate::services::Services;
 use crate::store::with_recorded_position;
 use fairlead_kernel::command::push_sequence;
+use fairlead_kernel::queue::DelayEnd;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{Refusal, Sequence};
 use serde::{Deserialize, Serialize};
@@ -49,6 +50,8 @@ pub enum Discarded {
         /// The client, for the audit trail.
         by: Actor,
     },
+    /// The delayed messages with these sequences, which may be made ready instead. Cluster format 11.
+    Delayed(Vec<Sequence>, DelayEnd),
 }
 
 impl Discard {
@@ -65,6 +68,9 @@ impl Discard {
             Discarded::Queue { at_most, by } => queues.delete_counted(&cell, *at_most, by.clone(), now),
             _ if self.epoch != Epoch::current(services, cell.id()) => Ok(0),
             Discarded::Listed(sequences) => Ok(queues.step(&cell, now, |q| drop_listed(q, sequences))),
+            Discarded::Delayed(sequences, end) => {
+                Ok(queues.step(&cell, now, |q| q.queue.end_delays(sequences, *end, &mut q.turn).unwrap_or(0)))
+            }
             Discarded::Below(until) => Ok(drop_below(services, &cell, *until)),
             Discarded::Waiting { delayed, leaving, arrivals } => {
                 queues.step(&cell, now, |q| drop_waiting(q, *delayed, *leaving, *arrivals))

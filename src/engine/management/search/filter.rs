@@ -1,9 +1,9 @@
 //! Decides which messages a search finds.
 
-use fairlead_kernel::Sequence;
 use fairlead_kernel::message::{Body, DeathReason, HeaderValue, Overlay};
 use fairlead_kernel::queue::{Cursor, EntryState};
 use fairlead_kernel::selector::{MessageProperties, Operand, Properties, Selector};
+use fairlead_kernel::{Sequence, Time};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -30,6 +30,9 @@ pub struct Filter {
     /// format 10.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spared: Vec<(Cursor, Cursor)>,
+    /// Its due time is at least the first of these times, and before the second. Cluster format 11.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub due: Option<(Time, Time)>,
 }
 
 impl Filter {
@@ -50,6 +53,10 @@ impl Filter {
 
     pub(super) fn spares(&self, position: Cursor) -> bool {
         self.spared.iter().any(|(first, last)| (*first..=*last).contains(&position))
+    }
+
+    pub(super) fn includes_due_time(&self, due: Option<Time>) -> bool {
+        self.due.is_none_or(|(from, until)| due.is_some_and(|due| (from..until).contains(&due)))
     }
 
     fn needs_death(&self) -> bool {

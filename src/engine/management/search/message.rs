@@ -4,7 +4,7 @@ use bytes::Bytes;
 use fairlead_kernel::message::{Message, Overlay};
 use fairlead_kernel::queue::{Cursor, Seen};
 use fairlead_kernel::settings::QueueKind;
-use fairlead_kernel::{ConnectionId, Origin};
+use fairlead_kernel::{ConnectionId, Origin, Time};
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::sync::Arc;
@@ -23,6 +23,9 @@ pub struct FoundMessage {
     pub redelivered: bool,
     /// The number of failed deliveries, if the queue reports it to consumers.
     pub delivery_count: Option<u16>,
+    /// The due time and the failed deliveries of a delayed message. Cluster format 11.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delay: Option<(Time, u16)>,
 }
 
 impl FoundMessage {
@@ -33,6 +36,7 @@ impl FoundMessage {
             message,
             redelivered: seen.redelivered,
             delivery_count: (kind == QueueKind::Quorum).then_some(seen.delivery_count),
+            delay: seen.due.map(|due| (due, seen.delivery_count)),
         }
     }
 

@@ -116,6 +116,7 @@ impl<'a> Scan<'a> {
                         redelivered: redelivered || entry.redelivered,
                         delivery_count: entry.delivery_count,
                         expires: entry.expires,
+                        due: None,
                     };
                     self.pending.push_back((seen, length));
                 }
@@ -123,6 +124,7 @@ impl<'a> Scan<'a> {
         }
         self.pending.retain(|(seen, _)| {
             seen.cursor.sequence < self.until
+                && self.filter.includes_due_time(seen.due)
                 && !self.filter.spares(seen.cursor)
                 && ids.is_none_or(|ids| ids.contains(&seen.cursor))
         });

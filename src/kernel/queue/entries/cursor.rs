@@ -5,7 +5,7 @@ use super::contents::EntryIndex;
 use super::entry::{ACQUIRED, Entry, ExpiryCheck, LEAVING};
 use crate::ids::{Sequence, Time};
 use crate::message::Message;
-use crate::queue::{Queue, STEP_LIMIT};
+use crate::queue::{Queue, STEP_LIMIT, SavedMessage};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -54,8 +54,10 @@ pub enum EntryState {
     Ready,
     /// Entries that are delivered and not settled.
     Unacknowledged,
-    /// Entries of both kinds.
+    /// Entries that are ready or unacknowledged.
     Either,
+    /// Entries that wait for their due time. They all have level 0. Cluster format 11.
+    Delayed,
 }
 
 impl EntryState {
@@ -83,6 +85,8 @@ pub struct Seen {
     pub delivery_count: u16,
     /// When the message expires; `Time(0)` is never.
     pub expires: Time,
+    /// The due time of a delayed entry.
+    pub due: Option<Time>,
 }
 
 /// What follows a cursor.
@@ -109,6 +113,9 @@ impl Queue {
     /// Looks at what follows the cursor, in one bounded step.
     #[must_use]
     pub fn look_ahead(&self, cursor: Cursor, state: EntryState, now: Time) -> Ahead {
+        if state == EntryState::Delayed {
+            return self.delayed_from(cursor.sequence);
+        }
         let contents = &self.state.contents;
         for (level_index, level) in
             contents.levels.iter().enumerate().filter(|(_, it)| it.number <= cursor.level)
@@ -184,6 +191,29 @@ impl Queue {
         self.state.contents.delays_begun + self.proposed_delayed() + letters
     }
 
+    fn delayed_from(&self, first: Sequence) -> Ahead {
+        let (mut seen, mut bytes) = (Vec::new(), 0);
+        for entry in self.state.contents.delayed_in(first..).take(STEP_LIMIT) {
+            seen.push(Seen {
+                cursor: Cursor { level: 0, sequence: entry.sequence },
+                message: match &entry.message {
+                    SavedMessage::Here(message) => Some(Arc::clone(message)),
+                    SavedMessage::Stored { .. } => None,
+                },
+                position: entry.position,
+                redelivered: entry.redelivered,
+                delivery_count: entry.delivery_count,
+                expires: entry.expires,
+                due: Some(entry.due),
+            });
+            bytes += u64::from(self.state.contents.size_of_saved(entry));
+            if bytes >= STEP_BYTES {
+                break;
+            }
+        }
+        seen.last().map(|last| last.cursor.next()).map_or(Ahead::End, |next| Ahead::Entries(seen, next))
+    }
+
     fn entries_from(&self, first: EntryIndex, mut cursor: Cursor, state: EntryState, now: Time) -> Ahead {
         let (contents, expiry) = (&self.state.contents, self.expiry_check(now));
         let level = &contents.levels[first.level_index];
@@ -203,6 +233,7 @@ impl Queue {
                     redelivered: entry.has(super::entry::REDELIVERED),
                     delivery_count: entry.delivery_count,
                     expires: entry.expires,
+                    due: None,
                 });
             }
             cursor = at.next();

@@ -48,6 +48,11 @@ impl Schedule {
         self.entries.get(&self.order.pop_first()?.1)
     }
 
+    /// Reserves this entry for a command. Returns false if it is gone, or if another command will remove it.
+    pub(crate) fn reserve(&mut self, sequence: Sequence) -> bool {
+        self.entries.get(&sequence).is_some_and(|entry| self.order.remove(&(entry.due, sequence)))
+    }
+
     /// Reserves all remaining entries for a command, and returns their number.
     pub(crate) fn reserve_all(&mut self) -> u64 {
         std::mem::take(&mut self.order).len() as u64

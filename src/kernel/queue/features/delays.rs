@@ -25,6 +25,15 @@ pub enum DelayAdmission {
     Nothing,
 }
 
+/// What an operator does with a delayed message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum DelayEnd {
+    /// Drops it, as a purge does.
+    Cancel,
+    /// Makes it ready now.
+    Deliver,
+}
+
 /// Removes the due times that have passed.
 pub(crate) fn clear_past_due_times(entries: &mut [NewEntry<'_>], now: Time) {
     entries.iter_mut().filter(|entry| entry.due <= now).for_each(|entry| entry.due = Time(0));
@@ -91,9 +100,11 @@ impl Queue {
         let wanted = self.wanted_entries(entries).unwrap_or_else(|| (0..entries.len()).collect());
         let (delayed, immediate): (Vec<usize>, Vec<usize>) =
             wanted.iter().partition(|at| entries[**at].is_delayed());
-        let (admitted, refused) = delayed.split_at(delayed.len().min(self.delay_capacity()));
+        let (mut admitted, mut refused): (Vec<usize>, Vec<usize>) =
+            delayed.iter().partition(|&&at| !self.refuses_when_full() || self.room(&entries[at..=at]) > 0);
+        refused.extend(admitted.drain(admitted.len().min(self.delay_capacity())..));
         let select = |indexes: &[usize]| indexes.iter().map(|at| entries[*at]).collect::<Vec<_>>();
-        let mut admitted = select(admitted);
+        let mut admitted = select(&admitted);
         self.lower_expiry_and_priority(&mut admitted, turn.now);
         self.enqueue(&admitted, turn);
         self.counters.refused += refused.len() as u64;
@@ -189,14 +200,47 @@ impl Queue {
             turn.effects.discard(DiscardReason::QueueDeleted, count_of(&dropped));
             self.commit(&Command::Unschedule { ids: &dropped }, turn);
         }
-        if !ids.is_empty() {
-            let expires =
-                self.state.limits.message_ttl.map_or(Time(0), |ttl| turn.now.after_milliseconds(ttl));
-            let activation = Activation { first: self.proposed, at: turn.now, expires };
-            self.renumber_declined(&ids, activation.first);
-            self.proposed.0 += count_of(&ids);
-            self.commit(&Command::Activate { ids: &ids, activation }, turn);
+        self.activate(&ids, turn);
+    }
+
+    /// Moves reserved entries to the end of the queue.
+    fn activate<L: CommandLog, W>(&mut self, ids: &[SequenceRange], turn: &mut Turn<'_, L, W>) {
+        if ids.is_empty() {
+            return;
         }
+        let expires = self.state.limits.message_ttl.map_or(Time(0), |ttl| turn.now.after_milliseconds(ttl));
+        let activation = Activation { first: self.proposed, at: turn.now, expires };
+        self.renumber_declined(ids, activation.first);
+        self.proposed.0 += count_of(ids);
+        self.commit(&Command::Activate { ids, activation }, turn);
+    }
+
+    /// Ends the wait of those of these messages that are still delayed, and returns their number.
+    ///
+    /// # Errors
+    /// [`QueueGone`] if the queue is deleted.
+    pub fn end_delays<L: CommandLog, W: SharedWindows>(
+        &mut self,
+        sequences: &[Sequence],
+        end: DelayEnd,
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<u64, QueueGone> {
+        self.check_usable()?;
+        let mut ids = Vec::new();
+        if let Some(schedule) = &mut self.state.contents.schedule {
+            sequences.iter().filter(|it| schedule.reserve(**it)).for_each(|it| push_sequence(&mut ids, *it));
+        }
+        let count = count_of(&ids);
+        if end == DelayEnd::Deliver {
+            self.activate(&ids, turn);
+            self.dispatch(turn);
+        } else if count > 0 {
+            self.commit(&Command::Unschedule { ids: &ids }, turn);
+            self.counters.purged += count;
+            turn.effects.discard(DiscardReason::Purged, count);
+        }
+        self.finish(turn);
+        Ok(count)
     }
 
     /// A consumer that has declined a message must not receive it under its new sequence either.

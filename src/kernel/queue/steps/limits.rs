@@ -27,7 +27,8 @@ impl Queue {
     }
 
     /// How many of the entries the queue has room for, from the first on. Proposed entries and those of open
-    /// transactions count as if they were ready. Delayed entries need no room.
+    /// transactions count as if they were ready. A delayed entry must fit too, because it cannot be refused when it is
+    /// due, but it takes no room while it waits.
     pub(crate) fn room(&self, entries: &[NewEntry<'_>]) -> usize {
         let limits = &self.state.limits;
         let (counted, reserved) = (self.counted(), self.state.parts.reserved() + self.proposed_volume());
@@ -38,7 +39,7 @@ impl Queue {
             .iter()
             .take_while(|entry| {
                 if entry.is_delayed() {
-                    return true;
+                    return messages < most.0 && bytes + self.size_of(&entry.message) <= most.1;
                 }
                 messages += 1;
                 bytes += self.size_of(&entry.message);

@@ -65,7 +65,7 @@ const MADE: [(&str, &str, &str); 25] = [
 ];
 
 /// The requests of the web console, in the form of [`MADE`].
-const CONSOLE: [(&str, &str, &str); 15] = [
+const CONSOLE: [(&str, &str, &str); 16] = [
     ("POST /api/session", "/api/session", r#"{"username":"u","password":"secret"}"#),
     ("GET /api/session", "/api/session", ""),
     ("DELETE /api/session", "/api/session", ""),
@@ -92,6 +92,7 @@ const CONSOLE: [(&str, &str, &str); 15] = [
         r#"{"pattern":"^q","definition":{"max-length":1},"priority":1}"#,
     ),
     ("POST /api/queues/v/q/summary", "/api/queues/VHOST/NAME/summary", "{}"),
+    ("POST /api/queues/v/q/deliver", "/api/queues/VHOST/NAME/deliver", "{}"),
     ("POST /api/queues/v/q/discard", "/api/queues/VHOST/NAME/discard", r#"{"count":1}"#),
 ];
 
