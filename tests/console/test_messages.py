@@ -1,5 +1,7 @@
 """Browsing, editing, retrying, moving and deleting messages."""
 
+import gzip
+import json
 import random
 import re
 
@@ -125,3 +127,44 @@ def test_a_binary_body_of_100_mb_is_previewed_and_downloaded(node, console):
     assert is_equal
     console.click("Edit")
     console.shows("It is kept unchanged.")
+
+
+def test_a_compressed_message_with_a_stack_trace_is_readable_and_can_be_saved(node, console):
+    channel, trace = node.channel(), "java.lang.IllegalStateException: no stock\n\tat shop.Orders.place(Orders.java:12)"
+    channel.queue_declare("q")
+    properties = pika.BasicProperties(message_id="../order 7", content_type="application/json", content_encoding="gzip", headers={"trace": trace})
+    channel.basic_publish("", "q", gzip.compress(b'{"order":7}'), properties)
+    channel.basic_publish("", "q", "größe".encode("latin-1"), pika.BasicProperties(content_type="text/plain; charset=iso-8859-1"))
+    channel.basic_publish("", "q", gzip.compress(b"x " * 5_000_000), pika.BasicProperties(content_encoding="gzip"))
+    console.open("queues/%2F/q?tab=messages")
+    with console.page.expect_download() as saved:
+        console.click("Export all")
+    lines = [json.loads(line) for line in saved.value.path().read_text().splitlines()]
+    assert len(lines) == 3 and lines[0]["properties"]["headers"]["trace"]["value"] == trace
+    for row, text in [(2, "The rest is not shown"), (1, "größe"), (0, '"order": 7')]:
+        console.rows("Messages").nth(row).get_by_role("button").click()
+        console.shows(text)
+    assert console.role("group", "Value").inner_text() == trace
+    console.audit()
+    with console.page.expect_download() as saved:
+        console.click("Download")
+    assert saved.value.suggested_filename == "_order_7.json.gz"
+
+
+def test_delayed_messages_are_shown_delivered_and_deleted(node, console):
+    channel = node.channel()
+    channel.queue_declare("q")
+    for body in ["first", "second", "third"]:
+        channel.basic_publish("", "q", body, pika.BasicProperties(headers={"x-opt-delivery-delay": 3_000_000}))
+    console.open("queues/%2F/q").shows("3 messages are delayed; the next is due in")
+    console.click("Purge")
+    console.shows("3 delayed messages will stay")
+    console.click("Cancel")
+    console.open("queues/%2F/q?tab=messages&state=delayed").click("second")
+    console.audit()
+    console.click("Deliver")
+    console.submit("Deliver 1 message", "Ended the delay of 1 message.")
+    expect(console.rows("Messages")).to_have_count(2)
+    console.click("Delete matching")
+    console.submit("Delete 2 messages", "Deleted 2 messages.")
+    assert (channel.basic_get("q")[2], node.queue("q")["messages_delayed"]) == (b"second", 0)

@@ -74,3 +74,29 @@ export function difference(original, edited) {
     after: left.slice(left.length - end).join(''),
   };
 }
+
+/**
+ * The text of a body that is compressed or has another character set, for display only. At most `limit` bytes are
+ * decompressed. Returns null if the body is not such a text.
+ * @param {Uint8Array} bytes @param {{content_type?: string, content_encoding?: string}} properties @param {number} limit
+ */
+export async function decodedText(bytes, { content_type = '', content_encoding = '' }, limit) {
+  const compression = /** @type {const} */ (['gzip', 'deflate']).find((it) => content_encoding.startsWith(it));
+  const charset = /charset="?([\w-]+)/i.exec(content_type)?.[1] ?? 'utf-8';
+  let [text, left] = ['', limit];
+  try {
+    const decoder = new TextDecoder(charset, { fatal: true });
+    if (!compression) return decoder.encoding === 'utf-8' ? null : decoder.decode(bytes, { stream: true });
+    const reader = new Blob([bytes.slice()]).stream().pipeThrough(new DecompressionStream(compression)).getReader();
+    while (left >= 0) {
+      const { value } = await reader.read();
+      if (!value) return text;
+      text += decoder.decode(value.subarray(0, left), { stream: true });
+      left -= value.length;
+    }
+    await reader.cancel();
+  } catch {
+    // A truncated body ends with an error, and the text before it is still useful.
+  }
+  return text ? `${text}\n(The rest is not shown.)` : null;
+}

@@ -35,7 +35,7 @@ export function page({ lifetime }) {
         empty: placeholder('letter', 'No queue receives dead letters', [
           'To keep failed messages, set ',
           code('dead-letter-exchange'),
-          ' in a policy, and bind a queue to that exchange.',
+          ' in a policy, and bind a queue to that exchange. If your framework republishes failures to a queue of its own, open that queue and use Move.',
         ]),
         columns: [
           {

@@ -5,11 +5,13 @@ import { number, plural } from '../../lib/format.js';
 import { param, setParams } from '../../lib/router.js';
 import { forbids } from '../../lib/session.js';
 import { Form, fields, formElement } from '../../ui/form.js';
+import { report } from '../../ui/notices.js';
 import { queueUrl } from '../../ui/objects.js';
 import { button, card, muted, noPermission, placeholder } from '../../ui/parts.js';
 import { noMatches, selectionColumn, table } from '../../ui/table.js';
 import { deathsOf, messageColumns, preview } from './content.js';
 import { messageDetail, transferButtons } from './detail.js';
+import { exportMessages } from './save.js';
 import { Scan } from './scan.js';
 
 const PER_PAGE = 50;
@@ -40,6 +42,7 @@ const searchForm = (form, search) =>
       form.select('state', 'State', [
         ['', 'Ready'],
         ['unacknowledged', 'Unacknowledged'],
+        ['delayed', 'Delayed'],
       ]),
       h('button', {}, 'Search'),
     ),
@@ -121,13 +124,15 @@ export function messageBrowser(lifetime, queue, onReload) {
     const suffix = selection.size ? `${selection.size} selected` : isFiltered ? 'matching' : 'all';
     const isApplied = JSON.stringify(form.values) === JSON.stringify(searchValues());
     const denied = isApplied || selection.size ? '' : 'Press Search to apply the filter first.';
+    const canChange = filters.state !== 'unacknowledged';
+    const chosen = selection.size ? { ids: [...selection], ...(filters.state && { state: filters.state }) } : filters;
     const list = table(messages, {
       label: 'Messages',
       key: idOf,
       isSelected: (message) => message.id === opened?.id,
       columns: [
-        !filters.state && selectionColumn(messages, selection, idOf, preview),
-        ...messageColumns(open, canRetry),
+        canChange && selectionColumn(messages, selection, idOf, preview),
+        ...messageColumns(open, canRetry, messages),
       ],
       empty:
         scan.isComplete &&
@@ -136,7 +141,7 @@ export function messageBrowser(lifetime, queue, onReload) {
           : placeholder(
               'queue',
               'There are no ready messages',
-              'Messages that consumers hold have the state Unacknowledged.',
+              'Messages that consumers hold have the state Unacknowledged, and those that wait for a time or a retry have the state Delayed.',
             )),
     });
     return [
@@ -145,8 +150,12 @@ export function messageBrowser(lifetime, queue, onReload) {
         [searchForm(form, search), scan.view(), list, pager(messages.length)],
         button('Refresh', reload, { kind: 'quiet' }),
         messages.length > 0 &&
-          !filters.state &&
-          transferButtons(queue, selection.size ? { ids: [...selection] } : filters, {
+          button(`Export ${suffix}`, () => report(exportMessages(lifetime, queue, chosen), 'Exported the messages.'), {
+            denied,
+          }),
+        messages.length > 0 &&
+          canChange &&
+          transferButtons(queue, chosen, {
             canRetry,
             suffix,
             denied,

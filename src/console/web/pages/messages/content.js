@@ -1,11 +1,11 @@
 // Shows the body, the history, the headers and the properties of a message.
 
-import { bytesOf, hexDump, indentJson, isJson, textOf } from '../../lib/body.js';
-import { h } from '../../lib/dom.js';
-import { bytes, dateTime, plain, plural } from '../../lib/format.js';
+import { bytesOf, decodedText, hexDump, indentJson, isJson, textOf } from '../../lib/body.js';
+import { h, redraw } from '../../lib/dom.js';
+import { age, bytes, dateTime, plain, plural } from '../../lib/format.js';
 import { labelOf, shorten } from '../../lib/text.js';
 import { objectLink } from '../../ui/objects.js';
-import { button, caption, code, facts, muted, preformatted, row } from '../../ui/parts.js';
+import { amount, button, caption, code, facts, muted, preformatted, row } from '../../ui/parts.js';
 import { numeric } from '../../ui/table.js';
 
 /** @import {Child} from '../../lib/dom.js' */
@@ -59,15 +59,23 @@ export function preview(message) {
   return text === null ? '(binary)' : shorten(text, 120).replace(/\s+/g, ' ').trim() || '(empty)';
 }
 
-/** @param {(message: Api.Message) => unknown} open @param {boolean} withDeaths @returns {(import('../../ui/table.js').Column<Api.Message> | false)[]} */
-export const messageColumns = (open, withDeaths) => [
+/** @param {(message: Api.Message) => unknown} open @param {boolean} withDeaths @param {Api.Message[]} [messages] @returns {(import('../../ui/table.js').Column<Api.Message> | false)[]} */
+export const messageColumns = (open, withDeaths, messages = []) => [
   {
     title: 'Body',
     kind: 'main',
     cell: (message) => button(code(preview(message)), () => open(message), { kind: 'link preview' }),
   },
+  // The bodies of many applications all begin with the same envelope.
+  messages.some(({ properties }) => properties.message_id) && {
+    title: 'Message id',
+    cell: ({ properties }) => code(shorten(plain(properties.message_id ?? ''), 36)),
+  },
   { title: 'Routing key', cell: (message) => code(shorten(message.routing_key, 32)) },
   withDeaths && { title: 'Reason', cell: (message) => shorten(deathsOf(message)[0]?.reason ?? '', 24) },
+  withDeaths && numeric('Failed', (message) => amount(deathsOf(message)[0]?.time, (time) => `${age(time)} ago`)),
+  messages.some(({ due_at }) => due_at) && { title: 'Due', cell: ({ due_at }) => amount(due_at, dateTime) },
+  messages.some(({ failures }) => failures) && numeric('Failures', ({ failures }) => amount(failures)),
   numeric('Size', (message) => bytes(message.payload_bytes)),
 ];
 
@@ -81,6 +89,9 @@ function typedValue(typed) {
       h('summary', {}, type),
       typedFacts(Object.entries(type === 'array' ? itemsOf(typed) : tableOf(typed))),
     );
+  }
+  if (type === 'string' && /\n|^.{200}/.test(String(value))) {
+    return h('details', { open: true }, h('summary', {}, type), preformatted('Value', String(value)));
   }
   return [code(plain(value)), h('span.tag', {}, type), type === 'timestamp' && caption(dateTime(1000 * Number(value)))];
 }
@@ -118,6 +129,7 @@ function metadata(message, vhost) {
       ['Routing key', code(message.routing_key)],
       ['Persistent', delivery_mode === 2 ? 'Yes' : 'No'],
       ['Redelivered', message.redelivered && 'Yes'],
+      ['Due', !!message.due_at && dateTime(message.due_at)],
       ['Timestamp', timestamp !== undefined && [code(String(timestamp)), caption(dateTime(1000 * Number(timestamp)))]],
       ...others,
     ]),
@@ -133,6 +145,12 @@ export function messageContent(message, vhost) {
   if (text !== null) formats.set('Text', text);
   formats.set('Hex', hexDump(data));
   let [format] = formats.keys();
+  void decodedText(data, message.properties, SHOWN_BYTES).then((readable) => {
+    if (readable === null) return;
+    format = 'Decoded';
+    formats.set(format, isJson(readable) ? indentJson(readable) : readable);
+    redraw();
+  });
   return () => [
     h(
       'div.card-title',

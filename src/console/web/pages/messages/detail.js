@@ -1,13 +1,12 @@
 // The panel of one message in a queue, with its actions.
 
-import { post, respond } from '../../lib/api.js';
-import { bytes } from '../../lib/format.js';
 import { forbids } from '../../lib/session.js';
-import { announce, report } from '../../ui/notices.js';
+import { report } from '../../ui/notices.js';
 import { queueUrl } from '../../ui/objects.js';
-import { button, callout, download, panel, row } from '../../ui/parts.js';
+import { button, callout, panel, row } from '../../ui/parts.js';
 import { bodyOf, deathsOf, messageContent, SHOWN_BYTES } from './content.js';
 import { editMessage } from './edit.js';
+import { downloadBody } from './save.js';
 import { Scan } from './scan.js';
 import { OPERATIONS, openTransfer } from './transfer.js';
 
@@ -22,7 +21,9 @@ const forbidsMoving = (queue) => forbids('write', { ...queue, name: '' });
  * @param {{canRetry: boolean, changed: () => void, suffix?: string, denied?: string, label?: string}} options `label` is for screen readers.
  */
 export function transferButtons(queue, filters, { canRetry, changed, suffix = '', denied, label }) {
-  return /** @type {const} */ (['retry', 'move', 'discard']).map((operation) => {
+  /** @type {import('./transfer.js').Operation[]} */
+  const operations = filters.state === 'delayed' ? ['deliver', 'discard'] : ['retry', 'move', 'discard'];
+  return operations.map((operation) => {
     const [{ verb }, deletes] = [OPERATIONS[operation], operation === 'discard'];
     return (
       (canRetry || operation !== 'retry') &&
@@ -33,19 +34,6 @@ export function transferButtons(queue, filters, { canRetry, changed, suffix = ''
       })
     );
   });
-}
-
-/** @param {Named} queue @param {Api.Message} message */
-async function downloadBody(queue, message) {
-  const parts = [new Blob([bodyOf(message).data.slice()])];
-  for (let offset = parts[0].size; offset < message.payload_bytes; ) {
-    announce(`Downloading: ${bytes(offset)} of ${bytes(message.payload_bytes)}`);
-    const part = await (await respond(post(`${queueUrl(queue)}/body`, { id: message.id, offset }))).blob();
-    if (!part.size) throw new Error('The broker sent an incomplete body.');
-    parts.push(part);
-    offset += part.size;
-  }
-  download('message.bin', parts);
 }
 
 /**
@@ -84,6 +72,7 @@ export function messageDetail(lifetime, queue, listed, { state, close, changed }
               }),
               transferButtons(queue, { ids }, { canRetry, changed }),
             ],
+            state === 'delayed' && transferButtons(queue, { ids, state }, { canRetry, changed }),
             button('Download', () => report(downloadBody(queue, message), 'Downloaded the body.')),
           )
         : scan.isComplete && callout('warning', 'The message is no longer in the queue.'),

@@ -1,7 +1,7 @@
 // Edits one message and sends it on. Only the changes are sent, so the broker keeps everything else byte for byte.
 
 import { ApiError, post, send } from '../../lib/api.js';
-import { difference, isJson, toBase64 } from '../../lib/body.js';
+import { difference, indentJson, isJson, toBase64 } from '../../lib/body.js';
 import { h } from '../../lib/dom.js';
 import { bytes } from '../../lib/format.js';
 import { visibleName } from '../../lib/text.js';
@@ -9,7 +9,7 @@ import { openAction } from '../../ui/dialog.js';
 import { Entries } from '../../ui/entries.js';
 import { Form } from '../../ui/form.js';
 import { queueUrl, suggestNames } from '../../ui/objects.js';
-import { callout, muted, preformatted } from '../../ui/parts.js';
+import { button, callout, muted, preformatted, row } from '../../ui/parts.js';
 import { bodyOf, deathsOf, headersOf, SHOWN_BYTES } from './content.js';
 import { Scan } from './scan.js';
 import { KEEP_KEY } from './transfer.js';
@@ -143,7 +143,13 @@ export function editMessage(queue, message, done) {
     content: () => [
       bodyOf(message).isTruncated
         ? callout('idle', `A body of more than ${bytes(SHOWN_BYTES)} cannot be edited here. It is kept unchanged.`)
-        : form.input('payload', encoding === 'base64' ? 'Body in base64' : 'Body', { rows: 7 }),
+        : form.input('payload', encoding === 'base64' ? 'Body in base64' : 'Body', { rows: 12 }),
+      isJson(values.payload) &&
+        row(
+          button('Format JSON', () => {
+            values.payload = indentJson(values.payload);
+          }),
+        ),
       isJson(original) && !isJson(values.payload) && callout('warning', 'The body is no longer valid JSON.'),
       headers.view(),
       form.input('destination', 'Destination queue', {

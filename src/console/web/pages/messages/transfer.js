@@ -26,6 +26,11 @@ export const OPERATIONS = {
     past: 'Moved',
     effect: 'Each message is removed here only after the destination queue has confirmed it.',
   },
+  deliver: {
+    verb: 'Deliver',
+    past: 'Ended the delay of',
+    effect: 'The messages stop waiting, and join the end of the queue now.',
+  },
   discard: {
     verb: 'Delete',
     past: 'Deleted',
@@ -58,6 +63,7 @@ function census(lifetime, queue, filters) {
 /** @param {Operation} operation @param {Named[]} queues @param {Filters} filters @param {() => void} changed */
 export async function openTransfer(operation, queues, filters, changed) {
   const { verb, past, effect } = OPERATIONS[operation];
+  const publishes = operation === 'move' || operation === 'retry';
   const lifetime = new AbortController();
   const form = new Form({ destination: '', keepKey: 'on' });
   const suggestions = suggestNames(
@@ -67,6 +73,8 @@ export async function openTransfer(operation, queues, filters, changed) {
   const parts = queues.map((queue) => ({ queue, taken: 0, ...census(lifetime.signal, queue, filters) }));
   const total = () => parts.reduce((sum, part) => sum + part.count(), 0);
   const held = () => parts.reduce((sum, { scan }) => sum + (scan.pages[0]?.unacknowledged ?? 0), 0);
+  const delayed = () =>
+    parts.reduce((sum, { scan: { pages } }) => sum + ((pages[0] && 'delayed' in pages[0] && pages[0].delayed) || 0), 0);
   const uncounted = () => parts.find(({ scan }) => !scan.isDone);
   let [moved, skipped, hasStarted] = [0, 0, false];
 
@@ -78,7 +86,7 @@ export async function openTransfer(operation, queues, filters, changed) {
       ...filters,
       until: scan.pages[0]?.until,
       ...(operation === 'move' && { destination: form.values.destination }),
-      ...(operation !== 'discard' && { keep_routing_key: !!form.values.keepKey }),
+      ...(publishes && { keep_routing_key: !!form.values.keepKey }),
       ...more,
     });
 
@@ -100,12 +108,12 @@ export async function openTransfer(operation, queues, filters, changed) {
       }
     }
     const left = skipped
-      ? ` Skipped ${number(skipped)} that a consumer took first${operation === 'retry' ? ' or that have no queue to return to' : ''}.`
+      ? ` Skipped ${number(skipped)} that ${filters.state ? 'became due' : 'a consumer took'} first${operation === 'retry' ? ' or that have no queue to return to' : ''}.`
       : '';
     return `${stop.aborted ? 'Stopped. ' : ''}${past} ${plural(moved, 'message')}.${left}`;
   }
 
-  const { ids, ...conditions } = filters;
+  const { ids, state = 'ready', ...conditions } = filters;
   lifetime.signal.addEventListener('abort', () => hasStarted && changed());
   openAction({
     title: `${verb} messages`,
@@ -118,17 +126,19 @@ export async function openTransfer(operation, queues, filters, changed) {
       h(
         'p',
         {},
-        `This applies to ${ids ? 'the selected' : Object.keys(conditions).length ? 'the ready' : 'all ready'} messages in `,
+        `This applies to ${ids ? 'the selected' : Object.keys(conditions).length ? `the ${state}` : `all ${state}`} messages in `,
         commaList(queues.map(({ name }) => code(name))),
         pairs(conditions) && [' that match ', code(pairs(conditions))],
         '.',
         !ids && ' Messages that arrive from now on are not affected.',
         !ids && held() > 0 && ` Consumers hold ${plural(held(), 'more message')}, which will stay even if returned.`,
+        delayed() > 0 &&
+          ` ${plural(delayed(), 'delayed message')} will stay: choose the state Delayed on the Messages tab.`,
       ),
       h('p.muted', {}, effect),
       operation === 'move' &&
         form.input('destination', 'Destination queue', { required: true, suggestions: suggestions() }),
-      operation !== 'discard' && form.checkbox('keepKey', KEEP_KEY),
+      publishes && form.checkbox('keepKey', KEEP_KEY),
       uncounted()?.scan.view(),
       hasStarted &&
         h(
