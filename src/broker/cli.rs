@@ -10,12 +10,17 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+const EXAMPLES: &str = "\
+To start a broker, run `fairlead`. Its console is at http://127.0.0.1:15672.
+To see how it is doing, run `fairlead ctl status`.
+To create a queue, run `fairlead ctl --user guest:guest queues declare orders`.";
+
 /// An AMQP message broker.
 ///
 /// Without a command, starts the broker. No configuration is required. Each flag overrides a key of the
 /// configuration file, and can also be set as an environment variable.
 #[derive(Debug, Parser)]
-#[command(name = "fairlead", version)]
+#[command(name = "fairlead", version, after_help = EXAMPLES)]
 pub struct Arguments {
     /// Overrides for configuration keys.
     #[command(flatten)]
@@ -105,6 +110,17 @@ mod tests {
     #[test]
     fn the_definitions_agree_with_each_other() {
         Arguments::command().debug_assert();
+    }
+
+    #[test]
+    fn no_help_text_shows_a_variable_that_may_hold_a_password() {
+        let mut commands: Vec<_> = Arguments::command().get_subcommands().cloned().collect();
+        while let Some(command) = commands.pop() {
+            for argument in command.get_arguments().filter(|it| !it.is_hide_env_values_set()) {
+                assert!(argument.get_env().is_none_or(|name| name == "FAIRLEAD_CACERT"), "{argument:?}");
+            }
+            commands.extend(command.get_subcommands().cloned());
+        }
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! `fairlead ctl users`, `permissions` and `connections`.
 
-use super::{Call, Filter, Kind, Named, not_empty, standard_input};
+use super::{Call, Filter, Kind, Named, not_empty, rows_of, standard_input, warn_about};
 use crate::api::{CtlError, segment};
 use clap::Subcommand;
+use fairlead_arguments::compatibility::Place;
 use serde_json::json;
 
 #[derive(Debug, Subcommand)]
@@ -44,6 +45,10 @@ impl Users {
             Users::List(filter) => call.list(Kind::Users, filter),
             Users::Set { name, password, password_stdin, password_hash, previous_password_seconds, tags } => {
                 let password = if *password_stdin { Some(read_password()?) } else { password.clone() };
+                warn_about(
+                    Place::UserTag,
+                    tags.iter().flat_map(|it| it.split(',')).map(str::trim).filter(|it| !it.is_empty()),
+                );
                 let body = json!({ "password": password, "password_hash": password_hash, "tags": tags, "previous_password_seconds": previous_password_seconds });
                 call.put(&format!("users/{}", segment(name)), &body, &format!("user {name:?}"))
             }
@@ -57,7 +62,10 @@ impl Users {
 fn read_password() -> Result<String, CtlError> {
     let text = String::from_utf8(standard_input(1 << 20)?)
         .map_err(|error| CtlError::File { file: "standard input".into(), reason: error.to_string() })?;
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+    not_empty(text.trim_end_matches(['\r', '\n'])).map_err(|_| CtlError::File {
+        file: "standard input".into(),
+        reason: "empty, expected a password".to_owned(),
+    })
 }
 
 #[derive(Debug, Subcommand)]
@@ -123,8 +131,14 @@ impl Connections {
             Connections::List(filter) => call.list(Kind::Connections, filter),
             Connections::Close { name, reason } => call.close(name, reason.as_deref()),
             Connections::CloseOfUser { name } => {
-                call.api.delete(&format!("connections/username/{}", segment(name)))?;
-                Ok(call.done(&json!({}), &format!("closed the connections of user {name:?}")))
+                // The response to the deletion has no body, as in RabbitMQ.
+                let path = format!("connections/username/{}", segment(name));
+                let found = rows_of(&call.api.get(&format!("{path}?columns=name&scope=cluster"))?).len();
+                call.api.delete(&path)?;
+                Ok(call.done(
+                    &json!({ "connections": found }),
+                    &format!("closed the connections of user {name:?}: {found} found"),
+                ))
             }
         }
     }

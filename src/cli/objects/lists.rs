@@ -161,6 +161,10 @@ impl Call<'_> {
         } else if matches!(kind, Kind::Connections | Kind::Channels | Kind::Bridges) && has_several_nodes {
             columns.push("node");
         }
+        // These come last and only when they matter, so that the other columns keep their positions.
+        let is_used =
+            |column: &&str| all.iter().any(|row| row[*column].as_u64().is_some_and(|count| count > 0));
+        columns.extend(["messages_delayed", "dropped"].into_iter().filter(is_used));
         self.table(&columns, rows)
     }
 }

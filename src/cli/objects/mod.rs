@@ -2,16 +2,19 @@
 //!
 //! - `access`: users, permissions and connections.
 //! - `topology`: virtual hosts, policies, exchanges and bindings.
-//! - `queues`: queues and their messages.
+//! - `queues`, `messages`: queues and their messages.
 //! - `bridges`, `migrate`: bridges, and the move off another broker.
+//! - `describe`: summaries of the broker and of one queue.
 //! - `preview`: `--dry-run` and `--confirm`.
 //! - `lists`, `health`, `doctor`: object lists, health checks and findings.
 
 mod access;
 mod bridges;
+mod describe;
 mod doctor;
 mod health;
 mod lists;
+mod messages;
 mod migrate;
 mod preview;
 mod queues;
@@ -23,11 +26,14 @@ pub use preview::{Confirmation, describe_preview};
 use super::api::{Api, CtlError, segment};
 use super::table;
 use clap::{Args, Subcommand};
+use fairlead_arguments::compatibility::Place;
 use serde_json::{Map, Value, json};
 use std::io::Read;
 
 #[derive(Debug, Subcommand)]
 pub enum Objects {
+    /// Show the version, resources, totals and most urgent problems on one screen
+    Status,
     /// List, set and delete users
     #[command(subcommand)]
     Users(access::Users),
@@ -55,10 +61,25 @@ pub enum Objects {
     /// List, set, pause and delete bridges to other brokers, or migrate from one
     #[command(subcommand)]
     Bridges(bridges::Bridges),
+    /// List bindings
+    #[command(subcommand)]
+    Bindings(Listed),
+    /// List channels
+    #[command(subcommand)]
+    Channels(Listed),
+    /// List consumers
+    #[command(subcommand)]
+    Consumers(Listed),
     /// Run the health checks; the exit code is 3 if one fails
     Health(health::Health),
     /// Say what is wrong with the broker and what to do about it; the exit code is 3 if there is a problem
     Doctor(Filter),
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Listed {
+    /// Print the list
+    List(Filter),
 }
 
 impl Objects {
@@ -73,6 +94,10 @@ impl Objects {
             Objects::Exchanges(it) => it.run(call),
             Objects::Connections(it) => it.run(call),
             Objects::Bridges(it) => it.run(call),
+            Objects::Status => describe::status(call),
+            Objects::Bindings(Listed::List(filter)) => call.list(Kind::Bindings, filter),
+            Objects::Channels(Listed::List(filter)) => call.list(Kind::Channels, filter),
+            Objects::Consumers(Listed::List(filter)) => call.list(Kind::Consumers, filter),
             Objects::Health(it) => it.run(call),
             Objects::Doctor(filter) => doctor::run(call, filter),
         }
@@ -135,6 +160,11 @@ pub(super) fn standard_input(most: u64) -> Result<Vec<u8>, CtlError> {
         Err(error) => error.to_string(),
     };
     Err(CtlError::File { file: "standard input".into(), reason })
+}
+
+/// The broker accepts names without an effect, and only its log would mention them.
+fn warn_about<'a>(place: Place, names: impl Iterator<Item = &'a str>) {
+    names.filter_map(|name| place.warning(name)).for_each(|warning| eprintln!("warning: {warning}"));
 }
 
 /// The objects of a list, or the only object.

@@ -1,26 +1,34 @@
 //! `fairlead ctl queues`: queues and their messages.
 
+use super::messages::{Conditions, Selection, Shown, State, Transfer};
 use super::topology::Declaration;
-use super::{Call, Confirmation, Filter, Kind, Named, Removal, object, standard_input};
+use super::{Call, Confirmation, Filter, Kind, Named, Removal, object, standard_input, warn_about};
 use crate::api::{CtlError, segment};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::{Args, Subcommand};
+use fairlead_arguments::compatibility::Place;
 use serde_json::{Value, json};
 
 /// The largest body that fits into a request to publish.
 const PAYLOAD_BYTES: u64 = 8 << 20;
-const MESSAGE_COLUMNS: [&str; 6] =
-    ["exchange", "routing_key", "redelivered", "properties", "payload_encoding", "payload"];
 
 #[derive(Debug, Subcommand)]
 pub enum Queues {
     /// List queues
     List(Filter),
-    /// Show one queue
+    /// Show one queue as a row of the list
     Show(Named),
+    /// Describe one queue: its finding, rates, settings, bindings and consumers
+    Describe(Named),
     /// Declare a queue, by default a durable one
-    Declare(Declaration),
+    Declare {
+        #[command(flatten)]
+        declaration: Declaration,
+        /// The queue type [default: that of the virtual host]
+        #[arg(long = "type", value_name = "TYPE", value_parser = ["classic", "quorum"])]
+        kind: Option<String>,
+    },
     /// Delete a queue with its messages
     Delete {
         #[command(flatten)]
@@ -58,19 +66,40 @@ pub enum Queues {
     Browse {
         #[command(flatten)]
         shown: Shown,
-        /// Only messages that match this selector, such as "region = 'eu'"
+        #[command(flatten)]
+        conditions: Conditions,
+        /// The state of the messages [default: ready]
         #[arg(long)]
-        selector: Option<String>,
+        state: Option<State>,
     },
-    /// Move messages to another queue; the exit code is 3 if the move stops early
+    /// Move messages to another queue; the exit code is 3 if the move stops early or skips every message
     Move {
         #[command(flatten)]
-        from: Selection,
+        from: Transfer,
         /// The destination queue
         destination: String,
     },
-    /// Move dead letters back to their original queues; the exit code is 3 if the move stops early
-    Retry(Selection),
+    /// Move dead letters back to their original queues; the exit code is 3 if the move stops early or skips every message
+    Retry(Transfer),
+    /// Count the ready messages by the queue in which they failed, and the reason
+    Summary {
+        #[command(flatten)]
+        queue: Named,
+        #[command(flatten)]
+        conditions: Conditions,
+    },
+    /// Delete selected messages; `purge` deletes all
+    #[command(group = clap::ArgGroup::new("selected").required(true).multiple(true)
+        .args(["count", "selector", "routing_key", "body_contains", "died_in", "reason", "ids", "delayed"]))]
+    Discard {
+        #[command(flatten)]
+        selection: Selection,
+        /// Select delayed messages instead of ready ones
+        #[arg(long)]
+        delayed: bool,
+    },
+    /// Make delayed messages ready now
+    Deliver(Selection),
 }
 
 impl Queues {
@@ -78,8 +107,17 @@ impl Queues {
         match self {
             Queues::List(filter) => call.list(Kind::Queues, filter),
             Queues::Show(queue) => Ok(call.items(Kind::Queues, &call.api.get(&queue.path(Kind::Queues))?)),
-            Queues::Declare(it) => {
-                call.put(&it.named.path(Kind::Queues), &it.body(), &it.named.words("queue"))
+            Queues::Describe(queue) => super::describe::queue(call, queue),
+            Queues::Declare { declaration, kind } => {
+                let (queue, mut body) = (&declaration.named, declaration.body());
+                warn_about(
+                    Place::QueueArgument,
+                    body["arguments"].as_object().into_iter().flatten().map(|(name, _)| &**name),
+                );
+                if let Some(kind) = kind {
+                    body["arguments"]["x-queue-type"] = json!(kind);
+                }
+                call.put(&queue.path(Kind::Queues), &body, &queue.words("queue"))
             }
             Queues::Delete { queue, if_empty, if_unused, confirmation } => {
                 let path = format!("{}?if-empty={if_empty}&if-unused={if_unused}", queue.path(Kind::Queues));
@@ -96,13 +134,14 @@ impl Queues {
                     (_, true) => "reject_requeue_false",
                     _ => "ack_requeue_true",
                 };
-                shown.show(call, "get", json!({ "ackmode": mode }))
+                shown.get(call, mode)
             }
-            Queues::Browse { shown, selector } => shown.show(call, "browse", json!({ "selector": selector })),
-            Queues::Move { from, destination } => {
-                from.transfer(call, "move", json!({ "destination": destination }))
-            }
-            Queues::Retry(from) => from.transfer(call, "retry", json!({})),
+            Queues::Browse { shown, conditions, state } => shown.browse(call, conditions, *state),
+            Queues::Move { from, destination } => from.run(call, Some(destination)),
+            Queues::Retry(from) => from.run(call, None),
+            Queues::Summary { queue, conditions } => conditions.summarise(call, queue),
+            Queues::Discard { selection, delayed } => selection.discard(call, *delayed),
+            Queues::Deliver(selection) => selection.deliver(call),
         }
     }
 }
@@ -142,62 +181,6 @@ impl Message {
     }
 }
 
-/// The messages to show.
-#[derive(Args, Debug)]
-pub struct Shown {
-    #[command(flatten)]
-    queue: Named,
-    /// Maximum number of messages
-    #[arg(long, default_value_t = 1)]
-    count: u64,
-    /// Truncate each body to this length
-    #[arg(long, value_name = "BYTES")]
-    truncate: Option<u64>,
-}
-
-impl Shown {
-    fn show(&self, call: &Call<'_>, verb: &str, mut body: Value) -> Result<String, CtlError> {
-        (body["count"], body["truncate"]) = (json!(self.count), json!(self.truncate));
-        let messages = call.api.post(&format!("{}/{verb}", self.queue.path(Kind::Queues)), &body)?;
-        Ok(call.table(&MESSAGE_COLUMNS, &messages))
-    }
-}
-
-/// The messages to move.
-#[derive(Args, Debug)]
-pub struct Selection {
-    #[command(flatten)]
-    queue: Named,
-    /// Maximum number of messages [default: all that are ready]
-    #[arg(long)]
-    count: Option<u64>,
-    /// Only messages that match this selector, such as "region = 'eu'"
-    #[arg(long)]
-    selector: Option<String>,
-    /// Keep each message's exchange and routing key; a dead letter gets those with which it failed [default: the
-    /// destination's name becomes the key]
-    #[arg(long)]
-    keep_routing_key: bool,
-}
-
-impl Selection {
-    fn transfer(&self, call: &Call<'_>, verb: &str, mut body: Value) -> Result<String, CtlError> {
-        (body["count"], body["selector"]) = (json!(self.count), json!(self.selector));
-        // An older broker refuses the field, even if it is false.
-        if self.keep_routing_key {
-            body["keep_routing_key"] = json!(true);
-        }
-        let answer = call.api.post(&format!("{}/{verb}", self.queue.path(Kind::Queues)), &body)?;
-        let (moved, from) = (call.messages(&answer["moved"])?, self.queue.words("queue"));
-        let output =
-            call.done(&answer, &format!("moved {moved} from {from}, and skipped {}", answer["skipped"]));
-        match answer["stopped"].as_str() {
-            Some(reason) => Err(CtlError::Unmet { output, reason: reason.replace(char::is_control, "?") }),
-            None => Ok(output),
-        }
-    }
-}
-
 impl Call<'_> {
     /// Drops the ready messages of a queue.
     pub fn purge(&self, vhost: &str, queue: &str, confirmation: &Confirmation) -> Result<String, CtlError> {
@@ -210,7 +193,7 @@ impl Call<'_> {
         Ok(self.done(&answer, &format!("purged {messages} from queue {queue:?} in virtual host {vhost:?}")))
     }
 
-    fn messages(&self, number: &Value) -> Result<String, CtlError> {
+    pub(super) fn messages(&self, number: &Value) -> Result<String, CtlError> {
         match number.as_u64() {
             Some(1) => Ok("1 message".to_owned()),
             Some(messages) => Ok(format!("{messages} messages")),

@@ -12,7 +12,7 @@ use std::time::Duration;
 /// How many messages may be on their way before they are printed.
 const CAPACITY: u32 = 200;
 
-/// Fetch messages from an address and print them
+/// Replaces Qpid's drain: fetch messages from an address and print them
 #[derive(Args, Debug)]
 pub struct Drain {
     #[command(flatten)]

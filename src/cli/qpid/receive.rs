@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// Fetch messages from an address and print their content
+/// Replaces qpid-receive: fetch messages from an address and print their content
 #[derive(Args, Debug)]
 pub struct Receive {
     #[command(flatten)]

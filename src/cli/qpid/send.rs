@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::{Instant, sleep_until};
 
-/// Send messages to an address
+/// Replaces qpid-send: send messages to an address
 #[derive(Args, Debug)]
 pub struct Send {
     #[command(flatten)]

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 /// The content type of everything except maps.
 const TEXT: &str = "text/plain";
 
-/// Send messages to an address and print them
+/// Replaces Qpid's spout: send messages to an address and print them
 #[derive(Args, Debug)]
 pub struct Spout {
     #[command(flatten)]

@@ -11,7 +11,7 @@ use std::time::Duration;
 pub struct BrokerArgument {
     /// The broker's address: [user/password@]host[:port]. For TLS, prefix it with amqps:// and optionally
     /// append ?cacertfile=FILE&certfile=FILE&keyfile=FILE
-    #[arg(short, long, value_name = "BROKER", default_value = super::DEFAULT_BROKER, env = "FAIRLEAD_BROKER")]
+    #[arg(short, long, value_name = "BROKER", default_value = super::DEFAULT_BROKER, env = "FAIRLEAD_BROKER", hide_env_values = true)]
     pub broker: String,
 }
 

@@ -14,12 +14,15 @@ from support.waiting import TIMEOUT, until
 
 @pytest.fixture
 def ctl(node):
-    """Runs a command that must end with `code`, and returns its output."""
+    """Runs a command that must end with `code`, and print `warning`. Returns its output."""
 
-    def run(line, code=0, given=b""):
+    def run(line, code=0, given=b"", warning=""):
         command = [binary(), "ctl", "--url", node.http, "--user", "guest:guest", *shlex.split(line)]
         ended = subprocess.run(command, input=given, capture_output=True, timeout=TIMEOUT)
-        assert (ended.returncode, bool(ended.stderr)) == (code, code != 0), f"{line}: {ended.stderr}"
+        assert (ended.returncode, bool(ended.stderr)) == (code, bool(code or warning)), f"{line}: {ended.stderr}"
+        assert warning in ended.stderr.decode()
+        if "--raw" in line:
+            return ended.stdout
         return json.loads(ended.stdout) if "--json" in line else ended.stdout.decode()
 
     return run
@@ -57,7 +60,7 @@ def test_messages_are_published_read_moved_and_retried(ctl):
     ctl("exchanges unbind amq.topic work --key 'a.#'")
     assert ctl("exchanges publish amq.topic lost --key a.b --json", code=3) == {"routed": False}
     ctl("""queues publish work 'two\nlines' --properties '{"headers": {"n": 2}}'""")
-    assert ctl("queues browse work --selector 'n = 2'").endswith("two?lines\n")
+    assert ctl("queues browse work --selector 'n = 2'").split()[-2:] == ["json", r'"two\nlines"']
     assert ctl("queues get work --reject").split()[-2:] == ["base64", "/" * 120_000]
     assert ctl("queues retry dead").startswith("moved 1 message from")
     assert ctl("queues move work dead --json", code=3)["moved"] == 1
@@ -116,3 +119,68 @@ def test_an_import_with_if_changed_keeps_later_changes_until_the_file_changes(no
     api.put("users/ann", tags="monitoring")
     assert tags_after_import("management") == ["monitoring"]
     assert tags_after_import("policymaker") == ["policymaker"]
+
+
+def test_browse_reads_every_page_and_incomplete_results_say_so(ctl):
+    ctl("queues declare q")
+    for letter in b"abcde":
+        ctl("queues publish q", given=bytes([letter]) * 3_000_000)
+    assert [it["payload"][0] for it in ctl("queues browse q --count 20000 --json")] == list("abcde")
+    assert len(ctl("queues browse q --truncate 1 --json", warning="1 shown, and the queue has more")) == 1
+    assert len(ctl("queues get q --count 5 --json", warning="3 shown, and the queue has more")) == 3
+
+
+def test_a_raw_body_is_exact(ctl):
+    ctl("queues declare q")
+    for body in [b"two\r\n\tlines\x1b ", bytes(range(256))]:
+        ctl("queues publish q", given=body)
+        assert ctl("queues get q --ack --raw") == body
+    ctl("queues get q --raw", code=3)
+
+
+def test_dead_letters_are_counted_and_selected_and_a_retry_of_nothing_fails(api, ctl):
+    ctl("queues declare dead")
+    for queue in ["a", "b"]:
+        api.put(f"queues/%2F/{queue}", arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead", "x-max-length": 0})
+        ctl(f"queues publish {queue} from-{queue}")
+    assert ctl("queues summary dead").split()[3:] == ["a", "maxlen", "1", "b", "maxlen", "1"]
+    ctl("queues delete a")
+    ctl("queues retry dead --died-in a", code=3, warning="all selected messages were skipped")
+    for nothing, code in [("", 2), ("--body-contains ''", 2), ("--selector ' '", 3)]:
+        ctl(f"queues discard dead {nothing}", code=code)
+    (message,) = ctl("queues browse dead --body-contains from-b --json")
+    assert ctl(f"queues discard dead --id {message['id']}").startswith("deleted 1 message")
+    assert ctl("queues browse dead --raw") == b"from-a"
+
+
+def test_delayed_messages_are_shown_cancelled_and_delivered(ctl):
+    ctl("queues declare later --type quorum")
+    for name in ["a", "b"]:
+        ctl(f"queues publish later {name} --properties '{json.dumps({'message_id': name, 'headers': {'x-opt-delivery-delay': 3_600_000}})}'")
+    assert [line.split()[-1] for line in ctl("queues show later").splitlines()] == ["MESSAGES_DELAYED", "2"]
+    description = ctl("queues describe later")
+    assert "later (quorum), running" in description and "2 delayed" in description and "Next due   in 5" in description
+    assert len(ctl("queues browse later --state delayed --count 5 --due-after 2020-01-01T00:00:00Z").splitlines()) == 3
+    assert ctl("""queues discard later --delayed --selector "amqp.message_id = 'a'" --json""")["moved"] == 1
+    assert ctl("queues deliver later --json")["moved"] == 1
+    assert ctl("queues get later --raw") == b"b"
+
+
+def test_status_fits_on_one_screen(api, ctl):
+    for number in range(30):
+        api.put(f"queues/%2F/q{number}", arguments={"x-dead-letter-exchange": "missing"})
+    until(lambda: len(api.get("findings")) == 30, "the findings", pause=0.2)
+    text = ctl("status")
+    assert "queues: 30" in text and "Problems   30;" in text and "warning: dead_letter_exchange, queue 'q0'" in text
+    assert len(text.splitlines()) <= 24
+
+
+def test_slips_are_pointed_out(node, ctl):
+    ctl("users set app --password-stdin", given=b"\n", code=1, warning="expected a password")
+    ctl("users set bob --password secret --tags admin", warning="no effect")
+    ctl("""queues declare t --arguments '{"x-max-lenght": 5}'""", warning='did you mean "x-max-length"')
+    assert ctl("bindings list") == ctl("list bindings")
+    channel = node.channel()
+    assert ctl("connections close-of-user nobody --json") == {"connections": 0}
+    channel.queue_declare("")
+    assert ctl("connections close-of-user guest --json") == {"connections": 1}

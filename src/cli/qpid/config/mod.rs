@@ -16,14 +16,21 @@ use fairlead_client::amqp_0_10::qmf::BROKER;
 use fairlead_kernel::Value;
 use std::process::ExitCode;
 
-/// Create, delete and list queues, exchanges and bindings
+/// Replaces qpid-config: create, delete and list queues, exchanges and bindings
 ///
 /// Without a command, counts exchanges and queues.
 #[derive(Args, Debug)]
 pub struct Config {
     /// The broker's address: [user/password@]host[:port]. For TLS, prefix it with amqps:// and optionally
     /// append ?cacertfile=FILE&certfile=FILE&keyfile=FILE
-    #[arg(short, long, value_name = "BROKER", env = "FAIRLEAD_BROKER", global = true)]
+    #[arg(
+        short,
+        long,
+        value_name = "BROKER",
+        env = "FAIRLEAD_BROKER",
+        hide_env_values = true,
+        global = true
+    )]
     broker: Option<String>,
     /// The broker's address, under the option name of older tools
     #[arg(short = 'a', long, value_name = "BROKER", global = true)]

@@ -15,7 +15,7 @@ use fairlead_kernel::Value;
 use std::cmp::Ordering;
 use std::process::ExitCode;
 
-/// Show a broker's objects and statistics
+/// Replaces qpid-stat: show a broker's objects and statistics
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("what").required(true))]
 pub struct Stat {

@@ -1,0 +1,311 @@
+//! The commands of `fairlead ctl queues` that read, move or delete selected messages.
+
+use super::{Call, Kind, Named, not_empty, rows_of};
+use crate::api::CtlError;
+use crate::escape::{escaped, is_invisible};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::time::{Duration, UNIX_EPOCH};
+
+const COLUMNS: [&str; 6] =
+    ["exchange", "routing_key", "redelivered", "properties", "payload_encoding", "payload"];
+const DELAYED_COLUMNS: [&str; 6] = ["id", "due", "failures", "routing_key", "payload_encoding", "payload"];
+
+/// The state of a message in its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum State {
+    Ready,
+    Unacknowledged,
+    Delayed,
+}
+
+/// The filters of the API. An empty text, as from a variable that is not set, would select every message.
+#[derive(Args, Debug, Serialize)]
+pub struct Conditions {
+    /// Only messages that match this selector, such as "region = 'eu'"
+    #[arg(long)]
+    selector: Option<String>,
+    /// Only messages with this routing key
+    #[arg(long, value_name = "KEY")]
+    routing_key: Option<String>,
+    /// Only messages whose body contains this text
+    #[arg(long, value_name = "TEXT", value_parser = not_empty)]
+    body_contains: Option<String>,
+    /// Only dead letters that have last failed in this queue
+    #[arg(long, value_name = "QUEUE", value_parser = not_empty)]
+    died_in: Option<String>,
+    /// Only dead letters that have last failed for this reason
+    #[arg(long, value_parser = ["rejected", "expired", "maxlen", "delivery_limit"])]
+    reason: Option<String>,
+    /// Only the message with this id, from `browse --json`; may be repeated
+    #[arg(long = "id", value_name = "ID", value_parser = not_empty)]
+    ids: Option<Vec<String>>,
+    /// Only delayed messages that are due at or after this time, such as 2027-01-31T08:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
+    due_after: Option<u64>,
+    /// Only delayed messages that are due before this time
+    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
+    due_before: Option<u64>,
+}
+
+fn milliseconds(text: &str) -> Result<u64, &'static str> {
+    let time = humantime::parse_rfc3339(text).ok().and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+    time.map(|it| it.as_millis() as u64).ok_or("expected a time in UTC, such as 2027-01-31T08:00:00Z")
+}
+
+/// Leaves out the null fields, because an older broker refuses a field that it does not know.
+fn post(call: &Call<'_>, queue: &Named, verb: &str, mut body: Value) -> Result<Value, CtlError> {
+    if let Some(fields) = body.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+    }
+    call.api.post(&format!("{}/{verb}", queue.path(Kind::Queues)), &body)
+}
+
+impl Conditions {
+    /// The body of a request with these further fields.
+    fn with<const N: usize>(&self, fields: [(&str, Value); N]) -> Value {
+        let mut body = json!(self);
+        fields.into_iter().for_each(|(name, value)| body[name] = value);
+        body
+    }
+
+    pub(super) fn summarise(&self, call: &Call<'_>, queue: &Named) -> Result<String, CtlError> {
+        let (mut counts, mut after) = (BTreeMap::<_, u64>::new(), Value::Null);
+        loop {
+            let page = post(call, queue, "summary", self.with([("after", after)]))?;
+            for group in rows_of(&page["groups"]) {
+                let key = ["died_in", "reason"].map(|name| group[name].as_str().map(str::to_owned));
+                *counts.entry(key).or_default() += group["count"].as_u64().unwrap_or(0);
+            }
+            after = page["next"].clone();
+            if after.is_null() {
+                break;
+            }
+        }
+        let rows = counts
+            .iter()
+            .map(|([queue, reason], count)| json!({ "died_in": queue, "reason": reason, "count": count }));
+        Ok(call.table(&["died_in", "reason", "count"], &rows.collect()))
+    }
+}
+
+/// The messages to show.
+#[derive(Args, Debug)]
+pub struct Shown {
+    #[command(flatten)]
+    queue: Named,
+    /// Maximum number of messages
+    #[arg(long, default_value_t = 1)]
+    count: usize,
+    /// Truncate each body to this length
+    #[arg(long, value_name = "BYTES")]
+    truncate: Option<u64>,
+    /// Write only the body of one message, byte for byte; the exit code is 3 if there is none
+    #[arg(long, conflicts_with_all = ["count", "json"])]
+    raw: bool,
+}
+
+impl Shown {
+    /// Makes a single request. Requeued messages would be read again, and removed ones exist only in this process.
+    pub(super) fn get(&self, call: &Call<'_>, mode: &str) -> Result<String, CtlError> {
+        let body = json!({ "ackmode": mode, "count": self.count, "truncate": self.truncate });
+        self.print_response(call, &post(call, &self.queue, "get", body)?, |last, _| last > 0)
+    }
+
+    /// Prints a response without pages. `has_more` gets the last `message_count` and the number of messages.
+    fn print_response(
+        &self,
+        call: &Call<'_>,
+        response: &Value,
+        has_more: fn(u64, u64) -> bool,
+    ) -> Result<String, CtlError> {
+        let messages = rows_of(response);
+        let last = messages.last().and_then(|it| it["message_count"].as_u64()).unwrap_or(0);
+        if messages.len() < self.count && has_more(last, messages.len() as u64) {
+            eprintln!(
+                "note: {} shown, and the queue has more; one response has at most 10,000 messages or 8 MiB",
+                messages.len()
+            );
+        }
+        self.print(call, messages.to_vec(), &COLUMNS)
+    }
+
+    pub(super) fn browse(
+        &self,
+        call: &Call<'_>,
+        conditions: &Conditions,
+        state: Option<State>,
+    ) -> Result<String, CtlError> {
+        let whole = conditions.with([
+            ("count", json!(self.count)),
+            ("truncate", json!(self.truncate)),
+            ("state", json!(state)),
+        ]);
+        let (mut body, mut messages) = (whole.clone(), Vec::new());
+        body["paged"] = json!(true);
+        loop {
+            let page = match post(call, &self.queue, "browse", body.clone()) {
+                // An older broker, or a cluster with an older node, has no pages.
+                Err(CtlError::Refused { status, .. })
+                    if messages.is_empty() && matches!(status.as_u16(), 400 | 503) =>
+                {
+                    let response = post(call, &self.queue, "browse", whole)?;
+                    return self.print_response(call, &response, |ready, shown| ready > shown);
+                }
+                page => page?,
+            };
+            messages.extend_from_slice(
+                page["items"].as_array().ok_or_else(|| call.api.unexpected("a page was expected"))?,
+            );
+            if page["next"].is_null() {
+                break;
+            }
+            if messages.len() >= self.count {
+                if !self.raw {
+                    eprintln!(
+                        "note: {} shown, and the queue has more; raise --count to see them",
+                        messages.len()
+                    );
+                }
+                break;
+            }
+            (body["after"], body["until"]) = (page["next"].clone(), page["until"].clone());
+            body["count"] = json!(self.count - messages.len());
+        }
+        self.print(call, messages, if state == Some(State::Delayed) { &DELAYED_COLUMNS } else { &COLUMNS })
+    }
+
+    fn print(&self, call: &Call<'_>, mut messages: Vec<Value>, columns: &[&str]) -> Result<String, CtlError> {
+        if self.raw {
+            let none =
+                || CtlError::Unmet { output: String::new(), reason: "there is no such message".to_owned() };
+            return write_body(call, messages.first().ok_or_else(none)?).map(|()| String::new());
+        }
+        if !call.json {
+            messages.iter_mut().for_each(prepare_row);
+        }
+        Ok(call.table(columns, &messages.into()))
+    }
+}
+
+/// A body that a table would alter becomes a JSON string, because the output may be its only copy.
+fn prepare_row(message: &mut Value) {
+    let is_altered = |text: &str| {
+        text == "-" || text.trim() != text || text.contains(|it: char| it.is_control() || is_invisible(it))
+    };
+    if message["payload"].as_str().is_some_and(is_altered) {
+        message["payload"] = json!(escaped(&message["payload"].to_string(), is_invisible));
+        message["payload_encoding"] = json!("json");
+    }
+    if let Some(due) = message["due_at"].as_u64() {
+        message["due"] =
+            json!(humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(due)).to_string());
+    }
+}
+
+fn write_body(call: &Call<'_>, message: &Value) -> Result<(), CtlError> {
+    let body = message["payload"].as_str().and_then(|text| match message["payload_encoding"].as_str() {
+        Some("base64") => BASE64.decode(text).ok(),
+        _ => Some(text.into()),
+    });
+    let (body, mut output) =
+        (body.ok_or_else(|| call.api.unexpected("a payload was expected"))?, std::io::stdout());
+    let written = output.write_all(&body).and_then(|()| output.flush());
+    written.map_err(|error| CtlError::File { file: "standard output".into(), reason: error.to_string() })
+}
+
+/// The messages to change.
+#[derive(Args, Debug)]
+pub struct Selection {
+    #[command(flatten)]
+    queue: Named,
+    /// Maximum number of messages [default: all that match]
+    #[arg(long)]
+    count: Option<u64>,
+    #[command(flatten)]
+    conditions: Conditions,
+}
+
+const TAKEN: &str = "a consumer took them first";
+const DUE: &str = "they became due first";
+
+impl Selection {
+    pub(super) fn discard(&self, call: &Call<'_>, is_delayed: bool) -> Result<String, CtlError> {
+        if self.conditions.selector.as_ref().is_some_and(|it| it.trim().is_empty()) {
+            let reason = "--selector is empty, expected a condition; `purge` deletes all messages".to_owned();
+            return Err(CtlError::Unmet { output: String::new(), reason });
+        }
+        let answer = self.send(call, "discard", [("state", json!(is_delayed.then_some(State::Delayed)))])?;
+        self.report(call, &answer, "deleted", if is_delayed { DUE } else { TAKEN })
+    }
+
+    pub(super) fn deliver(&self, call: &Call<'_>) -> Result<String, CtlError> {
+        self.report(call, &self.send(call, "deliver", [])?, "ended the delay of", DUE)
+    }
+
+    fn send<const N: usize>(
+        &self,
+        call: &Call<'_>,
+        verb: &str,
+        fields: [(&str, Value); N],
+    ) -> Result<Value, CtlError> {
+        let mut body = self.conditions.with(fields);
+        body["count"] = json!(self.count);
+        post(call, &self.queue, verb, body)
+    }
+
+    fn report(
+        &self,
+        call: &Call<'_>,
+        answer: &Value,
+        done: &str,
+        why_skipped: &str,
+    ) -> Result<String, CtlError> {
+        let (moved, from) = (call.messages(&answer["moved"])?, self.queue.words("queue"));
+        let output =
+            call.done(answer, &format!("{done} {moved} from {from}, and skipped {}", answer["skipped"]));
+        let reason = match answer["stopped"].as_str() {
+            Some(reason) => reason.replace(char::is_control, "?"),
+            None if answer["moved"] == 0 && answer["skipped"] != 0 => {
+                format!("all selected messages were skipped, because {why_skipped}")
+            }
+            None => return Ok(output),
+        };
+        Err(CtlError::Unmet { output, reason })
+    }
+}
+
+/// The messages to move.
+#[derive(Args, Debug)]
+pub struct Transfer {
+    #[command(flatten)]
+    selection: Selection,
+    /// Keep each message's exchange and routing key; a dead letter gets those with which it failed [default: the
+    /// destination's name becomes the key]
+    #[arg(long)]
+    keep_routing_key: bool,
+}
+
+impl Transfer {
+    /// Without a `destination`, each message returns to the queue in which it failed.
+    pub(super) fn run(&self, call: &Call<'_>, destination: Option<&str>) -> Result<String, CtlError> {
+        let (verb, why_skipped) = match destination {
+            Some(_) => ("move", TAKEN),
+            None => (
+                "retry",
+                "they are not dead letters, their original queues are gone, or a consumer took them first",
+            ),
+        };
+        let fields = [
+            ("destination", json!(destination)),
+            ("keep_routing_key", json!(self.keep_routing_key.then_some(true))),
+        ];
+        self.selection.report(call, &self.selection.send(call, verb, fields)?, "moved", why_skipped)
+    }
+}
