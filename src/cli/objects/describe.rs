@@ -124,6 +124,12 @@ pub(super) fn queue(call: &Call<'_>, named: &Named) -> Result<String, CtlError> 
         ("Rates", rates(&queue)),
         ("Consumers", queue["consumers"].to_string()),
     ];
+    lines.extend(
+        queue["policy"].is_string().then(|| {
+            ("Policy", format!("{} {}", text(&queue["policy"]), queue["effective_policy_definition"]))
+        }),
+    );
+    lines.push(("Arguments", queue["arguments"].to_string()));
     let replicas = |field: &str| rows_of(&queue[field]).len();
     lines.extend(
         queue["group"]

@@ -59,6 +59,10 @@ fn milliseconds(text: &str) -> Result<u64, &'static str> {
     time.map(|it| it.as_millis() as u64).ok_or("expected a time in UTC, such as 2027-01-31T08:00:00Z")
 }
 
+fn unmet(reason: &str) -> CtlError {
+    CtlError::Unmet { output: String::new(), reason: reason.to_owned() }
+}
+
 /// Leaves out the null fields, because an older broker refuses a field that it does not know.
 fn post(call: &Call<'_>, queue: &Named, verb: &str, mut body: Value) -> Result<Value, CtlError> {
     if let Some(fields) = body.as_object_mut() {
@@ -75,10 +79,15 @@ impl Conditions {
         body
     }
 
-    pub(super) fn summarise(&self, call: &Call<'_>, queue: &Named) -> Result<String, CtlError> {
+    pub(super) fn summarise(
+        &self,
+        call: &Call<'_>,
+        queue: &Named,
+        state: Option<State>,
+    ) -> Result<String, CtlError> {
         let (mut counts, mut after) = (BTreeMap::<_, u64>::new(), Value::Null);
         loop {
-            let page = post(call, queue, "summary", self.with([("after", after)]))?;
+            let page = post(call, queue, "summary", self.with([("after", after), ("state", json!(state))]))?;
             for group in rows_of(&page["groups"]) {
                 let key = ["died_in", "reason"].map(|name| group[name].as_str().map(str::to_owned));
                 *counts.entry(key).or_default() += group["count"].as_u64().unwrap_or(0);
@@ -107,7 +116,7 @@ pub struct Shown {
     #[arg(long, value_name = "BYTES")]
     truncate: Option<u64>,
     /// Write only the body of one message, byte for byte; the exit code is 3 if there is none
-    #[arg(long, conflicts_with_all = ["count", "json"])]
+    #[arg(long, conflicts_with_all = ["count", "json", "truncate"])]
     raw: bool,
 }
 
@@ -182,9 +191,14 @@ impl Shown {
     }
 
     fn print(&self, call: &Call<'_>, mut messages: Vec<Value>, columns: &[&str]) -> Result<String, CtlError> {
+        if self
+            .truncate
+            .is_some_and(|most| messages.iter().any(|it| it["payload_bytes"].as_u64() > Some(most)))
+        {
+            eprintln!("note: --truncate has shortened a body");
+        }
         if self.raw {
-            let none =
-                || CtlError::Unmet { output: String::new(), reason: "there is no such message".to_owned() };
+            let none = || unmet("there is no such message");
             return write_body(call, messages.first().ok_or_else(none)?).map(|()| String::new());
         }
         if !call.json {
@@ -236,17 +250,23 @@ const TAKEN: &str = "a consumer took them first";
 const DUE: &str = "they became due first";
 
 impl Selection {
-    pub(super) fn discard(&self, call: &Call<'_>, is_delayed: bool) -> Result<String, CtlError> {
-        if self.conditions.selector.as_ref().is_some_and(|it| it.trim().is_empty()) {
-            let reason = "--selector is empty, expected a condition; `purge` deletes all messages".to_owned();
-            return Err(CtlError::Unmet { output: String::new(), reason });
-        }
-        let answer = self.send(call, "discard", [("state", json!(is_delayed.then_some(State::Delayed)))])?;
-        self.report(call, &answer, "deleted", if is_delayed { DUE } else { TAKEN })
+    pub(super) fn discard(&self, call: &Call<'_>, state: Option<State>) -> Result<String, CtlError> {
+        self.check_selector()?;
+        let answer = self.send(call, "discard", [("state", json!(state))])?;
+        self.report(call, &answer, "deleted", if state == Some(State::Delayed) { DUE } else { TAKEN })
     }
 
     pub(super) fn deliver(&self, call: &Call<'_>) -> Result<String, CtlError> {
+        self.check_selector()?;
         self.report(call, &self.send(call, "deliver", [])?, "ended the delay of", DUE)
+    }
+
+    /// An empty selector selects every message. Scripts may rely on that for `move` and `retry`.
+    fn check_selector(&self) -> Result<(), CtlError> {
+        if self.conditions.selector.as_ref().is_some_and(|it| it.trim().is_empty()) {
+            return Err(unmet("--selector is empty, expected a condition"));
+        }
+        Ok(())
     }
 
     fn send<const N: usize>(
@@ -274,6 +294,12 @@ impl Selection {
             Some(reason) => reason.replace(char::is_control, "?"),
             None if answer["moved"] == 0 && answer["skipped"] != 0 => {
                 format!("all selected messages were skipped, because {why_skipped}")
+            }
+            None if self.conditions.ids.as_ref().is_some_and(|ids| {
+                answer["moved"].as_u64() < Some(self.count.unwrap_or(u64::MAX).min(ids.len() as u64))
+            }) =>
+            {
+                "an --id matches no message; it has left the queue, or has another state".to_owned()
             }
             None => return Ok(output),
         };

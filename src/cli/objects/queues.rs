@@ -81,22 +81,25 @@ pub enum Queues {
     },
     /// Move dead letters back to their original queues; the exit code is 3 if the move stops early or skips every message
     Retry(Transfer),
-    /// Count the ready messages by the queue in which they failed, and the reason
+    /// Count the messages by the queue in which they failed, and the reason
     Summary {
         #[command(flatten)]
         queue: Named,
         #[command(flatten)]
         conditions: Conditions,
+        /// The state of the messages [default: ready]
+        #[arg(long)]
+        state: Option<State>,
     },
     /// Delete selected messages; `purge` deletes all
     #[command(group = clap::ArgGroup::new("selected").required(true).multiple(true)
-        .args(["count", "selector", "routing_key", "body_contains", "died_in", "reason", "ids", "delayed"]))]
+        .args(["count", "selector", "routing_key", "body_contains", "died_in", "reason", "ids", "state"]))]
     Discard {
         #[command(flatten)]
         selection: Selection,
-        /// Select delayed messages instead of ready ones
+        /// The state of the messages [default: ready]
         #[arg(long)]
-        delayed: bool,
+        state: Option<State>,
     },
     /// Make delayed messages ready now
     Deliver(Selection),
@@ -139,8 +142,8 @@ impl Queues {
             Queues::Browse { shown, conditions, state } => shown.browse(call, conditions, *state),
             Queues::Move { from, destination } => from.run(call, Some(destination)),
             Queues::Retry(from) => from.run(call, None),
-            Queues::Summary { queue, conditions } => conditions.summarise(call, queue),
-            Queues::Discard { selection, delayed } => selection.discard(call, *delayed),
+            Queues::Summary { queue, conditions, state } => conditions.summarise(call, queue, *state),
+            Queues::Discard { selection, state } => selection.discard(call, *state),
             Queues::Deliver(selection) => selection.deliver(call),
         }
     }

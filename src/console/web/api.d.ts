@@ -333,6 +333,22 @@ export interface Definitions {
   vhosts?: ExportedVirtualHost[];
 }
 
+export interface Deliver {
+  after?: string;
+  body_contains?: string;
+  count?: number;
+  died_in?: string;
+  due_after?: number;
+  due_before?: number;
+  ids?: string[];
+  paged?: boolean;
+  reason?: "expired" | "rejected" | "maxlen" | "delivery_limit";
+  routing_key?: string;
+  selector?: string;
+  state?: "ready" | "unacknowledged" | "delayed";
+  until?: string;
+}
+
 export interface Details {
   avg?: number;
   avg_rate?: number;

@@ -6,11 +6,13 @@
 //! - `read`: gets and browses messages.
 //! - `inspect`: downloads bodies, and counts dead letters.
 //! - `transfer`: moves and discards messages, and retries dead letters.
+//! - `deliver`: makes delayed messages ready now.
 //! - `edit`: replaces a message by an edited copy.
 //! - `filters`, `finder`: select messages in a queue of any node.
 //! - `properties`, `typed`: convert message properties to and from JSON.
 
 mod address;
+mod deliver;
 mod edit;
 pub(crate) mod filters;
 mod finder;

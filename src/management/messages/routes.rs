@@ -1,6 +1,6 @@
 //! The routes that access messages. They use POST, so that a link or a page of another site cannot trigger them.
 
-use super::{edit, inspect, publish, read, route, transfer};
+use super::{deliver, edit, inspect, publish, read, route, transfer};
 use crate::openapi::Routes;
 use axum::http::StatusCode;
 
@@ -29,7 +29,7 @@ pub(crate) fn add(routes: &mut Routes) {
         .post(&["/api/queues/{vhost}/{name}/discard"], transfer::discard, "Delete selected messages")
         .may_fail_with(StatusCode::CONFLICT);
     routes
-        .post(&["/api/queues/{vhost}/{name}/deliver"], transfer::deliver, "Make delayed messages ready now")
+        .post(&["/api/queues/{vhost}/{name}/deliver"], deliver::deliver, "Make delayed messages ready now")
         .may_fail_with(StatusCode::CONFLICT);
     routes
         .post(&["/api/queues/{vhost}/{name}/edit"], edit::edit, "Replace a message by an edited copy")

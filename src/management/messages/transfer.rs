@@ -1,5 +1,4 @@
-//! Moves messages to another queue, returns dead letters to the queues that dead-lettered them, discards messages, or
-//! delivers delayed messages now.
+//! Moves messages to another queue, returns dead letters to the queues that dead-lettered them, or discards messages.
 //!
 //! Each batch is found, acquired and published. A message is only removed from the source after the destination has
 //! confirmed it. After a crash, a message may therefore be in both queues, but it is never lost.
@@ -24,11 +23,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// No batch begins after this time, so that the last one can be confirmed within the session's.
-const TIME: Duration = Duration::from_secs(15);
+pub(super) const TIME: Duration = Duration::from_secs(15);
 /// A request stops when its browsing consumer has skipped this many bytes. The queue has read them into memory.
 const SKIPPED_BYTES: usize = 64 << 20;
 /// The most messages that are discarded in one step of their queue.
-const DISCARD_BATCH: u64 = 4096;
+pub(super) const DISCARD_BATCH: u64 = 4096;
 
 /// The result of moving messages.
 #[derive(Default, Serialize, JsonSchema)]
@@ -37,13 +36,13 @@ pub(crate) struct Report {
     /// The number of transferred or discarded messages.
     pub(super) moved: u64,
     /// Messages that have no destination queue, or that a consumer took first.
-    skipped: u64,
+    pub(super) skipped: u64,
     /// Why the request ended early.
-    stopped: Option<String>,
+    pub(super) stopped: Option<String>,
     /// Only with `paged`: the value of `after` for the next request, or null when the work is complete.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>", extend("nullable" = true))]
-    next: Option<serde_json::Value>,
+    pub(super) next: Option<serde_json::Value>,
 }
 
 /// What happens to the selected messages.
@@ -51,7 +50,6 @@ enum Action {
     Move(String),
     Retry,
     Discard,
-    Deliver,
 }
 
 /// A request that takes messages from a queue.
@@ -122,7 +120,7 @@ impl Selection {
     }
 }
 
-/// The messages to delete, or to deliver now.
+/// The messages to delete.
 #[derive(JsonSchema)]
 pub(crate) struct Discard {
     #[serde(flatten)]
@@ -171,13 +169,6 @@ pub(crate) async fn discard(request: QueueRequest<Discard>) -> Result<Json<Repor
         .await
 }
 
-/// Makes delayed messages ready now.
-pub(crate) async fn deliver(request: QueueRequest<Discard>) -> Result<Json<Report>, Failure> {
-    let QueueRequest { state, manager, vhost, queue, body: Discard { selection } } = request;
-    let session = Session::open(&state, &manager, vhost)?;
-    state.reading_slots.run(run(session, queue, Action::Deliver, selection, false)).await
-}
-
 async fn run(
     mut session: Session,
     source: String,
@@ -190,12 +181,10 @@ async fn run(
         Action::Move(destination) => ("moved", Some(destination.as_str()), WHOLE_MESSAGES),
         Action::Retry => ("retried", None, WHOLE_MESSAGES),
         Action::Discard => ("discarded", None, Collect::Sequences),
-        Action::Deliver => ("made ready", None, Collect::Sequences),
     };
     let filters = filters.with_state(match action {
         Action::Move(_) | Action::Retry => &[EntryState::Ready],
         Action::Discard => &[EntryState::Ready, EntryState::Delayed],
-        Action::Deliver => &[EntryState::Delayed],
     })?;
     let time = if is_paged { PAGE_TIME } else { TIME };
     let mut finder = Finder::open(&session, &source, filters, collect, time)?;
@@ -249,7 +238,7 @@ impl Transfer {
             let result = match action {
                 Action::Move(destination) => self.move_batch(Some(destination), left).await,
                 Action::Retry => self.move_batch(None, left).await,
-                Action::Discard | Action::Deliver => self.batch_by_sequences(action, left).await,
+                Action::Discard => self.discard_batch(left).await,
             };
             result.inspect_err(|_| self.finder.rewind(from))?;
             if self.finder.has_ended || self.report.moved >= count || !self.finder.has_time() {
@@ -269,16 +258,15 @@ impl Transfer {
         Ok(())
     }
 
-    async fn batch_by_sequences(&mut self, action: &Action, count: u64) -> Result<(), Failure> {
+    async fn discard_batch(&mut self, count: u64) -> Result<(), Failure> {
         let Found { epoch, sequences, .. } =
             self.finder.find(&mut self.session, count.min(DISCARD_BATCH)).await?;
         let wanted = sequences.len() as u64;
         if wanted == 0 {
             return Ok(());
         }
-        let messages = match (action, self.finder.search.filter.state) {
-            (Action::Deliver, _) => Discarded::Delayed(sequences, DelayEnd::Deliver),
-            (_, EntryState::Delayed) => Discarded::Delayed(sequences, DelayEnd::Cancel),
+        let messages = match self.finder.search.filter.state {
+            EntryState::Delayed => Discarded::Delayed(sequences, DelayEnd::Cancel),
             _ => Discarded::Listed(sequences),
         };
         let dropped = self.session.discard(search::Discard { epoch, messages }).await?;

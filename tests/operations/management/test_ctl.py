@@ -136,6 +136,9 @@ def test_a_raw_body_is_exact(ctl):
         ctl("queues publish q", given=body)
         assert ctl("queues get q --ack --raw") == body
     ctl("queues get q --raw", code=3)
+    ctl("queues get q --ack --raw --truncate 1", code=2)
+    ctl("queues publish q long")
+    ctl("queues get q --truncate 1", warning="has shortened a body")
 
 
 def test_dead_letters_are_counted_and_selected_and_a_retry_of_nothing_fails(api, ctl):
@@ -161,7 +164,10 @@ def test_delayed_messages_are_shown_cancelled_and_delivered(ctl):
     description = ctl("queues describe later")
     assert "later (quorum), running" in description and "2 delayed" in description and "Next due   in 5" in description
     assert len(ctl("queues browse later --state delayed --count 5 --due-after 2020-01-01T00:00:00Z").splitlines()) == 3
-    assert ctl("""queues discard later --delayed --selector "amqp.message_id = 'a'" --json""")["moved"] == 1
+    assert ctl("""queues discard later --state delayed --selector "amqp.message_id = 'a'" --json""")["moved"] == 1
+    ctl("queues deliver later --selector ''", code=3)
+    (waiting,) = ctl("queues browse later --state delayed --json")
+    ctl(f"queues discard later --id {waiting['id']}", code=3, warning="has another state")
     assert ctl("queues deliver later --json")["moved"] == 1
     assert ctl("queues get later --raw") == b"b"
 

@@ -224,3 +224,15 @@ def test_a_waiting_consumer_receives_a_message_that_is_delivered_early(node, que
     inbox = Inbox(node.channel(), queue)
     assert transfer(Client(node), f"queues/%2F/{queue}/deliver") == 1
     assert inbox.wait(1) == [b"early"]
+
+
+@pytest.mark.parametrize("limit", [{"x-max-length": 3}, {"x-max-length-bytes": 3500}])
+def test_an_early_delivery_keeps_the_order_of_due_times_and_displaces_nothing(node, limit):
+    channel = node.channel()
+    channel.queue_declare("q", durable=True, arguments=limit)
+    for hours in [0, 4, 2, 3, 1]:
+        send(channel, "q", str(hours).ljust(1000), {DELAY: hours * HOUR})
+    report = Client(node).post("queues/%2F/q/deliver")
+    assert report["moved"] == 2 and "is full" in report["stopped"]
+    node.restart(signal.SIGKILL)
+    assert (bodies(node.channel(), "q", 3), delayed(node, "q")) == (["0", "1", "2"], 2)
