@@ -34,6 +34,10 @@ def run(browser, tmp_path_factory):
         ("series", "m.rates({samples: [1, 30, 10].map((sample, at) => ({timestamp: 1e4 - at * 5e3, sample}))})", [{"time": 5000, "value": 4}]),
         ("series", "[0, 3, 81, 1200].map(m.axisTop)", [2, 4, 100, 2000]),
         ("series", "m.linePath([0, 1, 4].map((time) => ({time, value: 1})), {start: 0, end: 4, step: 1, top: 1})", "M0.0 0.0L25.0 0.0M100.0 0.0"),
+        ("series", "m.areaPath('M0.0 5L25.0 0M75.0 9L100.0 0')", "M0.0 5L25.0 0V100H0.0ZM75.0 9L100.0 0V100H75.0Z"),
+        ("series", "m.timeTicks(35e3, 635e3, 0).map((time) => time / 60e3)", [2, 4, 6, 8, 10]),
+        ("series", "m.timeTicks(0, 864e5, 36e5).map((time) => time / 36e5)", [5, 11, 17, 23]),
+        ("body", r"""m.jsonSpans('{"a": ["\\":", -1]}').map(({kind}) => kind).filter(Boolean)""", ["key", "string", "literal"]),
         ("poll", "[0, 1, 3, 9].map((failures) => m.delayAfter(5000, failures))", [5000, 2000, 8000, 30000]),
     ],
 )

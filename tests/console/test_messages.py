@@ -76,7 +76,12 @@ def test_single_messages_selections_and_groups(node, console):
     console.click("Open rejected in payments.charge")
     expect(console.rows("Messages")).to_have_count(6)
     console.click(re.compile("48103"))
-    console.click("Delete")
+    expect(console.field("Body").locator(".json-key").first).to_have_text('"order"')
+    console.page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    console.click("Copy")
+    console.shows("Copied the body")
+    assert json.loads(console.page.evaluate("navigator.clipboard.readText()")) == json.loads(shop.order(3)[0])
+    console.click("Delete message")
     console.submit("Delete 1 message", "Deleted 1 message.")
     for number in ["48101", "48104"]:
         console.role("checkbox", re.compile(number)).check()
@@ -101,6 +106,13 @@ def test_paging_and_searching_have_no_side_effects(node, console):
     expect(console.rows("Messages")).to_have_count(10)
     console.click("Previous")
     expect(console.rows("Messages")).to_have_count(50)
+    expect(console.role("button", "Purge")).to_have_count(0)
+    # Small pages make the newest messages span several responses.
+    console.page.route("**/browse", lambda route: route.continue_(post_data={**route.request.post_data_json, "count": 25}), times=2)
+    console.field("Order").select_option("newest")
+    console.field("Header column").select_option("n")
+    expect(console.rows("Messages").locator("[data-title=n]")).to_have_text([str(number) for number in range(60, 10, -1)])
+    console.field("Order").select_option("")
     console.fill({"Selector": "n >"})
     expect(console.role("button", "Delete all")).to_be_disabled()
     console.click("Search")
@@ -141,6 +153,8 @@ def test_a_compressed_message_with_a_stack_trace_is_readable_and_can_be_saved(no
         console.click("Export all")
     lines = [json.loads(line) for line in saved.value.path().read_text().splitlines()]
     assert len(lines) == 3 and lines[0]["properties"]["headers"]["trace"]["value"] == trace
+    console.field("Header column").select_option("trace")
+    expect(console.rows("Messages").locator("[data-title=trace]")).to_have_text([trace.splitlines()[0], "–", "–"])
     for row, text in [(2, "The rest is not shown"), (1, "größe"), (0, '"order": 7')]:
         console.rows("Messages").nth(row).get_by_role("button").click()
         console.shows(text)
@@ -156,7 +170,7 @@ def test_delayed_messages_are_shown_delivered_and_deleted(node, console):
     channel.queue_declare("q")
     for body in ["first", "second", "third"]:
         channel.basic_publish("", "q", body, pika.BasicProperties(headers={"x-opt-delivery-delay": 3_000_000}))
-    console.open("queues/%2F/q").shows("3 messages are delayed; the next is due in")
+    console.open("queues/%2F/q").shows("3 messages are delayed; the next is due in", re.compile(r"Delayed3next in \d+ min"))
     console.click("Purge")
     console.shows("3 delayed messages will stay")
     console.click("Cancel")

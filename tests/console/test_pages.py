@@ -29,7 +29,7 @@ def test_every_page_is_accessible_and_fits(node, console, width, theme):
 
 def test_the_first_page_is_small_and_sends_a_test_message(node, new_tab):
     console = new_tab(node.http).open()
-    console.shows("No problems found", f"amqp://127.0.0.1:{node.port}/%2F", "Read-only")
+    console.shows("No problems found", f"amqp://127.0.0.1:{node.port}/%2F", "Read-only", "in messages, alarm at")
     transferred = console.page.evaluate("performance.getEntries().reduce((sum, it) => sum + (it.transferSize ?? 0), 0)")
     assert 10_000 < transferred < 200_000
     console.audit()
@@ -66,6 +66,7 @@ def test_the_url_holds_the_view(node, console):
     console.click("Ready")
     console.page.reload()
     expect(console.rows("Queues").get_by_role("link")).to_have_text(["payments.failed", "payments.charge"])
+    expect(console.rows("Queues").locator("[data-title=Policy]")).to_have_text(["–", "payments"])
     expect(console.field("Selected virtual host")).to_have_value("/")
 
 

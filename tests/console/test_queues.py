@@ -17,12 +17,20 @@ def test_one_click_explains_why_a_queue_is_growing(node, console):
         console.follow("invoices.render")
         console.shows(re.compile(r"In [\d.]+/s, out 0/s; the limit is reached in \d+ \w+. The consumers hold 50 unacknowledged messages"))
         expect(console.rows("Recent publishers")).to_contain_text(["checkout"])
+        console.shows("are held by invoice-worker (50).")
+        expect(console.role("group", "Graph of Flow")).to_contain_text("invoice-worker, 1 consumer")
         console.click("Table of Backlog")
         console.click("Table of Flow")
         expect(console.rows("Backlog").first).to_contain_text("50")
         console.audit()
         console.follow("Consumers")
         console.shows("Prefetch full", "50 of 50")
+        console.follow("invoice-worker")
+        expect(console.role("region", "Connection")).to_contain_text("invoices.render-1")
+        console.field("Selected virtual host").select_option("/")
+        worker = console.rows("Clients").filter(has_text="invoice-worker")
+        expect(worker).to_contain_text("Prefetch full")
+        expect(worker.locator("[data-title=Unacked]")).to_have_text("50")
 
 
 def test_a_finding_leads_the_overview_and_the_list(node, api, console):
@@ -34,6 +42,27 @@ def test_a_finding_leads_the_overview_and_the_list(node, api, console):
     expect(console.rows("Queues").get_by_role("link")).to_have_text(["leaky", "healthy"])
     console.field("Finding").select_option("any")
     expect(console.rows("Queues")).to_have_count(1)
+    console.follow("leaky")
+    expect(console.role("list", "Findings")).to_contain_text("No dead-letter route")
+    expect(console.role("list", "Findings").get_by_role("link")).to_have_count(0)
+
+
+def test_findings_of_one_kind_are_merged_and_no_kind_is_hidden(node, new_tab):
+    # The broker needs a minute to report most of these findings.
+    codes = ["no_consumers"] * 4 + ["consumer_stuck", "limit_drops", "limit_refuses", "discards", "dead_letters"]
+    common = {"severity": "warning", "since": 0, "evidence": {}, "related": [], "summary": "Number 1921.", "action": "Advice."}
+    items = [{**common, "code": code, "object": {"kind": "queue", "vhost": "/", "name": f"q{at}"}} for at, code in enumerate(codes)]
+    console = new_tab(node.http)
+    console.page.route("**/api/findings?*", lambda route: route.fulfill(json={"items": items, "total_count": len(items)}))
+    kinds = console.open().role("list", "Findings").get_by_role("listitem")
+    expect(kinds).to_have_count(6)
+    expect(kinds.first).to_contain_text("No consumers · 4 queuesq0: Number 1,921.")
+    expect(kinds.first.get_by_text("Advice.")).to_have_count(1)
+    # In this kind of finding, a number may be a port or a part of a name.
+    expect(kinds.nth(1)).to_contain_text("Number 1921.")
+    kinds.first.get_by_text("1 more").click()
+    expect(console.role("link", "q3")).to_be_visible()
+    console.audit()
 
 
 def test_add_publish_purge_and_delete(node, api, console):
@@ -59,12 +88,13 @@ def test_add_publish_purge_and_delete(node, api, console):
 
     assert bodies() == ["'$(old)'"] * 2
     console.click("Purge")
+    expect(console.role("heading", "Purge queue")).to_be_visible()
     expect(console.role("button", "Delete 2 messages")).to_be_enabled()
     node.channel().basic_publish("", "it's work", "new")
     console.submit("Delete 2 messages", "Deleted 2 messages.")
     assert bodies() == ["new"]
 
-    console.click("Delete")
+    console.click("Delete queue")
     expect(console.role("button", "Delete queue it's work and lose 1 message")).to_be_disabled()
     console.fill({"Type it's work to confirm": "it's work"})
     console.submit("Delete queue it's work and lose 1 message", "There are no queues yet")
@@ -103,6 +133,10 @@ def test_awkward_names_are_text_and_reach_their_own_queue(node, api, console):
         channel.basic_publish("", name, name, pika.BasicProperties(headers={name[:128]: name, "x-death": name}))
     for page in ["topology", "exchanges/%2F/amq.direct?tab=bindings", "queues"]:
         console.open(page).audit()
+    for typed, found in [("^[c~][ox]", ["contents", "~x"]), ("b#?%", ["a/b#?%"]), ("alert(", ["<img src=x onerror=alert(1)>"])]:
+        console.fill({"Filter queues": typed})
+        expect(console.rows("Queues").get_by_role("link")).to_have_text(found)
+    console.fill({"Filter queues": ""})
     for shown in NAMES.values():
         console.follow(shown)
         console.follow("Messages")
@@ -114,7 +148,7 @@ def test_awkward_names_are_text_and_reach_their_own_queue(node, api, console):
         console.click(re.compile("^Unbind"))
         console.click(re.compile("^Unbind"))
         console.shows("There are no bindings.")
-        console.click("Delete")
+        console.click("Delete queue")
         console.fill({f"Type {shown} to confirm": shown})
         console.click(f"Delete queue {shown} and lose 1 message")
         expect(console.role("heading", "Queues")).to_be_visible()

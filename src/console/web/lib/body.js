@@ -29,6 +29,15 @@ export function indentJson(text) {
   return tokens.join('');
 }
 
+/** Splits valid JSON for colouring. Punctuation and white space have an empty `kind`. @param {string} json */
+export function jsonSpans(json) {
+  return json.split(/("(?:[^"\\]|\\.)*"|[^\s{}[\],:"]+)/s).map((text, index, parts) => {
+    if (index % 2 === 0) return { text, kind: '' };
+    if (!text.startsWith('"')) return { text, kind: 'literal' };
+    return { text, kind: parts[index + 1].includes(':') ? 'key' : 'string' };
+  });
+}
+
 /** @param {Pick<Api.Message, 'payload' | 'payload_encoding'>} message */
 export function bytesOf({ payload, payload_encoding }) {
   if (payload_encoding === 'base64') return Uint8Array.from(atob(payload), (character) => character.charCodeAt(0));

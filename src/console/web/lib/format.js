@@ -43,9 +43,12 @@ export const usesUtc = () => localStorage.getItem(UTC_KEY) === 'true';
 /** @param {boolean} utc */
 export const setUtc = (utc) => localStorage.setItem(UTC_KEY, String(utc));
 
+/** The milliseconds by which the displayed time zone is ahead of UTC. @param {number} time */
+export const zoneOffset = (time) => (usesUtc() ? 0 : new Date(time).getTimezoneOffset() * -60_000);
+
 /** @param {number} time Milliseconds since 1970. */
 export function dateTime(time) {
-  const shifted = new Date(time - (usesUtc() ? 0 : new Date(time).getTimezoneOffset() * 60_000));
+  const shifted = new Date(time + zoneOffset(time));
   if (Number.isNaN(shifted.getTime())) return 'not a valid date';
   return shifted.toISOString().replace('T', ' ').slice(0, -5) + (usesUtc() ? ' UTC' : '');
 }

@@ -39,3 +39,17 @@ export function linePath(points, { start, end, step, top }) {
   });
   return commands.join('');
 }
+
+/** The area below each uninterrupted part of a line. @param {string} line A result of `linePath`. */
+export const areaPath = (line) => line.replace(/M([\d.]+)[^M]*/g, '$&V100H$1Z');
+
+/** In seconds. */
+const TICK_STEPS = [15, 20, 30, 60, 120, 180, 300, 600, 900, 1200, 1800, 3600, 7200, 10_800, 21_600];
+
+/** At most five round times for an axis. @param {number} start @param {number} end @param {number} offset Of the time zone, in milliseconds. */
+export function timeTicks(start, end, offset) {
+  // Labels with seconds are wider, so fewer of them fit on a phone.
+  const step = 1000 * (TICK_STEPS.find((seconds) => end - start <= 1000 * seconds * (seconds < 60 ? 4 : 5)) ?? 86_400);
+  const last = end - ((end + offset) % step);
+  return [4, 3, 2, 1, 0].map((index) => last - index * step).filter((time) => time > start);
+}

@@ -15,6 +15,12 @@ export const session = {
   vhosts: [],
 };
 
+/** The cluster's name, or an empty string while the broker reports the cluster's id in its place. */
+export function clusterName() {
+  const name = session.current?.cluster_name ?? '';
+  return session.current?.clustered && /^[0-9a-f]{16}$/.test(name) ? '' : name;
+}
+
 export const LOGIN_NEEDED = 'Log in to do this.';
 
 /** @type {Partial<Record<Right, string>>} */

@@ -23,3 +23,19 @@ export const labelOf = (code) => code.charAt(0).toUpperCase() + code.slice(1).re
 
 /** Quotes one argument for a POSIX shell. @param {string} text */
 export const shellQuote = (text) => `'${text.replaceAll("'", "'\\''")}'`;
+
+/**
+ * The parameters of a list request for a typed filter. A regular expression also matches as plain text, because names
+ * may contain any character. A dot alone does not make an expression, because most names have one.
+ * @param {string} name
+ */
+export function nameQuery(name) {
+  if (!/[\\^$*+?([{|]/.test(name)) return { name };
+  try {
+    // Like the broker, the Unicode mode rejects stray braces. Unlike the broker, it rejects an escaped hyphen.
+    new RegExp(name.replaceAll('\\-', '_'), 'u');
+  } catch {
+    return { name };
+  }
+  return { name: `${name.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')}|${name}`, use_regex: true };
+}

@@ -2,10 +2,12 @@
 
 import { path, post, put, send } from '../lib/api.js';
 import { h } from '../lib/dom.js';
+import { rate } from '../lib/format.js';
 import { Poll } from '../lib/poll.js';
 import { param, setParams } from '../lib/router.js';
 import { lacks, session } from '../lib/session.js';
 import { labelOf } from '../lib/text.js';
+import { localEnd } from '../ui/client-names.js';
 import { confirmDeletion, openAction } from '../ui/dialog.js';
 import { Form, fields } from '../ui/form.js';
 import { report } from '../ui/notices.js';
@@ -160,10 +162,32 @@ function detail(bridge) {
   );
 }
 
+/** @param {Api.Bridge} bridge @param {string} end */
+function describeEnd({ vhost }, end) {
+  const local = localEnd(end);
+  if (!local) return named(end);
+  return [named(local.object), local.vhost !== vhost && [' in virtual host ', named(local.vhost)], ' on this broker'];
+}
+
+/** The broker keeps no samples for bridges, so a rate comes from two responses. @param {{updatedAt: number}} poll */
+function forwardingRates(poll) {
+  /** @type {Map<string, {time: number, count: number, rate?: number}>} */
+  const samples = new Map();
+  return (/** @type {Api.Bridge} */ bridge) => {
+    const [key, time, count] = [keyOf(bridge), poll.updatedAt, bridge.forwarded];
+    const last = samples.get(key);
+    if (!last || count < last.count) samples.set(key, { time, count });
+    else if (time - last.time >= 1000)
+      samples.set(key, { time, count, rate: (1000 * (count - last.count)) / (time - last.time) });
+    return samples.get(key)?.rate;
+  };
+}
+
 /** @type {import('../shell/pages.js').Page} */
 export function page({ lifetime }) {
   /** @type {Poll<import('../lib/api.js').Paged<Api.Bridge>>} */
   const bridges = new Poll(lifetime, () => inVhost('bridges') + pageQuery());
+  const rateOf = forwardingRates(bridges);
   const isSelected = (/** @type {Api.Bridge} */ bridge) => keyOf(bridge) === param('bridge');
   return () => [
     heading(
@@ -192,12 +216,13 @@ export function page({ lifetime }) {
             cell: (bridge) => [
               button(named(bridge.name), () => setParams({ bridge: keyOf(bridge) }), { kind: 'link' }),
               vhostTag(bridge),
-              bridge.source && caption('From ', named(bridge.source)),
-              bridge.target && caption('To ', named(bridge.target)),
-              bridge.error && h('p.caption.error', {}, bridge.error),
+              bridge.source && caption('From ', describeEnd(bridge, bridge.source)),
+              bridge.target && caption('To ', describeEnd(bridge, bridge.target)),
+              bridge.error && h('p.caption.warning', {}, bridge.error),
             ],
           },
           numeric('Backlog', ({ backlog }) => amount(backlog), 'backlog'),
+          numeric('Rate', (bridge) => amount(rateOf(bridge), rate)),
           numeric('Forwarded', ({ forwarded }) => amount(forwarded), 'forwarded'),
           numeric('Parked', ({ parked }) => amount(parked), 'parked'),
         ],

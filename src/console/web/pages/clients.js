@@ -8,10 +8,11 @@ import { param, queryString, setParams } from '../lib/router.js';
 import { rateOf } from '../lib/series.js';
 import { lacks } from '../lib/session.js';
 import { labelOf } from '../lib/text.js';
+import { reportedName } from '../ui/client-names.js';
 import { openAction } from '../ui/dialog.js';
 import { Form } from '../ui/form.js';
 import { icon } from '../ui/icons.js';
-import { shortNodeName, vhostTag } from '../ui/objects.js';
+import { inVhost, shortNodeName, vhostTag } from '../ui/objects.js';
 import {
   amount,
   button,
@@ -28,16 +29,17 @@ import {
   status,
 } from '../ui/parts.js';
 import { choiceFilter, nameFilter, noMatches, numeric, PAGE_SIZE, slicedTable, table } from '../ui/table.js';
-import { consumerLayout } from './queue/consumers.js';
+import { consumerLayout, isStalled } from './queue/consumers.js';
 
 /** A group, or one of its connections. @typedef {{name: string, isGroup: boolean, members: Api.Connection[]}} Line */
 
 const FIELDS =
   'name,vhost,user,state,peer_host,peer_port,channels,connected_at,user_provided_name,client_properties.product,recv_oct_details,send_oct_details';
+const CHANNEL_FIELDS = 'connection_details.name,messages_unacknowledged';
+const CONSUMER_FIELDS = 'channel_details.connection_name,prefetch_count,messages_unacknowledged,ack_details';
 
 /** @param {Api.Connection} connection */
-const clientName = (connection) =>
-  plain(connection.user_provided_name || connection.client_properties?.product || '(unnamed)');
+const clientName = (connection) => reportedName(connection) || '(unnamed)';
 /** @param {Api.Connection} connection */
 const groupName = (connection) =>
   param('by') === 'user' ? connection.user : param('by') === 'host' ? connection.peer_host : clientName(connection);
@@ -57,8 +59,12 @@ function linesOf(connections, expanded) {
   ]);
 }
 
-/** @param {Set<string>} expanded @returns {import('../ui/table.js').Column<Line>[]} */
-function columns(expanded) {
+/** @param {Set<string>} expanded @param {Api.Channel[]} channels @param {Api.Consumer[]} consumers @returns {import('../ui/table.js').Column<Line>[]} */
+function columns(expanded, channels, consumers) {
+  const channelsOf = Map.groupBy(channels, (it) => it.connection_details.name);
+  const stalled = new Set(consumers.filter(isStalled).map((it) => it.channel_details.connection_name));
+  /** @param {Api.Connection} connection */
+  const held = ({ name }) => channelsOf.get(name)?.reduce((total, it) => total + it.messages_unacknowledged, 0) ?? 0;
   /** @param {Line} line @param {(connection: Api.Connection) => number} value */
   const sum = ({ members }, value) => members.reduce((total, it) => total + value(it), 0);
   const perSecond = (/** @type {number} */ value) => `${bytes(value)}/s`;
@@ -84,10 +90,13 @@ function columns(expanded) {
       cell: ({ members, isGroup }) =>
         blocked(members)
           ? status('critical', isGroup ? `${blocked(members)} blocked` : 'Blocked')
-          : status('ok', labelOf(members[0].state)),
+          : members.some(({ name }) => stalled.has(name))
+            ? status('warning', 'Prefetch full')
+            : status('ok', labelOf(members[0].state)),
     },
     numeric('Connections', (line) => line.isGroup && amount(line.members.length)),
     numeric('Channels', (line) => amount(sum(line, (it) => it.channels))),
+    numeric('Unacked', (line) => amount(sum(line, held))),
     numeric('From client', (line) =>
       amount(
         sum(line, (it) => rateOf(it.recv_oct_details)),
@@ -198,12 +207,14 @@ function connectionPanel(lifetime) {
 
 /** @type {import('../shell/pages.js').Page} */
 export function page({ lifetime }) {
+  const prefix = () => param('vhost') && path`vhosts/${param('vhost')}/`;
+  const query = (/** @type {string} */ columns) => queryString({ scope: 'cluster', columns });
   /** @type {Poll<Api.Connection[]>} */
-  const connections = new Poll(
-    lifetime,
-    () =>
-      `${param('vhost') && path`vhosts/${param('vhost')}/`}connections${queryString({ scope: 'cluster', columns: FIELDS })}`,
-  );
+  const connections = new Poll(lifetime, () => `${prefix()}connections${query(FIELDS)}`);
+  /** @type {Poll<Api.Channel[]>} */
+  const channels = new Poll(lifetime, () => `${prefix()}channels${query(CHANNEL_FIELDS)}`);
+  /** @type {Poll<Api.Consumer[]>} */
+  const consumers = new Poll(lifetime, () => inVhost('consumers') + query(CONSUMER_FIELDS));
   /** @type {Set<string>} */
   const expanded = new Set();
   const detail = connectionPanel(lifetime);
@@ -222,7 +233,7 @@ export function page({ lifetime }) {
       loaded(connections, (items) =>
         slicedTable(linesOf(items, expanded), {
           label: 'Clients',
-          columns: columns(expanded),
+          columns: columns(expanded, channels.data ?? [], consumers.data ?? []),
           isNested: ({ isGroup }) => !isGroup,
           key: ({ name, isGroup }) => `${isGroup} ${name}`,
           isSelected: ({ name }) => name === param('connection'),

@@ -2,7 +2,7 @@
 
 import { post } from '../lib/api.js';
 import { h } from '../lib/dom.js';
-import { bytes, duration, plural } from '../lib/format.js';
+import { bytes, dateTime, duration, plural } from '../lib/format.js';
 import { EVERY, Poll } from '../lib/poll.js';
 import { href } from '../lib/router.js';
 import { lacks, session } from '../lib/session.js';
@@ -10,22 +10,36 @@ import { labelOf } from '../lib/text.js';
 import { openAction } from '../ui/dialog.js';
 import { resources } from '../ui/findings.js';
 import { keyOf, objectLink, shortNodeName } from '../ui/objects.js';
-import { amount, button, callout, card, facts, heading, loaded, muted, named, row, status } from '../ui/parts.js';
+import {
+  amount,
+  button,
+  callout,
+  card,
+  facts,
+  heading,
+  loaded,
+  muted,
+  named,
+  row,
+  shortList,
+  status,
+} from '../ui/parts.js';
 import { numeric, table } from '../ui/table.js';
 
 /** @import {Child} from '../lib/dom.js' */
 
-/** @param {string} title @param {string} effect @param {import('../lib/api.js').Request} request */
-function clusterButton(title, effect, request) {
+/** @param {string} title @param {string} effect @param {import('../lib/api.js').Request} request @param {Child} [warning] */
+function clusterButton(title, effect, request, warning) {
   const ask = () =>
     openAction({
       title,
       submit: title,
-      content: () => h('p', {}, effect),
+      isDestructive: !!warning,
+      content: () => [warning, h('p', {}, effect)],
       requests: () => [request],
       success: 'The cluster has accepted the request.',
     });
-  return button(title, ask, { denied: lacks('administer') });
+  return button(title, ask, { kind: warning ? 'danger' : '', denied: lacks('administer') });
 }
 
 /** @param {import('../ui/parts.js').Tone} tone @param {string} answer @param {Child} reason */
@@ -56,8 +70,28 @@ const nodeFacts = (node) => [
   ['Connections', node?.sockets_used],
 ];
 
-/** @param {Api.ClusterNode} member @param {Api.Node} [node] */
-function memberCard(member, node) {
+/**
+ * @param {Api.ClusterNode} member @param {Api.Finding[]} findings
+ * @param {import('../lib/api.js').Paged<Api.Queue>} [down] The unavailable queues of all nodes.
+ * @returns {[string, Child][]}
+ */
+function outageFacts({ name, state }, findings, down) {
+  if (state === 'up') return [];
+  const isThisNode = (/** @type {string} */ node) => shortNodeName(node) === name;
+  const finding = findings.find(({ code, object }) => code === 'node_away' && isThisNode(object.name));
+  const links = (down?.items ?? [])
+    .filter(({ node, members = [node] }) => members.some(isThisNode))
+    .map((queue) => objectLink('queue', queue));
+  const all = h('a.line', { href: href(['queues'], { finding: 'queue_down', vhost: null }) }, 'All unavailable queues');
+  return [
+    ['Unavailable since', finding && dateTime(finding.since)],
+    // One page of a longer list would give a wrong count.
+    ['Unavailable queues', down && down.page_count > 1 ? all : links.length > 0 && [shortList(links), all]],
+  ];
+}
+
+/** @param {Api.ClusterNode} member @param {[string, Child][]} outage @param {Api.Node} [node] */
+function memberCard(member, outage, node) {
   const { name, state, duty } = member;
   const action =
     duty === 'serving'
@@ -66,6 +100,7 @@ function memberCard(member, node) {
           `Drain ${name}`,
           'The node closes its connections, refuses new ones and hands over its leaderships until you resume it.',
           post('cluster/drain', { name }),
+          !member.can_stop && [canStop(member), h('p', {}, 'Draining does not make this node safe to stop.')],
         )
       : clusterButton(
           `Resume ${name}`,
@@ -80,6 +115,7 @@ function memberCard(member, node) {
         callout('warning', `Its configuration differs in: ${member.configuration_differs.join(', ')}`),
       node && resources(node),
       facts([
+        ...outage,
         ...nodeFacts(node),
         ['Address', member.address],
         ['Zone', member.zone],
@@ -167,12 +203,19 @@ const singleBroker = (node) =>
   );
 
 /** @type {import('../shell/pages.js').Page} */
-export function page({ lifetime }) {
+export function page({ lifetime, findings }) {
   const isClustered = !!session.current?.clustered;
   /** @type {Poll<Api.Node[]>} */
   const nodes = new Poll(lifetime, () => 'nodes?scope=cluster');
   /** @type {Poll<Api.Cluster>} */
   const poll = new Poll(lifetime, () => isClustered && 'cluster', EVERY.object);
+  /** @type {Poll<import('../lib/api.js').Paged<Api.Queue>>} */
+  const down = new Poll(
+    lifetime,
+    () =>
+      !!poll.data?.nodes.some(({ state }) => state !== 'up') &&
+      'queues?finding=queue_down&page=1&page_size=500&columns=name,vhost,node,members',
+  );
   if (!isClustered)
     return () => [
       heading('Cluster', 'This broker is not part of a cluster.'),
@@ -195,6 +238,7 @@ export function page({ lifetime }) {
         cluster.nodes.map((member) =>
           memberCard(
             member,
+            outageFacts(member, findings.data?.items ?? [], down.data),
             nodes.data?.find(({ name }) => shortNodeName(name) === member.name),
           ),
         ),

@@ -4,7 +4,7 @@ import { post, put } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { duration, number, rate } from '../lib/format.js';
 import { Poll } from '../lib/poll.js';
-import { go, href, param, queryString, setParams } from '../lib/router.js';
+import { go, href, queryString } from '../lib/router.js';
 import { rateOf } from '../lib/series.js';
 import { forbids } from '../lib/session.js';
 import { rangeFilter, rangeQuery, readyWithTrend, SPARKLINE_QUERY, trafficCharts } from '../ui/chart.js';
@@ -21,12 +21,22 @@ import {
   shortNodeName,
   vhostTag,
 } from '../ui/objects.js';
-import { amount, button, callout, card, code, facts, heading, loaded, placeholder, totals } from '../ui/parts.js';
+import {
+  amount,
+  button,
+  callout,
+  caption,
+  card,
+  code,
+  facts,
+  heading,
+  loaded,
+  placeholder,
+  totals,
+} from '../ui/parts.js';
 import { numeric, table } from '../ui/table.js';
 
 /** @import {Paged} from '../lib/api.js' */
-
-const FINDINGS_AT_FIRST = 5;
 
 /** What an empty list of findings means. @param {Api.Overview} overview */
 const withoutFindings = ({ findings_pending_seconds: seconds }) =>
@@ -36,18 +46,17 @@ const withoutFindings = ({ findings_pending_seconds: seconds }) =>
 
 /** @param {Paged<Api.Finding>} findings */
 function problems({ items, total_count }) {
-  const all = !!param('all');
   // Only the order of magnitude counts, so that growing queues do not keep changing places.
   const weight = (/** @type {Api.Finding} */ { severity, evidence }) =>
     severity === 'critical' ? 100 : String(Math.max(0, ...Object.values(evidence))).length;
   const sorted = items.toSorted((left, right) => weight(right) - weight(left));
-  const more = items.length < total_count ? `Show the first ${items.length}` : 'Show all';
   return card(
     `Needs attention (${number(total_count)})`,
-    findingList(all ? sorted : sorted.slice(0, FINDINGS_AT_FIRST)),
-    all && h('a', { href: href(['queues'], { finding: 'any' }) }, 'Queues with findings'),
-    items.length > FINDINGS_AT_FIRST &&
-      button(all ? 'Show fewer' : more, () => setParams({ all: !all }), { kind: 'link' }),
+    findingList(sorted),
+    items.length < total_count && [
+      caption(`The first ${items.length} are shown.`),
+      h('a', { href: href(['queues'], { finding: 'any' }) }, 'Queues with findings'),
+    ],
   );
 }
 

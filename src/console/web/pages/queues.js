@@ -5,13 +5,15 @@ import { Poll } from '../lib/poll.js';
 import { param } from '../lib/router.js';
 import { rateOf } from '../lib/series.js';
 import { forbids, lacks, session } from '../lib/session.js';
+import { labelOf } from '../lib/text.js';
 import { readyWithTrend, SPARKLINE_QUERY } from '../ui/chart.js';
 import { findingTitle } from '../ui/findings.js';
-import { inVhost, keyOf, objectLink, vhostTag } from '../ui/objects.js';
-import { amount, button, card, heading, placeholder, row, status } from '../ui/parts.js';
+import { inVhost, keyOf, objectLink, shortNodeName, vhostTag } from '../ui/objects.js';
+import { amount, button, card, heading, muted, named, placeholder, row, status } from '../ui/parts.js';
 import { choiceFilter, nameFilter, noMatches, numeric, pagedTable, pageQuery, selectionColumn } from '../ui/table.js';
 import { openTransfer } from './messages/transfer.js';
 import { addQueue, deleteQueues } from './queue/actions.js';
+import { offlineReplicas } from './queue/diagnosis.js';
 
 /** @type {Api.Finding['code'][]} */
 const FINDINGS = [
@@ -29,19 +31,28 @@ const FINDINGS = [
   'dead_letter_exchange',
 ];
 const FIELDS =
-  'name,vhost,finding,messages_ready,messages_ready_details,messages_unacknowledged,messages_delayed,oldest_ready_since,message_stats.publish_details,message_stats.deliver_get_details,consumers';
+  'name,vhost,node,type,policy,members,online,finding,messages_ready,messages_ready_details,messages_unacknowledged,messages_delayed,oldest_ready_since,message_stats.publish_details,message_stats.deliver_get_details,consumers';
 
 /** @type {import('../ui/table.js').Column<Api.Queue>} */
 const DELAYED = numeric('Delayed', (queue) => amount(queue.messages_delayed));
 
-/** @param {Api.Queue[]} queues @returns {import('../ui/table.js').Column<Api.Queue>[]} */
+/** @param {Api.Queue} queue */
+function queueStatus(queue) {
+  if (queue.finding) return status(queue.finding.severity, findingTitle(queue.finding.code));
+  const offline = offlineReplicas(queue).length;
+  return offline ? status('warning', `${plural(offline, 'replica')} offline`) : status('ok', 'OK');
+}
+
+/** @param {Api.Queue[]} queues @returns {(import('../ui/table.js').Column<Api.Queue> | false)[]} */
 const columns = (queues) => [
-  {
-    title: 'Status',
-    sort: 'finding',
-    cell: ({ finding }) => (finding ? status(finding.severity, findingTitle(finding.code)) : status('ok', 'OK')),
-  },
+  { title: 'Status', sort: 'finding', cell: queueStatus },
   { title: 'Name', kind: 'main', sort: 'name', cell: (queue) => [objectLink('queue', queue), vhostTag(queue)] },
+  !!session.current?.clustered && { title: 'Node', cell: ({ node }) => shortNodeName(node) },
+  queues.some(({ type }) => type !== 'classic') && { title: 'Type', cell: ({ type }) => labelOf(type) },
+  queues.some(({ policy }) => policy) && {
+    title: 'Policy',
+    cell: ({ policy }) => (policy ? named(policy) : muted('–')),
+  },
   numeric('Ready', readyWithTrend, 'messages_ready'),
   numeric('Unacked', (queue) => amount(queue.messages_unacknowledged), 'messages_unacknowledged'),
   ...(queues.some((queue) => queue.messages_delayed) ? [DELAYED] : []),
@@ -82,7 +93,10 @@ function bulkActions(queues, done) {
     queues.map((queue) => forbids(action, queue)).find(Boolean);
   const count = plural(queues.length, 'queue');
   return [
-    button(`Purge ${count}`, () => openTransfer('discard', queues, {}, done), { denied: denied('read') }),
+    button(`Purge ${count}`, () => openTransfer('discard', queues, {}, done, `Purge ${count}`), {
+      kind: 'danger',
+      denied: denied('read'),
+    }),
     button(`Delete ${count}`, () => deleteQueues(queues, done), { kind: 'danger', denied: denied('configure') }),
   ];
 }

@@ -1,11 +1,11 @@
 // The configuration's state, definitions, snapshots, prepared transactions and the display of times.
 
-import { get, path, post, remove, respond } from '../lib/api.js';
+import { get, path, post, put, remove, respond } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { bytes, dateTime, number, setUtc, usesUtc } from '../lib/format.js';
 import { EVERY, Poll } from '../lib/poll.js';
 import { param } from '../lib/router.js';
-import { can, lacks, session } from '../lib/session.js';
+import { can, clusterName, lacks, session } from '../lib/session.js';
 import { openAction } from '../ui/dialog.js';
 import { openWithPreview } from '../ui/preview.js';
 import { Form } from '../ui/form.js';
@@ -99,6 +99,22 @@ const configurationState = ({ error, files, loaded_at, waiting_for_restart }) =>
   ]),
 ];
 
+function renameCluster() {
+  const form = new Form({ name: clusterName() });
+  openAction({
+    title: 'Set the cluster name',
+    form,
+    content: () =>
+      form.input('name', 'Name', {
+        required: true,
+        hint: 'It is shown in the top bar, and is the label rabbitmq_cluster in metrics.',
+      }),
+    submit: 'Save name',
+    requests: () => [put('cluster-name', form.values)],
+    success: 'Saved the name.',
+  });
+}
+
 /** @param {string} url */
 function takeSnapshot(url) {
   const form = new Form({ folder: '' });
@@ -179,6 +195,11 @@ export function page({ lifetime }) {
         ),
         card('Configuration', loaded(configuration, configurationState)),
       ],
+      card(
+        'Cluster name',
+        h('p.muted', {}, named(clusterName() || 'The cluster has no name.')),
+        button('Set name', renameCluster, { denied: lacks('administer') }),
+      ),
       card(
         'This browser',
         h(

@@ -4,6 +4,7 @@ import { path } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { Poll } from '../lib/poll.js';
 import { go, href, param, queryString } from '../lib/router.js';
+import { clientNames } from '../ui/client-names.js';
 import { Form, fields, formElement } from '../ui/form.js';
 import { graph } from '../ui/graph.js';
 import { defaultVhost, objectHref, suggestNames } from '../ui/objects.js';
@@ -39,6 +40,10 @@ export function page({ lifetime }) {
     lifetime,
     () => path`topology/${defaultVhost()}` + queryString({ around: param('around'), hops: param('hops') }),
   );
+  const clients = clientNames(
+    lifetime,
+    () => !!topology.data?.nodes.some(({ kind }) => kind === 'consumer') && defaultVhost(),
+  );
   const form = new Form({ kind: 'queue', name: '' });
   const names = suggestNames(lifetime, () => [`${form.values.kind}s`, defaultVhost(), form.values.name]);
   return () => [
@@ -69,6 +74,6 @@ export function page({ lifetime }) {
         ),
       ),
     ),
-    loaded(topology, wiring),
+    loaded(topology, (data) => wiring(clients.label(data))),
   ];
 }

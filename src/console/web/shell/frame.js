@@ -2,9 +2,9 @@
 
 import { h } from '../lib/dom.js';
 import { clock, compact } from '../lib/format.js';
-import { polling, refreshAll, stalePoll } from '../lib/poll.js';
+import { EVERY, Poll, polling, refreshAll, stalePoll } from '../lib/poll.js';
 import { go, href, param, route } from '../lib/router.js';
-import { can, logOut, session } from '../lib/session.js';
+import { can, clusterName, logOut, session } from '../lib/session.js';
 import { visibleName } from '../lib/text.js';
 import { icon } from '../ui/icons.js';
 import { button, callout, card, heading, named, noPermission } from '../ui/parts.js';
@@ -15,6 +15,12 @@ import { openSearch } from './search.js';
 /** @typedef {import('./pages.js').Context['findings']} Findings */
 
 let isMenuOpen = false;
+/** @type {Poll<Api.Overview>} */
+const answering = new Poll(
+  new AbortController().signal,
+  () => can('read') && !clusterName() && 'overview?columns=node',
+  EVERY.rarely,
+);
 
 /** Text that a narrow screen shows only to screen readers. @param {string} text */
 const wideOnly = (text) => h('span.wide-only', {}, text);
@@ -40,7 +46,7 @@ function togglePause() {
 }
 
 function topBar() {
-  const { user, cluster_name } = session.current ?? {};
+  const { user } = session.current ?? {};
   const state = polling.paused ? 'Paused' : stalePoll() ? 'Offline' : 'Live';
   return h(
     'header.bar',
@@ -57,7 +63,12 @@ function topBar() {
       'a.brand',
       { href: href([]) },
       logo(),
-      h('span.wide-only', {}, h('strong', {}, 'Fairlead'), h('span.caption', {}, named(cluster_name ?? ''))),
+      h(
+        'span.wide-only',
+        {},
+        h('strong', {}, 'Fairlead'),
+        h('span.caption', {}, named(clusterName() || (answering.data?.node ?? ''))),
+      ),
     ),
     vhostChoice(),
     button([icon('search'), wideOnly('Search'), h('kbd.wide-only', {}, 'Ctrl K')], openSearch, { kind: 'open-search' }),

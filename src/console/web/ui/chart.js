@@ -1,9 +1,9 @@
 // Line charts and sparklines. Series differ by dash pattern and label as well as by colour.
 
 import { h } from '../lib/dom.js';
-import { clock, compact, number, rate } from '../lib/format.js';
+import { clock, compact, number, rate, usesUtc, zoneOffset } from '../lib/format.js';
 import { param } from '../lib/router.js';
-import { axisTop, levels, linePath, rates } from '../lib/series.js';
+import { areaPath, axisTop, levels, linePath, rates, timeTicks } from '../lib/series.js';
 import { amount, button, card, muted } from './parts.js';
 import { choiceFilter, numeric, table } from './table.js';
 
@@ -21,6 +21,8 @@ const RANGES = [
 const STRETCHED = { viewBox: '0 0 100 100', preserveAspectRatio: 'none' };
 /** The height of a label, as a percentage of the chart's. */
 const LABEL_HEIGHT = 11;
+/** The smallest change that fills the height of a sparkline, so that one message does not look like a trend. */
+const SPARKLINE_RANGE = 10;
 export const SPARKLINE_QUERY = { lengths_age: 120, lengths_incr: 10 };
 
 /** The titles of the drawings that are shown as tables. */
@@ -76,6 +78,22 @@ function endLabels(series, top) {
     });
 }
 
+/** @param {number} start @param {number} end */
+function timeLabels(start, end) {
+  const ticks = timeTicks(start, end, zoneOffset(end));
+  const { length } = ticks.some((time) => time % 60_000) ? 'hh:mm:ss' : 'hh:mm';
+  return [
+    ticks.map((time) =>
+      h(
+        'text.time',
+        { x: `${(100 * (time - start)) / (end - start)}%`, y: '100%', dy: 20, 'text-anchor': 'middle' },
+        clock(time).slice(0, length),
+      ),
+    ),
+    usesUtc() && h('text', { x: '100%', dx: 32, y: '100%', dy: 20 }, 'UTC'),
+  ];
+}
+
 /** @param {string} title @param {Series[]} series @param {number[]} times Newest first. */
 function plot(title, series, times) {
   if (times.length < 2) return h('div.chart.placeholder', {}, muted('Collecting samples…'));
@@ -105,8 +123,7 @@ function plot(title, series, times) {
         h('line', { x2: '100%', y1: `${y}%`, y2: `${y}%` }),
         h('text', { x: -8, y: `${y}%`, dy: 4, 'text-anchor': 'end' }, compact(top * (1 - y / 100))),
       ]),
-      h('text', { y: '100%', dy: 20 }, clock(start)),
-      h('text', { x: '100%', y: '100%', dy: 20, 'text-anchor': 'end' }, clock(end)),
+      timeLabels(start, end),
       times.includes(pointedTime) && h('line.pointer', { x1: pointer, x2: pointer, y2: '100%' }),
       h(
         'svg',
@@ -120,11 +137,16 @@ function plot(title, series, times) {
   );
 }
 
-/** @param {string} title @param {Series[]} series @param {(value: number) => string} format */
-export function chart(title, series, format) {
-  const times = [...new Set(series.flatMap(({ points }) => points.map(({ time }) => time)))].sort(
-    (left, right) => right - left,
-  );
+/** The times of all samples, newest first. @param {Series[]} series */
+const timesOf = (series) =>
+  [...new Set(series.flatMap(({ points }) => points.map(({ time }) => time)))].sort((left, right) => right - left);
+
+/**
+ * @param {string} title @param {Series[]} series @param {(value: number) => string} format
+ * @param {Series[]} [neighbours] The series of an adjacent chart, which gets the same time axis.
+ */
+export function chart(title, series, format, neighbours = []) {
+  const times = timesOf(series);
   const time = times.includes(pointedTime) ? pointedTime : times[0];
   const values = series.map((line) => `${line.label} ${format(valueAt(line, time) ?? 0)}`);
   const columns = series.map((line) =>
@@ -132,7 +154,7 @@ export function chart(title, series, format) {
   );
   return figure(
     title,
-    () => plot(title, series, times),
+    () => plot(title, series, times.length < 2 ? times : timesOf([...series, ...neighbours])),
     () =>
       table(times, {
         label: title,
@@ -145,43 +167,47 @@ export function chart(title, series, format) {
 }
 
 /** The two charts of a queue, a virtual host or the broker. @param {Api.MessageStats | undefined} stats @param {Partial<Api.QueueTotals>} lengths */
-export const trafficCharts = (stats, lengths) =>
-  h(
+export function trafficCharts(stats, lengths) {
+  const flow = [
+    { label: 'In', points: rates(stats?.publish_details) },
+    { label: 'Out', points: rates(stats?.deliver_get_details) },
+    { label: 'Acked', points: rates(stats?.ack_details) },
+  ];
+  const backlog = [
+    { label: 'Ready', points: levels(lengths.messages_ready_details) },
+    { label: 'Unacked', points: levels(lengths.messages_unacknowledged_details) },
+  ];
+  return h(
     'div.columns',
     {},
-    chart(
-      'Messages per second',
-      [
-        { label: 'In', points: rates(stats?.publish_details) },
-        { label: 'Out', points: rates(stats?.deliver_get_details) },
-        { label: 'Acked', points: rates(stats?.ack_details) },
-      ],
-      rate,
-    ),
-    chart(
-      'Backlog',
-      [
-        { label: 'Ready', points: levels(lengths.messages_ready_details) },
-        { label: 'Unacked', points: levels(lengths.messages_unacknowledged_details) },
-      ],
-      number,
-    ),
+    chart('Messages per second', flow, rate, backlog),
+    chart('Backlog', backlog, number, flow),
   );
+}
 
 /** The ready messages, with a sparkline of the samples that `SPARKLINE_QUERY` requests. @param {Api.Queue} queue */
 export function readyWithTrend({ messages_ready, messages_ready_details }) {
-  const points = levels(messages_ready_details);
+  const samples = levels(messages_ready_details);
+  // On a scale from zero, the growth of a long queue would look flat.
+  const lowest = Math.min(...samples.map(({ value }) => value));
+  const points = samples.map(({ time, value }) => ({ time, value: value - lowest }));
   const [top, end] = [Math.max(...points.map(({ value }) => value)), points.at(-1)?.time ?? 0];
   const scale = {
     start: end - 1000 * SPARKLINE_QUERY.lengths_age,
     end,
     step: 1000 * SPARKLINE_QUERY.lengths_incr,
-    top,
+    top: Math.max(top, SPARKLINE_RANGE),
   };
+  const line = linePath(points, scale);
   return [
     points.length > 3 &&
-      points.some(({ value }) => value < top) &&
-      h('svg.sparkline', { ...STRETCHED, 'aria-hidden': 'true' }, h('path.line', { d: linePath(points, scale) })),
+      top > 0 &&
+      h(
+        'svg.sparkline',
+        { ...STRETCHED, 'aria-hidden': 'true' },
+        h('path.area', { d: areaPath(line) }),
+        h('path.line', { d: line }),
+      ),
     h('span.trend-value', {}, amount(messages_ready)),
   ];
 }

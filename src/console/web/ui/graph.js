@@ -19,7 +19,8 @@ const ICONS = { exchange: 'exchange', queue: 'queue', consumer: 'client', more: 
 const nameOf = (node) => node.name || '(default)';
 
 /** @param {Api.TopologyNode} node */
-function describe({ kind, type, messages }) {
+function describe({ kind, type, messages, count }) {
+  if (kind === 'consumer' && type) return plural(count ?? 0, type);
   if (kind === 'queue') return plural(messages ?? 0, 'message');
   if (kind === 'more') return 'not shown';
   return kind === 'exchange' ? `${type ?? 'missing'} exchange` : 'subscribed';
@@ -58,7 +59,7 @@ function drawNode(node, { x, y }, link, isCentre) {
     },
     h('title', {}, [name, describe(node), node.severity].filter(Boolean).join(', ')),
     h('rect', { width: WIDTH, height: HEIGHT, rx: node.kind === 'exchange' ? HEIGHT / 2 : 6 }),
-    icon(node.severity ?? ICONS[node.kind], { x: 12, y: 14 }),
+    icon(node.severity ?? (node.type === 'bridge' ? 'bridge' : ICONS[node.kind]), { x: 12, y: 14 }),
     h(
       'svg',
       { x: 36, width: WIDTH - 40, height: HEIGHT },

@@ -25,6 +25,11 @@ export const row = (...children) => h('div.row', {}, children);
 export const caption = (...children) => h('div.caption', {}, children);
 /** @param {Children} items */
 export const commaList = (items) => items.map((item, index) => [index > 0 && ', ', item]);
+/** The first three items, and the number of the others. @param {Children} items */
+export const shortList = (items) => [
+  commaList(items.slice(0, 3)),
+  items.length > 3 && ` and ${number(items.length - 3)} more`,
+];
 /** @param {Tone} tone @param {Children} text */
 export const status = (tone, ...text) => h('span.status', { class: tone }, icon(tone), h('span', {}, text));
 /** @param {Tone} tone @param {Children} text */

@@ -3,6 +3,7 @@
 import { h } from '../lib/dom.js';
 import { number } from '../lib/format.js';
 import { param, queryString, setParams } from '../lib/router.js';
+import { nameQuery } from '../lib/text.js';
 import { icon } from './icons.js';
 import { button, loaded, muted, placeholder } from './parts.js';
 
@@ -112,7 +113,7 @@ export const pageQuery = (more) =>
   queryString({
     page: param('page') || 1,
     page_size: PAGE_SIZE,
-    name: param('name'),
+    ...nameQuery(param('name')),
     ...more,
     sort: param('sort') || more?.sort,
     sort_reverse: param('sort') ? !!param('reverse') : more?.sort_reverse,

@@ -49,7 +49,9 @@ function cell(user, vhost, permission) {
     (ACTIONS.every((action) => permission[action] === '.*')
       ? 'Full access'
       : ACTIONS.map((action) => h('span.line', {}, muted(`${action} `), code(permission[action]))));
-  const text = patterns ?? (user.unrestricted ? 'Full access by default' : muted('No access'));
+  const text =
+    patterns ??
+    (user.unrestricted ? 'Full access by default' : [muted('No access'), !fromFile(user) && [muted(' · '), 'Grant…']]);
   return button(
     [h('span.hidden', {}, `${user.name} in ${vhost}: `), h('span', {}, text)],
     () => editPermission(user, vhost, permission),

@@ -21,12 +21,15 @@ const TAGS = new Map(
   }),
 );
 
+/** A new user gets no typed patterns, because the broker could reject them only after it has created the user. */
+const FULL_ACCESS = { configure: '.*', write: '.*', read: '.*' };
+
 /** @param {Api.User} [user] */
 const isOwn = (user) => user?.name === session.current?.user;
 
 /** @param {Api.User} [user] */
 export function editUser(user) {
-  const form = new Form({ name: user?.name ?? '', password: '' });
+  const form = new Form({ name: user?.name ?? '', password: '', vhost: '' });
   const { values } = form;
   const names = [...new Set([...TAGS.keys(), ...(user?.tags ?? [])])];
   const tags = new Form(Object.fromEntries(names.map((tag) => [tag, user?.tags.includes(tag) ? 'on' : ''])));
@@ -53,6 +56,7 @@ export function editUser(user) {
       isOwn(user) &&
         !tags.values.administrator &&
         callout('warning', 'This is your own user. You will lose access to this page.'),
+      !user && form.select('vhost', 'Grant full access to', [['', 'No virtual host'], ...session.vhosts]),
       limits.view(),
     ],
     submit: 'Save user',
@@ -62,10 +66,11 @@ export function editUser(user) {
         tags: names.filter((tag) => tags.values[tag]),
       });
       const others = limits.requests(path`user-limits/${values.name}`);
+      if (values.vhost) others.push(put(path`permissions/${values.vhost}/${values.name}`, FULL_ACCESS));
       // A new password ends the user's own session, so it is sent last.
       return user ? [...others, change] : [change, ...others];
     },
-    success: user ? 'Saved the user.' : 'Added the user. Grant it access under Permissions.',
+    success: user ? 'Saved the user.' : 'Added the user. Change its access under Permissions.',
   });
 }
 

@@ -4,18 +4,21 @@ import { h } from '../../lib/dom.js';
 import { number, plural } from '../../lib/format.js';
 import { param, setParams } from '../../lib/router.js';
 import { forbids } from '../../lib/session.js';
+import { shorten, visibleName } from '../../lib/text.js';
 import { Form, fields, formElement } from '../../ui/form.js';
 import { report } from '../../ui/notices.js';
 import { queueUrl } from '../../ui/objects.js';
-import { button, card, muted, noPermission, placeholder } from '../../ui/parts.js';
-import { noMatches, selectionColumn, table } from '../../ui/table.js';
-import { deathsOf, messageColumns, preview } from './content.js';
+import { button, card, muted, noPermission, placeholder, row } from '../../ui/parts.js';
+import { choiceFilter, noMatches, selectionColumn, table } from '../../ui/table.js';
+import { deathsOf, headerColumn, headersOf, messageColumns, preview } from './content.js';
 import { messageDetail, transferButtons } from './detail.js';
 import { exportMessages } from './save.js';
 import { Scan } from './scan.js';
 
 const PER_PAGE = 50;
 const LISTED_BYTES = 2048;
+/** The API reads a queue only forwards, so the way to its end takes large pages with short bodies. */
+const SKIMMING = { count: 2000, truncate: 160 };
 const FILTERS = ['body_contains', 'routing_key', 'selector', 'state', 'died_in', 'reason'];
 
 /** @returns {import('./scan.js').Filters} */
@@ -30,6 +33,31 @@ const searchValues = () => ({
 const messagesOf = (pages) => pages.flatMap((page) => page.items);
 /** @param {Api.Message} message */
 const idOf = (message) => message.id ?? '';
+
+const showsNewest = () => param('order') === 'newest';
+
+/** Keeps only the last messages, so that a long queue does not fill the tab's memory. @param {Api.MessagePage[]} pages */
+function keepNewest(pages) {
+  const newest = messagesOf(pages).slice(-PER_PAGE);
+  for (const page of pages) page.items = page === pages.at(-1) ? newest : [];
+}
+
+/** @param {Api.Message[]} messages */
+function listOptions(messages) {
+  const names = new Set([param('header'), ...messages.flatMap((message) => Object.keys(headersOf(message)))]);
+  /** @type {[string, string][]} */
+  const headers = [...names]
+    .filter(Boolean)
+    .sort()
+    .map((name) => [name, shorten(visibleName(name), 40)]);
+  return row(
+    choiceFilter('Order', 'order', [
+      ['', 'Oldest first'],
+      ['newest', `Newest ${PER_PAGE}`],
+    ]),
+    headers.length > 0 && choiceFilter('Header column', 'header', [['', 'No header column'], ...headers]),
+  );
+}
 
 /** @param {Form<keyof ReturnType<typeof searchValues>>} form @param {() => void} search */
 const searchForm = (form, search) =>
@@ -60,16 +88,21 @@ export function messageBrowser(lifetime, queue, onReload) {
   /** @type {{id: string, view: () => import('../../lib/dom.js').Child} | undefined} */
   let opened;
   let loadedFilters = '';
+  let isNewest = false;
 
   /** @param {string[]} wanted */
   function load(wanted) {
     const request = { paged: true, typed: true, truncate: LISTED_BYTES, after: wanted.at(-1), ...currentFilters() };
     scan?.stop();
-    scan = new Scan(
-      lifetime,
-      `${queueUrl(queue)}/browse`,
-      (pages) => messagesOf(pages).length < PER_PAGE && { ...request, count: PER_PAGE - messagesOf(pages).length },
-    );
+    const url = `${queueUrl(queue)}/browse`;
+    isNewest = showsNewest();
+    scan = isNewest
+      ? new Scan(lifetime, url, () => ({ ...request, ...SKIMMING }), keepNewest)
+      : new Scan(
+          lifetime,
+          url,
+          (pages) => messagesOf(pages).length < PER_PAGE && { ...request, count: PER_PAGE - messagesOf(pages).length },
+        );
     [cursors, opened] = [wanted, undefined];
     selection.clear();
     void scan.run();
@@ -98,6 +131,7 @@ export function messageBrowser(lifetime, queue, onReload) {
 
   /** @param {number} count */
   function pager(count) {
+    if (isNewest) return count > 0 && h('div.pager', {}, muted(`The last ${plural(count, 'message')}, newest first`));
     const [next, first] = [scan.isDone && scan.pages.at(-1)?.next, cursors.length * PER_PAGE];
     return (
       (count > 0 || first > 0) &&
@@ -118,8 +152,9 @@ export function messageBrowser(lifetime, queue, onReload) {
       loadedFilters = JSON.stringify(filters);
       form.values = searchValues();
       load([]);
-    }
-    const messages = messagesOf(scan.pages);
+    } else if (isNewest !== showsNewest()) load([]);
+    // The newest messages are not known until the scan has reached the end.
+    const messages = isNewest ? messagesOf(scan.isComplete ? scan.pages : []).reverse() : messagesOf(scan.pages);
     const [canRetry, isFiltered] = [messages.some((message) => deathsOf(message).length), loadedFilters !== '{}'];
     const suffix = selection.size ? `${selection.size} selected` : isFiltered ? 'matching' : 'all';
     const isApplied = JSON.stringify(form.values) === JSON.stringify(searchValues());
@@ -133,6 +168,7 @@ export function messageBrowser(lifetime, queue, onReload) {
       columns: [
         canChange && selectionColumn(messages, selection, idOf, preview),
         ...messageColumns(open, canRetry, messages),
+        !!param('header') && headerColumn(param('header')),
       ],
       empty:
         scan.isComplete &&
@@ -147,7 +183,7 @@ export function messageBrowser(lifetime, queue, onReload) {
     return [
       card(
         'Messages',
-        [searchForm(form, search), scan.view(), list, pager(messages.length)],
+        [searchForm(form, search), listOptions(messages), scan.view(), list, pager(messages.length)],
         button('Refresh', reload, { kind: 'quiet' }),
         messages.length > 0 &&
           button(`Export ${suffix}`, () => report(exportMessages(lifetime, queue, chosen), 'Exported the messages.'), {

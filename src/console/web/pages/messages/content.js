@@ -1,9 +1,10 @@
 // Shows the body, the history, the headers and the properties of a message.
 
-import { bytesOf, decodedText, hexDump, indentJson, isJson, textOf } from '../../lib/body.js';
+import { bytesOf, decodedText, hexDump, indentJson, isJson, jsonSpans, textOf } from '../../lib/body.js';
 import { h, redraw } from '../../lib/dom.js';
 import { age, bytes, dateTime, plain, plural } from '../../lib/format.js';
-import { labelOf, shorten } from '../../lib/text.js';
+import { labelOf, shorten, visibleName } from '../../lib/text.js';
+import { announce } from '../../ui/notices.js';
 import { objectLink } from '../../ui/objects.js';
 import { amount, button, caption, code, facts, muted, preformatted, row } from '../../ui/parts.js';
 import { numeric } from '../../ui/table.js';
@@ -13,6 +14,8 @@ import { numeric } from '../../ui/table.js';
 
 /** How much of a body is shown, and can be edited. */
 export const SHOWN_BYTES = 64 * 1024;
+/** Longer JSON is not coloured, because each redraw visits every token. */
+const COLOURED_LENGTH = 20_000;
 
 /** @param {Api.Message} message */
 export const headersOf = (message) => /** @type {TypedTable} */ (message.properties.headers ?? {});
@@ -79,6 +82,27 @@ export const messageColumns = (open, withDeaths, messages = []) => [
   numeric('Size', (message) => bytes(message.payload_bytes)),
 ];
 
+/** @param {string} name @returns {import('../../ui/table.js').Column<Api.Message>} */
+export const headerColumn = (name) => ({
+  title: shorten(visibleName(name), 32),
+  cell: (message) => {
+    const headers = headersOf(message);
+    if (!Object.hasOwn(headers, name)) return code('');
+    const { type, value } = headers[name];
+    // The first line of a stack trace names the error.
+    return type === 'array' || type === 'table'
+      ? muted(type)
+      : code(
+          shorten(
+            plain(value)
+              .trim()
+              .split(/[\r\n]/)[0],
+            80,
+          ),
+        );
+  },
+});
+
 /** @param {Api.TypedValue} typed @returns {Child} */
 function typedValue(typed) {
   const { type, value } = typed;
@@ -137,6 +161,25 @@ function metadata(message, vhost) {
   ];
 }
 
+/** @param {string} text @returns {Child} */
+const coloured = (text) =>
+  text.length <= COLOURED_LENGTH && isJson(text)
+    ? jsonSpans(text).map((span) => (span.kind ? h(`span.json-${span.kind}`, {}, span.text) : span.text))
+    : text;
+
+/** @param {string} text */
+async function copyBody(text) {
+  try {
+    await navigator.clipboard.writeText(text);
+    announce('Copied the body as shown.');
+  } catch {
+    // Without HTTPS there is no clipboard API.
+    const body = document.querySelector('pre[aria-label="Body"]');
+    if (body) getSelection()?.selectAllChildren(body);
+    announce('The browser does not allow copying here. The body is selected, so you can copy it with the keyboard.');
+  }
+}
+
 /** Returns the view of a message. @param {Api.Message} message @param {string} vhost */
 export function messageContent(message, vhost) {
   const { data, isTruncated, text } = bodyOf(message);
@@ -166,9 +209,10 @@ export function messageContent(message, vhost) {
             { kind: 'quiet', pressed: name === format },
           ),
         ),
+        button('Copy', () => copyBody(formats.get(format)), { kind: 'quiet' }),
       ),
     ),
-    preformatted('Body', formats.get(format) || muted('(empty)')),
+    preformatted('Body', (format === 'Text' ? text : coloured(formats.get(format))) || muted('(empty)')),
     isTruncated && caption(`Only the first ${bytes(SHOWN_BYTES)} are shown.`),
     metadata(message, vhost),
   ];

@@ -27,11 +27,15 @@ export function transferButtons(queue, filters, { canRetry, changed, suffix = ''
     const [{ verb }, deletes] = [OPERATIONS[operation], operation === 'discard'];
     return (
       (canRetry || operation !== 'retry') &&
-      button(`${verb} ${suffix}`.trim(), () => openTransfer(operation, [queue], filters, changed), {
-        kind: deletes ? 'danger' : '',
-        denied: denied || (deletes ? '' : forbidsMoving(queue)),
-        label: label && `${verb} ${label}`,
-      })
+      button(
+        `${verb} ${suffix || (deletes && !label ? 'message' : '')}`.trim(),
+        () => openTransfer(operation, [queue], filters, changed),
+        {
+          kind: deletes ? 'danger' : '',
+          denied: denied || (deletes ? '' : forbidsMoving(queue)),
+          label: label && `${verb} ${label}`,
+        },
+      )
     );
   });
 }

@@ -19,15 +19,18 @@ export class Scan {
   #lifetime;
   #url;
   #body;
+  #onPage;
 
   /**
    * @param {AbortSignal} lifetime @param {string} url
    * @param {(pages: Page[]) => object | false} body The next request, or false if these pages are enough.
+   * @param {(pages: Page[]) => void} [onPage] Runs after each response, and may drop data that is no longer needed.
    */
-  constructor(lifetime, url, body) {
+  constructor(lifetime, url, body, onPage) {
     this.#lifetime = lifetime;
     this.#url = url;
     this.#body = body;
+    this.#onPage = onPage;
   }
 
   get isComplete() {
@@ -48,6 +51,7 @@ export class Scan {
       while (!this.isDone) {
         const position = this.pages.length ? { after: this.pages.at(-1)?.next, until: this.pages[0].until } : {};
         this.pages.push(await send(post(this.#url, { ...this.#body(this.pages), ...position }), signal));
+        this.#onPage?.(this.pages);
         redraw();
       }
     } catch (error) {

@@ -60,8 +60,8 @@ function census(lifetime, queue, filters) {
   return { scan, count: () => scan.pages.at(-1)?.items[0]?.message_count ?? 0 };
 }
 
-/** @param {Operation} operation @param {Named[]} queues @param {Filters} filters @param {() => void} changed */
-export async function openTransfer(operation, queues, filters, changed) {
+/** @param {Operation} operation @param {Named[]} queues @param {Filters} filters @param {() => void} changed @param {string} [title] */
+export async function openTransfer(operation, queues, filters, changed, title) {
   const { verb, past, effect } = OPERATIONS[operation];
   const publishes = operation === 'move' || operation === 'retry';
   const lifetime = new AbortController();
@@ -116,7 +116,7 @@ export async function openTransfer(operation, queues, filters, changed) {
   const { ids, state = 'ready', ...conditions } = filters;
   lifetime.signal.addEventListener('abort', () => hasStarted && changed());
   openAction({
-    title: `${verb} messages`,
+    title: title ?? `${verb} messages`,
     form,
     lifetime,
     run,

@@ -8,7 +8,7 @@ import { amount, caption, code, meter, muted, status } from '../../ui/parts.js';
 import { numeric } from '../../ui/table.js';
 
 /** @param {Api.Consumer} consumer */
-const isStalled = ({ prefetch_count, messages_unacknowledged, ack_details }) =>
+export const isStalled = ({ prefetch_count, messages_unacknowledged, ack_details }) =>
   prefetch_count > 0 && (messages_unacknowledged ?? 0) >= prefetch_count && !rateOf(ack_details);
 
 /** @param {Api.Consumer} consumer */

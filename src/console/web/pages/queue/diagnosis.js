@@ -2,6 +2,21 @@
 
 import { duration, plural, rate } from '../../lib/format.js';
 import { rateOf } from '../../lib/series.js';
+import { shortNodeName } from '../../ui/objects.js';
+
+/** The nodes of a queue's replicas that are offline. @param {Api.Queue} queue */
+export const offlineReplicas = ({ members = [], online = [] }) => members.filter((node) => !online.includes(node));
+
+/** Whether messages wait while the consumers hold others and take no more. @param {Api.Queue} queue */
+export const isHeldUp = (queue) =>
+  !!(queue.messages_ready && queue.messages_unacknowledged) && !rateOf(queue.message_stats?.deliver_get_details);
+
+/** @param {Api.Queue} queue */
+function outage(queue) {
+  if (queue.group === undefined) return `its node ${shortNodeName(queue.node)} is down`;
+  const offline = offlineReplicas(queue).map(shortNodeName).join(', ');
+  return `its replicas have no leader${offline && ` (offline: ${offline})`}`;
+}
 
 /** The messages that still fit under the queue's limits. @param {Api.Queue} queue */
 function capacityLeft({ effective_settings, messages_ready = 0, message_bytes_ready = 0 }) {
@@ -47,8 +62,7 @@ function delays({ messages_delayed: count, next_delivery_at: due }) {
 
 /** @param {Api.Queue} queue */
 export function diagnose(queue) {
-  if (queue.state === 'down')
-    return 'The queue is unavailable, because its node or a majority of its replicas is down.';
+  if (queue.state === 'down') return `The queue is unavailable, because ${outage(queue)}.`;
   const [incoming, outgoing] = [
     rateOf(queue.message_stats?.publish_details),
     rateOf(queue.message_stats?.deliver_get_details),

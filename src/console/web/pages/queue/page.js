@@ -2,20 +2,22 @@
 
 import { path, post } from '../../lib/api.js';
 import { h } from '../../lib/dom.js';
-import { age, bytes, pairs, plain } from '../../lib/format.js';
+import { age, bytes, duration, number, pairs, plain } from '../../lib/format.js';
 import { EVERY, Poll } from '../../lib/poll.js';
 import { go, href, param, queryString } from '../../lib/router.js';
 import { forbids, lacks, session } from '../../lib/session.js';
 import { labelOf } from '../../lib/text.js';
 import { rangeFilter, rangeQuery, trafficCharts } from '../../ui/chart.js';
+import { clientNames } from '../../ui/client-names.js';
 import { openAction } from '../../ui/dialog.js';
 import { discardsCard } from '../../ui/discards.js';
-import { findingList } from '../../ui/findings.js';
+import { findingList, findingSummary } from '../../ui/findings.js';
 import { graph } from '../../ui/graph.js';
 import { keyOf, objectHref, objectLink, queueUrl, shortNodeName } from '../../ui/objects.js';
 import {
   amount,
   button,
+  caption,
   card,
   code,
   commaList,
@@ -25,6 +27,7 @@ import {
   muted,
   named,
   row,
+  shortList,
   status,
   tabs,
   totals,
@@ -36,7 +39,7 @@ import { messageBrowser } from '../messages/browser.js';
 import { openTransfer } from '../messages/transfer.js';
 import { deleteQueues } from './actions.js';
 import { consumerLayout } from './consumers.js';
-import { diagnose } from './diagnosis.js';
+import { diagnose, isHeldUp } from './diagnosis.js';
 
 /** @param {Api.Queue} queue */
 const publishers = (queue) =>
@@ -93,13 +96,30 @@ function storage(queue) {
   );
 }
 
-/** @param {Api.Queue} queue @param {Poll<Api.Topology>} topology */
-function summary(queue, topology) {
-  const { vhost } = queue;
+/** Links to the clients that hold the most messages. @param {Api.Queue} queue @param {Map<string, string>} names By connection. */
+function holders({ consumer_details = [] }, names) {
+  const holding = consumer_details.filter((it) => it.messages_unacknowledged);
+  const links = [...Map.groupBy(holding, (it) => it.channel_details.connection_name ?? '')]
+    .map(([name, consumers]) => ({
+      name,
+      held: consumers.reduce((sum, it) => sum + (it.messages_unacknowledged ?? 0), 0),
+    }))
+    .sort((left, right) => right.held - left.held)
+    .map(({ name, held }) => [
+      h('a', { href: objectHref('connection', { name }) }, named(names.get(name) || name)),
+      ` (${number(held)})`,
+    ]);
+  return links.length > 0 && [' The unacknowledged messages are held by ', shortList(links), '.'];
+}
+
+/** @param {Api.Queue} queue @param {Poll<Api.Topology>} topology @param {ReturnType<typeof clientNames>} clients */
+function summary(queue, topology, clients) {
+  const { vhost, next_delivery_at: due } = queue;
+  const next = !!due && caption(`next in ${duration(due - Date.now())}`);
   const centre = `queue:${queue.name}`;
   const note = h('a', { href: href(['topology'], { vhost, around: centre }) }, 'Show more');
   /** @type {Parameters<typeof totals>[0]} */
-  const delayed = queue.messages_delayed ? [['Delayed', amount(queue.messages_delayed)]] : [];
+  const delayed = queue.messages_delayed ? [['Delayed', [amount(queue.messages_delayed), next]]] : [];
   return [
     totals([
       ['Ready', amount(queue.messages_ready)],
@@ -110,7 +130,7 @@ function summary(queue, topology) {
     ]),
     trafficCharts(queue.message_stats, queue),
     loaded(topology, (data) =>
-      graph('Flow', data, { centre, note, link: ({ kind, name }) => objectHref(kind, { vhost, name }) }),
+      graph('Flow', clients.label(data), { centre, note, link: ({ kind, name }) => objectHref(kind, { vhost, name }) }),
     ),
     h('div.columns', {}, card('Recent publishers', publishers(queue)), storage(queue)),
   ];
@@ -152,10 +172,14 @@ function settings(queue) {
 
 /** @type {import('../../shell/pages.js').Page} */
 export function page({ lifetime, object, findings }) {
+  /** @returns {boolean} */
+  const showsHolders = () => !!poll.data && isHeldUp(poll.data);
   /** @type {Poll<Api.Queue>} */
   const poll = new Poll(
     lifetime,
-    () => queueUrl(object) + queryString({ ...rangeQuery(), scope: param('tab') === 'consumers' && 'cluster' }),
+    () =>
+      queueUrl(object) +
+      queryString({ ...rangeQuery(), scope: (param('tab') === 'consumers' || showsHolders()) && 'cluster' }),
     EVERY.object,
   );
   /** @type {Poll<Api.Topology>} */
@@ -168,6 +192,10 @@ export function page({ lifetime, object, findings }) {
     lifetime,
     () => !param('tab') && path`discards/${object.vhost}` + queryString({ queue: object.name }),
   );
+  const clients = clientNames(
+    lifetime,
+    () => !!poll.data?.consumers && (!param('tab') || showsHolders()) && object.vhost,
+  );
   const browser = messageBrowser(lifetime, object);
   const bindings = bindingsTab(lifetime, 'queue', object);
   const locked = () => poll.data?.exclusive && 'Only the connection that owns an exclusive queue can do this.';
@@ -176,10 +204,13 @@ export function page({ lifetime, object, findings }) {
     button('Publish', () => publishToQueue(object, browser.reload), {
       denied: forbids('write', { ...object, name: '' }),
     }),
-    button('Purge', () => openTransfer('discard', [object], {}, browser.reload), {
-      denied: locked() || forbids('read', object),
-    }),
-    button('Delete', () => deleteQueues([object], () => go(href(['queues']))), {
+    // The Messages tab has its own button, which respects the filter and the selection.
+    param('tab') !== 'messages' &&
+      button('Purge', () => openTransfer('discard', [object], {}, browser.reload, 'Purge queue'), {
+        kind: 'danger',
+        denied: locked() || forbids('read', object),
+      }),
+    button('Delete queue', () => deleteQueues([object], () => go(href(['queues']))), {
       kind: 'danger',
       denied: locked() || forbids('configure', object),
     }),
@@ -194,11 +225,13 @@ export function page({ lifetime, object, findings }) {
       heading(named(object.name), ['Queue in virtual host ', named(object.vhost)], poll.data && actions()),
       loaded(poll, (queue) => [
         card('', [
-          h('p.diagnosis', {}, diagnose(queue)),
-          own.length ? findingList(own) : queue.finding && status(queue.finding.severity, queue.finding.summary),
+          h('p.diagnosis', {}, diagnose(queue), showsHolders() && holders(queue, clients.byConnection())),
+          own.length
+            ? findingList(own, { isOnQueuePage: true })
+            : queue.finding && status(queue.finding.severity, findingSummary(queue.finding)),
         ]),
         tabs({
-          summary: () => [summary(queue, topology), discardsCard(discards)],
+          summary: () => [summary(queue, topology, clients), discardsCard(discards)],
           messages: browser.view,
           consumers: () => card('', slicedTable(queue.consumer_details ?? [], consumerLayout('queue'))),
           bindings,
