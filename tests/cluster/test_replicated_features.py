@@ -50,6 +50,38 @@ class Queue:
         assert got == bodies
 
 
+@scenario(last_value_key="key")
+def a_replaced_value_stays_in_its_holders_window(queue):
+    got, channel = [], queue.connection.channel()
+    channel.basic_qos(prefetch_count=1)
+    channel.basic_consume(queue.name, lambda *delivery: got.append(delivery[3].decode()))
+    queue.put("held", headers={"key": 1})
+    queue.expect(got, ["held"])
+    queue.put("replaced", "newest", headers={"key": 1})
+    yield
+    assert queue.count() == 1
+    channel.basic_ack(1)
+    queue.expect(got, ["held", "newest"])
+
+
+@scenario(
+    queue_type="quorum",
+    delivery_limit=0,
+    overflow="reject-publish",
+    dead_letter_strategy="at-least-once",
+    dead_letter_exchange="",
+    dead_letter_routing_key="exhausted_letters_keep_waiting.late",
+)
+def exhausted_letters_keep_waiting(queue):
+    queue.put("poison")
+    queue.channel.basic_reject(queue.channel.basic_get(queue.name)[0].delivery_tag)
+    queue.put("healthy")
+    yield
+    assert queue.drain() == ["healthy"]
+    queue.channel.queue_declare(f"{queue.name}.late", durable=True)
+    assert until(lambda: queue.drain(".late"), "the dead letter") == ["poison"]
+
+
 @scenario(max_priority=5)
 def priorities(queue):
     queue.put("low", priority=1)

@@ -77,6 +77,7 @@ impl Queue {
         if let Some(keys) = &mut self.keys {
             keys.find_replaced(&EVERYTHING);
         }
+        self.keep_exhausted(&EVERYTHING, turn.now);
         if suspect_below.0 > 0 && self.holds_anything() {
             self.commit(&Command::Suspect { below: suspect_below.min(self.proposed) }, turn);
         }

@@ -18,6 +18,8 @@ pub(crate) struct Keys {
     of: BTreeMap<Sequence, Arc<[u8]>>,
     /// Entries that were replaced since the last step.
     replaced: Vec<Sequence>,
+    /// Whether a pause has kept those entries, so that they must be dropped before the next delivery.
+    pub(crate) is_postponed: bool,
     /// Bytes of all keys.
     bytes: usize,
 }
@@ -29,6 +31,7 @@ impl Keys {
             newest: BTreeMap::new(),
             of: BTreeMap::new(),
             replaced: Vec::new(),
+            is_postponed: false,
             bytes: 0,
         }
     }
@@ -119,6 +122,11 @@ impl Queue {
     /// Drop replaced entries that are ready. Those that consumers hold are dropped when they come back.
     pub(crate) fn drop_replaced<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         let Some(keys) = &mut self.keys else { return };
+        // A new leader learns only during its pause which entries the consumers hold.
+        keys.is_postponed = self.paused;
+        if self.paused {
+            return;
+        }
         for sequence in std::mem::take(&mut keys.replaced) {
             if let Some(entry_index) = self.state.contents.find(sequence)
                 && self.state.contents.at(entry_index).is_ready()

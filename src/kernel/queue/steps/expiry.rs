@@ -26,6 +26,9 @@ impl Queue {
             return Ok(());
         }
         self.check_alerts_before_dispatch(turn.now, turn.effects);
+        if self.keys.as_ref().is_some_and(|keys| keys.is_postponed) {
+            self.drop_replaced(turn);
+        }
         if offer_at.0 != 0 {
             // A time to live of 0 means "deliver now or drop", so the wait for the log must not count.
             let now = std::mem::replace(&mut turn.now, offer_at);

@@ -73,6 +73,22 @@ impl Queue {
         self.finish(turn);
     }
 
+    /// Lets those of these entries wait for their target again that have exceeded the delivery limit under an earlier leader.
+    pub(crate) fn keep_exhausted(&mut self, ids: &[SequenceRange], now: Time) {
+        let has_target = self.keeps_dead_letters() && self.state.limits.dead_letter_exchange.is_some();
+        let Some(limit) = self.state.limits.delivery_limit.filter(|_| has_target) else { return };
+        self.state.for_each(ids, |contents, entry_index| {
+            let entry = contents.at(entry_index);
+            if entry.is_ready() && u32::from(entry.delivery_count) > limit {
+                let (sequence, reason) = (entry.sequence, DeathReason::DeliveryLimit);
+                contents.mark_leaving(entry_index);
+                let kept = self.kept_letters.get_or_insert_default();
+                kept.retry_at = now;
+                kept.letters.push_back(KeptLetter { sequence, reason, taken_by: Vec::new() });
+            }
+        });
+    }
+
     /// Shortens the pause, because a target takes letters again.
     pub(crate) fn note_departure(&mut self) {
         if let Some(kept) = &mut self.kept_letters {

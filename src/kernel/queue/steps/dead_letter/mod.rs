@@ -170,10 +170,10 @@ impl Queue {
         // it after later messages, which only a redelivery may do.
         if turn.log.is_handed_over() {
             let entry = self.state.contents.at(entry_index);
-            self.commit(
-                &Command::Redeliver { sequence: entry.sequence, failures: entry.delivery_count },
-                turn,
-            );
+            // By a count above the limit, a new leader recognises a letter that waits for its target.
+            let is_exhausted = reason == DeathReason::DeliveryLimit && self.keeps_dead_letters();
+            let failures = entry.delivery_count.saturating_add(is_exhausted.into());
+            self.commit(&Command::Redeliver { sequence: entry.sequence, failures }, turn);
         }
         self.dead_letter_to(entry_index, reason, self.alternate(), turn);
     }
