@@ -8,8 +8,11 @@ use super::values::{map_content, to_properties};
 use crate::codec::Map;
 use crate::spec::message::{DeliveryMode, DeliveryPriority, DeliveryProperties, MessageProperties, ReplyTo};
 use fairlead_kernel::message::MessageView;
-use fairlead_kernel::properties::{BodyKind, CommonProperties, SECTIONS_KIND, hyphenated, parse_uuid};
-use fairlead_kernel::{HeadReader, Value};
+use fairlead_kernel::properties::{
+    BodyKind, CommonProperties, JAVA_OBJECT_0_10, JAVA_OBJECT_1_0, JMS_INTERFACE, JMS_TYPE_0_10,
+    SECTIONS_KIND, SUBJECT, UUID_PREFIX, hyphenated, parse_uuid,
+};
+use fairlead_kernel::{HeadReader, Origin, Value};
 
 /// The header for a message id that is not a UUID.
 const MESSAGE_ID: &str = "x-amqp-message-id";
@@ -54,6 +57,31 @@ pub(super) fn common(head: &[u8]) -> CommonProperties {
     }
 }
 
+/// Gives a JMS message of AMQP 1.0 the form in which the JMS client of AMQP 0-10 would have sent it.
+fn follow_jms_conventions(common: &mut CommonProperties) {
+    const ID: &[u8] = b"ID:";
+    common.timestamp = common.timestamp_milliseconds;
+    if common.content_type.as_deref() == Some(JAVA_OBJECT_1_0) {
+        common.content_type = Some(JAVA_OBJECT_0_10.to_owned());
+    }
+    if let Some((_, subject)) = common.headers.iter().find(|(name, _)| name == SUBJECT) {
+        let kind = vec![(JMS_TYPE_0_10.to_owned(), subject.clone())];
+        put_added(&mut common.headers, kind);
+    }
+    // That client shows a message id as `ID:` and the UUID, and expects this text in a reply.
+    if let Some(id) = &mut common.correlation_id
+        && id.strip_prefix(UUID_PREFIX.as_bytes()).and_then(parse_uuid).is_some()
+    {
+        *id = [ID, &id[UUID_PREFIX.len()..]].concat();
+    }
+    if let Some(id) = &common.message_id
+        && let Some(uuid) = id.strip_prefix(ID).and_then(parse_uuid)
+    {
+        common.message_uuid = Some(uuid);
+        common.headers.push((MESSAGE_ID.to_owned(), Value::text_or_bytes(id.clone())));
+    }
+}
+
 /// Writes the header segment of a message that came by another protocol.
 pub(super) fn foreign_header(
     out: &mut Vec<u8>,
@@ -63,6 +91,9 @@ pub(super) fn foreign_header(
     reader: &dyn HeadReader,
 ) {
     let mut common = reader.common(message.head);
+    if message.origin == Origin::Amqp100 && common.headers.iter().any(|(name, _)| name == JMS_INTERFACE) {
+        follow_jms_conventions(&mut common);
+    }
     if let Some(body) = told.converted {
         common.content_type = Some(body.content_type.to_owned());
     } else if reader.body_kind(message) == BodyKind::Sections {

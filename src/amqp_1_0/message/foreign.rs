@@ -10,12 +10,11 @@ use crate::codec::{Encoded, Writer, code};
 use crate::spec::{Header, Properties, descriptor};
 use bytes::Bytes;
 use fairlead_kernel::properties::{
-    BodyKind, LONG_CORRELATION_ID, LONG_MESSAGE_ID, SECTIONS_KIND, parse_uuid,
+    BodyKind, JAVA_OBJECT_0_10, JAVA_OBJECT_1_0, JMS_TYPE_0_10, LONG_CORRELATION_ID, LONG_MESSAGE_ID,
+    SECTIONS_KIND, UUID_PREFIX, parse_uuid,
 };
 use fairlead_kernel::{HeadReader, MessageView, Origin, Value};
 
-/// The prefix of a UUID that was converted to text.
-pub(super) const UUID_PREFIX: &str = "urn:uuid:";
 /// Values of [`names::JMS_TYPE`]. Without them, JMS presents a map or a list as an `ObjectMessage`.
 const JMS_MAP: i8 = 2;
 const JMS_STREAM: i8 = 4;
@@ -45,6 +44,13 @@ pub(super) fn translate(message: &MessageView<'_>, reader: &dyn HeadReader) -> (
         creation_time: common.timestamp.map(milliseconds),
         ..Properties::default()
     };
+    if message.origin == Origin::Amqp010 {
+        let jms_type = common.headers.iter().find(|(name, _)| name == JMS_TYPE_0_10);
+        changes.properties.subject = jms_type.and_then(|(_, value)| value.as_text());
+        if changes.properties.content_type == Some(JAVA_OBJECT_0_10) {
+            changes.properties.content_type = Some(JAVA_OBJECT_1_0);
+        }
+    }
     // The first of two headers with the same name wins, as it does for routing and selectors.
     for (name, value) in common.headers.iter().rev() {
         if name != "BCC" || message.origin != Origin::Amqp091 {

@@ -2,7 +2,6 @@
 
 use super::addresses::exchange_and_key;
 use super::changes::Changes;
-use super::foreign::UUID_PREFIX;
 use super::names::{self, header_name};
 use super::parse::time_to_live;
 use super::sections::{Sections, entries};
@@ -13,7 +12,7 @@ use crate::spec::Properties;
 use fairlead_kernel::message::{HeadEdit, History};
 use fairlead_kernel::properties::{
     BodyKind, CommonProperties, GROUP_ID, GROUP_SEQUENCE, MAX_STRUCTURED_BODY, PROPERTY_PREFIX, SUBJECT,
-    hyphenated,
+    UUID_PREFIX, hyphenated,
 };
 use fairlead_kernel::{HeadReader, MessageView, Overlay, Value};
 use std::collections::BTreeSet;

@@ -17,7 +17,9 @@ pub(super) const JMS_DESTINATION: &str = "x-opt-jms-dest";
 /// The kind of JMS destination that `reply-to` names.
 pub(super) const JMS_REPLY_TO: &str = "x-opt-jms-reply-to";
 /// The JMS interface of the message.
-pub(super) const JMS_TYPE: &str = "x-opt-jms-msg-type";
+pub(super) const JMS_TYPE: &str = fairlead_kernel::properties::JMS_INTERFACE;
+/// The name that the clients of Azure Service Bus use for [`DELIVERY_TIME`].
+pub(super) const SCHEDULED_TIME: &str = "x-opt-scheduled-enqueue-time";
 
 /// The header that corresponds to [`DEATHS`].
 pub(super) const DEATHS_HEADER: &str = "x-death";

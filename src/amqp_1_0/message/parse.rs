@@ -194,6 +194,9 @@ impl<'a> Incoming<'a> {
                     self.jms_destination = value.value().as_integer().and_then(|kind| kind.try_into().ok())
                 }
                 Some(names::DELIVERY_TIME) => time = Some(value),
+                Some(names::SCHEDULED_TIME) if matches!(value.value(), Value::Timestamp(0..)) => {
+                    time = time.or(Some(value))
+                }
                 Some(names::DELIVERY_DELAY) => delay = Some(value),
                 Some(names::EXTRA_KEYS) if is_key_list(value) => self.extra_keys = true,
                 Some(names::EXTRA_KEYS) => {

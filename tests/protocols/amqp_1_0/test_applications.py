@@ -41,3 +41,9 @@ def test_quarkus_needs_only_the_address_and_the_login(node, connect):
         invoices = peer.receiver("invoices", credit=2000)
         assert [invoices.receive().message.body for _ in range(2000)] == [f"invoice for order {number}" for number in range(2000)]
         until(lambda: node.queue("orders")["messages"] == 0, pause=0.1)
+
+
+def test_the_jms_clients_of_both_protocols_answer_each_other(node):
+    command = [*JAVA, "-cp", f"{java_libraries()}:{provided('QPID_JMS')}/*", HERE / "BothJmsClients.java", str(node.port)]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=2 * TIMEOUT)
+    assert ended.returncode == 0, ended.stderr

@@ -193,6 +193,11 @@ impl IncomingLink {
             &Rejected { error: Some(fault.as_error()) }.to_bytes(),
             cx,
         );
+        // RabbitMQ's clients close the publisher of a deleted exchange only if its link ends.
+        let has_exchange = matches!(&self.sink, Sink::Route(route) if route.kind == RouteKind::Exchange);
+        if has_exchange && fault.condition == amqp_error::NOT_FOUND && transfers.transaction.is_none() {
+            cx.schedule(transfers.channel, Action::FailLink(self.handle, fault.clone()));
+        }
     }
 }
 

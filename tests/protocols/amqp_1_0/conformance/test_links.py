@@ -115,10 +115,15 @@ def test_the_earlier_expiry_applies(peer, dead_lettering, fields):
     assert death["reason"] == "expired"
 
 
-@pytest.mark.parametrize("kind", ["long", "timestamp", "delay"])
+@pytest.mark.parametrize("kind", ["long", "timestamp", "delay", "azure"])
 def test_an_annotation_delays_the_delivery(peer, queue, kind):
     receiver, due = peer.receiver(queue, credit=1), int(time.time() * 1000) + 200
-    annotations = {"x-opt-delivery-delay": 200} if kind == "delay" else {"x-opt-delivery-time": due if kind == "long" else timestamp(due)}
+    annotations = {
+        "long": {"x-opt-delivery-time": due},
+        "timestamp": {"x-opt-delivery-time": timestamp(due)},
+        "delay": {"x-opt-delivery-delay": 200},
+        "azure": {"x-opt-scheduled-enqueue-time": timestamp(due)},
+    }[kind]
     peer.publish(queue, Message(body="hello", annotations=annotations))
     receiver.receive()
     assert time.time() * 1000 >= due

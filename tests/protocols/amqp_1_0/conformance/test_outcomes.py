@@ -175,3 +175,11 @@ def test_the_broker_settles_second_if_a_sender_asks_for_it(peer, queue):
     assert (delivery.remote_state, delivery.settled) == (Delivery.ACCEPTED, False)
     delivery.settle()
     assert peer.take(queue) == ["hello"]
+
+
+def test_the_sender_of_a_deleted_exchange_is_detached(peer, api, name):
+    api.put(f"exchanges/%2F/{name}", type="fanout")
+    sender = peer.sender(f"/exchanges/{name}")
+    api.delete(f"exchanges/%2F/{name}")
+    delivery = sender.transfer("late")
+    assert sender.error() == "amqp:not-found" == rejection(delivery)

@@ -15,9 +15,9 @@ import (
 // client is the state of one test. It is also the context of the test's calls.
 type client struct {
 	context.Context
-	connection  *amqp.Conn
-	session     *amqp.Session
-	name, queue string
+	connection        *amqp.Conn
+	session           *amqp.Session
+	name, queue, port string
 }
 
 func main() {
@@ -41,7 +41,7 @@ func run(port, name, test string) (result string) {
 	defer cancel()
 	connection := must(amqp.Dial(ctx, "amqp://guest:guest@127.0.0.1:"+port, nil))
 	defer connection.Close()
-	c := &client{ctx, connection, must(connection.NewSession(ctx, nil)), name, "/queues/" + name}
+	c := &client{ctx, connection, must(connection.NewSession(ctx, nil)), name, "/queues/" + name, port}
 	reflect.ValueOf(c).MethodByName(test).Call(nil)
 	return "passed"
 }

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/Azure/go-amqp"
+	"github.com/rabbitmq/rabbitmq-amqp-go-client/pkg/rabbitmqamqp"
 )
 
 func message(text string) *amqp.Message {
@@ -160,4 +162,19 @@ func (c *client) TestChannelsAndHandlesAreReused() {
 		check(c.session.Close(c))
 		c.session = must(c.connection.NewSession(c, nil))
 	}
+}
+
+func (c *client) TestRabbitMqsClientWithItsDefaultLoginDelaysARetry() {
+	const delay = 300 * time.Millisecond
+	connection := must(rabbitmqamqp.Dial(c, "amqp://127.0.0.1:"+c.port, nil))
+	defer connection.Close(c)
+	c.publish(c.queue, "later")
+	consumer := must(connection.NewConsumer(c, c.name, nil))
+	first := must(consumer.Receive(c))
+	due := time.Now().Add(delay).Truncate(time.Millisecond)
+	check(first.DelayRetry(c, delay, true))
+	second := must(consumer.Receive(c))
+	equal(false, time.Now().Before(due))
+	equal("later", string(second.Message().GetData()))
+	check(second.Accept(c))
 }

@@ -1,6 +1,8 @@
 import com.rabbitmq.client.amqp.*;
 import com.rabbitmq.client.amqp.Publisher.Status;
 import com.rabbitmq.client.amqp.impl.AmqpEnvironmentBuilder;
+import java.net.URI;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
@@ -49,6 +51,17 @@ final class RabbitMq extends Fixture {
         Delivery delivery = next(deliveries);
         equal(text, new String(delivery.message.body()));
         return delivery;
+    }
+
+    void testDefaultLoginAndDelayedRetry() throws Exception {
+        connection = own(ENVIRONMENT.connectionBuilder().port(URI.create(url).getPort()).build());
+        consumer(name).build();
+        send(name, "later");
+        Delivery first = receive("later");
+        long due = System.currentTimeMillis() + 300;
+        first.context.delayedRetry(Duration.ofMillis(300));
+        receive("later").context.accept();
+        equal(true, System.currentTimeMillis() >= due);
     }
 
     void testWrongPassword() {
