@@ -14,6 +14,7 @@ use fairlead_amqp_0_10::spec::{Command, Control, connection, exchange, execution
 use fairlead_amqp_0_10::translate::{kind_name, map_content, received_message};
 use fairlead_kernel::{Body, Message, MessageView};
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 const CHANNEL: u16 = 1;
@@ -433,13 +434,14 @@ impl Session for Amqp010 {
         self.batches.push_back(end);
     }
 
-    fn accept(&mut self, count: usize, out: &mut Vec<u8>) {
+    fn accept(&mut self, positions: Range<usize>, out: &mut Vec<u8>) {
         let (numbers, mut set): (Vec<_>, _) =
-            (self.unsettled.drain(..count).collect(), SequenceSetBuffer::default());
+            (self.unsettled.drain(positions).collect(), SequenceSetBuffer::default());
         for range in numbers.chunk_by(|one, next| one + 1 == *next) {
             set.push(range[0] as u32, range[range.len() - 1] as u32);
         }
         self.send(&message::Accept { transfers: Some(set.as_set()) }, out);
+        let count = numbers.len();
         let credit = count.saturating_sub(self.uncredited);
         self.uncredited -= count - credit;
         if self.is_flowing && credit > 0 {

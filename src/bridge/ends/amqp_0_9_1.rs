@@ -12,6 +12,7 @@ use fairlead_amqp_0_9_1::spec::{CLASS_BASIC, Method, basic, channel, confirm, co
 use fairlead_amqp_0_9_1::translate::{exchange_type_of, table_of};
 use fairlead_kernel::Message;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 const MESSAGES: u16 = 1;
@@ -239,10 +240,10 @@ impl Session for Amqp091 {
         Ok(())
     }
 
-    fn accept(&mut self, count: usize, out: &mut Vec<u8>) {
-        let multiple = !self.has_held;
+    fn accept(&mut self, positions: Range<usize>, out: &mut Vec<u8>) {
+        let (multiple, count) = (!self.has_held && positions.start == 0, positions.len());
         for delivery_tag in
-            self.unsettled.drain(..count).skip(if multiple { count.saturating_sub(1) } else { 0 })
+            self.unsettled.drain(positions).skip(if multiple { count.saturating_sub(1) } else { 0 })
         {
             encode_method(out, MESSAGES, &basic::Ack { delivery_tag, multiple });
         }

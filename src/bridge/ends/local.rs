@@ -6,14 +6,14 @@ use fairlead_amqp_0_9_1::translate::{Declared, declared_binding, declared_exchan
 use fairlead_engine::access::Principal;
 use fairlead_engine::auth::needs::Right;
 use fairlead_engine::events::Actor;
-use fairlead_engine::{Broker, Connection, explain};
+use fairlead_engine::{Broker, Connection, RouteFilter, explain};
 use fairlead_kernel::refusal::{Bound, Resource};
 use fairlead_kernel::session::{self as engine, CloseReason, Outcome, Publish, Reply, SessionEnd, Unsettled};
 use fairlead_kernel::settings::{ConsumerSettings, Destination};
 use fairlead_kernel::{Body, ConsumerId, Message, MessageView, Origin, Refusal, SessionId, Time};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::net::{Ipv6Addr, SocketAddr};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -53,7 +53,7 @@ pub struct LocalEnd {
     /// The deliveries that precede the reply to a subscription with origin ids. Until the reply, their generation
     /// may not be on disk, so a crash could give them other ids.
     early_deliveries: Option<Vec<Event>>,
-    accepted: usize,
+    accepted: Vec<Unsettled>,
     outgoing: VecDeque<Arc<Message>>,
     published: u64,
 }
@@ -118,7 +118,7 @@ impl LocalEnd {
             has_target_queue: false,
             unsettled: VecDeque::new(),
             early_deliveries: None,
-            accepted: 0,
+            accepted: Vec::new(),
             outgoing: VecDeque::new(),
             published: 0,
         })
@@ -201,7 +201,7 @@ impl LocalEnd {
     }
 
     fn settle(&mut self, now: Time) {
-        let deliveries: Vec<_> = self.unsettled.drain(..std::mem::take(&mut self.accepted)).collect();
+        let deliveries = std::mem::take(&mut self.accepted);
         if !deliveries.is_empty() {
             // A settlement has no reply.
             drop(self.connection.execute(
@@ -353,12 +353,12 @@ impl End for LocalEnd {
         Ok(())
     }
 
-    fn accept(&mut self, count: usize) {
-        self.accepted += count;
+    fn accept(&mut self, positions: Range<usize>) {
+        self.accepted.extend(self.unsettled.drain(positions));
     }
 
-    fn exclude_queues(&mut self, names: &Arc<BTreeSet<String>>) {
-        self.connection.exclude_queues(Arc::clone(names));
+    fn filter_routes(&mut self, filter: &RouteFilter) {
+        self.connection.filter_routes(filter.clone());
     }
 
     fn set_target_queue(&mut self, name: &str) {

@@ -7,6 +7,7 @@ use fairlead_client::LoggedIn;
 use fairlead_kernel::{Message, Time};
 use fairlead_tls::Stream;
 use std::io;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -35,7 +36,7 @@ pub(super) trait Session: Send {
     fn publish(&mut self, message: &Arc<Message>, out: &mut Vec<u8>) -> Result<(), String>;
     /// Called after the last publish of a batch, and after input that may allow waiting publishes.
     fn end_batch(&mut self, _out: &mut Vec<u8>) {}
-    fn accept(&mut self, count: usize, out: &mut Vec<u8>);
+    fn accept(&mut self, positions: Range<usize>, out: &mut Vec<u8>);
     fn heartbeat(&mut self, out: &mut Vec<u8>);
     /// Begins to close the connection. Deliveries are discarded from now on.
     fn close(&mut self, out: &mut Vec<u8>);
@@ -194,8 +195,8 @@ impl<S: Session> End for RemoteEnd<S> {
         self.session.publish(message, &mut self.output)
     }
 
-    fn accept(&mut self, count: usize) {
-        self.session.accept(count, &mut self.output);
+    fn accept(&mut self, positions: Range<usize>) {
+        self.session.accept(positions, &mut self.output);
     }
 
     fn blocked(&self) -> Option<String> {

@@ -1,10 +1,11 @@
 //! The interface between a bridge and one of its connections, to this broker or to another one.
 
 use crate::route::{Arguments, Place};
+use fairlead_engine::RouteFilter;
 use fairlead_kernel::settings::ExchangeKind;
 use fairlead_kernel::{Message, Origin, Time};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -25,10 +26,10 @@ pub trait End: Send {
     /// # Errors
     /// This end can never take the message, for the given reason.
     fn publish(&mut self, message: &Arc<Message>) -> Result<(), String>;
-    /// Settles the oldest `count` deliveries, not counting the [held](Event::Held) ones.
-    fn accept(&mut self, count: usize);
-    /// Keeps publishes out of these queues. Only a local end can do that.
-    fn exclude_queues(&mut self, _names: &Arc<BTreeSet<String>>) {}
+    /// Settles the deliveries at these positions among the unsettled ones, not counting the [held](Event::Held) ones.
+    fn accept(&mut self, positions: Range<usize>);
+    /// Keeps publishes out of some queues. Only a local end can do that.
+    fn filter_routes(&mut self, _filter: &RouteFilter) {}
     /// Sends all publishes to this queue, whatever their exchange and routing key are. Only a local end can do that.
     fn set_target_queue(&mut self, _name: &str) {}
     /// Why the broker takes no messages at the moment.

@@ -100,6 +100,14 @@ impl Intake {
         self.done += count;
     }
 
+    /// Settles deliveries before older ones. The positions count from the first delivery that is not done.
+    pub(super) fn settle_early(&mut self, positions: std::ops::Range<usize>) {
+        if let Some(end) = self.link.end() {
+            end.accept(self.done + positions.start..self.done + positions.end);
+            self.unsettled -= positions.len();
+        }
+    }
+
     /// Whether the buffer queue, if there is one, has its bindings.
     pub(super) fn is_ready(&self) -> bool {
         self.link.is_up() && self.mirror.as_ref().is_none_or(Mirror::is_complete)
@@ -169,7 +177,7 @@ impl Intake {
     /// Settles the deliveries that are done.
     pub(super) fn settle(&mut self) {
         if let Some(end) = self.link.end().filter(|_| self.done > 0) {
-            end.accept(self.done);
+            end.accept(0..self.done);
             self.unsettled -= std::mem::take(&mut self.done);
             self.withheld_since = None;
             self.link.note_success();

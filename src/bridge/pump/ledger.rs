@@ -3,23 +3,25 @@
 use super::end::{Room, size_of_message};
 use fairlead_kernel::{Message, Time};
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The most bytes in flight, unless one message is larger.
 const MAX_BYTES: usize = 16 << 20;
 
 struct Entry {
+    number: u64,
     /// The message as it arrived. `None` once it is stored or dropped.
     message: Option<Arc<Message>>,
     arrived: Time,
 }
 
-/// Messages leave in order, so that the source can be settled with one cumulative acknowledgement.
+/// Messages usually leave in order, so that the source can be settled with one cumulative acknowledgement.
 #[derive(Default)]
 pub(super) struct Ledger {
     entries: VecDeque<Entry>,
-    /// The number of the first entry.
-    first: u64,
+    /// The number of the last message.
+    last: u64,
     bytes: usize,
     /// How many of the first entries came over a connection that has failed. They are still forwarded.
     orphans: usize,
@@ -29,16 +31,21 @@ impl Ledger {
     /// Adds a message, and returns its number.
     pub(super) fn push(&mut self, message: Arc<Message>, now: Time) -> u64 {
         self.bytes += size_of_message(&message);
-        self.entries.push_back(Entry { message: Some(message), arrived: now });
-        self.first + self.entries.len() as u64 - 1
+        self.last += 1;
+        self.entries.push_back(Entry { number: self.last, message: Some(message), arrived: now });
+        self.last
+    }
+
+    fn position(&self, number: u64) -> Option<usize> {
+        self.entries.binary_search_by_key(&number, |entry| entry.number).ok()
     }
 
     pub(super) fn message(&self, number: u64) -> Option<&Arc<Message>> {
-        self.entries.get((number - self.first) as usize)?.message.as_ref()
+        self.entries[self.position(number)?].message.as_ref()
     }
 
     pub(super) fn finish(&mut self, number: u64) {
-        let entry = self.entries.get_mut((number - self.first) as usize);
+        let entry = self.position(number).and_then(|position| self.entries.get_mut(position));
         self.bytes -= entry.and_then(|entry| entry.message.take()).map_or(0, |it| size_of_message(&it));
     }
 
@@ -46,10 +53,17 @@ impl Ledger {
     pub(super) fn take_finished(&mut self) -> usize {
         let count = self.entries.iter().take_while(|entry| entry.message.is_none()).count();
         self.entries.drain(..count);
-        self.first += count as u64;
         let orphans = count.min(self.orphans);
         self.orphans -= orphans;
         count - orphans
+    }
+
+    /// Removes the last run of finished messages, although older ones wait. Returns their positions at the source.
+    pub(super) fn take_overtaking(&mut self) -> Option<Range<usize>> {
+        let end = self.entries.iter().rposition(|it| it.message.is_none()).filter(|_| self.orphans == 0)? + 1;
+        let start = self.entries.range(..end).rposition(|it| it.message.is_some()).map_or(0, |last| last + 1);
+        self.entries.drain(start..end);
+        Some(start..end)
     }
 
     pub(super) fn orphan_all(&mut self) {

@@ -11,7 +11,7 @@
 //! - `end`: the interface of a connection. `link`: its retries. `setup`: its declarations.
 //! - `intake`, `mirror`, `demand`: the consumer, the bindings of a buffer queue, and the pace of `when: consumers`.
 //! - `stamp`, `fingerprint`: changes to messages, and loop prevention.
-//! - `outlet`: publishes and confirms. `ledger`: the messages in flight.
+//! - `outlet`: publishes and confirms. `lanes`: retries for single queues. `ledger`: the messages in flight.
 //! - `capacity`, `oversize`: whether a message fits into a local or a remote target queue.
 
 mod capacity;
@@ -19,6 +19,7 @@ mod demand;
 pub mod end;
 mod fingerprint;
 mod intake;
+mod lanes;
 mod ledger;
 mod link;
 mod mirror;
@@ -28,6 +29,7 @@ pub(crate) mod setup;
 mod stamp;
 mod status;
 
+pub use fairlead_engine::RouteFilter;
 pub use status::{State, Status};
 
 use crate::route::{MAX_WINDOW, Place, Route, Source, When};
@@ -37,11 +39,11 @@ use end::{Connector, Event, Failure, Product, Role, Room};
 use fairlead_engine::Broker;
 use fairlead_kernel::Time;
 use intake::{Arrival, Intake};
+use lanes::Lanes;
 use ledger::Ledger;
 use link::Link;
 use outlet::{Outcome, Outlet};
 use stamp::{Stamper, Verdict};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -68,17 +70,9 @@ pub struct Job {
     pub identity: Arc<str>,
     /// What the bridge does.
     pub route: Arc<Route>,
+    /// The local queues and exchanges that other bridges fill from the same broker. Their bindings are not mirrored.
     /// See [`Route::skip_bridged_queues`].
-    pub skipped: Skipped,
-}
-
-/// The local queues and exchanges that other bridges fill from the same broker.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Skipped {
-    /// Copies stay out of these queues, and their bindings are not mirrored.
-    pub queues: Arc<BTreeSet<String>>,
-    /// The bindings to these exchanges are not mirrored.
-    pub exchanges: Arc<BTreeSet<String>>,
+    pub skipped: RouteFilter,
 }
 
 /// Shortens a name to what AMQP allows, and keeps it unique.
@@ -153,6 +147,7 @@ pub struct Pump {
     connector: Arc<dyn Connector>,
     intake: Intake,
     target: Outlet,
+    lanes: Lanes,
     /// It is opened for the first undeliverable message.
     parking: Option<Outlet>,
     stamper: Option<Stamper>,
@@ -196,6 +191,7 @@ impl Pump {
         Pump {
             intake: Intake::new(link(Role::Source), Arc::clone(&broker), Arc::clone(&job)),
             target: Outlet::of_target(link(Role::Target), route),
+            lanes: Lanes::new(Arc::clone(&broker), Arc::clone(&job), Arc::clone(&connector)),
             parking: None,
             stamper: None,
             ledger: Ledger::default(),
@@ -207,6 +203,17 @@ impl Pump {
             job,
             connector,
         }
+    }
+
+    /// The number of messages that [`When::Once`] has yet to move, once that is known.
+    #[must_use]
+    pub fn left_to_move(&self) -> Option<u64> {
+        self.once.as_ref().and_then(|once| Some(once.total?.saturating_sub(once.settled)))
+    }
+
+    /// Continues with what a stopped pump had [left to move](Pump::left_to_move).
+    pub fn continue_with(&mut self, left: u64) {
+        self.once.iter_mut().for_each(|once| once.total = Some(left));
     }
 
     /// Stops taking messages. The pump ends when those in flight are settled, or after a few seconds.
@@ -251,6 +258,8 @@ impl Pump {
         arrivals.into_iter().for_each(|arrival| self.admit(arrival, now));
         let capacity = Capacity::of_target(&self.broker, &self.job.route);
         is_busy |= self.target.poll(context, now, capacity, &mut outcomes) || !outcomes.is_empty();
+        self.target.divert_refused(|number, message| self.lanes.take_refused(number, message));
+        is_busy |= self.lanes.poll(context, now, &mut self.target, &mut outcomes);
         let is_copy = matches!(self.job.route.source, Source::Exchange(_));
         for (number, outcome) in outcomes.drain(..) {
             match outcome {
@@ -266,8 +275,15 @@ impl Pump {
         for (number, _) in outcomes.into_iter().filter(|(_, outcome)| *outcome == Outcome::Stored) {
             self.finish(number, |counts| &mut counts.parked);
         }
-        let settled = self.ledger.take_finished();
+        let mut settled = self.ledger.take_finished();
         self.intake.finish(settled);
+        // The window would otherwise fill up behind a message that waits for a full queue.
+        while !self.lanes.is_idle()
+            && let Some(positions) = self.ledger.take_overtaking()
+        {
+            settled += positions.len();
+            self.intake.settle_early(positions);
+        }
         self.once.iter_mut().for_each(|once| once.settled += settled as u64);
         is_busy || settled > 0
     }
@@ -329,6 +345,7 @@ impl Pump {
                 let verdict = self.stamper.as_ref().map(|stamper| stamper.stamp(&message, now));
                 let number = self.ledger.push(message, now);
                 match verdict {
+                    Some(Verdict::Forward(message)) if self.lanes.take_follower(number, &message) => {}
                     Some(Verdict::Forward(message)) => self.target.push(number, message),
                     Some(Verdict::Drop) => self.discard(number),
                     Some(Verdict::Park(reason)) => self.park(number, &reason),
@@ -395,6 +412,7 @@ impl Pump {
         let of_parts = [
             self.intake.next_deadline(now),
             self.target.next_deadline(now),
+            self.lanes.next_deadline(now),
             self.parking.as_ref().and_then(|parking| parking.next_deadline(now)),
             self.demand.as_ref().map(Demand::next_check),
         ];
@@ -437,7 +455,12 @@ impl Pump {
             .map(|it| format!("source: {it}, so it stays unacknowledged there"));
         Status {
             state,
-            error: failure.or(alarm).or(full).or(delay.map(str::to_owned)).or(held),
+            error: failure
+                .or(alarm)
+                .or(full)
+                .or_else(|| self.lanes.problem())
+                .or(delay.map(str::to_owned))
+                .or(held),
             held: self.intake.held.count,
             failures: links().map(|link| link.failures).sum(),
             unconfirmed: self.ledger.len() as u64,

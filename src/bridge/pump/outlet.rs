@@ -101,6 +101,22 @@ impl Outlet {
         }
     }
 
+    /// Offers the refused messages, and those behind them, to `divert`. The pause ends if it takes them all.
+    pub(super) fn divert_refused(&mut self, mut divert: impl FnMut(u64, &Arc<Message>) -> bool) {
+        if self.paused_until.is_none() {
+            return;
+        }
+        while self.waiting.pop_front_if(|parcel| divert(parcel.number, &parcel.message)).is_some() {}
+        if self.waiting.is_empty() {
+            (self.paused_until, self.pauses) = (None, 0);
+        }
+    }
+
+    /// Whether it has no message.
+    pub(super) fn is_idle(&self) -> bool {
+        self.waiting.is_empty() && self.unconfirmed == 0
+    }
+
     pub(super) fn push(&mut self, number: u64, message: Arc<Message>) {
         self.insert(Parcel { number, message, is_suspect: false, is_returned: false });
     }

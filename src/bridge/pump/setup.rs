@@ -71,9 +71,7 @@ pub(super) async fn target(end: &mut dyn End, clock: &Clock, job: &Job) -> Resul
             ensure_queue(end, clock, queue.clone()).await
         }
         Target::Exchange { name: Some(name), .. } if !name.is_empty() => {
-            if !job.skipped.queues.is_empty() {
-                end.exclude_queues(&job.skipped.queues);
-            }
+            end.filter_routes(&job.skipped);
             ensure(end, clock, Request::InspectExchange(name.clone()), None).await
         }
         Target::Exchange { .. } => Ok(()),

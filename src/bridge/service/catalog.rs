@@ -8,7 +8,7 @@ use crate::definition::federation::{self, Federated, Upstream};
 use crate::definition::qpid::{Link, LinkRoute};
 use crate::definition::{Component, from_json, shovel};
 use crate::ends::Grant;
-use crate::pump::{Key, Skipped};
+use crate::pump::{Key, RouteFilter};
 use crate::route::{Route, Source};
 use fairlead_engine::Broker;
 use fairlead_kernel::refusal::Resource;
@@ -81,7 +81,7 @@ pub struct Bridge {
     pub(super) is_shared: bool,
     /// Whether its buffer queue stays when it is deleted.
     pub(super) keeps_buffer: bool,
-    pub(super) skipped: Skipped,
+    pub(super) skipped: RouteFilter,
     /// A digest of its stored form. A status belongs to the bridge only if it was reported for the same revision.
     pub(super) revision: String,
 }
@@ -178,7 +178,7 @@ impl Builder<'_> {
             control,
             is_shared: false,
             keeps_buffer: false,
-            skipped: Skipped::default(),
+            skipped: RouteFilter::default(),
             key,
         }))
     }
@@ -314,7 +314,8 @@ impl Builder<'_> {
             };
             filled.entry(path(route)).or_default()[index].extend(target.map(|(_, name)| name.to_owned()));
         }
-        let skipped = |[queues, exchanges]: [_; 2]| Skipped {
+        let skipped = |[queues, exchanges]: [_; 2]| RouteFilter {
+            only_queue: None,
             queues: Arc::new(queues),
             exchanges: Arc::new(exchanges),
         };

@@ -5,7 +5,7 @@ use crate::definition::qpid::{Link, LinkRoute};
 use crate::definition::{Component, from_json};
 use crate::ends::Dialer;
 use crate::pump::end::{Connector, Role};
-use crate::pump::{Job, Key, Skipped, State};
+use crate::pump::{Job, Key, RouteFilter, State};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -109,7 +109,7 @@ async fn log_in(bridges: &Bridges, key: Key) -> Result<(), String> {
         record.owner.grant(broker, &key.0)?,
         bridges.identity().ok_or("the node has not joined its cluster")?,
     );
-    let job = Arc::new(Job { key, identity, route: Arc::new(route), skipped: Skipped::default() });
+    let job = Arc::new(Job { key, identity, route: Arc::new(route), skipped: RouteFilter::default() });
     let dialer = Dialer { broker: Arc::clone(broker), job, grant, settings: bridges.settings.clone() };
     let mut end = dialer
         .connect(&dialer.job.route.from, Role::Source, 0)

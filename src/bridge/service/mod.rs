@@ -261,7 +261,9 @@ impl Bridges {
             Action::Pause => control.paused = true,
             // The count makes the status from before the pause obsolete.
             Action::Resume => (control.paused, control.restarts) = (false, control.restarts + 1),
-            Action::Restart => (control.finished, control.restarts) = (None, control.restarts + 1),
+            Action::Restart => {
+                (control.finished, control.left, control.restarts) = (None, None, control.restarts + 1)
+            }
         };
         self.change_control(key, change).await?;
         if action == Action::Resume {

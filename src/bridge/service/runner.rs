@@ -34,10 +34,17 @@ pub(super) async fn run(
 ) {
     let (broker, mut stop) = (Arc::clone(&dialer.broker), Some(stop));
     let mut pump = Pump::new(Arc::clone(&broker), Arc::clone(&dialer.job), Arc::new(dialer));
+    // The catalog may be older than the record of the previous task.
+    let control = || store::read::<Control>(&broker, &store::control_key(&bridge.key)).unwrap_or_default();
+    if let Some((_, left)) = control().left.filter(|(digest, _)| *digest == bridge.definition_digest()) {
+        pump.continue_with(left);
+    }
     let (mut timer, mut log) = (pin!(sleep_until(tokio::time::Instant::now())), Log::default());
+    let mut was_paused = false;
     let ending = poll_fn(|context| {
         let now = broker.clock().now();
         if stop.take_if(|stop| Pin::new(stop).poll(context).is_ready()).is_some() {
+            was_paused = control().paused;
             pump.stop(now);
         }
         pump.follow_consumers(follows_consumers.load(Ordering::Relaxed));
@@ -62,6 +69,13 @@ pub(super) async fn run(
         Poll::Pending
     })
     .await;
+    if let Some(left) = pump.left_to_move().filter(|_| ending == Ending::Stopped && was_paused) {
+        let record = |control: &mut Control| control.left = Some((bridge.definition_digest(), left));
+        if let Err(error) = bridges.change_control(&bridge.key, record).await {
+            let (vhost, bridge) = (&*bridge.key.0, &*bridge.key.1);
+            tracing::warn!(vhost, bridge, %error, "cannot record the progress of a paused bridge");
+        }
+    }
     while ending != Ending::Stopped && !record_finish(&bridges, &bridge, ending).await {
         let Some(stop) = &mut stop else { return };
         tokio::select! {

@@ -45,6 +45,9 @@ pub(super) struct Control {
     pub(super) restarts: u64,
     /// The digest of the definition with which `when: once` has finished.
     pub(super) finished: Option<String>,
+    /// The digest of the definition with which `when: once` was paused, and the number of messages that were left.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) left: Option<(String, u64)>,
 }
 
 /// Why a change was not stored.

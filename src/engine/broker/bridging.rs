@@ -2,8 +2,11 @@
 
 use super::Broker;
 use crate::model::Identity;
+use crate::session::RouteFilter;
+use fairlead_kernel::MessageView;
 use fairlead_kernel::queue::Volume;
-use fairlead_kernel::topology::Topology;
+use fairlead_kernel::router::Routable;
+use fairlead_kernel::topology::{Targets, Topology};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -20,6 +23,32 @@ pub struct QueueDemand {
 }
 
 impl Bridging<'_> {
+    /// The queues to which a message would be routed now. `None` if it cannot be sent to each of them separately,
+    /// for example because its exchange would number each copy.
+    #[must_use]
+    pub fn queues_of(
+        &self,
+        vhost: &str,
+        message: &MessageView<'_>,
+        filter: &RouteFilter,
+    ) -> Option<Vec<Arc<str>>> {
+        let (services, mut targets) = (&self.0.services, Targets::default());
+        let reader = services.readers().of(message.origin);
+        let extra = reader.extra_keys(message.head, true);
+        let keys: Vec<&str> =
+            [message.routing_key].into_iter().chain(extra.iter().map(String::as_str)).collect();
+        let routable = Routable { keys: &keys, reader, head: message.head, seed: services.clock().seed() };
+        let routed = self.topology(vhost)?.route_avoiding(
+            message.exchange,
+            &routable,
+            Some(&filter.exchanges),
+            &mut targets,
+        );
+        routed.ok().filter(|routed| !routed.remembers)?;
+        let names = targets.queues().iter().map(|id| Some(Arc::clone(&services.queues().get(*id)?.name)));
+        names.filter(|name| name.as_ref().is_none_or(|name| filter.admits(name))).collect()
+    }
+
     /// A name that only this broker or cluster has, derived from the random seed in its stored data. `None` until a
     /// node has joined. This takes milliseconds.
     #[must_use]

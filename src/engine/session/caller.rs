@@ -9,6 +9,7 @@ use crate::runtime::audit;
 use crate::runtime::events::Actor;
 use crate::runtime::outbox::Outbox;
 use crate::services::Services;
+use crate::session::publish::routing::RouteFilter;
 use crate::session::role::Role;
 use crate::topology::VirtualHost;
 use crate::transaction::Asker;
@@ -20,7 +21,6 @@ use fairlead_kernel::refusal::{Bound, Resource};
 use fairlead_kernel::session::{ClaimMode, Event, Outcome, Publish, Request, SessionEnd};
 use fairlead_kernel::topology::followed_exchange;
 use fairlead_kernel::{ConnectionId, Refusal, SessionId, Time};
-use std::collections::BTreeSet;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -34,8 +34,8 @@ pub struct Caller {
     pub(super) user: Option<Arc<str>>,
     pub(super) host: Option<Arc<VirtualHost>>,
     pub(super) authorization: Authorization,
-    /// See [`Connection::exclude_queues`](crate::Connection::exclude_queues).
-    pub(super) excluded_queues: Option<Arc<BTreeSet<String>>>,
+    /// See [`Connection::filter_routes`](crate::Connection::filter_routes).
+    pub(super) route_filter: Option<Box<RouteFilter>>,
     /// See [`Connection::set_target_queue`](crate::Connection::set_target_queue).
     pub(super) target_queue: Option<Box<str>>,
 }
@@ -51,7 +51,7 @@ impl Caller {
             user: None,
             host: None,
             authorization,
-            excluded_queues: None,
+            route_filter: None,
             target_queue: None,
         }
     }

@@ -17,6 +17,7 @@ use crate::session::declarations::Declared;
 use crate::session::dispatcher::Dispatcher;
 use crate::session::login::Login;
 use crate::session::publish::Publisher;
+use crate::session::publish::routing::RouteFilter;
 use crate::session::queries::Queries;
 use crate::session::requests::Answer;
 use crate::session::role::Role;
@@ -28,7 +29,6 @@ use fairlead_kernel::session::{
 };
 use fairlead_kernel::topology::Topology;
 use fairlead_kernel::{ConnectionId, Refusal, SessionId, Time};
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};
@@ -132,9 +132,9 @@ impl Connection {
         self.publishing().publish(publishes, now, events)
     }
 
-    /// Keeps this connection's publishes out of these queues, whatever their bindings are.
-    pub fn exclude_queues(&mut self, names: Arc<BTreeSet<String>>) {
-        self.caller.excluded_queues = Some(names);
+    /// Keeps this connection's publishes out of some queues and exchanges, whatever their bindings are.
+    pub fn filter_routes(&mut self, filter: RouteFilter) {
+        self.caller.route_filter = Some(Box::new(filter));
         self.publisher.forget_routes();
     }
 

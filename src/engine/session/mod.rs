@@ -33,6 +33,7 @@ pub(crate) use declarations::Effect;
 pub(crate) use dispatcher::{Dispatcher, LocalDispatcher, Requester};
 pub(crate) use publish::RoutedTargets;
 pub(crate) use publish::batch::Batch;
+pub use publish::routing::RouteFilter;
 pub(crate) use publish::routing::{FoundQueues, count_message, find_queues};
 pub use queries::Queries;
 pub(crate) use requests::{Answer, concerns_durable_state};

@@ -80,8 +80,22 @@ impl Topology {
         message: &Routable<'_>,
         targets: &mut Targets,
     ) -> Result<Routed, Refusal> {
+        self.route_avoiding(exchange, message, None, targets)
+    }
+
+    /// Like [`Topology::route`], but does not follow bindings to the `avoided` exchanges.
+    ///
+    /// # Errors
+    /// Those of [`Topology::route`].
+    pub fn route_avoiding(
+        &self,
+        exchange: &str,
+        message: &Routable<'_>,
+        avoided: Option<&BTreeSet<String>>,
+        targets: &mut Targets,
+    ) -> Result<Routed, Refusal> {
         let found = self.check_publish(exchange)?;
-        self.route_from(found, message, targets)
+        self.route_from(found, message, avoided, targets)
             .ok_or(Refusal::TooMany { bound: Bound::RoutingSteps, limit: STEPS_MAX })
     }
 
@@ -106,13 +120,14 @@ impl Topology {
         message: &Routable<'_>,
         targets: &mut Targets,
     ) -> Option<Routed> {
-        self.exchanges.get(exchange).and_then(|found| self.route_from(found, message, targets))
+        self.exchanges.get(exchange).and_then(|found| self.route_from(found, message, None, targets))
     }
 
     fn route_from(
         &self,
         first: &ExchangeRecord,
         message: &Routable<'_>,
+        avoided: Option<&BTreeSet<String>>,
         targets: &mut Targets,
     ) -> Option<Routed> {
         let before = targets.queues.len();
@@ -127,7 +142,7 @@ impl Topology {
         let mut matches = Matches::new(&mut targets.queues);
         let mut observed = Vec::new();
         if !first.name.is_empty() {
-            self.walk(first, message, &mut matches, &mut observed);
+            self.walk(first, message, avoided, &mut matches, &mut observed);
         }
         if matches.is_exhausted() {
             targets.queues.truncate(before);
@@ -154,6 +169,7 @@ impl Topology {
         &'t self,
         first: &'t ExchangeRecord,
         message: &Routable<'_>,
+        avoided: Option<&BTreeSet<String>>,
         matches: &mut Matches<'t, '_>,
         observed: &mut Vec<&'t Observers>,
     ) {
@@ -167,6 +183,9 @@ impl Topology {
             exchange.router.route(&exchange.name, &exchange.bindings, message, matches);
             if matches.is_exhausted() {
                 return;
+            }
+            if let Some(avoided) = avoided {
+                matches.exchanges.retain(|name| !avoided.contains(*name));
             }
             if !matches.matched {
                 matches.exchanges.extend(exchange.alternate());

@@ -13,6 +13,7 @@ use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::{Message, Origin, Time};
 use parking_lot::Mutex;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
@@ -135,8 +136,12 @@ impl End for Breakable {
         self.end.publish(message)
     }
 
-    fn accept(&mut self, count: usize) {
-        self.end.accept(count);
+    fn accept(&mut self, positions: Range<usize>) {
+        self.end.accept(positions);
+    }
+
+    fn filter_routes(&mut self, filter: &fairlead_engine::RouteFilter) {
+        self.end.filter_routes(filter);
     }
 
     fn blocked(&self) -> Option<String> {

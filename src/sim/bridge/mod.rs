@@ -12,7 +12,7 @@ use bytes::Bytes;
 use fairlead_bridge::Route;
 use fairlead_bridge::ends::LocalEnd;
 use fairlead_bridge::pump::end::{End, Event, Request, Room};
-use fairlead_bridge::pump::{Job, Pump, Skipped};
+use fairlead_bridge::pump::{Job, Pump, RouteFilter};
 use fairlead_bridge::route::{Place, Queue, Source, Target};
 use fairlead_engine::ClockHand;
 use fairlead_journal::backend::simulated::Random;
@@ -108,7 +108,7 @@ impl World {
             key: ("/".into(), "b".into()),
             identity: machines[home].name.into(),
             route,
-            skipped: Skipped::default(),
+            skipped: RouteFilter::default(),
         });
         let [source, target] = machines.each_ref().map(|machine| Arc::clone(&machine.address));
         let protocol = if seed % 2 == 1 { Origin::Amqp100 } else { Origin::Amqp091 };

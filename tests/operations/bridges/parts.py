@@ -124,7 +124,7 @@ class Rabbit(Side):
 
 
 class Relay(socketserver.ThreadingTCPServer):
-    """Forwards connections to a port on loopback. While it is `silent`, it discards what arrives in both directions.
+    """Forwards connections to a port of `host`. While it is `silent`, it discards what arrives in both directions.
 
     While `muted` is "client" or "server", it discards only what that side sends. It exchanges the first bytes of
     `replaced` for the second ones.
@@ -134,8 +134,9 @@ class Relay(socketserver.ThreadingTCPServer):
     replaced = (b"", b"")
     muted = None
 
-    def __init__(self, destination):
+    def __init__(self, destination, host="127.0.0.1"):
         super().__init__(("127.0.0.1", 0), None)
+        self.host = host
         self.port, self.destination, self.silent, self.discarded, self.sockets = self.server_address[1], destination, False, 0, set()
 
     def __enter__(self):
@@ -156,7 +157,7 @@ class Relay(socketserver.ThreadingTCPServer):
         self.silent = False
 
     def finish_request(self, request, client_address):
-        with suppress(OSError), socket.create_connection(("127.0.0.1", self.destination)) as server, selectors.DefaultSelector() as selector:
+        with suppress(OSError), socket.create_connection((self.host, self.destination)) as server, selectors.DefaultSelector() as selector:
             other, broken = {request: server, server: request}, set()
             self.sockets.add(request)
             for side in other:

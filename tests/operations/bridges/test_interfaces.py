@@ -116,6 +116,19 @@ def test_a_shovel_deletes_itself_after_the_queues_length(here, there):
     assert (here.bodies("q", 5), there.queue("q")["messages"]) == (numbers(5), 0)
 
 
+def test_a_paused_shovel_keeps_its_count(here, there):
+    there.declare("q")
+    there.send("q", *numbers(6))
+    here.api.put("parameters/shovel/%2F/s", value=shovel(there, **{"src-delete-after": 10}))
+    here.wait("s", forwarded=6)
+    here.ctl("bridges", "pause", "s")
+    until(lambda: not there.api.get("connections") and there.queue("q")["consumers"] == 0, "the shovel has stopped")
+    there.send("q", *numbers(20))
+    here.ctl("bridges", "resume", "s")
+    until(lambda: not here.api.get("parameters/shovel"), "the end of the shovel")
+    assert here.depth("q") == 10
+
+
 def test_a_policy_federates_exchanges_and_queues(here, there):
     here.api.put("parameters/federation-upstream/%2F/up", value={"uri": there.url()})
     here.api.put("policies/%2F/p", pattern="^shared", definition={"federation-upstream-set": "all"})

@@ -21,6 +21,7 @@ use fairlead_kernel::Message;
 use management::Management;
 use receiver::Receiver;
 use sender::Sender;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The largest frame in either direction, in bytes.
@@ -158,8 +159,8 @@ impl Session for Amqp100 {
         }
     }
 
-    fn accept(&mut self, count: usize, out: &mut Vec<u8>) {
-        self.receiver.accept(&self.session, count, out);
+    fn accept(&mut self, positions: Range<usize>, out: &mut Vec<u8>) {
+        self.receiver.accept(&self.session, positions, out);
     }
 
     fn heartbeat(&mut self, out: &mut Vec<u8>) {

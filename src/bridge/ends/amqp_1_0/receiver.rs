@@ -12,6 +12,7 @@ use fairlead_amqp_1_0::spec::{Attach, Released, Source, Target, role, sender_set
 use fairlead_client::amqp_1_0::{Delivery, Handle, Session};
 use fairlead_kernel::{Body, MessageView, Overlay};
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The AMQP 0-9-1 properties of a persistent message: the flag of `delivery-mode`, and its value.
@@ -139,8 +140,8 @@ impl Receiver {
     }
 
     /// A gap between two ids is a held delivery, which no range may include.
-    pub(super) fn accept(&mut self, session: &Session, count: usize, out: &mut Vec<u8>) {
-        let ids: Vec<_> = self.unsettled.drain(..count).collect();
+    pub(super) fn accept(&mut self, session: &Session, positions: Range<usize>, out: &mut Vec<u8>) {
+        let ids: Vec<_> = self.unsettled.drain(positions).collect();
         for range in ids.chunk_by(|one, next| one.wrapping_add(1) == *next) {
             session.accept(range[0], range[range.len() - 1], out);
         }

@@ -13,12 +13,29 @@ use fairlead_kernel::router::{Routable, STEPS_MAX};
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::topology::RouteMemo;
 use fairlead_kernel::{MessageView, Origin, Refusal};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Steps of routing after which the rest of a batch counts as long work, of some milliseconds. One message
 /// may take [`STEPS_MAX`], and a batch has hundreds.
 const STEPS_AT_ONCE: u64 = 100_000;
+
+/// The destinations that the publishes of a connection do not reach.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RouteFilter {
+    /// These queues get no copy.
+    pub queues: Arc<BTreeSet<String>>,
+    /// Bindings to these exchanges are not followed.
+    pub exchanges: Arc<BTreeSet<String>>,
+    /// If this is set, no other queue gets a copy.
+    pub only_queue: Option<Arc<str>>,
+}
+
+impl RouteFilter {
+    pub(crate) fn admits(&self, queue: &str) -> bool {
+        !self.queues.contains(queue) && self.only_queue.as_deref().is_none_or(|only| only == queue)
+    }
+}
 
 /// The queues of a publish, found by the topology.
 pub(crate) struct FoundQueues {
@@ -54,7 +71,9 @@ pub(crate) fn find_queues(
     let seed = services.clock().seed();
     let routable = Routable { keys: &keys, reader, head: message.head, seed };
     scratch.targets.clear();
-    let mut route = || batch.topology.route(message.exchange, &routable, &mut scratch.targets);
+    let avoided = caller.route_filter.as_ref().map(|filter| &*filter.exchanges);
+    let mut route =
+        || batch.topology.route_avoiding(message.exchange, &routable, avoided, &mut scratch.targets);
     let routed = if batch.steps < STEPS_AT_ONCE { route() } else { run_blocking(route) };
     batch.steps += match &routed {
         Ok(routed) => routed.steps,
@@ -66,8 +85,8 @@ pub(crate) fn find_queues(
         scratch.targets.queues().iter().filter_map(|id| batch.queues.get(id).cloned()).collect();
     // The topology has a queue that the registry does not have yet, so this answer must not be cached.
     let complete = cells.len() == scratch.targets.queues().len();
-    if let Some(excluded) = &caller.excluded_queues {
-        cells.retain(|cell| !excluded.contains(&*cell.name));
+    if let Some(filter) = &caller.route_filter {
+        cells.retain(|cell| filter.admits(&cell.name));
     }
     let internal = services.queues().internal().get().zip(caller.host());
     let internal =
