@@ -155,6 +155,24 @@ def test_a_backup_fails_without_a_member_and_leaves_the_others_working(members, 
     assert merge(tmp_path / "backup", tmp_path / "data")["nodes"] == 3
 
 
+def test_a_backup_does_without_a_member_that_has_no_local_queue(members, tmp_path):
+    first, second, absent = nodes = members.started(3)
+    queues = everywhere(nodes, "q")
+    for queue in queues:
+        absent.channel().basic_publish("", queue, b"kept", PERSISTENT)
+    absent.kill()
+    until(lambda: first.states()["c3"] == "down" and first.is_ready(), "the member is declared down", pause=0.1)
+    assert 'the only copy of queue "q.5"' in first.ctl("backup", tmp_path / "backup", code=1)
+    first.api.delete(f"queues/%2F/{queues.pop()}")
+    first.ctl("backup", tmp_path / "backup")
+    single = as_single_broker(members, tmp_path / "backup")
+    assert [contents(single, queue) for queue in queues] == [[b"kept"]] * 5
+    shutil.rmtree(tmp_path / "backup/node-c2")
+    assert "the copy of node c2 is missing" in merge(tmp_path / "backup", tmp_path / "data", code=1)
+    second.kill()
+    assert "is unavailable" in first.ctl("backup", tmp_path / "alone", code=1)
+
+
 @pytest.mark.long
 def test_prepared_branches_long_queues_and_delivery_counts_are_restored(members, qpid, tmp_path):
     nodes = members.started(3)

@@ -36,7 +36,7 @@ def rehearse_a_restore(shop):
     copy.destroy()
 
 
-def lose_everything_and_restore(shop):
+def lose_everything_and_restore(shop, before_backup=lambda: None):
     """All disks are lost. The schedule backs up the empty successor before an operator restores the last good backup."""
     deployment, backups = shop.deployment, new_location(shop)
     backlogged = [queue for queue in shop.consumers if queue not in ("supplies", "quotes", "receipts")]
@@ -45,6 +45,7 @@ def lose_everything_and_restore(shop):
         with shop.paused(*shop.publishers):
             # The bridge is a publisher too.
             shop.ledger.balance("supplies")
+            before_backup()
             back_up(deployment, backups, "good")
             deployment.destroy()
             successor = Single(deployment.members).start()
@@ -61,6 +62,15 @@ def lose_power(shop):
 
 def await_down(cluster, node):
     until(lambda: all(other.states()[node.name] != "up" for other in cluster.nodes), f"{node.name} is down", pause=0.1)
+
+
+def restore_a_backup_of_two_nodes(shop):
+    def lose_a_node():
+        lost = shop.deployment.take_out()
+        lost.kill()
+        until(lambda: all(it.states()[lost.name] == "down" and it.is_ready() for it in shop.deployment.nodes), "its end", pause=0.1)
+
+    lose_everything_and_restore(shop, lose_a_node)
 
 
 def replace_a_disk(shop):
@@ -83,4 +93,4 @@ def replace_a_node(shop):
 
 
 ALL = [restart, crash, rehearse_a_restore, lose_everything_and_restore]
-CLUSTER_ONLY = [lose_power, replace_a_disk, replace_a_node]
+CLUSTER_ONLY = [lose_power, restore_a_backup_of_two_nodes, replace_a_disk, replace_a_node]

@@ -41,10 +41,12 @@ pub(super) struct Source {
     /// The identity of the data. A broker of an earlier release reports none.
     pub(super) data_id: Option<String>,
     pub(super) version: String,
-    /// The number of nodes of a cluster. It is 0 for a single broker.
+    /// The number of cluster nodes that take part. It is 0 for a single broker.
     pub(super) nodes: usize,
     /// Ordered by name, so that two commands cannot each reserve a node that the other needs.
     brokers: Vec<Broker>,
+    /// The members that are down.
+    absent: Vec<String>,
 }
 
 #[derive(Clone)]
@@ -155,10 +157,19 @@ impl Source {
         }
         let Some(cluster) = cluster else {
             let identity = format!("{name} at {}", first.api.authority());
-            return Ok(Source { identity, data_id, version, nodes: 0, brokers: vec![first] });
+            return Ok(Source {
+                identity,
+                data_id,
+                version,
+                nodes: 0,
+                brokers: vec![first],
+                absent: Vec::new(),
+            });
         };
-        if let Some(Member { name, .. }) = members.iter().find(|member| !member.up) {
-            return incomplete(format!("node {name} is unavailable, and a backup needs all members"));
+        // The coordinating node decides whether the backup can do without these members.
+        let absent = members.extract_if(.., |member| !member.up).map(|member| member.name).collect();
+        if members.is_empty() {
+            return incomplete(format!("node {name} is unavailable"));
         }
         members.sort_by(|a, b| a.name.cmp(&b.name));
         let brokers = members.iter().map(|member| {
@@ -175,6 +186,7 @@ impl Source {
             version,
             nodes: members.len(),
             brokers,
+            absent,
         })
     }
 
@@ -197,6 +209,11 @@ impl Source {
         self.check_data_id()?;
         if let Some(Export { broker, path, .. }) = exports.first().filter(|_| self.nodes > 0) {
             broker.api.post(&format!("{path}/cut"), &json!({})).map_err(|error| broker.failure(&error))?;
+        }
+        for name in &self.absent {
+            eprintln!(
+                "warning: node {name} is down; the backup takes its replicated queues from the other nodes"
+            );
         }
         Ok(exports)
     }

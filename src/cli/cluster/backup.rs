@@ -20,7 +20,9 @@ pub(super) fn run(api: &Api, folder: &Path) -> Result<(Value, String), CtlError>
         }
     })?;
     match state["state"].as_str().filter(|_| state["folder"] == *name) {
-        Some("done") => Ok((state, format!("each node has copied its data to {name} on its machine\n"))),
+        Some("done") => {
+            Ok((state, format!("each running node has copied its data to {name} on its machine\n")))
+        }
         Some("failed") => Err(CtlError::Backup(state["reason"].as_str().unwrap_or_default().to_owned())),
         _ => Err(api.unexpected("the response does not describe this backup")),
     }

@@ -151,10 +151,11 @@ def test_nodes_are_found_at_their_cluster_hosts(members, tmp_path, shared):
     assert (result["nodes"], result["source"]) == (3, f"cluster {nodes[0].status()['cluster']}")
 
 
-def test_a_backup_needs_every_member(backups, members, seaweed):
+def test_a_backup_needs_every_member_with_a_local_queue(backups, members, seaweed):
     first, second, third = nodes = members.started(3)
     assert "--node-url c2=URL" in backups.create(first, reason="ClusterIncomplete")["message"]
     backups.create(first, f"--node-url=c4={first.http}", reason="InvalidArgument")
+    third.channel().queue_declare("local", durable=True, arguments={"x-quorum-initial-group-size": 1})
     third.kill()
     assert "node c3" in backups.create(first, *urls(nodes), reason="ClusterIncomplete")["message"]
     assert Objects(seaweed, backups).keys() == []

@@ -1,13 +1,16 @@
 //! Takes all nodes through the steps of a backup.
 
+use super::absence;
 use super::participant::{BackupProgress, BackupStep, PAUSE};
 use crate::cluster::REQUEST_TIMEOUT;
 use crate::cluster::clustering::Node;
 use crate::cluster::format::FIFTH_FORMAT;
 use crate::cluster::link::calls::Call;
 use crate::cluster::link::peer::Peer;
+use crate::cluster::map::Map;
 use crate::model::Place;
 use crate::runtime::counters::Counter;
+use fairlead_cluster_api::NodeId;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -26,8 +29,11 @@ pub enum BackupError {
     #[error("a backup needs cluster format 5; upgrade the nodes that `fairlead ctl cluster status` names")]
     Format,
     /// A member does not take part.
-    #[error("node {0} is unavailable, and a backup needs all members")]
+    #[error("node {0} is unavailable")]
     Unavailable(Arc<str>),
+    /// The backup would be incomplete without a member, for this reason.
+    #[error("node {0} is unavailable, and the backup needs it: {1}")]
+    Needed(Arc<str>, String),
     /// A node could not do a step, for this reason.
     #[error("node {0}: {1}")]
     Node(Arc<str>, String),
@@ -47,6 +53,7 @@ struct Backup<'a> {
     number: u64,
     own_name: Arc<str>,
     others: Vec<Arc<Peer>>,
+    absent: Vec<NodeId>,
 }
 
 impl Node {
@@ -75,11 +82,36 @@ impl Backup<'_> {
         if nodes.format < FIFTH_FORMAT {
             return Err(BackupError::Format);
         }
-        let others = nodes.names.iter().filter(|(id, _)| Some(**id) != nodes.own).map(|(id, name)| {
-            nodes.peer(Place::Node(*id)).map_err(|_| BackupError::Unavailable(Arc::clone(name)))
-        });
-        let (own_name, others) = (Arc::clone(own_name), others.collect::<Result<_, _>>()?);
-        Ok(Backup { node, number: node.services.clock().seed(), own_name, others })
+        let (mut others, mut absent) = (Vec::new(), Vec::new());
+        for id in nodes.names.keys().filter(|id| Some(**id) != nodes.own) {
+            match nodes.peer(Place::Node(*id)) {
+                Ok(peer) => others.push(peer),
+                Err(_) => absent.push(*id),
+            }
+        }
+        let backup = Backup {
+            node,
+            number: node.services.clock().seed(),
+            own_name: Arc::clone(own_name),
+            others,
+            absent,
+        };
+        let map = node.cluster.map.lock().clone();
+        backup.check_absent(&map).map(|()| backup)
+    }
+
+    fn check_absent(&self, map: &Map) -> Result<(), BackupError> {
+        let nodes = self.node.cluster.nodes.load();
+        // Only a node with a majority knows every queue that was declared.
+        if let Some(name) = self.absent.first().and_then(|node| nodes.names.get(node))
+            && (nodes.is_cut_off() || !nodes.has_majority())
+        {
+            return Err(BackupError::Needed(
+                Arc::clone(name),
+                "the other nodes are not a majority".to_owned(),
+            ));
+        }
+        absence::check(map, &self.absent)
     }
 
     async fn run(&self, folder: &str, mut report: impl FnMut(BackupProgress)) -> Result<(), BackupError> {
@@ -100,7 +132,10 @@ impl Backup<'_> {
             self.step(BackupStep::Pause).await?;
             self.step(BackupStep::Capture).await?;
             if self.step(BackupStep::Resume).await?.is_done {
-                return Ok(());
+                // An absent member may have returned since the first check.
+                let map = self.node.cluster.backup.note_absent(self.number, &self.absent);
+                return self
+                    .check_absent(&map.map_err(|it| BackupError::Node(Arc::clone(&self.own_name), it))?);
             }
             // The nodes write what has waited before they are paused again.
             sleep(PAUSE).await;

@@ -52,7 +52,7 @@ pub(super) struct NodeCopy {
     pub(super) manifest: Manifest,
 }
 
-/// The newest cluster metadata in a backup, and the copies of all its members.
+/// The newest cluster metadata in a backup, and the copies of all members that took part.
 pub(super) fn find(backup: &Path) -> Result<(Map, Vec<NodeCopy>), MergeError> {
     let names = fs::read_dir(backup).and_then(|all| all.map(|it| Ok(it?.file_name())).collect());
     let mut names: Vec<_> = names.map_err(|error| fault(backup, error))?;
@@ -75,7 +75,10 @@ pub(super) fn find(backup: &Path) -> Result<(Map, Vec<NodeCopy>), MergeError> {
     let map = maps.into_iter().max_by_key(Map::progress).ok_or_else(|| {
         fault(backup, format!("no copy was found; expected a subdirectory {COPY_PREFIX}NAME for each node"))
     })?;
-    if let Some((_, name)) = map.members().iter().find(|(node, _)| !copies.contains_key(node)) {
+    let was_absent = |node: &NodeId| copies.values().any(|copy| copy.manifest.absent.contains(node));
+    if let Some((_, name)) =
+        map.members().iter().find(|(node, _)| !copies.contains_key(node) && !was_absent(node))
+    {
         let cause =
             format!("the copy of node {name} is missing; expected {COPY_PREFIX}{name} from its machine");
         return Err(fault(backup, cause));

@@ -22,6 +22,9 @@ pub(super) struct Manifest {
     pub(super) name: String,
     /// The end of the copied journal.
     pub(super) position: u64,
+    /// Only in the coordinator's copy: the members that were down, and whose data the other copies have.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) absent: Vec<NodeId>,
     /// A snapshot of the cluster metadata.
     #[serde(skip)]
     pub(super) metadata: Vec<u8>,

@@ -64,7 +64,9 @@ pub fn merge_backup(
         contents.add_node(copy, &store, recovered);
     }
     for (group, replicas) in replicas {
-        contents.add_group(most_advanced(group, replicas).map_err(|cause| fault(backup, cause))?);
+        let absent = copies.iter().flat_map(|copy| &copy.manifest.absent);
+        let absent = absent.filter(|node| map.layout().replica_of(group, **node).is_some()).count();
+        contents.add_group(most_advanced(group, replicas, absent).map_err(|cause| fault(backup, cause))?);
     }
     write_journal(target, |folder| {
         let mut journal = MergedJournal::create(folder, map.administered().clone(), (readers, now))
@@ -85,12 +87,12 @@ struct Replica<'a> {
 }
 
 /// The replica that would win an election. It has every committed entry, and the group could commit the rest.
-fn most_advanced(group: GroupId, replicas: Vec<Replica<'_>>) -> Result<Replica<'_>, String> {
+fn most_advanced(group: GroupId, replicas: Vec<Replica<'_>>, absent: usize) -> Result<Replica<'_>, String> {
     let (damaged, intact): (Vec<_>, Vec<_>) =
         replicas.into_iter().partition(|replica| replica.log.is_damaged);
-    // Every majority includes an intact replica, unless two are damaged.
+    // Every majority includes an intact replica, unless two are damaged or absent.
     let best = intact.into_iter().max_by_key(|replica| replica.state.applied.last);
-    best.filter(|_| damaged.len() < 2).ok_or_else(|| {
+    best.filter(|_| damaged.len() + absent < 2).ok_or_else(|| {
         let names: Vec<_> = damaged.iter().map(|replica| &*replica.copy.manifest.name).collect();
         format!(
             "the replicas of group {} on {} were damaged when the backup was taken",

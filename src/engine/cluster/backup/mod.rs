@@ -4,6 +4,7 @@
 //! so the copies are what a power failure of the whole cluster would have left at that moment.
 //!
 //! - `coordinator`: takes all nodes through the steps
+//! - `absence`: which members a backup can do without
 //! - `participant`: one node's steps
 //! - `manifest`: the file that completes a node's copy
 //! - `export`: offers a copy to a client instead of writing it to the node's disk
@@ -11,6 +12,7 @@
 //! - `merge`: builds the data directory of a single broker from them
 //! - `salvage`: does the same with the local queues of one node that cannot start
 
+mod absence;
 mod coordinator;
 mod copies;
 mod export;

@@ -8,6 +8,7 @@ use crate::cluster::map::Map;
 use crate::runtime::run_blocking;
 use crate::services::Services;
 use crate::store::{Store, prepare_folder};
+use fairlead_cluster_api::NodeId;
 use fairlead_journal::{KeptSegments, Pause, Position};
 use fairlead_kernel::Time;
 use parking_lot::Mutex;
@@ -66,6 +67,7 @@ struct Cut {
     pause: Option<Pause>,
     map: Option<Map>,
     position: Option<Position>,
+    absent: Vec<NodeId>,
 }
 
 impl Participant {
@@ -123,9 +125,19 @@ impl Participant {
         {
             return Err("it is still copying its journal for another backup".to_owned());
         }
-        let cut = Cut { folder, segments, until, pause: None, map: None, position: None };
+        let cut = Cut { folder, segments, until, pause: None, map: None, position: None, absent: Vec::new() };
         *current = Some((number, Stage::Cutting(Box::new(cut))));
         Ok(BackupProgress::default())
+    }
+
+    /// Records for the manifest which members take no part. Returns the metadata at the moment of the backup.
+    pub(super) fn note_absent(&self, number: u64, absent: &[NodeId]) -> Result<Map, String> {
+        let mut current = self.0.lock();
+        let Some((_, Stage::Cutting(cut))) = current.as_mut().filter(|(own, _)| *own == number) else {
+            return Err(REPLACED.to_owned());
+        };
+        cut.absent = absent.to_vec();
+        cut.map.clone().ok_or_else(|| REPLACED.to_owned())
     }
 
     /// Ends the steps of a backup whose journals were paused together, and returns this node's copy.
@@ -175,7 +187,14 @@ impl Cut {
         let (map, position) = self.map.as_ref().zip(self.position).ok_or("the journal was not paused")?;
         let (node, name) = (store.node().and_then(|node| Some((node, map.members().get(&node)?))))
             .ok_or("it is not a member of the cluster")?;
-        Ok(Manifest { backup, node, name: name.to_string(), position: position.0, metadata: map.snapshot() })
+        Ok(Manifest {
+            backup,
+            node,
+            name: name.to_string(),
+            position: position.0,
+            absent: self.absent.clone(),
+            metadata: map.snapshot(),
+        })
     }
 
     fn copy(&self, store: &Store, backup: u64, report: &Report) -> Result<(), String> {

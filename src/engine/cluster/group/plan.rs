@@ -118,6 +118,16 @@ impl Layout {
         self.groups.get(&group)?.replica_on(node)
     }
 
+    /// A group with a replica on `node` whose other replicas may lack committed entries, because too many of them
+    /// are `absent`, damaged or being replaced.
+    pub(crate) fn group_that_needs(&self, node: NodeId, absent: &[NodeId]) -> Option<GroupId> {
+        let is_covered = |plan: &GroupPlan| {
+            plan.is_settled() && plan.damaged.is_empty() && plan.has_majority_on(|it| !absent.contains(&it))
+        };
+        let mut groups = self.groups.iter();
+        groups.find(|(_, plan)| plan.replica_on(node).is_some() && !is_covered(plan)).map(|(id, _)| *id)
+    }
+
     pub(crate) fn traits(&self, node: NodeId) -> &Traits {
         static DEFAULT: Traits = Traits { zone: None, avoids_leading: false };
         self.traits.get(&node).unwrap_or(&DEFAULT)

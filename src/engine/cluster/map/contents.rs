@@ -19,6 +19,11 @@ impl Map {
         &self.head.names
     }
 
+    /// Whether a member has an incarnation that has not ended.
+    pub(in crate::cluster) fn is_running(&self, node: NodeId) -> bool {
+        self.head.living.keys().any(|run| self.head.runs.get(run) == Some(&node))
+    }
+
     /// The owner node of a local queue.
     pub(in crate::cluster) fn owner_of(&self, queue: QueueId) -> Option<NodeId> {
         self.head.runs.get(&RunId::of_number(queue.0)).copied()
