@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
@@ -23,6 +24,8 @@ use crate::{Boxed, Error, Store};
 
 /// A snapshot is also made after so many bytes of entries, or as many as the last snapshot has.
 const SNAPSHOT_AFTER_BYTES: usize = 8 << 20;
+/// The shortest silence of a leader after which a follower asks for votes, in milliseconds.
+const ELECTION_TIMEOUT: u64 = 1200;
 
 /// What a group asks of its node. The first four calls come one at a time.
 pub trait Host: Send + Sync {
@@ -115,6 +118,8 @@ pub struct Group {
     /// Nothing else is taken from a leader while a snapshot is installed. openraft can panic if it gets to apply
     /// entries that a waiting snapshot has purged already.
     installing: Arc<RwLock<()>>,
+    /// Until when the last request of a leader shows that it works.
+    leader_until: Arc<parking_lot::Mutex<Duration>>,
 }
 
 fn refused(error: impl ToString) -> Error {
@@ -125,7 +130,7 @@ fn config(options: &GroupOptions) -> Result<Config, Error> {
     let config = Config {
         // openraft also waits only so long for the answer to a heartbeat.
         heartbeat_interval: 500,
-        election_timeout_min: 1200,
+        election_timeout_min: ELECTION_TIMEOUT,
         election_timeout_max: 2000,
         enable_pre_vote: Some(true),
         // A leader may have sent entries that its own disk never got.
@@ -179,7 +184,7 @@ impl Group {
             let log = either::Log::Metadata(Log(Arc::clone(&store)));
             let machine = either::Machine::Metadata(machine);
             let raft = Raft::new(options.id, config, network, log, machine).await.map_err(refused)?;
-            let group = Self { raft, store, installing: Arc::default() };
+            let group = Self { raft, store, installing: Arc::default(), leader_until: Arc::default() };
             group.in_background(|group| async move {
                 let Err(error) = group.watch(&*host).await;
                 group.store.scope.fail(&format!("the Raft log has stopped: {error}"));
@@ -245,19 +250,29 @@ impl Group {
         Err(refused(reason))
     }
 
-    /// Answer the request of another node.
-    pub fn answer(&self, request: Bytes) -> Boxed<Result<Bytes, Error>> {
+    /// Answer the request of another node. `reaches_leader` says whether the leader's process is known to run.
+    pub fn answer(&self, request: Bytes, reaches_leader: bool) -> Boxed<Result<Bytes, Error>> {
         self.in_scope(|group| async move {
             let request = Request::decode(request)?;
             request.check()?;
+            let now = group.store.scope.runtime.now();
             Ok(match request {
                 Request::Append(request) => {
                     group.check_leader(&request.vote, divergence::named_in(&request))?;
+                    if group.store.vote().is_none_or(|(term, _)| request.vote.leader_id.term >= term) {
+                        *group.leader_until.lock() = now + Duration::from_millis(ELECTION_TIMEOUT);
+                    }
                     let _shared = group.installing.read().await;
                     group.raft.append_entries(request).await.map_err(refused)?.encode()
                 }
                 Request::Vote(request) => group.raft.vote(request).await.map_err(refused)?.encode(),
-                Request::PreVote(request) => group.raft.pre_vote(request).await.map_err(refused)?.encode(),
+                Request::PreVote(request) => {
+                    let mut response = group.raft.pre_vote(request).await.map_err(refused)?;
+                    // openraft never renews a lease that `give_up_leader` has ended. After a false suspicion, it would
+                    // let any returning node depose a working leader.
+                    response.vote_granted &= !(reaches_leader && now < *group.leader_until.lock());
+                    response.encode()
+                }
                 Request::Snapshot(vote, meta, snapshot) => {
                     group.check_leader(&vote, meta.last_log_id.into_iter())?;
                     let alone = Arc::clone(&group.installing).write_owned().await;

@@ -285,7 +285,8 @@ impl<'a> Conversation<'a> {
             }
             (Request::Raft(_) | Request::Propose(_), None) => return Ok(Some(Reply::Failed)),
             (Request::Raft(request), Some(group)) => {
-                let answer = group.answer(request);
+                let reaches_leader = shared.lock().leader().is_some();
+                let answer = group.answer(request, reaches_leader);
                 self.answering.push(Box::pin(async move { (id, answer.await.map(Reply::Raft)) }));
             }
             (Request::Propose(entry), Some(group)) => {
