@@ -103,8 +103,14 @@ def test_two_of_five_nodes_stop_only_the_queues_with_replicas_on_both(members):
             channel.queue_declare(queue, durable=True)
             channel.basic_publish("", queue, "confirmed", PERSISTENT)
     assert "would lose the majority" in third.ctl("forget", "c1", code=1)
+    third.api.delete(f"queues/%2F/{refused}")
+    channel = third.channel()
+    channel.queue_declare(refused, durable=True)
+    channel.basic_publish("", refused, "in another group", PERSISTENT)
     together(first.start(), third, *others)
+    until(lambda: all(group["leader"] for group in third.status()["groups"]), "all groups have a leader again", pause=0.1)
     check_queues(third, [waited_for, *rest])
+    assert get_bodies(channel, refused, 1) == [b"in another group"] and is_empty(channel, refused)
 
 
 @SIZES

@@ -128,7 +128,11 @@ impl Scan {
                 }
             };
             if is_down {
-                symptoms.push(Symptom::new(Code::QueueDown, object(), "The queue is unavailable.", &[]));
+                let summary = match report.node.as_ref().filter(|_| report.group.is_none()) {
+                    Some(node) => format!("The queue is unavailable, because node {node} is."),
+                    None => "The queue is unavailable, because its replicas have no leader.".to_owned(),
+                };
+                symptoms.push(Symptom::new(Code::QueueDown, object(), summary, &[]));
                 self.queues.insert(record.id(), (self.count, History::starting_with(&now)));
             } else if now != Figures::default() {
                 let new = if self.count == 0 { History::starting_with(&now) } else { History::default() };

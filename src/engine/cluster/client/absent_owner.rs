@@ -25,6 +25,11 @@ pub(super) fn is_repeatable(request: &Request) -> bool {
         )
 }
 
+/// Whether a request deletes a queue whatever it contains.
+pub(super) fn is_plain_deletion(request: &Request) -> bool {
+    matches!(request, Request::DeleteQueue { if_unused: false, if_empty: false, if_drained: false, .. })
+}
+
 fn needs_only_metadata(request: &Request) -> bool {
     matches!(
         request,
@@ -60,9 +65,7 @@ impl Client {
                 asked.reply(Ok(Reply::Done))
             }
             // A client's routine clean-up must not discard an unknown number of messages.
-            Request::DeleteQueue { if_unused: false, if_empty: false, if_drained: false, .. }
-                if role.is_command() =>
-            {
+            request if is_plain_deletion(request) && role.is_command() => {
                 self.delete_without_owner(asked, &queue, basis)
             }
             _ => asked.reply(Err(self.cluster.nodes.load().away(owner))),

@@ -196,7 +196,17 @@ impl Client {
                 if let Err(reason) = self.cluster.check_feature(is_strict.then(|| "if-drained".to_owned())) {
                     return asked.reply(Err(reason.into()));
                 }
-                let is_absent = !nodes.peers.contains_key(&node) && outlives_restart(queue.settings());
+                let is_absent = match node {
+                    // Other requests wait for the group's next leader.
+                    Place::Group(group)
+                        if role.is_command()
+                            && super::absent_owner::is_plain_deletion(&asked.request)
+                            && self.cluster.groups.lacks_majority(&nodes, group) =>
+                    {
+                        true
+                    }
+                    _ => !nodes.peers.contains_key(&node) && outlives_restart(queue.settings()),
+                };
                 if is_absent || matches!(asked.request, Request::Subscribe { .. }) {
                     let Some(cell) = connection.caller().services().queues().get(queue.id()) else {
                         // The queue was deleted a moment ago.

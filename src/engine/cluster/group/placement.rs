@@ -146,6 +146,12 @@ impl Cluster {
 type Counts = BTreeMap<GroupId, (usize, NodeId)>;
 
 impl Groups {
+    /// Whether too few replicas of a group are running for it to have a leader.
+    pub(in crate::cluster) fn lacks_majority(&self, nodes: &Nodes, group: GroupId) -> bool {
+        let known = self.known.load();
+        known.layout.groups.get(&group).is_some_and(|plan| !plan.has_majority_on(|node| nodes.reaches(node)))
+    }
+
     /// Leaves out the groups without a running majority, unless all are like that. A missing leader is no reason,
     /// because every handover would then change the placement.
     fn queue_counts(&self, nodes: &Nodes, proposed: &BTreeMap<GroupId, usize>) -> Counts {
