@@ -39,6 +39,7 @@ pub use fairlead_consensus::{Boxed, Fatal, Runtime, TokioRuntime};
 pub use node::{Node, Started, start};
 pub use options::{FORMAT, MAX_NAME, MAX_NODES, Options, Parts, Secrets};
 pub use problem::ProblemCode;
+pub use reach::unreachable_leaders;
 pub use status::{CommitTimes, NodeState, NodeStatus, Phase, Status};
 pub use transport::{DialError, Incoming, Stream, Transport};
 

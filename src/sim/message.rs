@@ -101,12 +101,21 @@ pub fn id_of(head: &[u8]) -> Option<u64> {
     (head.len() == HEAD && head.starts_with(&MARK)).then(|| number(head, 8)).flatten()
 }
 
+/// The only header, for last values, message groups and selectors.
+pub const KEY_HEADER: &str = "kind";
+
+/// The value of [`KEY_HEADER`] in the message with this number.
+#[must_use]
+pub fn key_of(id: u64) -> i32 {
+    (id % 4) as i32
+}
+
 /// Reads these heads for the kernel.
 pub struct Heads;
 
 impl HeadReader for Heads {
-    fn header(&self, _head: &[u8], _name: &str) -> Option<Value> {
-        None
+    fn header(&self, head: &[u8], name: &str) -> Option<Value> {
+        id_of(head).filter(|_| name == KEY_HEADER).map(|id| Value::Int32(key_of(id)))
     }
 
     fn headers(&self, _head: &[u8]) -> Vec<(String, Value)> {

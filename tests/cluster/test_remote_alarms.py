@@ -26,6 +26,7 @@ def test_another_nodes_alarm_blocks_only_its_publishers_and_tells_them(members):
     assert pump_until(publisher.connection, publish_until_blocked) == ["node 'c2' is low on memory"]
     until(lambda: alarms() == {"fairlead@c1": (False, False), "fairlead@c2": (True, False)}, "the API shows the alarm")
     until(lambda: sorted(it["state"] for it in c1.api.get("connections")) == ["blocked", "running"], "one connection is blocked")
+    assert c1.is_ready() and "peer_alarm" in c1.reasons()
     bystander.basic_publish("", "near", "accepted")
     assert depth(bystander, "near") == 1
     bystander.queue_delete("big")

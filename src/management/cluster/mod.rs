@@ -87,7 +87,10 @@ impl Cluster {
             );
         }
         if !status.cut_links.is_empty() {
-            match unreachable_leaders(&status, &self.broker.groups()) {
+            match fairlead_cluster::unreachable_leaders(
+                &status,
+                self.broker.groups().iter().filter_map(GroupReport::needed_nodes),
+            ) {
                 Some(leaders) => {
                     add(true, "leader_unreachable", &format!("a cut link separates this node from {leaders}"))
                 }
@@ -125,30 +128,6 @@ impl Cluster {
     pub(crate) fn identity(&self) -> Option<String> {
         self.node.status().cluster
     }
-}
-
-/// The leaders that a node with cut links lacks. A group without a running majority does not count, because clients
-/// would gain nothing on another node.
-fn unreachable_leaders(status: &Status, groups: &[GroupReport]) -> Option<String> {
-    match &status.leader {
-        None => return Some("the leader of the cluster metadata".to_owned()),
-        // It declares the nodes that it does not hear down, so no other node can keep serving more groups.
-        Some(leader) if *leader == status.name => return None,
-        Some(_) => {}
-    }
-    let state_of = |name: &str| status.nodes.iter().find(|node| node.name == name).map(|node| node.state);
-    let runs = |name: &str| match state_of(name) {
-        Some(NodeState::Silent) => status.cut_links.iter().any(|it| it == name),
-        state => state == Some(NodeState::Up),
-    };
-    let is_lacking = |group: &&GroupReport| {
-        let voters = || group.replicas.iter().filter(|it| it.voter);
-        group.queues > 0
-            && group.leader.as_deref().and_then(state_of) != Some(NodeState::Up)
-            && 2 * voters().filter(|it| runs(&it.node)).count() > voters().count()
-    };
-    let lacking: Vec<u8> = groups.iter().filter(is_lacking).map(|group| group.id).collect();
-    (!lacking.is_empty()).then(|| format!("the leaders of the groups {lacking:?}"))
 }
 
 /// Why the cluster or a group would lose its majority if a node stopped.

@@ -50,11 +50,15 @@ pub enum Bug {
     TombstoneMissing,
     /// One place accepts the commit of a transaction after its client's process has ended.
     LateCommitAccepted,
+    /// A replicated queue ignores its priorities, its message groups and its single active consumer.
+    FeatureIgnored,
+    /// A node reports ready whichever links are cut.
+    CutsIgnored,
 }
 
 impl Bug {
     /// All of them, each with the invariant that has to find it.
-    pub const ALL: [(Bug, &str); 22] = [
+    pub const ALL: [(Bug, &str); 24] = [
         (Bug::LogNotSynced, "quorum"),
         (Bug::QueueNotSynced, "quorum"),
         (Bug::VoteForgotten, "elected"),
@@ -77,5 +81,7 @@ impl Bug {
         (Bug::GetOvertakes, "visible"),
         (Bug::TombstoneMissing, "placed"),
         (Bug::LateCommitAccepted, "tokens"),
+        (Bug::FeatureIgnored, "features"),
+        (Bug::CutsIgnored, "ready"),
     ];
 }

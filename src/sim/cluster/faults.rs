@@ -120,7 +120,7 @@ impl World {
         }
     }
 
-    fn stop_process(&mut self, node: usize) {
+    pub fn stop_process(&mut self, node: usize) {
         let Some(process) = &mut self.machines[node].process else { return };
         self.witness.note("stop", format_args!("node {node}"));
         process.broker.drain();

@@ -3,6 +3,7 @@
 
 mod bug;
 mod client;
+mod drills;
 mod faults;
 mod machine;
 pub(crate) mod model;

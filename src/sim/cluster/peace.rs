@@ -74,7 +74,7 @@ impl World {
         ))
     }
 
-    fn heal(&mut self) -> Checked {
+    pub fn heal(&mut self) -> Checked {
         self.witness.failing_proposal_one_in.store(0, Ordering::Relaxed);
         self.end_faults(u64::MAX)?;
         let mut whole_since = self.witness.time.now();

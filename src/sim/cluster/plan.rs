@@ -52,6 +52,8 @@ pub(crate) struct Plan {
     pub snapshot_every: u64,
     pub actions: u64,
     pub fault_one_in: u64,
+    /// Whether the scenarios of `drills` follow the actions, which are then few.
+    pub has_drills: bool,
 }
 
 impl Plan {
@@ -64,7 +66,7 @@ impl Plan {
         };
         let is_harsh = severity == Severity::Harsh;
         let grows = is_harsh && (nodes == 4 || (nodes == 3 && random.one_in(10)));
-        Plan {
+        let plan = Plan {
             nodes,
             founders: nodes - usize::from(grows),
             outdated: (severity != Severity::Mild && random.one_in(10)).then_some(1),
@@ -90,7 +92,11 @@ impl Plan {
             snapshot_every: [4, 16, 4096][random.below(3) as usize],
             actions: 300 + random.below(500),
             fault_one_in: 25 + random.below(75),
-        }
+            has_drills: false,
+        };
+        let replicates = nodes > 2 && plan.replicate == Replicate::Durable && plan.outdated.is_none();
+        let has_drills = is_harsh && replicates && seed % 7 == 3;
+        Plan { has_drills, actions: if has_drills { plan.actions / 10 } else { plan.actions }, ..plan }
     }
 
     pub fn traits(&self, node: usize) -> Traits {

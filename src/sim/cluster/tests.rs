@@ -110,6 +110,7 @@ fn can_show(bug: Bug, plan: &Plan) -> bool {
         | Bug::VoidClaimAccepted
         | Bug::GetOvertakes
         | Bug::LateCommitAccepted => has_groups,
+        Bug::FeatureIgnored | Bug::CutsIgnored => plan.has_drills,
         _ => has_only_local_queues(plan),
     }
 }
@@ -174,4 +175,9 @@ fn bugs_are_found_by_visible_and_placed() {
 #[test]
 fn bugs_are_found_by_tokens() {
     assert_bugs_are_found(&["tokens"]);
+}
+
+#[test]
+fn bugs_are_found_by_features_and_ready() {
+    assert_bugs_are_found(&["features", "ready"]);
 }

@@ -94,6 +94,9 @@ impl World {
             self.pass(time)?;
         }
         self.end_in_peace()?;
+        if self.plan.has_drills {
+            super::drills::run(self)?;
+        }
         Ok(self.witness.counts.lock().clone())
     }
 

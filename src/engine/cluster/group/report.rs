@@ -50,6 +50,13 @@ pub struct ReplicaReport {
 }
 
 impl GroupReport {
+    /// The group's id, its leader and the nodes of its voters. `None` if it has no queues, so that no client needs them.
+    #[must_use]
+    pub fn needed_nodes(&self) -> Option<(u8, Option<&str>, Vec<&str>)> {
+        let voters = self.replicas.iter().filter(|it| it.voter).map(|it| &*it.node);
+        (self.queues > 0).then(|| (self.id, self.leader.as_deref(), voters.collect()))
+    }
+
     /// Whether the group has a voter on this node, and the other voters that are current are not a majority.
     #[must_use]
     pub fn needs(&self, node: &str) -> bool {

@@ -5,6 +5,7 @@ use super::member::Scope;
 use super::plan::{GroupPlan, LayoutChange};
 use crate::model::Place;
 use crate::store::group::{GroupLog, GroupState};
+use fairlead_cluster_api::Isolation;
 use fairlead_cluster_api::replication::{GroupView, Replica, ReplicaId};
 use fairlead_journal::Position;
 use fairlead_kernel::Time;
@@ -288,8 +289,8 @@ impl Steering {
         let may_lead =
             |replica: ReplicaId| plan.nodes.get(&replica).is_some_and(|node| known.layout.may_lead(*node));
         // Sources need a direct link to the leader. A voluntary handover never lowers this rank, so leadership comes to rest.
-        let nodes = cluster.nodes.load();
-        let reach = |replica: ReplicaId| nodes.isolation(*plan.nodes.get(&replica)?).map(Reverse);
+        let ranks = reach_of_replicas(scope, plan);
+        let reach = |replica: ReplicaId| ranks.get(&replica);
         let own_reach = reach(self.id);
         let successor = plan.wanted.iter().copied().filter(is_fit).max_by_key(|replica| {
             (
@@ -394,4 +395,13 @@ impl Steering {
         (is_lost && heir == Some(&self.id))
             .then(|| membership.replicas.iter().filter(|it| !survives(it)).copied().collect())
     }
+}
+
+/// Ranks the replicas by how well their nodes are connected.
+fn reach_of_replicas(scope: Scope<'_>, plan: &GroupPlan) -> BTreeMap<ReplicaId, Reverse<Isolation>> {
+    let nodes = scope.node.cluster.nodes.load();
+    plan.nodes
+        .iter()
+        .filter_map(|(replica, node)| Some((*replica, Reverse(nodes.isolation(*node)?))))
+        .collect()
 }

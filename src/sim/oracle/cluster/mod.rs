@@ -14,6 +14,6 @@ pub(crate) mod visible;
 use super::{Checked, violated};
 
 /// Fail with these words unless something holds.
-fn demand(invariant: &'static str, holds: bool, words: std::fmt::Arguments<'_>) -> Checked {
+pub(crate) fn demand(invariant: &'static str, holds: bool, words: std::fmt::Arguments<'_>) -> Checked {
     if holds { Ok(()) } else { Err(violated(invariant, words.to_string())) }
 }

@@ -1,0 +1,180 @@
+//! The invariant `features`: a client whose own node keeps running does not notice that the leader of its queue fails.
+//! Every message arrives once, within the consumer's prefetch limit and by the rule of its queue.
+
+use super::probe::{Probe, priority_of};
+use crate::cluster::Bug;
+use crate::cluster::world::{World, pick};
+use crate::message::{KEY_HEADER, key_of};
+use crate::oracle::Checked;
+use crate::oracle::cluster::demand;
+use fairlead_kernel::ConsumerId;
+use fairlead_kernel::selector::Selector;
+use fairlead_kernel::session::{Request, Unsettled};
+use fairlead_kernel::settings::{ConsumerSettings, Order, QueueSettings};
+use std::collections::BTreeSet;
+
+const FAILURES: usize = 3;
+const STEPS_BETWEEN: usize = 40;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Feature {
+    Priorities,
+    LastValues,
+    Groups,
+    Selectors,
+    SingleActive,
+}
+
+/// What the client knows about one queue. Its consumers have consecutive ids, beginning with an even one.
+struct Queue {
+    feature: Feature,
+    /// The messages that were published and have not arrived.
+    waiting: BTreeSet<u64>,
+    held: Vec<(u64, Unsettled)>,
+    /// The highest priority among the confirmed messages when the last delivery was settled.
+    least_priority: u8,
+}
+
+impl Feature {
+    fn settings(self) -> QueueSettings {
+        let order = match self {
+            Feature::Priorities => Order::Priority { levels: 3 },
+            Feature::LastValues => Order::LastValue { key: KEY_HEADER.to_owned() },
+            _ => Order::Fifo,
+        };
+        let group_header = (self == Feature::Groups).then(|| KEY_HEADER.to_owned());
+        QueueSettings {
+            order,
+            group_header,
+            single_active_consumer: self == Feature::SingleActive,
+            ..QueueSettings::default()
+        }
+    }
+
+    /// The number of consumers, which is also the prefetch limit of each.
+    fn width(self) -> u32 {
+        if matches!(self, Feature::Priorities | Feature::LastValues) { 1 } else { 2 }
+    }
+}
+
+impl Queue {
+    fn open(world: &mut World, probe: &mut Probe, feature: Feature) -> Checked<Queue> {
+        let (name, leader) = (format!("{feature:?}"), 1 + world.random.below(2) as usize);
+        let settings = if world.witness.bug == Bug::FeatureIgnored {
+            QueueSettings::default()
+        } else {
+            feature.settings()
+        };
+        probe.declare(world, name.clone(), leader, settings)?;
+        for side in 0..feature.width() {
+            let selector = Selector::parse(&format!("{KEY_HEADER} / 2 = {side}")).ok().flatten();
+            let settings = Box::new(ConsumerSettings {
+                acknowledge: true,
+                window: Some(feature.width()),
+                selector: selector.filter(|_| feature == Feature::Selectors),
+                ..ConsumerSettings::default()
+            });
+            let consumer = ConsumerId(2 + 2 * feature as u32 + side);
+            probe.ask(world, Request::Subscribe { consumer, queue: name.clone(), settings })?;
+        }
+        Ok(Queue { feature, waiting: BTreeSet::new(), held: Vec::new(), least_priority: 0 })
+    }
+
+    fn deliver(&mut self, id: u64, delivery: Unsettled) -> Checked {
+        let has_same_key = |other: &u64| key_of(*other) == key_of(id);
+        let (own, others): (Vec<&(u64, Unsettled)>, Vec<_>) =
+            self.held.iter().partition(|it| it.1.consumer == delivery.consumer);
+        let mut older = self.waiting.range(..id);
+        let follows_rule = match self.feature {
+            Feature::Priorities => {
+                priority_of(id) >= self.least_priority && older.all(|it| priority_of(*it) < priority_of(id))
+            }
+            // A value that is older than a delivered one no longer counts as waiting.
+            Feature::LastValues => true,
+            Feature::Groups => !older.any(has_same_key) && !others.iter().any(|it| has_same_key(&it.0)),
+            Feature::Selectors => {
+                delivery.consumer.is_some_and(|it| it.0 % 2 == key_of(id).cast_unsigned() / 2)
+            }
+            Feature::SingleActive => older.next().is_none() && others.is_empty(),
+        };
+        demand(
+            "features",
+            follows_rule && own.len() < self.feature.width() as usize && self.waiting.contains(&id),
+            format_args!(
+                "{:?} delivers {id} as {delivery:?}; held: {:?}; waiting: {:?}",
+                self.feature, self.held, self.waiting
+            ),
+        )?;
+        let is_replaced =
+            |other: &u64| self.feature == Feature::LastValues && *other < id && has_same_key(other);
+        self.waiting.retain(|other| *other != id && !is_replaced(other));
+        self.held.push((id, delivery));
+        Ok(())
+    }
+
+    fn settle_one(&mut self, world: &mut World, probe: &mut Probe) {
+        if !self.held.is_empty() {
+            let confirmed = self.waiting.iter().filter(|id| !probe.unconfirmed.contains_key(id));
+            self.least_priority = confirmed.map(|id| priority_of(*id)).max().unwrap_or(0);
+            probe.accept(world, self.held.remove(0).1);
+        }
+    }
+}
+
+fn receive(world: &mut World, probe: &mut Probe, queues: &mut [Queue]) -> Checked {
+    probe.receive(world)?;
+    probe.received.drain(..).try_for_each(|(id, delivery)| {
+        world.witness.note("feature delivery", format_args!("message {id}, {delivery:?}"));
+        queues[delivery.consumer.map_or(0, |it| it.0 as usize / 2 - 1)].deliver(id, delivery)
+    })
+}
+
+/// Publishes a little more than it settles.
+fn work(world: &mut World, probe: &mut Probe, queues: &mut [Queue]) -> Checked {
+    for _ in 0..STEPS_BETWEEN {
+        let queue = &mut queues[world.random.below(queues.len() as u64) as usize];
+        if world.random.below(5) < 3 {
+            queue.waiting.insert(probe.publish(world, &format!("{:?}", queue.feature))?);
+        } else {
+            queue.settle_one(world, probe);
+        }
+        let time = world.random.below(8);
+        world.pass(time)?;
+        receive(world, probe, queues)?;
+    }
+    Ok(())
+}
+
+pub(super) fn run(world: &mut World) -> Checked {
+    use Feature::{Groups, LastValues, Priorities, Selectors, SingleActive};
+    let mut probe = Probe::connect(world, 0)?;
+    let features = [Priorities, LastValues, Groups, Selectors, SingleActive].into_iter();
+    let mut queues = features.map(|it| Queue::open(world, &mut probe, it)).collect::<Checked<Vec<_>>>()?;
+    for _ in 0..FAILURES {
+        work(world, &mut probe, &mut queues)?;
+        let leaders =
+            world.processes().skip(1).filter(|(_, it)| it.broker.groups().iter().any(|group| group.leads));
+        let leaders: Vec<usize> = leaders.map(|(node, _)| node).collect();
+        let node = pick(&mut world.random, leaders).unwrap_or(1);
+        match world.random.below(3) {
+            0 => world.stop_process(node),
+            kind => world.end_process(node, kind == 1),
+        }
+        work(world, &mut probe, &mut queues)?;
+        world.heal()?;
+    }
+    let mut result = Ok(());
+    world.wait_for(|world| {
+        result = receive(world, &mut probe, &mut queues);
+        queues.iter_mut().for_each(|queue| queue.settle_one(world, &mut probe));
+        let left: Vec<_> =
+            queues.iter().flat_map(|queue| &queue.waiting).chain(probe.unconfirmed.keys()).collect();
+        demand(
+            "features",
+            result.is_err() || left.is_empty(),
+            format_args!("{left:?} are lost or unconfirmed"),
+        )
+    })?;
+    probe.close(world);
+    result
+}
