@@ -94,7 +94,7 @@ pub enum CtlError {
         source: ureq::Error,
     },
     /// The broker refused.
-    #[error("{url}: {status}: {reason}")]
+    #[error("{reason} ({status} from {url})")]
     Refused {
         /// The address of the request.
         url: String,

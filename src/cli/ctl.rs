@@ -27,9 +27,8 @@ enum Action {
     List {
         /// The type of object to list
         kind: Kind,
-        /// List only this virtual host
-        #[arg(long)]
-        vhost: Option<String>,
+        #[command(flatten)]
+        filter: Filter,
     },
     /// Drop the ready and delayed messages of a queue
     Purge {
@@ -84,7 +83,7 @@ impl Ctl {
         let call = Call { api: &api, json: self.json };
         match &self.action {
             Action::Objects(objects) => objects.run(&call),
-            Action::List { kind, vhost } => call.list(*kind, &Filter { vhost: vhost.clone() }),
+            Action::List { kind, filter } => call.list(*kind, filter),
             Action::Purge { queue, vhost, confirmation } => call.purge(vhost, queue, confirmation),
             Action::Branch { outcome, xid, vhost } => {
                 let (word, done) = match outcome {
@@ -190,7 +189,7 @@ mod tests {
             refused
                 .unwrap_err()
                 .to_string()
-                .ends_with("contents: 404 Not Found: no queue 'q' in virtual host '/'")
+                .starts_with("no queue 'q' in virtual host '/' (404 Not Found from http")
         );
     }
 

@@ -22,9 +22,13 @@ pub fn render(columns: &[&str], rows: &[Value]) -> String {
     text
 }
 
+/// The value at a dotted path, or null.
+pub fn field<'a>(row: &'a Value, path: &str) -> &'a Value {
+    path.split('.').fold(row, |value, member| &value[member])
+}
+
 fn cell(row: &Value, column: &str) -> String {
-    let value = column.split('.').fold(row, |value, member| &value[member]);
-    let text = match value {
+    let text = match field(row, column) {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),
         Value::Object(members) if members.is_empty() => String::new(),

@@ -1,16 +1,13 @@
 //! `fairlead ctl doctor`.
 
-use super::{Call, Filter, rows_of};
+use super::{Call, rows_of};
 use crate::api::{CtlError, segment};
 use crate::escape::is_invisible;
 use serde_json::Value;
 
 /// Prints the findings. Any finding makes the command fail.
-pub(super) fn run(call: &Call<'_>, filter: &Filter) -> Result<String, CtlError> {
-    let path = filter
-        .vhost
-        .as_deref()
-        .map_or_else(|| "findings".to_owned(), |vhost| format!("findings/{}", segment(vhost)));
+pub(super) fn run(call: &Call<'_>, vhost: Option<&str>) -> Result<String, CtlError> {
+    let path = vhost.map_or_else(|| "findings".to_owned(), |vhost| format!("findings/{}", segment(vhost)));
     // This comes first, so that a round between the two requests cannot make an early, empty list look final.
     let overview = call.api.get("overview?columns=findings_pending_seconds")?;
     let answer = call.api.get(&path)?;

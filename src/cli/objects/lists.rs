@@ -2,15 +2,25 @@
 
 use super::Call;
 use crate::api::{CtlError, segment};
+use crate::table::field;
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 
-/// A filter for a list.
+/// The rows and columns of a list.
 #[derive(Args, Debug, Default)]
 pub struct Filter {
     /// List only this virtual host
     #[arg(long)]
-    pub vhost: Option<String>,
+    vhost: Option<String>,
+    /// Order the rows by this field: numbers descending, and text ascending
+    #[arg(long, value_name = "FIELD")]
+    sort: Option<String>,
+    /// Show these fields of the JSON output in the table; a dot leads into an object
+    #[arg(long, value_name = "FIELD,...", value_delimiter = ',')]
+    columns: Vec<String>,
+    /// Omit the line with the names of the columns
+    #[arg(long)]
+    no_headers: bool,
 }
 
 /// What can be listed.
@@ -144,7 +154,25 @@ impl Call<'_> {
             let permissions = self.api.get(&Kind::Permissions.path(Some(vhost)))?;
             users.retain(|user| super::rows_of(&permissions).iter().any(|it| it["user"] == user["name"]));
         }
-        Ok(self.items(kind, &rows))
+        let all = super::rows_of(&rows);
+        for name in filter.sort.iter().chain(&filter.columns) {
+            if !all.is_empty()
+                && all.iter().all(|row| row.pointer(&format!("/{}", name.replace('.', "/"))).is_none())
+            {
+                eprintln!("warning: no row has the field {name:?}; --json shows the fields");
+            }
+        }
+        if let Some((name, rows)) = filter.sort.as_ref().zip(rows.as_array_mut()) {
+            let number = |row: &Value| field(row, name).as_f64().unwrap_or(f64::MIN);
+            rows.sort_by(|a, b| {
+                number(b)
+                    .total_cmp(&number(a))
+                    .then_with(|| field(a, name).as_str().cmp(&field(b, name).as_str()))
+            });
+        }
+        let columns: Vec<&str> = filter.columns.iter().map(String::as_str).collect();
+        let text = if columns.is_empty() { self.items(kind, &rows) } else { self.table(&columns, &rows) };
+        Ok(text.split_inclusive('\n').skip((filter.no_headers && !self.json).into()).collect())
     }
 
     /// Prints objects of one kind. Queues have further columns if one of them is replicated or down, or if

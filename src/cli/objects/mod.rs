@@ -73,7 +73,11 @@ pub enum Objects {
     /// Run the health checks; the exit code is 3 if one fails
     Health(health::Health),
     /// Say what is wrong with the broker and what to do about it; the exit code is 3 if there is a problem
-    Doctor(Filter),
+    Doctor {
+        /// Check only this virtual host
+        #[arg(long)]
+        vhost: Option<String>,
+    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -99,7 +103,7 @@ impl Objects {
             Objects::Channels(Listed::List(filter)) => call.list(Kind::Channels, filter),
             Objects::Consumers(Listed::List(filter)) => call.list(Kind::Consumers, filter),
             Objects::Health(it) => it.run(call),
-            Objects::Doctor(filter) => doctor::run(call, filter),
+            Objects::Doctor { vhost } => doctor::run(call, vhost.as_deref()),
         }
     }
 }

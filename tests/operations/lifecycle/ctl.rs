@@ -28,7 +28,7 @@ fn lists_are_of_all_or_of_a_virtual_host() {
     assert_eq!(rows(&["list", "queues", "--vhost", "other"]), 1);
     assert_eq!(rows(&["list", "bindings", "--vhost", "other"]), 0);
     assert_eq!(rows(&["list", "vhosts"]), 2);
-    let missing = "error: URL/api/queues/nowhere: 404 Not Found: no virtual host 'nowhere'\n";
+    let missing = "error: no virtual host 'nowhere' (404 Not Found from URL/api/queues/nowhere)\n";
     check(&broker, &["list", "queues", "--vhost", "nowhere"], 1, "", missing);
 }
 
@@ -40,8 +40,8 @@ fn a_purge_says_how_many_went_and_what_is_not_there() {
     let purged = "purged 1 message from queue \"q\" in virtual host \"/\"\n";
     check(&broker, &["purge", "q"], 0, purged, "");
     check(&broker, &["purge", "q", "--json"], 0, "{\"messages\":0}\n", "");
-    let missing = "error: URL/api/queues/%2F/nosuch/contents: 404 Not Found: \
-                   no queue 'nosuch' in virtual host '/'\n";
+    let missing = "error: no queue 'nosuch' in virtual host '/' \
+                   (404 Not Found from URL/api/queues/%2F/nosuch/contents)\n";
     check(&broker, &["purge", "nosuch"], 1, "", missing);
 }
 
@@ -63,5 +63,7 @@ fn a_close_is_told_to_its_client_and_to_the_log() {
     drop(socket);
     await_line(&broker, &["connection closed by the broker", &name, "requested by an operator: maintenance"]);
     let output = broker.ctl(&["close", "nobody"]).unwrap();
-    assert!(String::from_utf8_lossy(&output.stderr).ends_with("404 Not Found: no connection 'nobody'\n"));
+    assert!(
+        String::from_utf8_lossy(&output.stderr).starts_with("error: no connection 'nobody' (404 Not Found")
+    );
 }
