@@ -103,6 +103,9 @@ cluster:
     # The path of a PEM file with the CAs that sign node certificates. Any peer with a certificate from these CAs can
     # act as a node.
     authorities: ""
+    # If true, this node also accepts unencrypted connections, and opens them to nodes that refuse TLS. Set it only while
+    # you enable or disable TLS in a running cluster. It requires cluster.secret_file.
+    optional: false
   # How long a node may be unresponsive before it is declared down and its transient queues are deleted; 3 s to 1 h.
   node_timeout: 15 s
   # Which new queues are replicated once the cluster has three or more nodes: durable (all durable queues that are not

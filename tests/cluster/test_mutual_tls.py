@@ -2,6 +2,7 @@
 
 import random
 import shutil
+import signal
 import socket
 import ssl
 
@@ -71,3 +72,25 @@ def test_the_expiry_of_a_nodes_certificate_is_in_the_health_check_and_the_metric
     assert 0 < c1.metrics()['fairlead_certificate_expiry_timestamp_seconds{protocol="clustering"}'] <= expiry
     status, answer = c1.api.request("GET", "health/checks/certificate-expiration/100/years")
     assert (status, [it["protocol"] for it in answer["expired"]]) == (503, ["clustering"])
+
+
+def test_a_running_cluster_switches_to_tls_one_node_at_a_time(members, authority):
+    nodes = members.started(2)
+    for is_optional in (True, False):
+        for node in nodes:
+            node.section["tls"] = {**issue(authority), "authorities": authority.file, "optional": is_optional}
+            node.restart(signal.SIGTERM)
+            check_flow(*together(*nodes))
+
+
+def test_optional_tls_needs_a_secret_and_hides_no_wrong_certificate(members, authority):
+    c1, c2 = nodes = members.planned(2)
+    for node in nodes:
+        node.section["tls"] = {**issue(authority, [x509.DNSName("other.example")]), "authorities": authority.file, "optional": True}
+    start(c1, c2)
+    c1.logs("not valid for name")
+    assert c1.status()["cluster"] is None
+    c2.kill()
+    c2.section["secret_file"] = ""
+    c2.spawn()
+    assert c2.ended() == 2 and "optional without cluster.secret_file" in c2.log()

@@ -6,6 +6,7 @@ use crate::config::host_of;
 use fairlead_cluster::{Boxed, DialError, Incoming, Stream, Transport};
 use fairlead_tls::Mutual;
 use std::io;
+use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,30 +22,37 @@ const FALL_BACK_AFTER: Duration = Duration::from_millis(250);
 pub struct Tcp {
     listener: Arc<TcpListener>,
     tls: Option<Arc<Mutual>>,
+    is_tls_optional: bool,
     origins: Origins,
 }
 
 impl Tcp {
     /// Takes connections from a listener that has `TCP_NODELAY`.
-    pub fn new(listener: TcpListener, tls: Option<Arc<Mutual>>) -> Tcp {
-        Tcp { listener: Arc::new(listener), tls, origins: Origins::default() }
+    pub fn new(listener: TcpListener, tls: Option<Arc<Mutual>>, is_tls_optional: bool) -> Tcp {
+        Tcp { listener: Arc::new(listener), tls, is_tls_optional, origins: Origins::default() }
     }
 }
 
 impl Transport for Tcp {
     fn dial(&self, address: &str) -> Boxed<Result<Box<dyn Stream>, DialError>> {
         let origin = self.origins.recent(address, Instant::now());
-        let (address, tls) = (address.to_owned(), self.tls.clone());
+        let (address, tls, is_optional) = (address.to_owned(), self.tls.clone(), self.is_tls_optional);
         Box::pin(async move {
             let socket = connect_or_fall_back(&address, origin).await?;
             let Some(tls) = tls else { return Ok(boxed(socket)) };
-            let stream = tls.connect(host_of(&address), socket).await;
-            stream.map(boxed).map_err(|error| DialError::Failed(format!("TLS: {error}")))
+            match tls.connect(host_of(&address), socket).await {
+                // A node without TLS closes the connection. A wrong certificate must remain an error.
+                Err(error) if is_optional && matches!(error.kind(), UnexpectedEof | ConnectionReset) => {
+                    connect_or_fall_back(&address, origin).await.map(boxed)
+                }
+                stream => stream.map(boxed).map_err(|error| DialError::Failed(format!("TLS: {error}"))),
+            }
         })
     }
 
     fn accept(&self) -> Boxed<Incoming> {
-        let (listener, tls) = (Arc::clone(&self.listener), self.tls.clone());
+        let (listener, tls, is_optional) =
+            (Arc::clone(&self.listener), self.tls.clone(), self.is_tls_optional);
         Box::pin(async move {
             let (socket, from) = loop {
                 match listener.accept().await {
@@ -55,6 +63,9 @@ impl Transport for Tcp {
             };
             let stream = Box::pin(async move {
                 let Some(tls) = tls else { return Ok(boxed(socket)) };
+                if is_optional && !begins_with_tls(&socket).await {
+                    return Ok(boxed(socket));
+                }
                 tls.accept(socket).await.map(boxed).map_err(|error| format!("TLS: {error}"))
             });
             Incoming { from: from.to_string(), stream }
@@ -64,6 +75,12 @@ impl Transport for Tcp {
     fn note_origin(&self, address: &str, origin: &str) {
         self.origins.note(address, origin, Instant::now());
     }
+}
+
+async fn begins_with_tls(socket: &TcpStream) -> bool {
+    const HANDSHAKE_RECORD: u8 = 22;
+    let mut first = [0];
+    socket.peek(&mut first).await.is_ok() && first == [HANDSHAKE_RECORD]
 }
 
 fn boxed(stream: impl Stream + 'static) -> Box<dyn Stream> {

@@ -58,6 +58,8 @@ pub struct ClusterTls {
     pub key: PathBuf,
     /// The authorities that sign certificates of nodes.
     pub authorities: PathBuf,
+    /// Whether this node also works with nodes that have no TLS.
+    pub is_optional: bool,
 }
 
 impl Cluster {
@@ -170,6 +172,12 @@ impl Cluster {
     fn check_protection(&self, section: &Section) {
         const EXPECTED: &str =
             "is not a loopback address, expected cluster.secret_file or cluster.tls to be set";
+        if self.tls.as_ref().is_some_and(|tls| tls.is_optional) && self.secret_file.is_none() {
+            section.fault(
+                "tls",
+                "optional without cluster.secret_file, expected a secret for the nodes that have no TLS",
+            );
+        }
         if self.is_protected() {
             return;
         }
@@ -225,6 +233,13 @@ impl ClusterTls {
     fn read(section: &Section) -> Option<ClusterTls> {
         const KEYS: [&str; 3] = ["certificate", "key", "authorities"];
         let files = KEYS.map(|key| file(section, key));
+        let is_optional = section.optional("optional", boolean).unwrap_or_default();
+        if is_optional && files.iter().all(Option::is_none) {
+            section.fault(
+                "optional",
+                "set without cluster.tls.certificate, expected certificate, key and authorities",
+            );
+        }
         let given = files.iter().position(Option::is_some)?;
         if let Some(missing) = files.iter().position(Option::is_none) {
             let text = format!(
@@ -234,7 +249,7 @@ impl ClusterTls {
             section.fault(KEYS[given], text);
         }
         let [certificate, key, authorities] = files.map(Option::unwrap_or_default);
-        Some(ClusterTls { certificate, key, authorities })
+        Some(ClusterTls { certificate, key, authorities, is_optional })
     }
 }
 

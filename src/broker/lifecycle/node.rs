@@ -54,6 +54,10 @@ pub fn start(
              node"
         );
     }
+    let is_tls_optional = cluster.tls.as_ref().is_some_and(|tls| tls.is_optional);
+    if is_tls_optional {
+        tracing::warn!("cluster.tls.optional is set, so the traffic between nodes may be unencrypted");
+    }
     listeners.add("clustering", &listener, tls.as_ref().map(|tls| tls.acceptor()));
     if let Some(tls) = tls.clone() {
         tokio::spawn(keys::warn_when_expired(
@@ -67,7 +71,7 @@ pub fn start(
     let data_dir = config.data_dir.clone();
     let parts = Parts {
         runtime: Arc::new(TokioRuntime::new(Handle::current())),
-        transport: Arc::new(Tcp::new(listener, tls)),
+        transport: Arc::new(Tcp::new(listener, tls, is_tls_optional)),
         backend: Arc::new(Folder::new(&folder).map_err(|source| StartError::Journal { folder, source })?),
         application,
         fatal: Arc::new(move |reason: &str| {
