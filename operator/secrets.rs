@@ -66,7 +66,10 @@ pub async fn ensure(
 
 /// Creates a Secret. One with the same name but without our label belongs to somebody else, and is left
 /// alone.
-async fn make(secrets: &Api<Secret>, wanted: Value) -> Result<Secret, Error> {
+///
+/// # Errors
+/// Those of [`ensure`].
+pub async fn make(secrets: &Api<Secret>, wanted: Value) -> Result<Secret, Error> {
     let wanted: Secret =
         serde_json::from_value(wanted).map_err(|error| Error::Unreadable(error.to_string()))?;
     match secrets.create(&PostParams::default(), &wanted).await {

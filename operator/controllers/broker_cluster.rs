@@ -155,7 +155,7 @@ async fn apply_spec(
     }
     let existing = json!(set);
     let is_cluster = members::is_cluster(client, cluster, &existing, &pods).await?;
-    services::write(context, cluster, findings).await?;
+    services::write(context, cluster, &pods, findings).await?;
     volumes::reconcile(client, cluster, is_cluster, findings).await?;
     if set.is_none()
         && let Some(health) = restore::reconcile(client, cluster, &image, findings).await?
@@ -171,6 +171,7 @@ async fn apply_spec(
     let outcome = if is_cluster {
         members::reconcile(context, cluster, &image, (existing, &pods), findings).await
     } else {
+        findings.status.links_encrypted = None;
         single_broker::reconcile(context, cluster, &image, (existing, &pods), findings).await
     };
     services::write_budget(client, cluster, is_cluster, findings).await?;

@@ -81,7 +81,7 @@ pub async fn write(
             Err(fault) => {
                 let tls = certificates(client, cluster, stateful_set::tls_secret(pod)).await?;
                 return Ok(Files {
-                    files: files(file_of(there.as_ref()).unwrap_or_default()),
+                    files: files(file_of(there.as_ref(), tls.is_some()).unwrap_or_default()),
                     fault: Some(fault),
                     is_held: true,
                     tls,
@@ -91,8 +91,17 @@ pub async fn write(
     }
     if fault.is_none() {
         let in_force = status.configuration.as_ref().map(|known| &*known.sha256);
-        let keep =
-            |wanted: &mut Value, there: &Value| refused_configuration::keep_before(wanted, there, in_force);
+        // The template of an earlier operator, like that of a single broker, has no file of its own for TLS.
+        let template = if stateful_set::replaces_pod(&set, &existing) { &set } else { &existing };
+        let is_separate = tls.is_none()
+            || template["spec"]["template"]["spec"]["volumes"][0]["configMap"]["items"].is_array();
+        let has_other_pods = pods.iter().any(|pod| stateful_set::tls_secret(pod).is_some() != tls.is_some());
+        let keep = |wanted: &mut Value, there: &Value| {
+            refused_configuration::keep_before(wanted, there, in_force);
+            if is_separate && has_other_pods {
+                config_map::keep_for_other_pods(wanted, there);
+            }
+        };
         apply_over(
             client,
             cluster,
@@ -138,8 +147,8 @@ async fn write_stateful_set(
     Ok(())
 }
 
-fn file_of(config_map: Option<&DynamicObject>) -> Option<&str> {
-    config_map?.data["data"][config_map::FILE].as_str()
+fn file_of(config_map: Option<&DynamicObject>, has_certificate: bool) -> Option<&str> {
+    config_map::file_for(&config_map?.data, has_certificate).as_str()
 }
 
 /// The broker.yaml of the spec. If that is not possible, the file of the existing ConfigMap is returned with the reason.
@@ -160,7 +169,7 @@ async fn broker_yaml(
             None => Ok(file),
         }
     });
-    match (wanted, file_of(there)) {
+    match (wanted, file_of(there, cluster.spec.tls.is_some())) {
         (Ok(file), _) => Ok((file, None)),
         (Err(fault), Some(file)) if config_map::has_tls(file) == cluster.spec.tls.is_some() => {
             Ok((file.to_owned(), Some(fault)))

@@ -73,7 +73,10 @@ impl DeclaredObject {
     ) -> Result<bool, Error> {
         let there: F = match client.get(&self.path).await? {
             ReadResult::Found(there) => there,
-            ReadResult::Missing => return self.make(client, status).await.map(|()| true),
+            ReadResult::Missing => {
+                status.statistics = None;
+                return self.make(client, status).await.map(|()| true);
+            }
             ReadResult::TooLarge => {
                 return Err(Error::Refused(format!("cannot read {}: the response is too large", self.what)));
             }

@@ -4,7 +4,7 @@
 //! one that is in effect. An annotation records the rejected configuration and the reason, so that it is not
 //! retried.
 
-use super::apply::{apply, find};
+use super::apply::{apply_over, find};
 use super::pods;
 use crate::crd::{BrokerCluster, BrokerClusterStatus};
 use crate::error::Error;
@@ -37,7 +37,7 @@ fn attempt(file: &str, image: &str) -> String {
 
 /// Keeps the file in force, which has the hash `in_force`, in the new ConfigMap.
 pub fn keep_before(wanted: &mut Value, there: &Value, in_force: Option<&str>) {
-    let file = &there["data"][FILE];
+    let file = config_map::file_for(there, wanted["data"][config_map::TLS_FILE].is_string());
     let is_in_force = file.as_str().is_some_and(|file| Some(&*sha256(file)) == in_force);
     let is_replaced = *file != wanted["data"][FILE];
     let before = if is_replaced && is_in_force { file } else { file_before(there) };
@@ -63,11 +63,11 @@ pub async fn put_back(
     let kind = ApiResource::erase::<ConfigMap>(&());
     let there = find(client, cluster, &kind, &config_map::name(&cluster.name_any())).await?;
     let there = json!(there);
-    let file = there["data"][FILE].as_str().unwrap_or_default();
+    let file = config_map::file_for(&there, cluster.spec.tls.is_some()).as_str().unwrap_or_default();
     match file_before(&there).as_str() {
         Some(before) => {
             let config_map = without(cluster, before, file, image.unwrap_or_default(), reason);
-            apply(client, cluster, &kind, config_map).await
+            apply_over(client, cluster, &kind, config_map, config_map::keep_for_other_pods).await
         }
         None => Ok(()),
     }

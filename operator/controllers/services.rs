@@ -8,10 +8,10 @@ use crate::crd::{BrokerCluster, Endpoints};
 use crate::error::Error;
 use crate::resources::{
     AMQP_PORT, AMQPS_PORT, HTTP_PORT, HTTPS_PORT, client_service, disruption_budget, pod_monitor,
-    pods_service,
+    pods_service, stateful_set,
 };
 use crate::status::Health;
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::DynamicObject;
@@ -24,7 +24,12 @@ const ADDRESS_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 ///
 /// # Errors
 /// The brokers would be unreachable without the Services, or the API server does not answer.
-pub async fn write(context: &Context, cluster: &BrokerCluster, findings: &mut Findings) -> Result<(), Error> {
+pub async fn write(
+    context: &Context,
+    cluster: &BrokerCluster,
+    pods: &[Pod],
+    findings: &mut Findings,
+) -> Result<(), Error> {
     let (client, name, service) = (&context.client, cluster.name_any(), kind::<Service>());
     apply(client, cluster, &service, pods_service::pods_service(cluster)).await?;
     let written =
@@ -34,7 +39,7 @@ pub async fn write(context: &Context, cluster: &BrokerCluster, findings: &mut Fi
     let external = findings.tolerate(write_external(client, cluster).await)?.flatten();
     let addresses: Vec<_> =
         [Some(main), external].iter().flatten().filter_map(|it| address(cluster, it, findings)).collect();
-    findings.status.endpoints = Some(endpoints(cluster, addresses.into_iter().next_back()));
+    findings.status.endpoints = Some(endpoints(cluster, pods, addresses.into_iter().next_back()));
     findings.tolerate(write_pod_monitor(context, cluster).await)?;
     Ok(())
 }
@@ -91,10 +96,12 @@ fn address(cluster: &BrokerCluster, service: &DynamicObject, findings: &mut Find
     Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
 
-fn endpoints(cluster: &BrokerCluster, external: Option<String>) -> Endpoints {
+fn endpoints(cluster: &BrokerCluster, pods: &[Pod], external: Option<String>) -> Endpoints {
     let host = client_service::host(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
     let at = |port: u16| format!("{host}:{port}");
-    let with_tls = |port| cluster.spec.tls.is_some().then(|| at(port));
+    // The Services send these ports only to the pods that have them.
+    let is_served = pods.is_empty() || pods.iter().any(|pod| stateful_set::tls_secret(pod).is_some());
+    let with_tls = |port| (cluster.spec.tls.is_some() && is_served).then(|| at(port));
     Endpoints {
         amqp: at(AMQP_PORT),
         http: at(HTTP_PORT),

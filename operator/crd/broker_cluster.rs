@@ -65,6 +65,11 @@ pub struct BrokerClusterSpec {
     /// from everywhere. Set it to false if your own policies restrict the clients.
     #[serde(default = "yes")]
     pub network_policy: bool,
+    /// Whether the traffic between the pods of a cluster is encrypted, with certificates that the operator issues and
+    /// renews. If it is not set, a new cluster is encrypted, and an existing one stays as it is. A change restarts each
+    /// pod twice, one at a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypt_links: Option<bool>,
     /// The other namespaces whose resources may refer to this BrokerCluster, or `*` for all. Such resources can
     /// create administrators and use every queue, so list only namespaces that you trust with the whole broker.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -31,6 +31,9 @@ pub struct BrokerClusterStatus {
     /// The pod that leads the cluster metadata.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
+    /// Whether all pods of the cluster refuse unencrypted connections from each other. A single broker has no value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub links_encrypted: Option<bool>,
     /// The image that the broker runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,

@@ -1,5 +1,6 @@
 //! The pod `NAME-check`, which runs `fairlead check-config` with a new image, configuration and certificate.
 
+use super::link_tls::{self, Stage};
 use super::{config_map, member_pod, metadata, stateful_set};
 use crate::crd::BrokerCluster;
 use kube::ResourceExt;
@@ -42,6 +43,7 @@ pub fn check_pod(cluster: &BrokerCluster, set: &Value) -> Value {
     let mut arguments = vec!["check-config"];
     arguments.extend(member_pod::is_template_of(set).then_some(&*first_node));
     arguments.extend(["/etc/fairlead/config", "/etc/fairlead/secrets"]);
+    arguments.extend((Stage::of_set(set) != Stage::Plain).then_some(link_tls::DIRECTORY));
     container["args"] = json!(arguments);
     container["resources"]["requests"] = json!({ "cpu": "1m", "memory": "8Mi" });
 

@@ -9,6 +9,9 @@ use sha2::{Digest, Sha256};
 
 /// The name of the file that the broker reads.
 pub const FILE: &str = "broker.yaml";
+/// The key from which the pods of a cluster get that file if they have a certificate. While TLS is being enabled or
+/// disabled, the old pods keep a file with which they can start. Other pods ignore it, because it does not end with `.yaml`.
+pub const TLS_FILE: &str = "broker.yaml.tls";
 
 /// The name of the ConfigMap.
 pub fn name(cluster: &str) -> String {
@@ -17,12 +20,30 @@ pub fn name(cluster: &str) -> String {
 
 /// Creates the ConfigMap with this broker.yaml.
 pub fn config_map(cluster: &BrokerCluster, broker_yaml: &str) -> Value {
+    let mut data = json!({ FILE: broker_yaml });
+    if has_tls(broker_yaml) {
+        data[TLS_FILE] = json!(broker_yaml);
+    }
     json!({
         "apiVersion": "v1",
         "kind": "ConfigMap",
         "metadata": metadata(cluster, &name(&cluster.name_any())),
-        "data": { FILE: broker_yaml },
+        "data": data,
     })
+}
+
+/// The file that a pod with or without a certificate reads from a ConfigMap.
+pub fn file_for(config_map: &Value, has_certificate: bool) -> &Value {
+    config_map["data"].get(TLS_FILE).filter(|_| has_certificate).unwrap_or(&config_map["data"][FILE])
+}
+
+/// Keeps the existing file of the pods whose certificate, or lack of one, does not match the wanted file.
+pub fn keep_for_other_pods(wanted: &mut Value, there: &Value) {
+    let wants_tls = wanted["data"][TLS_FILE].is_string();
+    let key = if wants_tls { FILE } else { TLS_FILE };
+    if let Some(file) = there["data"][key].as_str().filter(|file| has_tls(file) != wants_tls) {
+        wanted["data"][key] = json!(file);
+    }
 }
 
 /// Creates broker.yaml for a spec. `issuer` comes after the `token_issuers` of `spec.config`.

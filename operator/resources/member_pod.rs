@@ -1,6 +1,6 @@
 //! What the pod of a cluster node has in addition to the pod of a single broker.
 
-use super::{CLUSTER_PORT, labels, link_secret, members_config_map};
+use super::{CLUSTER_PORT, config_map, labels, link_secret, members_config_map};
 use crate::crd::BrokerCluster;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -21,6 +21,10 @@ pub fn extend(spec: &mut Value, cluster: &BrokerCluster) {
             json!({ "name": "link", "secret": { "secretName": link_secret::name(&name), "defaultMode": 0o440 } }),
         ],
     );
+    if cluster.spec.tls.is_some() {
+        spec["volumes"][0]["configMap"]["items"] =
+            json!([{ "key": config_map::TLS_FILE, "path": config_map::FILE }]);
+    }
     if spec["affinity"]["podAntiAffinity"].is_null() {
         spec["affinity"]["podAntiAffinity"] = spreading(&name);
     }
@@ -59,7 +63,8 @@ fn spreading(cluster: &str) -> Value {
     json!({ "preferredDuringSchedulingIgnoredDuringExecution": (["kubernetes.io/hostname", ZONE_LABEL].map(term)) })
 }
 
-fn append(list: &mut Value, items: impl IntoIterator<Item = Value>) {
+/// Adds items to a JSON list.
+pub fn append(list: &mut Value, items: impl IntoIterator<Item = Value>) {
     if let Value::Array(list) = list {
         list.extend(items);
     }

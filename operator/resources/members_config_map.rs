@@ -15,7 +15,7 @@ pub const DIRECTORY: &str = "/etc/fairlead/cluster";
 
 /// The domain that stands in for a pod that has not started. A lookup of its real name would fail too, but DNS
 /// servers would cache that failure, typically for 30 s.
-const NOT_STARTED: &str = "not-started.invalid";
+pub const NOT_STARTED: &str = "not-started.invalid";
 
 /// The settings that do not follow from the spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,6 +52,12 @@ pub fn name(cluster: &str) -> String {
     format!("{cluster}-cluster")
 }
 
+/// The domain of the pods. A Service for each peer would reject connections while its pod restarts, which looks like a
+/// crash.
+pub fn domain(cluster: &BrokerCluster) -> String {
+    format!("{}.{}.svc", pods_service::name(&cluster.name_any()), cluster.namespace().unwrap_or_default())
+}
+
 /// The name of a pod's file.
 pub fn file_name(pod: &str) -> String {
     format!("{pod}.yaml")
@@ -63,9 +69,7 @@ pub fn file_name(pod: &str) -> String {
 /// A file cannot be written as YAML.
 pub fn members_config_map(cluster: &BrokerCluster, size: usize, settings: &Settings) -> Result<Value, Error> {
     let cluster_name = cluster.name_any();
-    // A Service for each peer would reject connections while its pod restarts, which looks like a crash.
-    let domain =
-        format!("{}.{}.svc", pods_service::name(&cluster_name), cluster.namespace().unwrap_or_default());
+    let domain = domain(cluster);
     let pods = || (0..size).map(|ordinal| (ordinal, stateful_set::pod_name(&cluster_name, ordinal)));
     let mut data = Map::new();
     for (ordinal, pod) in pods() {

@@ -11,9 +11,9 @@ use std::path::Path;
 const FIELD: &str = "spec.podOverlay";
 const OURS: &str = "no value, because the broker depends on the operator's value";
 /// The names of the operator's volumes, including those that only a cluster or TLS needs.
-const VOLUMES: [&str; 6] = ["data", "config", "secrets", "tls", "cluster", "link"];
+const VOLUMES: [&str; 7] = ["data", "config", "secrets", "tls", "cluster", "link", super::link_tls::VOLUME];
 /// The paths that a further mount must neither hide nor lie within.
-const PATHS: [&str; 7] = [
+const PATHS: [&str; 8] = [
     "/usr/bin/fairlead",
     "/var/lib/fairlead",
     "/etc/fairlead/config",
@@ -21,6 +21,7 @@ const PATHS: [&str; 7] = [
     super::TLS_FOLDER,
     super::members_config_map::DIRECTORY,
     super::link_secret::DIRECTORY,
+    super::link_tls::DIRECTORY,
 ];
 
 /// Checks the overlay, and the pod template into which it was merged.

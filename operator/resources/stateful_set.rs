@@ -5,6 +5,7 @@
 
 use super::config_map::sha256;
 use super::covers::{covers, without_empty};
+use super::link_tls::Stage;
 use super::{
     DATA_DIRECTORY, HTTP_PORT, TLS_FOLDER, admin_secret, config_map, labels, member_pod, metadata, overlay,
     pod_security, pods_service, ports,
@@ -150,7 +151,9 @@ pub fn keep(wanted: &mut Value, there: &Value) {
 
 /// Whether the user has asked for another pod than the existing StatefulSet has.
 pub fn replaces_pod(wanted: &Value, there: &Value) -> bool {
-    request(wanted) != request(there) || image(wanted) != image(there)
+    request(wanted) != request(there)
+        || image(wanted) != image(there)
+        || Stage::of_set(wanted) != Stage::of_set(there)
 }
 
 /// The template of the volume claims.

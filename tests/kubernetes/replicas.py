@@ -2,6 +2,8 @@
 
 import contextlib
 import json
+import socket
+import ssl
 
 from kubernetes.broker import Broker
 from support import ROOT
@@ -108,6 +110,13 @@ class Cluster(Broker):
     def pods(self):
         """The brokers' pods, by name."""
         return {pod["metadata"]["name"]: pod for pod in self.namespace.list("pods", PODS)}
+
+    def link_certificate(self, pod):
+        """The certificate on a pod's cluster port. It must come from the CA in the Secret."""
+        context = ssl.create_default_context(cadata=self.namespace.secret(f"{self.name}-link-tls")["ca.crt"])
+        context.check_hostname, context.verify_flags = False, ssl.VERIFY_DEFAULT
+        with socket.create_connection((self.pods()[pod]["status"]["podIP"], 5680), 10) as plain, context.wrap_socket(plain) as link:
+            return link.getpeercert(binary_form=True)
 
     def uids(self):
         """The UID of each pod, by name."""

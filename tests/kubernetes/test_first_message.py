@@ -30,6 +30,7 @@ def test_every_pod_is_held_to_the_strictest_rules(installation, broker):
 def test_three_replicas_replace_a_lost_volume_and_lose_no_message(measured):
     begun = time.monotonic()
     with Cluster(Namespace("three-replicas")).example() as cluster, Ledger(cluster) as ledger:
+        assert cluster.status()["linksEncrypted"] and cluster.link_certificate("cluster-0")
         before = cluster.member_ids()
         cluster.lose_volumes(0)
         cluster.until_replaced(before, 0)

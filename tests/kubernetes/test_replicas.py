@@ -358,11 +358,43 @@ def test_only_the_pod_with_a_wrong_zone_restarts(cluster):
         cluster.namespace.kubectl("label", "node", "node-2", f"{zone}=zone-2", "--overwrite")
 
 
+def crash_and_await(cluster, name):
+    """Kills a pod's broker, and waits until it is ready again. Kubelet updates the pod's files before it restarts the container."""
+
+    def container():
+        return cluster.pods()[name]["status"]["containerStatuses"][0]
+
+    node, task = cluster.pods()[name]["spec"]["nodeName"], container()["containerID"].removeprefix("containerd://")
+    run(nodes.SCRIPTS / "in.sh", node, "ctr", "-n", "k8s.io", "tasks", "kill", "--signal", "KILL", task)
+    eventually(lambda: {"restartCount": 1, "ready": True}.items() <= container().items(), f"the return of {name}")
+
+
+def test_the_link_certificate_is_renewed_and_encryption_is_switched_off(cluster):
+    before, old = cluster.uids(), cluster.link_certificate("cluster-0")
+    with Ledger(cluster) as ledger:
+        cluster.namespace.patch("secret", "cluster-link-tls", {"stringData": {"renew-at": "2020-01-01T00:00:00Z"}})
+        eventually(lambda: cluster.namespace.secret("cluster-link-tls")["renew-at"] > "2021", "the renewal")
+        # This pod starts with the new files, while the others probably still have the old ones.
+        crash_and_await(cluster, "cluster-1")
+        cluster.namespace.kubectl("annotate", "pod", "cluster-0", "refresh=now")
+        eventually(lambda: cluster.link_certificate("cluster-0") != old, "the new certificate")
+        assert cluster.uids() == before
+        cluster.change(encryptLinks=False)
+        assert cluster.until_settled()["linksEncrypted"] is False
+        assert all(volume["name"] != "link-tls" for pod in cluster.pods().values() for volume in pod["spec"]["volumes"])
+        ledger.until_flowing()
+
+
 def test_tls_is_enabled_one_pod_at_a_time(cluster, tmp_path):
     before = cluster.uids()
     cluster.namespace.apply(Authority(tmp_path).secret(f"cluster.{cluster.namespace.name}.svc"))
     with Ledger(cluster, backlog=True) as ledger:
         cluster.change(tls={"secretName": "pair"}, config={"authentication": {"plain_without_tls": True}})
+        eventually(lambda: cluster.uids() != before, "the first restart")
+        cluster.change(upgradePaused=True)
+        cluster.until_status(lambda it: it["Ready"]["reason"] == "UpgradePaused" and it["readyReplicas"] == 3, "a pause")
+        crash_and_await(cluster, min(dict(cluster.uids().items() & before.items())))
+        cluster.change(upgradePaused=False)
         cluster.until_restarted(before)
         ledger.until_flowing()
     eventually(lambda: cluster.namespace.secret("shop-binding")["port"] == "5671", "the port for TLS in the binding")

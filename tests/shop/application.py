@@ -67,13 +67,14 @@ class Shop:
         self.add_publisher(Pika, "shop", ROUTES)
         self.add_publisher(Proton, "shop", ROUTES)
 
-    def extend(self, supplier):
-        """Starts the part that needs Fairlead. A bridge fetches messages from the deployment `supplier`."""
+    def extend(self, supplier, address=None):
+        """Starts the part that needs Fairlead. A bridge fetches messages from the deployment `supplier`, at `address`."""
         api = self.deployment.api
         api.put("policies/%2F/mail", pattern="^mail$", definition={"delayed-retry-min": int(MAIL_RETRY_SECONDS * 1000)})
         supplier.api.put("queues/%2F/outbox", durable=True)
         supplier.api.post("bindings/%2F/e/amq.topic/q/outbox", routing_key="supply.*")
-        source = {"remote": {"urls": [f"amqp://guest:guest@127.0.0.1:{supplier.node.port}"]}, "queue": "outbox"}
+        address = address or f"127.0.0.1:{supplier.node.port}"
+        source = {"remote": {"urls": [f"amqp://guest:guest@{address}"]}, "queue": "outbox"}
         api.put("bridges/%2F/supplier", **{"from": source, "to": {"exchange": "shop"}, "trust_user_id": True})
         self.add_consumer(Consumer, Pika, "supplies")
         self.add_consumer(Consumer, Qpid, "receipts")

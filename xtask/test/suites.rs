@@ -132,7 +132,7 @@ pub static ALL: &[Suite] = &[
     pytest(
         "amqp_1_0",
         "protocols/amqp_1_0",
-        &[(Extended, &[Python, QpidPython, Proton, Amqp10Clients]), (Long, &[Quarkus, EarlierRelease])],
+        &[(Extended, &[Python, QpidPython, Proton, Amqp10Clients, Jms]), (Long, &[Quarkus, EarlierRelease])],
     ),
     pytest(
         "shop",
@@ -196,7 +196,22 @@ pub static ALL: &[Suite] = &[
     Suite::new(
         "kubernetes",
         Runner::Kubernetes("kubernetes"),
-        &[(Long, &[Python, Images, Kubernetes, Prometheus, Seaweed, EarlierRelease, EarlierOperator])],
+        &[(
+            Long,
+            &[
+                Python,
+                Images,
+                Kubernetes,
+                Prometheus,
+                Seaweed,
+                Proton,
+                QpidPython,
+                EarlierRelease,
+                EarlierOperator,
+                PreviousRelease,
+                PreviousOperator,
+            ],
+        )],
     )
     .load(Load::Machine),
     Suite::new(

@@ -142,6 +142,8 @@ pub enum Tool {
     EarlierRelease,
     /// The broker of [`PREVIOUS_RELEASE`].
     PreviousRelease,
+    /// The operator and the charts of [`PREVIOUS_RELEASE`].
+    PreviousOperator,
     /// The operator and the charts of [`EARLIER_RELEASE`].
     EarlierOperator,
     /// The fuzz targets with coverage instrumentation.
@@ -221,6 +223,7 @@ impl Tool {
             Tool::Kubernetes => installer.kubernetes(),
             Tool::EarlierRelease => installer.script("earlier-release", EARLIER_RELEASE),
             Tool::PreviousRelease => installer.script("earlier-release", PREVIOUS_RELEASE),
+            Tool::PreviousOperator => installer.script("earlier-operator", PREVIOUS_RELEASE),
             Tool::EarlierOperator => installer.script("earlier-operator", EARLIER_RELEASE),
             Tool::Fuzzer => installer.run(&mut fuzz::build(root)),
             Tool::DebianRabbitMq => {
@@ -306,6 +309,7 @@ pub fn variables(root: &Path) -> Vec<(&'static str, PathBuf)> {
         ("HELM_4", helm_directory(root).join("helm")),
         ("LIBRARIES", at("libraries")),
         ("PLAYWRIGHT", at("playwright")),
+        ("PREVIOUS_OPERATOR", at("earlier-operator").join(PREVIOUS_RELEASE)),
         ("PREVIOUS_FAIRLEAD", at("earlier-release").join(PREVIOUS_RELEASE).join("fairlead")),
         ("PROMETHEUS", at("prometheus/usr/bin/prometheus")),
         ("PROMTOOL", at("prometheus/usr/bin/promtool")),

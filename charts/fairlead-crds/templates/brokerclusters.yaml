@@ -107,6 +107,13 @@ spec:
                   `status.configuration.waitingForRestart` lists the changes that need a restart.
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
+              encryptLinks:
+                description: |-
+                  Whether the traffic between the pods of a cluster is encrypted, with certificates that the operator issues and
+                  renews. If it is not set, a new cluster is encrypted, and an existing one stays as it is. A change restarts each
+                  pod twice, one at a time.
+                nullable: true
+                type: boolean
               externalService:
                 description: |-
                   A second Service, `NAME-external`, with only the AMQP ports. Use it for clients outside Kubernetes, so that
@@ -1622,6 +1629,12 @@ spec:
                 description: The pod that leads the cluster metadata.
                 nullable: true
                 type: string
+              linksEncrypted:
+                description: >-
+                  Whether all pods of the cluster refuse unencrypted connections from each other.
+                  A single broker has no value.
+                nullable: true
+                type: boolean
               members:
                 description: The pods that are members of the cluster. A single broker has none.
                 items:

@@ -21,6 +21,7 @@ use super::{diagnosis, pods, refused_configuration, restore};
 use crate::context::Context;
 use crate::crd::{BrokerCluster, BrokerClusterStatus};
 use crate::error::Error;
+use crate::resources::link_tls::Stage;
 use crate::resources::{member_pod, members_config_map, stateful_set};
 use crate::status::Health;
 use execute::Executor;
@@ -73,9 +74,17 @@ pub async fn reconcile(
     let size = if set.is_null() { inventory.orphaned_size() } else { stateful_set::size(&set) };
     let is_new = !member_pod::is_template_of(&set) && !pods.iter().any(member_pod::is_member);
     let member_files = objects::write_members(client, cluster, &inventory, size, is_new).await?;
+    let mut stages = Stage::of_members(pods);
+    stages.extend(member_pod::is_template_of(&set).then(|| Stage::of_set(&set)));
+    let stage = Stage::next(cluster.spec.encrypt_links, &stages);
+    findings.status.links_encrypted = Some(stages.iter().chain([&stage]).all(|it| *it == Stage::Required));
     let files = async {
         objects::write_protection(client, cluster).await?;
-        let wanted = stateful_set::clustered(cluster, image, size);
+        if stages.iter().chain([&stage]).any(|it| *it != Stage::Plain) {
+            objects::write_link_certificate(client, cluster).await?;
+        }
+        let mut wanted = stateful_set::clustered(cluster, image, size);
+        stage.apply_to(&mut wanted, &cluster.name_any());
         broker_objects::write(context, cluster, wanted, &mut findings.status, (set, pods)).await
     };
     // A wrong spec must not keep the cluster from being repaired.
@@ -153,7 +162,9 @@ async fn check_configuration(
     let (mut delay, mut loaded) = (None, Vec::new());
     for (ordinal, contact) in contacts {
         let (pod, name) = (&inventory.pods[ordinal], state.pod_name(*ordinal));
-        let mut wanted = files.files.to_vec();
+        // A pod keeps its broker.yaml while TLS is being enabled or disabled.
+        let keeps_file = stateful_set::tls_secret(pod).is_some() != files.tls.is_some();
+        let mut wanted = files.files[usize::from(keeps_file)..].to_vec();
         let own = members_config_map::file_name(&name);
         let own_file = member_files[&own].as_str().filter(|_| member_pod::is_member(pod));
         wanted.extend(own_file.map(|file| WantedFile::new(&own, file)));
@@ -170,6 +181,7 @@ async fn check_configuration(
             }
         };
         match configuration::compare_files(found, &wanted) {
+            ConfigurationState::UpToDate if keeps_file => {}
             ConfigurationState::UpToDate => loaded.push((broker, found)),
             // An old pod may refuse a configuration that is right for its replacement.
             ConfigurationState::Refused(_) if state.pods[ordinal].is_outdated => {}

@@ -1,18 +1,18 @@
 //! Writes the Kubernetes objects that a cluster has in addition to those of a single broker.
 
-use super::super::apply::{apply, find, kind, remove};
+use super::super::apply::{apply, find, kind, patch_named, remove};
 use super::observe::Inventory;
 use crate::crd::BrokerCluster;
 use crate::error::Error;
 use crate::resources::members_config_map::{self, Settings, members_config_map};
-use crate::resources::{link_secret, network_policy};
+use crate::resources::{link_certificate, link_secret, network_policy};
 use crate::secrets;
-use k8s_openapi::api::core::v1::{ConfigMap, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
-
+use k8s_openapi::jiff::Timestamp;
 use kube::api::Api;
 use kube::{Client, ResourceExt};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Writes the link secret and the NetworkPolicy.
 pub async fn write_protection(client: &Client, cluster: &BrokerCluster) -> Result<(), Error> {
@@ -25,6 +25,21 @@ pub async fn write_protection(client: &Client, cluster: &BrokerCluster) -> Resul
             .await;
     }
     remove_network_policy(client, cluster).await
+}
+
+/// Issues the certificate for the links, or renews it if that is due.
+pub async fn write_link_certificate(client: &Client, cluster: &BrokerCluster) -> Result<(), Error> {
+    let (name, now) = (link_certificate::name(&cluster.name_any()), Timestamp::now());
+    let secrets = Api::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());
+    match secrets::find(&secrets, &name, &cluster.name_any()).await? {
+        None => secrets::make(&secrets, link_certificate::secret(cluster, None, now)?).await.map(drop),
+        Some(existing) if link_certificate::is_current(&existing, now) => Ok(()),
+        Some(existing) => {
+            let renewed = link_certificate::secret(cluster, Some(&existing), now)?;
+            patch_named::<Secret>(client, cluster, &name, json!({ "stringData": renewed["stringData"] }))
+                .await
+        }
+    }
 }
 
 /// Deletes the NetworkPolicy, which would otherwise keep allowing clients that the user's own policies reject.

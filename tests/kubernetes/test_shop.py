@@ -1,0 +1,91 @@
+"""The shop of tests/shop runs through the Service while the operator upgrades, encrypts and repairs its cluster."""
+
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from kubernetes import nodes
+from kubernetes.broker import Broker
+from kubernetes.installation import CHART, IMAGES
+from kubernetes.kube import Namespace
+from kubernetes.replicas import Cluster, eventually
+from operations.bridges.parts import Relay
+from shop.application import Shop
+from support import ROOT, provided
+from support.client import Client
+
+
+@contextmanager
+def deployment(broker):
+    """The shop's clients connect to loopback as `guest`, so a relay leads them to the Service."""
+    assert broker.http("PUT", "users", "guest", body={"password": "guest", "tags": "administrator"})[0] < 300
+    assert broker.http("PUT", "permissions", "/", "guest", body=dict.fromkeys(("configure", "write", "read"), ".*"))[0] < 300
+    address = broker.namespace.address(broker.name)
+    with Relay(5672, address) as relay:
+        node = SimpleNamespace(port=relay.port, http=f"http://{address}:15672")
+        yield SimpleNamespace(node=node, nodes=[node], api=Client(node))
+
+
+def install_previous_release(installation, directory):
+    previous = Path(provided("PREVIOUS_OPERATOR"))
+    nodes.load_binary(provided("PREVIOUS_FAIRLEAD"), "fairlead", "localhost/fairlead:previous", directory)
+    nodes.load_binary(previous / "fairlead-operator", "fairlead-operator", "localhost/fairlead-operator:previous", directory)
+    installation.helm("uninstall", "fairlead", "--wait", "--timeout=60s")
+    installation.helm("upgrade", "fairlead-crds", previous / "charts/fairlead-crds")
+    installation.helm("install", "fairlead", previous / "charts/fairlead", *IMAGES, "--set", "image.tag=previous")
+
+
+def upgrade_operator(installation):
+    installation.helm("upgrade", "fairlead-crds", ROOT / "charts/fairlead-crds")
+    installation.helm("upgrade", "fairlead", CHART, *IMAGES, "--wait", "--timeout=90s")
+
+
+def replace_a_volume_during_a_drain(cluster, shop):
+    hosts = {name: pod["spec"]["nodeName"] for name, pod in cluster.pods().items()}
+    # The tests reach Services through node-1, where the supplier runs too.
+    lost, evicted = (name for name, host in hosts.items() if host != "node-1")
+    before, ordinal = cluster.member_ids(), int(lost[-1])
+    cluster.lose_volumes(ordinal)
+    eventually(lambda: cluster.namespace.get("pdb", "cluster")["status"]["disruptionsAllowed"] == 0, "a closed budget")
+    try:
+        nodes.drain(hosts[evicted])
+        # The evicted pod cannot return yet, so the shop now depends on the new volume.
+        shop.check_service()
+    finally:
+        nodes.uncordon(hosts[evicted])
+    cluster.until_replaced(before, ordinal)
+
+
+@pytest.mark.timeout(1500)
+def test_the_shop_loses_nothing(installation, tmp_path):
+    with nodes.three_nodes(), ExitStack() as stack:
+        stack.callback(upgrade_operator, installation)
+        install_previous_release(installation, tmp_path)
+        cluster = stack.enter_context(Cluster(Namespace("shop-test")).example(spec="bridges: {allowedHosts: ['*.svc:5672']}"))
+        suppliers = Namespace("supplier").make()
+        stack.callback(suppliers.delete, "namespace", suppliers.name)
+        supplier = Broker(suppliers).make(placement={"nodeSelector": {"kubernetes.io/hostname": "node-1"}})
+        deployments = [stack.enter_context(deployment(broker)) for broker in (cluster, supplier)]
+        shop = stack.enter_context(closing(Shop(deployments[0])))
+        shop.open()
+        shop.extend(deployments[1], "broker.supplier.svc:5672")
+
+        before = cluster.uids()
+        upgrade_operator(installation)
+        cluster.until_status(lambda it: it.get("linksEncrypted") is False and it["Ready"]["reason"] == "Ready", "the new operator")
+        cluster.change(encryptLinks=True)
+        assert "optional" in cluster.until_reason("ConfigurationRefused")["Degraded"]["message"], "the image is too old to switch"
+        assert cluster.uids() == before
+        cluster.change(image=nodes.IMAGE, encryptLinks=None)
+        cluster.until_restarted(before)
+        shop.check_service()
+
+        cluster.change(encryptLinks=True)
+        assert cluster.until_settled()["linksEncrypted"]
+        cluster.link_certificate("cluster-0")
+        shop.check_service()
+
+        replace_a_volume_during_a_drain(cluster, shop)
+        shop.take_stock()
