@@ -458,6 +458,7 @@ Resources:
                   - elasticloadbalancing:ModifyTargetGroupAttributes
                   - elasticloadbalancing:RegisterTargets
                   - elasticloadbalancing:RemoveTags
+                  - elasticloadbalancing:SetIpAddressType
                   - elasticloadbalancing:SetSecurityGroups
                   - elasticloadbalancing:SetSubnets
                 Resource:
