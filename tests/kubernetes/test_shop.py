@@ -16,6 +16,14 @@ from shop.application import Shop
 from support import ROOT, provided
 from support.client import Client
 
+REMOTE_GUEST = {"authentication": {"guest_from_anywhere": True}}
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _three_nodes(installation):
+    with nodes.three_nodes():
+        yield
+
 
 @contextmanager
 def deployment(broker):
@@ -59,14 +67,15 @@ def replace_a_volume_during_a_drain(cluster, shop):
 
 
 @pytest.mark.timeout(1500)
-def test_the_shop_loses_nothing(installation, tmp_path):
-    with nodes.three_nodes(), ExitStack() as stack:
+def test_the_shop_loses_nothing(installation, place, tmp_path):
+    with ExitStack() as stack:
         stack.callback(upgrade_operator, installation)
         install_previous_release(installation, tmp_path)
-        cluster = stack.enter_context(Cluster(Namespace("shop-test")).example(spec="bridges: {allowedHosts: ['*.svc:5672']}"))
+        cluster = Cluster(place).apply(replicas=3, config=REMOTE_GUEST, bridges={"allowedHosts": ["*.svc:5672"]})
+        cluster.until_settled()
         suppliers = Namespace("supplier").make()
         stack.callback(suppliers.delete, "namespace", suppliers.name)
-        supplier = Broker(suppliers).make(placement={"nodeSelector": {"kubernetes.io/hostname": "node-1"}})
+        supplier = Broker(suppliers).make(config=REMOTE_GUEST, placement={"nodeSelector": {"kubernetes.io/hostname": "node-1"}})
         deployments = [stack.enter_context(deployment(broker)) for broker in (cluster, supplier)]
         shop = stack.enter_context(closing(Shop(deployments[0])))
         shop.open()

@@ -10,8 +10,7 @@ use super::{Job, open_link};
 use crate::route::{Place, Source, Target};
 use fairlead_engine::Broker;
 use fairlead_kernel::{Message, Time};
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::Context;
 
@@ -23,6 +22,7 @@ struct Split {
     message: Arc<Message>,
     /// The number of lanes that have no outcome for it yet.
     open: usize,
+    stored_in: BTreeSet<Arc<str>>,
     /// Whether one of its queues was unbound or deleted, so that another may be responsible for it now.
     has_missed: bool,
 }
@@ -81,7 +81,7 @@ impl Lanes {
             return false;
         }
         self.splits
-            .insert(number, Split { message: Arc::clone(message), open: queues.len(), has_missed: false });
+            .insert(number, Split { message: Arc::clone(message), open: queues.len(), stored_in: BTreeSet::new(), has_missed: false });
         for queue in queues {
             let outlet = self.outlets.entry(queue).or_insert_with_key(|queue| {
                 let mut job = Job::clone(&self.job);
@@ -102,20 +102,25 @@ impl Lanes {
         target: &mut Outlet,
         outcomes: &mut Vec<(u64, Outcome)>,
     ) -> bool {
-        let (mut parts, mut is_busy) = (Vec::new(), false);
-        for outlet in self.outlets.values_mut() {
-            is_busy |= outlet.poll(context, now, None, &mut parts);
-        }
-        is_busy |= !parts.is_empty();
-        for (number, outcome) in parts {
-            let Entry::Occupied(mut split) = self.splits.entry(number) else { continue };
-            split.get_mut().open -= 1;
-            split.get_mut().has_missed |= outcome != Outcome::Stored;
-            if split.get().open == 0 {
-                match split.remove() {
-                    Split { has_missed: true, message, .. } => target.push(number, message),
-                    Split { .. } => outcomes.push((number, Outcome::Stored)),
+        let (mut parts, mut ended, mut is_busy) = (Vec::new(), Vec::new(), false);
+        for (queue, outlet) in &mut self.outlets {
+            is_busy |= outlet.poll(context, now, None, &mut parts) || !parts.is_empty();
+            for (number, outcome) in parts.drain(..) {
+                let Some(split) = self.splits.get_mut(&number) else { continue };
+                split.open -= 1;
+                split.has_missed |= outcome != Outcome::Stored;
+                split.stored_in.extend((outcome == Outcome::Stored).then(|| Arc::clone(queue)));
+                if split.open == 0 {
+                    ended.extend(self.splits.remove_entry(&number));
                 }
+            }
+        }
+        for (number, split) in ended {
+            let have_it = |queues: Vec<Arc<str>>| !queues.is_empty() && queues.iter().all(|it| split.stored_in.contains(it));
+            if !split.has_missed || self.queues_of(&split.message).is_some_and(have_it) {
+                outcomes.push((number, Outcome::Stored));
+            } else {
+                target.push(number, split.message);
             }
         }
         if self.is_idle() {

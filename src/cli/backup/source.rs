@@ -134,7 +134,8 @@ impl Broker {
             Err(error) => return Err(broker.failure(&error)),
         };
         Err(Reason::ClusterIncomplete.because(format!(
-            "cannot reach node {name} at {tried}: {problem}; if it has another URL, use --node-url {name}=URL"
+            "cannot reach node {name} at {tried}: {problem}; if it has another URL, use --node-url {name}=URL; if it has \
+             just failed, try again when the cluster has declared it down"
         )))
     }
 }

@@ -54,6 +54,7 @@ def test_the_deletion_of_the_full_queue_ends_the_wait(here, there):
     fill_one_subscriber(here, there)
     here.api.delete("queues/%2F/small")
     here.wait("b", forwarded=33, unconfirmed=0)
+    assert here.depth("audit") == 0
 
 
 def test_a_subscriber_behind_an_exchange_binding_gets_one_copy(here, there):
