@@ -47,7 +47,11 @@ pub(crate) fn route(value: &Json, (vhost, name): (&str, &str), identity: &str) -
         word if word == "queue-length" => (When::Once, None),
         other => (
             When::Once,
-            Some(other.as_u64().ok_or("src-delete-after is not never, queue-length or a non-negative integer")?),
+            Some(
+                other
+                    .as_u64()
+                    .ok_or("src-delete-after is not never, queue-length or a non-negative integer")?,
+            ),
         ),
     };
     let properties =

@@ -80,8 +80,15 @@ impl Lanes {
         if queues.is_empty() || self.outlets.len() + new > MAX_LANES {
             return false;
         }
-        self.splits
-            .insert(number, Split { message: Arc::clone(message), open: queues.len(), stored_in: BTreeSet::new(), has_missed: false });
+        self.splits.insert(
+            number,
+            Split {
+                message: Arc::clone(message),
+                open: queues.len(),
+                stored_in: BTreeSet::new(),
+                has_missed: false,
+            },
+        );
         for queue in queues {
             let outlet = self.outlets.entry(queue).or_insert_with_key(|queue| {
                 let mut job = Job::clone(&self.job);
@@ -116,7 +123,9 @@ impl Lanes {
             }
         }
         for (number, split) in ended {
-            let have_it = |queues: Vec<Arc<str>>| !queues.is_empty() && queues.iter().all(|it| split.stored_in.contains(it));
+            let have_it = |queues: Vec<Arc<str>>| {
+                !queues.is_empty() && queues.iter().all(|it| split.stored_in.contains(it))
+            };
             if !split.has_missed || self.queues_of(&split.message).is_some_and(have_it) {
                 outcomes.push((number, Outcome::Stored));
             } else {

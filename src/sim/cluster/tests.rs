@@ -120,8 +120,10 @@ fn can_show(bug: Bug, plan: &Plan) -> bool {
 fn known_seed(bug: Bug) -> Option<u64> {
     match bug {
         Bug::ChainIgnored | Bug::VoidClaimAccepted => Some(9),
+        Bug::FeatureIgnored => Some(10),
         Bug::EndlessLease => Some(21),
         Bug::FormerLeaderConfirms | Bug::HorizonIgnored | Bug::TombstoneMissing => Some(50),
+        Bug::CutsIgnored => Some(52),
         Bug::LossConfirmed => Some(62),
         Bug::RefusalNotLogged => Some(139),
         Bug::VoteForgotten => Some(307),
