@@ -128,7 +128,7 @@ mod tests {
     }
 
     fn all(kind: Kind) -> Action {
-        Action::List { kind, vhost: None }
+        Action::List { kind, filter: Filter::default() }
     }
 
     #[test]

@@ -79,6 +79,22 @@ def test_a_cluster_under_load_is_restored_in_another_namespace(server, place, me
     measured("messages confirmed before a backup, and restored", len(confirmed))
 
 
+def test_a_cluster_is_backed_up_while_a_pod_is_down(server, place):
+    storage = s3(server, "two-pods")
+    with Cluster(place).example() as cluster:
+        store_keys(place)
+        cluster.declare("User", "app", access="All")
+        publish_one(cluster)
+        place.kubectl("annotate", "brokercluster", "cluster", "fairlead.dev/pause-reconciliation=true")
+        cluster.until_reason("ReconciliationPaused")
+        place.kubectl("scale", "statefulset", "cluster", "--replicas=2")
+        cluster.until_status(lambda it: it["replicas"] == 2, "the end of the third pod")
+        back_up(cluster, "once", storage=storage)
+        until_complete(place, "once")
+        copy = Broker(place, "copy").make(restore={"storage": storage})
+        assert copy.http("GET", "queues", "/", "kept")[1]["messages"] == 1
+
+
 def test_a_schedule_writes_to_a_volume_and_keeps_the_newest_backups(broker, namespace):
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     namespace.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "copies"}, "spec": spec})
