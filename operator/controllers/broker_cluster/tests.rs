@@ -226,7 +226,11 @@ async fn tls_replaces_the_pod_only_when_its_secret_and_configuration_are_there()
     assert_eq!(fixture.object("/api/v1/namespaces/shop/services/broker")["spec"]["ports"][2]["port"], 5671);
     let status = fixture.object(CLUSTER)["status"].take();
     assert_eq!(status["conditions"][0]["message"], "pod 'broker-0' is being replaced to apply spec.tls");
-    assert_eq!(status["endpoints"]["https"], "broker.shop.svc:15671");
+    assert_eq!(status["endpoints"]["https"], Value::Null, "the old pod has no TLS port");
+
+    change(&fixture.kubernetes, POD, json!({ "spec": fixture.object(SET)["spec"]["template"]["spec"] }));
+    fixture.reconcile().await;
+    assert_eq!(fixture.object(CLUSTER)["status"]["endpoints"]["https"], "broker.shop.svc:15671");
 }
 
 #[tokio::test]
