@@ -196,5 +196,5 @@ def test_a_list_is_sorted_and_reduced_to_chosen_columns(node, ctl):
     for name, limit in (("a", 9), ("b", 10)):
         Client(node).put(f"queues/%2F/{name}", arguments={"x-max-length": limit})
     options = "--sort arguments.x-max-length --columns name,arguments.x-max-length --no-headers"
-    assert ctl(f"queues list {options}") == ctl(f"list queues {options}") == "b  10\na  9\n"
+    assert ctl(f"queues list {options}") == ctl(f"list queues {options}") == "b     10\na     9\n"
     ctl("queues list --sort nmae", warning='no row has the field "nmae"')

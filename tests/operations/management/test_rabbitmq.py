@@ -65,6 +65,9 @@ def run(server, line, folder):
         # Without empty cells: for no properties RabbitMQ has `[]`, which makes a column, and Fairlead has `{}`.
         head, *rows = (row.split("\t") for row in rows)
         rows = [[f"{name}={cell(text)}" for name, text in zip(head, row, strict=True) if text] for row in rows]
+        if words[-1].endswith("policies"):
+            # Only Fairlead says whether a policy comes from the API or from a file.
+            rows = [[field for field in row if field != "source=api"] for row in rows]
     else:
         rows = [row.split() for row in rows]
     return ended.returncode, sorted(rows), ended.stderr
