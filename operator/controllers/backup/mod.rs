@@ -105,10 +105,11 @@ async fn apply_spec(client: &Client, backup: &Backup, status: &mut BackupStatus)
         if is_scheduled {
             apply(client, backup, &kind::<CronJob>(), workload).await?;
         } else if attempts.is_empty() {
-            if cluster.status.as_ref().is_none_or(|it| it.ready_replicas < cluster.spec.replicas.max(1)) {
+            // Only the brokers know whether an absent member has data of its own. The Job fails if it does.
+            if cluster.status.as_ref().is_none_or(|it| it.ready_replicas <= cluster.spec.replicas / 2) {
                 let (name, replicas) = (cluster.name_any(), cluster.spec.replicas);
                 let message = format!(
-                    "a backup needs all pods of BrokerCluster '{name}' to be ready; its spec.replicas is {replicas}"
+                    "a backup needs a majority of the pods of BrokerCluster '{name}' to be ready; its spec.replicas is {replicas}"
                 );
                 return Err(Error::Waiting(message));
             }
