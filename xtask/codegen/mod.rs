@@ -75,11 +75,11 @@ pub fn run(arguments: &Arguments) -> Result<(), Error> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let of_0_9_1 = amqp_0_9_1::generate(
         &arguments.specs.join("0-9-1-rabbit/amqp0-9-1.stripped.extended.xml"),
-        &root.join("src/amqp_0_9_1/additions.xml"),
+        &root.join("src/protocols/amqp_0_9_1/additions.xml"),
     )?;
     let of_0_10 = amqp_0_10::generate(&arguments.specs.join("0-10-qpid/amqp.0-10-qpid-errata.stripped.xml"))?;
     let of_1_0 = amqp_1_0::generate(&arguments.specs.join("1-0"))?;
-    output::update(&root, Path::new("src/amqp_1_0/spec"), &of_1_0, arguments.check)?;
-    output::update(&root, Path::new("src/amqp_0_9_1/spec"), &of_0_9_1, arguments.check)?;
-    output::update(&root, Path::new("src/amqp_0_10/spec"), &of_0_10, arguments.check)
+    output::update(&root, Path::new("src/protocols/amqp_1_0/spec"), &of_1_0, arguments.check)?;
+    output::update(&root, Path::new("src/protocols/amqp_0_9_1/spec"), &of_0_9_1, arguments.check)?;
+    output::update(&root, Path::new("src/protocols/amqp_0_10/spec"), &of_0_10, arguments.check)
 }

@@ -227,8 +227,10 @@ mod tests {
     fn cargo_names_the_crates_of_this_workspace_and_of_fuzz() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize().unwrap();
         let crates = super::crates(&root).unwrap();
-        let adapter = crates.iter().find(|one| one.folder == "src/amqp_0_9_1").unwrap();
-        assert!(adapter.uses.contains("src/kernel"), "{adapter:?}");
-        assert!(crates.iter().any(|one| one.folder == "fuzz" && one.uses.contains("src/amqp_0_9_1")));
+        let adapter = crates.iter().find(|one| one.folder == "src/protocols/amqp_0_9_1").unwrap();
+        assert!(adapter.uses.contains("src/core/kernel"), "{adapter:?}");
+        assert!(
+            crates.iter().any(|one| one.folder == "fuzz" && one.uses.contains("src/protocols/amqp_0_9_1"))
+        );
     }
 }

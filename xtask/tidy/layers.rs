@@ -8,7 +8,7 @@ use super::arrows::PAGE;
 use super::files::Text;
 use super::finding::{Finding, Rule};
 
-const ENGINE: &str = "src/engine/";
+const ENGINE: &str = "src/core/engine/";
 
 /// The components in the table's rows, which have the form ``| 1 | `name` | ... |``.
 fn layers(page: &str) -> Vec<&str> {

@@ -6,7 +6,7 @@ import re
 from support import ROOT
 from support.session import fetch
 
-WEB = ROOT / "src/console/web"
+WEB = ROOT / "src/admin/console/web"
 
 
 def test_every_file_is_served_without_a_login(make_node, configuration):

@@ -1,4 +1,4 @@
-"""schemathesis finds no answer that the OpenAPI document lacks. That it has every route is a test of src/management."""
+"""schemathesis finds no answer that the OpenAPI document lacks. That it has every route is a test of src/admin/management."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""docs/reference/sessions-api.md on a single broker. Expiry is tested on a simulated clock in src/management/sessions."""
+"""docs/reference/sessions-api.md on a single broker. Expiry is tested on a simulated clock in src/admin/management/sessions."""
 
 import base64
 import hashlib

@@ -4,7 +4,7 @@ import json
 import os
 from pathlib import Path
 
-DECLARATIONS = Path(__file__).parents[3] / "src/console/web/api.d.ts"
+DECLARATIONS = Path(__file__).parents[3] / "src/admin/console/web/api.d.ts"
 HEADER = "// Generated from the OpenAPI document by tests/operations/management/test_type_declarations.py. Do not edit.\n"
 
 

@@ -122,7 +122,7 @@ def test_guessing_is_slowed_and_locks_out_nobody(broker, name, guesser, other):
     assert time.monotonic() - began > 1.9
 
 
-# The others must log in before the delays end. src/engine/tests/access.rs has this on a simulated clock.
+# The others must log in before the delays end. src/core/engine/tests/access.rs has this on a simulated clock.
 @pytest.mark.long
 def test_many_guesses_at_once_are_refused_unchecked_while_others_come_in(start):
     broker = start(listeners={"proxy_protocol": True}, authentication={"plain_without_tls": True}, users=[user("ann")])

@@ -146,7 +146,7 @@ def test_bearer_over_https_has_the_tags_of_the_token(broker, issuer):
     assert broker.request("GET", "/api/users", headers=login, tls=True)[0] == 403
 
 
-# The clients must log in before the token expires. src/engine/tests/access.rs has this on a simulated clock.
+# The clients must log in before the token expires. src/core/engine/tests/access.rs has this on a simulated clock.
 @pytest.mark.long
 def test_connections_end_with_their_token_unless_it_is_renewed(broker, connect, issuer, name):
     # The driver has started before the token's time runs.

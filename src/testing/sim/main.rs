@@ -36,7 +36,7 @@ struct Arguments {
     /// Run each seed twice and require identical results.
     #[arg(long)]
     twice: bool,
-    /// Inject a bug, by its name in src/sim/bug.rs or src/sim/cluster/bug.rs.
+    /// Inject a bug, by its name in src/testing/sim/bug.rs or src/testing/sim/cluster/bug.rs.
     #[arg(long)]
     bug: Option<String>,
     /// Continue after a seed fails.

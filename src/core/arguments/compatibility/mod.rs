@@ -132,7 +132,7 @@ mod tests {
 
     const INTRODUCTION: &str = "# RabbitMQ's settings
 
-<!-- Generated from src/arguments/compatibility/table.rs by `FAIRLEAD_SNAPSHOTS=write cargo test -p fairlead-arguments`. -->
+<!-- Generated from src/core/arguments/compatibility/table.rs by `FAIRLEAD_SNAPSHOTS=write cargo test -p fairlead-arguments`. -->
 
 This page lists what Fairlead does with each setting that RabbitMQ 3.13 or 4.2 knows.
 
@@ -164,7 +164,7 @@ An unknown `x-` argument or user tag is accepted, and logged with the nearest kn
 
     #[test]
     fn the_reference_page_is_generated_from_the_table() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/rabbitmq-settings.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/rabbitmq-settings.md");
         if std::env::var("FAIRLEAD_SNAPSHOTS").is_ok_and(|value| value == "write") {
             std::fs::write(path, reference_page()).unwrap();
         }

@@ -291,7 +291,7 @@ mod tests {
     }
     #[test]
     fn each_is_in_the_clients_manual() {
-        let page = include_str!("../../docs/clients/queues.md");
+        let page = include_str!("../../../docs/clients/queues.md");
         for argument in &QUEUE_ARGUMENTS {
             assert!(page.contains(&format!("\n| `{}` |", argument.name)), "{}", argument.name);
             assert!(

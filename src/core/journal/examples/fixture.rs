@@ -2,7 +2,7 @@
 //! checkpoint of one stream, records after it, and a second epoch. Run this once for a new format, and never
 //! for a released one.
 //!
-//!     cargo run -p fairlead-journal --example fixture -- src/journal/tests/fixtures/format-N
+//!     cargo run -p fairlead-journal --example fixture -- src/core/journal/tests/fixtures/format-N
 
 use std::path::Path;
 use std::sync::Arc;
