@@ -363,7 +363,7 @@ def test_a_cluster_of_the_earlier_release_converts_its_queues_under_load(members
         node.binary = binary()
         together(node.start(), *nodes)
         if node is nodes[0]:
-            assert "needs cluster format 5" in node.ctl("replicate", code=1)
+            assert "needs cluster format 9" in node.ctl("replicate", code=1)
     wait(lambda: are_current(nodes), "the groups are founded")
     with audited(nodes, ["c2", "c3", "c1"]) as (publishers, _, check):
         assert "replicated 6 queues" in nodes[0].ctl("replicate")

@@ -6,10 +6,10 @@
 use crate::state::{Shared, State};
 use crate::{MAX_NODES, NodeId};
 
-/// The first format with `Report` messages and attested log positions.
-pub const WITH_REPORTS: u32 = 2;
-/// The first format with queue groups and journal positions.
-pub const WITH_GROUPS: u32 = 3;
+/// The successor of format 1. It adds queue groups, `Report` messages, and attested log and journal positions.
+pub const WITH_GROUPS: u32 = 9;
+/// Data directories of these formats still open, but a node that offers nothing newer is refused.
+pub const RETIRED: std::ops::Range<u32> = 2..WITH_GROUPS;
 
 /// The oldest and the newest format that this node accepts in a handshake.
 pub fn offered(shared: &Shared, state: &State) -> (u32, u32) {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use fairlead_consensus::codec::Codec;
 
 use crate::NodeId;
-use crate::format::{WITH_GROUPS, WITH_REPORTS};
+use crate::format::WITH_GROUPS;
 use crate::founding::Identity;
 use crate::log::roster::Command;
 use crate::state::{Peer, Shared, State};
@@ -107,7 +107,7 @@ pub fn attestation(state: &State, is_free: bool) -> Option<Command> {
     let OwnLog { durable, last_change: (index, time), .. } = state.own_log;
     let attested = state.roster.attested(state.id);
     let is_due = attested < index && index <= durable && state.now >= time + ATTEST_AFTER;
-    let may_attest = state.run.is_some() && state.roster.format() >= WITH_REPORTS && durable > attested;
+    let may_attest = state.run.is_some() && state.roster.format() >= WITH_GROUPS && durable > attested;
     (may_attest && (is_free || is_due)).then_some(Command::Attest { node: state.id, index: durable })
 }
 

@@ -34,9 +34,9 @@ pub enum Purpose {
     /// One long request.
     Bulk,
     Link,
-    /// The log entries of queue groups. Format 3.
+    /// The log entries of queue groups. Format 9.
     Log,
-    /// One snapshot of a queue group. Format 3.
+    /// One snapshot of a queue group. Format 9.
     Snapshot,
 }
 
@@ -64,11 +64,11 @@ pub enum Verdict {
     /// The acceptor has yet to join the cluster.
     NotYet,
     Forgotten,
-    /// The dialler's journal ends before a position that it has reported. Format 3.
+    /// The dialler's journal ends before a position that it has reported. Format 9.
     OldCopy,
 }
 
-/// A handshake message: a `Hello`, and the fields that format 3 adds after it.
+/// A handshake message: a `Hello`, and the fields that format 9 adds after it.
 pub struct Greeting {
     pub hello: Hello,
     /// The durable position of the sender's engine journal when its process started.
@@ -346,6 +346,12 @@ fn judge(shared: &Shared, state: &mut State, hello: &Hello, position: Option<u64
         return Verdict::Refused(format!(
             "{name} runs an incompatible version: it supports formats {from} to {to}, and {own} supports \
              {oldest} to {newest}"
+        ));
+    }
+    if format::RETIRED.contains(&format) {
+        return Verdict::Refused(format!(
+            "{name} and {own} would have to use cluster format {format}, which has no rolling upgrade; stop all \
+             nodes, and start them with the new version"
         ));
     }
     let (apart, limit) =

@@ -1,7 +1,7 @@
 //! The addresses at which clients can reach the nodes that serve. Each node sends its own over its links.
 
 use super::Nodes;
-use super::format::THIRD_FORMAT;
+use super::format::NINTH_FORMAT;
 use super::link::wire::Record;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -29,7 +29,7 @@ impl Addresses {
     pub(super) fn exchange(&self, nodes: &Nodes, is_drained: bool) {
         let own = if is_drained { Vec::new() } else { self.own.lock().clone() };
         let mut all = vec![own.clone()];
-        for peer in nodes.node_peers().filter(|_| nodes.format >= THIRD_FORMAT) {
+        for peer in nodes.node_peers().filter(|_| nodes.format >= NINTH_FORMAT) {
             let mut addresses = peer.addresses.lock();
             if addresses.sent != own {
                 addresses.sent.clone_from(&own);

@@ -4,7 +4,7 @@
 //! their clients, just as the node does with its own publishers.
 
 use super::Nodes;
-use super::format::THIRD_FORMAT;
+use super::format::NINTH_FORMAT;
 use super::link::peer::Peer;
 use super::link::wire::{Alarm, Record};
 use crate::runtime::outbox::Outbox;
@@ -69,7 +69,7 @@ pub(super) fn exchange(nodes: &Nodes, runtime: &Runtime) {
         (Space::Low | Space::Full, _) => Some(Alarm::Disk),
         (Space::Enough, is_low) => is_low.then_some(Alarm::Memory),
     };
-    for peer in nodes.node_peers().filter(|_| nodes.format >= THIRD_FORMAT) {
+    for peer in nodes.node_peers().filter(|_| nodes.format >= NINTH_FORMAT) {
         if std::mem::replace(&mut peer.alarms.lock().sent, own) != own {
             peer.send(Record::Alarm(own));
         }

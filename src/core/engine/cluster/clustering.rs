@@ -6,8 +6,7 @@ use crate::administration::{AnnotationKey, JournalLog, MetadataLog};
 use crate::cluster::NodeAddresses;
 use crate::cluster::client::Client;
 use crate::cluster::client::mailbox::Mailbox;
-use crate::cluster::format::EIGHTH_FORMAT;
-use crate::cluster::format::format_of_query;
+use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::link::calls::copy_led_figures;
 use crate::cluster::link::calls::{Call, Returned};
 use crate::cluster::{Adoption, BackupError, BackupProgress, Cluster, Export, NodeSettings};
@@ -283,7 +282,7 @@ impl Clustering {
     }
 
     fn check_searches_possible(&self) -> Result<(), Unavailable> {
-        self.require_format(EIGHTH_FORMAT, "this request about messages")
+        self.require_format(NINTH_FORMAT, "this request about messages")
     }
 
     async fn call(&self, owner: Owner, call: Call) -> Result<Returned, Refusal> {
@@ -342,9 +341,9 @@ impl RemoteOperations for Clustering {
         let nodes = self.0.as_ref().map(|cluster| cluster.nodes.load_full()).unwrap_or_default();
         Box::pin(async move {
             let until = tokio::time::Instant::now() + within;
-            let needed = format_of_query(query);
+
             let peers =
-                nodes.node_peers().filter(|peer| nodes.format >= needed && query.is_for(&peer.name()));
+                nodes.node_peers().filter(|peer| nodes.format >= NINTH_FORMAT && query.is_for(&peer.name()));
             let calls: Vec<_> =
                 peers.map(|peer| (peer.name(), peer.call(Call::Clients(query.clone())))).collect();
             let mut answers = Vec::new();

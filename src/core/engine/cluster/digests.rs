@@ -4,7 +4,7 @@
 //! Each node sends a digest of each section over its links.
 
 use super::Nodes;
-use super::format::FIFTH_FORMAT;
+use super::format::NINTH_FORMAT;
 use super::link::peer::Peer;
 use super::link::wire::Record;
 use crate::model::{Settings, encode_named};
@@ -70,7 +70,7 @@ impl Comparison {
         let mut state = self.0.lock();
         state.own.take_if(|(known, _)| !Arc::ptr_eq(known, settings));
         let own = state.own.get_or_insert_with(|| (Arc::clone(settings), Digests::of(settings))).1;
-        let peers = nodes.node_peers().filter(|_| nodes.format >= FIFTH_FORMAT);
+        let peers = nodes.node_peers().filter(|_| nodes.format >= NINTH_FORMAT);
         let found: BTreeMap<_, _> =
             peers.filter_map(|peer| Some((peer.name(), compare(peer, own)?))).collect();
         for (node, sections) in &found {

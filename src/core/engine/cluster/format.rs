@@ -3,7 +3,6 @@
 
 use super::Cluster;
 use crate::administration::{BRIDGE_TOPICS, Command};
-use crate::management::clients::ClientQuery;
 use crate::model::AdministeredChange;
 use fairlead_auth::HashAlgorithm;
 use fairlead_kernel::delay::{DELAY_KEYS, LIMIT_COUNTS};
@@ -13,41 +12,13 @@ use fairlead_kernel::settings::{Destination, ExchangeKind, Limits};
 use fairlead_kernel::topology::{OBSERVE_ARGUMENT, PolicyDefinition, TopologyCommand};
 use std::collections::BTreeSet;
 
-/// The format from which link records carry field names, and implicit metadata changes count as writes.
-pub(crate) const SECOND_FORMAT: u32 = 2;
-
-/// The format that adds replicated queues, and the alarms and addresses of nodes.
-pub(crate) const THIRD_FORMAT: u32 = 3;
-
-/// The format that adds zones, drained nodes, the balancing of replicas, and calls about the clients of other nodes.
-pub(crate) const FOURTH_FORMAT: u32 = 4;
-/// The format that adds adoption, backups and the moving of queues.
-pub(crate) const FIFTH_FORMAT: u32 = 5;
-/// The format that adds the previous passwords of users.
-const SIXTH_FORMAT: u32 = 6;
-/// The format that adds the call about the bridges of another node.
-pub(crate) const SEVENTH_FORMAT: u32 = 7;
-/// The format that adds the calls and statistics that the web console needs.
-pub(crate) const EIGHTH_FORMAT: u32 = 8;
-/// The format that adds AMQP 1.0 and delayed messages.
+/// The successor of format 1: replicated queues, backups, delays, and the calls about other nodes' clients. The formats
+/// between them exist only in stored data, until all nodes have started.
 pub(crate) const NINTH_FORMAT: u32 = 9;
 /// The format that adds the account of discarded messages, and confirmed destructive actions.
 pub(crate) const TENTH_FORMAT: u32 = 10;
 /// The format that adds listing, cancelling and delivering delayed messages.
 pub(crate) const ELEVENTH_FORMAT: u32 = 11;
-
-/// The first format in which other nodes understand this request.
-pub(super) fn format_of_query(query: &ClientQuery) -> u32 {
-    match query {
-        ClientQuery::Connections
-        | ClientQuery::Channels
-        | ClientQuery::Consumers
-        | ClientQuery::Close { .. }
-        | ClientQuery::CloseOfUser { .. } => FOURTH_FORMAT,
-        ClientQuery::Bridges { .. } => SEVENTH_FORMAT,
-        ClientQuery::Api { .. } | ClientQuery::OfQueue { .. } | ClientQuery::FullConsumers => EIGHTH_FORMAT,
-    }
-}
 
 fn is_new_exchange(command: &TopologyCommand) -> bool {
     matches!(command, TopologyCommand::DeclareExchange { settings, .. }
@@ -61,6 +32,9 @@ fn new_feature_of(change: &AdministeredChange) -> Option<String> {
     match change {
         AdministeredChange::Policy(_, policy) | AdministeredChange::OperatorPolicy(_, _, Some(policy)) => {
             of_policy(policy)
+        }
+        AdministeredChange::User(_, user) if user.previous.is_some() => {
+            Some("previous_password_seconds".to_owned())
         }
         AdministeredChange::User(_, user) => {
             let algorithm = user.hash?.algorithm();
@@ -99,7 +73,7 @@ fn observers_unavailable() -> Unavailable {
 
 impl Cluster {
     fn has_first_format(&self) -> bool {
-        self.nodes.load().format < SECOND_FORMAT
+        self.nodes.load().format < NINTH_FORMAT
     }
 
     /// Refuses the feature, if there is one and the cluster has format 1.
@@ -161,10 +135,6 @@ impl Cluster {
     }
 
     pub(crate) fn check_changes(&self, changes: &[AdministeredChange]) -> Result<(), Unavailable> {
-        let has_previous = |change: &AdministeredChange| matches!(change, AdministeredChange::User(_, user) if user.previous.is_some());
-        if self.nodes.load().format < SIXTH_FORMAT && changes.iter().any(has_previous) {
-            return Err(Unavailable::Format("previous_password_seconds".to_owned()));
-        }
         for change in changes {
             if let AdministeredChange::Policy(_, policy)
             | AdministeredChange::OperatorPolicy(_, _, Some(policy)) = change

@@ -28,7 +28,7 @@ const TICK: u64 = 250;
 /// How long a process that is shutting down waits for the handover of its groups.
 const HANDOVER_WITHIN: Duration = Duration::from_secs(3);
 /// The newest cluster format without groups.
-const OUTDATED_FORMAT: u32 = 2;
+const OUTDATED_FORMAT: u32 = 1;
 const QUEUES: usize = 0;
 const LOG: usize = 1;
 

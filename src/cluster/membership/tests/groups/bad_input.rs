@@ -58,10 +58,10 @@ async fn invalid_frames_close_their_connection_and_the_group_goes_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_of_format_2_gets_no_group_requests() {
+async fn a_node_of_format_1_gets_no_group_requests() {
     let mut world = World::new(3);
     (0..2).for_each(|at| world.start(at));
-    world.start_with(2, |options| options.formats = 1..=2);
+    world.start_with(2, |options| options.formats = 1..=1);
     world.until(300, World::is_whole).await;
     let mut group = Group::founded(&world, 0, 2).await;
     group.start(&world, 2);

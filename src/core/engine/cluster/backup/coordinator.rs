@@ -4,7 +4,7 @@ use super::absence;
 use super::participant::{BackupProgress, BackupStep, PAUSE};
 use crate::cluster::REQUEST_TIMEOUT;
 use crate::cluster::clustering::Node;
-use crate::cluster::format::FIFTH_FORMAT;
+use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::link::calls::Call;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::map::Map;
@@ -26,7 +26,9 @@ pub enum BackupError {
     #[error("this node has not joined the cluster")]
     NotJoined,
     /// Some node would not understand the steps.
-    #[error("a backup needs cluster format 5; upgrade the nodes that `fairlead ctl cluster status` names")]
+    #[error(
+        "a backup needs cluster format {NINTH_FORMAT}; upgrade the nodes that `fairlead ctl cluster status` names"
+    )]
     Format,
     /// A member does not take part.
     #[error("node {0} is unavailable")]
@@ -79,7 +81,7 @@ impl Backup<'_> {
     fn new(node: &Node) -> Result<Backup<'_>, BackupError> {
         let nodes = node.cluster.nodes.load();
         let own_name = nodes.own.and_then(|own| nodes.names.get(&own)).ok_or(BackupError::NotJoined)?;
-        if nodes.format < FIFTH_FORMAT {
+        if nodes.format < NINTH_FORMAT {
             return Err(BackupError::Format);
         }
         let (mut others, mut absent) = (Vec::new(), Vec::new());

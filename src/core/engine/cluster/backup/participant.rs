@@ -23,7 +23,7 @@ pub(super) const PAUSE: Duration = Duration::from_secs(1);
 const BEGIN_WITHIN: Duration = Duration::from_secs(60);
 const REPLACED: &str = "it has restarted, or another backup has replaced this one";
 
-/// The steps of a backup. Every node finishes a step before any node gets the next. Cluster format 5.
+/// The steps of a backup. Every node finishes a step before any node gets the next. Cluster format 9.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum BackupStep {
     /// Creates this directory, checks that it is empty, and keeps the journal's segments from now on.

@@ -10,7 +10,7 @@ use super::replica::Replica;
 use super::source::Source;
 use crate::cluster::REQUEST_TIMEOUT;
 use crate::cluster::clustering::Node;
-use crate::cluster::format::THIRD_FORMAT;
+use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::link::peer::Peer;
 use crate::model::Place;
 use crate::queue::QueueCell;
@@ -87,7 +87,7 @@ impl Member {
     pub(super) fn new(node: &Node, id: GroupId, recovered: Option<RecoveredGroup>) -> Arc<Member> {
         let (peer, signal) =
             (Arc::new(Peer::new(Place::Group(id), Arc::default())), Arc::<Signal>::default());
-        peer.set_format(THIRD_FORMAT);
+        peer.set_format(NINTH_FORMAT);
         let replica = recovered.zip(node.services.store()).map(|(recovered, store)| {
             let (log, state, queues) = recovered.into_parts(store, id);
             Replica::new(&node.services, log, state, queues)

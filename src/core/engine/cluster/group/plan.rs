@@ -15,13 +15,13 @@ pub(crate) struct Layout {
     pub(super) groups: BTreeMap<GroupId, GroupPlan>,
     /// The highest replica id that was ever planned.
     pub(super) last_replica: u64,
-    /// The nodes whose traits are not the default. Cluster format 4.
+    /// The nodes whose traits are not the default. Cluster format 9.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     traits: BTreeMap<NodeId, Traits>,
-    /// The nodes that are out of service. Cluster format 4.
+    /// The nodes that are out of service. Cluster format 9.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     duties: BTreeMap<NodeId, Duty>,
-    /// How often an operator has asked for the leaders to be balanced. Cluster format 4.
+    /// How often an operator has asked for the leaders to be balanced. Cluster format 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) rebalances: Option<u64>,
 }
@@ -70,11 +70,11 @@ pub(crate) enum LayoutChange {
     /// The leader reports that exactly these replicas are members, and that all of them vote.
     Settled(GroupId, BTreeSet<ReplicaId>),
     Damaged(GroupId, ReplicaId),
-    /// Cluster format 4.
+    /// Cluster format 9.
     Traits(NodeId, Traits),
-    /// Cluster format 4.
+    /// Cluster format 9.
     Duty(NodeId, Duty),
-    /// The preferred nodes should take over their groups now. Cluster format 4.
+    /// The preferred nodes should take over their groups now. Cluster format 9.
     Rebalance,
 }
 

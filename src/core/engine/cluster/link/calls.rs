@@ -31,21 +31,21 @@ pub(crate) enum Call {
     Figures,
     Groups(String, String),
     Operate(String, String, Operation),
-    /// Cluster format 3.
+    /// Cluster format 9.
     Transaction(Step),
-    /// Does nothing, so a group answers when the earlier records are committed. Cluster format 3.
+    /// Does nothing, so a group answers when the earlier records are committed. Cluster format 9.
     Barrier,
-    /// Cluster format 4.
+    /// Cluster format 9.
     Clients(ClientQuery),
-    /// A step of the backup with this number. Cluster format 5.
+    /// A step of the backup with this number. Cluster format 9.
     Backup(u64, BackupStep),
-    /// Commands for the copy of a queue that moves into a group. Cluster format 5.
+    /// Commands for the copy of a queue that moves into a group. Cluster format 9.
     Copy(Box<CopyStep>),
-    /// Succeeds if the receiver has sent all its work for this closing queue. Cluster format 5.
+    /// Succeeds if the receiver has sent all its work for this closing queue. Cluster format 9.
     Flush(QueueId),
-    /// Cluster format 8.
+    /// Cluster format 9.
     Search(Box<Search>),
-    /// Cluster format 8.
+    /// Cluster format 9.
     Discard(Box<Discard>),
 }
 

@@ -1,7 +1,6 @@
 //! Splits pending outbound records into frames.
 
 use super::wire::{Record, Writer, write_record};
-use crate::cluster::format::{EIGHTH_FORMAT, NINTH_FORMAT};
 use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;
 
@@ -28,17 +27,7 @@ pub(in crate::cluster) struct Frames {
 impl Frames {
     /// Append a record. Returns the bytes of its messages.
     pub(in crate::cluster) fn write<'m>(&mut self, write: impl FnOnce(&mut Writer<'_, 'm>) -> Record) -> u64 {
-        let bytes = write_record(&mut self.open, self.format, |writer| {
-            let mut record = write(writer);
-            if self.format < EIGHTH_FORMAT {
-                remove_new_statistics(&mut record);
-            } else if self.format < NINTH_FORMAT
-                && let Record::Figures(queues, _) = &mut record
-            {
-                queues.iter_mut().for_each(|(_, it)| it.restrict_to_eighth_format());
-            }
-            record
-        });
+        let bytes = write_record(&mut self.open, self.format, write);
         if self.open.len() >= FRAME {
             let frame = self.cut();
             self.full_bytes += frame.len();
@@ -83,16 +72,5 @@ impl Frames {
         if !std::mem::take(&mut self.busy) {
             self.used.clear();
         }
-    }
-}
-
-/// Removes the statistics that cluster format 8 has added to older records.
-fn remove_new_statistics(record: &mut Record) {
-    match record {
-        Record::Figures(queues, _) => queues.iter_mut().for_each(|(_, it)| it.restrict_to_seventh_format()),
-        Record::Return(_, Ok(returned)) => {
-            returned.clients.iter_mut().flat_map(|it| &mut it.consumers).for_each(|it| it.settlements = None);
-        }
-        _ => {}
     }
 }

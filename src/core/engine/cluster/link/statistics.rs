@@ -4,7 +4,7 @@ use crate::queue::{Figures, RareCounters};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The position of `Figures::oldest_ready`, which follows the [`fields`]. Cluster format 8.
+/// The position of `Figures::oldest_ready`, which follows the [`fields`]. Cluster format 9.
 const OLDEST_READY: usize = 34;
 /// The position of the [`delay_fields`]. Cluster format 9.
 const DELAYS: usize = 35;
@@ -25,14 +25,6 @@ impl Statistics {
                 .chain(delay_fields(figures.rare()).map(|field| field.load(Ordering::Relaxed)))
                 .collect(),
         )
-    }
-
-    pub(super) fn restrict_to_seventh_format(&mut self) {
-        self.0.truncate(OLDEST_READY);
-    }
-
-    pub(super) fn restrict_to_eighth_format(&mut self) {
-        self.0.truncate(DELAYS);
     }
 
     /// Updates the statistics of the queue's proxy.

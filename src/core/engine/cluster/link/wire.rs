@@ -8,7 +8,6 @@
 use super::calls::Call;
 use super::forms::{AnswerForm, CallResult, CallResultForm, RefusalForm, RequestForm};
 use crate::cluster::digests::Digests;
-use crate::cluster::format::SECOND_FORMAT;
 use crate::cluster::group::GroupMessage;
 use crate::cluster::link::statistics::Statistics;
 use crate::model::{decode, write_compact, write_named};
@@ -16,6 +15,7 @@ use crate::queue::{QueueCell, TotalTraffic};
 use crate::runtime::events::Actor;
 use crate::session::{Answer, RoutedTargets};
 use bytes::{BufMut, BytesMut};
+use fairlead_cluster_api::FIRST_FORMAT;
 use fairlead_cluster_api::Unreadable;
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_kernel::branch::Xid;
@@ -60,13 +60,13 @@ pub(crate) enum Record {
     /// Answer with a `Pong`, behind all that earlier records and changes of the map have made the receiver send.
     Ping,
     Pong,
-    /// The sender's resource alarm has begun, changed or ended. Cluster format 3.
+    /// The sender's resource alarm has begun, changed or ended. Cluster format 9.
     Alarm(Option<Alarm>),
-    /// The addresses at which clients can reach the sender. Cluster format 3.
+    /// The addresses at which clients can reach the sender. Cluster format 9.
     Addresses(Vec<String>),
-    /// Traffic between a group's leader and one of its sources. Cluster format 3.
+    /// Traffic between a group's leader and one of its sources. Cluster format 9.
     Group(GroupId, GroupMessage),
-    /// The digests of the sender's configuration. Cluster format 5.
+    /// The digests of the sender's configuration. Cluster format 9.
     Digests(Digests),
 }
 
@@ -142,9 +142,9 @@ pub(crate) fn write_record<'m>(
     messages
 }
 
-/// Writes MessagePack: fields by position in format 1, and by name from format 2 on. Readers accept both.
+/// Writes MessagePack: fields by position in format 1, and by name in later formats. Readers accept both.
 fn encode(out: &mut dyn std::io::Write, format: u32, value: &impl Serialize) {
-    if format < SECOND_FORMAT { write_compact(out, value) } else { write_named(out, value) }
+    if format <= FIRST_FORMAT { write_compact(out, value) } else { write_named(out, value) }
 }
 
 /// Milliseconds until an expiry; `None` if there is none.
@@ -373,7 +373,7 @@ mod tests {
         let other = MessageView { routing_key: "k", persistent: true, origin: Origin::Amqp010, ..first };
         let sent = [first.to_shared(), first.with_header("n", HeaderValue::Number(7)), other.to_shared()];
         let mut frame = BytesMut::new();
-        write_record(&mut frame, SECOND_FORMAT, |writer| {
+        write_record(&mut frame, NINTH_FORMAT, |writer| {
             sent.iter().for_each(|message| writer.message(&Message::view(message)));
             Record::Room(1)
         });

@@ -3,7 +3,7 @@
 use super::{Change, Map, Proposal};
 use crate::cluster::Cluster;
 use crate::cluster::clustering::Node;
-use crate::cluster::format::FOURTH_FORMAT;
+use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::group::{Duty, Layout, LayoutChange, REPLICAS, Traits};
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::refusal::Unavailable;
@@ -32,7 +32,7 @@ pub enum DutyError {
     UnknownNode(String, Vec<Arc<str>>),
     /// Some nodes run an older version.
     #[error(
-        "this needs cluster format {FOURTH_FORMAT}; upgrade the nodes that `fairlead ctl cluster status` names"
+        "this needs cluster format {NINTH_FORMAT}; upgrade the nodes that `fairlead ctl cluster status` names"
     )]
     Format,
     /// All other nodes are down or drained.
@@ -97,7 +97,7 @@ impl Node {
         }
         self.agree(|| {
             let map = self.cluster.map.lock();
-            if map.head.format() < FOURTH_FORMAT {
+            if map.head.format() < NINTH_FORMAT {
                 return Err(DutyError::Format);
             }
             let change = decide(&map)?;

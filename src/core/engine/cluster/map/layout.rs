@@ -2,7 +2,7 @@
 
 use super::{Change, Map, Proposal};
 use crate::cluster::clustering::Node;
-use crate::cluster::format::{FOURTH_FORMAT, THIRD_FORMAT};
+use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::group::LayoutChange;
 use crate::cluster::group::planner::{Situation, plan};
 use crate::cluster::{Cluster, Replicate};
@@ -42,7 +42,7 @@ impl Node {
 
 impl Cluster {
     fn adds_groups(&self, map: &Map) -> bool {
-        self.settings.replicate != Replicate::None && map.head.format() >= THIRD_FORMAT
+        self.settings.replicate != Replicate::None && map.head.format() >= NINTH_FORMAT
     }
 
     pub(super) fn begin_planning(&self, now: Time) {
@@ -66,7 +66,7 @@ impl Cluster {
             .nodes
             .load()
             .own
-            .filter(|own| map.head.format() >= FOURTH_FORMAT && map.head.names.contains_key(own))?;
+            .filter(|own| map.head.format() >= NINTH_FORMAT && map.head.names.contains_key(own))?;
         let traits = &self.settings.traits;
         (map.head.layout.traits(own) != traits).then(|| LayoutChange::Traits(own, traits.clone()))
     }
@@ -85,7 +85,7 @@ impl Cluster {
             members: map.head.names.keys().copied().collect(),
             living: map.head.living.keys().filter_map(|run| map.head.runs.get(run).copied()).collect(),
             groups_per_node: if self.adds_groups(&map) { self.groups_per_node() } else { 0 },
-            moves_replicas: map.head.format() >= FOURTH_FORMAT,
+            moves_replicas: map.head.format() >= NINTH_FORMAT,
         };
         if let Some(change) = self.changed_traits(&map).or_else(|| plan(&map.head.layout, &situation)) {
             self.proposals.propose(&Proposal::new(map.head.version, Change::Layout(change)), None);

@@ -30,7 +30,6 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
-use crate::cluster::format::SECOND_FORMAT;
 use crate::cluster::group::{Layout, LayoutChange};
 use crate::model::{AdministeredChange, AdministeredState, decode, encode_named, group_of};
 use crate::store::outlives_restart;
@@ -54,11 +53,11 @@ pub(crate) enum Change {
     Administered(Vec<AdministeredChange>),
     /// The address for direct replies with that token leads to this queue, or to none any more.
     ReplyAddress(Box<str>, Option<QueueId>),
-    /// Cluster format 3.
+    /// Cluster format 9.
     Layout(LayoutChange),
-    /// The first definitions of a cluster that a single broker has become. Cluster format 5.
+    /// The first definitions of a cluster that a single broker has become. Cluster format 9.
     Adoption(Adoption),
-    /// Cluster format 5.
+    /// Cluster format 9.
     Move(MoveChange),
 }
 
@@ -202,7 +201,7 @@ struct Head {
     format: Option<u32>,
     #[serde(default, skip_serializing_if = "Layout::is_empty")]
     layout: Layout,
-    /// Cluster format 5.
+    /// Cluster format 9.
     #[serde(default, skip_serializing_if = "Moves::is_empty")]
     moves: Moves,
 }
@@ -260,7 +259,7 @@ impl Map {
         let is_proposal = matches!(agreed, Agreed::Change(..));
         for change in &changes {
             let before = match change {
-                Change::Topology(host, _) if self.head.format() >= SECOND_FORMAT => {
+                Change::Topology(host, _) if self.head.format() > FIRST_FORMAT => {
                     self.hosts.get(host).cloned()
                 }
                 _ => None,

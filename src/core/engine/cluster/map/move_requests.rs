@@ -5,7 +5,7 @@ use super::moves::{MoveChange, RequestedMove, is_movable};
 use super::{Change, Map, Proposal};
 use crate::cluster::Cluster;
 use crate::cluster::clustering::Node;
-use crate::cluster::format::FIFTH_FORMAT;
+use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::group::{REPLICAS, Replicate};
 use crate::model::group_of;
 use crate::queue::RemoteQueues;
@@ -23,7 +23,7 @@ const QUEUES_PER_PROPOSAL: usize = 1000;
 pub enum MoveError {
     /// Some nodes run an older version.
     #[error(
-        "moving queues needs cluster format {FIFTH_FORMAT}; upgrade the nodes that `fairlead ctl cluster status` names"
+        "moving queues needs cluster format {NINTH_FORMAT}; upgrade the nodes that `fairlead ctl cluster status` names"
     )]
     Format,
     /// No queue can be replicated.
@@ -81,7 +81,7 @@ fn request_for(host: &Arc<str>, queue: &QueueRecord) -> (QueueId, RequestedMove)
 
 impl Map {
     fn check_moves_possible(&self) -> Result<(), MoveError> {
-        if self.head.format() < FIFTH_FORMAT {
+        if self.head.format() < NINTH_FORMAT {
             return Err(MoveError::Format);
         }
         if self.head.layout.has_groups() { Ok(()) } else { Err(MoveError::NoGroups) }

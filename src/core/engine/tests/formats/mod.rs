@@ -55,16 +55,19 @@ fn check_since<T: Serialize>(
         let json = serde_json::to_string(value).unwrap_or_else(|_| "null".to_owned());
         format!("{} {json}", hex(&write(format, value)))
     };
-    let path = |format| {
+    let path = |format: &dyn std::fmt::Display| {
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/cluster-format-{format}/{name}"))
     };
     let written: Vec<String> = samples.iter().map(|value| line(CURRENT, value)).collect();
     // Only a missing file is written, so this cannot overwrite a released format by accident.
-    if !path(CURRENT).exists() && std::env::var("FAIRLEAD_SNAPSHOTS").is_ok_and(|value| value == "write") {
-        std::fs::write(path(CURRENT), written.join("\n") + "\n").unwrap();
+    if !path(&CURRENT).exists() && std::env::var("FAIRLEAD_SNAPSHOTS").is_ok_and(|value| value == "write") {
+        std::fs::write(path(&CURRENT), written.join("\n") + "\n").unwrap();
     }
-    for format in first..=CURRENT {
-        for (number, golden) in (1..).zip(std::fs::read_to_string(path(format)).unwrap().lines()) {
+    let spoken =
+        [1].into_iter().chain(9..=CURRENT).filter(|format| *format >= first).map(|it| (it, path(&it)));
+    // Formats 2 to 8 exist only on disks. Their files have the stored values that no other format has.
+    for (format, file) in spoken.chain(Some((8, path(&"2-to-8"))).filter(|(_, file)| file.exists())) {
+        for (number, golden) in (1..).zip(std::fs::read_to_string(file).unwrap().lines()) {
             let (bytes, _) = golden.split_once(' ').unwrap();
             assert_eq!(
                 line(format, &read(&unhex(bytes))),
@@ -73,7 +76,7 @@ fn check_since<T: Serialize>(
             );
         }
     }
-    let golden = std::fs::read_to_string(path(CURRENT)).unwrap();
+    let golden = std::fs::read_to_string(path(&CURRENT)).unwrap();
     for (number, (golden, written)) in (1..).zip(golden.lines().zip(&written)) {
         assert_eq!(written, golden, "{name}:{number} is written differently: {ADVICE}");
     }

@@ -4,7 +4,7 @@
 use super::deferred::DeferredRequests;
 use super::queues::LedQueues;
 use super::transactions::LedTransactions;
-use crate::cluster::format::THIRD_FORMAT;
+use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::group::ledger::{expects_answer, refusal_of};
 use crate::cluster::group::member::Scope;
 use crate::cluster::group::message::{Claims, GroupMessage, Route, ToSource, send};
@@ -76,7 +76,7 @@ impl Attachment {
         conversation: Conversation,
     ) -> Attachment {
         let responses = Arc::new(Peer::new(Place::Group(scope.member.id()), Arc::default()));
-        responses.set_format(THIRD_FORMAT);
+        responses.set_format(NINTH_FORMAT);
         // The number and the kept responses are filled in when everything before is applied.
         let held = [(entry.mark(), ToSource::Leads(0), Bytes::new())].into();
         Attachment {

@@ -89,7 +89,7 @@ fn concurrent_requests_are_linearizable() {
     // Indexes of the requests that create each initial topology.
     for setup in [&[][..], &[0, 1, 2, 3], &[0, 1, 2, 3, 5], &[0, 1, 2, 4, 5], &[0, 1, 2, 3, 9, 11]] {
         let mut map = two_runs();
-        map.apply(3, Agreed::FormatRaised(SECOND_FORMAT)).unwrap();
+        map.apply(3, Agreed::FormatRaised(NINTH_FORMAT)).unwrap();
         map.host(&"/".into());
         setup.iter().for_each(|index| execute(&mut map, &requests[*index]).unwrap());
         let initial = map.snapshot();
