@@ -1,8 +1,8 @@
 //! Features that need a newer cluster format. An older node stops on an unknown variant and drops an unknown
 //! field, so these changes are refused until every member is upgraded.
 
-use super::Cluster;
 use crate::administration::{BRIDGE_TOPICS, Command};
+use crate::cluster::Cluster;
 use crate::model::AdministeredChange;
 use fairlead_auth::HashAlgorithm;
 use fairlead_kernel::delay::{DELAY_KEYS, LIMIT_COUNTS};

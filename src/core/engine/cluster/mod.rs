@@ -19,55 +19,55 @@
 //!
 //! This module has no tasks or sockets: the cluster layer drives it through [`fairlead_cluster_api`].
 
-use crate::runtime::LogLimit;
-mod addresses;
-mod alarms;
 mod backup;
 mod client;
-mod clustering;
-mod departures;
-mod digests;
 mod format;
 mod group;
 mod link;
 mod map;
 mod moving;
-mod remote_queues;
+mod node;
+mod proposals;
+mod replication;
+mod serving;
 mod transaction;
+mod wire;
 
-pub use addresses::NodeAddresses;
+use crate::runtime::LogLimit;
+
 pub use backup::{
     BACKUP_MANIFEST, BackupError, BackupProgress, Export, MergeError, Merged, merge_backup, salvage_queues,
 };
-pub(crate) use clustering::Clustering;
-pub use digests::COMPARED_SECTIONS;
-pub use group::{
-    Duty, GroupReport, Lag, NODE_ARGUMENT, ReplicaHashes, ReplicaReport, Replicate, Traits, member_name,
-};
+pub use group::placement::{NODE_ARGUMENT, Replicate, member_name};
+pub use link::addresses::NodeAddresses;
+pub use link::digests::COMPARED_SECTIONS;
 pub(crate) use map::adoption::Adoption;
-pub use map::duties::{DutyError, MemberReport};
-pub use map::move_requests::{MoveError, MovePhase, MoveReport};
-
+pub use map::layout::{Duty, Traits};
+pub use moving::requests::{MoveError, MovePhase, MoveReport};
+pub(crate) use node::Clustering;
+pub use node::duties::{DutyError, MemberReport};
+pub use replication::progress::Lag;
+pub use replication::report::{GroupReport, ReplicaHashes, ReplicaReport};
 #[cfg(feature = "fuzzing")]
-pub use link::fuzzing::decode_frame;
+pub use wire::fuzzing::decode_frame;
 
 use crate::cluster::link::peer::Peer;
 use crate::model::{Place, group_of};
 use crate::queue::{Owner, Placement, QueueCell};
 use crate::services::Services;
 use crate::store::RecoveredQueues;
-use addresses::Addresses;
 use arc_swap::ArcSwap;
 use client::Ending;
 use client::remote_consumers::SuspendedClients;
-use departures::Departures;
 use fairlead_cluster_api::{AgreedLog, NodeId, RunId};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{ConnectionId, QueueId, Refusal, Time};
 use group::Groups;
+use link::addresses::Addresses;
+use link::departures::Departures;
 use map::Map;
-use map::proposals::Proposals;
 use parking_lot::Mutex;
+use proposals::Proposals;
 use rpds::RedBlackTreeMapSync;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -118,10 +118,10 @@ pub(crate) struct Cluster {
     transactions: Transactions,
     moving: moving::Moving,
     /// Rank: above `proposals`.
-    planning: Mutex<map::layout::Planning>,
+    planning: Mutex<node::planning::Planning>,
     addresses: Addresses,
-    backup: backup::Participant,
-    comparison: digests::Comparison,
+    backup: backup::participant::Participant,
+    comparison: link::digests::Comparison,
     /// The queues of the journal, until the first run begins. Before that they would lack policies and exchanges.
     recovered: Mutex<Option<RecoveredQueues>>,
     /// The definitions of the single broker whose journal this is, until the map has them. Rank: leaf.
@@ -250,8 +250,8 @@ impl Cluster {
             moving: moving::Moving::default(),
             planning: Mutex::default(),
             addresses: Addresses::default(),
-            backup: backup::Participant::default(),
-            comparison: digests::Comparison::default(),
+            backup: backup::participant::Participant::default(),
+            comparison: link::digests::Comparison::default(),
             unrecorded_from: recovered.unrecorded_from,
             last_recorded: AtomicU64::new(recovered.unrecorded_from.0.saturating_sub(1)),
             recovered: Mutex::new(Some(recovered)),
@@ -270,7 +270,7 @@ impl Cluster {
     }
 
     fn groups_per_node(&self) -> usize {
-        self.settings.groups_per_node.unwrap_or(group::GROUPS_PER_NODE)
+        self.settings.groups_per_node.unwrap_or(map::layout::GROUPS_PER_NODE)
     }
 
     fn change_nodes(&self, change: impl Fn(&mut Nodes)) {
@@ -323,7 +323,7 @@ impl Cluster {
         nodes.node_peers().for_each(|peer| peer.run_due(services, now));
         self.addresses.exchange(&nodes, self.is_drained.load(Ordering::SeqCst));
         self.comparison.exchange(&nodes, &services.settings());
-        alarms::exchange(&nodes, services.runtime());
+        link::alarms::exchange(&nodes, services.runtime());
         self.suspended.wake_due(now);
         self.backup.run_due(now);
         let has_departures = self.tend_departures(services, now);

@@ -1,6 +1,6 @@
 //! Decides whether a backup is complete without the members that are down.
 
-use super::BackupError;
+use super::coordinator::BackupError;
 use crate::cluster::map::Map;
 use crate::model::group_of;
 use crate::store::outlives_restart;

@@ -3,11 +3,11 @@
 use super::absence;
 use super::participant::{BackupProgress, BackupStep, PAUSE};
 use crate::cluster::REQUEST_TIMEOUT;
-use crate::cluster::clustering::Node;
 use crate::cluster::format::NINTH_FORMAT;
-use crate::cluster::link::calls::Call;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::map::Map;
+use crate::cluster::node::Node;
+use crate::cluster::serving::calls::Call;
 use crate::model::Place;
 use crate::runtime::counters::Counter;
 use fairlead_cluster_api::NodeId;
@@ -60,7 +60,7 @@ struct Backup<'a> {
 
 impl Node {
     /// See [`Broker::back_up`](crate::Broker::back_up).
-    pub(in crate::cluster) async fn back_up(
+    pub(crate) async fn back_up(
         &self,
         folder: &str,
         report: impl FnMut(BackupProgress),
@@ -72,7 +72,7 @@ impl Node {
     }
 
     /// See [`Broker::cut_export`](crate::Broker::cut_export).
-    pub(in crate::cluster) async fn cut_export(&self, number: u64) -> Result<(), BackupError> {
+    pub(crate) async fn cut_export(&self, number: u64) -> Result<(), BackupError> {
         Backup { number, ..Backup::new(self)? }.cut().await
     }
 }

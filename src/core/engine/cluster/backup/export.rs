@@ -16,7 +16,7 @@ pub struct Export {
 }
 
 impl Export {
-    pub(in crate::cluster) fn of_single_broker(journal: JournalExport) -> Export {
+    pub(crate) fn of_single_broker(journal: JournalExport) -> Export {
         Export { journal, prefix: String::new(), manifest: None }
     }
 

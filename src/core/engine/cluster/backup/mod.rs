@@ -12,14 +12,14 @@
 //! - `merge`: builds the data directory of a single broker from them
 //! - `salvage`: does the same with the local queues of one node that cannot start
 
-mod absence;
-mod coordinator;
-mod copies;
-mod export;
-mod manifest;
-mod merge;
-mod participant;
-mod salvage;
+pub(super) mod absence;
+pub(super) mod coordinator;
+pub(super) mod copies;
+pub(super) mod export;
+pub(super) mod manifest;
+pub(super) mod merge;
+pub(super) mod participant;
+pub(super) mod salvage;
 
 pub use coordinator::BackupError;
 pub use copies::MergeError;
@@ -27,8 +27,6 @@ pub use export::Export;
 pub use manifest::BACKUP_MANIFEST;
 pub use merge::{Merged, merge_backup};
 pub use participant::BackupProgress;
-pub(crate) use participant::BackupStep;
-pub(super) use participant::Participant;
 pub use salvage::salvage_queues;
 
 /// A node's copy is in the subdirectory whose name is this prefix followed by the node's name.

@@ -52,7 +52,7 @@ type Report = Arc<Mutex<Result<BackupProgress, String>>>;
 
 /// The backup in which this node has last taken part, with its number. Rank: above the map.
 #[derive(Default)]
-pub(in crate::cluster) struct Participant(Mutex<Option<(u64, Stage)>>);
+pub(crate) struct Participant(Mutex<Option<(u64, Stage)>>);
 
 enum Stage {
     Cutting(Box<Cut>),
@@ -72,7 +72,7 @@ struct Cut {
 
 impl Participant {
     /// Executes a step of the backup with this number.
-    pub(in crate::cluster) fn take(
+    pub(crate) fn take(
         &self,
         (services, cluster): (&Services, &Cluster),
         number: u64,
@@ -111,7 +111,7 @@ impl Participant {
     }
 
     /// Keeps the journal's segments for a backup. Without a directory, it ends with [`Participant::export`].
-    pub(in crate::cluster) fn prepare(
+    pub(crate) fn prepare(
         &self,
         store: &Store,
         number: u64,
@@ -141,14 +141,14 @@ impl Participant {
     }
 
     /// Ends the steps of a backup whose journals were paused together, and returns this node's copy.
-    pub(in crate::cluster) fn export(&self, store: &Store, number: u64) -> Result<Export, String> {
+    pub(crate) fn export(&self, store: &Store, number: u64) -> Result<Export, String> {
         let cut = self.end(number).ok_or(REPLACED)?;
         let manifest = cut.manifest(store, number)?;
         Ok(Export::of_node(store.export_until(Position(manifest.position)), &manifest))
     }
 
     /// Frees the segments of a backup that has not begun to copy.
-    pub(in crate::cluster) fn cancel(&self, number: u64) {
+    pub(crate) fn cancel(&self, number: u64) {
         self.end(number);
     }
 
@@ -160,7 +160,7 @@ impl Participant {
     }
 
     /// Frees the segments of a backup that its coordinator has abandoned.
-    pub(in crate::cluster) fn run_due(&self, now: Time) {
+    pub(crate) fn run_due(&self, now: Time) {
         self.0.lock().take_if(|(_, stage)| matches!(stage, Stage::Cutting(cut) if cut.until <= now));
     }
 }

@@ -4,11 +4,11 @@
 //! applied them, the request is completed with its events and its reply. If the metadata has changed
 //! meanwhile, it is decided again.
 
-use super::mailbox::Outcome;
 use super::requests::declares_exclusive;
 use super::{Asked, Client, Wait};
+use crate::cluster::link::mailbox::Outcome;
 use crate::cluster::map::Proposal;
-use crate::cluster::map::proposals::Waiter;
+use crate::cluster::proposals::Waiter;
 use crate::model::group_of;
 use crate::session::{Answer, Connection, Effect, concerns_durable_state};
 use crate::topology::{Decision, is_declaration};

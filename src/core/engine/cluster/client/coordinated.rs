@@ -1,7 +1,7 @@
 //! A client's side of the transactions that this node coordinates. `cluster::transaction` has the protocol.
 
 use super::{Asked, Client, Wait};
-use crate::cluster::clustering::Node;
+use crate::cluster::node::Node;
 use crate::cluster::transaction::branches::decider_of;
 use crate::cluster::transaction::coordinator::{Failure, Transaction};
 use crate::cluster::transaction::shares::{Shares, check_available, divide};

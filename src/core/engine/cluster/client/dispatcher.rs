@@ -1,10 +1,9 @@
 //! A client connection's implementation of the session component's interface.
 
-use super::{Asked, Wait, reply_by_outbox, requests};
-use crate::cluster::client::Client;
-use crate::cluster::client::remote_consumers::RemoteConsumers;
-use crate::cluster::client::visits::Visit;
-use crate::cluster::link::wire::{Record, ToGuest};
+use super::remote_consumers::RemoteConsumers;
+use super::visits::Visit;
+use super::{Asked, Client, Wait, reply_by_outbox, requests};
+use crate::cluster::wire::{Record, ToGuest};
 use crate::queue::{BatchScratch, Owner, QueueCell, Scratch};
 use crate::runtime::outbox::Outbox;
 use crate::session::{Batch, Caller, Connection, Dispatcher, Requester, SessionTable};

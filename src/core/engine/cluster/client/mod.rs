@@ -17,8 +17,22 @@
 //! - `transactions`: decides where a transaction ends
 //! - `coordinated`: transactions in a group or over several places
 
-use super::{Cluster, REQUEST_TIMEOUT};
+pub(super) mod absent_owner;
+pub(super) mod changes;
+pub(super) mod coordinated;
+pub(super) mod dispatcher;
+pub(super) mod moved_queues;
+pub(super) mod publish;
+pub(super) mod remote_consumers;
+pub(super) mod requests;
+pub(super) mod stale_deliveries;
+pub(super) mod transactions;
+pub(super) mod visits;
+
+use crate::cluster::link::handle::ClientHandle;
+use crate::cluster::link::mailbox::{Mailbox, Outcome};
 use crate::cluster::link::peer::Peer;
+use crate::cluster::{Cluster, REQUEST_TIMEOUT};
 use crate::model::Place;
 use crate::runtime::outbox::Outbox;
 use crate::session::{Answer, Caller, Connection, Dispatcher, Effect, Role};
@@ -26,8 +40,6 @@ use fairlead_kernel::branch::Xid;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{SessionId, Time};
-use handle::ClientHandle;
-use mailbox::{Mailbox, Outcome};
 use parking_lot::Mutex;
 use remote_consumers::RemoteConsumers;
 use std::cell::OnceCell;
@@ -36,21 +48,6 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use visits::Visit;
-mod absent_owner;
-pub(crate) mod changes;
-mod coordinated;
-mod dispatcher;
-pub(crate) mod handle;
-pub(crate) mod mailbox;
-mod moved_queues;
-pub(crate) mod publish;
-pub(super) mod remote_consumers;
-mod requests;
-pub(crate) mod stale_deliveries;
-mod transactions;
-mod visits;
-
-pub(super) use requests::queue_of;
 
 /// What a connection has only on a node. It is shared so that it can be used beside `&mut Connection`; only the
 /// connection's task takes its lock, and never across a call of the connection.

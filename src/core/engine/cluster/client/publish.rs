@@ -4,12 +4,12 @@
 //! disk.
 
 use super::Client;
-use crate::cluster::clustering::Node;
 use crate::cluster::group::MAX_ENTRY_BODIES;
-use crate::cluster::link::Fate;
 use crate::cluster::link::peer::Unconfirmed;
-use crate::cluster::link::wire::Record;
 use crate::cluster::moving::detours::HeldPublish;
+use crate::cluster::node::Node;
+use crate::cluster::node::open_link::Fate;
+use crate::cluster::wire::Record;
 use crate::cluster::{Nodes, owner_of};
 use crate::model::{Place, group_of};
 use crate::queue::{BatchScratch, Scratch};

@@ -4,9 +4,9 @@
 //! the node has a link. Consumers that cannot continue in this way have their connection closed instead, so that the
 //! client's library reconnects and declares again.
 
-use super::handle::Recipient;
-use super::mailbox::{Mailbox, Outcome};
 use super::{Asked, Client};
+use crate::cluster::link::handle::Recipient;
+use crate::cluster::link::mailbox::{Mailbox, Outcome};
 use crate::cluster::owner_of;
 use crate::model::Place;
 use crate::queue::QueueCell;
@@ -71,11 +71,11 @@ impl RemoteConsumers {
 
 /// The connections with suspended consumers, and when they are woken next. Rank: leaf.
 #[derive(Default)]
-pub(in crate::cluster) struct SuspendedClients(Mutex<(BTreeMap<ConnectionId, Arc<Outbox>>, Time)>);
+pub(crate) struct SuspendedClients(Mutex<(BTreeMap<ConnectionId, Arc<Outbox>>, Time)>);
 
 impl SuspendedClients {
     /// Wakes the connections if that is due. A connection registers again if its consumers stay suspended.
-    pub(in crate::cluster) fn wake_due(&self, now: Time) {
+    pub(crate) fn wake_due(&self, now: Time) {
         let mut state = self.0.lock();
         if state.1 <= now {
             let (outboxes, _) =

@@ -4,12 +4,12 @@
 //! A request for a whole session is executed locally, and then on each node that the session has used.
 
 use super::absent_owner::is_repeatable;
-use super::mailbox::Outcome;
 use super::moved_queues::waits_for_move;
 use super::transactions::{Needs, Reach};
 use super::{Asked, Client, Wait};
 use crate::cluster::REQUEST_TIMEOUT;
 use crate::cluster::format::NINTH_FORMAT;
+use crate::cluster::link::mailbox::Outcome;
 use crate::model::Place;
 use crate::session::{Answer, Connection};
 use crate::store::outlives_restart;
@@ -21,7 +21,7 @@ use fairlead_kernel::{Refusal, SessionId, Time, session};
 use std::collections::BTreeMap;
 
 /// The name of the queue that a request is about.
-pub(in crate::cluster) fn queue_of(request: &Request) -> Option<&str> {
+pub(crate) fn queue_of(request: &Request) -> Option<&str> {
     match request {
         Request::DeclareQueue { name, .. }
         | Request::EnsureQueue { name, .. }

@@ -6,7 +6,7 @@
 //! delivery whose tag is not the present generation is stale.
 
 use super::{Asked, Client};
-use crate::cluster::link::guest::is_browsed;
+use crate::cluster::serving::guest::is_browsed;
 use crate::model::Place;
 use crate::session::Connection;
 use fairlead_kernel::session::{Outcome, Request, Unsettled};

@@ -10,10 +10,10 @@
 //! publishes to one always goes to that node.
 
 use super::{Asked, Client, Wait};
-use crate::cluster::link::wire::{Record, ToGuest};
 use crate::cluster::owner_of;
 use crate::cluster::transaction::branches::{prepared_branches, step_prepared};
 use crate::cluster::transaction::coordinator::repeat_commits;
+use crate::cluster::wire::{Record, ToGuest};
 use crate::model::Place;
 use crate::queue::Scratch;
 use crate::session::{Answer, Batch, Caller, Connection, Requester};

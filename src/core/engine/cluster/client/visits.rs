@@ -1,12 +1,12 @@
 //! The forwarding state of a connection. A forwarded connection is opened on another node with the first
 //! request for that node.
 
-use super::handle::{Hold, Recipient};
-use super::mailbox::{Mailbox, Outcome};
 use super::requests::declares_exclusive;
 use super::{Asked, Client};
+use crate::cluster::link::handle::{Hold, Recipient};
+use crate::cluster::link::mailbox::{Mailbox, Outcome};
 use crate::cluster::link::peer::Peer;
-use crate::cluster::link::wire::{Record, ToGuest};
+use crate::cluster::wire::{Record, ToGuest};
 use crate::model::Place;
 use crate::session::{Caller, Connection, Requester, Session};
 use fairlead_kernel::branch::BranchStep;

@@ -1,10 +1,10 @@
 //! What this node's clients have in a group: sessions, consumers, credit and deliveries. The ledger follows
 //! the records that cross the group link, so that a new leader can restore it all.
 
-use super::message::{ConsumerClaim, GuestClaim};
-use crate::cluster::link::guest::is_browsed;
-use crate::cluster::link::held::{self, Removal};
-use crate::cluster::link::wire::{FromGuest, Reader, Record, ToGuest};
+use crate::cluster::serving::guest::is_browsed;
+use crate::cluster::wire::group::{ConsumerClaim, GuestClaim};
+use crate::cluster::wire::held::Removal;
+use crate::cluster::wire::{FromGuest, Reader, Record, ToGuest, held};
 use crate::services::Services;
 use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::effect::Run;
@@ -15,19 +15,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 #[derive(Default)]
-pub(super) struct Ledger {
+pub(crate) struct Ledger {
     guests: BTreeMap<ConnectionId, GuestClaim>,
     /// Guests whose end is not committed yet.
     ending: BTreeSet<ConnectionId>,
 }
 
 impl Ledger {
-    pub(super) fn claims(&self) -> BTreeMap<ConnectionId, GuestClaim> {
+    pub(crate) fn claims(&self) -> BTreeMap<ConnectionId, GuestClaim> {
         self.guests.clone()
     }
 
     /// The connections that hold deliveries.
-    pub(super) fn holders(&self) -> BTreeSet<ConnectionId> {
+    pub(crate) fn holders(&self) -> BTreeSet<ConnectionId> {
         self.guests
             .iter()
             .filter(|(_, guest)| !guest.held.is_empty())
@@ -37,7 +37,7 @@ impl Ledger {
 
     /// Notes a record that is about to be sent. Returns whether the claims now stand in for it, so that it is
     /// never resent.
-    pub(super) fn absorb(&mut self, record: &Record) -> bool {
+    pub(crate) fn absorb(&mut self, record: &Record) -> bool {
         let (connection, message) = match record {
             Record::Open { connection, host, actor, restricted } => {
                 let (sessions, consumers, held) = Default::default();
@@ -91,12 +91,12 @@ impl Ledger {
     }
 
     /// Whether a record ends a guest that a newer one of the same connection has replaced.
-    pub(super) fn is_obsolete(&self, record: &Record) -> bool {
+    pub(crate) fn is_obsolete(&self, record: &Record) -> bool {
         matches!(record, Record::ToGuest(connection, ToGuest::End(_)) if !self.ending.contains(connection))
     }
 
     /// Notes that the group has committed a record.
-    pub(super) fn committed(&mut self, record: &Record) {
+    pub(crate) fn committed(&mut self, record: &Record) {
         match record {
             Record::ToGuest(connection, ToGuest::End(_)) if self.ending.remove(connection) => {
                 drop(self.guests.remove(connection))
@@ -115,7 +115,7 @@ impl Ledger {
         }
     }
 
-    pub(super) fn let_go(
+    pub(crate) fn let_go(
         &mut self,
         (connection, session): (ConnectionId, SessionId),
         deliveries: &[Unsettled],
@@ -127,7 +127,7 @@ impl Ledger {
     }
 
     /// Notes that a request has succeeded.
-    pub(super) fn answered(
+    pub(crate) fn answered(
         &mut self,
         services: &Services,
         (connection, session): (ConnectionId, SessionId),
@@ -189,11 +189,11 @@ impl Ledger {
         }
     }
 
-    pub(super) fn cancelled(&mut self, connection: ConnectionId, consumer: ConsumerId) {
+    pub(crate) fn cancelled(&mut self, connection: ConnectionId, consumer: ConsumerId) {
         self.guests.get_mut(&connection).map(|guest| guest.consumers.remove(&consumer));
     }
 
-    pub(super) fn drained(&mut self, connection: ConnectionId, consumer: ConsumerId) {
+    pub(crate) fn drained(&mut self, connection: ConnectionId, consumer: ConsumerId) {
         let claim = self.guests.get_mut(&connection).and_then(|guest| guest.consumers.get_mut(&consumer));
         if let Some(counted) = claim.and_then(|claim| claim.counted.as_mut()) {
             (counted.limit, counted.drain) = (counted.delivered, false);
@@ -201,7 +201,7 @@ impl Ledger {
     }
 
     /// The responses that end all drains in progress.
-    pub(super) fn ends_of_drains(&self) -> Vec<Record> {
+    pub(crate) fn ends_of_drains(&self) -> Vec<Record> {
         let mut responses = Vec::new();
         for (connection, guest) in &self.guests {
             let draining = guest.consumers.iter().filter(|(_, it)| it.counted.is_some_and(|it| it.drain));
@@ -212,7 +212,7 @@ impl Ledger {
         responses
     }
 
-    pub(super) fn delivered(
+    pub(crate) fn delivered(
         &mut self,
         services: &Services,
         connection: ConnectionId,
@@ -248,13 +248,13 @@ impl Ledger {
     }
 
     /// Forgets all deliveries, because the group has requeued them.
-    pub(super) fn void_deliveries(&mut self) {
+    pub(crate) fn void_deliveries(&mut self) {
         self.guests.values_mut().for_each(|guest| guest.held.clear());
     }
 }
 
 /// Whether the leader responds to a record with a reply or a return.
-pub(super) fn expects_answer(record: &Record) -> bool {
+pub(crate) fn expects_answer(record: &Record) -> bool {
     match record {
         Record::ToGuest(_, ToGuest::Request { request, .. }) => !matches!(
             request,
@@ -271,7 +271,7 @@ pub(super) fn expects_answer(record: &Record) -> bool {
 
 /// Whether a request only gives something up. It can succeed without a leader, because the next leader
 /// restores nothing that the ledger lacks.
-pub(super) fn only_gives_up(record: &Record) -> bool {
+pub(crate) fn only_gives_up(record: &Record) -> bool {
     let Record::ToGuest(_, ToGuest::Request { request, .. }) = record else { return false };
     matches!(
         request,
@@ -283,7 +283,7 @@ pub(super) fn only_gives_up(record: &Record) -> bool {
 }
 
 /// The response to a request that has found no leader, or whose guest no leader knows.
-pub(super) fn refusal_of(record: &Record) -> Option<Record> {
+pub(crate) fn refusal_of(record: &Record) -> Option<Record> {
     match record {
         Record::Call(number, _) => Some(Record::Return(*number, Err(Unavailable::Leader.into()))),
         Record::ToGuest(connection, ToGuest::Request { session, .. }) => {

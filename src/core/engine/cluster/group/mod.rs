@@ -13,31 +13,18 @@
 //!
 //! Locks are taken in this order: a node link, a replica, a source, and then those of the other components.
 
-mod host;
-mod leader;
-mod ledger;
-mod member;
-mod message;
-mod placement;
-mod plan;
-pub(super) mod planner;
-mod progress;
-mod replica;
-mod report;
-mod source;
-mod steering;
+pub(super) mod ledger;
+pub(super) mod placement;
+pub(super) mod source;
 
-pub(crate) use message::GroupMessage;
-pub use placement::{NODE_ARGUMENT, Replicate, member_name};
-pub use plan::{Duty, Traits};
-pub(crate) use plan::{GROUPS_PER_NODE, Layout, LayoutChange, REPLICAS};
-pub use progress::Lag;
-pub use report::{GroupReport, ReplicaHashes, ReplicaReport};
-
-use super::clustering::Node;
-use super::link::calls::copy_led_figures;
-use super::link::peer::Peer;
-use super::link::wire::{Reader, unreadable};
+use crate::cluster::link::peer::Peer;
+use crate::cluster::map::layout::Layout;
+use crate::cluster::node::Node;
+use crate::cluster::replication::member::Member;
+use crate::cluster::replication::progress::CommitTimes;
+use crate::cluster::serving::calls::copy_led_figures;
+use crate::cluster::wire::group::{GroupMessage, Route};
+use crate::cluster::wire::{Reader, unreadable};
 use crate::model::group_of;
 use crate::queue::QueueCell;
 use crate::runtime::LogLimit;
@@ -49,7 +36,6 @@ use fairlead_cluster_api::replication::{Boxed, GroupId, Replication};
 use fairlead_cluster_api::{RunId, Unreadable};
 use fairlead_kernel::message::MessageView;
 use fairlead_kernel::{QueueId, Time};
-use member::Member;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -57,9 +43,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 /// The most body bytes of one message, or of one transaction's part, in a group. Replicas copy an entry
 /// in one step, and a longer one would stall them until they lose their leader.
-pub(super) const MAX_ENTRY_BODIES: usize = 256 << 20;
+pub(crate) const MAX_ENTRY_BODIES: usize = 256 << 20;
 /// Milliseconds between two rounds of the work that depends on time.
-const TICK: u64 = 100;
+const GROUP_TICK: u64 = 100;
 /// Milliseconds after which the proxies on the leader's node get new statistics.
 const FIGURES_EVERY: u64 = 1000;
 
@@ -68,47 +54,47 @@ const REBALANCE_FOR: u64 = 5000;
 
 /// All groups, as this node takes part in them.
 #[derive(Default)]
-pub(super) struct Groups {
+pub(crate) struct Groups {
     /// `None` before the node starts and after it stops. Rank: leaf.
-    replication: Arc<Mutex<Option<Arc<dyn Replication>>>>,
-    known: ArcSwap<Known>,
+    pub(crate) replication: Arc<Mutex<Option<Arc<dyn Replication>>>>,
+    pub(crate) known: ArcSwap<Known>,
     /// The open links to other nodes. Rank: leaf.
-    links: Mutex<BTreeMap<RunId, Arc<Peer>>>,
+    pub(crate) links: Mutex<BTreeMap<RunId, Arc<Peer>>>,
     /// The version of the cluster metadata that this node is applying, or has applied last.
-    metadata_version: AtomicU64,
+    pub(crate) metadata_version: AtomicU64,
     /// How many replicated queues this process has declared.
-    declared_queues: AtomicU64,
+    pub(crate) declared_queues: AtomicU64,
     /// The queues that were placed in each group since no proposal was pending. Without them, concurrent declarations
     /// would all choose the same group. Rank: above a group's `Declared`.
-    proposed_queues: Mutex<BTreeMap<GroupId, usize>>,
+    pub(crate) proposed_queues: Mutex<BTreeMap<GroupId, usize>>,
     /// The memory of the applied entries that all replicas keep for others.
-    retained_bytes: AtomicUsize,
-    commit_times: progress::CommitTimes,
-    is_leaving: AtomicBool,
-    oversized: LogLimit,
+    pub(crate) retained_bytes: AtomicUsize,
+    pub(crate) commit_times: CommitTimes,
+    pub(crate) is_leaving: AtomicBool,
+    pub(crate) oversized: LogLimit,
     /// When the next tick is due, and the next copy of statistics. Rank: leaf.
-    due: Mutex<(Time, Time)>,
+    pub(crate) due: Mutex<(Time, Time)>,
 }
 
 /// What the cluster metadata says about groups and incarnations.
 #[derive(Default)]
-struct Known {
-    layout: Layout,
-    groups: BTreeMap<GroupId, Arc<Member>>,
-    living: BTreeSet<RunId>,
-    last_run: RunId,
+pub(crate) struct Known {
+    pub(crate) layout: Layout,
+    pub(crate) groups: BTreeMap<GroupId, Arc<Member>>,
+    pub(crate) living: BTreeSet<RunId>,
+    pub(crate) last_run: RunId,
     /// Until when an operator's request to balance the leaders applies.
-    rebalance_until: Time,
+    pub(crate) rebalance_until: Time,
 }
 
 impl Known {
-    fn has_ended(&self, run: RunId) -> bool {
+    pub(crate) fn has_ended(&self, run: RunId) -> bool {
         run <= self.last_run && !self.living.contains(&run)
     }
 }
 
 /// Runs a function when the task that owns it ends, which is when the node stops.
-struct OnStop<F: FnMut()>(F);
+pub(crate) struct OnStop<F: FnMut()>(pub(crate) F);
 
 impl<F: FnMut()> Drop for OnStop<F> {
     fn drop(&mut self) {
@@ -117,7 +103,7 @@ impl<F: FnMut()> Drop for OnStop<F> {
 }
 
 impl Groups {
-    pub(super) fn set_replication(&self, replication: Arc<dyn Replication>) {
+    pub(crate) fn set_replication(&self, replication: Arc<dyn Replication>) {
         *self.replication.lock() = Some(replication);
         // The cluster layer refers to the engine, so this reference must not outlive the node.
         let slot = Arc::clone(&self.replication);
@@ -128,25 +114,25 @@ impl Groups {
         }));
     }
 
-    fn replication(&self) -> Option<Arc<dyn Replication>> {
+    pub(crate) fn replication(&self) -> Option<Arc<dyn Replication>> {
         self.replication.lock().clone()
     }
 
     /// Runs a task until it ends or the node stops.
-    pub(super) fn spawn(&self, task: Boxed<()>) {
+    pub(crate) fn spawn(&self, task: Boxed<()>) {
         if let Some(replication) = self.replication() {
             replication.spawn(task);
         }
     }
 
     /// Call this before the broker shows anything of that version.
-    pub(super) fn set_metadata_version(&self, version: u64) {
+    pub(crate) fn set_metadata_version(&self, version: u64) {
         self.metadata_version.store(version, Ordering::SeqCst);
     }
 
     /// Takes over the layout and the incarnations of the cluster metadata. `recovered` are the replicas of
     /// the journal.
-    pub(super) fn follow(
+    pub(crate) fn follow(
         &self,
         node: &Node,
         layout: &Layout,
@@ -183,12 +169,12 @@ impl Groups {
         self.tick_all();
     }
 
-    fn member(&self, group: GroupId) -> Option<Arc<Member>> {
+    pub(crate) fn member(&self, group: GroupId) -> Option<Arc<Member>> {
         self.known.load().groups.get(&group).cloned()
     }
 
     /// Logs that a message was too long for the replicated queues that it was routed to.
-    pub(super) fn note_oversized(&self, message: &MessageView<'_>, now: Time) {
+    pub(crate) fn note_oversized(&self, message: &MessageView<'_>, now: Time) {
         if let Some(withheld) = self.oversized.pass(now) {
             tracing::warn!(
                 exchange = message.exchange,
@@ -201,26 +187,26 @@ impl Groups {
         }
     }
 
-    pub(super) fn exist(&self) -> bool {
+    pub(crate) fn exist(&self) -> bool {
         !self.known.load().groups.is_empty()
     }
 
     /// Whether a group has had no leader for longer than a request would wait.
-    pub(super) fn is_down(&self, group: GroupId, now: Time) -> bool {
+    pub(crate) fn is_down(&self, group: GroupId, now: Time) -> bool {
         self.member(group).is_none_or(|member| member.is_down(now))
     }
 
     /// A group that has a leader, preferably on this node.
-    pub(super) fn nearest(&self) -> Option<GroupId> {
+    pub(crate) fn nearest(&self) -> Option<GroupId> {
         let known = self.known.load();
         let led = known
             .groups
             .values()
-            .filter_map(|member| Some((matches!(member.leader()?, message::Route::Link(_)), member.id())));
+            .filter_map(|member| Some((matches!(member.leader()?, Route::Link(_)), member.id())));
         led.min().map(|(_, group)| group)
     }
 
-    pub(super) fn led_branches(&self) -> u64 {
+    pub(crate) fn led_branches(&self) -> u64 {
         let known = self.known.load_full();
         known
             .groups
@@ -230,7 +216,7 @@ impl Groups {
     }
 
     /// The links to the groups that are about to commit records of this node.
-    pub(super) fn committing(&self) -> Vec<Arc<Peer>> {
+    pub(crate) fn committing(&self) -> Vec<Arc<Peer>> {
         self.known
             .load()
             .groups
@@ -240,37 +226,37 @@ impl Groups {
             .collect()
     }
 
-    pub(super) fn has_ended(&self, run: RunId) -> bool {
+    pub(crate) fn has_ended(&self, run: RunId) -> bool {
         self.known.load().has_ended(run)
     }
 
     /// Notes that the cluster metadata has a queue, or no longer has it. Call this for a new queue before any
     /// client can see it.
-    pub(super) fn set_declared(&self, queue: QueueId, head: Option<QueueHead>) {
+    pub(crate) fn set_declared(&self, queue: QueueId, head: Option<QueueHead>) {
         group_of(queue)
             .and_then(|group| self.member(group))
             .inspect(|member| member.set_declared(queue, head));
     }
 
     /// Like [`Groups::set_declared`], for the copy of a queue. It stays paused while it is incoming.
-    pub(super) fn set_incoming(&self, queue: QueueId, head: Option<QueueHead>, is_incoming: bool) {
+    pub(crate) fn set_incoming(&self, queue: QueueId, head: Option<QueueHead>, is_incoming: bool) {
         if let Some(member) = group_of(queue).and_then(|group| self.member(group)) {
             member.set_incoming(queue, head, is_incoming);
         }
     }
 
-    pub(super) fn link_opened(&self, run: RunId, peer: &Arc<Peer>) {
+    pub(crate) fn link_opened(&self, run: RunId, peer: &Arc<Peer>) {
         self.links.lock().insert(run, Arc::clone(peer));
         self.tick_all();
     }
 
-    pub(super) fn link_closed(&self, run: RunId) {
+    pub(crate) fn link_closed(&self, run: RunId) {
         self.links.lock().remove(&run);
         self.tick_all();
     }
 
     /// Takes a message that has arrived over the link to another node.
-    pub(super) fn receive(
+    pub(crate) fn receive(
         &self,
         node: &Node,
         from: (RunId, &Arc<Peer>),
@@ -281,16 +267,16 @@ impl Groups {
         member.receive(node, from, message, records.rest)
     }
 
-    fn tick_all(&self) {
+    pub(crate) fn tick_all(&self) {
         self.known.load().groups.values().for_each(|member| member.request_tick());
     }
 
     /// Wakes the leaders whose replies wait until every node knows a change of the metadata.
-    pub(super) fn metadata_is_known(&self) {
+    pub(crate) fn metadata_is_known(&self) {
         self.known.load().groups.values().for_each(|member| member.wake_if_awaiting_metadata());
     }
 
-    pub(super) fn run_due(&self, services: &Services, now: Time) {
+    pub(crate) fn run_due(&self, services: &Services, now: Time) {
         let mut due = self.due.lock();
         let take = |due: &mut Time, period| {
             *due <= now && {
@@ -299,7 +285,7 @@ impl Groups {
             }
         };
         let may_have_changed = services.queues().may_have_changed_since(due.1);
-        let (ticks, copies) = (take(&mut due.0, TICK), take(&mut due.1, FIGURES_EVERY));
+        let (ticks, copies) = (take(&mut due.0, GROUP_TICK), take(&mut due.1, FIGURES_EVERY));
         drop(due);
         if ticks {
             self.tick_all();
@@ -309,23 +295,23 @@ impl Groups {
         }
     }
 
-    pub(super) fn visit_replicas(&self, visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {
+    pub(crate) fn visit_replicas(&self, visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {
         self.known.load_full().groups.values().for_each(|member| member.visit_replica(visit));
     }
 
     /// Begins to hand over the groups that this node leads, and to leave all groups.
-    pub(super) fn begin_leaving(&self) {
+    pub(crate) fn begin_leaving(&self) {
         self.is_leaving.store(true, Ordering::Release);
         self.tick_all();
     }
 
     /// Whether nothing is gained by waiting longer after [`Groups::begin_leaving`].
-    pub(super) fn has_left(&self, now: Time) -> bool {
+    pub(crate) fn has_left(&self, now: Time) -> bool {
         self.known.load().groups.values().all(|member| member.has_left(now))
     }
 
     /// Whether this node is still handing over one of the groups that it led.
-    fn is_handing_over(&self) -> bool {
+    pub(crate) fn is_handing_over(&self) -> bool {
         self.known.load().groups.values().any(|member| !member.has_handed_over())
     }
 }

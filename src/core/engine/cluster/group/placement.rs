@@ -41,7 +41,7 @@ pub enum Replicate {
 }
 
 impl Replicate {
-    pub(in crate::cluster) fn applies_to(self, settings: &QueueSettings) -> bool {
+    pub(crate) fn applies_to(self, settings: &QueueSettings) -> bool {
         let asks_for_one = settings
             .arguments
             .iter()
@@ -61,7 +61,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The cluster has no such node.
-    pub(in crate::cluster) fn chosen_node(
+    pub(crate) fn chosen_node(
         &self,
         nodes: &Nodes,
         settings: &QueueSettings,
@@ -82,7 +82,7 @@ impl Cluster {
     }
 
     /// Removes the configured local queues that name another node, with their bindings. That node declares them.
-    pub(in crate::cluster) fn retain_own_declarations(&self, commands: &mut Vec<TopologyCommand>) {
+    pub(crate) fn retain_own_declarations(&self, commands: &mut Vec<TopologyCommand>) {
         let (nodes, mut others) = (self.nodes.load(), BTreeSet::new());
         commands.retain(|command| match command {
             TopologyCommand::DeclareQueue { name, settings, .. }
@@ -105,7 +105,7 @@ impl Cluster {
     }
 
     /// This node's incarnation, and ids in groups for the copies of some of its queues.
-    pub(in crate::cluster) fn ids_for_copies(&self, count: usize) -> Option<(RunId, Vec<QueueId>)> {
+    pub(crate) fn ids_for_copies(&self, count: usize) -> Option<(RunId, Vec<QueueId>)> {
         let nodes = self.nodes.load();
         let mut counts = self.groups.queue_counts(&nodes, &BTreeMap::new());
         let run = nodes.run.as_ref()?.0;
@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     /// Gives the new queues that are to be replicated their ids in a group.
-    pub(in crate::cluster) fn place_queues(&self, nodes: &Nodes, commands: &mut [TopologyCommand]) {
+    pub(crate) fn place_queues(&self, nodes: &Nodes, commands: &mut [TopologyCommand]) {
         let Some((run, _)) = nodes.run else { return };
         let (is_idle, mut counts) = (!self.proposals.is_pending(self.proposals.last()), None);
         let mut proposed = self.groups.proposed_queues.lock();
@@ -147,7 +147,7 @@ type Counts = BTreeMap<GroupId, (usize, NodeId)>;
 
 impl Groups {
     /// Whether too few replicas of a group are running for it to have a leader.
-    pub(in crate::cluster) fn lacks_majority(&self, nodes: &Nodes, group: GroupId) -> bool {
+    pub(crate) fn lacks_majority(&self, nodes: &Nodes, group: GroupId) -> bool {
         let known = self.known.load();
         known.layout.groups.get(&group).is_some_and(|plan| !plan.has_majority_on(|node| nodes.reaches(node)))
     }

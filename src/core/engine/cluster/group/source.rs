@@ -4,15 +4,15 @@
 //! of them its log has. The source answers with its claims, and resends the others.
 
 use super::ledger::{Ledger, expects_answer, only_gives_up, refusal_of};
-use super::message::{Claims, Route, ToLeader, ToSource};
 use crate::cluster::REQUEST_TIMEOUT;
-use crate::cluster::clustering::Node;
-use crate::cluster::link::Fate;
-use crate::cluster::link::calls::Call;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::link::responses::Responses;
-use crate::cluster::link::wire::{FromGuest, Reader, Record, ToGuest};
-use crate::cluster::transaction::step::Step;
+use crate::cluster::node::Node;
+use crate::cluster::node::open_link::Fate;
+use crate::cluster::serving::calls::Call;
+use crate::cluster::wire::group::{Claims, Route, ToLeader, ToSource};
+use crate::cluster::wire::step::Step;
+use crate::cluster::wire::{FromGuest, Reader, Record, ToGuest};
 use crate::store::group::Conversation;
 use bytes::Bytes;
 use fairlead_cluster_api::{LinkEnd, RunId, Unreadable};
@@ -28,7 +28,7 @@ use std::time::Duration;
 /// How long publishes wait for a leader unless the node's settings say otherwise.
 const NODE_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub(super) struct Source {
+pub(crate) struct Source {
     peer: Arc<Peer>,
     /// The incarnation whose clients the ledger describes.
     run: Option<RunId>,
@@ -79,7 +79,7 @@ struct Outgoing {
 }
 
 /// A message for the leader, with its records.
-pub(super) type ForLeader = (Route, Conversation, ToLeader, Bytes);
+pub(crate) type ForLeader = (Route, Conversation, ToLeader, Bytes);
 
 impl Outgoing {
     /// The first and the last confirm number of a record's publishes.
@@ -103,7 +103,7 @@ impl Outgoing {
 }
 
 impl Source {
-    pub(super) fn new(peer: Arc<Peer>, now: Time) -> Source {
+    pub(crate) fn new(peer: Arc<Peer>, now: Time) -> Source {
         Source {
             peer,
             run: None,
@@ -124,30 +124,30 @@ impl Source {
     }
 
     /// The way to the leader that serves this source.
-    pub(super) fn leader(&self) -> Option<&Route> {
+    pub(crate) fn leader(&self) -> Option<&Route> {
         (self.stage == Stage::Attached && !self.conversation.1.is_closed()).then_some(&self.conversation.1)
     }
 
     /// Since when the source has had no leader.
-    pub(super) fn detached_since(&self) -> Option<Time> {
+    pub(crate) fn detached_since(&self) -> Option<Time> {
         if let Stage::Detached(since) = self.stage { Some(since) } else { None }
     }
 
     /// Whether a leader is about to commit records of this source.
-    pub(super) fn is_committing(&self) -> bool {
+    pub(crate) fn is_committing(&self) -> bool {
         self.leader().is_some()
             && !(self.sent.is_empty()
                 && self.unsent.is_empty()
                 && self.peer.with(|state| state.frames.is_empty()) == Some(true))
     }
 
-    pub(super) fn has_left(&self) -> bool {
+    pub(crate) fn has_left(&self) -> bool {
         self.stage == Stage::Left
     }
 
     /// Takes the clients' new records, and returns what to send to the leader. With `may_leave`, an idle
     /// source leaves.
-    pub(super) fn poll(
+    pub(crate) fn poll(
         &mut self,
         node: &Node,
         context: &mut Context<'_>,
@@ -252,7 +252,7 @@ impl Source {
     }
 
     /// Does the work that depends on time and on alarms.
-    pub(super) fn tick(&mut self, node: &Node, now: Time) {
+    pub(crate) fn tick(&mut self, node: &Node, now: Time) {
         if let Stage::Detached(detached) = self.stage {
             self.absorb_unsent();
             // The publishers that a partition has blocked continue just before the group elects a leader, so
@@ -336,7 +336,7 @@ impl Source {
     }
 
     /// Takes a leader's message. Returns whether the source has something to send now.
-    pub(super) fn receive(
+    pub(crate) fn receive(
         &mut self,
         node: &Node,
         (conversation, route): (Conversation, Route),

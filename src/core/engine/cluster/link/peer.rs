@@ -1,16 +1,16 @@
 //! The sending end of a link: the outbound buffer for another node, and the requests that await its
 //! responses.
 
-use super::calls::{Call, Returned, SentFigures};
-use super::frames::Frames;
-use super::wire::{Record, Writer};
-use crate::cluster::addresses::LinkAddresses;
-use crate::cluster::alarms::LinkAlarms;
-use crate::cluster::client::handle::ClientHandle;
-use crate::cluster::client::mailbox::Mailbox;
+use super::addresses::LinkAddresses;
+use super::alarms::LinkAlarms;
+use super::departures::Departure;
+use super::digests::LinkDigests;
+use super::handle::ClientHandle;
+use super::mailbox::Mailbox;
 use crate::cluster::client::publish::Confirm;
-use crate::cluster::departures::Departure;
-use crate::cluster::digests::LinkDigests;
+use crate::cluster::serving::calls::{Call, Returned, SentFigures};
+use crate::cluster::wire::frames::Frames;
+use crate::cluster::wire::{Record, Writer};
 use crate::model::Place;
 use bytes::Bytes;
 use fairlead_kernel::refusal::Unavailable;
@@ -25,7 +25,7 @@ use std::task::{Context, Poll, Waker};
 use tokio::sync::oneshot;
 
 /// Bytes of publishes that may be on their way to a peer. A connection that sends more is not read.
-pub(in crate::cluster) const CREDIT: u64 = 4 << 20;
+pub(crate) const CREDIT: u64 = 4 << 20;
 /// Each connection can send one batch beyond the credit. At this many bytes all publishers are stopped.
 const FAR_BEHIND: u64 = 256 << 20;
 /// While this many bytes of any kind wait to be sent, the peer's clients on this node are not read.
@@ -49,36 +49,36 @@ pub(crate) struct Peer {
     /// Bytes of publishes for which the peer has not made room again.
     owed: AtomicU64,
     /// Rank: above `state`.
-    pub(in crate::cluster) figures: Mutex<SentFigures>,
+    pub(crate) figures: Mutex<SentFigures>,
     /// Rank: above `state`.
-    pub(in crate::cluster) addresses: Mutex<LinkAddresses>,
+    pub(crate) addresses: Mutex<LinkAddresses>,
     /// Rank: above `state`.
-    pub(in crate::cluster) digests: Mutex<LinkDigests>,
+    pub(crate) digests: Mutex<LinkDigests>,
     /// Rank: below `state`, above an outbox.
-    pub(in crate::cluster) alarms: Mutex<LinkAlarms>,
+    pub(crate) alarms: Mutex<LinkAlarms>,
 }
 
 #[derive(Debug, Default)]
-pub(in crate::cluster) struct PeerState {
-    pub(in crate::cluster) frames: Frames,
+pub(crate) struct PeerState {
+    pub(crate) frames: Frames,
     /// The task that sends the frames.
     sender: Option<Waker>,
     /// The last number that a publish or a call got.
-    pub(in crate::cluster) number: u64,
-    pub(in crate::cluster) unconfirmed: BTreeMap<u64, Unconfirmed>,
-    pub(in crate::cluster) calls: BTreeMap<u64, oneshot::Sender<Result<Returned, Refusal>>>,
+    pub(crate) number: u64,
+    pub(crate) unconfirmed: BTreeMap<u64, Unconfirmed>,
+    pub(crate) calls: BTreeMap<u64, oneshot::Sender<Result<Returned, Refusal>>>,
     /// This node's connections that have a guest there.
-    pub(in crate::cluster) clients: BTreeMap<ConnectionId, Arc<ClientHandle>>,
+    pub(crate) clients: BTreeMap<ConnectionId, Arc<ClientHandle>>,
     /// Connections that are not read until there is room.
-    pub(in crate::cluster) paused: BTreeMap<ConnectionId, Waker>,
+    pub(crate) paused: BTreeMap<ConnectionId, Waker>,
     /// Guests of the peer's clients that have something to send.
-    pub(in crate::cluster) ready: VecDeque<ConnectionId>,
+    pub(crate) ready: VecDeque<ConnectionId>,
     /// Who waits for each ping that is not answered.
-    pub(in crate::cluster) pings: VecDeque<Arc<Mailbox>>,
+    pub(crate) pings: VecDeque<Arc<Mailbox>>,
 }
 
 impl Peer {
-    pub(in crate::cluster) fn new(place: Place, name: Arc<str>) -> Peer {
+    pub(crate) fn new(place: Place, name: Arc<str>) -> Peer {
         Peer {
             place,
             name,
@@ -110,18 +110,18 @@ impl Peer {
     }
 
     /// Use the state, unless the link is closed.
-    pub(in crate::cluster) fn with<R>(&self, look: impl FnOnce(&mut PeerState) -> R) -> Option<R> {
+    pub(crate) fn with<R>(&self, look: impl FnOnce(&mut PeerState) -> R) -> Option<R> {
         self.state.lock().as_mut().map(look)
     }
 
     /// Change the state unless the link is closed, and wake the task that sends.
-    pub(in crate::cluster) fn wake_with<R>(&self, change: impl FnOnce(&mut PeerState) -> R) -> Option<R> {
+    pub(crate) fn wake_with<R>(&self, change: impl FnOnce(&mut PeerState) -> R) -> Option<R> {
         let (result, sender) = self.with(|state| (change(state), state.sender.take()))?;
         sender.into_iter().for_each(Waker::wake);
         Some(result)
     }
 
-    pub(in crate::cluster) fn close(&self) -> Option<PeerState> {
+    pub(crate) fn close(&self) -> Option<PeerState> {
         self.state.lock().take()
     }
 
@@ -232,20 +232,20 @@ impl Peer {
     }
 
     /// Removes the publishes with these record numbers from those that await their confirms.
-    pub(in crate::cluster) fn take_unconfirmed(&self, numbers: RangeInclusive<u64>) -> Vec<Unconfirmed> {
+    pub(crate) fn take_unconfirmed(&self, numbers: RangeInclusive<u64>) -> Vec<Unconfirmed> {
         self.with(|state| state.unconfirmed.extract_if(numbers, |_, _| true).map(|it| it.1).collect())
             .unwrap_or_default()
     }
 
     /// Take credit for publishes back, and wake the connections that wait.
-    pub(in crate::cluster) fn make_room(&self, bytes: u64) {
+    pub(crate) fn make_room(&self, bytes: u64) {
         self.owed.fetch_sub(bytes.min(self.owed.load(Ordering::Relaxed)), Ordering::Relaxed);
         let paused = self.with(|state| std::mem::take(&mut state.paused));
         paused.unwrap_or_default().into_values().for_each(Waker::wake);
     }
 
     /// The next frame; `None` if there is none, but a guest is ready.
-    pub(in crate::cluster) fn poll_frame(&self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
+    pub(crate) fn poll_frame(&self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let mut was_full = false;
         let polled = self.with(|state| {
             was_full = state.frames.full_bytes() >= UNSENT;

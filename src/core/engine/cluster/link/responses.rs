@@ -1,12 +1,12 @@
 //! Passes the responses that arrive over a link to the publishers, clients and callers that wait for them.
 
-use super::Fate;
+use super::handle::ClientHandle;
+use super::mailbox::Outcome;
 use super::peer::Peer;
-use super::wire::{FromGuest, Reader, Record, unreadable};
 use crate::cluster::Cluster;
-use crate::cluster::client::handle::ClientHandle;
-use crate::cluster::client::mailbox::Outcome;
 use crate::cluster::client::stale_deliveries::tag_sequence;
+use crate::cluster::node::open_link::Fate;
+use crate::cluster::wire::{FromGuest, Reader, Record, unreadable};
 use crate::queue::KEEP;
 use crate::services::Services;
 use fairlead_cluster_api::Unreadable;
@@ -14,22 +14,17 @@ use fairlead_kernel::Time;
 use fairlead_kernel::effect::{DeliveryBatch, Run};
 use fairlead_kernel::session::{Delivery, Event};
 
-pub(in crate::cluster) struct Responses<'a> {
-    pub(in crate::cluster) services: &'a Services,
-    pub(in crate::cluster) cluster: &'a Cluster,
+pub(crate) struct Responses<'a> {
+    pub(crate) services: &'a Services,
+    pub(crate) cluster: &'a Cluster,
     /// The sending end of the link.
-    pub(in crate::cluster) peer: &'a Peer,
+    pub(crate) peer: &'a Peer,
     /// Memory for deliveries that arrive.
-    pub(in crate::cluster) arrived: &'a mut DeliveryBatch,
+    pub(crate) arrived: &'a mut DeliveryBatch,
 }
 
 impl Responses<'_> {
-    pub(in crate::cluster) fn take(
-        &mut self,
-        record: Record,
-        messages: Reader<'_>,
-        now: Time,
-    ) -> Result<(), Unreadable> {
+    pub(crate) fn take(&mut self, record: Record, messages: Reader<'_>, now: Time) -> Result<(), Unreadable> {
         let Responses { services, cluster, peer, .. } = *self;
         match record {
             Record::Pong => {

@@ -14,13 +14,13 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// The incarnation that the ids of a single broker's queues name.
-pub(super) const ADOPTED_RUN: RunId = RunId(0);
+pub(crate) const ADOPTED_RUN: RunId = RunId(0);
 
 /// The definitions of a single broker. This is part of cluster format 9.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Adoption {
     /// The node that has the broker's journal.
-    pub(super) node: NodeId,
+    pub(crate) node: NodeId,
     administered: Vec<AdministeredChange>,
     hosts: Vec<(Arc<str>, Vec<TopologyCommand>)>,
 }
@@ -62,7 +62,7 @@ impl Adoption {
         self.commands().filter(is_adopted).count()
     }
 
-    pub(super) fn apply_to(&self, map: &mut Map) {
+    pub(crate) fn apply_to(&self, map: &mut Map) {
         map.head.runs.insert(ADOPTED_RUN, self.node);
         map.change(&Change::Administered(self.administered.clone()));
         for (host, commands) in &self.hosts {
@@ -74,7 +74,7 @@ impl Adoption {
 
 impl Cluster {
     /// Proposes the adoption, if one is pending. Returns whether it is.
-    pub(super) fn propose_adoption(&self, map: &Map) -> bool {
+    pub(crate) fn propose_adoption(&self, map: &Map) -> bool {
         let Some(adoption) = self.adoption.lock().clone() else { return false };
         tracing::info!(queues = adoption.queues(), "importing the definitions of the single broker");
         self.proposals.propose(&Proposal::new(map.head.version, Change::Adoption(adoption)), None);
@@ -85,7 +85,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The definitions are not those of this journal, so the node would delete the journal's queues.
-    pub(super) fn end_adoption(&self, map: &Map) -> Result<bool, Unreadable> {
+    pub(crate) fn end_adoption(&self, map: &Map) -> Result<bool, Unreadable> {
         let mut pending = self.adoption.lock();
         let Some(adoption) = &*pending else { return Ok(false) };
         if map.head.runs.get(&ADOPTED_RUN) == Some(&adoption.node) {

@@ -1,7 +1,7 @@
 //! Read access to the cluster metadata, for backups.
 
 use super::Map;
-use crate::cluster::group::Layout;
+use super::layout::Layout;
 use crate::model::AdministeredState;
 use fairlead_cluster_api::{NodeId, RunId};
 use fairlead_kernel::QueueId;
@@ -11,33 +11,33 @@ use std::sync::Arc;
 
 impl Map {
     /// Of two states of one cluster, the later has the higher value. Several changes may share an index.
-    pub(in crate::cluster) fn progress(&self) -> (u64, u64) {
+    pub(crate) fn progress(&self) -> (u64, u64) {
         (self.head.index, self.head.version)
     }
 
-    pub(in crate::cluster) fn members(&self) -> &BTreeMap<NodeId, Arc<str>> {
+    pub(crate) fn members(&self) -> &BTreeMap<NodeId, Arc<str>> {
         &self.head.names
     }
 
     /// Whether a member has an incarnation that has not ended.
-    pub(in crate::cluster) fn is_running(&self, node: NodeId) -> bool {
+    pub(crate) fn is_running(&self, node: NodeId) -> bool {
         self.head.living.keys().any(|run| self.head.runs.get(run) == Some(&node))
     }
 
     /// The owner node of a local queue.
-    pub(in crate::cluster) fn owner_of(&self, queue: QueueId) -> Option<NodeId> {
+    pub(crate) fn owner_of(&self, queue: QueueId) -> Option<NodeId> {
         self.head.runs.get(&RunId::of_number(queue.0)).copied()
     }
 
-    pub(in crate::cluster) fn layout(&self) -> &Layout {
+    pub(crate) fn layout(&self) -> &Layout {
         &self.head.layout
     }
 
-    pub(in crate::cluster) fn administered(&self) -> &AdministeredState {
+    pub(crate) fn administered(&self) -> &AdministeredState {
         &self.administered
     }
 
-    pub(in crate::cluster) fn hosts(&self) -> &BTreeMap<Arc<str>, Topology> {
+    pub(crate) fn hosts(&self) -> &BTreeMap<Arc<str>, Topology> {
         &self.hosts
     }
 }

@@ -1,109 +1,196 @@
-//! Proposals about the groups of replicated queues, and how this node follows the agreed layout.
+//! Which groups exist, where their replicas are, and what each node may do. The layout is part of the cluster
+//! metadata. The planner proposes its changes, and each group's leader carries them out.
 
-use super::{Change, Map, Proposal};
-use crate::cluster::clustering::Node;
-use crate::cluster::format::NINTH_FORMAT;
-use crate::cluster::group::LayoutChange;
-use crate::cluster::group::planner::{Situation, plan};
-use crate::cluster::{Cluster, Replicate};
-use crate::store::group::{QueueHead, RecoveredGroup};
-use fairlead_cluster_api::RunId;
-use fairlead_cluster_api::replication::GroupId;
-use fairlead_kernel::topology::TopologyCommand;
-use fairlead_kernel::{QueueId, Time};
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use fairlead_cluster_api::NodeId;
+use fairlead_cluster_api::replication::{GroupId, ReplicaId};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Milliseconds for which a node of a new cluster waits for the other founders. Queues that it declares
-/// before there are groups stay local.
-const FOUNDERS_WITHIN: u64 = 5000;
+/// The replicas of a group, and so the fewest members of a cluster that has groups.
+pub(crate) const REPLICAS: usize = 3;
+pub(crate) const GROUPS_PER_NODE: usize = 4;
 
-/// The planner's work on this node.
-#[derive(Default)]
-pub(in crate::cluster) struct Planning {
-    /// Whether the members or the layout have changed since the planner last ran.
-    is_due: bool,
-    /// The number of this node's last proposal about the layout.
-    proposal: u64,
-    /// Until when this node waits for the first groups.
-    awaits_groups_until: Time,
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Layout {
+    pub(crate) groups: BTreeMap<GroupId, GroupPlan>,
+    /// The highest replica id that was ever planned.
+    pub(crate) last_replica: u64,
+    /// The nodes whose traits are not the default. Cluster format 9.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    traits: BTreeMap<NodeId, Traits>,
+    /// The nodes that are out of service. Cluster format 9.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    duties: BTreeMap<NodeId, Duty>,
+    /// How often an operator has asked for the leaders to be balanced. Cluster format 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rebalances: Option<u64>,
 }
 
-impl Node {
-    pub(super) fn follow_layout(&self, map: &Map, recovered: BTreeMap<GroupId, RecoveredGroup>) {
-        let living = map.head.living.keys().copied().filter(|run| map.head.runs.contains_key(run)).collect();
-        let last_run = map.head.runs.last_key_value().map_or(RunId::NONE, |(run, _)| *run);
-        self.cluster.groups.follow(self, &map.head.layout, (living, last_run), recovered);
-        self.follow_duty(&map.head.layout);
-        self.cluster.planning.lock().is_due = true;
-        self.services.runtime().janitor().wake();
+/// What a node's configuration says about the placement of replicas and leaders.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Traits {
+    /// The node's failure domain.
+    pub zone: Option<String>,
+    /// Whether the node leads a group only while no other node can.
+    pub avoids_leading: bool,
+}
+
+/// What an operator has decided about a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Duty {
+    /// It serves clients and leads groups.
+    #[default]
+    Serving,
+    /// It has no clients and hands its groups over, but keeps its replicas.
+    Drained,
+    /// It is drained, and its replicas move to other nodes.
+    Leaving {
+        /// Whether a replica is dropped if no other node can take it.
+        shrink: bool,
+    },
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct GroupPlan {
+    pub(crate) founders: BTreeSet<ReplicaId>,
+    /// The replicas that nodes have to run: the wanted ones, and those that the leader has not removed yet.
+    pub(crate) nodes: BTreeMap<ReplicaId, NodeId>,
+    pub(crate) wanted: BTreeSet<ReplicaId>,
+    /// The voters that the leader has last reported.
+    pub(crate) voters: BTreeSet<ReplicaId>,
+    /// The node that should lead.
+    pub(crate) preferred: NodeId,
+    /// Replicas that cannot read some of their messages.
+    pub(crate) damaged: BTreeSet<ReplicaId>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum LayoutChange {
+    Plan(Vec<(GroupId, GroupPlan)>),
+    /// The leader reports that exactly these replicas are members, and that all of them vote.
+    Settled(GroupId, BTreeSet<ReplicaId>),
+    Damaged(GroupId, ReplicaId),
+    /// Cluster format 9.
+    Traits(NodeId, Traits),
+    /// Cluster format 9.
+    Duty(NodeId, Duty),
+    /// The preferred nodes should take over their groups now. Cluster format 9.
+    Rebalance,
+}
+
+impl GroupPlan {
+    pub(crate) fn replica_on(&self, node: NodeId) -> Option<ReplicaId> {
+        self.nodes.iter().find(|(_, other)| **other == node).map(|(replica, _)| *replica)
+    }
+
+    /// The nodes of the wanted replicas.
+    pub(crate) fn wanted_nodes(&self) -> impl Iterator<Item = NodeId> + Clone {
+        self.wanted.iter().filter_map(|replica| self.nodes.get(replica)).copied()
+    }
+
+    pub(crate) fn is_settled(&self) -> bool {
+        self.voters == self.wanted && self.nodes.len() == self.wanted.len()
+    }
+
+    /// Whether a majority of the voters is on nodes that still belong to the cluster, not counting `without`.
+    pub(crate) fn keeps_majority(&self, without: Option<NodeId>) -> bool {
+        self.has_majority_on(|node| Some(node) != without)
+    }
+
+    /// Whether a majority of the voters is on the selected nodes.
+    pub(crate) fn has_majority_on(&self, selects: impl Fn(NodeId) -> bool) -> bool {
+        let nodes = self.voters.iter().filter_map(|voter| self.nodes.get(voter));
+        2 * nodes.filter(|node| selects(**node)).count() > self.voters.len()
     }
 }
 
-impl Cluster {
-    fn adds_groups(&self, map: &Map) -> bool {
-        self.settings.replicate != Replicate::None && map.head.format() >= NINTH_FORMAT
+impl Layout {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Layout::default()
     }
 
-    pub(super) fn begin_planning(&self, now: Time) {
-        *self.planning.lock() = Planning {
-            is_due: true,
-            proposal: 0,
-            awaits_groups_until: now.after_milliseconds(FOUNDERS_WITHIN),
+    pub(crate) fn has_groups(&self) -> bool {
+        !self.groups.is_empty()
+    }
+
+    /// The replica of a group that a node has, or is to have.
+    pub(crate) fn replica_of(&self, group: GroupId, node: NodeId) -> Option<ReplicaId> {
+        self.groups.get(&group)?.replica_on(node)
+    }
+
+    /// A group with a replica on `node` whose other replicas may lack committed entries, because too many of them
+    /// are `absent`, damaged or being replaced.
+    pub(crate) fn group_that_needs(&self, node: NodeId, absent: &[NodeId]) -> Option<GroupId> {
+        let is_covered = |plan: &GroupPlan| {
+            plan.is_settled() && plan.damaged.is_empty() && plan.has_majority_on(|it| !absent.contains(&it))
         };
+        let mut groups = self.groups.iter();
+        groups.find(|(_, plan)| plan.replica_on(node).is_some() && !is_covered(plan)).map(|(id, _)| *id)
     }
 
-    /// Whether this node should not declare queues yet, because the cluster is about to get its first groups.
-    pub(super) fn awaits_groups(&self, map: &Map, now: Time) -> bool {
-        let expects_groups = map.head.names.len() >= 3
-            || (self.settings.peers >= 3 && now < self.planning.lock().awaits_groups_until);
-        self.adds_groups(map) && !map.head.layout.has_groups() && expects_groups
+    pub(crate) fn traits(&self, node: NodeId) -> &Traits {
+        static DEFAULT: Traits = Traits { zone: None, avoids_leading: false };
+        self.traits.get(&node).unwrap_or(&DEFAULT)
     }
 
-    /// The change that gives the metadata the traits of this node's configuration, if it has others.
-    fn changed_traits(&self, map: &Map) -> Option<LayoutChange> {
-        let own = self
-            .nodes
-            .load()
-            .own
-            .filter(|own| map.head.format() >= NINTH_FORMAT && map.head.names.contains_key(own))?;
-        let traits = &self.settings.traits;
-        (map.head.layout.traits(own) != traits).then(|| LayoutChange::Traits(own, traits.clone()))
+    pub(crate) fn duty(&self, node: NodeId) -> Duty {
+        self.duties.get(&node).copied().unwrap_or_default()
     }
 
-    /// Runs the planner if that is due. Every node does so, and the metadata skips all but the first
-    /// proposal.
-    pub(in crate::cluster) fn propose_layout(&self) {
-        let mut planning = self.planning.lock();
-        if !planning.is_due || self.proposals.is_pending(planning.proposal) {
-            return;
+    pub(crate) fn is_leaving(&self, node: NodeId) -> bool {
+        matches!(self.duty(node), Duty::Leaving { .. })
+    }
+
+    /// Whether a node may lead groups while other nodes could.
+    pub(crate) fn may_lead(&self, node: NodeId) -> bool {
+        self.duty(node) == Duty::Serving && !self.traits(node).avoids_leading
+    }
+
+    /// Whether a group has lost all its replicas, and so its queues.
+    pub(crate) fn is_lost(&self, group: GroupId) -> bool {
+        self.groups.get(&group).is_none_or(|plan| plan.nodes.is_empty())
+    }
+
+    pub(crate) fn apply(&mut self, change: &LayoutChange) {
+        match change {
+            LayoutChange::Plan(plans) => {
+                let replicas = plans.iter().flat_map(|(_, plan)| plan.nodes.keys());
+                self.last_replica = replicas.map(|replica| replica.0).fold(self.last_replica, u64::max);
+                self.groups.extend(plans.iter().cloned());
+            }
+            LayoutChange::Settled(group, voters) => {
+                if let Some(plan) = self.groups.get_mut(group).filter(|plan| plan.wanted == *voters) {
+                    plan.voters.clone_from(voters);
+                    plan.nodes.retain(|replica, _| voters.contains(replica));
+                    plan.damaged.retain(|replica| voters.contains(replica));
+                }
+            }
+            LayoutChange::Damaged(group, replica) => {
+                if let Some(plan) = self.groups.get_mut(group).filter(|plan| plan.nodes.contains_key(replica))
+                {
+                    plan.damaged.insert(*replica);
+                }
+            }
+            LayoutChange::Traits(node, traits) if *traits == Traits::default() => {
+                _ = self.traits.remove(node)
+            }
+            LayoutChange::Traits(node, traits) => _ = self.traits.insert(*node, traits.clone()),
+            LayoutChange::Duty(node, Duty::Serving) => _ = self.duties.remove(node),
+            LayoutChange::Duty(node, duty) => _ = self.duties.insert(*node, *duty),
+            LayoutChange::Rebalance => self.rebalances = Some(self.rebalances.unwrap_or(0).wrapping_add(1)),
         }
-        planning.is_due = false;
-        drop(planning);
-        let map = self.map.lock();
-        let situation = Situation {
-            members: map.head.names.keys().copied().collect(),
-            living: map.head.living.keys().filter_map(|run| map.head.runs.get(run).copied()).collect(),
-            groups_per_node: if self.adds_groups(&map) { self.groups_per_node() } else { 0 },
-            moves_replicas: map.head.format() >= NINTH_FORMAT,
-        };
-        if let Some(change) = self.changed_traits(&map).or_else(|| plan(&map.head.layout, &situation)) {
-            self.proposals.propose(&Proposal::new(map.head.version, Change::Layout(change)), None);
-            let mut planning = self.planning.lock();
-            (planning.is_due, planning.proposal) = (true, self.proposals.last());
-        }
     }
 
-    /// Proposes a replica's report, unless the metadata cannot take it now. The replica repeats it.
-    pub(in crate::cluster) fn report_to_layout(&self, change: LayoutChange) {
-        if self.nodes.load().has_majority() && self.proposals.check_room().is_ok() {
-            self.proposals.propose(&Proposal::of_fact(Change::Layout(change)), None);
+    /// Removes the replicas of nodes that are no longer members.
+    pub(crate) fn keep_members(&mut self, is_member: impl Fn(NodeId) -> bool) {
+        self.traits.retain(|node, _| is_member(*node));
+        self.duties.retain(|node, _| is_member(*node));
+        for plan in self.groups.values_mut() {
+            plan.nodes.retain(|_, node| is_member(*node));
+            plan.wanted.retain(|replica| plan.nodes.contains_key(replica));
+            if plan.wanted.is_empty() {
+                plan.wanted.extend(plan.nodes.keys());
+            }
         }
-    }
-
-    /// Removes a replicated queue from the metadata, after its group has deleted it.
-    pub(in crate::cluster) fn propose_removal(&self, id: QueueId, head: &QueueHead) {
-        let commands = vec![TopologyCommand::DeleteQueue { id, name: Arc::clone(&head.name) }];
-        self.proposals.propose(&Proposal::of_fact(Change::Topology(Arc::clone(&head.host), commands)), None);
     }
 }

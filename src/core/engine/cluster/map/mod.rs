@@ -17,20 +17,14 @@
 //! - `adoption`: the import of a single broker's definitions
 
 pub(super) mod adoption;
-mod application;
-mod contents;
-mod declared;
-pub(super) mod duties;
-mod follow;
+pub(super) mod contents;
 pub(super) mod layout;
-pub(super) mod move_requests;
 pub(super) mod moves;
-pub(crate) mod proposals;
-mod snapshot;
+pub(super) mod planner;
+pub(super) mod snapshot;
 #[cfg(test)]
 mod tests;
 
-use crate::cluster::group::{Layout, LayoutChange};
 use crate::model::{AdministeredChange, AdministeredState, decode, encode_named, group_of};
 use crate::store::outlives_restart;
 use adoption::Adoption;
@@ -39,6 +33,7 @@ use fairlead_kernel::QueueId;
 use fairlead_kernel::session::Request;
 use fairlead_kernel::settings::Destination;
 use fairlead_kernel::topology::{Topology, TopologyBounds, TopologyCommand, TopologySnapshot};
+use layout::{Layout, LayoutChange};
 use moves::{MoveChange, Moves};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -108,7 +103,7 @@ impl Proposal {
     }
 
     /// The bytes of the proposal in the Raft log.
-    fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         encode_named(self)
     }
 
@@ -176,38 +171,38 @@ fn declarations(all: TopologySnapshot) -> Vec<TopologyCommand> {
 /// The agreed state.
 #[derive(Clone, Default)]
 pub(crate) struct Map {
-    head: Head,
-    administered: AdministeredState,
+    pub(crate) head: Head,
+    pub(crate) administered: AdministeredState,
     /// Topologies without policies.
-    hosts: BTreeMap<Arc<str>, Topology>,
-    replies: BTreeMap<Box<str>, QueueId>,
+    pub(crate) hosts: BTreeMap<Arc<str>, Topology>,
+    pub(crate) replies: BTreeMap<Box<str>, QueueId>,
 }
 
 /// What a snapshot holds besides the changes that make its map.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Head {
+pub(crate) struct Head {
     /// The index of the last entry. Several changes may share one.
-    index: u64,
+    pub(crate) index: u64,
     /// How many proposals have been applied.
-    version: u64,
+    pub(crate) version: u64,
     /// The version that has last changed each part.
-    changed: BTreeMap<Part, u64>,
-    runs: BTreeMap<RunId, NodeId>,
+    pub(crate) changed: BTreeMap<Part, u64>,
+    pub(crate) runs: BTreeMap<RunId, NodeId>,
     /// The runs that have not ended, with the number of their last proposal.
-    living: BTreeMap<RunId, u64>,
-    names: BTreeMap<NodeId, Arc<str>>,
+    pub(crate) living: BTreeMap<RunId, u64>,
+    pub(crate) names: BTreeMap<NodeId, Arc<str>>,
     /// The cluster format, once it was raised.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    format: Option<u32>,
+    pub(crate) format: Option<u32>,
     #[serde(default, skip_serializing_if = "Layout::is_empty")]
-    layout: Layout,
+    pub(crate) layout: Layout,
     /// Cluster format 9.
     #[serde(default, skip_serializing_if = "Moves::is_empty")]
-    moves: Moves,
+    pub(crate) moves: Moves,
 }
 
 impl Head {
-    fn format(&self) -> u32 {
+    pub(crate) fn format(&self) -> u32 {
         self.format.unwrap_or(FIRST_FORMAT)
     }
 
@@ -218,7 +213,7 @@ impl Head {
 
 impl Map {
     /// Apply an entry. Returns what has changed.
-    fn apply(&mut self, index: u64, agreed: Agreed<'_>) -> Result<Vec<Change>, Unreadable> {
+    pub(crate) fn apply(&mut self, index: u64, agreed: Agreed<'_>) -> Result<Vec<Change>, Unreadable> {
         self.head.index = index;
         let changes = match agreed {
             Agreed::RunBegan(run, node, name) => {

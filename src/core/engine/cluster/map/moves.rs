@@ -14,30 +14,30 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(in crate::cluster) struct Moves {
+pub(crate) struct Moves {
     /// The queues that have not moved yet, including those in `active`.
-    pub(in crate::cluster) requested: BTreeMap<QueueId, RequestedMove>,
-    pub(in crate::cluster) active: BTreeMap<QueueId, ActiveMove>,
+    pub(crate) requested: BTreeMap<QueueId, RequestedMove>,
+    pub(crate) active: BTreeMap<QueueId, ActiveMove>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RequestedMove {
-    pub(in crate::cluster) host: Arc<str>,
-    pub(in crate::cluster) name: Arc<str>,
+    pub(crate) host: Arc<str>,
+    pub(crate) name: Arc<str>,
     /// Why the last attempt has failed.
-    pub(in crate::cluster) problem: Option<String>,
+    pub(crate) problem: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(in crate::cluster) struct ActiveMove {
+pub(crate) struct ActiveMove {
     /// The id of the copy, which only its group knows.
-    pub(in crate::cluster) target: QueueId,
+    pub(crate) target: QueueId,
     /// The incarnation of the owner node that makes the copy.
     run: RunId,
     /// Whether all nodes hold their work for the queue back.
-    pub(in crate::cluster) is_closing: bool,
+    pub(crate) is_closing: bool,
     /// The number of messages that were copied, as last reported.
-    pub(in crate::cluster) copied: u64,
+    pub(crate) copied: u64,
 }
 
 /// A step of some moves. Queues are named by the ids that they have before their move.
@@ -84,16 +84,16 @@ impl Moves {
 }
 
 /// Whether a queue is durable and has only one node.
-pub(in crate::cluster) fn is_movable(queue: &QueueRecord) -> bool {
+pub(crate) fn is_movable(queue: &QueueRecord) -> bool {
     group_of(queue.id()).is_none() && outlives_restart(queue.settings())
 }
 
 impl Map {
-    pub(in crate::cluster) fn moves(&self) -> &Moves {
+    pub(crate) fn moves(&self) -> &Moves {
         &self.head.moves
     }
 
-    pub(in crate::cluster) fn queue(&self, host: &str, name: &str) -> Option<&Arc<QueueRecord>> {
+    pub(crate) fn queue(&self, host: &str, name: &str) -> Option<&Arc<QueueRecord>> {
         self.hosts.get(host)?.queue(name)
     }
 

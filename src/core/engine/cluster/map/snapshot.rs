@@ -49,7 +49,7 @@ impl Map {
         (self.head.index, checksum.crc32c().into())
     }
 
-    pub(in crate::cluster) fn snapshot(&self) -> Vec<u8> {
+    pub(crate) fn snapshot(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.write_snapshot(&mut bytes);
         bytes
@@ -66,7 +66,7 @@ impl Map {
         write_named(&mut BufWriter::new(out), &(&self.head, changes));
     }
 
-    pub(in crate::cluster) fn restore(snapshot: &[u8]) -> Result<Map, Unreadable> {
+    pub(crate) fn restore(snapshot: &[u8]) -> Result<Map, Unreadable> {
         let (head, changes): (Head, Vec<Change>) = decode(snapshot)
             .map_err(|error| Unreadable(format!("cannot decode a cluster metadata snapshot: {error}")))?;
         let mut map = Map { head, ..Map::default() };

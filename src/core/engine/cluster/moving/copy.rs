@@ -1,11 +1,11 @@
 //! The copy of one queue: the owner node turns its entries and their changes into commands, and the leader of the
 //! group gives these commands to the copy.
 
-use crate::cluster::departures::as_publish;
 use crate::cluster::group::MAX_ENTRY_BODIES;
-use crate::cluster::link::calls::{Call, Returned};
+use crate::cluster::link::departures::as_publish;
 use crate::cluster::link::peer::Peer;
-use crate::cluster::link::wire::{Reader, unreadable};
+use crate::cluster::serving::calls::{Call, Returned};
+use crate::cluster::wire::{Reader, unreadable};
 use crate::queue::QueueCell;
 use crate::runtime::run_blocking;
 use crate::services::Services;
@@ -249,7 +249,7 @@ impl Shipment {
 
 impl CopyStep {
     /// Gives the commands to a copy that this node leads.
-    pub(in crate::cluster) fn execute(
+    pub(crate) fn execute(
         &self,
         services: &Services,
         messages: Reader<'_>,

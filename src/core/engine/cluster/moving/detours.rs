@@ -1,12 +1,12 @@
 //! Holds the publishes for a closing queue on the publisher's node, until the cluster metadata says where they go.
 
-use crate::cluster::clustering::Node;
-use crate::cluster::departures::as_publish;
 use crate::cluster::group::MAX_ENTRY_BODIES;
-use crate::cluster::link::Fate;
+use crate::cluster::link::departures::as_publish;
 use crate::cluster::link::peer::Unconfirmed;
-use crate::cluster::link::wire::Record;
+use crate::cluster::node::Node;
+use crate::cluster::node::open_link::Fate;
 use crate::cluster::transaction::held_parts::pending_write;
+use crate::cluster::wire::Record;
 use crate::model::Place;
 use crate::queue::Scratch;
 use crate::services::Services;
@@ -32,7 +32,7 @@ const PUBLISHES_PER_RECORD: usize = 256;
 type Names = (Arc<str>, Arc<str>);
 
 #[derive(Default)]
-pub(in crate::cluster) struct Detours {
+pub(crate) struct Detours {
     /// Rank: above a queue and a peer.
     by_queue: Mutex<BTreeMap<QueueId, Detour>>,
     held_bytes: AtomicU64,
@@ -48,10 +48,10 @@ enum Detour {
     Open(Option<QueueId>),
 }
 
-pub(in crate::cluster) struct HeldPublish {
-    pub(in crate::cluster) entry: RecordedEntry,
-    pub(in crate::cluster) mandatory: bool,
-    pub(in crate::cluster) confirm: Option<Unconfirmed>,
+pub(crate) struct HeldPublish {
+    pub(crate) entry: RecordedEntry,
+    pub(crate) mandatory: bool,
+    pub(crate) confirm: Option<Unconfirmed>,
 }
 
 impl HeldPublish {
@@ -70,7 +70,7 @@ fn confirms_of(publishes: Vec<HeldPublish>) -> Vec<Unconfirmed> {
 }
 
 impl Detours {
-    pub(in crate::cluster) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.held_bytes.load(Ordering::Relaxed) > HELD_BYTES
     }
 
@@ -110,7 +110,7 @@ impl Detours {
 
 impl Node {
     /// Takes publishes for a queue that was closing when their batch began.
-    pub(in crate::cluster) fn detour(&self, queue: QueueId, publishes: Vec<HeldPublish>) {
+    pub(crate) fn detour(&self, queue: QueueId, publishes: Vec<HeldPublish>) {
         let Node { services, cluster } = self;
         let detours = &cluster.moving.detours;
         match detours.by_queue.lock().get_mut(&queue) {

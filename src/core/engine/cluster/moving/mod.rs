@@ -8,12 +8,13 @@
 
 pub(super) mod copy;
 pub(super) mod detours;
-mod mover;
+pub(super) mod mover;
+pub(super) mod requests;
 
-use super::clustering::Node;
-use super::map::Map;
-use super::map::moves::MoveChange;
-use super::{Cluster, owner_of};
+use crate::cluster::map::Map;
+use crate::cluster::map::moves::MoveChange;
+use crate::cluster::node::Node;
+use crate::cluster::{Cluster, owner_of};
 use crate::services::Services;
 use crate::store::group::QueueHead;
 use detours::Detours;

@@ -4,11 +4,11 @@
 //! the whole cluster. A queue that fails leaves its batch, and is tried again later.
 
 use super::copy::QueueCopy;
-use crate::cluster::clustering::Node;
-use crate::cluster::link::calls::Call;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::map::moves::MoveChange;
 use crate::cluster::map::{Change, Proposal};
+use crate::cluster::node::Node;
+use crate::cluster::serving::calls::Call;
 use crate::model::{Place, group_of};
 use crate::queue::{QueueCell, RemoteQueues};
 use fairlead_journal::Space;

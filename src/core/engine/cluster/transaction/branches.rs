@@ -2,10 +2,11 @@
 //! transaction manager can use any node.
 
 use super::coordinator::complete;
-use super::step::{self, Step, StepAnswer};
 use crate::cluster::Cluster;
-use crate::cluster::clustering::Node;
-use crate::cluster::group::REPLICAS;
+use crate::cluster::map::layout::REPLICAS;
+use crate::cluster::node::Node;
+use crate::cluster::wire::step;
+use crate::cluster::wire::step::{Step, StepAnswer};
 use crate::model::Place;
 use crate::runtime::counters::Counter;
 use crate::session::Answer;
@@ -23,7 +24,7 @@ fn first_groups(cluster: &Cluster) -> u8 {
 }
 
 /// The group that decides a branch. Stored decisions depend on this function, so it must never change.
-pub(in crate::cluster) fn decider_of(cluster: &Cluster, xid: &Xid) -> GroupId {
+pub(crate) fn decider_of(cluster: &Cluster, xid: &Xid) -> GroupId {
     GroupId(
         (crc32c::crc32c_append(crc32c::crc32c(&xid.global), &xid.branch) % u32::from(first_groups(cluster)))
             as u8,
@@ -31,7 +32,7 @@ pub(in crate::cluster) fn decider_of(cluster: &Cluster, xid: &Xid) -> GroupId {
 }
 
 /// Gives a prepared branch its verdict. Without one, this only checks that the asker may use the branch.
-pub(in crate::cluster) async fn end_prepared(
+pub(crate) async fn end_prepared(
     node: &Node,
     (host, xid): (Arc<str>, Xid),
     asker: Asker,
@@ -53,7 +54,7 @@ pub(in crate::cluster) async fn end_prepared(
 }
 
 /// Executes a transaction manager's step for a branch that a group may have.
-pub(in crate::cluster) async fn step_prepared(
+pub(crate) async fn step_prepared(
     node: Node,
     name: (Arc<str>, Xid),
     asker: Asker,
@@ -77,7 +78,7 @@ pub(in crate::cluster) async fn step_prepared(
 }
 
 /// Asks the groups for the prepared branches of a virtual host, or of all.
-pub(in crate::cluster) fn prepared_branches(
+pub(crate) fn prepared_branches(
     cluster: &Cluster,
     host: Option<&Arc<str>>,
 ) -> impl Future<Output = Result<Vec<BranchRecord>, Refusal>> + use<> {

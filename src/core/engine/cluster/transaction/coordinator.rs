@@ -1,10 +1,11 @@
 //! Takes one transaction from its first part to its decision, on the node of its client.
 
 use super::shares::{Share, Shares};
-use super::step::{self, Part, Step, StepResult};
 use super::verdict_for;
 use crate::cluster::Cluster;
-use crate::cluster::clustering::Node;
+use crate::cluster::node::Node;
+use crate::cluster::wire::step;
+use crate::cluster::wire::step::{Part, Step, StepResult};
 use crate::model::Place;
 use crate::services::Services;
 use crate::session::Connection;
@@ -22,7 +23,7 @@ use std::sync::Arc;
 const NO_ANSWER: Refusal = Refusal::Unavailable(Unavailable::Leader);
 
 /// Why a transaction has not ended as its client asked.
-pub(in crate::cluster) enum Failure {
+pub(crate) enum Failure {
     RolledBack(Refusal),
     /// A group has lost its leader. The transaction takes effect in all places or in none.
     Unknown,
@@ -35,7 +36,7 @@ impl From<Failure> for Refusal {
 }
 
 /// While this value exists, the places keep their parts of the transaction.
-pub(in crate::cluster) struct Transaction {
+pub(crate) struct Transaction {
     number: u64,
     decider: GroupId,
     places: BTreeSet<Place>,
@@ -53,7 +54,7 @@ impl Drop for Transaction {
 }
 
 impl Transaction {
-    pub(in crate::cluster) fn begin(cluster: &Cluster, number: u64, decider: GroupId) -> Transaction {
+    pub(crate) fn begin(cluster: &Cluster, number: u64, decider: GroupId) -> Transaction {
         let open = Arc::clone(&cluster.transactions.open);
         open.lock().insert(number);
         Transaction {
@@ -66,13 +67,13 @@ impl Transaction {
         }
     }
 
-    pub(in crate::cluster) fn accepted_from(&self) -> impl Iterator<Item = QueueId> {
+    pub(crate) fn accepted_from(&self) -> impl Iterator<Item = QueueId> {
         self.accepted_from.iter().copied()
     }
 
     /// Passes deliveries that an open branch has accepted to their place. They must leave their session now,
     /// because the branch may outlive it.
-    pub(in crate::cluster) fn accept_in_branch(
+    pub(crate) fn accept_in_branch(
         cluster: &Cluster,
         (number, decider): (u64, GroupId),
         place: Place,
@@ -128,7 +129,7 @@ impl Transaction {
     /// Sends each place its share now. The future commits the transaction, or records it as the prepared
     /// `branch`. `accepted` are deliveries of this node's queues that a branch has already taken from their
     /// sessions.
-    pub(in crate::cluster) fn end(
+    pub(crate) fn end(
         mut self,
         node: Node,
         (connection, session): (&mut Connection, SessionId),
@@ -188,25 +189,20 @@ impl Transaction {
         }
     }
 
-    pub(in crate::cluster) fn fail(self, node: &Node, refusal: Refusal) -> Failure {
+    pub(crate) fn fail(self, node: &Node, refusal: Refusal) -> Failure {
         self.roll_back(&node.cluster, Some(&node.services), verdict_for(outcome_after(&refusal)));
         Failure::RolledBack(refusal)
     }
 
     /// Nobody waits for the answers, because a place that misses this call finds out by asking. `services` is
     /// needed if this node has a part.
-    pub(in crate::cluster) fn roll_back(
-        self,
-        cluster: &Cluster,
-        services: Option<&Services>,
-        verdict: Verdict,
-    ) {
+    pub(crate) fn roll_back(self, cluster: &Cluster, services: Option<&Services>, verdict: Verdict) {
         self.places.iter().for_each(|place| drop(finish_at(cluster, services, *place, self.number, verdict)));
     }
 }
 
 /// Repeats the commits that a place has missed, so that a client's next transaction does not overtake them.
-pub(in crate::cluster) fn repeat_commits(cluster: &Cluster, place: Place) {
+pub(crate) fn repeat_commits(cluster: &Cluster, place: Place) {
     let unfinished = &cluster.transactions.unfinished;
     let missed: Vec<_> = unfinished.lock().range((place, 0)..=(place, u64::MAX)).copied().collect();
     for (_, number) in missed {
@@ -248,7 +244,7 @@ pub(super) fn finish_at(
 
 /// Carries out a logged decision, if it has a verdict. The decider's leader repeats this until every place
 /// has answered.
-pub(in crate::cluster) async fn complete(node: &Node, decider: GroupId, number: u64, decision: &Decision) {
+pub(crate) async fn complete(node: &Node, decider: GroupId, number: u64, decision: &Decision) {
     let (Some(verdict), decider) = (decision.verdict, Place::Group(decider)) else { return };
     let others = decision.places.iter().filter(|place| **place != decider);
     let calls: Vec<_> = others

@@ -1,9 +1,10 @@
 //! Completes the transactions that their coordinators have left unfinished.
 
 use super::coordinator::finish_at;
-use super::step::{self, Step, StepAnswer};
 use crate::cluster::Cluster;
-use crate::cluster::clustering::Node;
+use crate::cluster::node::Node;
+use crate::cluster::wire::step;
+use crate::cluster::wire::step::{Step, StepAnswer};
 use crate::model::Place;
 use crate::store::group::Verdict;
 use fairlead_cluster_api::RunId;
@@ -18,11 +19,11 @@ const LONGEST_DELAY: u64 = 8000;
 /// When to try again for each unfinished transaction, and the delay before that attempt. The delay doubles
 /// each time.
 #[derive(Default)]
-pub(in crate::cluster) struct Retries(BTreeMap<u64, (Time, u64)>);
+pub(crate) struct Retries(BTreeMap<u64, (Time, u64)>);
 
 impl Retries {
     /// The unfinished transactions whose next attempt is due. Those that are not listed are forgotten.
-    pub(in crate::cluster) fn take_due<T>(
+    pub(crate) fn take_due<T>(
         &mut self,
         unfinished: impl Iterator<Item = (u64, T)>,
         now: Time,
@@ -43,7 +44,7 @@ impl Retries {
 
 /// Whether this node coordinates a transaction and will never ask for its commit. It cannot promise that for
 /// an earlier incarnation, whose request may still be under way.
-pub(in crate::cluster) fn is_closed_here(cluster: &Cluster, number: u64) -> bool {
+pub(crate) fn is_closed_here(cluster: &Cluster, number: u64) -> bool {
     cluster.nodes.load().run.as_ref().is_some_and(|(run, _)| *run == RunId::of_number(number))
         && !cluster.transactions.open.lock().contains(&number)
 }
@@ -61,7 +62,7 @@ async fn is_closed(cluster: &Cluster, number: u64) -> bool {
 
 /// Finishes a place's part if its coordinator no longer works on the transaction. Without a decision, the
 /// part is rolled back.
-pub(in crate::cluster) fn resolve(node: &Node, place: Place, number: u64, decider: GroupId) {
+pub(crate) fn resolve(node: &Node, place: Place, number: u64, decider: GroupId) {
     let Node { services, cluster } = node.clone();
     node.cluster.groups.spawn(Box::pin(async move {
         let fence = cluster.groups.has_ended(RunId::of_number(number));

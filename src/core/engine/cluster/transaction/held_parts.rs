@@ -3,7 +3,7 @@
 
 use super::finish_parts;
 use super::follow_up::{Retries, resolve};
-use crate::cluster::clustering::Node;
+use crate::cluster::node::Node;
 use crate::model::{DEFAULT_HOST, Place};
 use crate::services::Services;
 use crate::store::group::Verdict;
@@ -20,12 +20,12 @@ use std::sync::Arc;
 const NO_USER: &str = "";
 
 /// Whether a prepared branch with this owner is the part of a transaction that a group decides.
-pub(in crate::cluster) fn is_part(owner: Option<&str>) -> bool {
+pub(crate) fn is_part(owner: Option<&str>) -> bool {
     owner == Some(NO_USER)
 }
 
 #[derive(Default)]
-pub(in crate::cluster) struct HeldParts {
+pub(crate) struct HeldParts {
     /// By transaction, each with its decider. Rank: above the queues.
     parts: Mutex<BTreeMap<u64, (GroupId, PreparedParts)>>,
     /// Rank: above `parts`.
@@ -33,7 +33,7 @@ pub(in crate::cluster) struct HeldParts {
 }
 
 /// The parts that the journal has.
-pub(in crate::cluster) struct RecoveredParts {
+pub(crate) struct RecoveredParts {
     /// By transaction, each with its decider and its queues.
     parts: BTreeMap<u64, (GroupId, Vec<QueueId>)>,
     after_crash: bool,
@@ -41,7 +41,7 @@ pub(in crate::cluster) struct RecoveredParts {
 
 impl RecoveredParts {
     /// Takes the parts out of the recovered branches.
-    pub(in crate::cluster) fn take_from(recovered: &mut RecoveredQueues) -> RecoveredParts {
+    pub(crate) fn take_from(recovered: &mut RecoveredQueues) -> RecoveredParts {
         let records = recovered.prepared.extract_if(.., |_, (_, _, owner)| is_part(owner.as_deref()));
         let mut parts: BTreeMap<_, _> =
             records.map(|(number, (_, xid, _))| (number, (GroupId(xid.format as u8), Vec::new()))).collect();
@@ -53,13 +53,13 @@ impl RecoveredParts {
 }
 
 /// A result that waits until everything in this node's journal is on disk.
-pub(in crate::cluster) fn pending_write<T: Copy>(services: &Services, result: T) -> PendingWrite<T> {
+pub(crate) fn pending_write<T: Copy>(services: &Services, result: T) -> PendingWrite<T> {
     PendingWrite::new(result, services.store(), services.store().map(|store| store.last_appended()))
 }
 
 impl HeldParts {
     /// Call this when the recovered queues are registered.
-    pub(in crate::cluster) fn restore(&self, services: &Services, recovered: RecoveredParts) {
+    pub(crate) fn restore(&self, services: &Services, recovered: RecoveredParts) {
         for (number, (decider, queues)) in recovered.parts {
             let mut held =
                 PreparedParts::held_by(number, queues.into_iter().filter_map(|id| services.queues().get(id)));
@@ -69,7 +69,7 @@ impl HeldParts {
     }
 
     /// Lets `add` add to a transaction's parts, and records them whatever it returns.
-    pub(in crate::cluster) fn prepare<R>(
+    pub(crate) fn prepare<R>(
         &self,
         services: &Services,
         number: u64,
@@ -86,7 +86,7 @@ impl HeldParts {
         result
     }
 
-    pub(in crate::cluster) fn finish(&self, services: &Services, number: u64, verdict: Verdict) {
+    pub(crate) fn finish(&self, services: &Services, number: u64, verdict: Verdict) {
         // The lock is held to the end, so that a second call does not return before the records are appended.
         let mut parts = self.parts.lock();
         let Some(((_, held), store)) = parts.remove(&number).zip(services.store()) else { return };
@@ -98,7 +98,7 @@ impl HeldParts {
     }
 
     /// Asks what has become of the transactions whose parts have been held for a while.
-    pub(in crate::cluster) fn run_due(&self, node: &Node, now: Time) {
+    pub(crate) fn run_due(&self, node: &Node, now: Time) {
         let Some(own) = node.cluster.nodes.load().own else { return };
         let mut inquiries = self.inquiries.lock();
         let due = inquiries

@@ -12,13 +12,13 @@
 //! - `held_parts`: the parts in this node's own queues; `group::leader::transactions` has those of a group
 //! - `follow_up`: completes the transactions that their coordinators have left unfinished
 
-use crate::model::Place;
 pub(super) mod branches;
 pub(super) mod coordinator;
 pub(super) mod follow_up;
 pub(super) mod held_parts;
 pub(super) mod shares;
-pub(super) mod step;
+
+use crate::model::Place;
 
 use crate::runtime::counters::Counter;
 use crate::services::Services;

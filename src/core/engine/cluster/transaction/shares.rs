@@ -11,24 +11,24 @@ use fairlead_kernel::{Refusal, Time};
 use std::collections::BTreeMap;
 
 /// The work of each place. `None` is this node.
-pub(in crate::cluster) type Shares = BTreeMap<Option<Place>, Share>;
+pub(crate) type Shares = BTreeMap<Option<Place>, Share>;
 
 #[derive(Default)]
-pub(in crate::cluster) struct Share {
+pub(crate) struct Share {
     pub(super) publishes: Vec<WaitingPublish>,
     pub(super) targets: RoutedTargets,
     pub(super) accepted: Vec<Unsettled>,
 }
 
 impl Share {
-    pub(in crate::cluster) fn has_publishes(&self) -> bool {
+    pub(crate) fn has_publishes(&self) -> bool {
         !self.publishes.is_empty()
     }
 }
 
 /// # Errors
 /// A place is known to be unavailable. Refusing now bounds what the other places hold during an outage.
-pub(in crate::cluster) fn divide(
+pub(crate) fn divide(
     cluster: &Cluster,
     routed: &RoutedPublishes,
     accepted: BTreeMap<Option<Place>, Vec<Unsettled>>,
@@ -72,7 +72,7 @@ pub(in crate::cluster) fn divide(
     Ok(shares)
 }
 
-pub(in crate::cluster) fn check_available(cluster: &Cluster, place: Place, now: Time) -> Result<(), Refusal> {
+pub(crate) fn check_available(cluster: &Cluster, place: Place, now: Time) -> Result<(), Refusal> {
     match place {
         Place::Group(group) if cluster.groups.is_down(group, now) => Err(Unavailable::Leader.into()),
         _ => cluster.nodes.load().peer(place).map(drop),

@@ -1,6 +1,7 @@
 //! Races between topology requests on two nodes. Every result must be that of some serial order.
 
 use super::*;
+use crate::cluster::format::NINTH_FORMAT;
 use crate::model::Settings;
 use crate::tests::{binding, exchange};
 use crate::topology::Decider;

@@ -1,0 +1,96 @@
+//! Resource alarms across nodes.
+//!
+//! Each node reports its alarm to the others. They stop reading the connections that publish to that node, and notify
+//! their clients, just as the node does with its own publishers.
+
+use super::peer::Peer;
+use crate::cluster::Nodes;
+use crate::cluster::format::NINTH_FORMAT;
+use crate::cluster::wire::{Alarm, Record};
+use crate::runtime::outbox::Outbox;
+use crate::runtime::{LOW_ON_DISK, LOW_ON_MEMORY, NodeAlarm, Runtime};
+use crate::session::Connection;
+use fairlead_journal::Space;
+use fairlead_kernel::ConnectionId;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The alarms at both ends of a link.
+#[derive(Debug, Default)]
+pub(crate) struct LinkAlarms {
+    /// The node that blocks publishes to the link's place, and why.
+    received: Option<(Arc<str>, Alarm)>,
+    /// This node's alarm as the peer knows it.
+    sent: Option<Alarm>,
+    /// The connections that `received` has blocked.
+    blocked: BTreeMap<ConnectionId, Arc<Outbox>>,
+}
+
+impl Peer {
+    /// The name of the node whose alarm blocks publishes to this place, and the alarm.
+    pub(crate) fn alarm(&self) -> Option<(Arc<str>, Alarm)> {
+        self.alarms.lock().received.clone()
+    }
+
+    pub(crate) fn set_alarm(&self, alarm: Option<(Arc<str>, Alarm)>) {
+        let mut alarms = self.alarms.lock();
+        if alarms.received != alarm {
+            alarms.received = alarm;
+            // If there is still an alarm, these connections are blocked again when they check for capacity.
+            std::mem::take(&mut alarms.blocked).values().for_each(|outbox| outbox.set_remote_alarm(None));
+            drop(alarms);
+            self.make_room(0);
+        }
+    }
+
+    /// Has a publisher's client notified if an alarm is what blocks it.
+    pub(crate) fn report_alarm_to(&self, connection: ConnectionId, outbox: &Arc<Outbox>) {
+        let mut alarms = self.alarms.lock();
+        let Some((node, alarm)) = alarms.received.as_ref().filter(|_| outbox.remote_alarm().is_none()) else {
+            return;
+        };
+        let shortage = match alarm {
+            Alarm::Memory => LOW_ON_MEMORY,
+            Alarm::Disk => LOW_ON_DISK,
+        };
+        outbox.set_remote_alarm(Some(format!("node '{node}' is {shortage}").into()));
+        alarms.blocked.insert(connection, Arc::clone(outbox));
+    }
+
+    pub(crate) fn stop_reporting_alarm_to(&self, connection: ConnectionId) {
+        self.alarms.lock().blocked.remove(&connection);
+    }
+}
+
+/// Sends this node's alarm to the nodes that do not know it, and publishes theirs for the HTTP API.
+pub(crate) fn exchange(nodes: &Nodes, runtime: &Runtime) {
+    let pressure = runtime.pressure();
+    let own = match (pressure.disk(), pressure.memory()) {
+        (Space::Low | Space::Full, _) => Some(Alarm::Disk),
+        (Space::Enough, is_low) => is_low.then_some(Alarm::Memory),
+    };
+    for peer in nodes.node_peers().filter(|_| nodes.format >= NINTH_FORMAT) {
+        if std::mem::replace(&mut peer.alarms.lock().sent, own) != own {
+            peer.send(Record::Alarm(own));
+        }
+    }
+    let others = nodes.node_peers().filter_map(|peer| peer.alarm());
+    pressure.set_node_alarms(
+        others
+            .map(|(node, alarm)| NodeAlarm {
+                node,
+                memory: alarm == Alarm::Memory,
+                disk: alarm == Alarm::Disk,
+            })
+            .collect(),
+    );
+}
+
+impl Connection {
+    /// Why the connection is not read, if it has published to another node that has an alarm.
+    #[inline]
+    #[must_use]
+    pub fn remote_alarm(&self) -> Option<Arc<str>> {
+        self.caller().outbox().remote_alarm()
+    }
+}

@@ -1,0 +1,301 @@
+//! Outbound transfers: dead letters, moved messages and events that the broker itself sends to queues on
+//! other nodes.
+//!
+//! A message from a queue stays in that queue until all its targets have confirmed it. It waits while a
+//! target's node is unavailable, and is resent if a link closes before the confirm, so it arrives at least
+//! once. Other messages have no source queue to hold them, so they are dropped if they cannot be sent soon.
+//!
+//! - `backlog`: the transfers that wait for one place
+
+use super::peer::{Peer, Unconfirmed};
+use crate::cluster::group::MAX_ENTRY_BODIES;
+use crate::cluster::node::open_link::Fate;
+use crate::cluster::wire::{Record, time_left};
+use crate::cluster::{Cluster, owner_of};
+use crate::model::Place;
+use crate::queue::{Cause, Leaving, QueueCell, Scratch, conclude};
+use crate::runtime::Runtime;
+use crate::services::Services;
+use backlog::Backlog;
+use fairlead_kernel::command::NewEntry;
+use fairlead_kernel::message::Message;
+use fairlead_kernel::queue::DiscardReason;
+use fairlead_kernel::session::Publish;
+use fairlead_kernel::{QueueId, Sequence, SessionId, Time};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+mod backlog;
+
+/// A message that no queue holds is dropped if this many wait for its node.
+const WAITING_MOST: usize = 65_536;
+/// The approximate memory of a transfer without its message, including its targets and its source.
+const RECORD_BYTES: usize = size_of::<Departure>() + size_of::<Source>() + 64;
+
+/// Messages that wait for each node. Rank: above a queue and a peer.
+#[derive(Default)]
+pub(crate) struct Departures(Mutex<BTreeMap<Place, Backlog>>);
+
+impl Departures {
+    /// Whether transfers to a place have yet to be sent.
+    pub(crate) fn wait_for(&self, place: Place) -> bool {
+        self.0.lock().get(&place).is_some_and(|backlog| backlog.len() > 0)
+    }
+}
+
+/// A message on its way to queues of one node.
+#[derive(Debug)]
+pub(crate) struct Departure {
+    node: Place,
+    targets: Vec<Arc<QueueCell>>,
+    /// `None` while only the source queue has the message, on disk.
+    message: Option<Arc<Message>>,
+    created: Time,
+    expires: Time,
+    due: Time,
+    priority: u8,
+    /// The entry that the message leaves, shared with its other departures. Rank: leaf.
+    source: Option<Arc<Mutex<Source>>>,
+    /// Whether a target that has gone counts as a refusal, so that the message stays in its source.
+    must_arrive: bool,
+    /// Whether this is a copy for an observer. Its node refuses it if the queue has gone, because only this node can
+    /// still tell it from a lost message.
+    is_copy: bool,
+    /// Whether the source queue has set the entry aside.
+    is_set_aside: bool,
+}
+
+/// The queue that a message leaves, and its entry there.
+pub(crate) type Source = (Arc<QueueCell>, Leaving);
+
+impl Departure {
+    fn bytes(&self) -> i64 {
+        let message = self.message.as_ref().map_or(0, |it| it.head.len() + Message::view(it).body.len());
+        (message + RECORD_BYTES) as i64
+    }
+
+    fn is_oversized(&self) -> bool {
+        let body = self.message.as_ref().map_or(0, |it| Message::view(it).body.len());
+        matches!(self.node, Place::Group(_)) && body > MAX_ENTRY_BODIES
+    }
+
+    fn source_entry(&self) -> Option<(Arc<QueueCell>, Sequence, Cause)> {
+        let (queue, leaving) = &*self.source.as_ref()?.lock();
+        Some((Arc::clone(queue), leaving.sequence, leaving.cause))
+    }
+
+    /// Counts a message that its targets have not taken, unless its source keeps it.
+    fn count_refused(&self, runtime: &Runtime) {
+        match (self.source_entry(), self.targets.first()) {
+            _ if self.must_arrive => {}
+            (Some((source, ..)), Some(_)) => {
+                source.count_discarded(runtime, DiscardReason::DeadLetterRefused, 1)
+            }
+            (None, Some(target)) if self.is_copy => {
+                target.count_discarded(runtime, DiscardReason::ObserverCopy, 1)
+            }
+            (None, Some(target)) => target.count_discarded(runtime, DiscardReason::Refused, 1),
+            (_, None) => {}
+        }
+    }
+
+    /// Returns itself if the link is closed or the message is not in memory.
+    fn send(self, peer: &Peer, now: Time) -> Option<Unconfirmed> {
+        let Some(message) = self.message.clone() else { return Some(Unconfirmed::Departure(Box::new(self))) };
+        let entry = NewEntry {
+            message: Message::view(&message),
+            expires: self.expires,
+            due: self.due,
+            priority: self.priority,
+        };
+        let publish = Publish { mandatory: self.must_arrive || self.is_copy, ..as_publish(&entry, now) };
+        let record = Record::publish_one(&self.targets);
+        peer.publish([(publish, Some(Unconfirmed::Departure(Box::new(self))))].into_iter(), record).pop()
+    }
+}
+
+/// An entry in the form in which a link takes it.
+pub(crate) fn as_publish<'m>(entry: &NewEntry<'m>, now: Time) -> Publish<'m> {
+    Publish {
+        session: SessionId(0),
+        message: entry.message,
+        time_to_live: time_left(entry.expires, now.max(entry.due)),
+        priority: entry.priority,
+        mandatory: false,
+        transacted: false,
+        extra_keys: false,
+        due: (entry.due.0 != 0).then_some(entry.due),
+        independent: false,
+        user_id: None,
+        confirm: None,
+    }
+}
+
+impl Cluster {
+    /// Send a message to those of `targets` that live on other nodes. Returns whether there are any. Then its
+    /// source drops it later, and the caller must not do that.
+    pub(crate) fn begin_departures(
+        &self,
+        runtime: &Runtime,
+        targets: &[Arc<QueueCell>],
+        entry: &NewEntry<'_>,
+        source: Option<Source>,
+        now: Time,
+    ) -> bool {
+        let must_arrive = source.as_ref().is_some_and(|(_, leaving)| leaving.must_arrive());
+        let is_retried = source.as_ref().is_some_and(|(_, leaving)| leaving.progress.taken_by.is_some());
+        // A confirm covers all queues of its record. A message that may be sent again needs one for each target.
+        let mut groups: BTreeMap<(Place, Option<QueueId>), Vec<Arc<QueueCell>>> = BTreeMap::new();
+        for (cell, home) in targets.iter().filter_map(|cell| Some((cell, owner_of(cell)?))) {
+            groups.entry((home.place, is_retried.then(|| cell.id()))).or_default().push(Arc::clone(cell));
+        }
+        let (count, nodes) = (groups.len(), self.nodes.load());
+        let sources = std::iter::repeat_n(source.map(|source| Arc::new(Mutex::new(source))), count);
+        for (((node, _), targets), source) in groups.into_iter().zip(sources) {
+            let NewEntry { message, expires, due, priority } = *entry;
+            let departure = Departure {
+                node,
+                is_copy: source.is_none() && targets.iter().all(|it| it.only_observes()),
+                targets,
+                message: Some(message.to_shared()),
+                created: now,
+                expires,
+                due,
+                priority,
+                source,
+                must_arrive,
+                is_set_aside: false,
+            };
+            let mut all = self.departures.0.lock();
+            let (waiting, peer) = (all.entry(node).or_default(), nodes.peers.get(&node));
+            if departure.source.is_some() || (peer.is_some() && waiting.len() < WAITING_MOST) {
+                runtime.memory_changed(departure.bytes());
+                if waiting.push(departure, peer.is_some()) {
+                    runtime.janitor().wake();
+                }
+                peer.inspect(|peer| waiting.send(peer, now));
+            } else {
+                departure
+                    .targets
+                    .iter()
+                    .for_each(|it| it.count_discarded(runtime, DiscardReason::Unavailable, 1));
+            }
+        }
+        count > 0
+    }
+
+    /// Sends the transfers that still wait for a moved queue to its successor. Only a node that has missed the move has any.
+    pub(crate) fn redirect_departures(&self, services: &Services, old: &QueueCell, new: &Arc<QueueCell>) {
+        let (Some(from), Some(to)) = (owner_of(old), owner_of(new)) else { return };
+        let (mut all, mut redirected) = (self.departures.0.lock(), Vec::new());
+        let Some(backlog) = all.get_mut(&from.place) else { return };
+        for departure in backlog.all().filter(|it| it.targets.iter().any(|cell| cell.id() == old.id())) {
+            // The original ends like a transfer to a deleted queue.
+            departure.targets.retain(|cell| cell.id() != old.id());
+            let (message, source) = (departure.message.clone(), departure.source.clone());
+            redirected.push(Departure {
+                node: to.place,
+                targets: vec![Arc::clone(new)],
+                message,
+                source,
+                ..*departure
+            });
+        }
+        for departure in redirected {
+            services.runtime().memory_changed(departure.bytes());
+            all.entry(to.place).or_default().push(departure, false);
+        }
+    }
+
+    /// Sends the transfers that are ready, after credit has arrived.
+    pub(crate) fn send_departures(&self, services: &Services, now: Time) {
+        let nodes = self.nodes.load();
+        for (place, backlog) in self.departures.0.lock().iter_mut() {
+            let Some(peer) = nodes.peers.get(place) else { continue };
+            backlog.send(peer, now);
+            if backlog.can_refill() {
+                services.runtime().janitor().wake();
+            }
+        }
+    }
+
+    /// Moves waiting transfers between memory and disk, and sends them. Transfers whose queues were deleted need not
+    /// wait for their node. Returns true if there is more to do soon.
+    pub(crate) fn tend_departures(&self, services: &Services, now: Time) -> bool {
+        let nodes = self.nodes.load();
+        let is_gone =
+            |cell: &Arc<QueueCell>| nodes.has_gone(cell) || services.queues().get(cell.id()).is_none();
+        let (mut done, mut oversized, mut has_more) = (Vec::new(), Vec::new(), false);
+        let mut all = self.departures.0.lock();
+        // Expiry is not stopped by the memory alarm, so the records of its letters need a limit of their own.
+        let stored_bytes = (all.values().map(Backlog::stored).sum::<usize>() * RECORD_BYTES) as u64;
+        let may_grow = stored_bytes < services.runtime().memory().stop_above() / 4;
+        all.retain(|place, backlog| {
+            let (peer, had_stored) = (nodes.peers.get(place), backlog.stored() > 0);
+            if let Some(peer) = peer {
+                backlog.send(peer, now);
+                has_more |= backlog.refill(services, now);
+                backlog.send(peer, now);
+                backlog.release_queues_if_stalled(services, peer, now);
+            }
+            oversized.extend(backlog.take_oversized());
+            has_more |= backlog.set_aside(services, peer.is_some(), may_grow, now);
+            if peer.is_none() {
+                done.extend(backlog.take_while(|departure| departure.targets.iter().all(is_gone)));
+                if !had_stored && backlog.stored() > 0 {
+                    tracing::warn!("dead letters wait in their source queues: {}", nodes.away(*place));
+                }
+            }
+            backlog.len() > 0 || peer.is_some_and(|peer| !peer.has_confirmed_all())
+        });
+        drop(all);
+        for message in oversized.iter().filter_map(|departure| departure.message.as_ref()) {
+            self.groups.note_oversized(&Message::view(message), now);
+        }
+        self.conclude_departures(services, oversized, Fate::Refused, now);
+        done.iter().for_each(|departure| departure.count_refused(services.runtime()));
+        let (staying, others) = done.into_iter().partition(|departure| departure.must_arrive);
+        self.conclude_departures(services, staying, Fate::Refused, now);
+        self.conclude_departures(services, others, Fate::Taken, now);
+        has_more
+    }
+
+    pub(crate) fn conclude_departures(
+        &self,
+        services: &Services,
+        departures: Vec<Departure>,
+        fate: Fate,
+        now: Time,
+    ) {
+        if let Fate::Unknown(_) = fate {
+            let mut all = self.departures.0.lock();
+            return departures
+                .into_iter()
+                .rev()
+                .for_each(|it| all.entry(it.node).or_default().push_front(it));
+        }
+        for departure in departures {
+            services.runtime().memory_changed(-departure.bytes());
+            if fate == Fate::Refused
+                && (departure.is_oversized()
+                    || !departure.targets.iter().all(|it| it.dead_letters_refusals()))
+            {
+                departure.count_refused(services.runtime());
+            }
+            let Some(source) = departure.source else { continue };
+            for target in &departure.targets {
+                source.lock().1.progress.note(target.id(), fate == Fate::Taken);
+            }
+            if let (Fate::Refused, false, Some(target)) =
+                (fate, departure.must_arrive, departure.targets.first())
+            {
+                services.queues().report_lost(target, 1, now);
+            }
+            let Some((cell, leaving)) = Arc::into_inner(source).map(Mutex::into_inner) else { continue };
+            Scratch::with(|scratch| {
+                conclude(services.queues(), &cell, vec![leaving], scratch, now);
+                services.queues().follow_up(scratch, now);
+            });
+        }
+    }
+}

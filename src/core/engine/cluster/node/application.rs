@@ -1,0 +1,217 @@
+//! Callbacks from the cluster layer: Raft log entries, snapshots, the start of an incarnation, and new links.
+
+use super::Node;
+use super::open_link::OpenLink;
+use crate::cluster::format::NINTH_FORMAT;
+use crate::cluster::map::adoption::ADOPTED_RUN;
+use crate::cluster::map::{Change, Map};
+use crate::cluster::transaction::held_parts::RecoveredParts;
+use crate::lifecycle::Startup;
+use fairlead_cluster_api::replication::Replication;
+use fairlead_cluster_api::{Agreed, AgreedLog, Application, Link, NodeId, RunId, Unreadable};
+use fairlead_kernel::session::CloseReason;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+impl Node {
+    /// Publish the map's runs and names. If this process's run has ended, its clients have lost their queues.
+    fn follow_runs(&self, map: &Map) {
+        let oldest_run = map.head.living.keys().next().copied();
+        self.cluster.change_nodes(|nodes| {
+            let known = nodes.runs.last().map_or(RunId(0), |(run, _)| *run);
+            let runs =
+                map.head.runs.get_key_value(&ADOPTED_RUN).into_iter().chain(map.head.runs.range(known..));
+            runs.for_each(|(run, node)| nodes.runs.insert_mut(*run, *node));
+            nodes.names.clone_from(&map.head.names);
+            nodes.oldest_run = oldest_run;
+            nodes.format = map.head.format();
+        });
+        self.cluster.nodes.load().peers.values().for_each(|peer| peer.set_format(map.head.format()));
+        self.services.runtime().delay_budget().set_enabled(map.head.format() >= NINTH_FORMAT);
+        if self.own_run() != oldest_run {
+            self.services.hosts().clear_histories();
+        }
+        if self.own_run().is_some_and(|run| !map.head.living.contains_key(&run)) {
+            self.cluster.change_nodes(|nodes| nodes.run = None);
+            self.cluster.joined.send_replace(false);
+            self.cluster.proposals.set_log(None);
+            let reason =
+                CloseReason::Operator("this node was disconnected from its cluster for too long".to_owned());
+            self.services.connections().close_open(&reason);
+        }
+    }
+
+    /// Begins the work of this process's run. The first run also registers the queues of the journal.
+    fn take_part(&self, map: &Map) {
+        let Node { services, cluster } = self;
+        if let (Some(store), Some(node)) = (services.store(), cluster.nodes.load().own) {
+            store.record_node(node);
+        }
+        let mut recovered = cluster.recovered.lock().take();
+        cluster.begin_planning(services.clock().now());
+        self.follow_layout(
+            map,
+            recovered.as_mut().map(|it| std::mem::take(&mut it.groups)).unwrap_or_default(),
+        );
+        if let Some(mut recovered) = recovered {
+            let parts = RecoveredParts::take_from(&mut recovered);
+            cluster.follow_moves(services, map);
+            cluster.align(services, map);
+            Startup(services).register_queues(recovered);
+            cluster.transactions.held().restore(services, parts);
+            cluster.following.store(true, Ordering::Release);
+        }
+        cluster.delete_missing_queues(services);
+        cluster.declare_soon(services);
+    }
+
+    /// Continues a run that has waited for its adoption to be applied.
+    fn follow_adoption(&self, map: &Map) -> Result<(), Unreadable> {
+        if self.cluster.end_adoption(map)? && self.own_run().is_some() {
+            self.take_part(map);
+        }
+        Ok(())
+    }
+
+    fn own_run(&self) -> Option<RunId> {
+        self.cluster.nodes.load().run.as_ref().map(|(run, _)| *run)
+    }
+
+    /// The number of this run's last proposal that the map has had.
+    fn own_number(&self, map: &Map) -> u64 {
+        self.own_run().and_then(|run| map.head.living.get(&run).copied()).unwrap_or(0)
+    }
+}
+
+impl Application for Node {
+    fn check_identity(&self, node: NodeId, is_member: bool) -> Result<(), String> {
+        let recorded = self.services.store().and_then(|store| store.node());
+        if let Some(adoption) = &mut *self.cluster.adoption.lock() {
+            adoption.node = node;
+            if self.cluster.settings.adopt {
+                return Ok(());
+            }
+            if !is_member {
+                return Err("the journal has the data of a single broker; no message was changed: set \
+                    `cluster.adopt: true` to make it the first node of a new cluster"
+                    .to_owned());
+            }
+        }
+        let recovered = self.cluster.recovered.lock();
+        let mut queues = recovered.iter().flat_map(|recovered| recovered.queues.keys());
+        let owner = match recorded {
+            Some(owner) if owner == node => return Ok(()),
+            Some(NodeId(0)) => "a single broker".to_owned(),
+            Some(NodeId(owner)) => format!("node {owner:016x}"),
+            // Earlier releases recorded no identity. A single broker numbers its queues from 1.
+            None if !queues.any(|id| !is_member || RunId::of_number(id.0) == RunId(0)) => return Ok(()),
+            None => "a single broker or another node".to_owned(),
+        };
+        Err(format!(
+            "the journal belongs to {owner}, but the `cluster` directory belongs to node {:016x}; \
+             no message was changed: \
+             restore both directories from one copy, or empty the data directory to join as a new node",
+            node.0
+        ))
+    }
+
+    fn is_adopting(&self) -> bool {
+        self.cluster.adoption.lock().is_some()
+    }
+
+    fn set_replication(&self, replication: Arc<dyn Replication>) {
+        self.cluster.groups.set_replication(replication);
+    }
+
+    fn durable_position(&self) -> u64 {
+        self.services.store().map_or(0, |store| store.durable().0)
+    }
+
+    fn check_removal(&self, node: NodeId) -> Result<(), String> {
+        self.cluster.check_removal(node)
+    }
+
+    fn apply(&self, index: u64, agreed: Agreed<'_>) -> Result<(), Unreadable> {
+        let Node { services, cluster } = self;
+        let mut map = cluster.map.lock();
+        let changes = map.apply(index, agreed)?;
+        cluster.proposals.applying(index);
+        cluster.groups.set_metadata_version(map.head.version);
+        if !matches!(agreed, Agreed::Change(..)) || matches!(changes[..], [Change::Adoption(_)]) {
+            self.follow_runs(&map);
+        }
+        if cluster.is_following()
+            && (!matches!(agreed, Agreed::Change(..)) || matches!(changes[..], [Change::Layout(_)]))
+        {
+            self.follow_layout(&map, BTreeMap::new());
+        }
+        if matches!(agreed, Agreed::FormatRaised(_)) && cluster.is_following() {
+            cluster.declare_soon(services);
+        }
+        if cluster.is_following() {
+            self.end_closings(&map);
+        }
+        let mut last = None;
+        for change in changes.into_iter().filter(|_| cluster.is_following()) {
+            last = Some(cluster.follow(services, &map, change));
+        }
+        if cluster.is_following() {
+            cluster.follow_moves(services, &map);
+        }
+        cluster.proposals.applied(map.head.version, self.own_number(&map), last.as_ref());
+        self.follow_adoption(&map)?;
+        if cluster.declaring.lock().is_some() {
+            services.runtime().janitor().wake();
+        }
+        Ok(())
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        self.cluster.map.lock().snapshot()
+    }
+
+    fn restore(&self, snapshot: &[u8]) -> Result<(), Unreadable> {
+        let Node { services, cluster } = self;
+        let mut map = cluster.map.lock();
+        *map = Map::restore(snapshot)?;
+        cluster.proposals.applying(map.head.index);
+        cluster.groups.set_metadata_version(map.head.version);
+        self.follow_runs(&map);
+        if cluster.is_following() {
+            self.follow_layout(&map, BTreeMap::new());
+            self.end_closings(&map);
+            cluster.align(services, &map);
+            cluster.follow_moves(services, &map);
+            cluster.delete_missing_queues(services);
+        }
+        cluster.proposals.applied(map.head.version, self.own_number(&map), None);
+        self.follow_adoption(&map)
+    }
+
+    fn begin(&self, run: RunId, log: Arc<dyn AgreedLog>) {
+        let Node { services, cluster } = self;
+        let map = cluster.map.lock();
+        services.queues().registry().continue_at(run.first_number());
+        services.connections().continue_at(run.first_number());
+        services.queues().continue_transactions_at(run.first_number());
+        cluster.change_nodes(|nodes| {
+            nodes.own = map.head.runs.get(&run).copied();
+            nodes.run = Some((run, Arc::clone(&log)));
+        });
+        cluster.proposals.set_log(Some(log));
+        if !cluster.propose_adoption(&map) {
+            self.take_part(&map);
+        }
+    }
+
+    fn known_everywhere(&self, index: u64) {
+        self.cluster.proposals.known_everywhere(index);
+        self.cluster.groups.metadata_is_known();
+        self.cluster.proposals.release(self.cluster.nodes.load().is_cut_off(), self.services.clock().now());
+    }
+
+    fn open_link(&self, peer: RunId) -> Arc<dyn Link> {
+        Arc::new(OpenLink::new(&self.services, &self.cluster, peer))
+    }
+}

@@ -1,0 +1,114 @@
+//! The cluster's implementation of the interface that this node's queues use to reach other nodes.
+
+use crate::cluster::link::departures::{Source, as_publish};
+use crate::cluster::transaction::verdict_for;
+use crate::cluster::wire::Record;
+use crate::cluster::{Cluster, owner_of};
+use crate::model::Place;
+use crate::queue::{Owner, Placement, QueueCell, RemoteQueues};
+use crate::runtime::Runtime;
+use crate::store::ReplicaVisitor;
+use crate::topology::{Change, VirtualHost};
+use fairlead_kernel::command::NewEntry;
+use fairlead_kernel::session::Outcome;
+use fairlead_kernel::topology::TopologyCommand;
+use fairlead_kernel::{QueueId, Time};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+impl RemoteQueues for Cluster {
+    fn is_local(&self, queue: QueueId) -> bool {
+        self.nodes.load().home_of(queue).is_none()
+    }
+
+    fn owner_name(&self, placement: Placement) -> Option<Arc<str>> {
+        match placement {
+            Placement::Remote(Owner { place: Place::Node(node), .. }) => {
+                self.nodes.load().names.get(&node).cloned()
+            }
+            Placement::Remote(Owner { place: Place::Group(group), .. }) => self.leader_name(group),
+            Placement::Local => None,
+        }
+    }
+
+    fn replica_names(&self, placement: Placement) -> Vec<Arc<str>> {
+        match placement {
+            Placement::Remote(Owner { place: Place::Group(group), .. }) => self.member_names(group),
+            _ => self.owner_name(placement).into_iter().collect(),
+        }
+    }
+
+    fn confirms_later(&self) -> bool {
+        true
+    }
+
+    fn journal_is_complete(&self) -> bool {
+        false
+    }
+
+    fn last_recorded_queue(&self) -> Option<QueueId> {
+        Some(QueueId(self.last_recorded.load(Ordering::Acquire)))
+    }
+
+    fn blocked(&self) -> Option<&'static str> {
+        self.blocking_reason()
+    }
+
+    fn announce_reply_address(&self, token: &str, queue: Option<QueueId>) {
+        self.propose_reply_address(token, queue);
+    }
+
+    fn is_cut_off(&self) -> bool {
+        self.nodes.load().is_cut_off()
+    }
+
+    fn has_registered_queues(&self) -> bool {
+        self.is_following()
+    }
+
+    fn send(
+        &self,
+        runtime: &Runtime,
+        targets: &[Arc<QueueCell>],
+        entry: &NewEntry<'_>,
+        source: Option<Source>,
+        now: Time,
+    ) -> bool {
+        self.begin_departures(runtime, targets, entry, source, now)
+    }
+
+    fn forward_last_message(&self, targets: &[Arc<QueueCell>], entry: &NewEntry<'_>, now: Time) {
+        for peer in self.nodes.load().peers.values().filter(|peer| !peer.is_far_behind()) {
+            let mut there = targets.to_vec();
+            there.retain(|cell| owner_of(cell).is_some_and(|home| home.place == peer.place));
+            if !there.is_empty() {
+                peer.publish([(as_publish(entry, now), None)].into_iter(), Record::publish_one(&there));
+            }
+        }
+    }
+
+    fn roll_back_parts(&self, transaction: u64, back: Outcome) {
+        self.transactions
+            .take_branch(transaction)
+            .into_iter()
+            .for_each(|it| it.roll_back(self, None, verdict_for(back)));
+    }
+
+    fn prepared_branches(&self) -> u64 {
+        self.groups.led_branches()
+    }
+
+    fn visit_replicas(&self, visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {
+        self.groups.visit_replicas(visit);
+    }
+
+    fn commit_deletions(&self, change: &mut Change<'_>, host: &VirtualHost, commands: Vec<TopologyCommand>) {
+        // The journal records the deletion at once. The topology changes when the cluster has committed it.
+        change.replace(Arc::clone(&change.current), commands);
+        for command in change.commands() {
+            if let TopologyCommand::DeleteQueue { id, name } = command {
+                self.propose_deletion(host, *id, Arc::clone(name));
+            }
+        }
+    }
+}

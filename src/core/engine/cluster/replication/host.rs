@@ -1,0 +1,242 @@
+//! The interface through which Raft uses a replica: its log, its state and its snapshots.
+
+use super::member::{Member, Scope};
+use super::replica::Replica;
+use crate::cluster::node::Node;
+use crate::runtime::run_blocking;
+use crate::store::Store;
+use crate::store::group::{SnapshotReader, SnapshotWriter, TransferError};
+use bytes::Bytes;
+use fairlead_cluster_api::replication::{
+    Applied, Boxed, Entry, EntryId, GroupView, OnDisk, ReplicaHost, ReplicaId, SnapshotSink, SnapshotSource,
+    StoredLog, Vote,
+};
+use fairlead_cluster_api::{DIVERGED, NodeId};
+use fairlead_kernel::Time;
+use parking_lot::Mutex;
+use std::future::ready;
+use std::ops::Range;
+use std::sync::Arc;
+
+const REMOVED: &str = "the replica was removed";
+/// Milliseconds between two log lines about the progress of a snapshot.
+const REPORT_EVERY: u64 = 10_000;
+/// The longest pause after a failed snapshot, in seconds.
+const LONGEST_PAUSE: u64 = 60;
+
+/// Calls have no effect once the replica is removed.
+#[derive(Clone)]
+pub(super) struct Host {
+    pub(super) node: Node,
+    pub(super) member: Arc<Member>,
+    pub(super) replica: ReplicaId,
+    /// Rank: leaf.
+    pub(super) failures: Arc<Mutex<FailedSnapshots>>,
+}
+
+/// The snapshots that a replica could not store since its last complete one. Each attempt may fill the disk, which
+/// blocks publishers, so the attempts become rarer.
+#[derive(Default)]
+pub(super) struct FailedSnapshots {
+    count: u32,
+    retry_at: Time,
+}
+
+impl Host {
+    fn with<R>(&self, work: impl FnOnce(&mut Replica, Scope<'_>) -> R) -> Option<R> {
+        self.member.with_replica(Some(self.replica), |replica| work(replica, self.member.scope(&self.node)))
+    }
+
+    fn store(&self) -> Result<&Arc<Store>, String> {
+        self.node.services.store().ok_or_else(|| REMOVED.to_owned())
+    }
+}
+
+impl ReplicaHost for Host {
+    fn stored(&self) -> StoredLog {
+        self.with(|replica, _| replica.log.stored(&replica.state.applied)).unwrap_or_default()
+    }
+
+    fn save_vote(&self, vote: Vote, on_disk: OnDisk) {
+        self.with(|replica, _| replica.log.save_vote(vote, on_disk));
+    }
+
+    fn append(&self, entries: Vec<Entry>, on_disk: OnDisk) -> Result<(), String> {
+        self.with(|replica, scope| replica.append(scope, entries, on_disk)).unwrap_or(Ok(()))
+    }
+
+    fn truncate(&self, from: u64) {
+        self.with(|replica, _| replica.log.truncate(from));
+    }
+
+    fn purge(&self, last: EntryId) {
+        self.with(|replica, _| replica.log.purge(last.index));
+    }
+
+    fn entries(&self, range: Range<u64>, max_bytes: usize) -> Vec<Entry> {
+        self.with(|replica, _| replica.log.entries(range, max_bytes)).unwrap_or_default()
+    }
+
+    fn apply(&self, through: u64) -> Result<(), String> {
+        self.with(|replica, scope| replica.apply(scope, through)).unwrap_or(Ok(()))
+    }
+
+    fn set_view(&self, view: GroupView) {
+        self.with(|replica, scope| replica.set_view(scope, view));
+    }
+
+    fn proposal_failed(&self) {
+        self.with(Replica::proposal_failed);
+    }
+
+    fn node_of(&self, replica: ReplicaId) -> Option<NodeId> {
+        self.node
+            .cluster
+            .groups
+            .known
+            .load()
+            .layout
+            .groups
+            .get(&self.member.id())?
+            .nodes
+            .get(&replica)
+            .copied()
+    }
+
+    fn receive_snapshot(&self) -> Box<dyn SnapshotSink> {
+        // Without a reader there is no inventory, so the sender gives up before it reads anything.
+        let is_due = self.failures.lock().retry_at <= self.node.services.clock().now();
+        let reader = self
+            .store()
+            .ok()
+            .filter(|_| is_due)
+            .and_then(|store| self.with(|replica, _| SnapshotReader::new(store, || replica.capture())));
+        Box::new(Receiving {
+            host: self.clone(),
+            reader,
+            bytes: 0,
+            next_report: self.node.services.clock().now().after_milliseconds(REPORT_EVERY),
+        })
+    }
+
+    fn send_snapshot(&self, inventory: Bytes) -> Result<(Applied, Box<dyn SnapshotSource>), String> {
+        let store = self.store()?;
+        let send = |replica: &mut Replica, scope: Scope<'_>| {
+            if replica.steering.is_damaged() && replica.leadership().is_none() {
+                return Err("the replica is damaged".to_owned());
+            }
+            let writer =
+                SnapshotWriter::new(store, &inventory, || (replica.state.clone(), replica.capture()))?;
+            replica.steering.note_snapshot(scope.now);
+            Ok((replica.state.applied.clone(), Box::new(Sending { host: self.clone(), writer }) as _))
+        };
+        self.with(send).ok_or(REMOVED)?
+    }
+}
+
+struct Sending {
+    host: Host,
+    writer: SnapshotWriter,
+}
+
+impl SnapshotSource for Sending {
+    fn next_chunk(&mut self) -> Boxed<Result<Option<Bytes>, String>> {
+        let chunk = run_blocking(|| self.writer.next_chunk());
+        self.host.with(|replica, scope| match &chunk {
+            Err(TransferError::Unreadable(reason)) => replica.steering.note_damage(scope, reason),
+            Ok(_) | Err(TransferError::Failed(_)) => replica.steering.note_snapshot(scope.now),
+        });
+        Box::pin(ready(chunk.map_err(|error| error.to_string())))
+    }
+}
+
+struct Receiving {
+    host: Host,
+    reader: Option<SnapshotReader>,
+    bytes: usize,
+    next_report: Time,
+}
+
+impl Receiving {
+    fn note_failure(&self, error: &TransferError, is_crowded: bool, now: Time) {
+        let mut failures = self.host.failures.lock();
+        let (is_repeated, seconds) =
+            (failures.count > 0, 2_u64.saturating_pow(failures.count).min(LONGEST_PAUSE));
+        *failures =
+            FailedSnapshots { count: failures.count + 1, retry_at: now.after_milliseconds(1000 * seconds) };
+        drop(failures);
+        tracing::warn!(
+            group = self.host.member.id().0,
+            bytes = self.bytes,
+            retry_in_seconds = seconds,
+            "this node's replica could not store a snapshot: {error}"
+        );
+        // A replacement starts empty, so it needs space for the snapshot alone.
+        let reason = match error {
+            TransferError::Unreadable(reason) => reason,
+            TransferError::Failed(_) if is_crowded && is_repeated => {
+                "its old messages and a snapshot do not fit on the disk together"
+            }
+            TransferError::Failed(_) => return,
+        };
+        self.host.with(|replica, scope| replica.steering.note_damage(scope, reason));
+    }
+}
+
+impl SnapshotSink for Receiving {
+    fn inventory(&self) -> Bytes {
+        self.reader.as_ref().map(SnapshotReader::inventory).unwrap_or_default()
+    }
+
+    fn receive(&mut self, chunk: Bytes) -> Boxed<Result<(), String>> {
+        let (services, now) = (&self.host.node.services, self.host.node.services.clock().now());
+        self.bytes += chunk.len();
+        if self.next_report <= now {
+            self.next_report = now.after_milliseconds(REPORT_EVERY);
+            tracing::info!(
+                group = self.host.member.id().0,
+                bytes = self.bytes,
+                "this node's replica is still receiving a snapshot"
+            );
+        }
+        let Some(reader) = &mut self.reader else { return Box::pin(ready(Err(REMOVED.to_owned()))) };
+        let stored = run_blocking(|| reader.receive(&chunk, services.runtime()));
+        if let Err(error) = &stored {
+            // A disk that was full before the first chunk has another cause.
+            let is_crowded = self.bytes > chunk.len() && reader.competes_with_old_state();
+            self.note_failure(error, is_crowded, now);
+        }
+        // Waiting for the disk keeps a fast sender from filling this node's memory.
+        let written = stored
+            .map_err(|error| error.to_string())
+            .and_then(|position| Ok(self.host.store()?.when_durable(position)));
+        Box::pin(async move { written?.await.map_err(|_| "the journal is closed".to_owned()) })
+    }
+
+    fn install(self: Box<Self>, applied: Applied) -> Boxed<Result<(), String>> {
+        let Receiving { host, reader, bytes, .. } = *self;
+        Box::pin(async move {
+            let (state, queues) = reader
+                .and_then(SnapshotReader::finish)
+                .filter(|(state, _)| state.applied.last == applied.last)
+                .ok_or("the snapshot is incomplete")?;
+            if host.with(|replica, _| replica.state.is_contradicted_by(&state)) == Some(true) {
+                return Err(DIVERGED.to_owned());
+            }
+            let store = host.store()?;
+            *host.failures.lock() = FailedSnapshots::default();
+            host.with(|replica, scope| replica.install(scope, state, queues));
+            let on_disk = async { store.when_durable(store.request_checkpoint().await?).await };
+            if on_disk.await.is_err() {
+                // The broker is shutting down, and the old state is the one on disk.
+                std::future::pending::<()>().await;
+            }
+            tracing::info!(
+                group = host.member.id().0,
+                bytes,
+                "this node's replica has caught up from a snapshot"
+            );
+            Ok(())
+        })
+    }
+}

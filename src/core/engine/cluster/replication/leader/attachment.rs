@@ -1,0 +1,288 @@
+//! A leader's conversation with one source: its guests, the numbers of its records, and the output that waits
+//! for a commit.
+
+use super::deferred::DeferredRequests;
+use super::queues::LedQueues;
+use super::transactions::LedTransactions;
+use crate::cluster::format::NINTH_FORMAT;
+use crate::cluster::group::ledger::{expects_answer, refusal_of};
+use crate::cluster::link::peer::Peer;
+use crate::cluster::replication::member::Scope;
+use crate::cluster::serving::Serving;
+use crate::cluster::serving::calls::{Call, Returned};
+use crate::cluster::wire::group::{Claims, GroupMessage, Route, ToSource, send};
+use crate::cluster::wire::{Reader, Record, ToGuest};
+use crate::model::Place;
+use crate::store::group::{Conversation, GroupState, Item, OpenEntry};
+use bytes::Bytes;
+use fairlead_cluster_api::{RunId, Unreadable};
+use fairlead_kernel::session::Request;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+/// The longest result of a call that the group keeps. Longer ones come from calls that change nothing.
+const KEPT_BYTES: usize = 1024;
+
+pub(super) struct Attachment {
+    source: RunId,
+    route: Route,
+    conversation: Conversation,
+    entry: Arc<OpenEntry>,
+    stage: Stage,
+    /// The earlier conversation whose deliveries the source still holds.
+    continues: Option<Conversation>,
+    /// Takes the responses of `serving`.
+    responses: Arc<Peer>,
+    serving: Option<Serving>,
+    deferred: DeferredRequests,
+    /// The number of the last executed record.
+    last: u64,
+    /// The number up to which the source knows that its records are committed.
+    acknowledged: u64,
+    /// Whether the log has to note `last`.
+    has_progress: bool,
+    /// Messages for the source, each with the number of the entry that it waits for.
+    held: VecDeque<(u64, ToSource, Bytes)>,
+}
+
+enum Stage {
+    Announced,
+    Claimed(Box<Claims>),
+    Restored,
+    /// The source gets nothing beyond the output that is held.
+    Closed,
+}
+
+/// Whether a record must not be executed twice.
+fn has_lasting_effect(record: &Record) -> bool {
+    matches!(
+        record,
+        Record::Publish(_)
+            | Record::Call(..)
+            | Record::ToGuest(
+                _,
+                ToGuest::End(_)
+                    | ToGuest::Request { request: Request::Settle { .. } | Request::Modify { .. }, .. }
+            )
+    )
+}
+
+impl Attachment {
+    pub(super) fn announce(
+        scope: Scope<'_>,
+        entry: &Arc<OpenEntry>,
+        (source, route): (RunId, Route),
+        conversation: Conversation,
+    ) -> Attachment {
+        let responses = Arc::new(Peer::new(Place::Group(scope.member.id()), Arc::default()));
+        responses.set_format(NINTH_FORMAT);
+        // The number and the kept responses are filled in when everything before is applied.
+        let held = [(entry.mark(), ToSource::Leads(0), Bytes::new())].into();
+        Attachment {
+            source,
+            route,
+            conversation,
+            entry: Arc::clone(entry),
+            stage: Stage::Announced,
+            continues: None,
+            responses,
+            serving: None,
+            deferred: DeferredRequests::default(),
+            last: 0,
+            acknowledged: 0,
+            has_progress: false,
+            held,
+        }
+    }
+
+    pub(super) fn conversation(&self) -> Conversation {
+        self.conversation
+    }
+
+    pub(super) fn uses(&self, route: &Route) -> bool {
+        match (&self.route, route) {
+            (Route::Link(own), Route::Link(other)) => Arc::ptr_eq(own, other),
+            (own, other) => matches!((own, other), (Route::Here, Route::Here)),
+        }
+    }
+
+    pub(super) fn set_claims(&mut self, claims: Claims) {
+        if let Stage::Announced = self.stage {
+            self.stage = Stage::Claimed(claims.into());
+        }
+    }
+
+    /// The claims, if they have arrived and are not restored yet.
+    pub(super) fn claims(&self) -> Option<&Claims> {
+        if let Stage::Claimed(claims) = &self.stage { Some(claims) } else { None }
+    }
+
+    /// Accepts the deliveries in the source's claims.
+    pub(super) fn continue_attachment(&mut self, attachment: Conversation) {
+        self.continues = Some(attachment);
+    }
+
+    /// Begins to serve a source that has sent its claims. Returns them, without the deliveries if those are
+    /// void.
+    pub(super) fn begin_serving(&mut self, scope: Scope<'_>) -> Option<(Claims, &mut Serving)> {
+        self.claims()?;
+        let Stage::Claimed(mut claims) = std::mem::replace(&mut self.stage, Stage::Restored) else {
+            return None;
+        };
+        if self.continues.is_none() {
+            claims.guests.values_mut().for_each(|guest| guest.held.clear());
+            self.entry.add(&Item::Attached(self.source, self.conversation));
+        }
+        self.hold(ToSource::Restored(self.continues.unwrap_or(self.conversation)), Bytes::new());
+        let serving =
+            Serving::new(&scope.node.services, &scope.node.cluster, &self.responses, Some(scope.member.id()));
+        Some((*claims, self.serving.insert(serving)))
+    }
+
+    pub(super) fn serving(&mut self) -> Option<&mut Serving> {
+        self.serving.as_mut()
+    }
+
+    /// Executes the records of a source. `applied` is the number of the last applied entry, or `None` if
+    /// requests have to wait because the queues are paused.
+    pub(super) fn take_input(
+        &mut self,
+        scope: Scope<'_>,
+        transactions: &mut LedTransactions,
+        applied: Option<u64>,
+        (first, acknowledged): (u64, u64),
+        records: &[u8],
+    ) -> Result<(), Unreadable> {
+        let (Stage::Restored, Some(serving)) = (&self.stage, &mut self.serving) else { return Ok(()) };
+        let mut records = Reader::new(records);
+        (self.last, self.acknowledged) = (first.saturating_sub(1), acknowledged);
+        while !records.rest.is_empty() {
+            let (record, messages) = records.record()?;
+            self.last += 1;
+            self.has_progress |= has_lasting_effect(&record);
+            if let Record::Call(number, Call::Transaction(step)) = record {
+                let result = transactions.execute(scope, serving, step, messages)?;
+                self.responses.send(Record::Return(number, result.map(Returned::of_step)));
+            } else if matches!(record, Record::ToGuest(connection, _) if serving.guest(connection).is_none())
+            {
+                // The client is left from an earlier incarnation of its node, and cannot end before it has an answer.
+                refusal_of(&record)
+                    .filter(|_| expects_answer(&record))
+                    .map(|refusal| self.responses.send(refusal));
+            } else if let Some(record) = self.deferred.defer(record, self.entry.mark(), scope.now) {
+                serving.take(record, messages, scope.now)?;
+            } else if let Some(applied) = applied {
+                self.deferred.run_last(scope, serving, applied);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn run_deferred(&mut self, scope: Scope<'_>, applied: u64) {
+        self.serving.iter_mut().for_each(|serving| self.deferred.run(scope, serving, applied));
+    }
+
+    /// Takes what the guests have to say, and logs what must survive a failover.
+    pub(super) fn collect_output(&mut self, scope: Scope<'_>, queues: &mut LedQueues) {
+        let (Stage::Restored, Some(serving)) = (&self.stage, &mut self.serving) else { return };
+        let (context, mut frames) = (&mut Context::from_waker(scope.member.waker()), Vec::new());
+        serving.poll(context);
+        loop {
+            serving.send_ready();
+            let Poll::Ready(frame) = self.responses.poll_frame(context) else { break };
+            frames.extend(frame);
+        }
+        serving.take_delivered().for_each(|(queue, sequence)| queues.note_delivered(queue, sequence));
+        let kept: Vec<&[u8]> = frames.iter().flat_map(|frame| responses_to_keep(frame)).collect();
+        if std::mem::take(&mut self.has_progress) || !kept.is_empty() {
+            self.entry.add(&Item::Progress {
+                source: self.source,
+                last: self.last,
+                acknowledged: self.acknowledged,
+            });
+            kept.into_iter().for_each(|response| self.entry.add(&Item::Keep(self.source, response.to_vec())));
+            frames.extend(frames.is_empty().then(Bytes::new));
+        }
+        let last = frames.pop();
+        frames.into_iter().for_each(|frame| self.hold(ToSource::Output(0), frame));
+        last.into_iter().for_each(|frame| self.hold(ToSource::Output(self.last), frame));
+    }
+
+    fn hold(&mut self, message: ToSource, records: Bytes) {
+        self.held.push_back((self.entry.mark(), message, records));
+    }
+
+    /// Sends the output whose entries are applied.
+    pub(super) fn release_output(&mut self, scope: Scope<'_>, state: &GroupState) {
+        while let Some((_, message, records)) = self.held.pop_front_if(|(mark, ..)| *mark <= state.number) {
+            if let (ToSource::Leads(_), Some(source)) = (&message, state.sources.get(&self.source)) {
+                let kept: Vec<u8> = source.kept.iter().flat_map(|(_, response)| response).copied().collect();
+                self.send(scope, ToSource::Leads(source.last), &kept);
+            } else {
+                self.send(scope, message, &records);
+            }
+        }
+    }
+
+    fn send(&self, scope: Scope<'_>, message: ToSource, records: &[u8]) {
+        match &self.route {
+            Route::Link(peer) => {
+                send(peer, scope.member.id(), GroupMessage::ToSource(self.conversation, message), records)
+            }
+            Route::Here => {
+                if let Err(error) =
+                    scope.member.tell_source(scope.node, (self.conversation, Route::Here), message, records)
+                {
+                    tracing::error!(group = scope.member.id().0, %error, "cannot read this node's own responses");
+                }
+            }
+        }
+    }
+
+    /// Ends the output for a handover.
+    pub(super) fn close(&mut self) {
+        let was_restored = matches!(std::mem::replace(&mut self.stage, Stage::Closed), Stage::Restored);
+        // The next leader then does not need the claims of this source, which may be shutting down.
+        if was_restored && self.serving.as_ref().is_some_and(|serving| !serving.has_guests()) {
+            self.entry.add(&Item::Detached(self.source));
+        }
+        self.hold(ToSource::Closed { complete: was_restored }, Bytes::new());
+    }
+
+    /// Requeues the source's deliveries. Its claims to them are void from here on.
+    pub(super) fn end_conversation(&mut self, scope: Scope<'_>) {
+        self.stage = Stage::Closed;
+        if let Some(serving) = self.serving.take() {
+            self.entry.add(&Item::Detached(self.source));
+            serving.end(scope.now);
+        }
+    }
+
+    /// Ends the conversation with a source whose link is closed.
+    pub(super) fn detach(mut self, scope: Scope<'_>) {
+        self.end_conversation(scope);
+        self.responses.close();
+    }
+
+    /// Tells the source that this leader has resigned. The output that is held is never sent.
+    pub(super) fn abandon(self, scope: Scope<'_>) {
+        self.send(scope, ToSource::Closed { complete: false }, &[]);
+        self.detach(scope);
+    }
+}
+
+/// The responses in a frame that a source could not infer from the number of its last committed record.
+fn responses_to_keep(frame: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut records = Reader::new(frame);
+    let all = std::iter::from_fn(move || {
+        let rest = Some(records.rest).filter(|rest| !rest.is_empty())?;
+        let (record, _) = records.record().ok()?;
+        Some((record, &rest[..rest.len() - records.rest.len()]))
+    });
+    all.filter(|(record, bytes)| {
+        matches!(record, Record::Confirmed { accepted: false, .. } | Record::Return(..))
+            && bytes.len() <= KEPT_BYTES
+    })
+    .map(|(_, bytes)| bytes)
+}

@@ -1,0 +1,317 @@
+//! This node's copy of a group: its log, its state and its queues, and the leader's work while it leads.
+
+use super::leader::{Leadership, Stored};
+use super::member::Scope;
+use super::steering::{Course, Steering};
+use crate::cluster::map::layout::GroupPlan;
+use crate::cluster::wire::group::ToLeader;
+use crate::queue::{QueueCell, Scratch};
+use crate::services::Services;
+use crate::store::group::{
+    Conversation, GroupLog, GroupState, Header, QueueCapture, QueueHead, ReplicaQueues, StoredMessages,
+};
+use crate::store::{Log, ReplicaVisitor};
+use fairlead_cluster_api::replication::{Entry, GroupView, OnDisk, Payload, ReplicaId};
+use fairlead_cluster_api::{RunId, Unreadable, replication};
+use fairlead_kernel::QueueId;
+use fairlead_kernel::command::Command;
+use fairlead_kernel::queue::Queue;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Milliseconds for which a replica does not begin to lead again after a proposal has failed.
+const RETRY_AFTER: u64 = 50;
+
+pub(crate) type Cells = BTreeMap<QueueId, Arc<QueueCell>>;
+
+pub(crate) struct Replica {
+    pub(crate) log: GroupLog,
+    pub(crate) state: GroupState,
+    /// The queues of `state`. Only a leader takes steps on them.
+    cells: Cells,
+    pub(crate) steering: Steering,
+    /// The value in the entry with which this replica has proposed to begin an epoch.
+    beginning: Option<u64>,
+    leadership: Option<Leadership>,
+}
+
+/// Puts a queue of a replica into a new cell, which is not registered.
+pub(crate) fn replica_cell(
+    services: &Services,
+    head: &QueueHead,
+    (mut queue, log): (Queue, Log),
+) -> Arc<QueueCell> {
+    // A queue may outlive its virtual host until its group has deleted it.
+    let host = services
+        .hosts()
+        .host(&head.host)
+        .unwrap_or_else(|| services.hosts().new_host(Arc::clone(&head.host)));
+    queue.set_paused(true);
+    let cell = Arc::new(QueueCell::new(queue, log, host));
+    // This counts the queue's memory.
+    Scratch::with(|scratch| cell.enter(services.queues(), scratch, services.clock().now(), |_| ()));
+    cell
+}
+
+pub(crate) fn empty_cell(services: &Services, id: QueueId, head: &QueueHead) -> Arc<QueueCell> {
+    let queue = head.empty_queue(id, *services.readers(), services.clock().now());
+    let log = services.store().map_or(Log::Memory, |store| Log::new(store, &queue));
+    replica_cell(services, head, (queue, log))
+}
+
+fn cells_of(services: &Services, state: &GroupState, queues: Vec<(Queue, Log)>) -> Cells {
+    queues
+        .into_iter()
+        .filter_map(|parts| {
+            Some((parts.0.id(), replica_cell(services, &state.queues.get(&parts.0.id())?.head, parts)))
+        })
+        .collect()
+}
+
+impl Replica {
+    pub(crate) fn new(
+        services: &Services,
+        log: GroupLog,
+        state: GroupState,
+        queues: Vec<(Queue, Log)>,
+    ) -> Replica {
+        let cells = cells_of(services, &state, queues);
+        Replica {
+            steering: Steering::new(log.replica(), log.is_damaged),
+            log,
+            state,
+            cells,
+            beginning: None,
+            leadership: None,
+        }
+    }
+
+    pub(crate) fn id(&self) -> ReplicaId {
+        self.log.replica()
+    }
+
+    pub(crate) fn is_started(&self) -> bool {
+        self.steering.raft().is_some()
+    }
+
+    pub(crate) fn start(&mut self, raft: Arc<dyn replication::Replica>) {
+        self.steering.set_raft(Some(raft));
+    }
+
+    pub(crate) fn stop(&mut self, scope: Scope<'_>) {
+        self.resign(scope);
+        self.steering.set_raft(None);
+    }
+
+    /// Stops the replica, and deletes its log and its queues.
+    pub(crate) fn remove(mut self, scope: Scope<'_>) {
+        self.steering.raft().inspect(|raft| raft.stop());
+        self.stop(scope);
+        self.steering.count_retained(scope, 0);
+        self.log.remove();
+        for (mut queue, mut log) in
+            self.cells.values().map(|cell| cell.surrender(scope.node.services.queues()))
+        {
+            queue.apply(&Command::Delete, &[]);
+            log.after_step(&mut queue);
+        }
+    }
+
+    pub(crate) fn visit(&mut self, visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {
+        self.log.is_damaged = self.steering.is_damaged();
+        visit(&mut self.log, &self.state, &self.cells);
+    }
+
+    pub(crate) fn capture(&self) -> Vec<QueueCapture> {
+        self.cells.values().map(|cell| cell.with_log(|queue, log| QueueCapture::of(queue, log))).collect()
+    }
+
+    /// A digest of the applied contents of each queue. Replicas that have applied the same entries have the
+    /// same digests.
+    pub(crate) fn hashes(&self) -> Vec<(QueueId, u64)> {
+        self.cells.iter().map(|(id, cell)| (*id, cell.with_log(|queue, _| queue.replica_hash()))).collect()
+    }
+
+    /// Replaces the state by a snapshot. That is durable only after a checkpoint.
+    pub(crate) fn install(&mut self, scope: Scope<'_>, state: GroupState, queues: Vec<(Queue, Log)>) {
+        let services = &scope.node.services;
+        self.resign(scope);
+        self.log.replace_by_snapshot(state.applied.last);
+        for cell in std::mem::replace(&mut self.cells, cells_of(services, &state, queues)).into_values() {
+            let (queue, log) = cell.surrender(services.queues());
+            log.discard(queue);
+        }
+        self.state = state;
+    }
+
+    pub(crate) fn append(
+        &mut self,
+        scope: Scope<'_>,
+        entries: Vec<Entry>,
+        on_disk: OnDisk,
+    ) -> Result<(), String> {
+        let position = self.log.append(entries, on_disk)?;
+        self.steering.note_write(scope, position);
+        Ok(())
+    }
+
+    pub(crate) fn apply(&mut self, scope: Scope<'_>, through: u64) -> Result<(), String> {
+        for logged in self.log.take_committed(through) {
+            let header =
+                if let Payload::Data(data) = &logged.entry.payload { Header::decode(data) } else { None };
+            // The leader's queues count on the commands that they have proposed being applied next.
+            let ends_epoch = |header: Header| {
+                header.epoch == 0 || (header.epoch == self.state.epoch && !self.state.is_next(header))
+            };
+            if header.is_some_and(ends_epoch) && self.leadership.is_some() {
+                self.resign(scope);
+            }
+            let mut queues = Applying {
+                scope,
+                cells: &mut self.cells,
+                leadership: self.leadership.as_mut(),
+                damage: None,
+            };
+            self.state.apply(&logged, &mut queues)?;
+            queues.damage.into_iter().for_each(|reason| self.steering.note_damage(scope, &reason));
+            if self
+                .beginning
+                .take_if(|own| header.is_some_and(|it| (it.epoch, it.number) == (0, *own)))
+                .is_some()
+            {
+                self.leadership = Some(Leadership::new(scope, self.state.epoch));
+                scope.member.request_tick();
+            }
+        }
+        self.steering.trim_if_long(scope, &self.log, &self.state);
+        self.advance(scope);
+        Ok(())
+    }
+
+    pub(crate) fn set_view(&mut self, scope: Scope<'_>, view: GroupView) {
+        if self.steering.set_view(view) {
+            self.resign(scope);
+        }
+        scope.member.request_tick();
+    }
+
+    pub(crate) fn proposal_failed(&mut self, scope: Scope<'_>) {
+        self.resign(scope);
+        self.steering.pause_until(scope.now.after_milliseconds(RETRY_AFTER));
+    }
+
+    fn resign(&mut self, scope: Scope<'_>) {
+        self.beginning = None;
+        if let Some(leadership) = self.leadership.take() {
+            leadership.resign(scope, &self.state, &mut self.cells);
+        }
+    }
+
+    /// Takes a source's message. Call [`Replica::advance`] afterwards.
+    pub(crate) fn take(
+        &mut self,
+        scope: Scope<'_>,
+        from: (RunId, Conversation),
+        message: ToLeader,
+        records: &[u8],
+    ) -> Result<(), Unreadable> {
+        let stored = Stored { state: &self.state, cells: &self.cells };
+        self.leadership
+            .as_mut()
+            .map_or(Ok(()), |leadership| leadership.take(scope, stored, from, message, records))
+    }
+
+    /// Does whatever the leader can do now.
+    pub(crate) fn advance(&mut self, scope: Scope<'_>) {
+        let (Some(leadership), Some(raft)) = (&mut self.leadership, self.steering.raft()) else { return };
+        leadership.advance(scope, Stored { state: &self.state, cells: &self.cells });
+        while let Some(data) = leadership.next_proposal(scope, &self.state, self.steering.retain_from()) {
+            raft.propose(data);
+        }
+        let successor = leadership.successor();
+        if leadership.is_damaged() {
+            self.steering.note_damage(scope, "a message or a page of entries is unreadable");
+            self.resign(scope);
+        } else if let Some(successor) = successor {
+            self.resign(scope);
+            self.steering.transfer(scope, successor);
+        }
+    }
+
+    pub(crate) fn tick(&mut self, scope: Scope<'_>, plan: &GroupPlan) {
+        let course = self.steering.tick(scope, plan, &self.log, &self.state);
+        match (course, &mut self.leadership) {
+            (Course::Lead, None) if self.beginning.is_none() => {
+                let header = Header {
+                    number: *self.beginning.insert(scope.node.services.clock().seed()),
+                    ..Header::default()
+                };
+                self.steering.raft().inspect(|raft| raft.propose(header.into_entry().into()));
+            }
+            (Course::Lead, Some(leadership)) => {
+                leadership.begin(scope, &self.state, &mut self.cells);
+                leadership.tick(scope, Stored { state: &self.state, cells: &self.cells }, plan);
+            }
+            (Course::HandOver(successor), Some(leadership)) if leadership.is_serving() => {
+                leadership.hand_over(scope, successor)
+            }
+            (Course::HandOver(successor), _) => {
+                self.resign(scope);
+                self.steering.transfer(scope, successor);
+            }
+            (Course::Abstain, _) => self.resign(scope),
+            (Course::Lead | Course::Wait, _) => {}
+        }
+    }
+
+    /// Whether this replica leads, and another one could take over.
+    pub(crate) fn has_work_to_hand_over(&self) -> bool {
+        self.leadership.is_some() && self.steering.has_successor()
+    }
+
+    pub(crate) fn leadership(&self) -> Option<&Leadership> {
+        self.leadership.as_ref()
+    }
+}
+
+/// The queues of a running replica while an entry is applied.
+struct Applying<'a> {
+    scope: Scope<'a>,
+    cells: &'a mut Cells,
+    leadership: Option<&'a mut Leadership>,
+    damage: Option<String>,
+}
+
+impl ReplicaQueues for Applying<'_> {
+    fn create(&mut self, id: QueueId, head: &mut QueueHead) {
+        if let Some(declared) =
+            self.scope.member.declared().queues.get(&id).filter(|declared| *declared == head)
+        {
+            head.clone_from(declared);
+        }
+        let proposed = self.leadership.as_ref().and_then(|leadership| leadership.cell(id));
+        self.cells.insert(id, proposed.unwrap_or_else(|| empty_cell(&self.scope.node.services, id, head)));
+    }
+
+    fn apply(&mut self, id: QueueId, command: &Command<'_>, positions: &[u64], stored: &StoredMessages) {
+        let Some(cell) = self.cells.get(&id) else { return };
+        let applied = Scratch::with(|scratch| {
+            cell.enter(self.scope.node.services.queues(), scratch, self.scope.now, |q| {
+                q.turn.log.apply_committed(q.queue, command, (positions, stored.parts()))
+            })
+        });
+        self.damage = self.damage.take().or(applied.err());
+        if let Command::Delete = command {
+            self.cells.remove(&id);
+        }
+        self.leadership.iter_mut().for_each(|leadership| leadership.note_applied(id));
+    }
+
+    fn emptying(&mut self, id: QueueId) {
+        self.leadership.iter_mut().for_each(|leadership| leadership.note_applied(id));
+    }
+
+    fn release(&mut self, position: u64) {
+        self.scope.node.services.store().inspect(|store| store.release(position));
+    }
+}

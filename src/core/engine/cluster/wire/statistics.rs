@@ -1,0 +1,107 @@
+//! The wire form of a queue's statistics.
+
+use crate::queue::{Figures, RareCounters};
+use serde::{Deserialize, Serialize};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The position of `Figures::oldest_ready`, which follows the [`fields`]. Cluster format 9.
+const OLDEST_READY: usize = 34;
+/// The position of the [`delay_fields`]. Cluster format 9.
+const DELAYS: usize = 35;
+
+/// The values in the order of [`fields`]. A reader ignores values that it does not know, and keeps those that
+/// the sender does not have.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Statistics(Vec<u64>);
+
+impl Statistics {
+    pub(crate) fn of(figures: &Figures) -> Statistics {
+        let oldest_ready = figures.oldest_ready.load(Ordering::Relaxed).into();
+        Statistics(
+            fields(figures, figures.rare())
+                .map(|field| field.load(Ordering::Relaxed))
+                .chain([oldest_ready])
+                .chain(delay_fields(figures.rare()).map(|field| field.load(Ordering::Relaxed)))
+                .collect(),
+        )
+    }
+
+    /// Updates the statistics of the queue's proxy.
+    pub(crate) fn store_in(&self, figures: &Figures) {
+        let store = |rare: &RareCounters| {
+            fields(figures, rare)
+                .zip(&self.0)
+                .chain(delay_fields(rare).into_iter().zip(self.0.iter().skip(DELAYS)))
+                .for_each(|(field, value)| field.store(*value, Ordering::Relaxed));
+        };
+        // A proxy also allocates its rare counters only when it needs them.
+        let received = RareCounters::default();
+        store(&received);
+        if figures.has_rare() || !received.are_zero() {
+            store(figures.rare_for_update());
+        }
+        figures.oldest_ready.store(self.0.get(OLDEST_READY).map_or(0, |it| *it as u32), Ordering::Relaxed);
+    }
+}
+
+fn delay_fields(rare: &RareCounters) -> [&AtomicU64; 2] {
+    [&rare.delayed, &rare.next_due]
+}
+
+/// The statistics that other nodes receive. Add new ones after the [`delay_fields`].
+fn fields<'a>(all: &'a Figures, rare: &'a RareCounters) -> impl Iterator<Item = &'a AtomicU64> {
+    let left = &rare.unconsumed;
+    let held = [&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers];
+    let sent = [&all.published, &all.delivered, &all.to_acknowledge, &all.accepted, &all.redelivered];
+    let more = [&all.memory, &all.returned, &all.entered_bytes, &left.exhausted, &left.dead_lettered];
+    let dropped = [&left.rejected, &left.purged, &left.refused, &left.expired, &left.displaced];
+    let volumes = [&all.depth, &all.recovered, &rare.transacted_in, &rare.transacted_out];
+    let volumes = volumes.into_iter().flat_map(|volume| [&volume.messages, &volume.bytes]);
+    let rare = [&rare.replaced, &rare.moved, &rare.browsed, &rare.acquired, &all.served];
+    [held, sent, more, dropped].into_iter().flatten().chain(volumes).chain(rare).chain([&all.unstored_bytes])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_value_reaches_a_proxy_alone_and_can_return_to_zero() {
+        let zeros = Statistics::of(&Figures::default());
+        for position in 0..zeros.0.len() {
+            let (proxy, mut sent) = (Figures::default(), Statistics(zeros.0.clone()));
+            zeros.store_in(&proxy);
+            assert!(!proxy.has_rare());
+            for value in [7, 0] {
+                sent.0[position] = value;
+                sent.store_in(&proxy);
+                assert_eq!(Statistics::of(&proxy).0, sent.0);
+                assert_eq!(Statistics::of(&Figures::default()).0, zeros.0);
+            }
+        }
+    }
+
+    /// `Record::Figures` sends the statistics as a bare list, so their order is part of the cluster format.
+    #[test]
+    fn statistics_keep_their_positions_on_a_link() {
+        let all = Figures::default();
+        Statistics(Vec::from_iter(1..100)).store_in(&all);
+        let (left, rare) = (&all.rare().unconsumed, all.rare());
+        let format_1 = [
+            &[&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers][..],
+            &[&all.published, &all.delivered, &all.to_acknowledge, &all.accepted, &all.redelivered],
+            &[&all.memory, &all.returned, &all.entered_bytes, &left.exhausted, &left.dead_lettered],
+            &[&left.rejected, &left.purged, &left.refused, &left.expired, &left.displaced],
+            &[&all.depth.messages, &all.depth.bytes, &all.recovered.messages, &all.recovered.bytes],
+            &[&rare.transacted_in.messages, &rare.transacted_in.bytes],
+            &[&rare.transacted_out.messages, &rare.transacted_out.bytes],
+            &[&rare.replaced, &rare.moved, &rare.browsed, &rare.acquired, &all.served],
+        ];
+        let found: Vec<u64> = format_1.concat().iter().map(|value| value.load(Ordering::Relaxed)).collect();
+        assert_eq!(found, Vec::from_iter(1..=33));
+        assert_eq!(Statistics::of(&all).0[..33], found);
+        assert_eq!(all.unstored_bytes.load(Ordering::Relaxed), 34, "added by format 2");
+        assert_eq!(Statistics::of(&all).0[34..], [35, 36, 37], "added by formats 8 and 9");
+    }
+}
