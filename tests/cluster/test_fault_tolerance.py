@@ -1,4 +1,4 @@
-"""The table "Fault tolerance" in docs/clusters.md, for three and five nodes. test_failures.py covers two nodes."""
+"""The table "Fault tolerance" in docs/operating/cluster-guarantees.md, for three and five nodes. test_failures.py covers two nodes."""
 
 import shutil
 import signal

@@ -1,4 +1,4 @@
-"""Our own commands by TLS: docs/reference/command-line.md."""
+"""Our own commands by TLS: docs/reference/command-line.md and qpid-tools.md."""
 
 import os
 import subprocess
