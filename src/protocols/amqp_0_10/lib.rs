@@ -9,7 +9,6 @@
 //! - `failover`: the list of a cluster's nodes for clients.
 //! - `error`: errors of the peer and refusals of the engine, as codes and texts.
 
-mod adapter;
 pub mod codec;
 pub mod connection;
 mod error;

@@ -8,7 +8,6 @@
 //! - `translate`: turns this protocol's arguments and properties into the kernel's, and back.
 //! - `error`: errors of the peer and refusals of the engine, as reply codes and texts.
 
-mod adapter;
 mod channel;
 pub mod codec;
 pub mod connection;

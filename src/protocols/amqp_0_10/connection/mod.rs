@@ -20,6 +20,7 @@
 //! - `timers`: deadlines and heartbeats.
 //! - `describe`: the connection's details for management.
 
+mod adapter;
 mod closing;
 mod commands;
 mod config;

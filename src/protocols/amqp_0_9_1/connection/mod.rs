@@ -19,6 +19,7 @@
 //! - `timers`: deadlines and heartbeats.
 //! - `describe`: the connection's details for management.
 
+mod adapter;
 mod closing;
 mod config;
 mod describe;
