@@ -3,6 +3,7 @@
 //! all output must decode as frames, and the buffers of unfinished commands must be freed when the connection
 //! ends.
 
+use fairlead_adapter::Adapter;
 use fairlead_amqp_0_10::codec::frame;
 use fairlead_amqp_0_10::connection::{
     Attachment, Batch, Connection, ConnectionConfig, DetachedSession, Peer, SessionEvent,
@@ -13,7 +14,7 @@ use fairlead_kernel::ids::{ConnectionId, Origin};
 use fairlead_kernel::message::{Body, HeadReaders, MessageView};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::refusal::Resource;
-use fairlead_kernel::session::{Delivery, Event, Reply, Request};
+use fairlead_kernel::session::{Delivery, Event, NoBounds, Reply, Request};
 use fairlead_kernel::{ConsumerId, QueueId, Refusal, Sequence, SessionId, Time};
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -41,7 +42,7 @@ impl World {
         let mut batch = Batch::default();
         let mut rest = bytes;
         while self.connection.wants_input() && !self.connection.is_closed() {
-            let taken = self.connection.handle_whole_transfers(rest, self.now, &mut batch, 3);
+            let taken = self.connection.decode_publishes(rest, self.now, &mut batch, 3);
             rest = &rest[taken..];
             let fault = match frame::decode(rest, self.connection.frame_max()) {
                 Ok(None) => break,
@@ -154,7 +155,7 @@ impl World {
 
     /// What is written is cut into frames.
     fn write(&mut self) {
-        self.connection.poll_transmit(&mut self.output);
+        self.connection.transmit(&mut self.output);
         let mut slices = [IoSlice::new(&[]); 64];
         let filled = self.output.slices(&mut slices);
         let bytes: Vec<u8> = slices[..filled].iter().flat_map(|slice| slice.to_vec()).collect();
@@ -217,7 +218,7 @@ pub fn run(data: &[u8]) {
             }
             1 => {
                 world.now = Time(world.now.0 + 1_000_000_000 * u64::from(length));
-                world.connection.handle_timeout(world.now);
+                world.connection.handle_timeout(world.now, &NoBounds);
             }
             // A frame of that kind around the piece, on channel 1.
             2..=4 => {

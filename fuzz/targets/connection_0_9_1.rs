@@ -1,6 +1,7 @@
 //! Feeds the 0-9-1 connection with arbitrary frames, engine replies, deliveries and time. Nothing may panic,
 //! all output must decode as frames, and a closed connection must make no further requests.
 
+use fairlead_adapter::Adapter;
 use fairlead_amqp_0_9_1::codec::{Payload, frame};
 use fairlead_amqp_0_9_1::connection::{Batch, Connection, ConnectionConfig, Peer};
 use fairlead_amqp_0_9_1::spec::Method;
@@ -9,7 +10,7 @@ use fairlead_kernel::ids::{ConnectionId, Origin};
 use fairlead_kernel::message::{Body, MessageView};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::refusal::Resource;
-use fairlead_kernel::session::{Delivery, Event, Reply, Request};
+use fairlead_kernel::session::{Delivery, Event, NoBounds, Reply, Request};
 use fairlead_kernel::{ConsumerId, QueueId, Refusal, Sequence, SessionId, Time};
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -149,7 +150,7 @@ impl World {
 
     /// All that was written decodes.
     fn check_output(&mut self) {
-        self.connection.poll_transmit(&mut self.output);
+        self.connection.transmit(&mut self.output);
         let mut written = Vec::new();
         while self.output.pending() > 0 {
             let mut slices = [IoSlice::new(&[]); 16];
@@ -216,7 +217,7 @@ pub fn run(data: &[u8]) {
             6 => world.deliver(SessionId(channel), ConsumerId(u32::from(*detail) % 4)),
             _ => {
                 world.now = Time(world.now.0 + u64::from(*detail) * 1_000_000_000);
-                world.connection.handle_timeout(world.now);
+                world.connection.handle_timeout(world.now, &NoBounds);
                 world.collect();
             }
         }

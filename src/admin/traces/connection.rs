@@ -177,7 +177,7 @@ impl ConnectionTraces {
     ) {
         let message = &delivery.message;
         let Carried::Sampled(parent) = context::read(&self.readers, message) else {
-            return adapter.deliver_traced(delivery, now, output);
+            return adapter.deliver(delivery, now, output);
         };
         let span = self.tracer.span(Step::Deliver, Some(parent), message);
         self.describe(&span, message);
@@ -188,7 +188,7 @@ impl ConnectionTraces {
         let ours = context_of(&span);
         let head = context::write(&self.readers, message, &ours);
         let changed = MessageView { head: head.as_deref().unwrap_or(message.head), shared: None, ..*message };
-        adapter.deliver_traced(&Delivery { message: changed, ..*delivery }, now, output);
+        adapter.deliver(&Delivery { message: changed, ..*delivery }, now, output);
         drop(span);
         if delivery.acknowledge
             && let Some(place) = self.place()

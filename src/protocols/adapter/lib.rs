@@ -22,6 +22,9 @@ use std::time::Duration;
 /// [`decode_frame`](Self::decode_frame) in turn while [`wants_input`](Self::wants_input) is true, and
 /// [`finish_batch`](Self::finish_batch) last. It passes the collected publishes to the engine before any request that
 /// follows them. Replies come back through [`handle_event`](Self::handle_event), perhaps much later.
+///
+/// When [`is_closed`](Self::is_closed) is true, the driver ends the connection in the engine before it writes the
+/// remaining output. Exclusive queues must be deleted before the client reads the answer to its close.
 pub trait Adapter: Send + 'static {
     /// The protocol's name in the HTTP API, such as `AMQP 0-9-1`.
     const NAME: &'static str;
@@ -76,35 +79,38 @@ pub trait Adapter: Send + 'static {
     /// Records that the client was alive at `time`.
     fn note_activity(&mut self, time: Time);
 
-    /// Encodes a delivery.
+    /// Encodes one delivery. If its session cannot take it any more, the message returns to its queue. If
+    /// [`Delivery::alike`] is set, the previous delivery of the queue's batch must be the last one that was encoded.
     fn deliver(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output);
-    /// The same for a connection with tracing. Do not mark it `#[inline]`: the compiler inlines [`Self::deliver`] into
-    /// the driver only if it has one caller there.
-    fn deliver_traced(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output);
-    /// Optionally encodes the deliveries after `last`, which was just encoded, until `output` holds `limit` bytes.
+    /// The fast path, for connections without tracing: encodes `first`, and optionally the deliveries after it until
+    /// `output` holds `limit` bytes.
+    ///
+    /// Mark this method `#[inline]`, but not [`Self::deliver`]. The compiler inlines a large encoder into the driver's
+    /// loop only if it has a single caller in that crate.
     #[inline]
-    fn deliver_following(
+    fn deliver_batch(
         &mut self,
-        _last: &Delivery<'_>,
+        first: &Delivery<'_>,
         _following: &mut Following<'_>,
-        _now: Time,
-        _output: &mut Output,
+        now: Time,
+        output: &mut Output,
         _limit: usize,
     ) {
+        self.deliver(first, now, output);
     }
     /// Appends all pending output other than deliveries.
     fn transmit(&mut self, output: &mut Output);
 
     /// Takes the next complete message that has spanned several read buffers.
     fn poll_published(&mut self) -> Option<OwnedPublish>;
-    /// Takes the next request for the engine.
+    /// Takes the next request for the engine. Settlements and credit need not wait for earlier publishes.
     fn poll_request(&mut self) -> Option<(SessionId, Request)>;
     /// Takes the next error that was reported to the client, for the log.
     fn poll_error(&mut self) -> Option<ReportedError>;
     /// When [`Self::handle_timeout`] has to be called next.
     fn poll_timeout(&self) -> Option<Time>;
 
-    /// Whether the adapter has work for the engine.
+    /// Whether the adapter has work for the engine that must be done before the next frame is decoded.
     fn has_request(&self) -> bool;
     /// Whether frames may be decoded now. This is false while a reply is outstanding, unless it is deferred.
     fn wants_input(&self) -> bool;

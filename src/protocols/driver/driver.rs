@@ -229,10 +229,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         let adapter = &mut self.adapter;
         let any = match &mut self.traces {
             None => encode_deliveries(engine, output, limit, reply_bytes, |it, following, output| {
-                adapter.deliver(it, now, output);
-                if it.alike {
-                    adapter.deliver_following(it, following, now, output, limit);
-                }
+                adapter.deliver_batch(it, following, now, output, limit)
             }),
             Some(traces) => encode_deliveries(engine, output, limit, reply_bytes, |it, _, output| {
                 traces.deliver(adapter, it, now, output)

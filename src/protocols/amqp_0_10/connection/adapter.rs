@@ -1,9 +1,11 @@
 //! Implements the driver's [`Adapter`] interface for a [`Connection`].
 
 use crate::codec::{SegmentKind, frame};
-use crate::connection::{Batch, Connection, ProtocolError, Scope};
+use crate::connection::{Batch, Connection, Phase, ProtocolError, REPLIES_BOUND, Scope, is_urgent};
+use crate::session::{Session, State};
 use crate::spec::connection::Heartbeat;
-use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError, SessionSummary};
+use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError};
+use fairlead_kernel::effect::Following;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::session::{Delivery, Event, OwnedPublish, Publish, Request, SessionEnd, Unsettled};
@@ -51,23 +53,26 @@ impl Adapter for Connection {
         }
     }
 
-    #[inline]
     fn finish_batch(&mut self, batch: &mut Batch<'_>) {
-        self.finish_batch(batch);
+        let Some(partial) = batch.partial.take() else { return };
+        let attached = |session: &&mut Session| session.state == State::Attached;
+        if let Some(session) = self.sessions.get_mut(&partial.channel).filter(attached) {
+            session.assembly.begin(partial.command, partial.header);
+            self.incomplete_bytes += session.assembly.held();
+        }
     }
 
-    #[inline]
     fn handle_error(&mut self, error: ProtocolError, now: Time) {
-        self.handle_error(error, now);
+        self.handle_error_with(error, SessionEnd::Broken, now);
     }
 
     #[inline]
     fn handle_event(&mut self, event: Event, now: Time) {
-        self.handle_event(event, now);
+        self.dispatch_event(event, now);
     }
 
     fn block_publisher(&mut self, _reason: &str) {
-        self.block_publisher();
+        self.flow.stalled |= self.is_open();
     }
 
     #[inline]
@@ -75,38 +80,53 @@ impl Adapter for Connection {
         self.handle_timeout_within(now, bounds);
     }
 
-    #[inline]
     fn note_activity(&mut self, time: Time) {
-        self.heard(time);
+        self.timers.heard(time);
     }
 
-    #[inline]
     fn deliver(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
-        self.deliver(delivery, now, output);
-    }
-
-    fn deliver_traced(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
-        self.deliver(delivery, now, output);
+        self.encode_delivery(delivery, now, output);
     }
 
     #[inline]
+    fn deliver_batch(
+        &mut self,
+        first: &Delivery<'_>,
+        _: &mut Following<'_>,
+        now: Time,
+        output: &mut Output,
+        _: usize,
+    ) {
+        self.encode_delivery(first, now, output);
+    }
+
     fn transmit(&mut self, output: &mut Output) {
-        self.poll_transmit(output);
+        self.send_completions();
+        if self.replies.pending() > 0 {
+            output.append(&mut self.replies);
+        }
     }
 
-    #[inline]
     fn poll_published(&mut self) -> Option<OwnedPublish> {
-        self.poll_published()
+        let publish = self.published.pop_front()?;
+        if self.published.is_empty() {
+            self.published.shrink_to(0);
+        }
+        Some(publish)
     }
 
-    #[inline]
     fn poll_request(&mut self) -> Option<(SessionId, Request)> {
-        self.poll_request()
+        let (session, request) = self.requests.pop_front()?;
+        self.urgent -= usize::from(is_urgent(&request));
+        if self.requests.is_empty() {
+            self.requests.shrink_to(0);
+        }
+        Some((session, request))
     }
 
     #[inline]
     fn poll_error(&mut self) -> Option<ReportedError> {
-        let error = self.poll_fault()?;
+        let error = self.faults.pop_front()?;
         let session = match error.scope {
             Scope::Session(channel) => Some(SessionId(channel)),
             Scope::Connection => None,
@@ -114,32 +134,38 @@ impl Adapter for Connection {
         Some(ReportedError { session, text: error.reply_text() })
     }
 
-    #[inline]
     fn poll_timeout(&self) -> Option<Time> {
-        self.poll_timeout()
+        if self.is_closed() {
+            return None;
+        }
+        self.timers.next(!self.flow.stalled)
     }
 
     #[inline]
     fn has_request(&self) -> bool {
-        self.has_request()
+        self.urgent > 0 || !self.published.is_empty() || !self.session_events.is_empty()
     }
 
     #[inline]
     fn wants_input(&self) -> bool {
-        self.wants_input()
+        !self.is_held_up_by_reply()
+            && self.attaching.is_none()
+            && !self.flow.stalled
+            && self.replies.pending() < REPLIES_BOUND
     }
 
     #[inline]
     fn may_defer_replies(&self) -> bool {
-        self.may_defer_replies()
+        self.is_held_up_by_reply() && self.is_open()
     }
 
     fn defer_replies(&mut self) -> Vec<SessionId> {
-        self.defer_replies()
+        self.pending_replies.iter_mut().for_each(|pending| pending.is_deferred = true);
+        self.pending_replies.iter().map(|pending| pending.session).collect()
     }
 
     fn awaits_reply(&self, session: SessionId) -> bool {
-        self.awaits_reply(session)
+        self.pending_replies.iter().any(|pending| pending.session == session)
     }
 
     fn peek_frame(&self, bytes: &[u8]) -> Option<(FrameScope, usize)> {
@@ -158,17 +184,17 @@ impl Adapter for Connection {
 
     #[inline]
     fn is_open(&self) -> bool {
-        self.is_open()
+        matches!(self.phase, Phase::Open)
     }
 
     #[inline]
     fn is_closed(&self) -> bool {
-        self.is_closed()
+        matches!(self.phase, Phase::Closed)
     }
 
     #[inline]
     fn is_authenticated(&self) -> bool {
-        self.user_name().is_some()
+        self.opened.is_some()
     }
 
     #[inline]
@@ -176,43 +202,23 @@ impl Adapter for Connection {
         self.frame_max() as usize
     }
 
-    #[inline]
     fn incomplete_bytes(&self) -> u64 {
-        self.incomplete_bytes()
+        self.incomplete_bytes
     }
 
-    #[inline]
     fn set_timestamp(&mut self, seconds: Option<u64>) {
-        self.stamp(seconds);
+        self.stamp = seconds;
     }
 
     fn summary(&self) -> ConnectionSummary {
-        let described = self.describe();
-        let sessions = described.sessions.into_iter().map(|session| SessionSummary {
-            number: session.channel,
-            name: session.name,
-            unsettled: session.unsettled as u64,
-            confirm: true,
-            transactional: session.transactional,
-            ..SessionSummary::default()
-        });
-        ConnectionSummary {
-            sessions: sessions.collect(),
-            user: described.user,
-            vhost: described.virtual_host,
-            state: described.state,
-            heartbeat: described.heartbeat,
-            client_properties: described.client_properties,
-        }
+        self.describe()
     }
 
-    #[inline]
     fn take_unsettled(&mut self) -> Vec<(SessionId, Vec<Unsettled>)> {
-        self.take_unsettled()
+        self.sessions.values_mut().map(|session| (session.id(), session.take_unsettled())).collect()
     }
 
-    #[inline]
     fn session_end(&self) -> SessionEnd {
-        self.end()
+        self.end
     }
 }

@@ -19,22 +19,6 @@ const CLOSE_TEXT: usize = 255;
 const EXCEPTION_TEXT: usize = 4096;
 
 impl Connection {
-    /// Returns the next error that has closed a session or the connection, for counting and logging.
-    pub fn poll_fault(&mut self) -> Option<ProtocolError> {
-        self.faults.pop_front()
-    }
-
-    /// How sessions end that end with the connection.
-    #[must_use]
-    pub fn end(&self) -> SessionEnd {
-        self.end
-    }
-
-    /// Handles an error: ends its session or closes the connection.
-    pub fn handle_error(&mut self, error: ProtocolError, now: Time) {
-        self.handle_error_with(error, SessionEnd::Broken, now);
-    }
-
     /// Handles an error. If it ends a session, the session ends with `end`.
     pub(super) fn handle_error_with(&mut self, error: ProtocolError, end: SessionEnd, now: Time) {
         self.timers.set_now(now);

@@ -5,13 +5,14 @@ use crate::error::{Fault, ProtocolError, of_refusal};
 use crate::session::State;
 use crate::spec::connection::CloseCode;
 use crate::spec::execution::ErrorCode;
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{ConsumerId, SessionId, Time};
 use fairlead_kernel::session::SessionEnd;
 use fairlead_kernel::session::{CloseReason, Event};
 
 impl Connection {
     /// Handles an event of the engine.
-    pub fn handle_event(&mut self, event: Event, now: Time) {
+    pub(super) fn dispatch_event(&mut self, event: Event, now: Time) {
         self.timers.set_now(now);
         match event {
             Event::Reply { session, result } => self.handle_reply(session, result, now),
@@ -42,10 +43,6 @@ impl Connection {
             // Only requests and publishes of AMQP 1.0 cause these.
             Event::Verdict { .. } | Event::Drained { .. } | Event::NameLost { .. } => {}
         }
-    }
-
-    pub(crate) fn block_publisher(&mut self) {
-        self.flow.stalled |= self.is_open();
     }
 
     /// Ends a session because a transfer stayed unsettled for too long.

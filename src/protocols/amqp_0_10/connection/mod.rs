@@ -4,12 +4,13 @@
 //! ```text
 //! socket -> codec::frame::decode -> handle_frame -> Batch / poll_published -> engine (transfers)
 //!                                                -> poll_request           -> engine (everything else)
-//! engine -> handle_event, deliver -> poll_transmit / Output -> socket
+//! engine -> handle_event, deliver -> transmit / Output -> socket
 //! clock  -> poll_timeout, handle_timeout
 //! ```
 //!
 //! Sockets, clocks and random numbers are outside, so the same calls always give the same bytes.
 //!
+//! - `adapter`: the interface for the driver.
 //! - `config`: settings, and facts about the peer.
 //! - `handshaking`: controls before the connection is open; `controls`: those after that.
 //! - `incoming`: commands and transfers. `commands` carries out the commands.
@@ -37,7 +38,6 @@ mod tests;
 mod timers;
 
 pub use config::{ConnectionConfig, Peer, SaslMechanism};
-pub use describe::{ConnectionDescription, SessionDescription};
 pub use incoming::batch::Batch;
 pub use resume::{Attachment, DetachedSession, SessionEvent};
 
@@ -54,7 +54,7 @@ use fairlead_adapter::Timers;
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::output::Output;
-use fairlead_kernel::session::{OwnedPublish, Request, SessionEnd, Transport, Unsettled};
+use fairlead_kernel::session::{OwnedPublish, Request, SessionEnd, Transport};
 use outgoing::delivery_template::DeliveryTemplate;
 use replies::PendingReply;
 use std::collections::{BTreeMap, VecDeque};
@@ -66,21 +66,9 @@ const REPLIES_BOUND: usize = 128 * 1024;
 
 /// An AMQP 0-10 connection, after its protocol header.
 ///
-/// The caller's loop, for each read of the socket:
-///
-/// 1. While [`wants_input`](Self::wants_input) and a frame is complete, decode it (with
-///    [`frame_max`](Self::frame_max)) and call [`handle_frame`](Self::handle_frame). An error goes to
-///    [`handle_error`](Self::handle_error); behind one of the decoder's, drop all bytes read so far. Before each frame
-///    [`handle_whole_transfers`](Self::handle_whole_transfers) may take those that are plain.
-/// 2. After each frame, if [`has_request`](Self::has_request): flush the batch's publishes, then take
-///    [`poll_published`](Self::poll_published), [`poll_request`](Self::poll_request) and
-///    [`poll_session`](Self::poll_session) until they are empty.
-/// 3. Before the read buffer is reused: flush, [`finish_batch`](Self::finish_batch), and take all again.
-/// 4. The engine's answers go to [`handle_event`](Self::handle_event) and [`deliver`](Self::deliver);
-///    [`poll_transmit`](Self::poll_transmit) gives what is to be written.
-/// 5. When [`is_closed`](Self::is_closed), end the connection in the engine with
-///    [`take_unsettled`](Self::take_unsettled), but for the sessions that
-///    [`detach_all`](Self::detach_all) gives, *then* write what is left, then close the socket.
+/// [`Adapter`](fairlead_adapter::Adapter) describes the order of calls. In addition, the caller must empty
+/// [`poll_session`](Self::poll_session) after the requests. When the connection ends, it must call
+/// [`detach_all`](Self::detach_all) before it takes the unsettled deliveries.
 pub struct Connection {
     config: Arc<ConnectionConfig>,
     /// Reads messages that came by other protocols.
@@ -108,7 +96,7 @@ pub struct Connection {
     replies: Output,
     /// The frames of the last delivery, for a similar one.
     template: DeliveryTemplate,
-    /// Errors that have closed a session or the connection, until `poll_fault` takes them.
+    /// Errors that have closed a session or the connection, until `poll_error` takes them.
     faults: VecDeque<ProtocolError>,
     last_consumer: u32,
     flow: Flow,
@@ -198,85 +186,11 @@ impl Connection {
         connection
     }
 
-    /// Returns the next request for the engine, in order. Publishes that came before it go first, except that
-    /// settlements and grants of credit need not wait for them.
-    pub fn poll_request(&mut self) -> Option<(SessionId, Request)> {
-        let (session, request) = self.requests.pop_front()?;
-        self.urgent -= usize::from(is_urgent(&request));
-        if self.requests.is_empty() {
-            self.requests.shrink_to(0);
-        }
-        Some((session, request))
-    }
-
-    /// Returns the next publish that owns its data, in order.
-    pub fn poll_published(&mut self) -> Option<OwnedPublish> {
-        let publish = self.published.pop_front()?;
-        if self.published.is_empty() {
-            self.published.shrink_to(0);
-        }
-        Some(publish)
-    }
-
-    /// Whether publishes must be flushed and requests carried out before the next frame is handled.
-    #[inline]
-    #[must_use]
-    pub fn has_request(&self) -> bool {
-        self.urgent > 0 || !self.published.is_empty() || !self.session_events.is_empty()
-    }
-
-    /// Whether frames may be handled now: not while an answer of the engine or the caller is outstanding, nor
-    /// while this publisher is blocked, nor while many bytes wait for [`poll_transmit`](Self::poll_transmit).
-    #[inline]
-    #[must_use]
-    pub fn wants_input(&self) -> bool {
-        !self.is_held_up_by_reply()
-            && self.attaching.is_none()
-            && !self.flow.stalled
-            && self.replies.pending() < REPLIES_BOUND
-    }
-
-    /// Appends everything that is to be written besides deliveries, including completions. Returns whether
-    /// there was anything.
-    pub fn poll_transmit(&mut self, output: &mut Output) -> bool {
-        self.send_completions();
-        if self.replies.pending() == 0 {
-            return false;
-        }
-        output.append(&mut self.replies);
-        true
-    }
-
     /// The largest frame that the peer may send next, in bytes, header included.
     #[inline]
     #[must_use]
     pub fn frame_max(&self) -> u16 {
         self.frame_max
-    }
-
-    /// Whether the handshake is complete and no close has begun.
-    #[inline]
-    #[must_use]
-    pub fn is_open(&self) -> bool {
-        matches!(self.phase, Phase::Open)
-    }
-
-    /// Whether the connection is closed: end it in the engine, write what is left, close the socket.
-    #[inline]
-    #[must_use]
-    pub fn is_closed(&self) -> bool {
-        matches!(self.phase, Phase::Closed)
-    }
-
-    /// The size of commands that have not arrived completely, in bytes.
-    #[must_use]
-    pub fn incomplete_bytes(&self) -> u64 {
-        self.incomplete_bytes
-    }
-
-    /// Takes all sessions with their unsettled deliveries, for the engine when the connection is gone.
-    pub fn take_unsettled(&mut self) -> Vec<(SessionId, Vec<Unsettled>)> {
-        self.sessions.values_mut().map(|session| (session.id(), session.take_unsettled())).collect()
     }
 
     /// Takes the last requests for the engine before the connection ends there. They remove bindings that

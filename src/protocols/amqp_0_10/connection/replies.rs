@@ -12,6 +12,7 @@ use crate::spec::queue::QueueQueryResult;
 use crate::spec::session::DetachCode;
 use crate::translate::declared::{arguments_of, bind_request, check_binding, kind_name};
 use crate::translate::map_content;
+use fairlead_adapter::Adapter;
 use fairlead_kernel::branch::BranchStep;
 use fairlead_kernel::ids::{ConsumerId, Sequence, SessionId, Time};
 use fairlead_kernel::refusal::{Refusal, Resource};
@@ -115,20 +116,6 @@ impl Connection {
     #[inline]
     pub(super) fn is_held_up_by_reply(&self) -> bool {
         self.pending_replies.back().is_some_and(|pending| !pending.is_deferred)
-    }
-
-    #[inline]
-    pub(crate) fn may_defer_replies(&self) -> bool {
-        self.is_held_up_by_reply() && self.is_open()
-    }
-
-    pub(crate) fn defer_replies(&mut self) -> Vec<SessionId> {
-        self.pending_replies.iter_mut().for_each(|pending| pending.is_deferred = true);
-        self.pending_replies.iter().map(|pending| pending.session).collect()
-    }
-
-    pub(crate) fn awaits_reply(&self, session: SessionId) -> bool {
-        self.pending_replies.iter().any(|pending| pending.session == session)
     }
 
     pub(super) fn handle_reply(&mut self, session: SessionId, result: Result<Reply, Refusal>, now: Time) {

@@ -17,6 +17,7 @@ use crate::connection::outgoing::resumable::put_sent;
 use crate::error::ProtocolError;
 use crate::session::{Session, State};
 use crate::spec::session::{Attached, CommandPoint, DetachCode, Detached, Flush};
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{ConnectionId, SessionId};
 use fairlead_kernel::session::{Request, SessionEnd, Unsettled};
 use std::time::Duration;

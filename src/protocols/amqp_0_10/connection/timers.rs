@@ -3,28 +3,14 @@
 
 use super::{Connection, Phase};
 use crate::spec::connection::Heartbeat;
-use fairlead_adapter::Timers;
+use fairlead_adapter::{Adapter, Timers};
 use fairlead_kernel::ids::Time;
-use fairlead_kernel::session::{NoBounds, SettlementBounds, overstepped};
+use fairlead_kernel::session::{SettlementBounds, overstepped};
 use std::time::Duration;
 
 impl Connection {
-    /// When to call [`handle_timeout`](Self::handle_timeout), if nothing happens before.
-    #[must_use]
-    pub fn poll_timeout(&self) -> Option<Time> {
-        if self.is_closed() {
-            return None;
-        }
-        self.timers.next(!self.flow.stalled)
-    }
-
-    /// Does what is due at `now`. Calling it too often does no harm.
-    pub fn handle_timeout(&mut self, now: Time) {
-        self.handle_timeout_within(now, &NoBounds);
-    }
-
     /// Does what is due at `now`, where queues may have timeouts for settlements.
-    pub fn handle_timeout_within(&mut self, now: Time, bounds: &dyn SettlementBounds) {
+    pub(super) fn handle_timeout_within(&mut self, now: Time, bounds: &dyn SettlementBounds) {
         self.timers.set_now(now);
         if self.is_closed() {
             return;
@@ -68,10 +54,5 @@ impl Connection {
         for (channel, milliseconds) in late {
             self.settlement_timed_out(channel, milliseconds, now);
         }
-    }
-
-    /// Records that the peer was alive at `time`: it has sent bytes of any kind, or accepted ours.
-    pub fn heard(&mut self, time: Time) {
-        self.timers.heard(time);
     }
 }

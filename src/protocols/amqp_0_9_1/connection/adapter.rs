@@ -1,8 +1,9 @@
 //! Implements the driver's [`Adapter`] interface for a [`Connection`].
 
+use super::incoming::content::content_error;
 use crate::codec::{Payload, frame};
-use crate::connection::{Batch, Connection, ProtocolError, Scope, may_follow_publishes};
-use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError, SessionSummary};
+use crate::connection::{Batch, Connection, Phase, ProtocolError, Scope, may_follow_publishes};
+use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError};
 use fairlead_kernel::effect::Following;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
@@ -54,23 +55,27 @@ impl Adapter for Connection {
         }
     }
 
-    #[inline]
     fn finish_batch(&mut self, batch: &mut Batch<'_>) {
-        self.finish_batch(batch);
+        if let Some(partial) = batch.partial.take()
+            && let Err(fault) = self.copy_partial(&partial)
+        {
+            let now = self.timers.now();
+            self.handle_error(content_error(fault, partial.channel), now);
+        }
     }
 
-    #[inline]
     fn handle_error(&mut self, error: ProtocolError, now: Time) {
-        self.handle_error(error, now);
+        self.handle_error_with(error, SessionEnd::Broken, now);
     }
 
     #[inline]
     fn handle_event(&mut self, event: Event, now: Time) {
-        self.handle_event(event, now);
+        self.dispatch_event(event, now);
     }
 
     fn block_publisher(&mut self, reason: &str) {
-        self.block_publisher(reason);
+        self.flow.stalled |= self.is_open();
+        self.send_blocked(reason);
     }
 
     #[inline]
@@ -78,50 +83,58 @@ impl Adapter for Connection {
         self.handle_timeout_within(now, bounds);
     }
 
-    #[inline]
     fn note_activity(&mut self, time: Time) {
-        self.heard(time);
+        self.timers.heard(time);
+    }
+
+    fn deliver(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
+        self.encode_delivery(delivery, now, output);
     }
 
     #[inline]
-    fn deliver(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
-        self.deliver(delivery, now, output);
-    }
-
-    fn deliver_following(
+    fn deliver_batch(
         &mut self,
-        last: &Delivery<'_>,
+        first: &Delivery<'_>,
         following: &mut Following<'_>,
         now: Time,
         output: &mut Output,
         limit: usize,
     ) {
-        let room = limit.saturating_sub(output.pending());
-        output.inline(|out| self.deliver_by_template(last, following, now, out, room));
+        self.encode_delivery(first, now, output);
+        if first.alike {
+            self.deliver_following(first, following, now, output, limit);
+        }
     }
 
-    fn deliver_traced(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
-        self.deliver(delivery, now, output);
-    }
-
-    #[inline]
     fn transmit(&mut self, output: &mut Output) {
-        self.poll_transmit(output);
+        if self.replies.pending() > 0 {
+            output.append(&mut self.replies);
+        }
     }
 
-    #[inline]
     fn poll_published(&mut self) -> Option<OwnedPublish> {
-        self.poll_published()
+        let publish = self.published.pop_front()?;
+        if self.published.is_empty() {
+            self.published.shrink_to(0);
+        }
+        Some(publish)
     }
 
-    #[inline]
     fn poll_request(&mut self) -> Option<(SessionId, Request)> {
-        self.poll_request()
+        let (session, request) = self.requests.pop_front()?;
+        if !matches!(request, Request::Settle { .. }) {
+            self.urgent -= 1;
+        }
+        if self.requests.is_empty() {
+            self.urgent = 0;
+            self.requests.shrink_to(0);
+        }
+        Some((session, request))
     }
 
     #[inline]
     fn poll_error(&mut self) -> Option<ReportedError> {
-        let error = self.poll_fault()?;
+        let error = self.faults.pop_front()?;
         let session = match error.scope {
             Scope::Channel(channel) => Some(SessionId(channel)),
             Scope::Connection => None,
@@ -129,32 +142,35 @@ impl Adapter for Connection {
         Some(ReportedError { session, text: error.reply_text() })
     }
 
-    #[inline]
     fn poll_timeout(&self) -> Option<Time> {
-        self.poll_timeout()
+        if self.is_closed() {
+            return None;
+        }
+        self.timers.next(self.can_detect_silence())
     }
 
     #[inline]
     fn has_request(&self) -> bool {
-        self.has_request()
+        self.urgent > 0 || !self.published.is_empty()
     }
 
     #[inline]
     fn wants_input(&self) -> bool {
-        self.wants_input()
+        !self.is_held_up_by_reply() && !self.flow.stalled
     }
 
     #[inline]
     fn may_defer_replies(&self) -> bool {
-        self.may_defer_replies()
+        self.is_held_up_by_reply() && self.is_open() && !self.awaits_reply(SessionId(0))
     }
 
     fn defer_replies(&mut self) -> Vec<SessionId> {
-        self.defer_replies()
+        self.pending_replies.iter_mut().for_each(|pending| pending.is_deferred = true);
+        self.pending_replies.iter().map(|pending| pending.session).collect()
     }
 
     fn awaits_reply(&self, session: SessionId) -> bool {
-        self.awaits_reply(session)
+        self.pending_replies.iter().any(|pending| pending.session == session)
     }
 
     fn peek_frame(&self, bytes: &[u8]) -> Option<(FrameScope, usize)> {
@@ -172,17 +188,17 @@ impl Adapter for Connection {
 
     #[inline]
     fn is_open(&self) -> bool {
-        self.is_open()
+        matches!(self.phase, Phase::Open)
     }
 
     #[inline]
     fn is_closed(&self) -> bool {
-        self.is_closed()
+        matches!(self.phase, Phase::Closed)
     }
 
     #[inline]
     fn is_authenticated(&self) -> bool {
-        self.user_name().is_some()
+        self.opened.is_some()
     }
 
     #[inline]
@@ -190,50 +206,27 @@ impl Adapter for Connection {
         self.frame_max() as usize
     }
 
-    #[inline]
     fn incomplete_bytes(&self) -> u64 {
-        self.incomplete_bytes()
+        self.incomplete_bytes
     }
 
-    #[inline]
     fn is_ending(&self) -> bool {
-        self.is_ending()
+        matches!(self.phase, Phase::Ending(_))
     }
 
-    #[inline]
     fn unread_timeout(&self) -> Option<std::time::Duration> {
-        self.unread_timeout()
+        Some(self.config.unread_timeout).filter(|timeout| !timeout.is_zero())
     }
 
     fn summary(&self) -> ConnectionSummary {
-        let described = self.describe();
-        let sessions = described.channels.iter().map(|channel| SessionSummary {
-            number: channel.number,
-            name: String::new(),
-            unsettled: channel.unacknowledged as u64,
-            unconfirmed: channel.unconfirmed,
-            prefetch: channel.prefetch.into(),
-            global_prefetch: channel.global_prefetch.into(),
-            confirm: channel.confirms,
-            transactional: channel.transactional,
-        });
-        ConnectionSummary {
-            sessions: sessions.collect(),
-            user: described.user,
-            vhost: described.virtual_host,
-            state: described.state,
-            heartbeat: described.heartbeat,
-            client_properties: described.client_properties,
-        }
+        self.describe()
     }
 
-    #[inline]
     fn take_unsettled(&mut self) -> Vec<(SessionId, Vec<Unsettled>)> {
-        self.take_unsettled()
+        self.channels.iter_mut().map(|channel| (channel.session(), channel.take_unsettled())).collect()
     }
 
-    #[inline]
     fn session_end(&self) -> SessionEnd {
-        self.end()
+        self.end
     }
 }

@@ -30,29 +30,6 @@ pub(super) enum ClosingMessage {
 }
 
 impl Connection {
-    /// Returns the next error that has closed a channel or the connection, for counting and logging.
-    pub fn poll_fault(&mut self) -> Option<ProtocolError> {
-        self.faults.pop_front()
-    }
-
-    /// Whether all sessions are about to end. Messages that are delivered meanwhile return to their queues,
-    /// and nothing is written for them.
-    #[must_use]
-    pub fn is_ending(&self) -> bool {
-        matches!(self.phase, Phase::Ending(_))
-    }
-
-    /// How sessions end that end with the connection.
-    #[must_use]
-    pub fn end(&self) -> SessionEnd {
-        self.end
-    }
-
-    /// Handles an error: closes its channel or the connection.
-    pub fn handle_error(&mut self, error: ProtocolError, now: Time) {
-        self.handle_error_with(error, SessionEnd::Broken, now);
-    }
-
     /// Handles an error. The sessions that it closes end with `end`.
     pub(super) fn handle_error_with(&mut self, error: ProtocolError, end: SessionEnd, now: Time) {
         self.timers.set_now(now);

@@ -8,13 +8,14 @@ use crate::codec::frame::encode_method;
 use crate::connection::timers::postpone_acknowledgements;
 use crate::error::{Fault, ProtocolError, forced_closure, of_refusal};
 use crate::spec::{ReplyCode, basic, connection};
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{ConsumerId, SessionId, Time};
 use fairlead_kernel::session::SessionEnd;
 use fairlead_kernel::session::{CloseReason, Event, Overstepped};
 
 impl Connection {
     /// Handles an event of the engine.
-    pub fn handle_event(&mut self, event: Event, now: Time) {
+    pub(super) fn dispatch_event(&mut self, event: Event, now: Time) {
         self.timers.set_now(now);
         match event {
             Event::Reply { session, result } => self.handle_reply(session, result, now),
@@ -89,12 +90,7 @@ impl Connection {
         }
     }
 
-    pub(crate) fn block_publisher(&mut self, reason: &str) {
-        self.flow.stalled |= self.is_open();
-        self.send_blocked(reason);
-    }
-
-    fn send_blocked(&mut self, reason: &str) {
+    pub(super) fn send_blocked(&mut self, reason: &str) {
         let listens =
             self.opened.as_deref().is_some_and(|opened| opened.client.capabilities.connection_blocked);
         if listens && self.is_open() && !self.flow.notified {

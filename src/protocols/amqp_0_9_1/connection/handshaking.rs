@@ -10,6 +10,7 @@ use crate::codec::Payload;
 use crate::error::{Fault, ProtocolError, of_refusal};
 use crate::handshake::server_properties;
 use crate::spec::{Method, ReplyCode, connection};
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::refusal::Refusal;
 use fairlead_kernel::session::Reply;

@@ -4,12 +4,13 @@
 //! ```text
 //! socket -> codec::decode -> handle_frame -> Batch / poll_published -> engine (publishes)
 //!                                         -> poll_request           -> engine (everything else)
-//! engine -> handle_event, deliver -> poll_transmit / Output -> socket
+//! engine -> handle_event, deliver -> transmit / Output -> socket
 //! clock  -> poll_timeout, handle_timeout
 //! ```
 //!
 //! Sockets, clocks and random numbers are outside, so the same calls always give the same bytes.
 //!
+//! - `adapter`: the interface for the driver.
 //! - `config`: settings, and facts about the peer.
 //! - `handshaking`: frames before the connection is open.
 //! - `incoming`: frames of an open connection; `methods` carries out the methods.
@@ -35,7 +36,6 @@ mod tests;
 mod timers;
 
 pub use config::{ConnectionConfig, Peer, SaslMechanism};
-pub use describe::{ChannelDescription, ConnectionDescription};
 pub use incoming::batch::Batch;
 pub use incoming::receive::may_follow_publishes;
 
@@ -50,7 +50,7 @@ use closing::Ending;
 use fairlead_adapter::Timers;
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::output::Output;
-use fairlead_kernel::session::{OwnedPublish, Request, SessionEnd, Transport, Unsettled};
+use fairlead_kernel::session::{OwnedPublish, Request, SessionEnd, Transport};
 use outgoing::delivery_template::DeliveryTemplate;
 use replies::PendingReply;
 use shutdown::Shutdown;
@@ -59,21 +59,7 @@ use std::sync::Arc;
 
 /// An AMQP 0-9-1 connection, after its protocol header.
 ///
-/// The caller's loop, for each read of the socket:
-///
-/// 1. While [`wants_input`](Self::wants_input) and a frame is complete, try
-///    [`handle_whole_publishes`](Self::handle_whole_publishes), then decode a frame (with
-///    [`frame_max`](Self::frame_max)). Where it [`may_follow_publishes`], flush the batch's, and begin again with this
-///    frame. Then call [`handle_frame`](Self::handle_frame). An error goes to
-///    [`handle_error`](Self::handle_error); behind one of the decoder's, drop all bytes read so far.
-/// 2. After each frame, if [`has_request`](Self::has_request): flush the batch's publishes, then take
-///    [`poll_published`](Self::poll_published) and [`poll_request`](Self::poll_request) until they are empty.
-/// 3. Before the read buffer is reused: flush, [`finish_batch`](Self::finish_batch), and take all again.
-/// 4. The engine's answers go to [`handle_event`](Self::handle_event) and [`deliver`](Self::deliver);
-///    [`poll_transmit`](Self::poll_transmit) gives what is to be written.
-/// 5. When [`is_closed`](Self::is_closed), end the connection in the engine with
-///    [`take_unsettled`](Self::take_unsettled), *then* write what is left, then close the socket: exclusive
-///    queues must be gone before a peer reads close-ok.
+/// [`Adapter`](fairlead_adapter::Adapter) describes the order of calls.
 #[derive(Debug)]
 pub struct Connection {
     config: Arc<ConnectionConfig>,
@@ -94,7 +80,7 @@ pub struct Connection {
     replies: Output,
     /// The frames of the last delivery, for a similar one.
     template: DeliveryTemplate,
-    /// Errors that have closed a channel or the connection, until `poll_fault` takes them.
+    /// Errors that have closed a channel or the connection, until `poll_error` takes them.
     faults: VecDeque<ProtocolError>,
     names: Names,
     last_consumer: u32,
@@ -188,83 +174,11 @@ impl Connection {
         connection
     }
 
-    /// Returns the next request for the engine, in order. Publishes that came before it go first, except that
-    /// settlements need not wait for them.
-    pub fn poll_request(&mut self) -> Option<(SessionId, Request)> {
-        let (session, request) = self.requests.pop_front()?;
-        if !matches!(request, Request::Settle { .. }) {
-            self.urgent -= 1;
-        }
-        if self.requests.is_empty() {
-            self.urgent = 0;
-            self.requests.shrink_to(0);
-        }
-        Some((session, request))
-    }
-
-    /// Returns the next publish that owns its data, in order.
-    pub fn poll_published(&mut self) -> Option<OwnedPublish> {
-        let publish = self.published.pop_front()?;
-        if self.published.is_empty() {
-            self.published.shrink_to(0);
-        }
-        Some(publish)
-    }
-
-    /// Whether publishes must be flushed and requests carried out before the next frame is handled.
-    #[inline]
-    #[must_use]
-    pub fn has_request(&self) -> bool {
-        self.urgent > 0 || !self.published.is_empty()
-    }
-
-    /// Whether frames may be handled now: not while an answer of the engine is outstanding, nor while this
-    /// publisher is blocked.
-    #[inline]
-    #[must_use]
-    pub fn wants_input(&self) -> bool {
-        !self.is_held_up_by_reply() && !self.flow.stalled
-    }
-
-    /// Appends everything that is to be written besides deliveries. Returns whether there was anything.
-    pub fn poll_transmit(&mut self, output: &mut Output) -> bool {
-        if self.replies.pending() == 0 {
-            return false;
-        }
-        output.append(&mut self.replies);
-        true
-    }
-
     /// The largest frame that the peer may send next, in bytes, envelope included.
     #[inline]
     #[must_use]
     pub fn frame_max(&self) -> u32 {
         self.frame_max
-    }
-
-    /// Whether the handshake is complete and no close has begun.
-    #[inline]
-    #[must_use]
-    pub fn is_open(&self) -> bool {
-        matches!(self.phase, Phase::Open)
-    }
-
-    /// Whether the connection is closed: end it in the engine, write what is left, close the socket.
-    #[inline]
-    #[must_use]
-    pub fn is_closed(&self) -> bool {
-        matches!(self.phase, Phase::Closed)
-    }
-
-    /// The size of messages that have not arrived completely, in bytes.
-    #[must_use]
-    pub fn incomplete_bytes(&self) -> u64 {
-        self.incomplete_bytes
-    }
-
-    /// Takes all sessions with their unsettled deliveries, for the engine when the connection is gone.
-    pub fn take_unsettled(&mut self) -> Vec<(SessionId, Vec<Unsettled>)> {
-        self.channels.iter_mut().map(|channel| (channel.session(), channel.take_unsettled())).collect()
     }
 
     fn request(&mut self, session: SessionId, request: Request) {

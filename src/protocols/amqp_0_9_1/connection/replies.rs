@@ -8,6 +8,7 @@ use crate::channel::{Mode, State};
 use crate::codec::EncodeMethod;
 use crate::error::{Fault, ProtocolError, of_refusal};
 use crate::spec::{basic, exchange, queue, tx};
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{ConsumerId, SessionId, Time};
 use fairlead_kernel::refusal::{Refusal, Resource};
 use fairlead_kernel::session::SessionEnd;
@@ -110,20 +111,6 @@ impl Connection {
     #[inline]
     pub(super) fn is_held_up_by_reply(&self) -> bool {
         self.pending_replies.back().is_some_and(|pending| !pending.is_deferred)
-    }
-
-    #[inline]
-    pub(crate) fn may_defer_replies(&self) -> bool {
-        self.is_held_up_by_reply() && self.is_open() && !self.awaits_reply(SessionId(0))
-    }
-
-    pub(crate) fn defer_replies(&mut self) -> Vec<SessionId> {
-        self.pending_replies.iter_mut().for_each(|pending| pending.is_deferred = true);
-        self.pending_replies.iter().map(|pending| pending.session).collect()
-    }
-
-    pub(crate) fn awaits_reply(&self, session: SessionId) -> bool {
-        self.pending_replies.iter().any(|pending| pending.session == session)
     }
 
     pub(super) fn handle_reply(&mut self, session: SessionId, result: Result<Reply, Refusal>, now: Time) {

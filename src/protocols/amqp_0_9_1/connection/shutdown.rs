@@ -13,6 +13,7 @@ use super::replies::OnReply;
 use crate::channel::{Mode, State};
 use crate::error::ProtocolError;
 use crate::spec::basic;
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::session::Request;
 

@@ -3,9 +3,9 @@
 
 use super::{Connection, Phase};
 use crate::codec::frame::encode_heartbeat;
-use fairlead_adapter::Timers;
+use fairlead_adapter::{Adapter, Timers};
 use fairlead_kernel::ids::Time;
-use fairlead_kernel::session::{NoBounds, Overstepped, SettlementBounds, overstepped};
+use fairlead_kernel::session::{Overstepped, SettlementBounds, overstepped};
 use std::time::Duration;
 
 /// How soon to check again if a queue's own timeout replaces the broker's.
@@ -31,28 +31,8 @@ pub(super) fn postpone_acknowledgements(timers: &mut Timers, timeout: Duration) 
 }
 
 impl Connection {
-    /// How long the client may leave its output unread, if that is limited.
-    #[must_use]
-    pub fn unread_timeout(&self) -> Option<Duration> {
-        Some(self.config.unread_timeout).filter(|timeout| !timeout.is_zero())
-    }
-
-    /// When to call [`handle_timeout`](Self::handle_timeout), if nothing happens before.
-    #[must_use]
-    pub fn poll_timeout(&self) -> Option<Time> {
-        if self.is_closed() {
-            return None;
-        }
-        self.timers.next(self.can_detect_silence())
-    }
-
-    /// Does what is due at `now`. Calling it too often does no harm.
-    pub fn handle_timeout(&mut self, now: Time) {
-        self.handle_timeout_within(now, &NoBounds);
-    }
-
     /// Does what is due at `now`, where queues may have their own timeouts for acknowledgements.
-    pub fn handle_timeout_within(&mut self, now: Time, bounds: &dyn SettlementBounds) {
+    pub(super) fn handle_timeout_within(&mut self, now: Time, bounds: &dyn SettlementBounds) {
         self.timers.set_now(now);
         if self.is_closed() {
             return;
@@ -71,13 +51,8 @@ impl Connection {
         }
     }
 
-    /// Records that the peer was alive at `time`: it has sent bytes of any kind, or accepted ours.
-    pub fn heard(&mut self, time: Time) {
-        self.timers.heard(time);
-    }
-
     /// Whether silence of the peer counts. If we do not read, we cannot see its heartbeats.
-    fn can_detect_silence(&self) -> bool {
+    pub(super) fn can_detect_silence(&self) -> bool {
         !self.flow.stalled
     }
 

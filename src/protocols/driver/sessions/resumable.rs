@@ -13,6 +13,7 @@ use super::registry::{
 };
 use crate::Driver;
 use crate::driver::encode_deliveries;
+use fairlead_adapter::Adapter as _;
 use fairlead_amqp_0_10::connection::{Connection as Adapter, DetachedSession, SessionEvent};
 use fairlead_engine::{Connection, Description};
 use fairlead_kernel::output::Output;
@@ -298,7 +299,7 @@ impl Amqp010 {
         // The connection began to close meanwhile.
         match back {
             fairlead_amqp_0_10::connection::Attachment::Resumed(session) => {
-                self.store_session(channel, session, self.adapter.end());
+                self.store_session(channel, session, self.adapter.session_end());
             }
             _ => self.end_session(channel, &[], now),
         }
@@ -322,7 +323,7 @@ impl Amqp010 {
         }
         let ResumableSessions { registry, mailbox, names, own, .. } = &mut self.sessions;
         if let Some(mut own) = own.remove(&channel) {
-            own.end(unsettled, self.adapter.end(), now);
+            own.end(unsettled, self.adapter.session_end(), now);
         }
         if let Some(name) = names.remove(&channel) {
             registry.release(&name, mailbox, None);
@@ -425,8 +426,8 @@ impl Amqp010 {
                 continue;
             }
             let any = match traces {
-                None => encode_deliveries(own, output, bound, &mut 0, |it, _, output| {
-                    adapter.deliver(&Delivery { session, ..*it }, now, output);
+                None => encode_deliveries(own, output, bound, &mut 0, |it, following, output| {
+                    adapter.deliver_batch(&Delivery { session, ..*it }, following, now, output, bound);
                 }),
                 Some(traces) => encode_deliveries(own, output, bound, &mut 0, |it, _, output| {
                     traces.deliver(adapter, &Delivery { session, ..*it }, now, output);
@@ -470,7 +471,7 @@ impl Amqp010 {
             }
         }
         for (channel, session) in self.adapter.detach_all() {
-            self.store_session(channel, session, self.adapter.end());
+            self.store_session(channel, session, self.adapter.session_end());
         }
         for (session, request) in self.adapter.take_scoped() {
             // A failure is harmless: the queue or exchange is gone already.

@@ -3,7 +3,7 @@
 //! A transfer that is completely contained in the read buffer, with one frame for each segment, is a borrowed
 //! [`Publish`] in the caller's [`Batch`]. The session joins the parts of any other transfer, which comes out
 //! as an [`OwnedPublish`](fairlead_kernel::session::OwnedPublish). The caller keeps both in order: it flushes
-//! the batch whenever [`Connection::has_request`](crate::connection::Connection::has_request) says so, and
+//! the batch whenever [`has_request`](fairlead_adapter::Adapter::has_request) says so, and
 //! takes the owned publishes right after.
 
 use fairlead_kernel::session::Publish;

@@ -7,20 +7,21 @@ use crate::codec::{Frame, SegmentKind};
 use crate::connection::closing::code_of;
 use crate::connection::{Connection, Phase};
 use crate::error::{Fault, ProtocolError};
-use crate::session::{AssembledCommand, FeedResult, Session, State};
+use crate::session::{AssembledCommand, FeedResult, State};
 use crate::spec::Control;
 use crate::spec::connection::CloseCode;
 use crate::spec::execution::ErrorCode;
 use crate::spec::message::Transfer;
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::Time;
 use fairlead_kernel::message::Body;
 
 impl Connection {
     /// Handles one decoded frame. A transfer that it completes is in `batch`, or comes from
-    /// [`poll_published`](Self::poll_published).
+    /// [`poll_published`](fairlead_adapter::Adapter::poll_published).
     ///
     /// # Errors
-    /// The peer has made an error. It has had no effect yet: pass it to [`handle_error`](Self::handle_error).
+    /// The peer has made an error. It has had no effect yet: pass it to [`handle_error`](fairlead_adapter::Adapter::handle_error).
     #[inline]
     pub fn handle_frame<'a>(
         &mut self,
@@ -142,16 +143,6 @@ impl Connection {
         };
         let fault = Fault::new(ErrorCode::RESOURCE_LIMIT_EXCEEDED, text);
         Err(ProtocolError::session(channel, fault, None, Transfer::CODE))
-    }
-
-    /// Copies what a batch still borrows, because its read buffer is about to be reused.
-    pub fn finish_batch(&mut self, batch: &mut Batch<'_>) {
-        let Some(partial) = batch.partial.take() else { return };
-        let attached = |session: &&mut Session| session.state == State::Attached;
-        if let Some(session) = self.sessions.get_mut(&partial.channel).filter(attached) {
-            session.assembly.begin(partial.command, partial.header);
-            self.incomplete_bytes += session.assembly.held();
-        }
     }
 }
 

@@ -94,11 +94,6 @@ impl Connection {
         Ok(())
     }
 
-    /// Sets the time stamp that incoming messages get from now on, in seconds since the Unix epoch, or none.
-    pub fn stamp(&mut self, time: Option<u64>) {
-        self.stamp = time;
-    }
-
     /// Publishes a copy of a transfer.
     fn publish_owned(
         &mut self,

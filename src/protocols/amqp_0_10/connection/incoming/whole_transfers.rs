@@ -27,7 +27,7 @@ impl Connection {
     /// Takes up to `most` transfers that follow each other at the start of `bytes`, each with a command, a
     /// header and a body of one frame. Returns how many bytes that were. [`handle_frame`](Self::handle_frame)
     /// handles the rest, even if nothing was taken.
-    pub fn handle_whole_transfers<'a>(
+    pub(crate) fn handle_whole_transfers<'a>(
         &mut self,
         bytes: &'a [u8],
         now: Time,

@@ -15,16 +15,16 @@ use crate::session::{Sent, State};
 use crate::spec::message::{self, AcceptMode, AcquireMode};
 use crate::translate::{DeliveryDetails, converted_body, is_without_body, put_delivered_header, size_of};
 use bytes::Bytes;
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{Origin, SessionId, Time};
 use fairlead_kernel::message::{Body, MessageView};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Delivery, Outcome, Request, Unsettled};
 
 impl Connection {
-    /// Encodes a delivery. If its session cannot take it any more, the message returns to its queue. If
-    /// [`Delivery::alike`] is set, the previous call must have been for the previous delivery.
+    /// See [`Adapter::deliver`].
     #[inline]
-    pub fn deliver(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
+    pub(crate) fn encode_delivery(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
         // The remaining time to live is different for each delivery.
         if !delivery.alike || delivery.expires.0 != 0 || !self.deliver_again(delivery, now, output) {
             self.template.clear();
@@ -55,7 +55,7 @@ impl Connection {
 
     fn deliver_any(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
         self.timers.set_now(now);
-        self.poll_transmit(output);
+        self.transmit(output);
         let SessionId(channel) = delivery.session;
         let session = self.sessions.get_mut(&channel).filter(|session| session.state == State::Attached);
         let Some((session, consumer)) = session.zip(delivery.consumer) else {

@@ -8,6 +8,7 @@ use crate::spec::dtx::{self, GetTimeoutResult, RecoverResult, XaResult, XaStatus
 use crate::spec::execution::{ErrorCode, Exception, Result as ExecutionResult};
 use crate::spec::session::{Completed, Detach};
 use crate::spec::tx;
+use fairlead_adapter::Adapter;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::branch::{self, BranchFault, BranchStep, Standing};
 use fairlead_kernel::refusal::Bound;

@@ -5,6 +5,7 @@ use super::test_client::TestClient;
 use crate::codec::protocol_header::PROTOCOL_HEADER;
 use crate::connection::SaslMechanism;
 use crate::spec::connection::{Close, CloseCode, Secure, SecureOk, Start, StartOk, Tune, TuneOk};
+use fairlead_adapter::Adapter;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Mechanism, Reply, Request, ScramHash};
@@ -13,7 +14,7 @@ const FIRST: &[u8] = b"n,,n=ann,r=abc";
 
 fn begin() -> TestClient {
     let mut client = TestClient::begun(SaslMechanism::ScramSha256);
-    client.connection.poll_transmit(&mut client.output);
+    client.connection.transmit(&mut client.output);
     let mut slices = [std::io::IoSlice::new(&[])];
     assert_eq!(client.output.slices(&mut slices), 1);
     assert!(slices[0].starts_with(&PROTOCOL_HEADER) && slices[0].ends_with(b"\x00\x05en_US"));

@@ -11,6 +11,7 @@ use crate::spec::session::{
     Attached, CommandPoint, Completed, Detach, Detached, Expected, Flush, Gap, KnownCompleted,
     RequestTimeout, Timeout,
 };
+use fairlead_adapter::Adapter;
 use fairlead_kernel::session::{Outcome, Request};
 
 fn ask_timeout(client: &mut TestClient, seconds: u32) -> Option<u32> {

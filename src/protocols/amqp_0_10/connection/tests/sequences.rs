@@ -8,6 +8,7 @@ use crate::connection::Batch;
 use crate::spec::execution::{ErrorCode, Sync};
 use crate::spec::message::{Accept, Release};
 use crate::spec::session::{CommandPoint, Completed, Gap, KnownCompleted};
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::Time;
 use fairlead_kernel::session::{Outcome, Request};
 
@@ -99,7 +100,7 @@ fn answers_that_nobody_has_taken_keep_the_next_frames_waiting() {
         handled += 1;
     }
     assert_eq!(handled, 3, "64,000 bytes each");
-    client.connection.poll_transmit(&mut client.output);
+    client.connection.transmit(&mut client.output);
     assert!(client.connection.wants_input());
 }
 

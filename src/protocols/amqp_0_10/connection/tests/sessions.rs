@@ -15,6 +15,7 @@ use crate::spec::session::{Attach, Completed, Detach, Detached, RequestTimeout};
 use crate::spec::tx;
 use crate::translate::HEAD_READER;
 use crate::translate::declared::exchange_settings;
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{ConsumerId, Origin, Time};
 use fairlead_kernel::message::MessageView;
 use fairlead_kernel::session::{Delivery, Event, Outcome, Reply, Request, SessionEnd};
@@ -100,7 +101,7 @@ fn a_transfer_that_is_its_command_alone_is_published_too() {
     let mut client = TestClient::open();
     let transfer = Transfer { destination: Some("e"), ..Transfer::default() };
     client.command(1, &transfer);
-    client.connection.stamp(Some(7));
+    client.connection.set_timestamp(Some(7));
     client.command(1, &transfer);
     let bare = |number| ("e".to_owned(), String::new(), Vec::new(), Some(number));
     assert_eq!(client.published, [bare(0), bare(1)]);

@@ -4,9 +4,10 @@ use super::steps::delivery;
 use super::test_client::TestClient;
 use crate::spec::execution::Exception;
 use crate::spec::message::{Accept, AcceptMode, AcquireMode, CreditUnit, Flow, Subscribe};
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{Origin, QueueId, Time};
 use fairlead_kernel::message::{Body, MessageView};
-use fairlead_kernel::session::{Delivery, SettlementBounds};
+use fairlead_kernel::session::{Delivery, NoBounds, SettlementBounds};
 
 /// All queues have a timeout of two seconds.
 struct TwoSeconds;
@@ -43,7 +44,7 @@ fn talk_with(acquire_mode: AcquireMode) -> TestClient {
 /// Whether the session ends within this many milliseconds, if the timers are checked every half second.
 fn ends_by(client: &mut TestClient, milliseconds: u64) -> bool {
     for at in (0..=milliseconds).step_by(500) {
-        client.connection.handle_timeout_within(BEGIN.after_milliseconds(at), &TwoSeconds);
+        client.connection.handle_timeout(BEGIN.after_milliseconds(at), &TwoSeconds);
     }
     client.settle();
     client.sent().iter().any(|(_, code, _)| *code == Exception::CODE)
@@ -70,6 +71,6 @@ fn a_settled_or_browsed_transfer_does_not_end_its_session() {
 #[test]
 fn without_bounds_time_does_not_matter() {
     let mut client = talk_with(AcquireMode::PRE_ACQUIRED);
-    client.connection.handle_timeout(BEGIN.after_milliseconds(1 << 40));
+    client.connection.handle_timeout(BEGIN.after_milliseconds(1 << 40), &NoBounds);
     assert_eq!((client.sent(), client.connection.poll_timeout()), (Vec::new(), None));
 }

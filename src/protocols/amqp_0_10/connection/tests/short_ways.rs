@@ -8,6 +8,7 @@ use crate::spec::message::{
     AcceptMode, CreditUnit, DeliveryProperties, Flow, MessageProperties, Subscribe, Transfer,
 };
 use crate::spec::session::Attach;
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{Origin, Time};
 use fairlead_kernel::message::{Body, MessageView};
 use fairlead_kernel::output::Output;

@@ -4,6 +4,7 @@ use super::test_client::{SESSION, Sent, TestClient};
 use crate::spec::execution::{ErrorCode, Exception};
 use crate::spec::message::{CreditUnit, Flow, Subscribe};
 use crate::spec::session::Completed;
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{ConsumerId, Origin, QueueId, Sequence, Time};
 use fairlead_kernel::message::{Body, MessageView};
 use fairlead_kernel::session::{Delivery, Unsettled};

@@ -9,6 +9,7 @@ use crate::spec::connection::{Open, StartOk, TuneOk};
 use crate::spec::message::{DeliveryProperties, Transfer};
 use crate::spec::session::Attach;
 use crate::translate::HEAD_READER;
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{ConnectionId, SessionId, Time};
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::output::Output;
@@ -133,7 +134,7 @@ impl TestClient {
         }
         assert!(rest.is_empty(), "tests give whole frames");
         self.connection.finish_batch(&mut batch);
-        self.connection.poll_transmit(&mut self.output);
+        self.connection.transmit(&mut self.output);
     }
 
     /// Sends bytes that arrive in one read. As in the broker, whole transfers take the faster way.
@@ -141,7 +142,7 @@ impl TestClient {
         let mut batch = Batch::default();
         let mut rest = bytes;
         loop {
-            let taken = self.connection.handle_whole_transfers(rest, Time(1), &mut batch, 512);
+            let taken = self.connection.decode_publishes(rest, Time(1), &mut batch, 512);
             rest = &rest[taken..];
             let Some((found, length)) = frame::decode(rest, self.connection.frame_max()).unwrap() else {
                 break;
@@ -158,7 +159,7 @@ impl TestClient {
         }
         self.flush(&mut batch);
         self.connection.finish_batch(&mut batch);
-        self.connection.poll_transmit(&mut self.output);
+        self.connection.transmit(&mut self.output);
     }
 
     fn flush(&mut self, batch: &mut Batch<'_>) {
@@ -222,18 +223,18 @@ impl TestClient {
     /// Carries out requests that events have caused.
     pub(super) fn settle(&mut self) {
         self.flush(&mut Batch::default());
-        self.connection.poll_transmit(&mut self.output);
+        self.connection.transmit(&mut self.output);
     }
 
     /// Drops the protocol header from the output, because it is no frame.
     pub(super) fn sent_behind_header(&mut self) {
-        self.connection.poll_transmit(&mut self.output);
+        self.connection.transmit(&mut self.output);
         self.output = Output::default();
     }
 
     /// Returns the frames that were received since the last call. Each holds a whole segment.
     pub(super) fn sent(&mut self) -> Vec<Sent> {
-        self.connection.poll_transmit(&mut self.output);
+        self.connection.transmit(&mut self.output);
         let mut slices = [IoSlice::new(&[]); 8];
         let filled = self.output.slices(&mut slices);
         let bytes: Vec<u8> = slices[..filled].iter().flat_map(|slice| slice.to_vec()).collect();

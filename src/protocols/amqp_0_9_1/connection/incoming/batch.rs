@@ -3,7 +3,7 @@
 //! A message that is completely contained in the read buffer is a borrowed [`Publish`] in the caller's
 //! [`Batch`]. Otherwise, or if its properties had to be changed, its channel copies it, and it comes out as
 //! an [`OwnedPublish`](fairlead_kernel::session::OwnedPublish). The caller keeps both in order: it flushes
-//! the batch whenever [`Connection::has_request`](crate::connection::Connection::has_request) says so, and
+//! the batch whenever [`has_request`](fairlead_adapter::Adapter::has_request) says so, and
 //! takes the owned publishes right after.
 
 use crate::spec::basic;

@@ -18,6 +18,7 @@ use crate::spec::{BasicProperties, CLASS_BASIC, ReplyCode, basic};
 use crate::translate::names::REPLY_TO_PREFIX;
 use crate::translate::{Inspected, inspect};
 use bytes::Bytes;
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{Origin, SessionId};
 use fairlead_kernel::message::{Body, MessageView};
 use fairlead_kernel::session::Publish;

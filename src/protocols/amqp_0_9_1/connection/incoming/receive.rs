@@ -8,6 +8,7 @@ use crate::connection::handshaking::id_of;
 use crate::connection::{Connection, Phase};
 use crate::error::{Fault, ProtocolError};
 use crate::spec::{Method, ReplyCode, basic, channel, connection};
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::session::Request;
 
@@ -25,10 +26,10 @@ pub fn may_follow_publishes(frame: &Frame<'_>) -> bool {
 
 impl Connection {
     /// Handles one decoded frame. A publish that it completes is in `batch`, or comes from
-    /// [`poll_published`](Self::poll_published).
+    /// [`poll_published`](fairlead_adapter::Adapter::poll_published).
     ///
     /// # Errors
-    /// The peer has made an error. It has had no effect yet: pass it to [`handle_error`](Self::handle_error).
+    /// The peer has made an error. It has had no effect yet: pass it to [`handle_error`](fairlead_adapter::Adapter::handle_error).
     #[inline]
     pub fn handle_frame<'a>(
         &mut self,
@@ -56,16 +57,6 @@ impl Connection {
             batch.partial.take_if(|partial| partial.channel == number);
         }
         result
-    }
-
-    /// Copies what a batch still borrows, because its read buffer is about to be reused.
-    pub fn finish_batch(&mut self, batch: &mut Batch<'_>) {
-        if let Some(partial) = batch.partial.take()
-            && let Err(fault) = self.copy_partial(&partial)
-        {
-            let now = self.timers.now();
-            self.handle_error(content_error(fault, partial.channel), now);
-        }
     }
 
     fn frame_while_not_open(&mut self, frame: &Frame<'_>, now: Time) -> Result<(), ProtocolError> {

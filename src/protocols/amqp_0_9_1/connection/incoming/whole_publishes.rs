@@ -23,7 +23,7 @@ impl Connection {
     /// Takes up to `most` publishes that follow each other at the start of `bytes`, each in its method frame,
     /// header frame and (if it has a body) one body frame. Returns how many bytes that were.
     /// [`handle_frame`](Self::handle_frame) handles the rest, even if nothing was taken.
-    pub fn handle_whole_publishes<'a>(
+    pub(crate) fn handle_whole_publishes<'a>(
         &mut self,
         bytes: &'a [u8],
         now: Time,

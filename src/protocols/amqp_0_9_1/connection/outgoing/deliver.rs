@@ -15,6 +15,7 @@ use crate::translate::{
     fitting_head, is_annotated, needs_rewriting, translated_head, without_largest_headers,
 };
 use bytes::Bytes;
+use fairlead_adapter::Adapter;
 use fairlead_kernel::effect::Following;
 use fairlead_kernel::ids::{ConsumerId, Origin, SessionId, Time};
 use fairlead_kernel::message::{Body, Message, MessageView};
@@ -30,10 +31,9 @@ const TAG_BEHIND: usize = HEAD_SIZE + 4 + 1;
 const ADDED_HEADER_BYTES: usize = 256;
 
 impl Connection {
-    /// Encodes a delivery. If its channel cannot take it any more, the message returns to its queue. If
-    /// [`Delivery::alike`] is set, the previous call must have been for the previous delivery.
+    /// See [`Adapter::deliver`].
     #[inline]
-    pub fn deliver(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
+    pub(crate) fn encode_delivery(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
         if delivery.message.origin != Origin::Amqp091 {
             self.template.clear();
             return self.deliver_foreign(delivery, now, output);
@@ -78,10 +78,22 @@ impl Connection {
         true
     }
 
+    pub(crate) fn deliver_following(
+        &mut self,
+        last: &Delivery<'_>,
+        following: &mut Following<'_>,
+        now: Time,
+        output: &mut Output,
+        limit: usize,
+    ) {
+        let room = limit.saturating_sub(output.pending());
+        output.inline(|out| self.deliver_by_template(last, following, now, out, room));
+    }
+
     /// Encodes about `room` bytes of the deliveries after `last`, as long as they fit its template. This loop does only
     /// the work that differs from one message to the next.
     #[inline(never)]
-    pub(crate) fn deliver_by_template(
+    fn deliver_by_template(
         &mut self,
         last: &Delivery<'_>,
         following: &mut Following<'_>,
@@ -108,7 +120,7 @@ impl Connection {
     fn deliver_any(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
         self.timers.set_now(now);
         self.timers.sent();
-        self.poll_transmit(output);
+        self.transmit(output);
         let SessionId(number) = delivery.session;
         let Some(channel) = self.channels.get_mut(number).filter(|channel| channel.state == State::Open)
         else {

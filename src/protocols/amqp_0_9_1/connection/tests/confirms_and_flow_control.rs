@@ -3,6 +3,7 @@
 use super::test_client::{TestClient, message};
 use super::{check, check_in};
 use crate::spec::{BasicProperties, basic, confirm, tx};
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::SessionId;
 use fairlead_kernel::session::Event;
 

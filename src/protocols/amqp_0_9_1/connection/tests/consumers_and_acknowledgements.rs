@@ -5,6 +5,7 @@ use super::{check, check_in};
 use crate::codec::frame::{decode, encode_method};
 use crate::connection::ConnectionConfig;
 use crate::spec::{BasicProperties, basic, channel, queue, tx};
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{QueueId, SessionId};
 use fairlead_kernel::refusal::Refusal;
 use fairlead_kernel::session::{Event, Outcome, Request, SessionEnd, Unsettled};

@@ -5,6 +5,7 @@ use super::{check, check_in};
 use crate::codec::frame::{encode_body, encode_header, encode_method};
 use crate::connection::ConnectionConfig;
 use crate::spec::{BasicProperties, basic, channel, confirm};
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::SessionId;
 use fairlead_kernel::message::Overlay;
 use fairlead_kernel::session::Event;

@@ -4,6 +4,7 @@ use super::test_client::{TestClient, publish_frames};
 use super::{check, check_in};
 use crate::codec::frame::{encode_body, encode_header, encode_heartbeat, encode_method};
 use crate::spec::{BasicProperties, basic, channel, connection, queue};
+use fairlead_adapter::Adapter;
 use fairlead_kernel::refusal::{Refusal, Resource};
 use fairlead_kernel::session::{Request, SessionEnd};
 

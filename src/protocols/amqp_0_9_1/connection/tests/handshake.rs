@@ -6,6 +6,7 @@ use crate::codec::protocol_header::{PROTOCOL_HEADER, Recognised, recognise};
 use crate::codec::{Table, Value};
 use crate::connection::{ConnectionConfig, Peer, SaslMechanism};
 use crate::spec::{access, connection};
+use fairlead_adapter::Adapter;
 use fairlead_kernel::refusal::{Bound, Refusal};
 use fairlead_kernel::session::{Mechanism, Request};
 

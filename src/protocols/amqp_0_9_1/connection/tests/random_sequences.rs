@@ -10,6 +10,7 @@ use crate::connection::ConnectionConfig;
 use crate::spec::{
     BasicProperties, Method, ReplyCode, basic, channel, confirm, connection, exchange, queue, tx,
 };
+use fairlead_adapter::Adapter;
 use fairlead_kernel::refusal::{Refusal, Resource};
 use fairlead_kernel::session::{CloseReason, Event, Outcome, Request};
 use fairlead_kernel::{ConsumerId, SessionId};
@@ -367,7 +368,7 @@ proptest! {
         prop_assert_eq!(&first.sent, &second.sent);
         prop_assert_eq!(&first.requests, &second.requests);
         prop_assert_eq!(&first.published, &second.published);
-        prop_assert_eq!(first.client.connection.describe(), second.client.connection.describe());
+        prop_assert_eq!(format!("{:?}", first.client.connection), format!("{:?}", second.client.connection));
     }
 
     #[test]

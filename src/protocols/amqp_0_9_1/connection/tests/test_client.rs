@@ -6,11 +6,14 @@ use crate::codec::{EncodeMethod, Payload, Table, TableWriter};
 use crate::connection::{Batch, Connection, ConnectionConfig, Peer, ProtocolError, may_follow_publishes};
 use crate::spec::{BasicProperties, Method, basic, channel, connection};
 use crate::translate::names::NameKey;
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{ConnectionId, ConsumerId, Origin, QueueId, Sequence, SessionId, Time};
 use fairlead_kernel::message::{Body, Message, MessageView, Overlay};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::refusal::Refusal;
-use fairlead_kernel::session::{Delivery, Event, OwnedPublish, Publish, Reply, Request, SettlementBounds};
+use fairlead_kernel::session::{
+    Delivery, Event, NoBounds, OwnedPublish, Publish, Reply, Request, SettlementBounds,
+};
 use std::io::IoSlice;
 use std::sync::Arc;
 
@@ -156,7 +159,7 @@ impl TestClient {
         while self.connection.wants_input() && !self.connection.is_closed() {
             if self.short_way {
                 // An odd limit, so that it is reached inside a read.
-                at += self.connection.handle_whole_publishes(&bytes[at..], self.now, &mut batch, 3);
+                at += self.connection.decode_publishes(&bytes[at..], self.now, &mut batch, 3);
             }
             let step = match frame::decode(&bytes[at..], self.connection.frame_max()) {
                 Ok(None) => break,
@@ -214,14 +217,14 @@ impl TestClient {
     /// Lets time pass.
     pub(super) fn wait(&mut self, milliseconds: u64) {
         self.now = self.now.after_milliseconds(milliseconds);
-        self.connection.handle_timeout(self.now);
+        self.connection.handle_timeout(self.now, &NoBounds);
         self.carry_out();
     }
 
     /// Lets time pass, where queues have their own timeouts for acknowledgements.
     pub(super) fn wait_within(&mut self, milliseconds: u64, bounds: &dyn SettlementBounds) {
         self.now = self.now.after_milliseconds(milliseconds);
-        self.connection.handle_timeout_within(self.now, bounds);
+        self.connection.handle_timeout(self.now, bounds);
         self.carry_out();
     }
 
@@ -247,7 +250,7 @@ impl TestClient {
     }
 
     pub(super) fn received_bytes(&mut self) -> Vec<u8> {
-        self.connection.poll_transmit(&mut self.output);
+        self.connection.transmit(&mut self.output);
         let mut bytes = Vec::new();
         while self.output.pending() > 0 {
             let mut slices = [IoSlice::new(&[]); 16];

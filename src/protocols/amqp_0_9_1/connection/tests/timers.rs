@@ -5,6 +5,7 @@ use super::test_client::{START, TestClient, TestDelivery};
 use crate::codec::frame::encode_heartbeat;
 use crate::connection::ConnectionConfig;
 use crate::spec::{basic, channel, connection};
+use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{QueueId, SessionId};
 use fairlead_kernel::refusal::Refusal;
 use fairlead_kernel::session::{CloseReason, Event, SettlementBounds};
@@ -112,7 +113,7 @@ fn a_peer_that_is_not_read_cannot_be_silent() {
     client.event(Event::Unblocked);
     client.wait(19_999);
     assert!(client.connection.is_open());
-    client.connection.heard(client.now);
+    client.connection.note_activity(client.now);
     client.wait(19_999);
     assert!(client.connection.is_open());
     client.wait(1);
