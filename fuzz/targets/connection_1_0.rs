@@ -106,7 +106,7 @@ impl World {
                 .to_bytes(),
         );
         self.pump();
-        assert!(self.driver.adapter().is_open(), "the handshake succeeds");
+        assert!(self.driver.adapter.is_open(), "the handshake succeeds");
     }
 
     fn send(&mut self, channel: usize, body: &[u8]) {
@@ -363,5 +363,5 @@ pub fn run(mut data: &[u8]) {
     world.driver.handle_event(Event::Unblocked, world.now);
     world.send(0, &spec::Close::default().to_bytes());
     world.pump();
-    assert!(world.driver.adapter().is_closed(), "a close ends the connection");
+    assert!(world.driver.adapter.is_closed(), "a close ends the connection");
 }

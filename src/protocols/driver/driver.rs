@@ -19,12 +19,17 @@ use fairlead_traces::ConnectionTraces;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// An adapter, and the state that connects it to the engine.
+/// An adapter, and the state that connects it to the engine. Implementations of [`Sessions`] need to borrow the
+/// public fields separately.
 pub struct Driver<A, S = SharedSessions> {
-    pub(crate) adapter: A,
-    pub(crate) sessions: S,
-    pub(crate) status: ConnectionStatus,
-    pub(crate) traces: Option<Box<ConnectionTraces>>,
+    /// The protocol's state machine.
+    pub adapter: A,
+    /// Decides which engine connection serves each session.
+    pub sessions: S,
+    /// What the log and the HTTP API show about the connection.
+    pub status: ConnectionStatus,
+    /// `None` if tracing is off.
+    pub traces: Option<Box<ConnectionTraces>>,
     budget: PublishBudget,
     /// The topology before the current iteration's first binding. Keeping it until the reply is written means that the
     /// client does not wait while the replaced parts are freed.
@@ -45,11 +50,6 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             replaced_topology: None,
             deferral: broker.is_node().then(Box::default),
         }
-    }
-
-    /// The adapter.
-    pub fn adapter(&self) -> &A {
-        &self.adapter
     }
 
     /// Handles the complete frames at the start of `bytes`, with their requests. Returns the bytes consumed.
@@ -334,7 +334,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
 
 /// Calls `encode` for the waiting deliveries of an engine connection. See [`Driver::deliver`].
 #[inline]
-pub(crate) fn encode_deliveries(
+pub fn encode_deliveries(
     engine: &mut Connection,
     output: &mut Output,
     limit: usize,

@@ -23,6 +23,7 @@ mod socket;
 mod status;
 mod timer;
 
-pub use driver::Driver;
+pub use driver::{Driver, encode_deliveries};
 pub use pump::{End, Pump, PumpSettings};
 pub use socket::Socket;
+pub use status::ConnectionStatus;

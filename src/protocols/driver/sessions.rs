@@ -1,14 +1,8 @@
 //! Decides which engine connection serves a session.
 //!
 //! Usually all sessions share the engine connection of their client connection, and end with it:
-//! [`SharedSessions`]. An AMQP 0-10 session that can be resumed needs its own engine connection, which
-//! outlives the socket: [`ResumableSessions`].
-
-mod registry;
-mod resumable;
-
-pub use registry::{DetachedLimits, SessionRegistry};
-pub use resumable::ResumableSessions;
+//! [`SharedSessions`]. A session that can be resumed needs its own engine connection, which outlives the
+//! socket. The crate `fairlead-resumption` implements that for AMQP 0-10.
 
 use crate::Driver;
 use fairlead_adapter::Adapter;

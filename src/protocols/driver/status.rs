@@ -30,7 +30,7 @@ pub struct ConnectionStatus {
 
 impl ConnectionStatus {
     /// The status of a new connection.
-    pub fn new(broker: Arc<Broker>, entry: Arc<Entry>) -> ConnectionStatus {
+    pub(crate) fn new(broker: Arc<Broker>, entry: Arc<Entry>) -> ConnectionStatus {
         ConnectionStatus {
             broker,
             entry,
@@ -48,12 +48,12 @@ impl ConnectionStatus {
     }
 
     /// The engine, which knows how long each queue lets deliveries wait for an acknowledgement.
-    pub fn bounds(&self) -> &Broker {
+    pub(crate) fn bounds(&self) -> &Broker {
         &self.broker
     }
 
     /// The time in seconds since 1970, if messages are to carry a time stamp.
-    pub fn stamp(&self, now: Time) -> Option<u64> {
+    pub(crate) fn stamp(&self, now: Time) -> Option<u64> {
         self.broker.stamps_messages().then_some(now.0 / 1_000_000_000)
     }
 
@@ -63,7 +63,7 @@ impl ConnectionStatus {
     }
 
     /// Notes that bytes were read. Publishes and settlements change figures, but are too many to be noted singly.
-    pub fn note_input(&mut self, now: Time) {
+    pub(crate) fn note_input(&mut self, now: Time) {
         if now >= self.refresh_at {
             self.refresh_at = now.after(REFRESH);
             self.changed();
@@ -71,23 +71,23 @@ impl ConnectionStatus {
     }
 
     /// Whether something has changed since the last call.
-    pub fn take_changed(&mut self) -> bool {
+    pub(crate) fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.changed)
     }
 
     /// Why the broker ends the connection, if it does.
-    pub fn end_reason(&self) -> Option<&str> {
+    pub(crate) fn end_reason(&self) -> Option<&str> {
         self.end_reason.as_deref()
     }
 
     /// Records why the broker ends the connection. Only the first reason counts.
-    pub fn set_end_reason(&mut self, why: impl FnOnce() -> String) {
+    pub(crate) fn set_end_reason(&mut self, why: impl FnOnce() -> String) {
         self.end_reason.get_or_insert_with(why);
     }
 
     /// Logs an error that has closed a session. The peer can open another session at once, so the number of
     /// these lines is limited.
-    pub fn session_fault(&self, channel: u16, text: &str) {
+    pub(crate) fn session_fault(&self, channel: u16, text: &str) {
         self.broker.counters().add(Counter::SessionErrors, 1);
         if let Some(withheld) = self.broker.session_faults().pass(self.broker.clock().now()) {
             tracing::info!(connection = self.name(), channel, text, withheld, "session error");
@@ -96,7 +96,7 @@ impl ConnectionStatus {
 
     /// Records an error that has closed the connection. If the peer has not logged in, only the end of the
     /// connection is logged, and the number of those lines is limited.
-    pub fn connection_fault(&mut self, text: String, authenticated: bool) {
+    pub(crate) fn connection_fault(&mut self, text: String, authenticated: bool) {
         self.broker.counters().add(Counter::ConnectionErrors, 1);
         if authenticated {
             tracing::warn!(connection = self.name(), text, "connection error");
@@ -105,7 +105,7 @@ impl ConnectionStatus {
     }
 
     /// Notes a request that is about to be carried out.
-    pub fn note_request(&mut self, request: &Request) {
+    pub(crate) fn note_request(&mut self, request: &Request) {
         if changes_status(request) {
             self.changed();
             self.entry.changed();
@@ -113,7 +113,7 @@ impl ConnectionStatus {
     }
 
     /// Records and logs that the client may use the connection now.
-    pub fn opened(&mut self, engine: &mut Connection, described: Description) {
+    pub(crate) fn opened(&mut self, engine: &mut Connection, described: Description) {
         // The client may have asked for a missing virtual host first, and got another one then.
         self.end_reason = None;
         let (user, vhost) = (&described.user, &described.vhost);
@@ -122,7 +122,7 @@ impl ConnectionStatus {
     }
 
     /// Returns the event for the adapter, if publishers are blocked for another reason than before.
-    pub fn hold_publishes(&mut self, reason: Option<&'static str>) -> Option<Event> {
+    pub(crate) fn hold_publishes(&mut self, reason: Option<&'static str>) -> Option<Event> {
         if reason == self.held_back {
             return None;
         }
@@ -132,7 +132,7 @@ impl ConnectionStatus {
     }
 
     /// Records whether another node's alarm blocks the connection. Returns whether that has changed.
-    pub fn set_remote_alarm(&mut self, is_blocked: bool) -> bool {
+    pub(crate) fn set_remote_alarm(&mut self, is_blocked: bool) -> bool {
         if is_blocked == self.has_remote_alarm {
             return false;
         }
@@ -143,7 +143,7 @@ impl ConnectionStatus {
     }
 
     /// Notes an event of the engine. Returns whether the adapter needs it too.
-    pub fn note_event(&mut self, event: &Event) -> bool {
+    pub(crate) fn note_event(&mut self, event: &Event) -> bool {
         match event {
             // These events only wake the connection, which has asked for the state itself by now. They may be
             // late.
@@ -173,7 +173,7 @@ impl ConnectionStatus {
     }
 
     /// Records that a timeout has closed the connection.
-    pub fn timed_out(&mut self, was_open: bool, was_authenticated: bool) {
+    pub(crate) fn timed_out(&mut self, was_open: bool, was_authenticated: bool) {
         let why = match (was_open, was_authenticated) {
             (true, _) => "heartbeat timeout: nothing received from the client for two intervals",
             (false, true) => {

@@ -7,18 +7,19 @@
 //! Most handles are usually idle, and an iteration polls only the active handles. When work arrives for an
 //! idle handle, a notice in the mailbox activates it.
 
-use super::Sessions;
-use super::registry::{
-    AttachResult, Mailbox, ONLY_SESSION, SessionName, SessionNotice, SessionRegistry, StoredSession,
-};
-use crate::Driver;
-use crate::driver::encode_deliveries;
+mod registry;
+
+pub use registry::{DetachedLimits, SessionRegistry};
+
 use fairlead_adapter::Adapter as _;
-use fairlead_amqp_0_10::connection::{Connection as Adapter, DetachedSession, SessionEvent};
+use fairlead_amqp_0_10::connection::{Attachment, Connection as Adapter, DetachedSession, SessionEvent};
+use fairlead_driver::sessions::Sessions;
+use fairlead_driver::{Driver, encode_deliveries};
 use fairlead_engine::{Connection, Description};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Delivery, Event, Publish, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{SessionId, Time};
+use registry::{AttachResult, Mailbox, ONLY_SESSION, SessionName, SessionNotice, StoredSession};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -203,7 +204,37 @@ impl Sessions<Adapter> for ResumableSessions {
     }
 
     fn handle_attachments(driver: &mut Amqp010, shared: &mut Connection, now: Time) -> bool {
-        driver.carry_out_sessions(shared, now)
+        let mut any = false;
+        while let Some(event) = driver.adapter.poll_session() {
+            any = true;
+            match event {
+                SessionEvent::Attach { channel, name, force } => {
+                    let user = driver.adapter.user_name().unwrap_or_default().into();
+                    let name = Arc::new(SessionName { user, name });
+                    let ResumableSessions { registry, mailbox, .. } = &driver.sessions;
+                    let result = registry.attach(&name, force, mailbox);
+                    driver.sessions.attaching = Some((channel, name));
+                    finish_attach(driver, result, shared, now);
+                }
+                SessionEvent::Kept { channel, window } => {
+                    let id = SessionId(channel);
+                    // So far the session has only its window there.
+                    let ended = Request::CloseSession { end: SessionEnd::InOrder, unsettled: Vec::new() };
+                    drop(shared.execute(id, ended, now));
+                    let mut own = shared.session_handle(now);
+                    drop(own.execute(ONLY_SESSION, Request::OpenSession, now));
+                    let window = Request::SetSessionWindow { window: Some(window) };
+                    drop(own.execute(ONLY_SESSION, window, now));
+                    driver.adapter.keeps_apart(channel, own.id());
+                    driver.sessions.insert(channel, own);
+                }
+                SessionEvent::Detached { channel, session } => {
+                    store_session(driver, channel, session, SessionEnd::InOrder)
+                }
+                SessionEvent::Ended { channel } => end_session(driver, channel, &[], now),
+            }
+        }
+        any
     }
 
     fn deliver(
@@ -213,12 +244,51 @@ impl Sessions<Adapter> for ResumableSessions {
         output: &mut Output,
         limit: usize,
     ) -> bool {
-        driver.deliver_own(shared, now, output, limit)
+        let mut moved = read_notices(driver, shared, now);
+        if driver.sessions.awake.is_empty() {
+            return moved;
+        }
+        let channels: Vec<u16> = driver.sessions.awake.iter().copied().collect();
+        for channel in channels {
+            moved |= deliver_one(driver, channel, shared, now, output, limit);
+        }
+        if driver.sessions.awake.len() > MAX_AWAKE {
+            driver.sessions.suspend_idle_handles();
+        }
+        moved
     }
 
+    /// Ends the sessions with their connection. Those that may be resumed go to the registry.
     fn end(driver: &mut Amqp010, shared: &mut Connection, now: Time) -> Vec<Unsettled> {
-        let mut unsettled = BTreeMap::new();
-        driver.end_sessions(shared, &mut unsettled, now);
+        if !driver.sessions.own.is_empty() {
+            // Requests of these sessions have to go through their own handles, not through the connection's.
+            driver.execute_requests(shared, now);
+        }
+        for notice in driver.sessions.mailbox.close() {
+            match notice {
+                SessionNotice::Attached(name, result) => {
+                    driver.sessions.attaching = None;
+                    handle_attach_result(driver, &name, result, shared, now);
+                }
+                SessionNotice::GiveUp(_) | SessionNotice::Filled(_) => {}
+            }
+        }
+        for (channel, session) in driver.adapter.detach_all() {
+            store_session(driver, channel, session, driver.adapter.session_end());
+        }
+        for (session, request) in driver.adapter.take_scoped() {
+            // A failure is harmless: the queue or exchange is gone already.
+            drop(driver.sessions.execute(shared, session, request, now));
+        }
+        let mut unsettled = BTreeMap::from_iter(driver.adapter.take_unsettled());
+        // Messages that the first session returns must not be delivered to the next one.
+        shared.begin_leaving();
+        driver.sessions.own.values_mut().for_each(Connection::begin_leaving);
+        let own: Vec<u16> = driver.sessions.own.keys().copied().collect();
+        for channel in own {
+            let of_session = unsettled.remove(&SessionId(channel)).unwrap_or_default();
+            end_session(driver, channel, &of_session, now);
+        }
         unsettled.into_values().flatten().collect()
     }
 
@@ -242,253 +312,158 @@ impl Drop for ResumableSessions {
     }
 }
 
-impl Amqp010 {
-    /// Carries out what the adapter wants done with its sessions. Returns true if there was anything.
-    fn carry_out_sessions(&mut self, engine: &mut Connection, now: Time) -> bool {
-        let mut any = false;
-        while let Some(event) = self.adapter.poll_session() {
-            any = true;
-            match event {
-                SessionEvent::Attach { channel, name, force } => {
-                    let user = self.adapter.user_name().unwrap_or_default().into();
-                    let name = Arc::new(SessionName { user, name });
-                    let ResumableSessions { registry, mailbox, .. } = &self.sessions;
-                    let result = registry.attach(&name, force, mailbox);
-                    self.sessions.attaching = Some((channel, name));
-                    self.finish_attach(result, engine, now);
-                }
-                SessionEvent::Kept { channel, window } => {
-                    let id = SessionId(channel);
-                    // So far the session has only its window there.
-                    let ended = Request::CloseSession { end: SessionEnd::InOrder, unsettled: Vec::new() };
-                    drop(engine.execute(id, ended, now));
-                    let mut own = engine.session_handle(now);
-                    drop(own.execute(ONLY_SESSION, Request::OpenSession, now));
-                    let window = Request::SetSessionWindow { window: Some(window) };
-                    drop(own.execute(ONLY_SESSION, window, now));
-                    self.adapter.keeps_apart(channel, own.id());
-                    self.sessions.insert(channel, own);
-                }
-                SessionEvent::Detached { channel, session } => {
-                    self.store_session(channel, session, SessionEnd::InOrder)
-                }
-                SessionEvent::Ended { channel } => self.end_session(channel, &[], now),
-            }
-        }
-        any
+/// Answers the attach request that waits.
+fn finish_attach(driver: &mut Amqp010, result: AttachResult, engine: &Connection, now: Time) {
+    let Some((attachment, own)) = result.split() else { return };
+    let Some((channel, name)) = driver.sessions.attaching.take() else { return };
+    if !matches!(attachment, Attachment::Busy) {
+        driver.sessions.names.insert(channel, name);
     }
-
-    /// Answers the attach request that waits.
-    fn finish_attach(&mut self, result: AttachResult, engine: &Connection, now: Time) {
-        let Some((attachment, own)) = result.split() else { return };
-        let Some((channel, name)) = self.sessions.attaching.take() else { return };
-        if !matches!(attachment, fairlead_amqp_0_10::connection::Attachment::Busy) {
-            self.sessions.names.insert(channel, name);
+    if let Some(mut own) = own {
+        own.resume_on(engine, now);
+        let Some(name) = driver.sessions.names.get(&channel) else { return };
+        if let Some(withheld) = driver.sessions.registry.may_log() {
+            let (connection, session) = (driver.status.name(), name.for_log());
+            tracing::info!(connection, channel, %session, withheld, "session resumed");
         }
-        if let Some(mut own) = own {
-            own.resume_on(engine, now);
-            let Some(name) = self.sessions.names.get(&channel) else { return };
-            if let Some(withheld) = self.sessions.registry.may_log() {
-                let (connection, session) = (self.status.name(), name.for_log());
-                tracing::info!(connection, channel, %session, withheld, "session resumed");
-            }
-            self.sessions.insert(channel, own);
-        }
-        self.status.changed();
-        let Err(back) = self.adapter.attached(attachment) else { return };
-        // The connection began to close meanwhile.
-        match back {
-            fairlead_amqp_0_10::connection::Attachment::Resumed(session) => {
-                self.store_session(channel, session, self.adapter.session_end());
-            }
-            _ => self.end_session(channel, &[], now),
-        }
+        driver.sessions.insert(channel, own);
     }
-
-    /// Hands a session to the registry. `end` is how the session ends if nobody attaches it.
-    fn store_session(&mut self, channel: u16, session: Box<DetachedSession>, end: SessionEnd) {
-        if let Some(traces) = &mut self.traces {
-            traces.end_session(SessionId(channel));
+    driver.status.changed();
+    let Err(back) = driver.adapter.attached(attachment) else { return };
+    // The connection began to close meanwhile.
+    match back {
+        Attachment::Resumed(session) => {
+            store_session(driver, channel, session, driver.adapter.session_end());
         }
-        let ResumableSessions { registry, mailbox, names, own, .. } = &mut self.sessions;
-        let (Some(name), Some(mut engine)) = (names.remove(&channel), own.remove(&channel)) else { return };
-        engine.rest();
-        registry.release(&name, mailbox, Some(Box::new(StoredSession { session, engine, end })));
+        _ => end_session(driver, channel, &[], now),
     }
+}
 
-    /// Ends a session.
-    fn end_session(&mut self, channel: u16, unsettled: &[Unsettled], now: Time) {
-        if let Some(traces) = &mut self.traces {
-            traces.end_session(SessionId(channel));
-        }
-        let ResumableSessions { registry, mailbox, names, own, .. } = &mut self.sessions;
-        if let Some(mut own) = own.remove(&channel) {
-            own.end(unsettled, self.adapter.session_end(), now);
-        }
-        if let Some(name) = names.remove(&channel) {
-            registry.release(&name, mailbox, None);
+/// Hands a session to the registry. `end` is how the session ends if nobody attaches it.
+fn store_session(driver: &mut Amqp010, channel: u16, session: Box<DetachedSession>, end: SessionEnd) {
+    if let Some(traces) = &mut driver.traces {
+        traces.end_session(SessionId(channel));
+    }
+    let ResumableSessions { registry, mailbox, names, own, .. } = &mut driver.sessions;
+    let (Some(name), Some(mut engine)) = (names.remove(&channel), own.remove(&channel)) else { return };
+    engine.rest();
+    registry.release(&name, mailbox, Some(Box::new(StoredSession { session, engine, end })));
+}
+
+/// Ends a session.
+fn end_session(driver: &mut Amqp010, channel: u16, unsettled: &[Unsettled], now: Time) {
+    if let Some(traces) = &mut driver.traces {
+        traces.end_session(SessionId(channel));
+    }
+    let ResumableSessions { registry, mailbox, names, own, .. } = &mut driver.sessions;
+    if let Some(mut own) = own.remove(&channel) {
+        own.end(unsettled, driver.adapter.session_end(), now);
+    }
+    if let Some(name) = names.remove(&channel) {
+        registry.release(&name, mailbox, None);
+    }
+}
+
+/// Handles all notices; true if there was one.
+fn read_notices(driver: &mut Amqp010, engine: &mut Connection, now: Time) -> bool {
+    let notices = driver.sessions.mailbox.take();
+    if notices.is_empty() && driver.sessions.to_give_up.is_empty() {
+        return false;
+    }
+    let any = !notices.is_empty();
+    for notice in notices {
+        match notice {
+            SessionNotice::Attached(name, result) => handle_attach_result(driver, &name, result, engine, now),
+            SessionNotice::GiveUp(name) => driver.sessions.to_give_up.push(name),
+            SessionNotice::Filled(channel) => driver.sessions.wake(channel),
         }
     }
-
-    /// Handles all notices; true if there was one.
-    fn read_notices(&mut self, engine: &mut Connection, now: Time) -> bool {
-        let notices = self.sessions.mailbox.take();
-        if notices.is_empty() && self.sessions.to_give_up.is_empty() {
-            return false;
-        }
-        let any = !notices.is_empty();
-        for notice in notices {
-            match notice {
-                SessionNotice::Attached(name, result) => {
-                    self.handle_attach_result(&name, result, engine, now)
-                }
-                SessionNotice::GiveUp(name) => self.sessions.to_give_up.push(name),
-                SessionNotice::Filled(channel) => self.sessions.wake(channel),
-            }
-        }
-        for name in std::mem::take(&mut self.sessions.to_give_up) {
-            self.give_up(name);
-        }
-        self.execute_requests(engine, now);
-        any
+    for name in std::mem::take(&mut driver.sessions.to_give_up) {
+        give_up(driver, name);
     }
+    driver.execute_requests(engine, now);
+    any
+}
 
-    fn handle_attach_result(
-        &mut self,
-        name: &Arc<SessionName>,
-        result: AttachResult,
-        engine: &Connection,
-        now: Time,
-    ) {
-        if self.sessions.attaching.as_ref().is_some_and(|(_, waits)| waits == name) {
-            return self.finish_attach(result, engine, now);
-        }
-        let ResumableSessions { registry, mailbox, .. } = &self.sessions;
-        match result {
-            AttachResult::Fresh => registry.release(name, mailbox, None),
-            AttachResult::Resumed(kept) => registry.release(name, mailbox, Some(kept)),
-            AttachResult::Busy | AttachResult::Pending => {}
-        }
+fn handle_attach_result(
+    driver: &mut Amqp010,
+    name: &Arc<SessionName>,
+    result: AttachResult,
+    engine: &Connection,
+    now: Time,
+) {
+    if driver.sessions.attaching.as_ref().is_some_and(|(_, waits)| waits == name) {
+        return finish_attach(driver, result, engine, now);
     }
-
-    fn give_up(&mut self, name: Arc<SessionName>) {
-        let Some(channel) = self.sessions.names.iter().find(|(_, of)| **of == name).map(|(at, _)| *at) else {
-            return;
-        };
-        let what = match self.adapter.take_away(channel) {
-            Ok(session) => {
-                self.store_session(channel, session, SessionEnd::Broken);
-                "session taken over by another connection"
-            }
-            Err(true) => "session ended: another connection is attaching it",
-            // The session can be given up after its next answer, or when the connection ends.
-            Err(false) => return self.sessions.to_give_up.push(name),
-        };
-        if let Some(withheld) = self.sessions.registry.may_log() {
-            tracing::info!(connection = self.status.name(), channel, withheld, "{what}");
-        }
-        self.status.changed();
+    let ResumableSessions { registry, mailbox, .. } = &driver.sessions;
+    match result {
+        AttachResult::Fresh => registry.release(name, mailbox, None),
+        AttachResult::Resumed(kept) => registry.release(name, mailbox, Some(kept)),
+        AttachResult::Busy | AttachResult::Pending => {}
     }
+}
 
-    /// Encodes what has arrived for sessions with their own handles; true if anything had.
-    fn deliver_own(&mut self, engine: &mut Connection, now: Time, output: &mut Output, bound: usize) -> bool {
-        let mut moved = self.read_notices(engine, now);
-        if self.sessions.awake.is_empty() {
-            return moved;
+fn give_up(driver: &mut Amqp010, name: Arc<SessionName>) {
+    let Some(channel) = driver.sessions.names.iter().find(|(_, of)| **of == name).map(|(at, _)| *at) else {
+        return;
+    };
+    let what = match driver.adapter.take_away(channel) {
+        Ok(session) => {
+            store_session(driver, channel, session, SessionEnd::Broken);
+            "session taken over by another connection"
         }
-        let channels: Vec<u16> = self.sessions.awake.iter().copied().collect();
-        for channel in channels {
-            moved |= self.deliver_one(channel, engine, now, output, bound);
-        }
-        if self.sessions.awake.len() > MAX_AWAKE {
-            self.sessions.suspend_idle_handles();
-        }
-        moved
+        Err(true) => "session ended: another connection is attaching it",
+        // The session can be given up after its next answer, or when the connection ends.
+        Err(false) => return driver.sessions.to_give_up.push(name),
+    };
+    if let Some(withheld) = driver.sessions.registry.may_log() {
+        tracing::info!(connection = driver.status.name(), channel, withheld, "{what}");
     }
+    driver.status.changed();
+}
 
-    fn deliver_one(
-        &mut self,
-        channel: u16,
-        engine: &mut Connection,
-        now: Time,
-        output: &mut Output,
-        bound: usize,
-    ) -> bool {
-        let session = SessionId(channel);
-        let mut moved = false;
-        while output.pending() < bound {
-            let Amqp010 { adapter, sessions, traces, .. } = self;
-            let Some(own) = sessions.own.get_mut(&channel).filter(|own| own.is_filled()) else { break };
-            if let Some(event) = own.next_event() {
-                self.handle_event(with_session(event, session), now);
-                self.execute_requests(engine, now);
-                moved = true;
-                continue;
-            }
-            let any = match traces {
-                None => encode_deliveries(own, output, bound, &mut 0, |it, following, output| {
-                    adapter.deliver_batch(&Delivery { session, ..*it }, following, now, output, bound);
-                }),
-                Some(traces) => encode_deliveries(own, output, bound, &mut 0, |it, _, output| {
-                    traces.deliver(adapter, &Delivery { session, ..*it }, now, output);
-                }),
-            };
-            if self.adapter.has_request() {
-                self.execute_requests(engine, now);
-            }
-            if !any {
-                break;
-            }
+fn deliver_one(
+    driver: &mut Amqp010,
+    channel: u16,
+    engine: &mut Connection,
+    now: Time,
+    output: &mut Output,
+    bound: usize,
+) -> bool {
+    let session = SessionId(channel);
+    let mut moved = false;
+    while output.pending() < bound {
+        let Amqp010 { adapter, sessions, traces, .. } = driver;
+        let Some(own) = sessions.own.get_mut(&channel).filter(|own| own.is_filled()) else { break };
+        if let Some(event) = own.next_event() {
+            driver.handle_event(with_session(event, session), now);
+            driver.execute_requests(engine, now);
             moved = true;
+            continue;
         }
-        if let Some(own) = self.sessions.own.get_mut(&channel) {
-            own.holds_incomplete(self.adapter.replay_bytes(channel));
-            if self.adapter.may_deliver(channel) {
-                own.delivered(now);
-            }
+        let any = match traces {
+            None => encode_deliveries(own, output, bound, &mut 0, |it, following, output| {
+                adapter.deliver_batch(&Delivery { session, ..*it }, following, now, output, bound);
+            }),
+            Some(traces) => encode_deliveries(own, output, bound, &mut 0, |it, _, output| {
+                traces.deliver(adapter, &Delivery { session, ..*it }, now, output);
+            }),
+        };
+        if driver.adapter.has_request() {
+            driver.execute_requests(engine, now);
         }
-        moved
+        if !any {
+            break;
+        }
+        moved = true;
     }
-
-    /// Ends the sessions with their connection. Those that may be resumed go to the registry.
-    fn end_sessions(
-        &mut self,
-        engine: &mut Connection,
-        unsettled: &mut BTreeMap<u16, Vec<Unsettled>>,
-        now: Time,
-    ) {
-        if !self.sessions.own.is_empty() {
-            // Requests of these sessions have to go through their own handles, not through the connection's.
-            self.execute_requests(engine, now);
-        }
-        for notice in self.sessions.mailbox.close() {
-            match notice {
-                SessionNotice::Attached(name, result) => {
-                    self.sessions.attaching = None;
-                    self.handle_attach_result(&name, result, engine, now);
-                }
-                SessionNotice::GiveUp(_) | SessionNotice::Filled(_) => {}
-            }
-        }
-        for (channel, session) in self.adapter.detach_all() {
-            self.store_session(channel, session, self.adapter.session_end());
-        }
-        for (session, request) in self.adapter.take_scoped() {
-            // A failure is harmless: the queue or exchange is gone already.
-            drop(self.sessions.execute(engine, session, request, now));
-        }
-        for (session, of_session) in self.adapter.take_unsettled() {
-            unsettled.insert(session.0, of_session);
-        }
-        // Messages that the first session returns must not be delivered to the next one.
-        engine.begin_leaving();
-        self.sessions.own.values_mut().for_each(Connection::begin_leaving);
-        let own: Vec<u16> = self.sessions.own.keys().copied().collect();
-        for channel in own {
-            let of_session = unsettled.remove(&channel).unwrap_or_default();
-            self.end_session(channel, &of_session, now);
+    if let Some(own) = driver.sessions.own.get_mut(&channel) {
+        own.holds_incomplete(driver.adapter.replay_bytes(channel));
+        if driver.adapter.may_deliver(channel) {
+            own.delivered(now);
         }
     }
+    moved
 }
 
 /// Gives an event from a session's own handle the id of its channel.

@@ -255,13 +255,13 @@ impl SessionRegistry {
 
     /// Whether a log line about a session may be written. If so, returns how many were left out since the
     /// last one.
-    pub fn may_log(&self) -> Option<Option<u64>> {
+    pub(crate) fn may_log(&self) -> Option<Option<u64>> {
         self.lines.pass(self.broker.clock().now())
     }
 
     /// Gives a session to a connection, if possible. With `force`, a connection that has the session must
     /// give it up.
-    pub fn attach(&self, name: &Arc<SessionName>, force: bool, me: &Arc<Mailbox>) -> AttachResult {
+    pub(crate) fn attach(&self, name: &Arc<SessionName>, force: bool, me: &Arc<Mailbox>) -> AttachResult {
         let mut inner = self.inner.lock();
         let Inner { names, kept: count, .. } = &mut *inner;
         let mine = || Holder::Attached { mailbox: Arc::clone(me), waiting: None };
@@ -297,7 +297,7 @@ impl SessionRegistry {
 
     /// Takes a session back from its connection. With `kept`, the session is detached and waits for the next
     /// attach. Without, it has ended.
-    pub fn release(
+    pub(crate) fn release(
         self: &Arc<Self>,
         name: &Arc<SessionName>,
         me: &Arc<Mailbox>,
