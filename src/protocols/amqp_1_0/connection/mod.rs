@@ -4,6 +4,8 @@ mod config;
 mod handshake;
 mod sessions;
 mod shutdown;
+#[cfg(test)]
+mod tests;
 
 pub use crate::error::Fault;
 pub use crate::session::Batch;
