@@ -172,10 +172,16 @@ impl Transactions {
             .collect()
     }
 
-    /// The deliveries of a session that wait for a commit.
-    pub(crate) fn retired_on(&self, channel: u16) -> Vec<Unsettled> {
-        let work = self.open.values().filter_map(|transaction| transaction.by_channel.get(&channel));
-        work.flat_map(|work| &work.retired).map(|retired| retired.delivery).collect()
+    /// Returns the deliveries of an ending session that wait for a commit. Their tags become 0, which no delivery
+    /// has, because the next session on the channel uses the same tags again.
+    pub(crate) fn end_session(&mut self, channel: u16) -> Vec<Unsettled> {
+        self.retired_on(channel).for_each(|retired| retired.tag = 0);
+        self.retired_on(channel).map(|retired| retired.delivery).collect()
+    }
+
+    fn retired_on(&mut self, channel: u16) -> impl DoubleEndedIterator<Item = &mut Retired> {
+        let work = self.open.values_mut().filter_map(move |it| it.by_channel.get_mut(&channel));
+        work.flat_map(|work| &mut work.retired)
     }
 
     /// The tags of a session's deliveries that wait for the commit of any transaction but `id`.

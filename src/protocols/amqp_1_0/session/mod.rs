@@ -357,7 +357,7 @@ impl Session {
         });
         let procedure = if self.handles.is_empty() {
             self.phase = Phase::Closing(std::mem::replace(cause, Cause::Connection));
-            let deliveries = cx.transactions.retired_on(self.channel);
+            let deliveries = cx.transactions.end_session(self.channel);
             if !deliveries.is_empty() {
                 cx.requests.send(session_of(self.channel), Request::KeepDeliveries { deliveries });
             }

@@ -182,6 +182,22 @@ fn after_session_end() -> TestClient {
 }
 
 #[test]
+fn a_transaction_does_not_affect_the_next_session_on_a_channel() {
+    for rolls_back in [false, true] {
+        let mut client = after_session_end();
+        client.begin(0).attach_receiver(Attach::default(), None).receive(1);
+        client.on(1).declare().expect(&["publish 1 declared 2"], &[]);
+        if rolls_back {
+            client.roll_back(1).expect(&["publish 2 accepted"], &["rollback", "Failed [0]"]);
+        }
+        // The new session uses the delivery id 0 again, and settles it in two steps.
+        client.on(0).accept_in(2, (0, 0), false).accept_in(2, (0, 0), true);
+        let accepted = format!("publish {} accepted", client.next_delivery_id);
+        client.on(1).commit(2).expect(&[&accepted, "0: delivery 0 accepted"], &["commit Accepted [1]"]);
+    }
+}
+
+#[test]
 fn a_rollback_returns_acquired_messages() {
     let mut client = TestClient::receiving(0);
     client
