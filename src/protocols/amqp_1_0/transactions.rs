@@ -179,6 +179,15 @@ impl Transactions {
         self.retired_on(channel).map(|retired| retired.delivery).collect()
     }
 
+    /// Records that the client has settled deliveries whose outcome is already part of a transaction. The client
+    /// has forgotten them, so a rollback must return them to their queues.
+    #[cold]
+    pub(crate) fn mark_settled(&mut self, channel: u16, tags: RangeInclusive<u64>) {
+        // A settlement usually follows its outcome at once, so the search starts at the end and stops early.
+        let found = self.retired_on(channel).rev().filter(|retired| tags.contains(&retired.tag));
+        found.take(tags.clone().count()).for_each(|retired| retired.is_settled = true);
+    }
+
     fn retired_on(&mut self, channel: u16) -> impl DoubleEndedIterator<Item = &mut Retired> {
         let work = self.open.values_mut().filter_map(move |it| it.by_channel.get_mut(&channel));
         work.flat_map(|work| &mut work.retired)

@@ -193,8 +193,17 @@ fn a_transaction_does_not_affect_the_next_session_on_a_channel() {
         // The new session uses the delivery id 0 again, and settles it in two steps.
         client.on(0).accept_in(2, (0, 0), false).accept_in(2, (0, 0), true);
         let accepted = format!("publish {} accepted", client.next_delivery_id);
-        client.on(1).commit(2).expect(&[&accepted, "0: delivery 0 accepted"], &["commit Accepted [1]"]);
+        client.on(1).commit(2).expect(&[&accepted], &["commit Accepted [1]"]);
     }
+}
+
+#[test]
+fn a_rollback_returns_deliveries_that_were_settled_after_their_outcome() {
+    let mut client = TestClient::receiving(3);
+    client.transact().accept_in(1, (0, 2), false).accept_in(1, (0, 0), true);
+    client.send(&Disposition { role: role::RECEIVER, first: 1, settled: true, ..Disposition::default() });
+    client.roll_back(1).expect(&["publish 1 accepted"], &["rollback", "Failed [0, 1]"]);
+    client.accept(0, 2).expect(&[], &["Accepted [2]"]);
 }
 
 #[test]

@@ -193,6 +193,9 @@ impl Outgoing {
         if tags.is_empty() || (state.outcome.is_none() && !is_settled) {
             return Ok(());
         }
+        if state.outcome.is_none() {
+            cx.transactions.mark_settled(channel, tags.clone());
+        }
         let (mut modified, due) = (Vec::new(), state.due(cx.timers.now())?);
         self.unsettled.take_range(tags.clone(), |tag, delivery| {
             let link = delivery.consumer.and_then(|id| self.links.get_mut(&id));
@@ -251,6 +254,9 @@ impl Outgoing {
             true
         });
         missing.extend((next <= *tags.end()).then_some(next..=*tags.end()));
+        if is_settled && !missing.is_empty() {
+            cx.transactions.mark_settled(channel, tags.clone());
+        }
         let problem = if missing.iter().any(|gap| self.revoked.overlaps(gap)) {
             "a delivery was settled after the broker had taken it back; expected the settlement before the end of its link"
         } else if !missing.is_empty()
