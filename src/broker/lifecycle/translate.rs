@@ -6,11 +6,11 @@ use fairlead_amqp_0_10::connection as of_0_10;
 use fairlead_amqp_0_10::failover::Failover;
 use fairlead_amqp_1_0::connection as of_1_0;
 use fairlead_bridge::{Bridges, service};
-use fairlead_driver::sessions::DetachedLimits;
 use fairlead_engine::access::DeclaredAccess;
 use fairlead_engine::auth::{Authentication, DeclaredUser, Secret};
 use fairlead_engine::{DeclaredHost, Settings};
 use fairlead_management::{RABBITMQ_VERSION, Trust};
+use fairlead_resumption::DetachedLimits;
 use std::sync::Arc;
 
 /// The memory size that is assumed if the system does not tell it, in bytes.

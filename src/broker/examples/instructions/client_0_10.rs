@@ -15,8 +15,8 @@ use fairlead_amqp_0_10::spec::message::{
 use fairlead_amqp_0_10::spec::session::{Attach, CommandPoint, Completed};
 use fairlead_amqp_0_10::spec::{Command, Control, queue};
 use fairlead_driver::Driver;
-use fairlead_driver::sessions::{DetachedLimits, ResumableSessions, SessionRegistry};
 use fairlead_engine::Broker;
+use fairlead_resumption::{DetachedLimits, ResumableSessions, SessionRegistry};
 use std::hint::black_box;
 use std::sync::Arc;
 

@@ -98,7 +98,7 @@ impl<A: Adapter, S: Sessions<A>> Side<A, S> {
 
     /// Whether the client is logged in.
     pub fn is_authenticated(&self) -> bool {
-        self.driver.adapter().is_authenticated()
+        self.driver.adapter.is_authenticated()
     }
 
     /// Sends bytes that are answered, and returns the answer.
