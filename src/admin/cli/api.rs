@@ -3,8 +3,10 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::Args;
+use fairlead_api::ErrorBody;
 use fairlead_tls::TlsError;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::ffi::OsString;
 use std::io::Read;
@@ -273,6 +275,11 @@ impl Api {
         read(&url, accepted(&url, request.send(body.to_string()))?)
     }
 
+    /// Reads a response as `T`. The caller keeps the JSON, so that `--json` also prints the fields that `T` lacks.
+    pub(crate) fn parse<T: DeserializeOwned>(&self, response: &Value) -> Result<T, CtlError> {
+        T::deserialize(response).map_err(|error| self.unexpected(&error.to_string()))
+    }
+
     /// The error for an answer that does not come from this API.
     pub fn unexpected(&self, reason: &str) -> CtlError {
         CtlError::Unexpected { url: self.base.clone(), reason: reason.to_owned() }
@@ -364,8 +371,7 @@ fn accepted(url: &str, answer: Result<Response<Body>, ureq::Error>) -> Result<Re
         return Ok(answer);
     }
     let text = answer.body_mut().with_config().limit(64 * 1024).read_to_string().unwrap_or_default();
-    let told = serde_json::from_str::<Value>(&text).ok();
-    let mut reason = told.and_then(|told| told["reason"].as_str().map(str::to_owned)).unwrap_or(text);
+    let mut reason = serde_json::from_str::<ErrorBody>(&text).map_or(text, |body| body.reason);
     if status == StatusCode::UNAUTHORIZED {
         reason += "; set the credentials with --user or FAIRLEAD_USER";
     }

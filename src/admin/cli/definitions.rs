@@ -3,7 +3,7 @@
 use super::api::{Api, CtlError, segment};
 use super::objects::{Confirmation, describe_preview, standard_input};
 use clap::Subcommand;
-use fairlead_management::definitions_text;
+use fairlead_api::definitions_text;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::fmt::Write;
@@ -80,7 +80,11 @@ impl Definitions {
                 if let Some(digest) = digest {
                     api.put(&format!("global-parameters/{IMPORTED}"), &json!({ "value": digest }))?;
                 }
-                Ok(if json { format!("{imported:#}\n") } else { in_words(&imported, dry_run) })
+                Ok(match imported.get("preview") {
+                    _ if json => format!("{imported:#}\n"),
+                    Some(preview) => in_words(&imported, dry_run) + &describe_preview(&api.parse(preview)?),
+                    None => in_words(&imported, dry_run),
+                })
             }
         }
     }
@@ -138,7 +142,7 @@ fn in_words(imported: &Value, dry_run: bool) -> String {
     if imported["paused"].is_array() {
         text += "Paused bridges move no messages. Start them with `fairlead ctl bridges resume --all`, or import with --start-bridges.\n";
     }
-    text + &imported.get("preview").map(describe_preview).unwrap_or_default()
+    text
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! Request errors, and their responses in the JSON format of RabbitMQ: `{"error": CATEGORY, "reason": MESSAGE}`.
 
 use crate::access::UntrustedReason;
-use crate::model::ErrorBody;
 use axum::Json;
 use axum::body::to_bytes;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use fairlead_api::ErrorBody;
 use fairlead_bridge::service;
 use fairlead_engine::administration;
 use fairlead_engine::auth::LoginFault;
@@ -332,7 +332,8 @@ pub(crate) struct ToAudit(pub(crate) String);
 impl IntoResponse for Fault {
     fn into_response(self) -> Response {
         let (code, word) = self.code();
-        let mut answer = (code, Json(ErrorBody { error: word, reason: self.to_string() })).into_response();
+        let mut answer =
+            (code, Json(ErrorBody { error: word.into(), reason: self.to_string() })).into_response();
         if matches!(
             self,
             Fault::TagNeeded { .. }

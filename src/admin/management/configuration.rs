@@ -8,19 +8,10 @@ use crate::access::Monitor;
 use crate::metrics::journal::{counter, gauge};
 use axum::Json;
 use axum::extract::State;
+use fairlead_api::configuration::ConfigurationStatus;
+pub use fairlead_api::configuration::{File, Refused};
 use prometheus::proto::MetricFamily;
-use schemars::JsonSchema;
-use serde::Serialize;
 use std::sync::{Mutex, PoisonError};
-
-/// A configuration file, as it was read.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct File {
-    /// The path of the file.
-    pub name: String,
-    /// The SHA-256 hash of the file's bytes, in hexadecimal.
-    pub sha256: String,
-}
 
 /// A configuration that was accepted.
 #[derive(Clone, Debug, Default)]
@@ -32,16 +23,6 @@ pub struct Loaded {
     /// Keys whose value differs from the one that the process was started with, and that only a restart
     /// applies.
     pub waiting_for_restart: Vec<String>,
-}
-
-/// A configuration that was rejected.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[schemars(rename = "RefusedConfiguration")]
-pub struct Refused {
-    /// The error and its location.
-    pub message: String,
-    /// The files that could be read.
-    pub files: Vec<File>,
 }
 
 /// The state of the configuration, shared between the broker and this port.
@@ -117,18 +98,6 @@ impl Configuration {
             counter("configuration_refusals", "Rejected configuration reloads.", known.refusals as f64),
         ]
     }
-}
-
-/// The active configuration, and the reason why a newer one was rejected.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "Configuration")]
-pub(crate) struct ConfigurationStatus {
-    files: Vec<File>,
-    /// Milliseconds since 1970.
-    loaded_at: u64,
-    error: Option<Refused>,
-    /// The changed keys that only take effect after a restart.
-    waiting_for_restart: Vec<String>,
 }
 
 /// Handles `/api/configuration`.

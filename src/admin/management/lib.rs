@@ -58,7 +58,7 @@ mod to_json;
 
 pub use api::RABBITMQ_VERSION;
 pub use cluster::Cluster;
-pub use definitions::{DefinitionsError, Imported, check_definitions, definitions_text, import_at_start};
+pub use definitions::{DefinitionsError, Imported, check_definitions, import_at_start};
 pub use events::record_audit_event;
 pub use health::checks::Listeners;
 pub use life::Life;

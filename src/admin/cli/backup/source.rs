@@ -4,9 +4,8 @@ use super::identity::CLUSTER_SOURCE;
 use super::manifest::{File, Part};
 use super::outcome::{Failure, Reason};
 use crate::api::{Api, CtlError, Target};
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use fairlead_api::exports::{ExportMember, ExportSource};
+use serde_json::json;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
@@ -17,22 +16,6 @@ const EXPORTS: &str = "journal/exports";
 const RENEW_EVERY: Duration = Duration::from_secs(5);
 /// The delays before a request is repeated. The broker closes every connection after some minutes.
 const RETRY_DELAYS: [Duration; 3] = [Duration::ZERO, Duration::from_millis(500), Duration::from_secs(2)];
-
-#[derive(Deserialize)]
-struct Description {
-    name: String,
-    version: String,
-    cluster: Option<String>,
-    data_id: Option<String>,
-    members: Vec<Member>,
-}
-
-#[derive(Deserialize)]
-struct Member {
-    name: String,
-    address: String,
-    up: bool,
-}
 
 /// A single broker, or all nodes of a cluster.
 pub(super) struct Source {
@@ -79,12 +62,8 @@ fn retried<T>(request: impl Fn() -> Result<T, CtlError>) -> Result<T, CtlError> 
     result
 }
 
-fn parse<T: DeserializeOwned>(api: &Api, answer: Value) -> Result<T, CtlError> {
-    serde_json::from_value(answer).map_err(|error| api.unexpected(&error.to_string()))
-}
-
-fn describe(api: &Api) -> Result<Description, CtlError> {
-    parse(api, retried(|| api.get(EXPORTS))?)
+fn describe(api: &Api) -> Result<ExportSource, CtlError> {
+    api.parse(&retried(|| api.get(EXPORTS))?)
 }
 
 impl Broker {
@@ -113,7 +92,12 @@ impl Broker {
     }
 
     /// Finds the HTTP port of a member, and checks that this member responds there.
-    fn of_member(api: &Api, member: &Member, url: Option<&str>, cluster: &str) -> Result<Broker, Failure> {
+    fn of_member(
+        api: &Api,
+        member: &ExportMember,
+        url: Option<&str>,
+        cluster: &str,
+    ) -> Result<Broker, Failure> {
         let name = &member.name;
         let host = member.address.rsplit_once(':').map_or(&*member.address, |(host, _)| host);
         let at = |api| Broker { api, node: Some(name.clone()) };
@@ -145,7 +129,7 @@ impl Source {
     pub(super) fn find(target: &Target, urls: &[(String, String)]) -> Result<Source, Failure> {
         let api = Api::new(target).map_err(|error| Reason::InvalidArgument.because(error.to_string()))?;
         let first = Broker { api, node: None };
-        let Description { name, version, cluster, data_id, mut members } =
+        let ExportSource { name, version, cluster, data_id, mut members } =
             describe(&first.api).map_err(|error| first.failure(&error))?;
         let incomplete = |message| Err(Reason::ClusterIncomplete.because(message));
         if cluster.is_none() && !members.is_empty() {
@@ -238,7 +222,7 @@ impl Export {
 
     pub(super) fn files(&self) -> Result<Vec<File>, Failure> {
         let (api, path) = (&self.broker.api, format!("{}/files", self.path));
-        let files = retried(|| api.post(&path, &json!({}))).and_then(|answer| parse(api, answer));
+        let files = retried(|| api.post(&path, &json!({}))).and_then(|answer| api.parse(&answer));
         files.map_err(|error| self.broker.failure(&error))
     }
 

@@ -3,6 +3,7 @@
 
 use crate::api::{Api, CtlError};
 use clap::Args;
+use fairlead_api::cluster::{Cluster, ClusterNode, Duty, Group, NodeState, QueueMove};
 use serde_json::{Value, json};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -29,18 +30,19 @@ impl Wait {
         self,
         api: &Api,
         steady: Duration,
-        pending: impl Fn(&Value) -> Result<Option<String>, CtlError>,
+        pending: impl Fn(&Cluster) -> Result<Option<String>, CtlError>,
     ) -> Result<Value, CtlError> {
         let (began, mut last, mut since) = (Instant::now(), None, Instant::now());
         loop {
-            let status = api.get("cluster")?;
+            let response = api.get("cluster")?;
+            let status = api.parse(&response)?;
             let work = pending(&status)?.map(|work| work + &absent_nodes(&status));
             if work != last {
                 work.iter().for_each(|work| eprintln!("waiting: {work}"));
                 (last, since) = (work, Instant::now());
             }
             match &last {
-                None if since.elapsed() >= steady => return Ok(status),
+                None if since.elapsed() >= steady => return Ok(response),
                 Some(work) if began.elapsed().as_secs() >= self.timeout.into() => {
                     return Err(unmet(format!(
                         "not finished after {} s: {work}; repeat the command to keep waiting",
@@ -53,30 +55,24 @@ impl Wait {
     }
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
 /// Names the nodes that are not up, because an operation may be waiting for them.
-fn absent_nodes(status: &Value) -> String {
-    let absent = items(&status["nodes"]).filter(|node| node["state"] != "up");
-    absent
-        .filter_map(|node| Some(format!("; {} is {}", node["name"].as_str()?, node["state"].as_str()?)))
-        .collect()
+fn absent_nodes(status: &Cluster) -> String {
+    let absent = status.nodes.iter().filter(|node| !node.is_up());
+    absent.filter_map(|node| Some(format!("; {} is {}", node.name, json!(node.state).as_str()?))).collect()
 }
 
 /// The status of a node whose drain or removal is in progress.
-fn node_of<'a>(status: &'a Value, name: &str, duties: &[&str]) -> Result<&'a Value, CtlError> {
-    let node = items(&status["nodes"]).find(|node| node["name"] == name);
-    node.filter(|node| duties.iter().any(|duty| node["duty"] == *duty))
+fn node_of<'a>(status: &'a Cluster, name: &str, duties: &[Duty]) -> Result<&'a ClusterNode, CtlError> {
+    let node = status.nodes.iter().find(|node| node.name == name);
+    node.filter(|node| duties.contains(&node.duty))
         .ok_or_else(|| unmet(format!("node {name:?} was resumed or removed by another command")))
 }
 
 pub(super) fn drain(api: &Api, name: &str, wait: Wait) -> Result<Value, CtlError> {
     api.post("cluster/drain", &json!({ "name": name }))?;
     wait.until(api, Duration::ZERO, |status| {
-        let led = node_of(status, name, &["drained", "leaving"])?["leaderships"].as_u64().unwrap_or(0);
-        let leaderless = items(&status["groups"]).filter(|group| group["leader"].is_null()).count();
+        let led = node_of(status, name, &[Duty::Drained, Duty::Leaving])?.leaderships;
+        let leaderless = status.groups.iter().filter(|group| group.leader.is_none()).count();
         Ok(match (led, leaderless) {
             (0, 0) => None,
             (0, _) => Some(format!("{leaderless} groups have no leader")),
@@ -91,15 +87,12 @@ pub(super) fn evacuate(api: &Api, name: &str, shrink: bool, wait: Wait) -> Resul
         return Err(unmet(format!("--url is node {name:?} itself, expected the URL of a node that stays")));
     }
     api.post("cluster/remove", &json!({ "name": name, "shrink": shrink }))?;
-    let pending = |status: &Value| {
-        let node = node_of(status, name, &["leaving"])?;
-        Ok(match (&node["replicas"], &node["local_durable_queues"]) {
-            (_, queues) if queues != 0 => {
-                Some(format!("{name} has {queues} durable local queues{}", moves(status)))
-            }
-            (replicas, _) if replicas != 0 => Some(format!("{name} has {replicas} replicas")),
-
-            _ if node["state"] != "down" => Some(format!("{name} has no replicas left; stop it now")),
+    let pending = |status: &Cluster| {
+        let node = node_of(status, name, &[Duty::Leaving])?;
+        Ok(match (node.replicas, node.local_durable_queues) {
+            (_, queues @ 1..) => Some(format!("{name} has {queues} durable local queues{}", moves(status))),
+            (replicas @ 1.., _) => Some(format!("{name} has {replicas} replicas")),
+            _ if node.state != NodeState::Down => Some(format!("{name} has no replicas left; stop it now")),
             _ => None,
         })
     };
@@ -107,10 +100,10 @@ pub(super) fn evacuate(api: &Api, name: &str, shrink: bool, wait: Wait) -> Resul
 }
 
 /// Describes the progress of the moves, and the first one that has failed.
-fn moves(status: &Value) -> String {
-    let copied: u64 = items(&status["moves"]).filter_map(|it| it["copied"].as_u64()).sum();
-    let problem = items(&status["moves"]).find_map(|it| {
-        Some(format!("; the last attempt for {} failed: {}", it["name"], it["problem"].as_str()?))
+fn moves(status: &Cluster) -> String {
+    let copied: u64 = status.moves.iter().map(|it| it.copied).sum();
+    let problem = status.moves.iter().find_map(|it| {
+        Some(format!("; the last attempt for {} failed: {}", json!(it.name), it.problem.as_ref()?))
     });
     let copied = (copied > 0).then(|| format!("; {copied} messages are copied"));
     copied.into_iter().chain(problem).collect()
@@ -132,14 +125,14 @@ pub(super) fn replicate(
     }
     let answer = api.post("cluster/replicate", &request)?;
     let vhost = vhost.or(queues.first().map(|_| "/"));
-    let is_selected = |it: &&Value| {
-        vhost.is_none_or(|vhost| it["vhost"] == vhost)
-            && (queues.is_empty() || queues.iter().any(|name| it["name"] == **name))
+    let is_selected = |it: &&QueueMove| {
+        vhost.is_none_or(|vhost| *it.vhost == *vhost)
+            && (queues.is_empty() || queues.iter().any(|name| *it.name == **name))
     };
     wait.until(api, Duration::ZERO, |status| {
         // The status lists only some moves, so the others may be selected ones.
-        let others = items(&status["moves"]).filter(|it| !is_selected(it)).count() as u64;
-        let left = status["moving_queues"].as_u64().unwrap_or(0).saturating_sub(others);
+        let others = status.moves.iter().filter(|it| !is_selected(it)).count();
+        let left = status.moving_queues.saturating_sub(others);
         Ok((left > 0).then(|| format!("{left} queues have yet to move{}", moves(status))))
     })?;
     Ok(answer)
@@ -147,18 +140,21 @@ pub(super) fn replicate(
 
 pub(super) fn rebalance(api: &Api, wait: Wait) -> Result<Value, CtlError> {
     // A single broker accepts the request, but has no status.
-    api.get("cluster")?;
-    let is_moving = |group: &&Value| {
-        items(&group["replicas"]).count() > 3
-            || items(&group["replicas"]).any(|it| it["voter"] == false || it["current"] == false)
-    };
+    let status = api.get("cluster")?;
+    // A node of a version without replicated queues has nothing to wait for.
+    if status.get("groups").is_none() {
+        return api.post("rebalance/queues", &json!({})).map(|_| status);
+    }
+    let is_moving =
+        |group: &&Group| group.replicas.len() > 3 || group.replicas.iter().any(|it| !it.voter || !it.current);
     wait.until(api, STEADY_FOR, |status| {
-        let group = items(&status["groups"]).find(is_moving);
-        Ok(group.map(|group| format!("a replica of group {} is moving or behind", group["id"])))
+        let group = status.groups.iter().find(is_moving);
+        Ok(group.map(|group| format!("a replica of group {} is moving or behind", group.id)))
     })?;
     api.post("rebalance/queues", &json!({}))?;
     wait.until(api, Duration::ZERO, |status| {
-        let misled = items(&status["groups"]).filter(|group| group["leader"] != group["preferred"]).count();
+        let misled =
+            status.groups.iter().filter(|group| group.leader.as_ref() != Some(&group.preferred)).count();
         Ok((misled > 0).then(|| format!("{misled} groups are not led by their preferred node")))
     })
 }

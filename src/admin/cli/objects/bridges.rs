@@ -91,8 +91,7 @@ fn read_definition(given: &str) -> Result<Value, CtlError> {
     } else {
         ("the definition", given.into())
     };
-    let text = fairlead_management::definitions_text(&bytes).map_err(|error| error.to_string());
-    let value = text.and_then(|text| {
+    let value = fairlead_api::definitions_text(&bytes).and_then(|text| {
         if text.trim_start().starts_with('{') {
             object(&text)
         } else {

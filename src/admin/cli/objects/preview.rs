@@ -1,10 +1,11 @@
 //! `--dry-run` and `--confirm`: previews a destructive command, and limits it to what the preview has counted.
 
-use super::{Call, not_empty, rows_of};
+use super::{Call, not_empty};
 use crate::api::{CtlError, segment};
 use crate::escape::{escaped, is_invisible};
 use clap::Args;
-use serde_json::Value;
+use fairlead_api::preview::{Preview, SettingChange};
+use serde_json::{Value, json};
 
 /// The options of every destructive command.
 #[derive(Args, Debug, Default)]
@@ -53,40 +54,35 @@ impl Call<'_> {
     /// The response to a dry run, or its description.
     pub(super) fn preview(&self, response: &Value) -> Result<String, CtlError> {
         let preview = response.get("preview").ok_or_else(|| self.api.unexpected("a preview was expected"))?;
-        Ok(if self.json { format!("{response:#}\n") } else { describe_preview(preview) })
+        Ok(if self.json { format!("{response:#}\n") } else { describe_preview(&self.api.parse(preview)?) })
     }
 }
 
 /// Describes each queue, and then the totals and the token. Names and values are printed as JSON.
-pub fn describe_preview(preview: &Value) -> String {
-    let (mut lines, queues) = (Vec::new(), rows_of(&preview["queues"]));
+pub fn describe_preview(preview: &Preview) -> String {
+    let (mut lines, queues) = (Vec::new(), &preview.queues);
     for queue in queues {
-        let deleted = if queue["would_delete"] == true { " would be deleted" } else { "" };
-        lines.push(format!(
-            "queue {} in virtual host {}{deleted}: {}",
-            queue["name"],
-            queue["vhost"],
-            counts(queue)
-        ));
-        for change in rows_of(&queue["changes"]) {
-            let name = change["name"].as_str().unwrap_or_default();
-            lines.push(match (&change["before"], &change["after"]) {
+        let (name, vhost) = (json!(queue.name), json!(queue.vhost));
+        let deleted = if queue.would_delete { " would be deleted" } else { "" };
+        let counts = counts(queue.would_lose, queue.would_dead_letter, queue.would_expire);
+        lines.push(format!("queue {name} in virtual host {vhost}{deleted}: {counts}"));
+        for SettingChange { name, before, after } in &queue.changes {
+            lines.push(match (before, after) {
                 (Value::Null, after) => format!("  gets {name} {after}"),
                 (before, Value::Null) => format!("  loses {name} {before}"),
                 (before, after) => format!("  changes {name} from {before} to {after}"),
             });
         }
-        lines.extend(
-            rows_of(&queue["notes"]).iter().filter_map(Value::as_str).map(|note| format!("  {note}")),
-        );
+        lines.extend(queue.notes.iter().map(|note| format!("  {note}")));
     }
-    if preview["queue_count"] != queues.len() {
-        lines.push(format!("only {} of {} queues are listed", queues.len(), preview["queue_count"]));
+    if preview.queue_count > queues.len() {
+        lines.push(format!("only {} of {} queues are listed", queues.len(), preview.queue_count));
     }
-    let exchanges = rows_of(&preview["lose_alternate"]).iter();
-    lines.extend(exchanges.map(|name| format!("exchange {name} would lose its alternate exchange")));
-    lines.push(format!("in total: {}", counts(preview)));
-    lines.push(match preview["confirm"].as_str() {
+    let exchanges = preview.lose_alternate.iter();
+    lines.extend(exchanges.map(|name| format!("exchange {} would lose its alternate exchange", json!(name))));
+    let total = counts(preview.would_lose, preview.would_dead_letter, preview.would_expire);
+    lines.push(format!("in total: {total}"));
+    lines.push(match &preview.confirm {
         Some(token) => format!("Nothing was changed. To proceed, replace --dry-run with --confirm {token}"),
         None => "Nothing was changed. There is no token for --confirm, because a queue could not be counted."
             .to_owned(),
@@ -97,13 +93,9 @@ pub fn describe_preview(preview: &Value) -> String {
         .collect()
 }
 
-fn counts(counted: &Value) -> String {
-    let fates = [
-        ("would_lose", "lost"),
-        ("would_dead_letter", "dead-lettered"),
-        ("would_expire", "with a shorter time to live"),
-    ];
-    let describe = |(key, fate): &(&str, &str)| match counted[*key].as_u64()? {
+fn counts(lost: u64, dead_lettered: u64, expiring: u64) -> String {
+    let fates = [(lost, "lost"), (dead_lettered, "dead-lettered"), (expiring, "with a shorter time to live")];
+    let describe = |(count, fate): &(u64, &str)| match count {
         0 => None,
         1 => Some(format!("up to 1 message {fate}")),
         count => Some(format!("up to {count} messages {fate}")),

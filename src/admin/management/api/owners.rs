@@ -11,9 +11,10 @@ use crate::answers::{Answer, Fault};
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::response::NoContent;
+use fairlead_api::objects::{Mark, OwnerOfObject};
 use fairlead_engine::administration::{AnnotationKey, Command};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use std::sync::Arc;
 
 const TOPIC: &str = "owner/";
@@ -32,22 +33,6 @@ fn key((kind, name): (String, String), InHost { vhost }: InHost) -> Result<Annot
         return Err(Fault::Address(format!("the kind is {kind:?}, expected one of {}", KINDS.join(", "))));
     }
     Ok(AnnotationKey { topic: format!("{TOPIC}{kind}").into(), vhost: vhost.into(), name: name.into() })
-}
-
-/// Records which tool manages an object.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Mark {
-    kind: String,
-    vhost: Arc<str>,
-    name: Arc<str>,
-    owner: Arc<str>,
-}
-
-/// The tool that manages an object.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct OwnerOfObject {
-    /// Null if the object has no ownership mark.
-    owner: Option<Arc<str>>,
 }
 
 /// An ownership mark.

@@ -8,11 +8,12 @@ use crate::access::{Administrator, Caller};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::{List, Paging};
-use crate::model::access::{Permission, User};
+use crate::model::access::{self, User};
 use crate::openapi::schemas::one_of;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::NoContent;
+use fairlead_api::objects::Permission;
 use fairlead_engine::access::Principal;
 use fairlead_engine::administration::{self, Command, UserReport};
 use fairlead_engine::auth::{HashAlgorithm, PasswordHash, Secret};
@@ -234,7 +235,7 @@ pub(crate) async fn permissions(
     _: Administrator,
     paging: Paging,
 ) -> Answer<List<Permission>> {
-    paging.list(&state.administration.permissions(), |permission| &permission.user, Permission::new)
+    paging.list(&state.administration.permissions(), |permission| &permission.user, access::permission)
 }
 
 /// Lists the permissions of a user.
@@ -247,7 +248,7 @@ pub(crate) async fn permissions_of_user(
     find(&state, &name)?;
     let mut permissions = state.administration.permissions();
     permissions.retain(|permission| permission.user == name);
-    paging.list(&permissions, |permission| &permission.user, Permission::new)
+    paging.list(&permissions, |permission| &permission.user, access::permission)
 }
 
 /// Lists the permissions in a virtual host.
@@ -260,7 +261,7 @@ pub(crate) async fn permissions_in_vhost(
     check_vhost(&state, &vhost)?;
     let mut permissions = state.administration.permissions();
     permissions.retain(|permission| permission.vhost == vhost);
-    paging.list(&permissions, |permission| &permission.user, Permission::new)
+    paging.list(&permissions, |permission| &permission.user, access::permission)
 }
 
 /// Shows the permissions of a user in a virtual host.
@@ -272,7 +273,7 @@ pub(crate) async fn permission_of(
     check_vhost(&state, &vhost)?;
     let permissions = state.administration.permissions();
     let found = permissions.iter().find(|permission| permission.vhost == vhost && permission.user == user);
-    found.map(|found| Json(Permission::new(found))).ok_or(Fault::NoPermission { vhost, user })
+    found.map(|found| Json(access::permission(found))).ok_or(Fault::NoPermission { vhost, user })
 }
 
 /// Gives a user permissions in a virtual host.

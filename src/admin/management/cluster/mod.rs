@@ -6,7 +6,6 @@
 //! - `metrics`: the cluster status as Prometheus metrics.
 //! - `moves`: moves local queues into groups.
 
-use crate::model::cluster::NodeShare;
 use fairlead_engine::cluster::GroupReport;
 pub(crate) mod backup;
 pub(crate) mod clients;
@@ -210,7 +209,7 @@ pub(crate) fn code(error: &Error) -> (StatusCode, &'static str) {
 pub(crate) async fn status(
     State(state): State<AppState>,
     caller: Caller,
-) -> Answer<Json<model::cluster::Cluster>> {
+) -> Answer<Json<fairlead_api::cluster::Cluster>> {
     caller.check_sees_all()?;
     let cluster = of(&state)?;
     let status = cluster.node.status();
@@ -223,13 +222,13 @@ pub(crate) async fn status(
         (broker.map_hash(), broker.members(), moves, state.source.local_durable_queues(&own))
     };
     let (map, members, moves, local) = tokio::task::spawn_blocking(read).await.map_err(|_| Fault::Ending)?;
-    let share_of = |node: &NodeStatus| {
+    let describe = |node: &NodeStatus| {
         let member = members.iter().find(|member| *member.name == *node.name);
         let local = local.get(&*node.name).copied().unwrap_or(0);
-        NodeShare::new(&node.name, member, &groups, local, stop_blocker(&status, &groups, &node.name))
+        model::cluster::node(node.clone(), member, &groups, local, stop_blocker(&status, &groups, &node.name))
     };
-    let shares = status.nodes.iter().map(share_of).collect();
-    Ok(Json(model::cluster::Cluster::new(status, shares, map, groups, local.values().sum(), moves)))
+    let nodes = status.nodes.iter().map(describe).collect();
+    Ok(Json(model::cluster::cluster(status, nodes, map, groups, local.values().sum(), moves)))
 }
 
 /// The peers to bootstrap the cluster without.

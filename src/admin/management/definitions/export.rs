@@ -5,7 +5,7 @@ use super::read::RESERVED;
 use crate::answers::Fault;
 use crate::api::{RABBITMQ_VERSION, restrictions};
 use crate::model::Serialised;
-use crate::model::access::{Limits, Permission, TopicPermission, User};
+use crate::model::access::{Limits, TopicPermission, User, permission};
 use crate::model::definitions::{
     Definitions, ExportedBinding, ExportedExchange, ExportedParameter, ExportedQueue, ExportedUser,
     ExportedVirtualHost,
@@ -195,7 +195,7 @@ fn add_administered(export: &mut Definitions, administration: &Administration) -
         ExportedUser { name, tags, password_hash, hashing_algorithm, limits, fairlead_limits }
     });
     export.users = Some(Serialised::all(users)?);
-    export.permissions = Some(Serialised::all(administration.permissions().iter().map(Permission::new))?);
+    export.permissions = Some(Serialised::all(administration.permissions().iter().map(permission))?);
     let topics = administration.topic_permissions();
     export.topic_permissions = Some(Serialised::all(topics.iter().map(TopicPermission::new))?);
     let parameters = administration.global_parameters();

@@ -6,20 +6,8 @@ use std::borrow::Cow;
 /// The longest line between the parts of a form. Spec: RFC 2046, clause 5.1.1.
 const DELIMITER_BYTES: usize = 72;
 
-/// Decodes UTF-8, or UTF-16 with a byte-order mark, which `>` writes in Windows PowerShell.
 pub(super) fn text(file: &[u8]) -> Result<Cow<'_, str>, Fault> {
-    let utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let characters = char::decode_utf16(bytes.as_chunks().0.iter().copied().map(unit));
-        characters.collect::<Result<String, _>>().map(Cow::Owned).map_err(|error| error.to_string())
-    };
-    let text = match file {
-        [0xff, 0xfe, rest @ ..] => utf_16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf_16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
-            str::from_utf8(rest).map(Cow::Borrowed).map_err(|error| error.to_string())
-        }
-    };
-    text.map_err(|error| Fault::Body(format!("{error}, expected a file that is saved as UTF-8")))
+    fairlead_api::definitions_text(file).map_err(Fault::Body)
 }
 
 /// The memory that [`text`] takes beside the file, at most.

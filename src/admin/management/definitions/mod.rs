@@ -23,7 +23,6 @@ use crate::access::{Administrator, BridgeOwner};
 use crate::answers::{Answer, Fault};
 use crate::api::fields::LargeBody;
 use crate::api::{Fields, check_vhost};
-use crate::model::ErrorBody;
 use crate::model::definitions::Definitions as Export;
 use crate::openapi::{Input, Operation};
 use crate::port::request_body::RequestBody;
@@ -32,6 +31,7 @@ use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use bridges::BridgeImport;
+use fairlead_api::ErrorBody;
 use fairlead_arguments::compatibility;
 use fairlead_bridge::Bridges;
 use fairlead_engine::administration::{Administration, Command};
@@ -76,14 +76,6 @@ pub struct DefinitionsError(#[from] Fault);
 
 fn read_file(file: &std::path::Path) -> Result<Vec<u8>, Fault> {
     std::fs::read(file).map_err(|error| Fault::Body(error.to_string()))
-}
-
-/// The text of a file of definitions, without a byte-order mark.
-///
-/// # Errors
-/// It is neither UTF-8 nor UTF-16.
-pub fn definitions_text(bytes: &[u8]) -> Result<std::borrow::Cow<'_, str>, DefinitionsError> {
-    Ok(file::text(bytes)?)
 }
 
 /// Checks the form of a file, without a broker. Returns warnings about settings that have no effect.

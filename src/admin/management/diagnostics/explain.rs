@@ -1,10 +1,11 @@
 //! Converts the kernel's explanation of a route to JSON, and adds notes in words.
 
 use crate::answers::Answer;
-use crate::model::topology::{DestinationType, split_destination};
+use crate::model::topology::split_destination;
 use crate::model::{Serialised, Table};
 use crate::to_json;
 use fairlead_amqp_0_9_1::translate::exchange_type_of;
+use fairlead_api::objects::DestinationType;
 use fairlead_kernel::settings::ExchangeKind;
 use fairlead_kernel::topology::{self, Arrival, BindingRecord};
 use schemars::JsonSchema;

@@ -10,12 +10,13 @@ mod slot;
 use crate::AppState;
 use crate::access::Administrator;
 use crate::answers::{Answer, Fault};
-use crate::model::exports::{ExportFile, ExportSource};
+use crate::model::exports::{ExportFile, export_source};
 use crate::openapi::{Operation, Output};
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, NoContent, Response};
+use fairlead_api::exports::ExportSource;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
@@ -48,7 +49,7 @@ impl Default for Exports {
 /// Shows which brokers a backup must read.
 pub(crate) async fn source(State(state): State<AppState>, _: Administrator) -> Json<ExportSource> {
     let status = state.options.cluster.as_ref().map(|cluster| cluster.status());
-    Json(ExportSource::new(&state.options.node, state.broker.data_id(), status))
+    Json(export_source(&state.options.node, state.broker.data_id(), status))
 }
 
 /// Reserves an export. Repeating the request has no effect.

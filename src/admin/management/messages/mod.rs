@@ -30,13 +30,13 @@ use crate::AppState;
 use crate::access::Manager;
 use crate::answers::Fault;
 use crate::api::fields::{Body, Fields, FromFields};
-use crate::model::ErrorBody;
 use crate::openapi::{Input, Operation};
 use axum::Json;
 use axum::extract::{FromRequestParts, Path};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
+use fairlead_api::ErrorBody;
 use fairlead_engine::administration::{self, Thing};
 use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Resource;
@@ -83,11 +83,11 @@ impl IntoResponse for Failure {
         match self {
             Failure::Request(fault) => fault.into_response(),
             Failure::NoMessage => {
-                let body = ErrorBody { error: "not_found", reason: self.to_string() };
+                let body = ErrorBody { error: "not_found".into(), reason: self.to_string() };
                 (StatusCode::NOT_FOUND, Json(body)).into_response()
             }
             Failure::Unavailable(reason) => {
-                let body = ErrorBody { error: "unavailable", reason };
+                let body = ErrorBody { error: "unavailable".into(), reason };
                 (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response()
             }
         }

@@ -1,5 +1,6 @@
 //! Users, permissions and limits.
 
+use fairlead_api::objects::Permission;
 use fairlead_engine::access::Holder;
 use fairlead_engine::administration::{self, UserReport};
 use fairlead_engine::auth::PasswordHash;
@@ -54,21 +55,9 @@ impl User {
     }
 }
 
-/// The permissions of a user in a virtual host, as regular expressions for resource names.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Permission {
-    vhost: String,
-    user: String,
-    configure: String,
-    write: String,
-    read: String,
-}
-
-impl Permission {
-    pub(crate) fn new(permission: &administration::Permission) -> Permission {
-        let administration::Permission { vhost, user, configure, write, read } = permission.clone();
-        Permission { vhost, user, configure, write, read }
-    }
+pub(crate) fn permission(permission: &administration::Permission) -> Permission {
+    let administration::Permission { vhost, user, configure, write, read } = permission.clone();
+    Permission { vhost, user, configure, write, read }
 }
 
 /// The routing keys that a user may use with an exchange, as regular expressions.

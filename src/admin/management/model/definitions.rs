@@ -1,9 +1,10 @@
 //! The objects of a definitions file. They only have the fields that an import reads.
 
-use super::access::{Limits, Permission, TopicPermission};
+use super::access::{Limits, TopicPermission};
 use super::policies::{Parameter, Policy};
-use super::topology::{DestinationType, Metadata};
+use super::topology::Metadata;
 use super::{Serialised, Table};
+use fairlead_api::objects::{DestinationType, Permission};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::sync::Arc;

@@ -1,11 +1,11 @@
 //! The responses of health probes and of RabbitMQ's health checks. Their content determines their status code.
 
-use super::ErrorBody;
 use super::broker::Listener;
 use crate::openapi::{Operation, Output};
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use fairlead_api::ErrorBody;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;

@@ -2,6 +2,7 @@
 //!
 //! The name of a type is its schema name, which generated clients depend on. Doc comments on types and fields become
 //! descriptions in the document. Request types, and response types that only one module uses, are next to their handlers.
+//! The types that the operator and the command line share are in `fairlead_api`.
 //!
 //! - `access`: users, permissions and limits.
 //! - `broker`: the overview and nodes.
@@ -33,15 +34,6 @@ use std::marker::PhantomData;
 
 /// An object with arbitrary keys, such as an AMQP field table.
 pub(crate) type Table = serde_json::Map<String, serde_json::Value>;
-
-/// The reason why a request failed.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "Error")]
-pub(crate) struct ErrorBody {
-    /// The category of the error, such as `bad_request`.
-    pub(crate) error: &'static str,
-    pub(crate) reason: String,
-}
 
 /// An empty object.
 #[derive(Serialize, JsonSchema)]

@@ -8,6 +8,7 @@ use crate::api::bindings::properties_key;
 use crate::diagnostics::settings::EffectiveSetting;
 use crate::findings::QueueFinding;
 use crate::to_json;
+use fairlead_api::objects::{Binding, DestinationType};
 use fairlead_engine::report::BindingReport;
 use fairlead_kernel::settings::{Destination, QueueKind, QueueSettings};
 use schemars::JsonSchema;
@@ -186,27 +187,6 @@ pub(crate) struct Exchange {
     pub(crate) message_stats: MessageStats,
 }
 
-/// A binding.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Binding {
-    vhost: Arc<str>,
-    source: String,
-    destination: String,
-    destination_type: DestinationType,
-    routing_key: String,
-    arguments: Table,
-    /// The last segment of the binding's URL.
-    properties_key: String,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-#[schemars(inline)]
-pub(crate) enum DestinationType {
-    Queue,
-    Exchange,
-}
-
 /// Splits a destination into its name and its type.
 pub(crate) fn split_destination(destination: &Destination) -> (String, DestinationType) {
     match destination {
@@ -215,17 +195,15 @@ pub(crate) fn split_destination(destination: &Destination) -> (String, Destinati
     }
 }
 
-impl Binding {
-    pub(crate) fn new(BindingReport { vhost, binding }: &BindingReport) -> Binding {
-        let (destination, destination_type) = split_destination(&binding.destination);
-        Binding {
-            vhost: Arc::clone(vhost),
-            source: binding.source.clone(),
-            destination,
-            destination_type,
-            routing_key: binding.key.clone(),
-            arguments: to_json::map(&binding.arguments),
-            properties_key: properties_key::of(binding),
-        }
+pub(crate) fn binding(BindingReport { vhost, binding }: &BindingReport) -> Binding {
+    let (destination, destination_type) = split_destination(&binding.destination);
+    Binding {
+        vhost: Arc::clone(vhost),
+        source: binding.source.clone(),
+        destination,
+        destination_type,
+        routing_key: binding.key.clone(),
+        arguments: to_json::map(&binding.arguments).into_iter().collect(),
+        properties_key: properties_key::of(binding),
     }
 }

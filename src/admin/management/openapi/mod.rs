@@ -11,7 +11,7 @@ pub(crate) mod schemas;
 
 pub(crate) use operation::{Input, Operation, Output};
 
-use crate::model::{ErrorBody, Table};
+use crate::model::Table;
 use crate::{AppState, sessions};
 use axum::Router;
 use axum::extract::Request;
@@ -19,6 +19,7 @@ use axum::handler::Handler;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{self, MethodRouter};
+use fairlead_api::ErrorBody;
 use operation::Documented;
 use schemas::Schemas;
 use serde_json::{Value, json};

@@ -7,7 +7,6 @@
 use super::connection_slots::AllSlots;
 use super::websocket::{self, WebSockets};
 use super::{console, names};
-use crate::model::ErrorBody;
 use crate::model::health::{Health, Trouble};
 use crate::{Listeners, Options, router};
 use axum::body::HttpBody;
@@ -16,6 +15,7 @@ use axum::http::{StatusCode, header};
 use axum::middleware::{from_fn, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json, Router};
+use fairlead_api::ErrorBody;
 use fairlead_engine::Broker;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
@@ -90,7 +90,7 @@ impl StartupServer {
                 let reasons = Some(vec![Trouble { reason: "recovering", detail }]);
                 unavailable(Health { status: Health::NOT_READY, reasons })
             }
-            _ => unavailable(ErrorBody { error: "recovering", reason: detail }),
+            _ => unavailable(ErrorBody { error: "recovering".into(), reason: detail }),
         }
     }
 }

@@ -5,12 +5,12 @@
 
 use crate::Trust;
 use crate::access::browser::{foreign_host, is_cross_site, is_from_proxy};
-use crate::model::ErrorBody;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use fairlead_api::ErrorBody;
 use fairlead_kernel::session::Transport;
 use fairlead_tls::Stream;
 use hyper_util::rt::TokioIo;
@@ -66,9 +66,9 @@ pub(super) fn is_requested(request: &Request) -> bool {
 impl WebSockets {
     /// Responds to the handshake. An upgraded connection leaves its HTTP slot and is subject to the AMQP limits.
     pub(super) fn upgrade(&self, request: Request, peer: SocketAddr) -> Response {
-        let refuse = |status, error, reason: String| {
+        let refuse = |status, error: &'static str, reason: String| {
             self.server.refused(peer, &reason);
-            (status, [(header::SEC_WEBSOCKET_VERSION, "13")], Json(ErrorBody { error, reason }))
+            (status, [(header::SEC_WEBSOCKET_VERSION, "13")], Json(ErrorBody { error: error.into(), reason }))
                 .into_response()
         };
         let transport = request.extensions().get().cloned().unwrap_or_default();

@@ -4,17 +4,19 @@
 //! to the statistics of the queues. It does so after every command, because a policy of an import drops messages even if
 //! a later policy takes its place. Where the result depends on the individual messages, it assumes the worst case.
 
-use super::report::{Preview, PreviewedQueue, SettingChange};
+use super::report::{is_at_risk, summarise};
 use super::routing::{Reach, Route, Routing, is_selective};
 use crate::AppState;
 use crate::answers::Fault;
 use crate::diagnostics::settings::keys;
+use fairlead_api::preview::{Preview, PreviewedQueue, SettingChange};
 use fairlead_engine::administration::{Command, Trial};
 use fairlead_engine::report::QueueIndex;
 use fairlead_kernel::queue::Volume;
 use fairlead_kernel::settings::{Limits, Overflow};
 use fairlead_kernel::topology::{PolicyKind, QueueRecord, Topology, TopologyCommand};
 use serde_json::Value;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -157,14 +159,14 @@ impl Forecast {
                 exchanges.extend(had.filter(|name| has_alternate(&after, name) == Some(false)).cloned());
             }
             for Tally { mut shown, .. } in host.queues.into_values() {
-                shown.notes.extend(shown.uncounted.then_some(UNCOUNTED));
+                shown.notes.extend(shown.uncounted.then_some(UNCOUNTED.into()));
                 let has_policy = shown.policy_before.is_some() || shown.policy_after.is_some();
-                if has_policy || shown.is_at_risk() || !shown.changes.is_empty() {
+                if has_policy || is_at_risk(&shown) || !shown.changes.is_empty() {
                     queues.push(shown);
                 }
             }
         }
-        Preview::new(request, queues, exchanges)
+        summarise(request, queues, exchanges)
     }
 }
 
@@ -253,11 +255,11 @@ impl Host {
         shown.would_dead_letter += kept;
         shown.would_lose += leaving.messages - kept;
         if route.is_some() && kept < leaving.messages {
-            shown.notes.insert(match reach {
+            shown.notes.insert(Cow::Borrowed(match reach {
                 Reach::Nothing => NO_ROUTE,
                 Reach::Unknown => UNKNOWN_ROUTE,
                 Reach::All => NO_ROOM,
-            });
+            }));
         }
     }
 
@@ -276,7 +278,7 @@ impl Host {
             // One large dead letter can push out all the messages of its target.
             Overflow::DropHead | Overflow::DropLowest if lacks_bytes => {
                 tally.shown.would_lose += std::mem::take(&mut tally.ready.messages);
-                tally.shown.notes.insert(SIZES);
+                tally.shown.notes.insert(SIZES.into());
             }
             _ => {}
         }
@@ -310,7 +312,7 @@ impl Host {
             shown.policy_after = policy_of(new).map(str::to_owned);
             shown.changes = changed_settings(old_limits, new_limits);
             shown.loses_dead_lettering = loses_route;
-            shown.notes.extend(loses_route.then_some(ROUTE_LOST));
+            shown.notes.extend(loses_route.then_some(ROUTE_LOST.into()));
             if loses_route && new_limits.message_ttl.is_some() {
                 // These would have been dead-lettered when they expire, as in a retry loop.
                 shown.would_lose += ready.messages;
@@ -326,7 +328,7 @@ fn changed_settings(old: &Limits, new: &Limits) -> Vec<SettingChange> {
     let [mut old, mut new] = [old, new].map(|limits| BTreeMap::<_, Value>::from_iter(keys(limits)));
     let names: BTreeSet<&'static str> = old.keys().chain(new.keys()).copied().collect();
     let change = |name: &'static str| SettingChange {
-        name,
+        name: name.into(),
         before: old.remove(name).unwrap_or_default(),
         after: new.remove(name).unwrap_or_default(),
     };
@@ -369,7 +371,7 @@ impl Tally {
         let is_over = is_lower(new.max_messages, Some(counted.messages))
             || is_lower(new.max_bytes, Some(counted.bytes));
         if is_unused || (is_over && overflow == Overflow::SelfDestruct) {
-            self.shown.notes.extend(is_unused.then_some(UNUSED));
+            self.shown.notes.extend(is_unused.then_some(UNUSED.into()));
             return (self.take_all(), alternate_route(queue));
         }
         // Dead letters that have found no target so far are dropped when the queue stops keeping them.
@@ -405,7 +407,7 @@ impl Tally {
         if self.delayed == 0 || excess == 0 {
             return Volume::default();
         }
-        self.shown.notes.insert(WHEN_DUE);
+        self.shown.notes.insert(WHEN_DUE.into());
         self.ready.messages -= excess.saturating_sub(self.delayed);
         self.delayed = self.delayed.saturating_sub(excess);
         of_unknown_size(excess)
@@ -417,7 +419,7 @@ impl Tally {
         let by_bytes = limits.max_bytes.filter(|limit| *limit < bytes).map(fitting);
         let staying = limits.max_messages.into_iter().chain(by_bytes).fold(messages, u64::min);
         self.shown.would_drop += messages - staying;
-        self.shown.notes.extend(by_bytes.map(|_| SIZES));
+        self.shown.notes.extend(by_bytes.map(|_| SIZES.into()));
         // The bytes may be in any of the messages, so they count as both staying and leaving.
         self.ready.messages = if by_bytes.is_some() { 0 } else { staying };
         Volume { messages: messages - self.ready.messages, bytes }

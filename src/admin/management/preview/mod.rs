@@ -14,24 +14,26 @@ mod report;
 mod routing;
 mod token;
 
+pub(crate) use fairlead_api::preview::Preview;
 pub(crate) use forecast::Forecast;
 pub(crate) use options::{refuse_in_body, refuse_unsupported};
-pub(crate) use report::{MAX_LISTED, Preview};
+pub(crate) use report::MAX_LISTED;
 
 use crate::AppState;
 use crate::answers::{Answer, Fault};
 use crate::api::changes::{self, Stored};
-use crate::model::ErrorBody;
 use crate::openapi::{Input, Operation, Output};
 use axum::Json;
 use axum::extract::{FromRequestParts, Query};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, NoContent, Response};
+use fairlead_api::ErrorBody;
+use fairlead_api::preview::Previewed;
 use fairlead_engine::administration::Command;
 use fairlead_engine::events::Actor;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 /// The parameters that preview and confirm a destructive action.
 #[derive(Deserialize, JsonSchema)]
@@ -69,7 +71,7 @@ impl Mode {
         match self {
             Mode::Unchecked => Ok(None),
             Mode::DryRun => Ok(Some(Box::new(preview))),
-            Mode::Confirmed(token) => preview.check(token).map(|()| None),
+            Mode::Confirmed(token) => report::check(&preview, token).map(|()| None),
         }
     }
 
@@ -138,12 +140,6 @@ impl Input for Mode {
 pub(crate) enum OrPreview<T> {
     Done(T),
     Preview(Box<Preview>),
-}
-
-/// The result of a dry run.
-#[derive(Serialize, JsonSchema)]
-struct Previewed {
-    preview: Box<Preview>,
 }
 
 impl<T: IntoResponse> IntoResponse for OrPreview<T> {

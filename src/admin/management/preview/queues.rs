@@ -3,13 +3,14 @@
 //! The token of a purge names the counted messages, so a purge succeeds even while the queue is in use. A deletion cannot
 //! spare any message, so it fails if the queue has grown.
 
-use super::report::{Preview, PreviewedQueue};
+use super::report::summarise;
 use super::token::{add_checksum, invalid_token, numbers};
 use super::{Forecast, Mode, OrPreview};
 use crate::AppState;
 use crate::answers::{Answer, Fault};
 use crate::messages::filters::{decode_until, encode_until};
 use axum::response::NoContent;
+use fairlead_api::preview::{Preview, PreviewedQueue};
 use fairlead_engine::administration::DeleteIf;
 use fairlead_engine::events::Actor;
 use fairlead_engine::report::IndexedQueue;
@@ -67,10 +68,10 @@ pub(crate) async fn preview_purge(state: &AppState, vhost: &str, name: &str) -> 
         consumers: queue.consumers(),
         would_drop: count,
         would_lose: count,
-        notes: notes.into_iter().filter(|(messages, _)| *messages > 0).map(|(_, note)| note).collect(),
+        notes: notes.into_iter().filter(|(messages, _)| *messages > 0).map(|(_, note)| note.into()).collect(),
         ..PreviewedQueue::default()
     };
-    let mut preview = Preview::new(&[], vec![shown], Vec::new());
+    let mut preview = summarise(&[], vec![shown], Vec::new());
     let (Census { delayed, leaving, arrivals, .. }, until) =
         (&*census, encode_until(epoch, until, &census.held));
     preview.confirm = Some(add_checksum(&format!("{delayed:x}.{leaving:x}.{arrivals:x}_{until}")));

@@ -14,12 +14,13 @@ use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::{List, One, Paging};
 use crate::model::Table;
-use crate::model::topology::Binding;
+use crate::model::topology;
 use crate::openapi::{Operation, Output};
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, NoContent, Response};
 use fairlead_amqp_0_9_1::translate::declared_binding;
+use fairlead_api::objects::Binding;
 use fairlead_engine::administration::Command;
 use fairlead_engine::report::BindingReport;
 use fairlead_kernel::settings::Destination;
@@ -93,7 +94,7 @@ pub(crate) async fn all(
 
 /// Answers with a list of bindings.
 pub(super) fn answer(paging: &Paging, bindings: &[BindingReport]) -> Answer<List<Binding>> {
-    paging.list(bindings, |report| &report.binding.source, Binding::new)
+    paging.list(bindings, |report| &report.binding.source, topology::binding)
 }
 
 /// Lists the bindings between an exchange and a destination.
@@ -189,7 +190,7 @@ pub(crate) async fn one(
     paging: Paging,
 ) -> Answer<One<Binding>> {
     let report = location.find(&state)?;
-    paging.one(|_| Binding::new(&report))
+    paging.one(|_| topology::binding(&report))
 }
 
 /// Deletes a binding.

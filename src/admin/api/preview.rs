@@ -1,0 +1,89 @@
+//! The response to a request with `dry_run=true`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The result of a dry run.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Previewed {
+    pub preview: Box<Preview>,
+}
+
+/// What an action would do. The totals include the queues that are not listed.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(transform = crate::hide_defaults)]
+pub struct Preview {
+    /// The value of `confirm` that executes the action. It is null if a queue could not be counted.
+    pub confirm: Option<String>,
+    /// Whether the action removes messages or queues, or takes away a route that keeps messages.
+    #[serde(skip_deserializing)]
+    pub destructive: bool,
+    /// At most 100 queues. Those that would lose the most messages come first.
+    pub queues: Vec<PreviewedQueue>,
+    #[serde(default)]
+    pub queue_count: usize,
+    #[serde(skip_deserializing)]
+    pub would_drop: u64,
+    pub would_lose: u64,
+    pub would_dead_letter: u64,
+    pub would_expire: u64,
+    /// The number of queues that would be deleted.
+    #[serde(skip_deserializing)]
+    pub would_delete: u64,
+    /// The number of queues that would lose their route for dead letters.
+    #[serde(skip_deserializing)]
+    pub lose_dead_lettering: u64,
+    /// The number of queues at risk whose messages could not be counted.
+    #[serde(skip_deserializing)]
+    pub uncounted: u64,
+    /// At most 100 exchanges that would lose their alternate exchange.
+    #[serde(default)]
+    pub lose_alternate: Vec<Arc<str>>,
+}
+
+/// The effect of an action on one queue.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(transform = crate::hide_defaults)]
+pub struct PreviewedQueue {
+    pub vhost: Arc<str>,
+    pub name: Arc<str>,
+    /// The policy that applies now, or the operator policy if the action is about one.
+    pub policy_before: Option<String>,
+    pub policy_after: Option<String>,
+    /// The ready and unacknowledged messages.
+    pub messages: u64,
+    pub unacknowledged: u64,
+    pub consumers: u64,
+    /// The effective settings that would be added, changed or lost.
+    pub changes: Vec<SettingChange>,
+    /// The messages that would leave the queue, whether lost or dead-lettered. For a limit in bytes, this is an estimate.
+    pub would_drop: u64,
+    /// The most messages that would be lost, including dead letters that may not find room in another queue.
+    pub would_lose: u64,
+    /// The most messages that would go to another queue instead.
+    pub would_dead_letter: u64,
+    /// The remaining ready messages, if they would get a new or shorter time to live.
+    pub would_expire: u64,
+    /// Whether the queue would be deleted, at once or because it is unused.
+    pub would_delete: bool,
+    /// Whether dead letters that reach a queue now may no longer do so.
+    pub loses_dead_lettering: bool,
+    /// Whether the counts are only the last known ones.
+    pub uncounted: bool,
+    /// Sentences that explain the counts.
+    pub notes: BTreeSet<Cow<'static, str>>,
+}
+
+/// A setting of a queue before and after an action. Null means that it is not set.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SettingChange {
+    /// The policy key, such as `max-length`.
+    pub name: Cow<'static, str>,
+    pub before: Value,
+    pub after: Value,
+}
