@@ -1,5 +1,7 @@
 //! A client for the part of the broker's HTTP API that the operator uses. Responses are typed, and have a
 //! timeout and a size limit.
+//!
+//! The `Found` types hold a few fields of responses whose full types depend on the engine. `fairlead_api` has the others.
 
 use crate::crd::Arguments;
 use crate::error::Error;
@@ -7,6 +9,7 @@ use crate::silence::Silence;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use fairlead_api::ErrorBody;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
@@ -101,19 +104,6 @@ pub struct FoundExchange {
     pub arguments: Arguments,
 }
 
-/// A binding in the broker.
-#[derive(Clone, Debug, Deserialize)]
-pub struct FoundBinding {
-    pub source: String,
-    pub vhost: String,
-    pub destination: String,
-    pub destination_type: String,
-    pub routing_key: String,
-    #[serde(default)]
-    pub arguments: Arguments,
-    pub properties_key: String,
-}
-
 /// A policy in the broker.
 #[derive(Clone, Debug, Deserialize)]
 pub struct FoundPolicy {
@@ -159,65 +149,10 @@ pub struct FoundUser {
     pub previous_password_expires_at: Option<u64>,
 }
 
-/// The permissions of a user in a virtual host of the broker.
-#[derive(Clone, Debug, Deserialize)]
-pub struct FoundPermission {
-    pub user: String,
-    pub vhost: String,
-    pub configure: String,
-    pub write: String,
-    pub read: String,
-}
-
-/// The mark of an object that a tool manages.
-#[derive(Clone, Debug, Deserialize)]
-pub struct FoundMark {
-    pub kind: String,
-    pub vhost: String,
-    pub name: String,
-    pub owner: String,
-}
-
-/// The configuration of the broker.
-#[derive(Clone, Debug, Deserialize)]
-pub struct FoundConfiguration {
-    /// The files in force.
-    pub files: Vec<ConfigurationFile>,
-    /// The newest files, if the broker has refused them.
-    #[serde(default)]
-    pub error: Option<ConfigurationError>,
-    /// Keys whose new values need a restart.
-    #[serde(default)]
-    pub waiting_for_restart: Vec<String>,
-}
-
-/// A configuration file, identified by the hash of its content.
-#[derive(Clone, Debug, Deserialize)]
-pub struct ConfigurationFile {
-    pub name: String,
-    pub sha256: String,
-}
-
-/// Why files were refused.
-#[derive(Clone, Debug, Deserialize)]
-pub struct ConfigurationError {
-    pub message: String,
-    #[serde(default)]
-    pub files: Vec<ConfigurationFile>,
-}
-
 /// The broker's overview.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Overview {
     pub product_version: String,
-}
-
-/// The broker's answer when it refuses.
-#[derive(Deserialize)]
-struct Refusal {
-    #[serde(default)]
-    error: String,
-    reason: String,
 }
 
 /// Joins parts to a path. Each part may contain any character.
@@ -407,7 +342,7 @@ impl BrokerClient {
     }
 
     fn check_status(&self, status: StatusCode, body: &[u8]) -> Result<WriteResult, Error> {
-        let reason = || match serde_json::from_slice::<Refusal>(body) {
+        let reason = || match serde_json::from_slice::<ErrorBody>(body) {
             Ok(refusal) => refusal.reason,
             Err(_) => status.to_string(),
         };
@@ -420,7 +355,7 @@ impl BrokerClient {
             }
             StatusCode::NOT_FOUND => Err(Error::Missing(reason())),
             status if status.is_client_error() => Err(Error::Refused(reason())),
-            _ if serde_json::from_slice::<Refusal>(body).is_ok_and(|it| it.error == "unavailable") => {
+            _ if serde_json::from_slice::<ErrorBody>(body).is_ok_and(|it| it.error == "unavailable") => {
                 Err(Error::Unavailable(reason()))
             }
             _ => Err(self.unreachable(reason())),

@@ -1,8 +1,7 @@
 //! Connections to the brokers, which are opened on first use, and cached lists of each broker's objects.
 
 use crate::broker_client::{
-    BrokerClient, FoundBinding, FoundBridge, FoundExchange, FoundMark, FoundPermission, FoundPolicy,
-    FoundQueue, FoundUser, FoundVhost, ReadResult,
+    BrokerClient, FoundBridge, FoundExchange, FoundPolicy, FoundQueue, FoundUser, FoundVhost, ReadResult,
 };
 use crate::controllers::pods;
 use crate::crd::BrokerCluster;
@@ -13,6 +12,7 @@ use crate::resources::{
 use crate::secrets;
 use crate::silence::Silence;
 use crate::tls::Certificates;
+use fairlead_api::objects::{Binding, Mark, Permission};
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt};
@@ -70,12 +70,12 @@ pub struct Lists {
     pub vhosts: SharedList<FoundVhost>,
     pub exchanges: SharedList<FoundExchange>,
     pub queues: SharedList<FoundQueue>,
-    pub bindings: SharedList<FoundBinding>,
+    pub bindings: SharedList<Binding>,
     pub policies: SharedList<FoundPolicy>,
     pub bridges: SharedList<FoundBridge>,
     pub users: SharedList<FoundUser>,
-    pub permissions: SharedList<FoundPermission>,
-    pub marks: SharedList<FoundMark>,
+    pub permissions: SharedList<Permission>,
+    pub marks: SharedList<Mark>,
 }
 
 /// A cached list with the time when it was read, or `None` inside if it is too long. If the broker did not

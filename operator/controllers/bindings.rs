@@ -2,10 +2,11 @@
 //! is removed from the spec. Other bindings are never deleted.
 
 use super::differences::same_arguments;
-use crate::broker_client::{BrokerClient, FoundBinding, ReadResult, WriteResult, path};
+use crate::broker_client::{BrokerClient, ReadResult, WriteResult, path};
 use crate::brokers::Broker;
 use crate::crd::{Binding, DeclaredStatus};
 use crate::error::Error;
+use fairlead_api::objects::{Binding as FoundBinding, DestinationType};
 use serde_json::json;
 
 /// The destination of bindings.
@@ -58,10 +59,12 @@ impl Destination<'_> {
             return Ok(true);
         }
         let there = broker.lists.bindings.part(&broker.client, &self.listed()).await?;
+        let kind = match self.kind {
+            Kind::Queue => DestinationType::Queue,
+            Kind::Exchange => DestinationType::Exchange,
+        };
         let mine = |found: &&FoundBinding| {
-            found.destination == self.name
-                && found.vhost == self.vhost
-                && found.destination_type == self.kind()
+            found.destination == self.name && &*found.vhost == self.vhost && found.destination_type == kind
         };
         let there: Vec<&FoundBinding> = there.iter().filter(mine).collect();
         Ok(wanted.iter().all(|binding| there.iter().any(|found| is(found, binding))))

@@ -1,12 +1,13 @@
 //! Determines which configuration a broker has loaded, and gets a new one to its pod within seconds. The
 //! kubelet refreshes a pod's volumes when the pod changes, so the operator updates an annotation on the pod.
 
-use crate::broker_client::{BrokerClient, ConfigurationFile, FoundConfiguration, Overview, ReadResult};
+use crate::broker_client::{BrokerClient, Overview, ReadResult};
 use crate::context::MANAGER;
 use crate::crd::{BrokerCluster, BrokerClusterStatus, Configuration};
 use crate::error::Error;
 use crate::resources::config_map;
 use crate::status::Health;
+use fairlead_api::configuration::{ConfigurationStatus, File};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::{Api, Patch, PatchParams};
@@ -31,8 +32,8 @@ impl WantedFile {
         Self { name: name.into(), sha256: config_map::sha256(content) }
     }
 
-    fn is_in(&self, files: &[ConfigurationFile]) -> bool {
-        let is = |file: &ConfigurationFile| {
+    fn is_in(&self, files: &[File]) -> bool {
+        let is = |file: &File| {
             file.name.rsplit('/').next() == Some(&*self.name)
                 && file.sha256.eq_ignore_ascii_case(&self.sha256)
         };
@@ -55,7 +56,7 @@ pub enum ConfigurationState {
 ///
 /// # Errors
 /// When it does not answer.
-pub async fn read(client: &BrokerClient) -> Result<Option<FoundConfiguration>, Error> {
+pub async fn read(client: &BrokerClient) -> Result<Option<ConfigurationStatus>, Error> {
     match client.get("/api/configuration").await? {
         ReadResult::Found(found) => Ok(Some(found)),
         ReadResult::Missing | ReadResult::TooLarge => Ok(None),
@@ -63,8 +64,8 @@ pub async fn read(client: &BrokerClient) -> Result<Option<FoundConfiguration>, E
 }
 
 /// Compares the broker's files with the wanted ones.
-pub fn compare_files(found: &FoundConfiguration, wanted: &[WantedFile]) -> ConfigurationState {
-    let all_in = |files: &[ConfigurationFile]| wanted.iter().all(|file| file.is_in(files));
+pub fn compare_files(found: &ConfigurationStatus, wanted: &[WantedFile]) -> ConfigurationState {
+    let all_in = |files: &[File]| wanted.iter().all(|file| file.is_in(files));
     match &found.error {
         Some(error) if all_in(&error.files) => ConfigurationState::Refused(error.message.clone()),
         _ if all_in(&found.files) => ConfigurationState::UpToDate,
@@ -73,8 +74,8 @@ pub fn compare_files(found: &FoundConfiguration, wanted: &[WantedFile]) -> Confi
 }
 
 /// The hash of the broker.yaml in force.
-fn broker_yaml(found: &FoundConfiguration) -> Option<String> {
-    let is = |file: &&ConfigurationFile| file.name.rsplit('/').next() == Some(config_map::FILE);
+fn broker_yaml(found: &ConfigurationStatus) -> Option<String> {
+    let is = |file: &&File| file.name.rsplit('/').next() == Some(config_map::FILE);
     found.files.iter().find(is).map(|file| file.sha256.clone())
 }
 
@@ -92,7 +93,7 @@ pub async fn record_version(client: &BrokerClient, status: &mut BrokerClusterSta
 /// Writes a broker's configuration into the status. `matches_spec` says whether it is that of the current spec.
 pub fn record(
     cluster: &BrokerCluster,
-    found: &FoundConfiguration,
+    found: &ConfigurationStatus,
     matches_spec: bool,
     status: &mut BrokerClusterStatus,
 ) {
@@ -150,7 +151,7 @@ pub async fn request_refresh(client: &Client, pod: &Pod) -> Result<(), Error> {
 mod tests {
     use super::*;
 
-    fn found(in_force: &str, refused: Option<&str>) -> FoundConfiguration {
+    fn found(in_force: &str, refused: Option<&str>) -> ConfigurationStatus {
         let files = |content: &str| {
             json!([
                 { "name": "/etc/fairlead/config/broker.yaml", "sha256": config_map::sha256(content) },

@@ -6,7 +6,7 @@ use crate::broker_client::{BrokerClient, ReadResult, path};
 use crate::brokers::Broker;
 use crate::context::MANAGER;
 use crate::error::Error;
-use serde::Deserialize;
+use fairlead_api::objects::{self, OwnerOfObject};
 use serde_json::json;
 
 /// The mark of one object in the broker.
@@ -15,11 +15,6 @@ pub struct Mark {
     kind: String,
     vhost: String,
     name: String,
-}
-
-#[derive(Deserialize)]
-struct Found {
-    owner: Option<String>,
 }
 
 impl Mark {
@@ -34,7 +29,7 @@ impl Mark {
 
     /// Whether the mark is set. `None` if the broker does not know marks.
     pub async fn read(&self, client: &BrokerClient) -> Result<Option<bool>, Error> {
-        Ok(match client.get::<Found>(&self.path()).await? {
+        Ok(match client.get::<OwnerOfObject>(&self.path()).await? {
             ReadResult::Found(found) => Some(found.owner.as_deref() == Some(MANAGER)),
             ReadResult::Missing | ReadResult::TooLarge => None,
         })
@@ -43,10 +38,9 @@ impl Mark {
     /// Whether the mark is set, according to the cached list. `None` if there is no such list.
     pub async fn cached(&self, broker: &Broker) -> Result<Option<bool>, Error> {
         let marks = broker.lists.marks.read(&broker.client).await?;
-        let is_this = |it: &crate::broker_client::FoundMark| {
-            (&it.name, &it.vhost, &it.kind) == (&self.name, &self.vhost, &self.kind)
-        };
-        Ok(marks.map(|marks| marks.iter().any(|it| is_this(it) && it.owner == MANAGER)))
+        let is_this =
+            |it: &objects::Mark| *it.name == self.name && *it.vhost == self.vhost && it.kind == self.kind;
+        Ok(marks.map(|marks| marks.iter().any(|it| is_this(it) && &*it.owner == MANAGER)))
     }
 
     /// Sets the mark, if the broker knows marks.

@@ -3,10 +3,11 @@
 
 use super::ownership::Mark;
 use super::user::name;
-use crate::broker_client::{BrokerClient, FoundPermission, FoundVhost, ReadResult, path};
+use crate::broker_client::{BrokerClient, FoundVhost, ReadResult, path};
 use crate::brokers::Broker;
 use crate::crd::{Access, DeclaredStatus, EffectiveAccess, Permission, User};
 use crate::error::Error;
+use fairlead_api::objects::Permission as FoundPermission;
 use serde_json::json;
 
 const VHOSTS: &str = "/api/vhosts";

@@ -1,33 +1,12 @@
 //! Compares the broker's preview of a change with `spec.maxRemovedMessages`.
 
 use crate::error::Error;
-use serde::Deserialize;
-
-/// The response to a dry run.
-#[derive(Deserialize)]
-pub struct Previewed {
-    preview: Preview,
-}
-
-#[derive(Deserialize)]
-struct Preview {
-    confirm: Option<String>,
-    would_lose: i64,
-    would_dead_letter: i64,
-    would_expire: i64,
-    /// The queue with the greatest loss comes first.
-    queues: Vec<PreviewedQueue>,
-}
-
-#[derive(Deserialize)]
-struct PreviewedQueue {
-    name: String,
-}
+use fairlead_api::preview::{Preview, Previewed};
 
 /// Returns the token that confirms a change, unless the change may remove more than `limit` messages.
 pub fn approve(Previewed { preview }: Previewed, limit: i64) -> Result<String, Error> {
-    let Preview { confirm, would_lose, would_dead_letter, would_expire, queues } = preview;
-    if would_lose.saturating_add(would_dead_letter).saturating_add(would_expire) > limit {
+    let Preview { confirm, would_lose, would_dead_letter, would_expire, queues, .. } = *preview;
+    if i128::from(would_lose) + i128::from(would_dead_letter) + i128::from(would_expire) > limit.into() {
         let queue = queues.first().map_or("", |queue| &queue.name);
         return Err(Error::WouldRemoveMessages(format!(
             "the change would lose up to {would_lose} messages, dead-letter {would_dead_letter} and shorten the time \

@@ -1,15 +1,16 @@
 //! Saves and restores the bindings of a queue or an exchange that is recreated, including bindings that
 //! applications created.
 
-use crate::broker_client::{BrokerClient, FoundBinding, ReadResult, path};
+use crate::broker_client::{BrokerClient, ReadResult, path};
 use crate::crd::{DeclaredStatus, SavedBinding};
 use crate::error::Error;
+use fairlead_api::objects::{Binding, DestinationType};
 use serde_json::json;
 
 /// Adds the bindings that the broker lists at these paths to the status.
 pub async fn save(client: &BrokerClient, lists: &[String], status: &mut DeclaredStatus) -> Result<(), Error> {
     for list in lists {
-        let found: Vec<FoundBinding> = match client.get(list).await? {
+        let found: Vec<Binding> = match client.get(list).await? {
             ReadResult::Found(found) => found,
             ReadResult::Missing => Vec::new(),
             ReadResult::TooLarge => {
@@ -23,7 +24,7 @@ pub async fn save(client: &BrokerClient, lists: &[String], status: &mut Declared
             SavedBinding {
                 source: it.source,
                 destination: it.destination,
-                to_exchange: it.destination_type == "exchange",
+                to_exchange: it.destination_type == DestinationType::Exchange,
                 routing_key: it.routing_key,
                 arguments: it.arguments,
             }

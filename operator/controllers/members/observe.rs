@@ -2,12 +2,13 @@
 
 use super::super::{configuration, missing, pods};
 use super::state::{Claim, PodState, State, View};
-use crate::broker_client::{FoundConfiguration, ReadResult};
+use crate::broker_client::ReadResult;
 use crate::brokers::Broker;
 use crate::context::Context;
 use crate::crd::BrokerCluster;
 use crate::error::Error;
 use crate::resources::{labels, member_pod, stateful_set};
+use fairlead_api::configuration::ConfigurationStatus;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::api::{Api, ListParams};
@@ -38,7 +39,7 @@ struct Host {
 /// A broker that has responded.
 pub struct Contact {
     pub broker: Arc<Broker>,
-    pub configuration: Option<FoundConfiguration>,
+    pub configuration: Option<ConfigurationStatus>,
     view: Option<View>,
 }
 

@@ -9,9 +9,10 @@ mod scaling;
 #[cfg(test)]
 mod tests;
 
-use super::state::{Group, State, View};
+use super::state::{State, View};
 use crate::controllers::pods;
 use crate::status::Health;
+use fairlead_api::cluster::{Duty, Group};
 
 /// The number of replicas of a complete group.
 const REPLICAS: usize = 3;
@@ -160,7 +161,8 @@ fn await_pod(state: &State, ordinal: usize) -> Plan {
         };
         return Plan::blocked(reason, format!("{message}{remedy}"));
     }
-    let is_drained = state.view().and_then(|view| view.member(&name)).is_some_and(|it| it.duty == "drained");
+    let is_drained =
+        state.view().and_then(|view| view.member(&name)).is_some_and(|it| it.duty == Duty::Drained);
     if is_drained {
         let message = format!("pod '{name}' was drained by hand: run `fairlead ctl cluster resume {name}`");
         return Plan::blocked("Drained", message);

@@ -2,7 +2,7 @@
 //! memory of its earlier steps.
 
 use crate::resources::stateful_set;
-use serde::Deserialize;
+pub use fairlead_api::cluster::{Cluster as View, ClusterNode as Member};
 use std::collections::BTreeMap;
 
 /// A cluster, as Kubernetes and its brokers report it.
@@ -57,57 +57,6 @@ pub struct Claim {
     /// Whether it has ever had a volume.
     pub has_volume: bool,
     pub is_terminating: bool,
-}
-
-/// The response of `GET /api/cluster`.
-#[derive(Clone, Debug, Default, Deserialize)]
-pub struct View {
-    /// The name of the responding node.
-    pub name: String,
-    /// The id of its cluster, once it is a member.
-    pub cluster: Option<String>,
-    /// What prevents it from joining.
-    pub waiting_for: Option<String>,
-    pub leader: Option<String>,
-    pub has_majority: bool,
-    pub cut_off: bool,
-    pub applied: u64,
-    pub nodes: Vec<Member>,
-    pub groups: Vec<Group>,
-    /// The number of local queues that are about to become replicated.
-    #[serde(default)]
-    pub moving_queues: usize,
-}
-
-/// A node in a [`View`].
-#[derive(Clone, Debug, Default, Deserialize)]
-pub struct Member {
-    pub name: String,
-    /// A node gets a new id with each new data directory.
-    pub id: Option<String>,
-    pub state: String,
-    pub voter: bool,
-    pub problem_code: Option<String>,
-    pub duty: String,
-    pub replicas: usize,
-    pub local_durable_queues: usize,
-    /// Why the cluster or a group would lose its majority without the node.
-    pub stop_blocker: Option<String>,
-}
-
-/// A group of replicated queues in a [`View`].
-#[derive(Clone, Debug, Default, Deserialize)]
-pub struct Group {
-    pub leader: Option<String>,
-    pub replicas: Vec<Replica>,
-}
-
-/// One copy of a [`Group`].
-#[derive(Clone, Debug, Default, Deserialize)]
-pub struct Replica {
-    pub node: String,
-    pub online: bool,
-    pub voter: bool,
 }
 
 impl State {
@@ -199,71 +148,7 @@ impl PodState {
     }
 }
 
-impl View {
-    /// Whether the view includes every committed change of the membership.
-    pub fn is_authoritative(&self) -> bool {
-        self.has_majority && !self.cut_off && self.member(&self.name).is_some_and(Member::is_up)
-    }
-
-    /// Whether the other nodes refuse this one because they know it with another volume.
-    pub fn has_lost_own_volume(&self) -> bool {
-        self.nodes.iter().any(|node| node.problem_code.as_deref() == Some("own_disk_lost"))
-    }
-
-    /// The members, without the peers that have not joined.
-    pub fn members(&self) -> impl Iterator<Item = &Member> {
-        self.nodes.iter().filter(|node| node.id.is_some())
-    }
-
-    pub fn member(&self, name: &str) -> Option<&Member> {
-        self.members().find(|member| member.name == name)
-    }
-
-    /// Whether the cluster metadata and every group have a majority without these members.
-    pub fn survives_without(&self, is_absent: impl Fn(&str) -> bool) -> bool {
-        let voters = self.members().filter(|member| member.voter);
-        is_majority(voters.map(|member| !is_absent(&member.name)))
-            && self.groups.iter().all(|group| group.has_majority(|replica| !is_absent(&replica.node)))
-    }
-}
-
-impl Member {
-    pub fn is_up(&self) -> bool {
-        self.state == "up"
-    }
-
-    /// Whether the node's process responds, even if it cannot join.
-    pub fn responds(&self) -> bool {
-        self.is_up() || self.state == "joining"
-    }
-
-    pub fn is_leaving(&self) -> bool {
-        self.duty == "leaving"
-    }
-
-    /// Whether the node's pod runs on another volume than the one with which the node joined.
-    pub fn has_lost_volume(&self) -> bool {
-        !self.responds() && self.problem_code.as_deref() == Some("disk_lost")
-    }
-
-    /// Whether the node has no data that the cluster needs, and gets none.
-    pub fn is_evacuated(&self) -> bool {
-        self.is_leaving() && self.replicas == 0 && self.local_durable_queues == 0
-    }
-
-    /// The entry of `spec.acceptDataLoss` for this node. The id keeps it from applying to a later volume.
-    pub fn loss_token(&self) -> String {
-        format!("{}/{}", self.name, self.id.as_deref().unwrap_or_default())
-    }
-}
-
-impl Group {
-    /// Whether more than half of the voting replicas count.
-    pub fn has_majority(&self, counts: impl Fn(&Replica) -> bool) -> bool {
-        is_majority(self.replicas.iter().filter(|replica| replica.voter).map(counts))
-    }
-}
-
-fn is_majority(votes: impl Iterator<Item = bool>) -> bool {
-    votes.map(|counts| if counts { 1 } else { -1 }).sum::<i32>() > 0
+/// The entry of `spec.acceptDataLoss` for a member. The id keeps it from applying to a later volume.
+pub fn loss_token(member: &Member) -> String {
+    format!("{}/{}", member.name, member.id.as_deref().unwrap_or_default())
 }

@@ -1,7 +1,7 @@
 //! The rules for members whose pod has come back with an empty volume. Such a pod can join as a new member once the
 //! old member is removed.
 
-use super::super::state::{Member, State};
+use super::super::state::{Member, State, loss_token};
 use super::{Plan, Step, await_pod};
 use crate::resources::stateful_set;
 
@@ -43,7 +43,7 @@ pub fn replace_members(state: &State) -> Option<Plan> {
     }
     let affected = if is_forced { &lost[..] } else { &lost[..1] };
     let members: Vec<String> = affected.iter().map(|member| member.name.clone()).collect();
-    let tokens: Vec<String> = affected.iter().map(|member| member.loss_token()).collect();
+    let tokens: Vec<String> = affected.iter().map(|member| loss_token(member)).collect();
     let names = members.join(" and ");
     if tokens.iter().all(|token| state.accepted_losses.contains(token)) {
         let message = format!("replacing {names}, as spec.acceptDataLoss allows");

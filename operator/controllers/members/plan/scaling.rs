@@ -7,6 +7,7 @@ use super::super::state::{State, View};
 use super::{Plan, Step, await_first_pods, await_pod};
 use crate::resources::stateful_set;
 use crate::status::Health;
+use fairlead_api::cluster::NodeState;
 
 const SCALING_DOWN: &str = "ScalingDown";
 /// The smallest cluster that tolerates a failure.
@@ -57,7 +58,9 @@ pub fn clean_up(state: &State) -> Option<Plan> {
         Plan::step(Step::Scale(ordinal + 1), "ScalingUp", message)
     } else if state.pods.get(&ordinal).is_some_and(|pod| pod.is_host_down) {
         await_pod(state, ordinal)
-    } else if state.pods.contains_key(&ordinal) || member.is_some_and(|member| member.state != "down") {
+    } else if state.pods.contains_key(&ordinal)
+        || member.is_some_and(|member| member.state != NodeState::Down)
+    {
         Plan::wait(SCALING_DOWN, format!("waiting for pod '{name}' to stop"))
     } else if has_claim {
         Plan::step(

@@ -1,8 +1,9 @@
 //! Tests the planner against a model of Kubernetes and the cluster, in which every step takes effect at once.
 
 use super::super::conditions::{cluster_quorum, has_update_failed};
-use super::super::state::{Claim, Member, PodState, Replica};
+use super::super::state::{Claim, Member, PodState, loss_token};
 use super::*;
+use fairlead_api::cluster::{NodeState, ProblemCode, Replica};
 
 /// The state without views, and the one view that all healthy pods share.
 struct World {
@@ -17,12 +18,13 @@ fn name(ordinal: usize) -> String {
 impl World {
     /// A healthy cluster that `mq-1` leads. Its one group is on the first three pods.
     fn new(size: usize) -> Self {
-        let replicas = (0..3).map(|it| Replica { node: name(it), online: true, voter: true }).collect();
+        let replica = |it| Replica { node: name(it).into(), online: true, voter: true, ..Replica::default() };
+        let replicas = (0..3).map(replica).collect();
         let view = View {
             cluster: Some("c".into()),
             leader: Some(name(1)),
             has_majority: true,
-            groups: vec![Group { leader: Some(name(0)), replicas }],
+            groups: vec![Group { leader: Some(name(0).into()), replicas, ..Group::default() }],
             ..View::default()
         };
         let state = State { name: "mq".into(), wanted: size, is_set_current: true, ..State::default() };
@@ -44,24 +46,24 @@ impl World {
         self.state.pods.insert(ordinal, PodState { is_ready: true, host, ..PodState::default() });
         self.state.claims.insert(ordinal, Claim { has_volume: true, is_terminating: false });
         if self.view.member(&name(ordinal)).is_none() {
-            let (id, duty) = (Some(format!("{ordinal:016x}")), "serving".into());
+            let (id, duty) = (Some(format!("{ordinal:016x}")), Duty::Serving);
             let member =
                 Member { name: name(ordinal), id, voter: true, duty, replicas: 4, ..Member::default() };
             self.view.nodes.push(member);
         }
-        self.member(ordinal).state = "up".into();
+        self.member(ordinal).state = NodeState::Up;
     }
 
     fn fail(&mut self, ordinal: usize) {
         self.pod(ordinal).is_ready = false;
-        self.member(ordinal).state = "down".into();
+        self.member(ordinal).state = NodeState::Down;
         let up = self.view.members().filter(|member| member.is_up()).count();
         self.view.has_majority = 2 * up > self.view.nodes.len();
     }
 
     fn lose_volume(&mut self, ordinal: usize) {
         self.fail(ordinal);
-        self.member(ordinal).problem_code = Some("disk_lost".into());
+        self.member(ordinal).problem_code = Some(ProblemCode::DiskLost);
     }
 
     fn outdate(&mut self) {
@@ -75,7 +77,7 @@ impl World {
                 (self.state.size..*size).for_each(|ordinal| self.start(ordinal));
                 for stopped in self.state.pods.split_off(size).into_keys() {
                     let member = self.view.nodes.iter_mut().find(|member| member.name == name(stopped));
-                    member.into_iter().for_each(|member| member.state = "down".into());
+                    member.into_iter().for_each(|member| member.state = NodeState::Down);
                 }
                 self.state.size = *size;
             }
@@ -83,9 +85,9 @@ impl World {
             Step::DeleteClaim(ordinal) => drop(self.state.claims.remove(ordinal)),
             Step::Evacuate(name) => {
                 let member = self.member(ordinal(name));
-                (member.duty, member.replicas) = ("leaving".into(), 0);
+                (member.duty, member.replicas) = (Duty::Leaving, 0);
             }
-            Step::Resume(name) => self.member(ordinal(name)).duty = "serving".into(),
+            Step::Resume(name) => self.member(ordinal(name)).duty = Duty::Serving,
             Step::Forget(name) => {
                 self.view.nodes.retain(|member| member.name != *name);
                 if ordinal(name) < self.state.size {
@@ -248,7 +250,7 @@ fn an_update_waits_for_the_user_the_cluster_and_the_previous_pod() {
     blocked(&|it| it.member(0).stop_blocker = Some("behind".into()), "RollingUpdate", "restart yet: behind");
     blocked(&|it| it.view.groups[0].replicas[2].voter = false, "RollingUpdate", "being copied");
     blocked(&|it| it.pod(2).is_terminating = true, "Waiting", "pod 'mq-2' is terminating");
-    blocked(&|it| it.member(2).state = "joining".into(), "Waiting", "pod 'mq-2' is not a ready member");
+    blocked(&|it| it.member(2).state = NodeState::Joining, "Waiting", "pod 'mq-2' is not a ready member");
 }
 
 #[test]
@@ -256,7 +258,7 @@ fn the_leader_keeps_running_while_the_other_pods_do_not_reach_each_other() {
     let mut world = World::new(3);
     world.pod(1).is_outdated = true;
     let mut view = View { name: name(0), ..world.view.clone() };
-    view.nodes[2].state = "silent".into();
+    view.nodes[2].state = NodeState::Silent;
     world.pod(0).view = Some(view);
     world.rests("RollingUpdate", "pod 'mq-0' does not reach pod 'mq-2'");
 }
@@ -325,7 +327,7 @@ fn the_loss_of_a_majority_needs_consent_for_every_volume() {
         world.lose_volume(2);
         for ordinal in [0, 2] {
             world.rests("VolumeLost", "mq-0 and mq-2 had the majority of the replicas");
-            let token = world.member(ordinal).loss_token();
+            let token = loss_token(world.member(ordinal));
             world.state.accepted_losses.push(token);
         }
         assert_eq!(world.settle(), [Step::Abandon { members: vec![name(0), name(2)], is_forced: true }]);
@@ -337,7 +339,7 @@ fn a_forced_removal_waits_for_the_members_that_still_have_their_volumes() {
     let mut world = World::new(5);
     for ordinal in [0, 2] {
         world.lose_volume(ordinal);
-        let token = world.member(ordinal).loss_token();
+        let token = loss_token(world.member(ordinal));
         world.state.accepted_losses.push(token);
     }
     world.fail(1);
@@ -426,7 +428,7 @@ fn a_waiting_pod_names_its_gate_and_advises_no_manual_removal() {
     world.fail(2);
     (world.pod(2).view, world.pod(2).closed_gate) = (Some(View::default()), Some("its gate".into()));
     world.rests("Waiting", "pod 'mq-2' is waiting for its gate");
-    let nodes = vec![Member { problem_code: Some("own_disk_lost".into()), ..Member::default() }];
+    let nodes = vec![Member { problem_code: Some(ProblemCode::OwnDiskLost), ..Member::default() }];
     world.pod(2).view = Some(View { waiting_for: Some("forget".into()), nodes, ..View::default() });
     world.rests("Waiting", "joins when the operator has removed the old member");
 }
