@@ -7,11 +7,12 @@ use super::socket::{Decoded, Session, malformed};
 use super::unreadable;
 use crate::pump::end::{Cause, Depth, Event, Failure, Request, Room};
 use bytes::Bytes;
-use fairlead_amqp_0_10::codec::frame::{self, FIRST_FRAME, FIRST_SEGMENT, LAST_FRAME, LAST_SEGMENT, Segment};
-use fairlead_amqp_0_10::codec::{Composite, Frame, Map, Reader, SegmentKind, SequenceSetBuffer, extend};
+use fairlead_amqp_0_10::codec::frame::{self, FIRST_FRAME};
+use fairlead_amqp_0_10::codec::{Composite, Map, SegmentKind};
 use fairlead_amqp_0_10::spec::message::{AcceptMode, AcquireMode, CreditUnit, FlowMode};
-use fairlead_amqp_0_10::spec::{Command, Control, connection, exchange, execution, message, queue, session};
+use fairlead_amqp_0_10::spec::{connection, exchange, execution, message, queue};
 use fairlead_amqp_0_10::translate::{kind_name, map_content, received_message};
+use fairlead_client::amqp_0_10::{self as client, CommandNumber, Content, Limits, SessionEnd, SessionState};
 use fairlead_kernel::{Body, Message, MessageView};
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -21,51 +22,29 @@ const CHANNEL: u16 = 1;
 /// The most bytes of a command or a control, and of a header segment.
 const MAX_SEGMENT: usize = 1 << 20;
 
-/// The segments of a command or a control.
-#[derive(Default)]
-struct Assembly {
-    command: Vec<u8>,
-    header: Vec<u8>,
-    body: Vec<u8>,
-    /// The event for a message whose remaining frames are skipped.
-    held: Option<Event>,
-}
-
-/// The numbers of our commands, and which of them the broker has completed.
-#[derive(Default)]
-struct Sent {
-    /// All commands below this number are complete.
-    floor: u64,
-    completed: VecDeque<bool>,
-}
-
 /// A request that awaits the completion of its last command.
 struct Pending {
-    command: u64,
+    command: CommandNumber,
     /// What a query was about, for its error.
     subject: String,
     result: Option<Result<Depth, Failure>>,
 }
 
+#[derive(Default)]
 pub(super) struct Amqp010 {
+    session: SessionState,
     frame_max: u16,
     max_message_size: u64,
     /// The queue that all transfers go to, if they do.
     target_queue: Option<String>,
-    sent: Sent,
     pending: Option<Pending>,
     /// The command number of each unconfirmed transfer, and the number of publishes before the first of them.
-    transfers: VecDeque<u64>,
+    transfers: VecDeque<CommandNumber>,
     confirmed: u64,
     /// The command number that ends each unconfirmed batch.
-    batches: VecDeque<u64>,
+    batches: VecDeque<CommandNumber>,
     has_open_batch: bool,
-    controls: Assembly,
-    commands: Assembly,
-    /// The number of the broker's next command, and of the first one that was not reported as complete.
-    next_received: u64,
-    reported: u64,
-    unsettled: VecDeque<u64>,
+    unsettled: VecDeque<CommandNumber>,
     /// The name of the subscription, and whether it gets credit.
     destination: Option<String>,
     is_flowing: bool,
@@ -84,60 +63,19 @@ impl Amqp010 {
         max_message_size: u64,
         target_queue: Option<String>,
     ) -> (Amqp010, Vec<u8>) {
-        let mut out = Vec::new();
-        frame::put_control(
-            &mut out,
-            CHANNEL,
-            frame_max,
-            &session::Attach { name: Some(name.as_bytes()), force: false },
-        );
-        frame::put_control(
-            &mut out,
-            CHANNEL,
-            frame_max,
-            &session::CommandPoint { command_id: Some(0), command_offset: Some(0) },
-        );
-        let session = Amqp010 {
-            frame_max,
-            max_message_size,
-            target_queue,
-            sent: Sent::default(),
-            pending: None,
-            transfers: VecDeque::new(),
-            confirmed: 0,
-            batches: VecDeque::new(),
-            has_open_batch: false,
-            controls: Assembly::default(),
-            commands: Assembly::default(),
-            next_received: 0,
-            reported: 0,
-            unsettled: VecDeque::new(),
-            destination: None,
-            is_flowing: false,
-            next_window: None,
-            uncredited: 0,
-            has_held: false,
-        };
-        (session, out)
-    }
-
-    /// Sends the command segment, and returns the command's number.
-    fn put(&mut self, command: &impl Composite, (flags, sync): (u8, bool), out: &mut Vec<u8>) -> u64 {
-        let segment = Segment { kind: SegmentKind::Command, channel: CHANNEL, flags };
-        frame::put_built_segment(out, segment, self.frame_max, |out| {
-            frame::put_command_payload(out, sync, command)
-        });
-        self.sent.completed.push_back(false);
-        self.sent.floor + self.sent.completed.len() as u64 - 1
+        let (mut out, body) = (Vec::new(), max_message_size.try_into().unwrap_or(usize::MAX));
+        let limits = Limits { command: MAX_SEGMENT, header: MAX_SEGMENT, body, skips_content: true };
+        let session = SessionState::begin(name.as_bytes(), CHANNEL, frame_max, limits, &mut out);
+        (Amqp010 { session, frame_max, max_message_size, target_queue, ..Amqp010::default() }, out)
     }
 
     fn send(&mut self, command: &impl Composite, out: &mut Vec<u8>) {
-        self.put(command, (FIRST_SEGMENT | LAST_SEGMENT, false), out);
+        self.session.send(command, false, out);
     }
 
     /// Asks for a completion once all commands so far are complete, and returns the number to wait for.
-    fn sync(&mut self, out: &mut Vec<u8>) -> u64 {
-        self.put(&execution::Sync, (FIRST_SEGMENT | LAST_SEGMENT, true), out)
+    fn sync(&mut self, out: &mut Vec<u8>) -> CommandNumber {
+        self.session.send(&execution::Sync, true, out)
     }
 
     fn grant(&mut self, unit: CreditUnit, value: u32, out: &mut Vec<u8>) {
@@ -186,23 +124,8 @@ impl Amqp010 {
         self.destination = Some(tag.to_owned());
     }
 
-    /// Reports the broker's commands as complete. In credit mode, that neither settles them nor gives credit.
-    fn report_completed(&mut self, out: &mut Vec<u8>) {
-        let mut set = SequenceSetBuffer::default();
-        if self.reported < self.next_received {
-            set.push(self.reported as u32, (self.next_received - 1) as u32);
-        }
-        self.reported = self.next_received;
-        frame::put_control(
-            out,
-            CHANNEL,
-            self.frame_max,
-            &session::Completed { commands: Some(set.as_set()), timely_reply: false },
-        );
-    }
-
     /// Confirms the transfers whose command numbers are below `end`.
-    fn confirm_below(&mut self, end: u64, events: &mut Vec<Event>) {
+    fn confirm_below(&mut self, end: CommandNumber, events: &mut Vec<Event>) {
         let count = self.transfers.partition_point(|number| *number < end);
         if count > 0 {
             self.transfers.drain(..count);
@@ -211,18 +134,8 @@ impl Amqp010 {
         }
     }
 
-    fn completed(&mut self, completed: &session::Completed<'_>, events: &mut Vec<Event>) {
-        let Sent { floor, completed: flags } = &mut self.sent;
-        let end = *floor + flags.len() as u64;
-        for (first, last) in completed.commands.unwrap_or_default().ranges() {
-            let first = extend(end, first).unwrap_or(0).max(*floor);
-            let last = extend(end, last).map_or(0, |last| last + 1).min(end);
-            (first..last).for_each(|number| flags[(number - *floor) as usize] = true);
-        }
-        while flags.pop_front_if(|is_complete| *is_complete).is_some() {
-            *floor += 1;
-        }
-        let floor = *floor;
+    fn completed(&mut self, events: &mut Vec<Event>) {
+        let floor = self.session.first_incomplete();
         while let Some(batch_end) = self.batches.pop_front_if(|end| *end < floor) {
             self.confirm_below(batch_end, events);
         }
@@ -231,46 +144,13 @@ impl Amqp010 {
         }
     }
 
-    fn control(&mut self, payload: &[u8], events: &mut Vec<Event>, out: &mut Vec<u8>) -> Result<(), Failure> {
-        let mut reader = Reader::new(payload);
-        match Control::decode(reader.uint16().map_err(malformed)?, reader.rest()).map_err(malformed)? {
-            Control::SessionCompleted(it) => {
-                self.completed(&it, events);
-                if it.timely_reply {
-                    frame::put_control(
-                        out,
-                        CHANNEL,
-                        self.frame_max,
-                        &session::KnownCompleted { commands: it.commands },
-                    );
-                }
-            }
-            Control::SessionCommandPoint(it) => {
-                self.next_received = it.command_id.unwrap_or_default().into();
-                self.reported = self.next_received;
-            }
-            Control::SessionFlush(it) if it.completed => self.report_completed(out),
-            Control::ConnectionClose(it) => {
-                return Err(Failure::of_peer(
-                    it.reply_code.unwrap_or_default().0,
-                    it.reply_text.unwrap_or_default(),
-                ));
-            }
-            Control::ConnectionCloseOk(_) | Control::SessionDetach(_) | Control::SessionDetached(_) => {
-                return Err(Failure::other("the broker ended the session"));
-            }
-            // The other controls serve sessions that are resumed, which this one never is.
-            _ => {}
+    fn take(&mut self, number: CommandNumber, transfer: Content, room: &mut Room) -> Event {
+        self.has_held |= transfer.skipped.is_some();
+        match transfer.skipped {
+            Some(SegmentKind::Header) => return unreadable::large_head(MAX_SEGMENT),
+            Some(_) => return unreadable::large_body(self.max_message_size),
+            None => self.unsettled.push_back(number),
         }
-        Ok(())
-    }
-
-    fn take(&mut self, transfer: Assembly, room: &mut Room) -> Event {
-        if let Some(held) = transfer.held {
-            self.has_held = true;
-            return held;
-        }
-        self.unsettled.push_back(self.next_received - 1);
         let (head, body) = (Bytes::from(transfer.header), [Bytes::from(transfer.body)]);
         let Ok(message) = received_message(head.clone(), body.to_vec()) else {
             let (head, body) = (&unreadable::wrapped(&head), Body::Segments(&body));
@@ -282,54 +162,31 @@ impl Amqp010 {
         Event::Delivery(Arc::new(message))
     }
 
-    fn command(&mut self, whole: Assembly, room: &mut Room, events: &mut Vec<Event>) -> Result<(), Failure> {
-        let (code, _, arguments) = frame::split_command(&whole.command).map_err(malformed)?;
-        self.next_received += 1;
-        match Command::decode(code, arguments).map_err(malformed)? {
-            Command::MessageTransfer(_) => events.push(self.take(whole, room)),
-            Command::ExecutionResult(it) => {
-                let (value, pending) =
-                    (it.value.unwrap_or_default(), self.pending.as_mut().ok_or_else(|| malformed(()))?);
-                let found = query_result(value.code, value.fields)?;
-                let missing = || Failure { cause: Cause::NotFound, text: format!("no {}", pending.subject) };
-                pending.result = Some(found.ok_or_else(missing));
-            }
-            Command::ExecutionException(it) => {
-                let failure =
-                    Failure::of_peer(it.error_code.unwrap_or_default().0, it.description.unwrap_or_default());
-                // The target exists, for example as a full queue, so the transfers that are complete were stored.
-                if failure.cause != Cause::NotFound {
-                    let failed = it.command_id.and_then(|number| extend(self.sent.floor, number));
-                    self.confirm_below(self.sent.floor.min(failed.unwrap_or(u64::MAX)), events);
-                }
-                // Every exception ends the session, so no caller may go on as it does after a refused inspection.
-                return Err(if self.pending.is_some() { Failure::other(failure.text) } else { failure });
-            }
-            _ => {}
+    fn ended(&mut self, end: SessionEnd, failed: Option<CommandNumber>, events: &mut Vec<Event>) -> Failure {
+        let SessionEnd::Exception { code, text, .. } = end else {
+            return Failure::other("the broker ended the session");
+        };
+        let (failure, floor) = (Failure::of_peer(code, &text), self.session.first_incomplete());
+        // The target exists, for example as a full queue, so the transfers that are complete were stored.
+        if failure.cause != Cause::NotFound {
+            self.confirm_below(failed.map_or(floor, |failed| failed.min(floor)), events);
         }
-        Ok(())
+        // Every exception ends the session, so no caller may go on as it does after a refused inspection.
+        if self.pending.is_some() { Failure::other(failure.text) } else { failure }
     }
 
-    /// Adds a frame to its assembly, and returns that if it is complete.
-    fn assemble(&mut self, frame: &Frame<'_>) -> Result<Option<Assembly>, Failure> {
-        let assembly =
-            if frame.kind == SegmentKind::Control { &mut self.controls } else { &mut self.commands };
-        let segment = match frame.kind {
-            SegmentKind::Control | SegmentKind::Command => &mut assembly.command,
-            SegmentKind::Header => &mut assembly.header,
-            SegmentKind::Body => &mut assembly.body,
-        };
-        let (length, limit) = (segment.len() + frame.payload.len(), self.max_message_size);
-        match frame.kind {
-            _ if assembly.held.is_some() => {}
-            SegmentKind::Body if length as u64 > limit => assembly.held = Some(unreadable::large_body(limit)),
-            SegmentKind::Header if length > MAX_SEGMENT => {
-                assembly.held = Some(unreadable::large_head(MAX_SEGMENT))
-            }
-            SegmentKind::Control | SegmentKind::Command if length > MAX_SEGMENT => return Err(malformed(())),
-            _ => segment.extend_from_slice(frame.payload),
-        }
-        Ok(frame.has(LAST_SEGMENT | LAST_FRAME).then(|| std::mem::take(assembly)))
+    fn answered(&mut self, answer: &client::Answer) -> Result<(), Failure> {
+        let pending = self.pending.as_mut().ok_or_else(|| malformed(()))?;
+        let missing = || Failure { cause: Cause::NotFound, text: format!("no {}", pending.subject) };
+        pending.result = Some(query_result(answer.code, &answer.fields)?.ok_or_else(missing));
+        Ok(())
+    }
+}
+
+fn connection_failure(error: client::Error) -> Failure {
+    match error {
+        client::Error::Closed { code, text } => Failure::of_peer(code, &text),
+        _ => malformed(error),
     }
 }
 
@@ -408,16 +265,11 @@ impl Session for Amqp010 {
     }
 
     fn publish(&mut self, message: &Arc<Message>, out: &mut Vec<u8>) -> Result<(), String> {
-        let (accept_mode, acquire_mode) = (Some(AcceptMode::NONE), Some(AcquireMode::PRE_ACQUIRED));
-        let transfer = message::Transfer { destination: Some(&message.exchange), accept_mode, acquire_mode };
-        let number = self.put(&transfer, (FIRST_SEGMENT, false), out);
-        let segment = |kind, flags| Segment { kind, channel: CHANNEL, flags };
-        frame::put_segment(out, segment(SegmentKind::Header, 0), self.frame_max, &message.head);
         let body = match &message.body[..] {
             [only] => only.clone(),
             parts => Bytes::from(parts.concat()),
         };
-        frame::put_segment(out, segment(SegmentKind::Body, LAST_SEGMENT), self.frame_max, &body);
+        let number = self.session.transfer(&message.exchange, &message.head, Some(&body), false, out);
         self.transfers.push_back(number);
         self.has_open_batch = true;
         Ok(())
@@ -435,12 +287,8 @@ impl Session for Amqp010 {
     }
 
     fn accept(&mut self, positions: Range<usize>, out: &mut Vec<u8>) {
-        let (numbers, mut set): (Vec<_>, _) =
-            (self.unsettled.drain(positions).collect(), SequenceSetBuffer::default());
-        for range in numbers.chunk_by(|one, next| one + 1 == *next) {
-            set.push(range[0] as u32, range[range.len() - 1] as u32);
-        }
-        self.send(&message::Accept { transfers: Some(set.as_set()) }, out);
+        let numbers: Vec<_> = self.unsettled.drain(positions).collect();
+        self.send(&message::Accept { transfers: Some(client::set_of(&numbers).as_set()) }, out);
         let count = numbers.len();
         let credit = count.saturating_sub(self.uncredited);
         self.uncredited -= count - credit;
@@ -478,17 +326,20 @@ impl Session for Amqp010 {
                 break;
             }
             decoded.consumed += length;
-            match self.assemble(&frame)? {
-                Some(whole) if frame.kind == SegmentKind::Control => {
-                    self.control(&whole.command, events, out)?
-                }
-                Some(whole) => self.command(whole, room, events)?,
-                None => {}
+            // The control may be a flush, whose reply would otherwise omit the deliveries and repeat the other commands.
+            if frame.kind == SegmentKind::Control {
+                self.session.complete_all(out);
+            }
+            match self.session.receive(&frame, out).map_err(connection_failure)? {
+                Some(client::Event::Transfer(number, _, it)) => events.push(self.take(number, it, room)),
+                Some(client::Event::Completed) => self.completed(events),
+                Some(client::Event::Result(_, answer)) => self.answered(&answer)?,
+                Some(client::Event::Ended(end, failed)) => return Err(self.ended(end, failed, events)),
+                Some(client::Event::Unhandled(_)) | None => {}
             }
         }
-        if self.reported < self.next_received {
-            self.report_completed(out);
-        }
+        // In credit mode, a completion neither settles a delivery nor gives credit.
+        self.session.complete_all(out);
         if let Some(window) = self.next_window.take_if(|_| self.pending.is_none()) {
             self.open_window(window, out);
         }

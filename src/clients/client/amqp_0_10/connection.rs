@@ -1,15 +1,13 @@
 //! A connection with its sessions: sends commands and waits for their results. `pump` dispatches the incoming
 //! frames.
 
-use super::incoming::{Assembly, Incoming};
-use super::outgoing::{Answer, Outgoing, Sent};
+use super::incoming::Assembly;
 use super::wire::Wire;
-use super::{Address, CommandNumber, Delivery, Error, Message, SessionEnd, handshake};
+use super::{Address, Answer, CommandNumber, Delivery, Error, Message, SessionEnd, SessionState, handshake};
 use crate::{LoggedIn, Login};
-use fairlead_amqp_0_10::codec::frame::{self, FIRST_SEGMENT, LAST_SEGMENT, Segment};
-use fairlead_amqp_0_10::codec::{Composite, SegmentKind};
+use fairlead_amqp_0_10::codec::{Composite, frame};
 use fairlead_amqp_0_10::spec::connection::{Close, CloseCode};
-use fairlead_amqp_0_10::spec::{execution, message, session};
+use fairlead_amqp_0_10::spec::{execution, session};
 use fairlead_amqp_0_10::translate::hyphenated;
 use fairlead_kernel::Value;
 use fairlead_tls::Stream;
@@ -50,48 +48,24 @@ impl Default for Options {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Session(pub(super) u16);
 
-/// What is kept of a session.
-#[derive(Debug)]
-pub(super) struct SessionState {
+/// A session, with the input that is buffered for its user.
+#[derive(Debug, Default)]
+pub(super) struct Slot {
     pub(super) name: Vec<u8>,
-    pub(super) attached: bool,
+    pub(super) state: SessionState,
     /// Seconds for which the broker keeps it without a connection, once it has said so.
     pub(super) timeout: Option<u32>,
     /// What the broker expects, once it has said so.
     pub(super) expected: Option<Option<u32>>,
-    pub(super) outgoing: Outgoing,
-    pub(super) incoming: Incoming,
-    pub(super) assembly: Assembly,
     pub(super) deliveries: VecDeque<Delivery>,
     pub(super) end: Option<SessionEnd>,
-}
-
-impl SessionState {
-    pub(super) fn new(name: &[u8]) -> SessionState {
-        SessionState {
-            name: name.to_vec(),
-            attached: false,
-            timeout: None,
-            expected: None,
-            outgoing: Outgoing::default(),
-            incoming: Incoming::default(),
-            assembly: Assembly::default(),
-            deliveries: VecDeque::new(),
-            end: None,
-        }
-    }
-
-    /// Its end, as an error of what was asked of it.
-    fn check(&self) -> Result<(), Error> {
-        self.end.clone().map_or(Ok(()), |end| Err(Error::Session(end)))
-    }
 }
 
 /// An open connection. Dropping it closes the socket; [`Connection::close`] says goodbye first.
 #[derive(Debug)]
 pub struct Connection {
     pub(super) wire: Wire,
-    pub(super) sessions: BTreeMap<u16, SessionState>,
+    pub(super) sessions: BTreeMap<u16, Slot>,
     /// Controls that are not whole yet, by channel.
     pub(super) controls: BTreeMap<u16, Assembly>,
     /// Encoded frames that are about to be written.
@@ -153,25 +127,25 @@ impl Connection {
     }
 
     async fn attach_new(&mut self, name: &[u8], force: bool) -> Result<Session, Error> {
-        let session = self.attach_state(SessionState::new(name), force)?;
-        let point = session::CommandPoint { command_id: Some(0), command_offset: Some(0) };
-        self.put_control(session.0, &point);
+        let session = self.attach_slot(Slot { name: name.to_vec(), ..Slot::default() }, force)?;
+        self.with_state(session, |state, out| state.send_from(0, out))?;
         self.flush().await?;
         self.await_attached(session).await?;
         Ok(session)
     }
 
     /// Asks for a session on a free channel.
-    pub(super) fn attach_state(&mut self, state: SessionState, force: bool) -> Result<Session, Error> {
+    pub(super) fn attach_slot(&mut self, mut slot: Slot, force: bool) -> Result<Session, Error> {
         let free = (0..=self.channel_max).find(|channel| !self.sessions.contains_key(channel));
         let channel = free.ok_or_else(|| Error::NoChannel(u32::from(self.channel_max) + 1))?;
-        self.put_control(channel, &session::Attach { name: Some(&state.name), force });
-        self.sessions.insert(channel, state);
+        let attach = session::Attach { name: Some(&slot.name), force };
+        slot.state.attach(&attach, channel, self.wire.frame_max, &mut self.out);
+        self.sessions.insert(channel, slot);
         Ok(Session(channel))
     }
 
     pub(super) async fn await_attached(&mut self, session: Session) -> Result<(), Error> {
-        while !self.state(session)?.attached {
+        while !self.slot(session)?.state.is_attached() {
             self.pump().await?;
         }
         Ok(())
@@ -185,10 +159,10 @@ impl Connection {
 
     /// Ends a session.
     pub async fn detach(&mut self, session: Session) -> Result<(), Error> {
-        let name = self.state(session)?.name.clone();
+        let name = self.slot(session)?.name.clone();
         self.put_control(session.0, &session::Detach { name: Some(&name) });
         self.flush().await?;
-        while self.sessions.get(&session.0).is_some_and(|state| state.end.is_none()) {
+        while self.sessions.get(&session.0).is_some_and(|slot| slot.end.is_none()) {
             self.pump().await?;
         }
         self.sessions.remove(&session.0);
@@ -219,11 +193,7 @@ impl Connection {
         command: &C,
         sync: bool,
     ) -> Result<CommandNumber, Error> {
-        let number = self.number(session, name)?;
-        let mut payload = Vec::with_capacity(64);
-        frame::put_command_payload(&mut payload, sync, command);
-        self.put_command(session, &payload);
-        self.state(session)?.outgoing.keep(|| Sent { command: payload, content: None });
+        let number = self.with_state(session, |state, out| state.send_named(name, command, sync, out))?;
         self.flush().await?;
         Ok(number)
     }
@@ -236,20 +206,10 @@ impl Connection {
         message: &Message,
         sync: bool,
     ) -> Result<CommandNumber, Error> {
-        let number = self.number(session, message::Transfer::NAME)?;
-        let transfer = message::Transfer {
-            destination: Some(exchange),
-            // For what comes from a client neither has a meaning yet; the defaults are those of Qpid's.
-            accept_mode: Some(message::AcceptMode::NONE),
-            acquire_mode: Some(message::AcquireMode::PRE_ACQUIRED),
-        };
-        let mut payload = Vec::with_capacity(128);
-        frame::put_command_payload(&mut payload, sync, &transfer);
         let mut header = Vec::with_capacity(128);
         message.put_header(&mut header);
-        self.put_transfer(session, &payload, &header, &message.body);
-        let content = || Some((header, message.body.clone()));
-        self.state(session)?.outgoing.keep(|| Sent { command: payload, content: content() });
+        let body = Some(&message.body[..]).filter(|body| !body.is_empty());
+        let number = self.with_state(session, |it, out| it.transfer(exchange, &header, body, sync, out))?;
         self.flush().await?;
         Ok(number)
     }
@@ -274,14 +234,14 @@ impl Connection {
         command: &C,
     ) -> Result<Answer, Error> {
         let number = self.call(session, name, command).await?;
-        let answer = self.state(session)?.outgoing.take_answer(number);
+        let answer = self.slot(session)?.state.outgoing.take_answer(number);
         answer
             .ok_or_else(|| Error::Unexpected { found: format!("no result for {name}"), expected: "a result" })
     }
 
     /// Waits until a command is complete.
     pub async fn wait_for(&mut self, session: Session, number: CommandNumber) -> Result<(), Error> {
-        while !self.state(session)?.outgoing.is_complete(number) {
+        while !self.slot(session)?.state.outgoing.is_complete(number) {
             self.pump().await?;
         }
         Ok(())
@@ -290,7 +250,7 @@ impl Connection {
     /// Waits until at most so many commands are not known to be complete. Those that were sent without their sync flag
     /// a broker may complete when it likes: [`Connection::sync`] asks it to.
     pub async fn wait_until_outstanding(&mut self, session: Session, most: usize) -> Result<(), Error> {
-        while self.state(session)?.outgoing.outstanding() > most {
+        while self.slot(session)?.state.outgoing.outstanding() > most {
             self.pump().await?;
         }
         Ok(())
@@ -314,67 +274,41 @@ impl Connection {
 
     /// The next message of those that were read.
     pub fn next_delivery(&mut self, session: Session) -> Result<Option<Delivery>, Error> {
-        let state = self.sessions.get_mut(&session.0);
-        match state.and_then(|state| state.deliveries.pop_front()) {
+        let slot = self.sessions.get_mut(&session.0);
+        match slot.and_then(|slot| slot.deliveries.pop_front()) {
             Some(delivery) => Ok(Some(delivery)),
-            None => self.state(session).map(|_| None),
+            None => self.slot(session).map(|_| None),
         }
     }
 
     /// How many messages were read and not received.
     #[must_use]
     pub fn waiting(&self, session: Session) -> usize {
-        self.sessions.get(&session.0).map_or(0, |state| state.deliveries.len())
+        self.sessions.get(&session.0).map_or(0, |slot| slot.deliveries.len())
     }
 
     /// Tells the broker that deliveries were processed, which gives window credit back. Settling does it too.
     pub async fn complete(&mut self, session: Session, numbers: &[CommandNumber]) -> Result<(), Error> {
-        let state = self.state(session)?;
-        numbers.iter().for_each(|number| state.incoming.complete(number.0));
-        self.put_completed(session.0, false);
+        self.with_state(session, |state, out| state.complete(numbers, out))?;
         self.flush().await
     }
 
     /// A session that is there and has not ended.
-    pub(super) fn state(&mut self, session: Session) -> Result<&mut SessionState, Error> {
-        let Some(state) = self.sessions.get_mut(&session.0) else {
-            return Err(Error::Session(SessionEnd::Detached(None)));
-        };
-        state.check()?;
-        Ok(state)
+    pub(super) fn slot(&mut self, session: Session) -> Result<&mut Slot, Error> {
+        live(self.sessions.get_mut(&session.0))
     }
 
-    fn number(&mut self, session: Session, name: &'static str) -> Result<CommandNumber, Error> {
-        Ok(self.state(session)?.outgoing.push(name))
-    }
-
-    pub(super) fn put_command(&mut self, session: Session, payload: &[u8]) {
-        self.put_segment(session, SegmentKind::Command, FIRST_SEGMENT | LAST_SEGMENT, payload);
-    }
-
-    pub(super) fn put_transfer(&mut self, session: Session, command: &[u8], header: &[u8], body: &[u8]) {
-        self.put_segment(session, SegmentKind::Command, FIRST_SEGMENT, command);
-        if body.is_empty() {
-            self.put_segment(session, SegmentKind::Header, LAST_SEGMENT, header);
-        } else {
-            self.put_segment(session, SegmentKind::Header, 0, header);
-            self.put_segment(session, SegmentKind::Body, LAST_SEGMENT, body);
-        }
-    }
-
-    fn put_segment(&mut self, session: Session, kind: SegmentKind, flags: u8, payload: &[u8]) {
-        let segment = Segment { kind, channel: session.0, flags };
-        frame::put_segment(&mut self.out, segment, self.wire.frame_max, payload);
+    /// Lets a session that has not ended append frames to the output.
+    pub(super) fn with_state<T>(
+        &mut self,
+        session: Session,
+        put: impl FnOnce(&mut SessionState, &mut Vec<u8>) -> T,
+    ) -> Result<T, Error> {
+        Ok(put(&mut live(self.sessions.get_mut(&session.0))?.state, &mut self.out))
     }
 
     pub(super) fn put_control<C: Composite>(&mut self, channel: u16, control: &C) {
         frame::put_control(&mut self.out, channel, self.wire.frame_max, control);
-    }
-
-    pub(super) fn put_completed(&mut self, channel: u16, timely_reply: bool) {
-        let Some(state) = self.sessions.get(&channel) else { return };
-        let set = state.incoming.completed();
-        self.put_control(channel, &session::Completed { commands: Some(set.as_set()), timely_reply });
     }
 
     /// Writes what was put. When that fails, the broker's reason may wait to be read.
@@ -384,6 +318,11 @@ impl Connection {
         while let Ok(true) = self.wire.try_read() {}
         self.sort().and(Err(error))
     }
+}
+
+fn live(slot: Option<&mut Slot>) -> Result<&mut Slot, Error> {
+    let slot = slot.ok_or(Error::Session(SessionEnd::Detached(None)))?;
+    slot.end.clone().map_or(Ok(slot), |end| Err(Error::Session(end)))
 }
 
 /// A random UUID (version 4) as text.

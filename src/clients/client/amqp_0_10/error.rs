@@ -1,6 +1,7 @@
 //! The errors of the AMQP 0-10 client.
 
 use fairlead_amqp_0_10::codec::DecodeError;
+use fairlead_amqp_0_10::spec::connection::Close;
 use std::fmt;
 use std::io;
 
@@ -166,6 +167,13 @@ pub enum Error {
     /// The broker's management agent did not answer.
     #[error("the broker's management agent (QMF2) does not respond: {0}")]
     NoAgent(&'static str),
+}
+
+impl From<&Close<'_>> for Error {
+    fn from(close: &Close<'_>) -> Error {
+        let text = close.reply_text.unwrap_or_default().to_owned();
+        Error::Closed { code: close.reply_code.unwrap_or_default().0, text }
+    }
 }
 
 impl Error {

@@ -2,42 +2,81 @@
 
 use super::Error;
 use fairlead_amqp_0_10::codec::frame::{FIRST_SEGMENT, LAST_FRAME, LAST_SEGMENT};
-use fairlead_amqp_0_10::codec::{Frame, SegmentKind, SequenceSet, SequenceSetBuffer, extend};
-
-/// Bytes of a message's body that are held at most.
-const BODY_MAX: usize = 2 * 1024 * 1024 * 1024;
-
-/// Bytes of a command, or of a header segment, that are held at most.
-const HEAD_MAX: usize = 16 * 1024 * 1024;
+use fairlead_amqp_0_10::codec::{Frame, Reader, SegmentKind, SequenceSet, SequenceSetBuffer, extend};
+use fairlead_amqp_0_10::spec::Control;
 
 /// Completions that are told again at most, so that a range stays one in serial arithmetic.
 const TOLD_MOST: u64 = 1 << 30;
 
-/// The segments of a command.
+/// The maximum sizes of incoming segments, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// The limit for a command or a control.
+    pub command: usize,
+    /// The limit for the header of a message.
+    pub header: usize,
+    /// The limit for the body of a message.
+    pub body: usize,
+    /// Whether a larger header or body is reported in [`Content::skipped`] instead of as an error.
+    pub skips_content: bool,
+}
+
+impl Default for Limits {
+    fn default() -> Limits {
+        Limits { command: 16 << 20, header: 16 << 20, body: 2 << 30, skips_content: false }
+    }
+}
+
+/// The content of a transfer.
+#[derive(Debug, Default)]
+pub struct Content {
+    /// The encoded header segment.
+    pub header: Vec<u8>,
+    /// The body.
+    pub body: Vec<u8>,
+    /// The first segment that exceeded its limit. If there is one, the content is incomplete.
+    pub skipped: Option<SegmentKind>,
+}
+
+/// The segments of a command or a control.
 #[derive(Debug, Default)]
 pub struct Assembly {
     pub command: Vec<u8>,
-    pub header: Vec<u8>,
-    pub body: Vec<u8>,
+    pub content: Content,
+    is_whole: bool,
 }
 
 impl Assembly {
-    /// Takes a frame in; true when its command is whole.
-    pub fn feed(&mut self, frame: &Frame<'_>) -> Result<bool, Error> {
-        let (part, most) = match frame.kind {
-            SegmentKind::Control | SegmentKind::Command => (&mut self.command, HEAD_MAX),
-            SegmentKind::Header => (&mut self.header, HEAD_MAX),
-            SegmentKind::Body => (&mut self.body, BODY_MAX),
+    /// Adds a frame, and returns whether it was the last one. The next command reuses the command buffer.
+    #[inline]
+    pub fn feed(&mut self, frame: &Frame<'_>, limits: &Limits) -> Result<bool, Error> {
+        if std::mem::replace(&mut self.is_whole, frame.has(LAST_SEGMENT | LAST_FRAME)) {
+            self.command.clear();
+        }
+        let (part, maximum, may_skip) = match frame.kind {
+            _ if self.content.skipped.is_some() => return Ok(self.is_whole),
+            SegmentKind::Command if !frame.has(FIRST_SEGMENT) => {
+                let found = "the start of a command inside another command".to_owned();
+                return Err(Error::Unexpected { found, expected: "a header or a body" });
+            }
+            SegmentKind::Control | SegmentKind::Command => (&mut self.command, limits.command, false),
+            SegmentKind::Header => (&mut self.content.header, limits.header, limits.skips_content),
+            SegmentKind::Body => (&mut self.content.body, limits.body, limits.skips_content),
         };
-        if !frame.has(FIRST_SEGMENT) && matches!(frame.kind, SegmentKind::Command) {
-            let found = "the start of a command inside another command".to_owned();
-            return Err(Error::Unexpected { found, expected: "a header or a body" });
+        if part.len() + frame.payload.len() <= maximum {
+            part.extend_from_slice(frame.payload);
+        } else if may_skip {
+            self.content.skipped = Some(frame.kind);
+        } else {
+            return Err(Error::TooMuch { maximum, what: "as one segment" });
         }
-        if part.len() + frame.payload.len() > most {
-            return Err(Error::TooMuch { maximum: most, what: "as one segment" });
-        }
-        part.extend_from_slice(frame.payload);
-        Ok(frame.has(LAST_SEGMENT | LAST_FRAME))
+        Ok(self.is_whole)
+    }
+
+    /// Decodes a whole control.
+    pub fn control(&self) -> Result<Control<'_>, Error> {
+        let mut reader = Reader::new(&self.command);
+        Ok(Control::decode(reader.uint16()?, reader.rest())?)
     }
 }
 
@@ -98,6 +137,13 @@ impl Incoming {
             set.push((*first).max(from) as u32, *last as u32);
         }
         set
+    }
+
+    /// Completes all commands and treats them as known. Returns those that were not known yet, if there are any.
+    pub fn complete_all(&mut self) -> Option<SequenceSetBuffer> {
+        let (first, mut set) = (std::mem::replace(&mut self.known, self.next), SequenceSetBuffer::default());
+        self.complete.clear();
+        (first < self.next && set.push(first as u32, (self.next - 1) as u32)).then_some(set)
     }
 
     /// session.known-completed.

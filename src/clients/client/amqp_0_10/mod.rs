@@ -10,6 +10,8 @@
 //! One task owns a connection and all its sessions: there is no background task. While the client waits or
 //! writes, it reads all incoming frames and buffers them in their session, within the credit that was
 //! granted. Spec: AMQP 0-10, clause 2.
+//!
+//! A caller that does its own I/O uses [`Connection::log_in`] and a [`SessionState`].
 
 mod address;
 mod connection;
@@ -23,14 +25,17 @@ mod outgoing;
 mod pump;
 pub mod qmf;
 mod resume;
+mod session;
 mod wire;
 
 pub use address::{Address, AddressError, Credentials};
 pub use connection::{Connection, Options, Session, random_uuid};
 pub use error::{Error, SessionEnd};
+pub use incoming::{Content, Limits};
 pub use message::{Delivery, Message, ReplyTo};
 pub use operations::{
-    Binding, BoundState, Credit, Exchange, ExchangeState, Queue, QueueState, Subscription, UNLIMITED,
+    Binding, BoundState, Credit, Exchange, ExchangeState, Queue, QueueState, Subscription, UNLIMITED, set_of,
 };
-pub use outgoing::CommandNumber;
+pub use outgoing::{Answer, CommandNumber};
 pub use resume::DetachedSession;
+pub use session::{Event, SessionState};

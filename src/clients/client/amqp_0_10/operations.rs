@@ -381,7 +381,8 @@ impl Connection {
 }
 
 /// The numbers as a set, neighbours in one range.
-fn set_of(numbers: &[CommandNumber]) -> SequenceSetBuffer {
+#[must_use]
+pub fn set_of(numbers: &[CommandNumber]) -> SequenceSetBuffer {
     let mut set = SequenceSetBuffer::default();
     for range in numbers.chunk_by(|one, next| one.0 + 1 == next.0) {
         if let [first, ..] = range {

@@ -1,5 +1,6 @@
 //! Tracks the client's commands in a session: their numbers, their completion and their results.
 
+use fairlead_amqp_0_10::codec::frame::Segment;
 use fairlead_amqp_0_10::codec::{SequenceSet, extend};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,16 +23,11 @@ struct Place {
     name: &'static str,
     complete: bool,
     /// As it was sent, if it may have to be sent again.
-    sent: Option<Box<Sent>>,
+    sent: Option<Sent>,
 }
 
-/// A command in segments, without frames.
-#[derive(Debug)]
-pub struct Sent {
-    pub command: Vec<u8>,
-    /// Header and body.
-    pub content: Option<(Vec<u8>, Vec<u8>)>,
-}
+/// The segments of a command. They are kept without frames, because the channel and the frame size may change.
+pub type Sent = Vec<(Segment, Vec<u8>)>;
 
 /// See the module's text.
 #[derive(Debug, Default)]
@@ -56,12 +52,14 @@ impl Outgoing {
         CommandNumber(self.next() - 1)
     }
 
-    /// Keeps the command that was numbered last.
-    pub fn keep(&mut self, sent: impl FnOnce() -> Sent) {
+    /// Keeps a segment of the command that was numbered last.
+    pub fn keep(&mut self, segment: Segment, put: impl Fn(&mut Vec<u8>)) {
         if self.resumable
             && let Some(place) = self.places.back_mut()
         {
-            place.sent = Some(Box::new(sent()));
+            let mut payload = Vec::new();
+            put(&mut payload);
+            place.sent.get_or_insert_default().push((segment, payload));
         }
     }
 
@@ -69,7 +67,7 @@ impl Outgoing {
     pub fn kept_from(&self, number: u32) -> Option<Vec<&Sent>> {
         let skipped = extend(self.next(), number)?.checked_sub(self.floor)?;
         let skipped = usize::try_from(skipped).ok().filter(|skipped| *skipped <= self.places.len())?;
-        self.places.iter().skip(skipped).map(|place| place.sent.as_deref()).collect()
+        self.places.iter().skip(skipped).map(|place| place.sent.as_ref()).collect()
     }
 
     /// The number of the first command that is not known to be complete.
