@@ -1,13 +1,11 @@
 //! One TCP connection to a broker: reading, writing, and calls that wait for their reply.
 
-use crate::inbox::Inbox;
-use crate::{Address, ClosedBy, Error, LoggedIn, Login, handshake};
+use crate::{Address, ClosedBy, Error, LoggedIn, Login, Socket, handshake};
 use fairlead_amqp_0_9_1::codec::{EncodeMethod, Frame, Payload, frame};
 use fairlead_amqp_0_9_1::spec::{Method, basic, channel, connection};
 use fairlead_tls::Stream;
 use std::io;
 use std::net::IpAddr;
-use tokio::io::{AsyncReadExt, Interest};
 
 /// How a connection is opened.
 #[derive(Clone, Debug)]
@@ -29,8 +27,7 @@ impl Default for Options {
 /// An open connection. Dropping it closes the socket; [`Connection::close`] says goodbye first.
 #[derive(Debug)]
 pub struct Connection {
-    stream: Stream,
-    inbox: Inbox,
+    socket: Socket,
     /// Encoded frames of calls.
     outgoing: Vec<u8>,
     /// The payload of the reply to the last call.
@@ -57,14 +54,13 @@ impl Connection {
     ) -> Result<LoggedIn, Error> {
         let mut connection = Self::over(stream, options);
         let server = handshake::run(&mut connection, address, options, login).await?;
-        let (unread, Self { stream, frame_max, .. }) = (connection.pending().to_vec(), connection);
-        Ok(LoggedIn { stream, unread, frame_max, heartbeat: login.heartbeat, server })
+        let (unread, Self { socket, frame_max, .. }) = (connection.pending().to_vec(), connection);
+        Ok(LoggedIn { stream: socket.stream, unread, frame_max, heartbeat: login.heartbeat, server })
     }
 
     fn over(stream: Stream, options: &Options) -> Self {
         Self {
-            stream,
-            inbox: Inbox::default(),
+            socket: Socket::new(stream, Vec::new()),
             outgoing: Vec::new(),
             reply: Vec::new(),
             frame_max: options.frame_max,
@@ -86,34 +82,19 @@ impl Connection {
 
     /// Waits until the broker has sent something and reads it; gives the number of bytes.
     pub async fn read(&mut self) -> Result<usize, Error> {
-        // After a short read, this knows that the socket is empty. `try_read` would ask the system once more.
-        let read = self.stream.read(self.inbox.room()?).await;
-        self.take_read(read)
+        self.socket.read().await
     }
 
     /// Reads what has come, without waiting; `None` if nothing has.
     pub fn try_read(&mut self) -> Result<Option<usize>, Error> {
-        match self.stream.try_read_buf(&mut self.inbox.room()?) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),
-            read => self.take_read(read).map(Some),
-        }
-    }
-
-    fn take_read(&mut self, read: io::Result<usize>) -> Result<usize, Error> {
-        match read.map_err(|source| Error::Io { action: "read", source })? {
-            0 => Err(Error::EndOfStream("while more was expected")),
-            count => {
-                self.inbox.filled(count);
-                Ok(count)
-            }
-        }
+        self.socket.try_read()
     }
 
     /// Takes the next complete frame from what was read. A channel or connection that the broker closes is an
     /// error here, whatever the caller was doing.
     #[inline]
     pub fn next_frame(&mut self) -> Result<Option<Frame<'_>>, Error> {
-        match self.inbox.next_frame(self.frame_max)? {
+        match self.socket.inbox.next_frame(self.frame_max)? {
             Some(Frame { channel, payload: Payload::Method(payload) }) if is_close(payload) => {
                 Err(closed(channel, payload))
             }
@@ -122,18 +103,10 @@ impl Connection {
     }
 
     /// Writes encoded frames, all of them.
-    pub async fn write(&mut self, mut bytes: &[u8]) -> Result<(), Error> {
-        loop {
-            match self.stream.try_write_all(&mut bytes) {
-                Ok(()) => return Ok(()),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.stream
-                        .ready(Interest::WRITABLE)
-                        .await
-                        .map_err(|source| Error::Io { action: "write", source })?;
-                }
-                Err(source) => return Err(self.why_broken(source).await),
-            }
+    pub async fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        match self.socket.write(bytes).await {
+            Err(Error::Io { source, .. }) => Err(self.why_broken(source).await),
+            written => written,
         }
     }
 
@@ -163,7 +136,7 @@ impl Connection {
     pub(crate) async fn reply(&mut self, channel: u16, expected: &[u32]) -> Result<Method<'_>, Error> {
         let mut offset = 0;
         loop {
-            while let Some((frame, length)) = self.inbox.frame_at(offset, self.frame_max)? {
+            while let Some((frame, length)) = self.socket.inbox.frame_at(offset, self.frame_max)? {
                 if let Payload::Method(payload) = frame.payload {
                     if is_close(payload) {
                         return Err(closed(frame.channel, payload));
@@ -171,7 +144,7 @@ impl Connection {
                     if frame.channel == channel && expected.contains(&method_id(payload)) {
                         self.reply.clear();
                         self.reply.extend_from_slice(payload);
-                        self.inbox.remove(offset, length);
+                        self.socket.inbox.remove(offset, length);
                         return Ok(Method::decode(&self.reply)?);
                     }
                     refuse_other_reply(channel, &frame, payload)?;
@@ -187,7 +160,7 @@ impl Connection {
         let close = connection::Close { reply_code: 200, reply_text: "done", class_id: 0, method_id: 0 };
         self.send(0, &close).await?;
         loop {
-            while let Some(frame) = self.inbox.next_frame(self.frame_max)? {
+            while let Some(frame) = self.socket.inbox.next_frame(self.frame_max)? {
                 if matches!(frame.payload, Payload::Method(p) if method_id(p) == connection::CloseOk::ID) {
                     return Ok(());
                 }
@@ -197,7 +170,7 @@ impl Connection {
     }
 
     pub(crate) fn pending(&self) -> &[u8] {
-        self.inbox.pending()
+        self.socket.inbox.pending()
     }
 
     /// A failed write often means that the broker closed the connection: its reason may wait to be read.

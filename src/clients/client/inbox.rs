@@ -23,6 +23,11 @@ pub struct Inbox {
 }
 
 impl Inbox {
+    /// A buffer that starts with bytes which were already read.
+    pub fn new(unread: Vec<u8>) -> Inbox {
+        Inbox { start: 0, end: unread.len(), buffer: unread }
+    }
+
     /// Bytes not yet taken.
     #[inline]
     pub fn pending(&self) -> &[u8] {
@@ -38,7 +43,7 @@ impl Inbox {
         self.end -= self.start;
         self.start = 0;
         let length = self.buffer.len();
-        if length == 0 {
+        if length < FIRST {
             self.buffer.resize(FIRST, 0);
         } else if filled && (length < BUSY || self.end == length) {
             if length >= HELD_MAX {
@@ -58,13 +63,18 @@ impl Inbox {
     /// Takes the next complete frame.
     #[inline]
     pub fn next_frame(&mut self, frame_max: u32) -> Result<Option<Frame<'_>>, Error> {
-        match frame::decode(&self.buffer[self.start..self.end], frame_max)? {
-            Some((frame, used)) => {
-                self.start += used;
-                Ok(Some(frame))
-            }
-            None => Ok(None),
-        }
+        Ok(self.take(|bytes| frame::decode(bytes, frame_max))?)
+    }
+
+    /// See [`Socket::take`](crate::Socket::take).
+    #[inline]
+    pub fn take<'a, T, E>(
+        &'a mut self,
+        decode: impl FnOnce(&'a [u8]) -> Result<Option<(T, usize)>, E>,
+    ) -> Result<Option<T>, E> {
+        let Some((item, length)) = decode(&self.buffer[self.start..self.end])? else { return Ok(None) };
+        self.start += length;
+        Ok(Some(item))
     }
 
     /// The frame that begins `offset` bytes into the pending ones, left where it is, and its length.

@@ -34,4 +34,5 @@ pub use error::{ClosedBy, Error};
 pub use handover::{LoggedIn, Login};
 pub use operations::{Consumer, Exchange, Queue, QueueState};
 pub use publish::PublishTemplate;
+pub use socket::Socket;
 pub use tls::{ParameterError, Tls};

@@ -26,7 +26,6 @@ mod report;
 mod runner;
 mod scenario;
 mod settings;
-mod socket;
 mod target;
 mod tls;
 mod wire;

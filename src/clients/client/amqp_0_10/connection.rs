@@ -94,8 +94,8 @@ impl Connection {
         let options = Options { heartbeat: login.heartbeat, ..options.clone() };
         let heartbeat = handshake::run(&mut connection, address, &options, login.external).await?;
         let Connection { wire, server, .. } = connection;
-        let (unread, frame_max) = (wire.pending().to_vec(), wire.frame_max.into());
-        Ok(LoggedIn { stream: wire.into_stream(), unread, frame_max, heartbeat, server })
+        let (unread, frame_max) = (wire.socket.inbox.pending().to_vec(), wire.frame_max.into());
+        Ok(LoggedIn { stream: wire.socket.stream, unread, frame_max, heartbeat, server })
     }
 
     fn over(wire: Wire) -> Connection {

@@ -47,14 +47,11 @@ pub async fn run(
 /// A broker that speaks 0-10 begins with our header; another one with the header that it speaks.
 async fn await_header(connection: &mut Connection) -> Result<(), Error> {
     loop {
-        if let Some(&header) = connection.wire.pending().first_chunk::<8>() {
-            if header != PROTOCOL_HEADER {
-                return Err(Error::ProtocolRefused(header));
-            }
-            connection.wire.skip(header.len());
-            return Ok(());
+        match connection.wire.socket.take(|bytes| Ok::<_, Error>(bytes.first_chunk().map(|it| (*it, 8))))? {
+            Some(PROTOCOL_HEADER) => return Ok(()),
+            Some(header) => return Err(Error::ProtocolRefused(header)),
+            None => connection.wire.read().await?,
         }
-        connection.wire.read().await?;
     }
 }
 

@@ -1,7 +1,6 @@
 //! A connection with one session, on channel 1.
 
 use super::{CHANNEL, Scram, unreadable};
-use crate::socket::Socket;
 use fairlead_amqp_0_10::codec::frame::{self, put_command, put_control, split_command};
 use fairlead_amqp_0_10::codec::protocol_header::PROTOCOL_HEADER;
 use fairlead_amqp_0_10::codec::{Composite, Frame, SegmentKind};
@@ -9,7 +8,7 @@ use fairlead_amqp_0_10::spec::connection::{Close, CloseCode, Open, SecureOk, Sta
 use fairlead_amqp_0_10::spec::session::{Attach, CommandPoint};
 use fairlead_amqp_0_10::spec::{Command, Control};
 use fairlead_client::amqp_0_10::random_uuid;
-use fairlead_client::{Address, Error};
+use fairlead_client::{Address, Error, Socket};
 use std::io;
 
 /// An attached session. Dropping it closes the socket.
@@ -185,12 +184,12 @@ impl Session {
 
     /// Waits until the broker has sent something and reads it.
     pub async fn read(&mut self) -> Result<(), Error> {
-        self.socket.read().await
+        self.socket.read().await.map(drop)
     }
 
     /// Reads what has come, without waiting; false if nothing has.
     pub fn try_read(&mut self) -> Result<bool, Error> {
-        self.socket.try_read()
+        Ok(self.socket.try_read()?.is_some())
     }
 
     /// Writes encoded frames, all of them.

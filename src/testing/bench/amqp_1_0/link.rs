@@ -3,7 +3,6 @@
 use super::CHANNEL;
 use super::transfer::{TransferTemplate, set_number};
 use crate::flow::{Acknowledge, Lane};
-use crate::socket::Socket;
 use crate::wire::Credit;
 use fairlead_amqp_1_0::codec::{Composite, Encoded, Reader, frame};
 use fairlead_amqp_1_0::message::{address_of, parse};
@@ -13,7 +12,7 @@ use fairlead_amqp_1_0::spec::{
     role,
 };
 use fairlead_client::amqp_1_0::{Options, log_in};
-use fairlead_client::{Address, Error};
+use fairlead_client::{Address, Error, Socket};
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
@@ -227,7 +226,7 @@ impl Link {
         if self.granted.is_some_and(|(_, time)| time.elapsed() > RENEWAL) {
             self.renew_credit(Vec::new()).await?;
         }
-        if self.state.accepted.is_empty() { self.socket.read().await } else { Ok(()) }
+        if self.state.accepted.is_empty() { self.socket.read().await.map(drop) } else { Ok(()) }
     }
 
     /// Handles a sender's input without waiting.
