@@ -1,6 +1,6 @@
 //! A connection in the protocol that is measured, and publishes encoded for that protocol.
 
-use crate::amqp_0_10::{self, Session, TransferTemplate};
+use crate::amqp_0_10::{Session, TransferTemplate};
 use crate::amqp_1_0::{self, Link};
 use clap::ValueEnum;
 use fairlead_amqp_0_9_1::codec::Payload;
@@ -38,7 +38,7 @@ pub enum Wire {
     /// By AMQP 0-9-1.
     Amqp091(Connection),
     /// By AMQP 0-10.
-    Amqp010(Session),
+    Amqp010(Box<Session>),
     /// By AMQP 1.0.
     Amqp100(Link),
 }
@@ -80,9 +80,8 @@ impl Wire {
                 }
             }
             Self::Amqp010(session) => {
-                if session.try_read()? {
-                    while session.next_frame()?.is_some() {}
-                }
+                session.socket.try_read()?;
+                session.take_frames(|_| Ok(()))?;
             }
             Self::Amqp100(link) => link.listen()?,
         }
@@ -96,7 +95,7 @@ impl Wire {
                 Template::Amqp091(publish_template(connection, to, persistent, body_size))
             }
             Self::Amqp010(session) => {
-                Template::Amqp010(TransferTemplate::new(to, persistent, body_size, session.frame_max()))
+                Template::Amqp010(TransferTemplate::new(to, persistent, body_size, session.frame_max))
             }
             Self::Amqp100(link) => Template::Amqp100(link.template(to, persistent, body_size)),
         }
@@ -133,13 +132,7 @@ impl Wire {
                     }
                 }
             }
-            Self::Amqp010(session) => {
-                while let Some(frame) = session.next_frame()? {
-                    if amqp_0_10::ends_message(&frame) {
-                        each(frame.payload)?;
-                    }
-                }
-            }
+            Self::Amqp010(session) => _ = session.take_frames(each)?,
             Self::Amqp100(link) => link.take_bodies(each)?,
         }
         Ok(())

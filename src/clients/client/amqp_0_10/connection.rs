@@ -98,7 +98,7 @@ impl Connection {
         Ok(LoggedIn { stream: wire.socket.stream, unread, frame_max, heartbeat, server })
     }
 
-    fn over(wire: Wire) -> Connection {
+    pub(super) fn over(wire: Wire) -> Connection {
         Connection {
             wire,
             sessions: BTreeMap::new(),

@@ -1,12 +1,14 @@
 //! The opening of a connection: header, start, tune, open. Spec: AMQP 0-10, class `connection`.
 
+use super::wire::Wire;
 use super::{Address, Connection, Credentials, Error, Options};
 use crate::Tls;
 use fairlead_amqp_0_10::codec::{Array, Map, Value as Field, protocol_header::PROTOCOL_HEADER};
 use fairlead_amqp_0_10::spec::Control;
-use fairlead_amqp_0_10::spec::connection::{Open, StartOk, TuneOk};
+use fairlead_amqp_0_10::spec::connection::{Open, SecureOk, StartOk, TuneOk};
 use fairlead_amqp_0_10::translate::{map_content, to_map};
 use fairlead_kernel::Value;
+use fairlead_tls::Stream;
 
 /// Spec: constant MIN-MAX-FRAME-SIZE.
 const FRAME_MAX_LEAST: u16 = 4096;
@@ -18,20 +20,69 @@ pub async fn run(
     options: &Options,
     external: bool,
 ) -> Result<u16, Error> {
+    let (mechanism, response) = match &address.credentials {
+        Some(Credentials { user, password }) => ("PLAIN", &*format!("\0{user}\0{password}")),
+        None if external || address.tls.as_ref().is_some_and(Tls::has_certificate) => ("EXTERNAL", ""),
+        None => ("ANONYMOUS", "anonymous"),
+    };
+    start(connection, options, (mechanism, response)).await?;
+    open(connection, options).await
+}
+
+/// A login with a SASL mechanism whose challenges the caller answers.
+#[derive(Debug)]
+pub struct Handshake(Connection);
+
+impl Handshake {
+    /// Starts to log in with a mechanism and its initial response.
+    pub async fn start(stream: Stream, options: &Options, sasl: (&'static str, &str)) -> Result<Self, Error> {
+        let mut connection = Connection::over(Wire::over(stream));
+        start(&mut connection, options, sasl).await?;
+        Ok(Handshake(connection))
+    }
+
+    /// Waits for a challenge, and sends the response that `respond` computes from it.
+    pub async fn answer(
+        &mut self,
+        respond: impl FnOnce(String) -> Result<String, Error>,
+    ) -> Result<(), Error> {
+        let challenge = self.0.handshake_control("connection.secure", |control| {
+            let Control::ConnectionSecure(secure) = control else { return None };
+            Some(Ok(String::from_utf8_lossy(secure.challenge.unwrap_or_default()).into_owned()))
+        });
+        let response = respond(challenge.await?)?;
+        self.0.put_control(0, &SecureOk { response: Some(response.as_bytes()) });
+        self.0.flush().await
+    }
+
+    /// Opens the virtual host after the last challenge.
+    pub async fn open(mut self, options: &Options) -> Result<Connection, Error> {
+        open(&mut self.0, options).await.map(|_| self.0)
+    }
+}
+
+async fn start(
+    connection: &mut Connection,
+    options: &Options,
+    (mechanism, response): (&'static str, &str),
+) -> Result<(), Error> {
     connection.wire.write(&PROTOCOL_HEADER).await?;
     await_header(connection).await?;
-    let (mechanism, response) = await_start(connection, address, external).await?;
+    await_start(connection, mechanism).await?;
     let properties = map_content(&client_properties(options));
     connection.put_control(
         0,
         &StartOk {
             client_properties: Some(Map::from_content(&properties)),
             mechanism: Some(mechanism),
-            response: Some(&response),
+            response: Some(response.as_bytes()),
             locale: Some("en_US"),
         },
     );
-    connection.flush().await?;
+    connection.flush().await
+}
+
+async fn open(connection: &mut Connection, options: &Options) -> Result<u16, Error> {
     let tuned = await_tune(connection, options).await?;
     connection.put_control(0, &tuned);
     connection.put_control(0, &Open { virtual_host: options.virtual_host.as_deref(), ..Open::default() });
@@ -55,12 +106,8 @@ async fn await_header(connection: &mut Connection) -> Result<(), Error> {
     }
 }
 
-/// connection.start: what the broker says of itself, and the mechanism that we log in with.
-async fn await_start(
-    connection: &mut Connection,
-    address: &Address,
-    external: bool,
-) -> Result<(&'static str, Vec<u8>), Error> {
+/// Waits for connection.start, which must offer the mechanism, and stores the server properties.
+async fn await_start(connection: &mut Connection, wanted: &'static str) -> Result<(), Error> {
     let (server, offered) = connection
         .handshake_control("connection.start", |control| match control {
             Control::ConnectionStart(start) => Some(
@@ -72,18 +119,11 @@ async fn await_start(
         })
         .await?;
     connection.server = server;
-    let (wanted, response) = match &address.credentials {
-        Some(Credentials { user, password }) => ("PLAIN", format!("\0{user}\0{password}").into_bytes()),
-        None if external || address.tls.as_ref().is_some_and(Tls::has_certificate) => {
-            ("EXTERNAL", Vec::new())
-        }
-        None => ("ANONYMOUS", b"anonymous".to_vec()),
-    };
     if offered.iter().any(|offer| offer == wanted) {
-        return Ok((wanted, response));
+        return Ok(());
     }
-    let hint =
-        if address.credentials.is_some() { "" } else { "; give user and password: user/password@host" };
+    let has_no_user = matches!(wanted, "EXTERNAL" | "ANONYMOUS");
+    let hint = if has_no_user { "; give user and password: user/password@host" } else { "" };
     Err(Error::NoMechanism { wanted, offered: offered.join(" "), hint })
 }
 

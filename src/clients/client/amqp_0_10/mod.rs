@@ -31,6 +31,7 @@ mod wire;
 pub use address::{Address, AddressError, Credentials};
 pub use connection::{Connection, Options, Session, random_uuid};
 pub use error::{Error, SessionEnd};
+pub use handshake::Handshake;
 pub use incoming::{Content, Limits};
 pub use message::{Delivery, Message, ReplyTo};
 pub use operations::{

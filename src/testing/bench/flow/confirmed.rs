@@ -5,12 +5,9 @@
 //! 0-10, the completion of a transfer serves as its confirm, and in AMQP 1.0 the outcome `accepted`.
 
 use super::Lane;
-use crate::amqp_0_10::{Session, decode_control};
 use crate::wire::Wire;
 use fairlead_amqp_0_9_1::codec::Payload;
 use fairlead_amqp_0_9_1::spec::Method;
-use fairlead_amqp_0_10::codec::SegmentKind;
-use fairlead_amqp_0_10::spec::Control;
 use fairlead_client::{Connection, Error};
 use hdrhistogram::Histogram;
 use std::cell::Cell;
@@ -137,6 +134,9 @@ impl ConfirmedPublisher {
                     .copy_from_slice(&self.next.to_be_bytes());
                 self.next += 1;
             }
+            if let Wire::Amqp010(session) = &mut self.wire {
+                session.state.count_transfers(count);
+            }
             self.unconfirmed.publish(count, Instant::now());
             self.wire.write(&mut self.batch[..count * self.each]).await?;
         }
@@ -161,7 +161,14 @@ impl ConfirmedPublisher {
         };
         match wire {
             Wire::Amqp091(connection) => take_acks(connection, &mut settle)?,
-            Wire::Amqp010(session) => take_completions(session, oldest, &mut settle)?,
+            Wire::Amqp010(session) => {
+                session.take_frames(|_| Ok(()))?;
+                // Commands count from 0 and tags from 1, so this is the tag of the last complete transfer.
+                let tag = session.state.first_incomplete().0;
+                if tag >= oldest {
+                    settle(tag, true)?;
+                }
+            }
             Wire::Amqp100(link) => {
                 link.take_accepted()?.flatten().try_for_each(|id| settle(u64::from(id) + 1, false))?
             }
@@ -184,30 +191,6 @@ fn take_acks(
             other => {
                 return Err(Error::Unexpected { found: other.name().into(), expected: "basic.ack" });
             }
-        }
-    }
-    Ok(())
-}
-
-/// Takes all completions that were read, in the words of acks: a command's number is its tag less one, and `oldest` the
-/// first tag that is not confirmed. A broker tells what is complete again and again, until it hears that it is known; what
-/// is complete before others are is taken when these are.
-fn take_completions(
-    session: &mut Session,
-    mut oldest: u64,
-    settle: &mut impl FnMut(u64, bool) -> Result<(), Error>,
-) -> Result<(), Error> {
-    while let Some(frame) = session.next_frame()? {
-        if frame.kind != SegmentKind::Control {
-            continue;
-        }
-        let Control::SessionCompleted(completed) = decode_control(frame.payload)? else { continue };
-        let number = oldest - 1;
-        let holds = |(first, last): &(u32, u32)| (u64::from(*first)..=u64::from(*last)).contains(&number);
-        if let Some((_, last)) = completed.commands.unwrap_or_default().ranges().find(holds) {
-            let tag = u64::from(last) + 1;
-            settle(tag, true)?;
-            oldest = tag + 1;
         }
     }
     Ok(())

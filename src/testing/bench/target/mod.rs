@@ -324,7 +324,7 @@ impl Target {
             format!("fairlead-bench.{}.{}", std::process::id(), SESSION.fetch_add(1, Ordering::Relaxed));
         let opened = match self.protocol {
             Protocol::Amqp091 => return self.connect(number).await.map(Wire::Amqp091),
-            Protocol::Amqp010 => Session::open(&self.address, &name).await.map(Wire::Amqp010),
+            Protocol::Amqp010 => Session::open(&self.address, &name).await.map(Box::new).map(Wire::Amqp010),
             Protocol::Amqp100 => Link::open(&self.address, &name).await.map(Wire::Amqp100),
         };
         opened.map_err(|source| self.failed(source))
