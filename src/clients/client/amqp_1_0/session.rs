@@ -213,6 +213,20 @@ impl Session {
         }
     }
 
+    /// Reserves link credit and session window for up to `count` messages of one frame each, which the caller encodes
+    /// and writes itself. Returns the first delivery id and the number of messages.
+    pub fn reserve(&mut self, handle: Handle, count: u32) -> (u32, u32) {
+        let (first, count) = (self.next_delivery_id, count.min(self.remote_window).min(self.credit(handle)));
+        if let Some(link) = self.link_mut(handle) {
+            (link.delivery_count, link.credit) =
+                (link.delivery_count.wrapping_add(count), link.credit - count);
+        }
+        self.next_delivery_id = first.wrapping_add(count);
+        self.next_outgoing_id = self.next_outgoing_id.wrapping_add(count);
+        self.remote_window -= count;
+        (first, count)
+    }
+
     fn count_outgoing_frame(&mut self) {
         (self.next_outgoing_id, self.remote_window) =
             (self.next_outgoing_id.wrapping_add(1), self.remote_window - 1);
