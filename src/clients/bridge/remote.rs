@@ -2,6 +2,7 @@
 //!
 //! No error repeats a URL, because it may contain a password.
 
+use fairlead_client::url::{Url, parameters, parse_port};
 use fairlead_kernel::Origin;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use schemars::JsonSchema;
@@ -120,23 +121,23 @@ impl Endpoint {
     /// # Errors
     /// The message names the wrong part.
     pub fn parse(url: &str) -> Result<Endpoint, String> {
-        let (is_secure, rest) = match url.trim().split_once("://") {
-            Some((scheme @ ("amqp" | "amqps"), rest)) => (scheme == "amqps", rest),
-            Some(("http" | "https", _)) => return Err(format!("HTTP targets are not supported, {FORM}")),
-            _ => return Err(format!("a URL has an unknown scheme, {FORM}")),
+        let Some(Url { is_secure, login, host, port, path, query }) = Url::split(url.trim()) else {
+            return Err(match url.trim().split_once("://") {
+                Some(("http" | "https", _)) => format!("HTTP targets are not supported, {FORM}"),
+                _ => format!("a URL has an unknown scheme, {FORM}"),
+            });
         };
-        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
         // Otherwise the end of a password that contains '/' or '?' would be shown as a virtual host or a parameter.
         if path.contains('@') || query.contains('@') {
             return Err(
                 "a URL has '@' after its host, expected special characters to be percent-encoded".into()
             );
         }
-        let (login, address) = authority.rsplit_once('@').unwrap_or(("", authority));
-        let (host, port) = host_and_port(address)?;
-        let mut endpoint = Endpoint::new(host, port.unwrap_or(if is_secure { 5671 } else { 5672 }));
-        let (user, password) = login.split_once(':').map_or((login, None), |(user, it)| (user, Some(it)));
+        let port = Some(port.strip_prefix(':').unwrap_or(port)).filter(|port| !port.is_empty());
+        let port = parse_port(port, is_secure)
+            .map_err(|_| "a URL has an invalid port, expected a number from 1 to 65535");
+        let mut endpoint = Endpoint::new(checked_host(host)?, port?);
+        let (user, password) = login.unwrap_or_default();
         endpoint.user = Some(decoded(user)?).filter(|user| !user.is_empty());
         endpoint.password = password.map(decoded).transpose()?.map(|it| Material::Text(Secret(it)));
         endpoint.tls = is_secure.then(Tls::default);
@@ -146,8 +147,7 @@ impl Endpoint {
         if endpoint.vhost.len() > 255 {
             return Err("a URL has a virtual host that is too long, expected at most 255 bytes".to_owned());
         }
-        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
-            let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+        for (name, value) in parameters(query) {
             endpoint.set(name, decoded(value)?)?;
         }
         Ok(endpoint)
@@ -218,19 +218,12 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// Splits `HOST[:PORT]`, where an IPv6 address is in brackets. The host is returned in lower case.
-pub(crate) fn host_and_port(address: &str) -> Result<(String, Option<u16>), String> {
-    let (host, port) = match address.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-        Some((host, port)) => (host, port.strip_prefix(':').unwrap_or(port)),
-        None => address.split_once(':').unwrap_or((address, "")),
-    };
+/// Checks a name or an IP address without brackets, and returns it in lower case.
+pub(crate) fn checked_host(host: &str) -> Result<String, String> {
     if host.len() > 253 || !host.chars().all(|it| it.is_ascii_alphanumeric() || "-._:".contains(it)) {
         return Err(format!("a URL has an invalid host, {FORM}"));
     }
-    let port =
-        Some(port).filter(|port| !port.is_empty()).map(|port| port.parse().ok().filter(|port| *port > 0));
-    let port = port.map(|port| port.ok_or("a URL has an invalid port, expected a number from 1 to 65535"));
-    Ok((host.to_ascii_lowercase(), port.transpose()?))
+    Ok(host.to_ascii_lowercase())
 }
 
 pub(crate) fn encoded(text: &str) -> impl fmt::Display + '_ {

@@ -1,7 +1,7 @@
 //! A broker's address with credentials: `amqp://user:password@host:port/vhost`, or `amqps://` with the
 //! parameters of [`Tls`].
 
-use crate::host_and_port::host_and_port;
+use crate::url::{Url, parse_port};
 use crate::{Error, ParameterError, Tls, socket};
 use fairlead_tls::Stream;
 use percent_encoding::percent_decode_str;
@@ -75,31 +75,20 @@ impl FromStr for Address {
     type Err = AddressError;
 
     fn from_str(text: &str) -> Result<Self, AddressError> {
-        let Some((scheme @ ("amqp" | "amqps"), rest)) = text.split_once("://") else {
-            return Err(AddressError::Scheme(text.to_owned()));
-        };
-        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let Url { is_secure, login, host, port, path, query } =
+            Url::split(text).ok_or_else(|| AddressError::Scheme(text.to_owned()))?;
         let tls = match Tls::from_query(query) {
-            tls if scheme == "amqps" => Some(tls?),
+            tls if is_secure => Some(tls?),
             _ if query.is_empty() => None,
             Ok(_) => return Err(AddressError::Tls),
             Err(_) => return Err(AddressError::Query(query.to_owned())),
         };
-        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let (credentials, place) = match authority.rsplit_once('@') {
-            Some((credentials, place)) => (Some(credentials), place),
-            None => (None, authority),
-        };
-        let (user, password) = match credentials {
-            Some(credentials) => {
-                let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
-                (decoded(user)?, decoded(password)?)
-            }
+        let (user, password) = match login {
+            Some((user, password)) => (decoded(user)?, decoded(password.unwrap_or_default())?),
             None if tls.as_ref().is_some_and(Tls::has_certificate) => (String::new(), String::new()),
             None => ("guest".to_owned(), "guest".to_owned()),
         };
-        let (host, port) =
-            host_and_port(place, tls.is_some()).map_err(|port| AddressError::Port(port.to_owned()))?;
+        let port = parse_port(port.strip_prefix(':'), is_secure).map_err(AddressError::Port)?;
         if host.is_empty() {
             return Err(AddressError::NoHost(text.to_owned()));
         }

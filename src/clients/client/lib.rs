@@ -19,12 +19,12 @@ mod content;
 mod error;
 mod handover;
 mod handshake;
-mod host_and_port;
 mod inbox;
 mod operations;
 mod publish;
 mod socket;
 mod tls;
+pub mod url;
 
 pub use address::{Address, AddressError};
 pub use confirms::ConfirmWindow;

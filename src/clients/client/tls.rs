@@ -44,8 +44,7 @@ impl Tls {
     /// Reads what follows the `?` of an address.
     pub(crate) fn from_query(query: &str) -> Result<Tls, ParameterError> {
         let mut values = PARAMETERS.map(|_| None);
-        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
-            let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+        for (name, value) in crate::url::parameters(query) {
             let place = PARAMETERS.iter().position(|known| *known == name);
             let place = place.ok_or_else(|| ParameterError::Unknown(name.to_owned()))?;
             let value = percent_decode_str(value).decode_utf8().unwrap_or_default();

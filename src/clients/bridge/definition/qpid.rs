@@ -1,7 +1,7 @@
 //! The links and routes of Apache qpidd, as `qpid-route` creates them over QMF.
 
 use super::short;
-use crate::remote::{Endpoint, Material, Remote, Secret, Tls, host_and_port};
+use crate::remote::{Endpoint, Material, Remote, Secret, Tls, checked_host};
 use crate::route::{Buffer, MAX_WINDOW, Marks, Place, Queue, Route, Source, SourceExchange, Target};
 use fairlead_kernel::{Origin, hops};
 use serde::{Deserialize, Serialize};
@@ -56,8 +56,7 @@ pub struct LinkRoute {
 impl Link {
     pub(crate) fn remote(&self) -> Result<Remote, String> {
         let bare = self.host.trim_start_matches('[').trim_end_matches(']');
-        let (host, _) = host_and_port(&format!("[{bare}]"))
-            .map_err(|_| "host is invalid, expected a name or an IP address")?;
+        let host = checked_host(bare).map_err(|_| "host is invalid, expected a name or an IP address")?;
         let mut endpoint = Endpoint::new(
             host,
             Some(self.port).filter(|port| *port > 0).ok_or("port is 0, expected 1 to 65535")?,

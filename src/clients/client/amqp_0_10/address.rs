@@ -2,8 +2,8 @@
 //! `[amqp://] [user [/password] @] host [:port]`. With `amqps://` or `amqp:ssl:` it uses TLS, and may end
 //! with the parameters of [`Tls`].
 
-use crate::host_and_port::host_and_port;
 use crate::tls::{PARAMETERS, ParameterError, Tls};
+use crate::url::{parse_port, split_host};
 use std::fmt;
 use std::str::FromStr;
 
@@ -74,8 +74,8 @@ impl FromStr for Address {
             Some((credentials, place)) => (Some(credentials_of(credentials)), place),
             None => (None, rest),
         };
-        let (host, port) =
-            host_and_port(place, secure).map_err(|port| AddressError::Port(port.to_owned()))?;
+        let (host, port) = split_host(place);
+        let port = parse_port(port.strip_prefix(':'), secure).map_err(AddressError::Port)?;
         if host.is_empty() {
             return Err(AddressError::NoHost(text.to_owned()));
         }
