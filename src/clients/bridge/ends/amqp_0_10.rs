@@ -331,7 +331,10 @@ impl Session for Amqp010 {
                 self.session.complete_all(out);
             }
             match self.session.receive(&frame, out).map_err(connection_failure)? {
-                Some(client::Event::Transfer(number, _, it)) => events.push(self.take(number, it, room)),
+                Some(client::Event::Transfer(number, arguments, content)) => {
+                    message::Transfer::decode(arguments).map_err(malformed)?;
+                    events.push(self.take(number, content, room));
+                }
                 Some(client::Event::Completed) => self.completed(events),
                 Some(client::Event::Result(_, answer)) => self.answered(&answer)?,
                 Some(client::Event::Ended(end, failed)) => return Err(self.ended(end, failed, events)),

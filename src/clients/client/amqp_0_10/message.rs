@@ -181,10 +181,11 @@ impl Message {
 impl Delivery {
     pub(super) fn decode(
         number: u64,
-        transfer: &message::Transfer<'_>,
+        arguments: &[u8],
         header: &[u8],
         body: Vec<u8>,
     ) -> Result<Delivery, Error> {
+        let transfer = message::Transfer::decode(arguments)?;
         Ok(Delivery {
             number: CommandNumber(number),
             destination: transfer.destination.unwrap_or_default().to_owned(),

@@ -111,8 +111,8 @@ impl Slot {
 
     fn receive(&mut self, frame: &Frame<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
         match self.state.receive(frame, out)? {
-            Some(Event::Transfer(number, transfer, it)) => {
-                self.deliveries.push_back(Delivery::decode(number.0, &transfer, &it.header, it.body)?);
+            Some(Event::Transfer(number, arguments, it)) => {
+                self.deliveries.push_back(Delivery::decode(number.0, arguments, &it.header, it.body)?);
             }
             Some(Event::Result(id, answer)) => self.state.outgoing.answered(id, answer),
             Some(Event::Ended(end, _)) => _ = self.end.get_or_insert(end),

@@ -16,8 +16,8 @@ use fairlead_amqp_0_10::spec::{Command, Control};
 /// What a frame means for the user of a session.
 #[derive(Debug)]
 pub enum Event<'a> {
-    /// A message has arrived. The caller decides when its command is complete.
-    Transfer(CommandNumber, Transfer<'a>, Content),
+    /// A message, with the encoded arguments of its transfer. The caller decides when the command is complete.
+    Transfer(CommandNumber, &'a [u8], Content),
     /// The broker has completed commands, so [`SessionState::first_incomplete`] may have advanced.
     Completed,
     /// The result of the command with this id.
@@ -174,10 +174,10 @@ impl SessionState {
     fn handle_command(&mut self) -> Result<Option<Event<'_>>, Error> {
         let (number, content) = (self.incoming.number(), std::mem::take(&mut self.command.content));
         let (code, _, arguments) = frame::split_command(&self.command.command)?;
+        if code == Transfer::CODE {
+            return Ok(Some(Event::Transfer(CommandNumber(number), arguments, content)));
+        }
         let event = match Command::decode(code, arguments)? {
-            Command::MessageTransfer(transfer) => {
-                return Ok(Some(Event::Transfer(CommandNumber(number), transfer, content)));
-            }
             Command::ExecutionResult(result) => {
                 let value = result.value.unwrap_or_default();
                 let answer = Answer { code: value.code, fields: value.fields.to_vec() };

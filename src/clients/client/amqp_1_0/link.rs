@@ -32,9 +32,9 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn count_delivery(&mut self) {
+    pub(super) fn count_deliveries(&mut self, count: u32) {
         (self.delivery_count, self.credit) =
-            (self.delivery_count.wrapping_add(1), self.credit.saturating_sub(1));
+            (self.delivery_count.wrapping_add(count), self.credit.saturating_sub(count));
     }
 
     pub(super) fn handle_flow(&mut self, flow: &Flow<'_>) {
@@ -81,7 +81,7 @@ impl Link {
                 Some(Delivery { id, tag: tag.into_owned().into(), message: message.into_owned().into() });
             return Ok(None);
         }
-        self.count_delivery();
+        self.count_deliveries(1);
         Ok((!transfer.aborted).then_some(delivery))
     }
 }

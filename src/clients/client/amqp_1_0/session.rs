@@ -177,7 +177,7 @@ impl Session {
         out: &mut Vec<u8>,
     ) {
         debug_assert!(self.can_send(handle));
-        self.link_mut(handle).into_iter().for_each(Link::count_delivery);
+        self.link_mut(handle).into_iter().for_each(|link| link.count_deliveries(1));
         let mut transfer = Transfer {
             handle: handle.0,
             delivery_id: Some(self.next_delivery_id),
@@ -217,14 +217,18 @@ impl Session {
     /// and writes itself. Returns the first delivery id and the number of messages.
     pub fn reserve(&mut self, handle: Handle, count: u32) -> (u32, u32) {
         let (first, count) = (self.next_delivery_id, count.min(self.remote_window).min(self.credit(handle)));
-        if let Some(link) = self.link_mut(handle) {
-            (link.delivery_count, link.credit) =
-                (link.delivery_count.wrapping_add(count), link.credit - count);
-        }
+        self.link_mut(handle).into_iter().for_each(|link| link.count_deliveries(count));
         self.next_delivery_id = first.wrapping_add(count);
         self.next_outgoing_id = self.next_outgoing_id.wrapping_add(count);
         self.remote_window -= count;
         (first, count)
+    }
+
+    /// Counts transfer frames, and the deliveries in them, that the caller has handled without [`Session::receive`].
+    /// Only [`Session::grant`] then renews the session window.
+    pub fn count_received(&mut self, handle: Handle, frames: u32, deliveries: u32) {
+        self.next_incoming_id = self.next_incoming_id.wrapping_add(frames);
+        self.link_mut(handle).into_iter().for_each(|link| link.count_deliveries(deliveries));
     }
 
     fn count_outgoing_frame(&mut self) {

@@ -4,11 +4,11 @@ use super::CHANNEL;
 use super::transfer::{TransferTemplate, set_number};
 use crate::flow::{Acknowledge, Lane};
 use crate::wire::Credit;
-use fairlead_amqp_1_0::codec::{Composite, Encoded, frame};
+use fairlead_amqp_1_0::codec::{Composite, Encoded, Reader, frame};
 use fairlead_amqp_1_0::message::{address_of, parse};
 use fairlead_amqp_1_0::spec::sender_settle_mode::{SETTLED, UNSETTLED};
-use fairlead_amqp_1_0::spec::{Attach, Disposition, Source, Target, descriptor, role};
-use fairlead_client::amqp_1_0::{Delivery, Event, Handle, Options, Session, log_in};
+use fairlead_amqp_1_0::spec::{Attach, Disposition, Source, Target, Transfer, descriptor, role};
+use fairlead_client::amqp_1_0::{Event, Handle, Options, Session, log_in};
 use fairlead_client::{Address, Error, Socket};
 use std::fmt::Display;
 use std::ops::RangeInclusive;
@@ -37,6 +37,9 @@ pub struct Link {
     granted: Option<(u32, Instant)>,
     /// The delivery ids that the broker has accepted, until the publisher takes them.
     accepted: Vec<RangeInclusive<u32>>,
+    /// The id of the delivery that is arriving, and of the last complete one.
+    arriving_id: u32,
+    complete_id: u32,
 }
 
 fn unexpected(found: impl Display) -> Error {
@@ -61,11 +64,12 @@ impl Link {
         Ok(Link {
             socket: Socket::new(login.stream, login.unread),
             frame_max: login.frame_max as usize,
-            // With a limit of 0, the session does not join the frames of a large delivery.
-            session: Session::begin(CHANNEL, login.frame_max, 0, &mut out).truncating(),
+            session: Session::begin(CHANNEL, login.frame_max, 0, &mut out),
             out,
             is_attached: false,
             accepted: Vec::new(),
+            arriving_id: 0,
+            complete_id: 0,
             has_target: false,
             is_settled: true,
             granted: None,
@@ -165,7 +169,7 @@ impl Link {
     /// Handles a sender's input without waiting.
     pub fn listen(&mut self) -> Result<(), Error> {
         self.socket.try_read()?;
-        self.take_frames(|_| Ok(()))
+        self.take_frames(|_| Ok(())).map(drop)
     }
 
     /// The ranges of delivery ids that were accepted since the last call.
@@ -176,15 +180,26 @@ impl Link {
 
     /// Takes the bodies of the messages that were read. Each message must have one frame.
     pub fn take_bodies(&mut self, mut each: impl FnMut(&[u8]) -> Result<(), Error>) -> Result<(), Error> {
-        self.take_frames(|it| each(parse(&it.message, Default::default()).map_err(unexpected)?.body))
+        self.take_frames(|it| each(parse(it, Default::default()).map_err(unexpected)?.body)).map(drop)
     }
 
-    /// Handles the frames that were read, and calls `each` with every delivery.
+    /// Handles the frames that were read, and calls `each` with the payload of every frame that completes a message.
+    /// Returns the number of messages. The session only counts them, because its events would slow the consumer down.
     #[inline]
-    fn take_frames(&mut self, mut each: impl FnMut(&Delivery<'_>) -> Result<(), Error>) -> Result<(), Error> {
+    fn take_frames(&mut self, mut each: impl FnMut(&[u8]) -> Result<(), Error>) -> Result<u32, Error> {
+        let (mut frames, mut messages) = (0, 0);
         while let Some(frame) = self.socket.take(next_frame).map_err(unexpected)? {
+            let mut reader = Reader::new(frame.body);
+            if let Ok(descriptor::TRANSFER) = reader.descriptor() {
+                let transfer: Transfer<'_> = reader.fields().map_err(unexpected)?;
+                (frames, self.arriving_id) = (frames + 1, transfer.delivery_id.unwrap_or(self.arriving_id));
+                if !transfer.more {
+                    (messages, self.complete_id) = (messages + 1, self.arriving_id);
+                    each(reader.rest())?;
+                }
+                continue;
+            }
             match self.session.receive(&frame, &mut self.out).map_err(unexpected)? {
-                Some(Event::Delivery(_, delivery)) => each(&delivery)?,
                 Some(Event::Attached(..)) => self.is_attached = true,
                 Some(Event::Outcome(Disposition { first, last, state, .. })) => {
                     if state.and_then(Encoded::descriptor) != Some(descriptor::ACCEPTED) {
@@ -197,10 +212,11 @@ impl Link {
                 Some(Event::Detached(_, error) | Event::Ended(error)) => {
                     return Err(unexpected(format!("the end of the link: {error:?}")));
                 }
-                None => {}
+                Some(Event::Delivery(..)) | None => {}
             }
         }
-        Ok(())
+        self.session.count_received(HANDLE, frames, messages);
+        Ok(messages)
     }
 }
 
@@ -216,16 +232,13 @@ pub async fn consume(
     number: usize,
     acknowledge: Acknowledge,
 ) -> Result<(), Error> {
-    let (mut unsettled, mut last) = (0, 0);
+    let mut unsettled = 0;
     loop {
-        let mut count = 0;
-        link.take_frames(|delivery| {
-            (count, last) = (count + 1, delivery.id);
-            Ok(())
-        })?;
+        let count = u64::from(link.take_frames(|_| Ok(()))?);
         lane.add_received(number, count);
         unsettled += count;
         if matches!(acknowledge, Acknowledge::Every(every) if unsettled >= every) {
+            let last = link.complete_id;
             let first = last.wrapping_sub(std::mem::take(&mut unsettled) as u32 - 1);
             link.session.accept(first, last, &mut link.out);
             link.renew_credit();
