@@ -1,6 +1,6 @@
 //! Requests between the HTTP APIs of nodes, and responses that combine several nodes.
 //!
-//! The engine carries the requests over its links as JSON. Their form is part of cluster format 8.
+//! The engine carries the requests over its links as JSON. Their form is part of cluster format 9.
 
 use crate::cluster::{full_name, other_nodes};
 use crate::diagnostics::discards::{DiscardScope, Discards};

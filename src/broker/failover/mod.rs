@@ -61,10 +61,11 @@ impl FailoverExchange {
     /// Advertises this node with the ports that it has opened. Updates are sent until the result is dropped.
     pub fn start(self: Arc<Self>, config: &Config, listeners: Listeners) -> JoinSet<()> {
         let mut task = JoinSet::new();
-        if let (Some(cluster), Some(addresses)) = (&config.cluster, self.broker.node_addresses()) {
+        if let (Some(cluster), Some(node)) = (&config.cluster, self.broker.node()) {
+            let addresses = node.node_addresses();
             let own = advertised::own_addresses(cluster, listeners);
             let hosts = Hosts::new(&own, cluster.peers.len());
-            self.broker.advertise(own);
+            node.advertise(own);
             task.spawn(self.send_updates(addresses, hosts));
         }
         task

@@ -296,7 +296,7 @@ async fn serve(
         }
     }
     service_manager::notify(Stage::Stopping);
-    broker.advertise(Vec::new());
+    broker.node().inspect(|node| node.advertise(Vec::new()));
     let timeouts = &current.config().timeouts;
     leave(&life, timeouts.leave, &mut signals).await;
     drop(accepting);
@@ -501,9 +501,10 @@ async fn drain(broker: &Broker, time: Duration, signals: &mut Signals) {
 /// shutdown.
 async fn hand_over_groups(broker: &Broker) {
     const WITHIN: Duration = Duration::from_secs(3);
-    broker.leave_groups();
+    let Some(engine) = broker.node() else { return };
+    engine.leave_groups();
     let end = Instant::now() + WITHIN;
-    while !broker.has_left_groups() {
+    while !engine.has_left_groups() {
         if Instant::now() >= end {
             return tracing::warn!(
                 "the handover of replicated queues timed out; their groups elect new leaders"

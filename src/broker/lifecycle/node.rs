@@ -7,6 +7,7 @@ use crate::logging;
 use fairlead_bridge::Bridges;
 use fairlead_cluster::{DIVERGED, Node, Options, Parts, Started, TokioRuntime};
 use fairlead_engine::Broker;
+use fairlead_engine::cluster::NodeHandle;
 use fairlead_journal::Folder;
 use fairlead_management::{Cluster, Listeners};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use tokio::task::block_in_place;
 /// A node that was started, and the threads of its log.
 pub struct RunningNode {
     node: Node,
-    broker: Arc<Broker>,
+    engine: NodeHandle,
     threads: [JoinHandle<()>; 2],
 }
 
@@ -41,11 +42,12 @@ pub fn start(
     broker: &Arc<Broker>,
     listeners: &Listeners,
 ) -> Result<Option<RunningNode>, StartError> {
-    let (Some(cluster), Some(Credentials { secrets, tls }), Some(application)) =
-        (&config.cluster, credentials, broker.application())
+    let (Some(cluster), Some(Credentials { secrets, tls }), Some(engine)) =
+        (&config.cluster, credentials, broker.node())
     else {
         return Ok(None);
     };
+    let application = engine.application();
     let listener = open_port("cluster.listen", cluster.listen)?;
     tracing::info!(name = cluster.name, "Listening for other nodes on {}", listener.local_addr()?);
     if !cluster.is_protected() {
@@ -98,7 +100,7 @@ pub fn start(
         storage::spawn("cluster-writer", move || writer.run())?,
         storage::spawn("cluster-keeper", move || keeper.run())?,
     ];
-    Ok(Some(RunningNode { node, broker: Arc::clone(broker), threads }))
+    Ok(Some(RunningNode { node, engine: engine.clone(), threads }))
 }
 
 /// Gives the node the contents of the secret files whenever they have changed.
@@ -139,7 +141,12 @@ impl RunningNode {
         bridges: &Arc<Bridges>,
     ) -> Arc<Cluster> {
         let lists_all_nodes = config.cluster.as_ref().is_some_and(|cluster| cluster.lists_all_nodes);
-        let cluster = Arc::new(Cluster::new(self.node.clone(), Arc::clone(broker), lists_all_nodes));
+        let cluster = Arc::new(Cluster::new(
+            self.node.clone(),
+            Arc::clone(broker),
+            self.engine.clone(),
+            lists_all_nodes,
+        ));
         let import = super::definitions::import_when_joined(
             config.definitions.clone(),
             (Arc::clone(broker), Arc::clone(bridges)),
@@ -156,7 +163,7 @@ impl RunningNode {
     /// Says goodbye to the others, and closes the log.
     pub async fn stop(self) {
         self.node.stop().await;
-        self.broker.end_run();
+        self.engine.end_run();
         for thread in self.threads {
             // A thread that fails ends the process, so there is no error to handle.
             let _ = block_in_place(|| thread.join());

@@ -9,6 +9,7 @@ use crate::api::fields::Body;
 use crate::snapshot::{NewSnapshot, Progress, Started};
 use axum::Json;
 use axum::extract::State;
+use fairlead_engine::cluster::NodeHandle;
 use std::path::PathBuf;
 use std::time::Instant;
 
@@ -25,18 +26,18 @@ pub(crate) async fn begin(
     body: Body<NewSnapshot>,
 ) -> Answer<Started> {
     let NewSnapshot { folder } = body.parse()?;
-    of(&state)?;
+    let engine = of(&state)?.engine.clone();
     state.backups.begin(&folder)?;
     let (peer, user, name) = (by.peer, &*by.user, folder.to_string_lossy().into_owned());
     tracing::info!(target: "audit", audit = "change", %peer, user, folder = name, "backup started");
     let running = state.backups.get();
-    tokio::spawn(make(state, folder));
+    tokio::spawn(make(state, engine, folder));
     Ok(Started(running))
 }
 
-async fn make(state: AppState, folder: PathBuf) {
+async fn make(state: AppState, engine: NodeHandle, folder: PathBuf) {
     let (began, name) = (Instant::now(), folder.to_string_lossy().into_owned());
-    let result = state.broker.back_up(&name, |it| state.backups.note_bytes(it.copied_bytes, it.total_bytes));
+    let result = engine.back_up(&name, |it| state.backups.note_bytes(it.copied_bytes, it.total_bytes));
     match result.await {
         Ok(()) => {
             let seconds = began.elapsed().as_secs_f64();

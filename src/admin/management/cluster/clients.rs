@@ -132,19 +132,12 @@ impl Scope {
     ) -> (Vec<OnNode<ConsumerReport>>, Vec<PublisherReport>) {
         let query = ClientQuery::OfQueue { vhost: vhost.to_owned(), queue: queue.to_owned() };
         let answers = self.gather(state, query, |clients| vec![clients]).await;
-        let others_are_silent = answers.len() == 1 && !self.missing.is_empty();
         let (mut consumers, mut publishers) = (Vec::new(), Vec::new());
         for OnNode { node, report } in answers {
             consumers.extend(
                 report.consumers.into_iter().map(|report| OnNode { node: Arc::clone(&node), report }),
             );
             publishers.extend(report.publishers);
-        }
-        if others_are_silent {
-            // Before cluster format 8, nodes can only list all their consumers.
-            self.missing.clear();
-            consumers = self.consumers(state).await;
-            consumers.retain(|it| *it.vhost == *vhost && *it.queue == *queue);
         }
         publishers.sort_by_key(|it| std::cmp::Reverse(it.last_at));
         (consumers, publishers)

@@ -47,7 +47,7 @@ impl FromFields for Removal {
 }
 
 async fn set_duty(state: &AppState, name: &str, duty: Duty, by: &Actor) -> Answer<Json<Empty>> {
-    of(state)?.broker.set_duty(name, duty).await?;
+    of(state)?.engine.set_duty(name, duty).await?;
     warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, node = name, ?duty, "the duty of a node was set");
     Ok(Json(Empty {}))
 }
@@ -79,7 +79,7 @@ pub(crate) async fn remove(
     let Removal { name, shrink } = body.parse()?;
     let mut queues = local_durable_queues(&state, &of(&state)?.node.status().name);
     queues.retain(|(owner, _)| *owner == name);
-    if let (false, Err(reason)) = (queues.is_empty(), of(&state)?.broker.check_moves_possible()) {
+    if let (false, Err(reason)) = (queues.is_empty(), of(&state)?.engine.check_moves_possible()) {
         return Err(Fault::WouldLoseQueues(format!(
             "{name} has durable queues that are not replicated: {}; they cannot be moved: {reason}",
             describe(queues.iter().map(|(_, queue)| queue))
@@ -94,7 +94,7 @@ pub(crate) async fn rebalance(
     Administrator(by): Administrator,
 ) -> Answer<NoContent> {
     let Some(cluster) = &state.options.cluster else { return Ok(NoContent) };
-    match cluster.broker.rebalance().await {
+    match cluster.engine.rebalance().await {
         Ok(()) => {
             info!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, "balancing of leaders requested")
         }

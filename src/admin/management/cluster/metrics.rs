@@ -41,7 +41,7 @@ impl Cluster {
             gauge(
                 "cluster_drained",
                 "1 while an operator has drained this node.",
-                self.broker.is_drained().into(),
+                self.engine.is_drained().into(),
             ),
             gauge(
                 "cluster_has_leader",
@@ -75,7 +75,7 @@ impl Cluster {
                 &times,
             ),
         ];
-        let groups = self.broker.groups();
+        let groups = self.engine.groups();
         families.push(gauge(
             "groups_without_leader",
             "Groups of replicated queues whose leader is missing or unreachable from this node.",
@@ -84,7 +84,7 @@ impl Cluster {
         families.push(histogram(
             "group_commit_seconds",
             "Time from proposing an entry to applying it, in the groups that this node leads.",
-            &self.broker.group_commit_seconds(),
+            &self.engine.group_commit_seconds(),
         ));
         families.extend([of_nodes(&status)?, of_groups(&groups)?, self.of_configurations()?].concat());
         // Prometheus reports a metric without series as an error.
@@ -93,7 +93,7 @@ impl Cluster {
     }
 
     fn of_configurations(&self) -> Result<Vec<MetricFamily>, MetricsError> {
-        let members = self.broker.members();
+        let members = self.engine.members();
         let help = "Linked nodes whose configured users or policies differ from those of this node.";
         let nodes =
             IntGaugeVec::new(Opts::new("fairlead_cluster_configuration_differs", help), &["section"])?;

@@ -25,6 +25,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use fairlead_cluster::{Error, Node, NodeState, NodeStatus, Status};
+use fairlead_engine::cluster::NodeHandle;
 use fairlead_engine::report::NotReady;
 use fairlead_engine::{Broker, NodeAlarm};
 use fairlead_kernel::refusal::Unavailable;
@@ -39,6 +40,7 @@ use tracing::warn;
 pub struct Cluster {
     node: Node,
     broker: Arc<Broker>,
+    engine: NodeHandle,
     started: AtomicBool,
     lists_all_nodes: bool,
 }
@@ -53,8 +55,8 @@ impl Cluster {
     /// A node that is not ready until [`Cluster::finish_start`]. With `lists_all_nodes`, its lists of clients include
     /// those of the other nodes.
     #[must_use]
-    pub fn new(node: Node, broker: Arc<Broker>, lists_all_nodes: bool) -> Cluster {
-        Cluster { node, broker, lists_all_nodes, started: AtomicBool::new(false) }
+    pub fn new(node: Node, broker: Arc<Broker>, engine: NodeHandle, lists_all_nodes: bool) -> Cluster {
+        Cluster { node, broker, engine, lists_all_nodes, started: AtomicBool::new(false) }
     }
 
     /// Records that the node has joined, and has imported its definitions.
@@ -74,7 +76,7 @@ impl Cluster {
             add(true, "not_joined", "this node has not joined its cluster");
         } else if !self.started.load(Ordering::Acquire) {
             add(true, "not_joined", "this node has not imported its definitions");
-        } else if self.broker.is_drained() {
+        } else if self.engine.is_drained() {
             add(true, "drained", "an operator has drained this node");
         } else if status.cut_off {
             add(true, "cut_off", "this node is partitioned from its cluster and has blocked publishers");
@@ -88,7 +90,7 @@ impl Cluster {
         if !status.cut_links.is_empty() {
             match fairlead_cluster::unreachable_leaders(
                 &status,
-                self.broker.groups().iter().filter_map(GroupReport::needed_nodes),
+                self.engine.groups().iter().filter_map(GroupReport::needed_nodes),
             ) {
                 Some(leaders) => {
                     add(true, "leader_unreachable", &format!("a cut link separates this node from {leaders}"))
@@ -116,7 +118,7 @@ impl Cluster {
     /// Why this node should not stop now, if there is a reason.
     pub(crate) fn stop_blocker(&self) -> Option<String> {
         let status = self.node.status();
-        stop_blocker(&status, &self.broker.groups(), &status.name)
+        stop_blocker(&status, &self.engine.groups(), &status.name)
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -167,7 +169,7 @@ pub(crate) fn alarm_of(state: &AppState, name: &str) -> Option<NodeAlarm> {
 
 /// The groups of replicated queues. A single broker has none.
 pub(crate) fn groups(state: &AppState) -> Vec<GroupReport> {
-    state.options.cluster.as_ref().map(|cluster| cluster.broker.groups()).unwrap_or_default()
+    state.options.cluster.as_ref().map(|cluster| cluster.engine.groups()).unwrap_or_default()
 }
 
 /// Refuses if one of these queues is local to a node that is unavailable. A replicated queue waits for a leader instead.
@@ -214,12 +216,12 @@ pub(crate) async fn status(
     let cluster = of(&state)?;
     let status = cluster.node.status();
     // The hash takes the longer the more is declared.
-    let (broker, groups) = (Arc::clone(&cluster.broker), cluster.broker.groups());
+    let (engine, groups) = (cluster.engine.clone(), cluster.engine.groups());
     let own = status.name.clone();
     let read = move || {
         // A move that ends in between is still counted, so the queues never seem to be done too early.
-        let moves = broker.moves(moves::LISTED_MOVES);
-        (broker.map_hash(), broker.members(), moves, state.source.local_durable_queues(&own))
+        let moves = engine.moves(moves::LISTED_MOVES);
+        (Some(engine.map_hash()), engine.members(), moves, state.source.local_durable_queues(&own))
     };
     let (map, members, moves, local) = tokio::task::spawn_blocking(read).await.map_err(|_| Fault::Ending)?;
     let describe = |node: &NodeStatus| {

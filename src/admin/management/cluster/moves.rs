@@ -43,7 +43,7 @@ pub(crate) async fn replicate(
 ) -> Answer<Json<RequestedMoves>> {
     let Replication { vhost, queues } = body.parse()?;
     let vhost = vhost.as_deref().or(queues.as_ref().map(|_| "/"));
-    let queues = of(&state)?.broker.replicate_queues(vhost, &queues.unwrap_or_default()).await?;
+    let queues = of(&state)?.engine.replicate_queues(vhost, &queues.unwrap_or_default()).await?;
     warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, vhost, queues, "replication of local queues requested");
     Ok(Json(RequestedMoves { queues }))
 }

@@ -101,9 +101,9 @@ pub(crate) async fn cut(
     _: Administrator,
     Path(id): Path<u64>,
 ) -> Answer<NoContent> {
-    state.options.cluster.as_ref().ok_or(Fault::NoCluster)?;
+    let node = state.broker.node().ok_or(Fault::NoCluster)?;
     state.exports.slot.renew(id, Instant::now())?;
-    state.broker.cut_export(id).await?;
+    node.cut_export(id).await?;
     Ok(NoContent)
 }
 

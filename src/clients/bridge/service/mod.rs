@@ -170,7 +170,9 @@ impl Bridges {
     }
 
     fn is_available(&self) -> bool {
-        !self.is_stopping() && self.broker.bridging().incarnation().is_some() && !self.broker.is_drained()
+        !self.is_stopping()
+            && self.broker.bridging().incarnation().is_some()
+            && !self.broker.node().is_some_and(|node| node.is_drained())
     }
 
     fn catalog(&self) -> Arc<Catalog> {

@@ -62,13 +62,13 @@ impl Bridging<'_> {
     /// has not joined.
     #[must_use]
     pub fn incarnation(&self) -> Option<u32> {
-        self.0.clustering.incarnation()
+        self.0.node().map_or(Some(0), |node| node.incarnation())
     }
 
     /// Whether AMQP 1.0 messages and origin ids may be stored. In a cluster, all nodes must be upgraded first.
     #[must_use]
     pub fn has_amqp_1_0(&self) -> bool {
-        self.0.clustering.has_amqp_1_0()
+        self.0.node().is_none_or(|node| !node.has_first_format())
     }
 
     /// A number that rises whenever users, policies or annotations may have changed.

@@ -31,7 +31,7 @@ impl Broker {
     /// data also has a `-` and 8 digits, which change with every restore.
     #[must_use]
     pub fn data_id(&self) -> Option<String> {
-        self.clustering.incarnation()?;
+        self.bridging().incarnation()?;
         let seed = self.services.metadata().load().basis?.seed;
         let origin = fairlead_auth::scram::fingerprint(b"data", seed);
         Some(match self.administration.annotation(&restore_key()) {
@@ -53,8 +53,8 @@ impl Broker {
         mut changes: Vec<(AnnotationKey, Option<Arc<str>>)>,
     ) -> Result<(), RestoreError> {
         changes.push((restore_key(), Some(format!("{random:08x}").into())));
-        if self.is_node() {
-            self.clustering.annotate_adoption(changes);
+        if let Some(node) = &self.node {
+            node.annotate_adoption(changes);
             return Ok(());
         }
         for some in changes.chunks(CHANGES_PER_COMMAND) {

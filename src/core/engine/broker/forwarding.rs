@@ -2,12 +2,11 @@
 
 use crate::administration::{Administration, SettingsError};
 use crate::broker::Broker;
-use crate::cluster::{BackupError, BackupProgress, Duty, DutyError, Export, MoveError, MoveReport};
+use crate::cluster::{BackupError, Export, NodeHandle};
 use crate::connections::Endpoints;
 use crate::lifecycle::{maintenance, shutdown};
 use crate::management::Reports;
 use crate::management::operations::Operations;
-use crate::management::report::Distribution;
 use crate::model::Settings;
 use crate::queue::{Addressed, Pager};
 use crate::runtime::counters::Counters;
@@ -17,7 +16,6 @@ use crate::session::{Connection, internal};
 use crate::store::Interrupt;
 use arc_swap::Guard;
 use fairlead_auth::token::TokenVerifier;
-use fairlead_cluster_api::Application;
 use fairlead_journal::{CheckpointError, ReadError};
 use fairlead_kernel::message::{HeadReaders, Message};
 use fairlead_kernel::session::{SettlementBounds, Transport};
@@ -256,10 +254,16 @@ impl Broker {
         shutdown::close_storage(&self.services);
     }
 
+    /// The operations of a cluster node. `None` for a single broker.
+    #[must_use]
+    pub fn node(&self) -> Option<&NodeHandle> {
+        self.node.as_ref()
+    }
+
     /// Whether the broker is a node of a cluster.
     #[must_use]
     pub fn is_node(&self) -> bool {
-        self.clustering.is_node()
+        self.node.is_some()
     }
 
     /// The resource alarms of the other nodes of the cluster.
@@ -271,119 +275,29 @@ impl Broker {
     /// Whether clients can be served. A node first has to join its cluster.
     #[must_use]
     pub fn has_joined(&self) -> bool {
-        self.clustering.has_joined()
+        self.node().is_none_or(|node| *node.joined().borrow())
     }
 
     /// Waits until clients can be served.
     pub async fn joined(&self) {
-        self.clustering.joined().await;
-    }
-
-    /// The interface for the cluster layer. `None` for a single broker.
-    #[must_use]
-    pub fn application(&self) -> Option<Arc<dyn Application>> {
-        self.clustering.application(&self.services)
-    }
-
-    /// Refuses the requests that wait for the cluster. Call this after the cluster layer has stopped, so that
-    /// their connections release the broker.
-    pub fn end_run(&self) {
-        self.clustering.end_run(self.clock().now());
-    }
-
-    /// The index of the last log entry that a node has applied, and a hash of its cluster metadata.
-    #[must_use]
-    pub fn map_hash(&self) -> Option<(u64, u64)> {
-        self.clustering.map_hash()
+        if let Some(node) = &self.node {
+            // The sender lives as long as the node, so this cannot fail.
+            let _ = node.joined().subscribe().wait_for(|joined| *joined).await;
+        }
     }
 
     /// Waits briefly for the current statistics of queues on other nodes. Returns the nodes that have sent them.
     pub async fn figures_caught_up(&self) -> Vec<Arc<str>> {
-        self.clustering.figures_caught_up(&self.services).await
+        let Some(node) = &self.node else { return Vec::new() };
+        node.figures_caught_up().await
     }
 
     /// Waits briefly until every node knows what this one has deleted, such as the exclusive queues of a
     /// connection that has just closed.
     pub async fn deletions_known(&self) {
-        self.clustering.deletions_known(self.clock().now()).await;
-    }
-
-    /// Sets the addresses at which clients can reach this node. The other nodes learn them.
-    pub fn advertise(&self, addresses: Vec<String>) {
-        self.clustering.advertise(addresses);
-    }
-
-    /// The advertised addresses of this node and of the nodes that it is linked to. `None` for a single
-    /// broker.
-    #[must_use]
-    pub fn node_addresses(&self) -> Option<tokio::sync::watch::Receiver<crate::cluster::NodeAddresses>> {
-        self.clustering.addresses()
-    }
-
-    /// The groups of replicated queues, as this node sees them.
-    #[must_use]
-    pub fn groups(&self) -> Vec<crate::cluster::GroupReport> {
-        self.clustering.group_reports()
-    }
-
-    /// The members of the cluster. A single broker has none.
-    #[must_use]
-    pub fn members(&self) -> Vec<crate::cluster::MemberReport> {
-        self.clustering.member_reports()
-    }
-
-    /// Whether an operator has taken this node out of service.
-    #[must_use]
-    pub fn is_drained(&self) -> bool {
-        self.clustering.is_drained()
-    }
-
-    /// Takes a node out of service, or back into it. Returns when every node knows that.
-    ///
-    /// # Errors
-    /// See [`DutyError`].
-    pub async fn set_duty(&self, node: &str, duty: Duty) -> Result<(), DutyError> {
-        self.clustering.set_duty(&self.services, node, duty).await
-    }
-
-    /// Starts to move durable local queues into groups: the named ones of a virtual host, or without names all that
-    /// have not asked to be local. Returns how many of them have yet to move.
-    ///
-    /// # Errors
-    /// See [`MoveError`].
-    pub async fn replicate_queues(&self, vhost: Option<&str>, names: &[String]) -> Result<usize, MoveError> {
-        self.clustering.request_moves(&self.services, vhost, names).await
-    }
-
-    /// Checks that queues can move into groups.
-    ///
-    /// # Errors
-    /// The cluster has an older format, or no groups.
-    pub fn check_moves_possible(&self) -> Result<(), MoveError> {
-        self.clustering.check_moves_possible()
-    }
-
-    /// The number of queues that have yet to move into groups, and at most `most` of them.
-    #[must_use]
-    pub fn moves(&self, most: usize) -> (usize, Vec<MoveReport>) {
-        self.clustering.move_reports(most)
-    }
-
-    /// Lets the preferred nodes take over their groups without the usual delay.
-    ///
-    /// # Errors
-    /// See [`DutyError`].
-    pub async fn rebalance(&self) -> Result<(), DutyError> {
-        self.clustering.rebalance(&self.services).await
-    }
-
-    /// Has every node of the cluster copy its data to a subdirectory of `folder` on its own machine. The copies are
-    /// consistent with each other, and [`merge_backup`](crate::cluster::merge_backup) restores them.
-    ///
-    /// # Errors
-    /// See [`BackupError`]. The copies that some nodes have finished stay.
-    pub async fn back_up(&self, folder: &str, report: impl FnMut(BackupProgress)) -> Result<(), BackupError> {
-        self.clustering.back_up(&self.services, folder, report).await
+        if let Some(node) = &self.node {
+            node.deletions_known(self.clock().now()).await;
+        }
     }
 
     /// Begins a backup that a client reads from this broker. In a cluster, every node must be prepared with the same
@@ -392,15 +306,12 @@ impl Broker {
     /// # Errors
     /// See [`BackupError`].
     pub fn prepare_export(&self, number: u64) -> Result<(), BackupError> {
-        self.clustering.prepare_export(&self.services, number)
-    }
-
-    /// Has all nodes of the cluster choose the same moment for their prepared exports.
-    ///
-    /// # Errors
-    /// See [`BackupError`].
-    pub async fn cut_export(&self, number: u64) -> Result<(), BackupError> {
-        self.clustering.cut_export(&self.services, number).await
+        let store = self.services.store().ok_or(BackupError::NothingKept)?;
+        let Some(node) = &self.node else { return Ok(()) };
+        if !self.has_joined() {
+            return Err(BackupError::NotJoined);
+        }
+        node.backup().prepare(store, number, None, self.clock().now()).map(drop).map_err(BackupError::Export)
     }
 
     /// Returns the files of a prepared export: a single broker's data now, or a node's data at the moment of the cut.
@@ -409,36 +320,16 @@ impl Broker {
     /// # Errors
     /// See [`BackupError`].
     pub fn export(&self, number: u64) -> Result<Export, BackupError> {
-        self.clustering.export(&self.services, number)
+        let store = self.services.store().ok_or(BackupError::NothingKept)?;
+        match &self.node {
+            Some(node) => node.backup().export(store, number).map_err(BackupError::Export),
+            None => Ok(Export::of_single_broker(store.export())),
+        }
     }
 
     /// Gives up an export that is only prepared.
     pub fn cancel_export(&self, number: u64) {
-        self.clustering.cancel_export(number);
-    }
-
-    /// The times from proposing an entry to applying it, in the groups that this node has led.
-    #[must_use]
-    pub fn group_commit_seconds(&self) -> Distribution {
-        self.clustering.group_commit_seconds()
-    }
-
-    /// Digests of this node's replicas, with which a simulation compares the nodes.
-    #[must_use]
-    pub fn replica_hashes(&self) -> Vec<crate::cluster::ReplicaHashes> {
-        self.clustering.replica_hashes()
-    }
-
-    /// Begins to hand the groups that this node leads to other nodes. Call this when the connections are
-    /// closed.
-    pub fn leave_groups(&self) {
-        self.clustering.leave_groups();
-    }
-
-    /// Whether the work of [`Broker::leave_groups`] is done.
-    #[must_use]
-    pub fn has_left_groups(&self) -> bool {
-        self.clustering.has_left_groups(self.clock().now())
+        self.node().inspect(|node| node.backup().cancel(number));
     }
 }
 

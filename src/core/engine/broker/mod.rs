@@ -9,14 +9,15 @@ pub use bridging::{Bridging, QueueDemand};
 pub use data_id::RestoreError;
 pub use open::{OpenError, Opened, Storage};
 
-use crate::administration::{Administration, SettingsError};
-use crate::cluster::Clustering;
+use crate::administration::{Administration, JournalLog, MetadataLog, SettingsError};
+use crate::cluster::{NodeHandle, Parts};
 use crate::management::Reports;
 use crate::management::operations::Operations;
 use crate::model::{AdministeredState, Settings};
+use crate::queue::{NoRemoteQueues, RemoteQueues};
 use crate::runtime::{Alarms, Clock, Janitor, LogLimit, Runtime};
 use crate::services::Services;
-use crate::session::Sessions;
+use crate::session::{LocalDispatcher, Sessions};
 use crate::store::Store;
 use fairlead_journal::Space;
 use fairlead_kernel::Time;
@@ -31,7 +32,7 @@ pub struct Broker {
     administration: Arc<Administration>,
     reports: Arc<Reports>,
     operations: Operations,
-    clustering: Clustering,
+    node: Option<NodeHandle>,
     /// Whether recovered queues stay paused until a definitions file is imported.
     awaits_definitions: AtomicBool,
     /// Limits the log lines about sessions that were closed because of a client's error.
@@ -58,7 +59,7 @@ impl Broker {
             (readers, Clock::from_machine()),
             None,
             AdministeredState::default(),
-            Clustering::single(),
+            None,
         );
         broker.reload(settings)?;
         Ok(broker)
@@ -70,23 +71,26 @@ impl Broker {
         (readers, clock): (HeadReaders, Clock),
         store: Option<Arc<Store>>,
         administered: AdministeredState,
-        clustering: Clustering,
+        parts: Option<Arc<Parts>>,
     ) -> Arc<Broker> {
         let janitor =
             store.as_ref().map_or_else(Janitor::default, |store| Janitor::woken_by(store.space_changed()));
         let runtime = Runtime::new(settings, readers, clock, janitor);
-        let services = Arc::new(Services::new(runtime, store, administered, clustering.remote_queues()));
-        let sessions = Sessions::new(Arc::clone(&services), clustering.dispatcher());
+        let remote = parts.clone().map_or(Arc::new(NoRemoteQueues) as Arc<dyn RemoteQueues>, |it| it);
+        let services = Arc::new(Services::new(runtime, store, administered, remote));
+        let node = parts.map(|parts| NodeHandle::new(&services, parts));
+        let (dispatcher, log): (_, Box<dyn MetadataLog>) = match &node {
+            Some(node) => (node.dispatcher(), Box::new(node.clone())),
+            None => (Arc::new(LocalDispatcher) as _, Box::new(JournalLog(Arc::clone(&services)))),
+        };
+        let sessions = Sessions::new(Arc::clone(&services), dispatcher);
         Arc::new(Broker {
-            administration: Arc::new(Administration::new(
-                sessions.clone(),
-                clustering.metadata_log(&services),
-            )),
+            administration: Arc::new(Administration::new(sessions.clone(), log)),
             reports: Arc::new(Reports::new(Arc::clone(&services))),
-            operations: Operations::new(Arc::clone(&services), Box::new(clustering.clone())),
+            operations: Operations::new(Arc::clone(&services), node.clone().map(|it| Box::new(it) as _)),
             services,
             sessions,
-            clustering,
+            node,
             awaits_definitions: AtomicBool::new(settings.awaits_definitions),
             session_faults: LogLimit::default(),
             stamps: AtomicBool::new(false),
@@ -125,7 +129,7 @@ impl Broker {
         }
         let delays = services.runtime().delays().end_delays(now);
         let has_more = services.queues().run_due(now) | !services.coordinator().end_branches(now);
-        let cluster = self.clustering.run_due(&self.services, now);
+        let cluster = self.node().map(|node| node.run_due(now));
         self.resume_queues_if_ready(now);
         let next = [
             services.queues().next_due(now),

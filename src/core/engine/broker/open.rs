@@ -2,7 +2,7 @@
 
 use crate::administration::SettingsError;
 use crate::broker::Broker;
-use crate::cluster::{Adoption, Clustering, NodeSettings};
+use crate::cluster::{Adoption, NodeSettings, Parts};
 use crate::lifecycle::Startup;
 use crate::model::{AdministeredState, Settings};
 use crate::runtime::Clock;
@@ -92,13 +92,8 @@ impl Broker {
             (Arc::clone(&name), Arc::new(VirtualHost::new(name, topology, Some(Arc::clone(&store)))))
         };
 
-        let broker = Broker::assemble(
-            &settings,
-            (readers, clock),
-            Some(Arc::clone(&store)),
-            administered,
-            Clustering::single(),
-        );
+        let broker =
+            Broker::assemble(&settings, (readers, clock), Some(Arc::clone(&store)), administered, None);
         let services = &broker.services;
         services.logins().record_basis();
         services.queues().registry().continue_at(next_queue);
@@ -139,7 +134,7 @@ impl Broker {
             (readers, clock),
             Some(store),
             administered,
-            Clustering::node(node, queues, adoption),
+            Some(Parts::new(node, queues, adoption)),
         );
         broker.services.logins().record_basis();
         broker.administration.take_settings(settings, true)?;

@@ -2,7 +2,6 @@
 //! field, so these changes are refused until every member is upgraded.
 
 use crate::administration::{BRIDGE_TOPICS, Command};
-use crate::cluster::Cluster;
 use crate::model::AdministeredChange;
 use fairlead_auth::HashAlgorithm;
 use fairlead_kernel::delay::{DELAY_KEYS, LIMIT_COUNTS};
@@ -71,9 +70,17 @@ fn observers_unavailable() -> Unavailable {
     Unavailable::Format(format!("the binding argument '{OBSERVE_ARGUMENT}'"))
 }
 
-impl Cluster {
-    fn has_first_format(&self) -> bool {
-        self.nodes.load().format < NINTH_FORMAT
+/// The format of a cluster at one moment.
+#[derive(Clone, Copy)]
+pub(crate) struct Format(pub(crate) u32);
+
+impl Format {
+    pub(crate) fn require(self, format: u32, feature: &str) -> Result<(), Unavailable> {
+        if self.0 < format { Err(Unavailable::Format(feature.to_owned())) } else { Ok(()) }
+    }
+
+    pub(crate) fn has_first_format(&self) -> bool {
+        self.0 < NINTH_FORMAT
     }
 
     /// Refuses the feature, if there is one and the cluster has format 1.
@@ -89,7 +96,7 @@ impl Cluster {
         prefix: &str,
         mut names: impl Iterator<Item = &'n String>,
     ) -> Result<(), Unavailable> {
-        let format = self.nodes.load().format;
+        let format = self.0;
         let is_too_new = |key: &str| {
             DELAY_KEYS.contains(&key)
                 && format < if key == LIMIT_COUNTS { TENTH_FORMAT } else { NINTH_FORMAT }
@@ -101,7 +108,7 @@ impl Cluster {
 
     /// Replaces the parts of a settlement that older nodes do not know. The effect is the same, apart from retry delays.
     pub(crate) fn fit_request(&self, mut request: Request) -> Request {
-        let is_below = |format| self.nodes.load().format < format;
+        let is_below = |format| self.0 < format;
         let fit = |outcome: &mut Outcome| match outcome {
             Outcome::Nacked if is_below(NINTH_FORMAT) => *outcome = Outcome::Released { delivered: true },
             Outcome::Requeued if is_below(TENTH_FORMAT) => *outcome = Outcome::Returned,
@@ -119,7 +126,7 @@ impl Cluster {
     pub(crate) fn check_commands(&self, commands: &[TopologyCommand]) -> Result<(), Unavailable> {
         for command in commands {
             if matches!(command, TopologyCommand::Bind(binding) if binding.observes())
-                && self.nodes.load().format < TENTH_FORMAT
+                && self.0 < TENTH_FORMAT
             {
                 return Err(observers_unavailable());
             }
@@ -142,7 +149,7 @@ impl Cluster {
                 self.check_delay_settings("", policy.other_keys.iter().map(|(key, _)| key))?;
             }
         }
-        if self.nodes.load().format < TENTH_FORMAT
+        if self.0 < TENTH_FORMAT
             && let Some(field) = changes.iter().find_map(new_bridge_field)
         {
             return Err(Unavailable::Format(format!("the bridge field '{field}'")));
@@ -167,7 +174,7 @@ impl Cluster {
 
     /// Removes the configured exchanges and bindings that need a newer format. They are declared when the format rises.
     pub(crate) fn fit_declarations(&self, commands: &mut Vec<TopologyCommand>) {
-        if self.nodes.load().format < TENTH_FORMAT {
+        if self.0 < TENTH_FORMAT {
             // Older nodes would route by these bindings.
             commands.retain(|command| match command {
                 TopologyCommand::Bind(binding) if binding.observes() => {

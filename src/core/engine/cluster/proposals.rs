@@ -1,9 +1,7 @@
 //! This node's pending proposals, and the waiters that are notified when every node has applied a change.
 
-use crate::cluster::REQUEST_TIMEOUT;
 use crate::cluster::link::mailbox::{Mailbox, Outcome};
 use crate::cluster::map::Proposal;
-use crate::cluster::node::Node;
 use crate::topology::TopologyPair;
 use fairlead_cluster_api::AgreedLog;
 use fairlead_kernel::refusal::Unavailable;
@@ -177,32 +175,5 @@ impl Proposals {
         });
         drop(state);
         told.into_iter().for_each(|(mailbox, outcome)| mailbox.put(outcome));
-    }
-}
-
-impl Node {
-    /// Proposes what `decide` returns, and waits until every node has applied it. `decide` is called again if
-    /// the metadata has changed meanwhile. If it has nothing to propose, this waits until every node knows
-    /// what it has seen.
-    pub(crate) async fn agree<T, E: From<Unavailable>>(
-        &self,
-        decide: impl Fn() -> Result<(T, Option<Proposal>), E>,
-    ) -> Result<T, E> {
-        let (clock, proposals) = (self.services.clock(), &self.cluster.proposals);
-        let (until, mailbox) = (clock.now().after(REQUEST_TIMEOUT), Arc::new(Mailbox::default()));
-        while clock.now() < until && proposals.check_room().is_ok() {
-            let ((result, proposal), waiter) = (decide()?, (Arc::clone(&mailbox), until));
-            match proposal {
-                Some(proposal) => proposals.propose(&proposal, Some(waiter)),
-                None if proposals.wait_until_known(false, waiter) => {}
-                None => return Ok(result),
-            }
-            match mailbox.next().await {
-                Outcome::Agreed(_) => return Ok(result),
-                Outcome::Again => {}
-                Outcome::NoMajority | Outcome::Answered(_) | Outcome::Lost => break,
-            }
-        }
-        Err(Unavailable::Majority.into())
     }
 }

@@ -63,23 +63,23 @@ pub(crate) trait RemoteOperations: Send + Sync {
     fn prepared_branches(&self) -> BoxFuture<'_, Result<Vec<BranchReport>, Refusal>>;
 
     /// Ends one of those.
-    fn end_branch<'a>(
-        &'a self,
-        services: &'a Arc<Services>,
-        name: (&'a str, &'a Xid),
-        commit: bool,
-    ) -> BoxFuture<'a, Result<(), Refusal>>;
+    fn end_branch<'a>(&'a self, name: (&'a str, &'a Xid), commit: bool)
+    -> BoxFuture<'a, Result<(), Refusal>>;
 }
 
 /// Executes operators' actions. Those on queues work for the queues of any node.
 pub struct Operations {
     services: Arc<Services>,
-    remote: Box<dyn RemoteOperations>,
+    remote: Option<Box<dyn RemoteOperations>>,
 }
 
 impl Operations {
-    pub(crate) fn new(services: Arc<Services>, remote: Box<dyn RemoteOperations>) -> Operations {
+    pub(crate) fn new(services: Arc<Services>, remote: Option<Box<dyn RemoteOperations>>) -> Operations {
         Operations { services, remote }
+    }
+
+    fn remote(&self) -> Result<&dyn RemoteOperations, Refusal> {
+        self.remote.as_deref().ok_or(Unavailable::NotJoined.into())
     }
 
     /// Purges or moves ready messages of a queue, oldest first. A move ends early if a target rejects a
@@ -98,7 +98,7 @@ impl Operations {
         match cell.placement() {
             Placement::Local => local.operate(vhost, queue, operation),
             Placement::Remote(owner) => {
-                Ok(Operated::new(self.remote.operate(owner, &cell, operation).await?, None, None))
+                Ok(Operated::new(self.remote()?.operate(owner, &cell, operation).await?, None, None))
             }
         }
     }
@@ -118,7 +118,7 @@ impl Operations {
     pub async fn search(&self, search: Search) -> Result<Found, Refusal> {
         if let Some(owner) = self.owner_of(search.queue) {
             // Even the leader's node calls the group, so that the search follows the node's earlier settlements.
-            match self.remote.search(owner, search.clone()).await {
+            match self.remote()?.search(owner, search.clone()).await {
                 Err(Refusal::Unavailable(Unavailable::Format(_)))
                     if self.services.queues().led().get(search.queue).is_some() => {}
                 result => return result,
@@ -133,7 +133,7 @@ impl Operations {
     /// See [`Operations::search`].
     pub async fn discard(&self, discard: Discard) -> Result<u64, Refusal> {
         if let Some(owner) = self.owner_of(discard.epoch.queue) {
-            return self.remote.discard(owner, discard).await;
+            return self.remote()?.discard(owner, discard).await;
         }
         let mut operated = discard.run(&self.services)?;
         std::future::poll_fn(|context| operated.poll_on_disk(context))
@@ -154,7 +154,7 @@ impl Operations {
         let cell = local.find_queue(vhost, queue).ok()?;
         match cell.placement() {
             Placement::Local => local.groups(vhost, queue),
-            Placement::Remote(owner) => self.remote.groups(owner, &cell).await,
+            Placement::Remote(owner) => self.remote.as_ref()?.groups(owner, &cell).await,
         }
     }
 
@@ -164,7 +164,10 @@ impl Operations {
     /// # Errors
     /// A group has no leader.
     pub async fn prepared_branches(&self) -> Result<Vec<BranchReport>, Refusal> {
-        let mut branches = self.remote.prepared_branches().await?;
+        let mut branches = match &self.remote {
+            Some(remote) => remote.prepared_branches().await?,
+            None => Vec::new(),
+        };
         branches.extend(self.services.coordinator().branch_reports());
         branches.sort_by(|left, right| (&left.vhost, &left.xid).cmp(&(&right.vhost, &right.xid)));
         Ok(branches)
@@ -184,7 +187,9 @@ impl Operations {
         {
             Err(Refusal::Branch(BranchFault::Unknown)) => self
                 .remote
-                .end_branch(&self.services, (vhost, xid), commit)
+                .as_ref()
+                .ok_or(BranchFault::Unknown)?
+                .end_branch((vhost, xid), commit)
                 .await
                 .map(|()| PendingWrite::new((), None, None)),
             ended => ended,
@@ -230,6 +235,7 @@ impl Operations {
         query: &ClientQuery,
         within: Duration,
     ) -> Vec<(Arc<str>, Option<Clients>)> {
-        self.remote.ask_other_nodes(query, within).await
+        let Some(remote) = &self.remote else { return Vec::new() };
+        remote.ask_other_nodes(query, within).await
     }
 }

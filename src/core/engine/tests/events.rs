@@ -1,7 +1,6 @@
 //! Tests of events: the sink is notified before the client receives its response.
 
 use super::*;
-use crate::cluster::Clustering;
 use crate::runtime::events::{BrokerEvent, Crossing, EventSink};
 use crate::{Clock, ClockHand};
 use fairlead_kernel::extensions::{Alerts, Extensions, Hysteresis, Marks};
@@ -66,13 +65,8 @@ pub(super) fn broker_by(hand: &ClockHand) -> Arc<Broker> {
     let authentication = Authentication { disabled: true, ..Authentication::default() };
     let settings = Settings { authentication, ..Settings::default() };
     let readers = HeadReaders::uniform(&Pairs);
-    let broker = Broker::assemble(
-        &settings,
-        (readers, Clock::simulated(hand, 1)),
-        None,
-        Default::default(),
-        Clustering::single(),
-    );
+    let broker =
+        Broker::assemble(&settings, (readers, Clock::simulated(hand, 1)), None, Default::default(), None);
     broker.reload(settings).unwrap();
     broker
 }

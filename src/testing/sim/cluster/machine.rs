@@ -11,6 +11,7 @@ use crate::message::Heads;
 use crate::oracle::{Checked, violated};
 use fairlead_cluster::{FORMAT, Node, Options, Parts, Runtime, Secrets};
 use fairlead_engine::auth::Authentication;
+use fairlead_engine::cluster::NodeHandle;
 use fairlead_engine::cluster::NodeSettings;
 use fairlead_engine::{Broker, Clock, ClockHand, DeclaredHost, Settings, Storage};
 use fairlead_journal::backend::simulated::{Disk, Faults, Random};
@@ -47,6 +48,7 @@ struct Threads {
 
 pub(crate) struct Process {
     pub broker: Arc<Broker>,
+    pub handle: NodeHandle,
     pub node: Node,
     pub engine: Arc<WatchedEngine>,
     pub exit: Arc<Mutex<Option<Exit>>>,
@@ -175,11 +177,12 @@ impl Machine {
         };
         let opened =
             Broker::open_node(settings, readers, storage, node).map_err(|error| failed(error.to_string()))?;
+        let handle = opened.broker.node().cloned().ok_or_else(|| failed("it is no node".to_owned()))?;
         let engine = Arc::new(WatchedEngine {
             node: number,
             witness: Arc::clone(&self.witness),
             broker: Arc::clone(&opened.broker),
-            engine: opened.broker.application().ok_or_else(|| failed("it is no node".to_owned()))?,
+            engine: handle.application(),
             applied: Arc::default(),
             logs: Mutex::default(),
         });
@@ -195,6 +198,7 @@ impl Machine {
         let journals = [(opened.writer, opened.keeper), (started.writer, started.keeper)];
         self.process = Some(Process {
             broker: opened.broker,
+            handle,
             node: started.node,
             engine,
             exit,
@@ -320,11 +324,11 @@ impl Process {
     pub fn stop(&mut self) {
         self.stopping = true;
         let (node, exit) = (self.node.clone(), Arc::clone(&self.exit));
-        let (broker, executor) = (Arc::clone(&self.broker), Arc::clone(&self.executor));
+        let (handle, executor) = (self.handle.clone(), Arc::clone(&self.executor));
         self.spawn(async move {
             let end = executor.now() + HANDOVER_WITHIN;
-            broker.leave_groups();
-            while !broker.has_left_groups() && executor.now() < end {
+            handle.leave_groups();
+            while !handle.has_left_groups() && executor.now() < end {
                 executor.sleep_until(executor.now() + Duration::from_millis(10)).await;
             }
             node.stop().await;
@@ -345,6 +349,6 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.executor.kill();
         self.engine.logs.lock().clear();
-        self.broker.end_run();
+        self.handle.end_run();
     }
 }

@@ -52,7 +52,7 @@ impl World {
             if !(linked && current && serves && status.leader.is_some()) {
                 return Err(violated("service", format!("node {node} does not heal: {status:?}")));
             }
-            let groups = process.broker.groups();
+            let groups = process.handle.groups();
             let unsound = groups.iter().find(|group| group.leader.is_none() || !is_settled(group));
             if unsound.is_some() || (has_groups && groups.is_empty()) {
                 return Err(violated(

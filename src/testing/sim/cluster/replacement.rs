@@ -30,7 +30,7 @@ impl World {
         let sound = self.processes().filter(|(_, process)| {
             process.broker.has_joined()
                 && process.node.status().nodes.iter().filter(|node| node.voter).count() == nodes
-                && process.broker.groups().iter().all(is_settled)
+                && process.handle.groups().iter().all(is_settled)
         });
         self.replacement.is_none() && sound.count() == nodes
     }

@@ -1,13 +1,13 @@
 //! Takes all nodes through the steps of a backup.
 
 use super::absence;
-use super::participant::{BackupProgress, BackupStep, PAUSE};
-use crate::cluster::REQUEST_TIMEOUT;
+use super::participant::{PAUSE, Participant};
+use crate::cluster::context::Node;
 use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::map::Map;
-use crate::cluster::node::Node;
-use crate::cluster::serving::calls::Call;
+use crate::cluster::settings::REQUEST_TIMEOUT;
+use crate::cluster::wire::calls::{BackupProgress, BackupStep, Call};
 use crate::model::Place;
 use crate::runtime::counters::Counter;
 use fairlead_cluster_api::NodeId;
@@ -52,34 +52,34 @@ pub enum BackupError {
 
 struct Backup<'a> {
     node: &'a Node,
+    own: &'a Participant,
     number: u64,
     own_name: Arc<str>,
     others: Vec<Arc<Peer>>,
     absent: Vec<NodeId>,
 }
 
-impl Node {
-    /// See [`Broker::back_up`](crate::Broker::back_up).
-    pub(crate) async fn back_up(
-        &self,
-        folder: &str,
-        report: impl FnMut(BackupProgress),
-    ) -> Result<(), BackupError> {
-        let result = async { Backup::new(self)?.run(folder, report).await }.await;
-        let counter = if result.is_ok() { Counter::SnapshotsMade } else { Counter::SnapshotsFailed };
-        self.services.counters().add(counter, 1);
-        result
-    }
-
-    /// See [`Broker::cut_export`](crate::Broker::cut_export).
-    pub(crate) async fn cut_export(&self, number: u64) -> Result<(), BackupError> {
-        Backup { number, ..Backup::new(self)? }.cut().await
-    }
+/// See `NodeHandle::back_up`.
+pub(crate) async fn back_up(
+    node: &Node,
+    own: &Participant,
+    folder: &str,
+    report: impl FnMut(BackupProgress),
+) -> Result<(), BackupError> {
+    let result = async { Backup::new(node, own)?.run(folder, report).await }.await;
+    let counter = if result.is_ok() { Counter::SnapshotsMade } else { Counter::SnapshotsFailed };
+    node.services.counters().add(counter, 1);
+    result
 }
 
-impl Backup<'_> {
-    fn new(node: &Node) -> Result<Backup<'_>, BackupError> {
-        let nodes = node.cluster.nodes.load();
+/// See `NodeHandle::cut_export`.
+pub(crate) async fn cut_export(node: &Node, own: &Participant, number: u64) -> Result<(), BackupError> {
+    Backup { number, ..Backup::new(node, own)? }.cut().await
+}
+
+impl<'a> Backup<'a> {
+    fn new(node: &'a Node, own: &'a Participant) -> Result<Backup<'a>, BackupError> {
+        let nodes = node.cluster.nodes();
         let own_name = nodes.own.and_then(|own| nodes.names.get(&own)).ok_or(BackupError::NotJoined)?;
         if nodes.format < NINTH_FORMAT {
             return Err(BackupError::Format);
@@ -93,6 +93,7 @@ impl Backup<'_> {
         }
         let backup = Backup {
             node,
+            own,
             number: node.services.clock().seed(),
             own_name: Arc::clone(own_name),
             others,
@@ -103,7 +104,7 @@ impl Backup<'_> {
     }
 
     fn check_absent(&self, map: &Map) -> Result<(), BackupError> {
-        let nodes = self.node.cluster.nodes.load();
+        let nodes = self.node.cluster.nodes();
         // Only a node with a majority knows every queue that was declared.
         if let Some(name) = self.absent.first().and_then(|node| nodes.names.get(node))
             && (nodes.is_cut_off() || !nodes.has_majority())
@@ -135,7 +136,7 @@ impl Backup<'_> {
             self.step(BackupStep::Capture).await?;
             if self.step(BackupStep::Resume).await?.is_done {
                 // An absent member may have returned since the first check.
-                let map = self.node.cluster.backup.note_absent(self.number, &self.absent);
+                let map = self.own.note_absent(self.number, &self.absent);
                 return self
                     .check_absent(&map.map_err(|it| BackupError::Node(Arc::clone(&self.own_name), it))?);
             }
@@ -150,7 +151,7 @@ impl Backup<'_> {
         let Node { services, cluster } = self.node;
         let call = |peer: &Arc<Peer>| peer.call(Call::Backup(self.number, step.clone()));
         let (calls, until) = (Vec::from_iter(self.others.iter().map(call)), Instant::now() + REQUEST_TIMEOUT);
-        let own = cluster.backup.take((services, cluster), self.number, step);
+        let own = self.own.take((services, cluster), self.number, step);
         let mut sum = own.map_err(|reason| BackupError::Node(Arc::clone(&self.own_name), reason))?;
         for (peer, call) in self.others.iter().zip(calls) {
             let answer = timeout_at(until, call).await.ok().and_then(|returned| returned.ok()?.backup);

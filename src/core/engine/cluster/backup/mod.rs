@@ -26,7 +26,6 @@ pub use copies::MergeError;
 pub use export::Export;
 pub use manifest::BACKUP_MANIFEST;
 pub use merge::{Merged, merge_backup};
-pub use participant::BackupProgress;
 pub use salvage::salvage_queues;
 
 /// A node's copy is in the subdirectory whose name is this prefix followed by the node's name.

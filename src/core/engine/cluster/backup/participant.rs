@@ -3,8 +3,9 @@
 use super::COPY_PREFIX;
 use super::export::Export;
 use super::manifest::Manifest;
-use crate::cluster::Cluster;
+use crate::cluster::context::Cluster;
 use crate::cluster::map::Map;
+use crate::cluster::wire::calls::{BackupProgress, BackupStep};
 use crate::runtime::run_blocking;
 use crate::services::Services;
 use crate::store::{Store, prepare_folder};
@@ -12,7 +13,6 @@ use fairlead_cluster_api::NodeId;
 use fairlead_journal::{KeptSegments, Pause, Position};
 use fairlead_kernel::Time;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,31 +22,6 @@ pub(super) const PAUSE: Duration = Duration::from_secs(1);
 /// A node gives a backup up if its copy has not begun after this time, because the coordinator may be gone.
 const BEGIN_WITHIN: Duration = Duration::from_secs(60);
 const REPLACED: &str = "it has restarted, or another backup has replaced this one";
-
-/// The steps of a backup. Every node finishes a step before any node gets the next. Cluster format 9.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum BackupStep {
-    /// Creates this directory, checks that it is empty, and keeps the journal's segments from now on.
-    Prepare(String),
-    Pause,
-    /// Takes the cluster metadata.
-    Capture,
-    /// Ends the pause. It is done if nothing has become durable meanwhile.
-    Resume,
-    Copy,
-    Report,
-}
-
-/// How far a backup has come.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BackupProgress {
-    /// The bytes of journals that are copied.
-    pub copied_bytes: u64,
-    /// The bytes of journals that are to be copied.
-    pub total_bytes: u64,
-    /// Whether the step has reached its goal.
-    pub(crate) is_done: bool,
-}
 
 type Report = Arc<Mutex<Result<BackupProgress, String>>>;
 

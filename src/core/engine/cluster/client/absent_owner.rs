@@ -68,7 +68,7 @@ impl Client {
             request if is_plain_deletion(request) && role.is_command() => {
                 self.delete_without_owner(asked, &queue, basis)
             }
-            _ => asked.reply(Err(self.cluster.nodes.load().away(owner))),
+            _ => asked.reply(Err(self.cluster.nodes().away(owner))),
         }
     }
 

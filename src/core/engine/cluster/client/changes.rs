@@ -59,7 +59,7 @@ impl Client {
     /// Carry out a request on this node.
     pub(super) fn execute_here(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
         match asked.request {
-            Request::DeleteQueue { .. } if !self.cluster.nodes.load().has_majority() => {
+            Request::DeleteQueue { .. } if !self.cluster.nodes().has_majority() => {
                 asked.reply(Err(Unavailable::Majority.into()))
             }
             Request::DeleteQueue { .. } => self.delete_queue(connection, asked, now),
@@ -75,18 +75,18 @@ impl Client {
 
     /// Whether a declaration has found a queue that this node stores. The node knows that queue without the others.
     fn is_own_queue(&self, queue: Option<QueueId>) -> bool {
-        queue.is_some_and(|queue| self.cluster.nodes.load().home_of(queue).is_none())
+        queue.is_some_and(|queue| self.cluster.nodes().home_of(queue).is_none())
     }
 
     /// Decides on a declaration, and proposes its commands.
     fn propose_change(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
         let (cluster, basis) = (&self.cluster, self.cluster.proposals.basis());
-        let is_cut_off = cluster.nodes.load().is_cut_off();
+        let is_cut_off = cluster.nodes().is_cut_off();
         let decided = connection.caller().opened_host().cloned().and_then(|host| {
             let decision =
                 connection.declarations().decide(asked.session, &asked.request, &host.topology())?;
             if !decision.commands.is_empty() {
-                cluster.check_commands(&decision.commands)?;
+                cluster.format().check_commands(&decision.commands)?;
                 cluster.proposals.check_room()?;
             }
             Ok((host, decision))
@@ -111,7 +111,7 @@ impl Client {
         if declares_exclusive(&asked.request) == Some(true) && !connection.caller().role().is_forwarded() {
             cluster.exclusive.lock().entry(connection.id()).or_default();
         }
-        cluster.place_queues(&cluster.nodes.load(), &mut commands);
+        cluster.placer().place_queues(&mut commands);
         let proposal = Proposal::for_request(basis, Arc::clone(host.name()), &asked.request, commands);
         cluster.proposals.propose(&proposal, Some(self.waiter(&asked)));
         self.wait(asked, Wait::Proposal)
@@ -157,9 +157,7 @@ impl Client {
                 brings_last_message(&asked.request, after) && self.ping_exchange_home(&asked)
             }
             // Waiting would time out on a partitioned node, and clients declare its queues before they consume from them.
-            Effect::Unchanged(queue)
-                if self.is_own_queue(*queue) && self.cluster.nodes.load().is_cut_off() =>
-            {
+            Effect::Unchanged(queue) if self.is_own_queue(*queue) && self.cluster.nodes().is_cut_off() => {
                 false
             }
             // Another client may have made the same change a moment ago, and not every node may know it yet.
@@ -172,7 +170,7 @@ impl Client {
 
     /// Deletes a local queue, and waits until every node has removed it from its topology.
     fn delete_queue(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
-        if self.cluster.nodes.load().is_cut_off() {
+        if self.cluster.nodes().is_cut_off() {
             return self.wait_for_map(asked);
         }
         let answer = connection.answer(asked.session, asked.request.clone(), now);
@@ -207,7 +205,7 @@ impl Client {
             }
             request => proposals.check_room().and_then(|()| connection.answer(session, request.clone(), now)),
         };
-        let has_proposed = proposals.last() != before && self.cluster.nodes.load().has_majority();
+        let has_proposed = proposals.last() != before && self.cluster.nodes().has_majority();
         if has_proposed && proposals.wait_until_known(true, self.waiter(&asked)) {
             return self.wait(asked, Wait::Known(answer));
         }

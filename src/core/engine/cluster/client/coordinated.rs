@@ -1,7 +1,7 @@
 //! A client's side of the transactions that this node coordinates. `cluster::transaction` has the protocol.
 
 use super::{Asked, Client, Wait};
-use crate::cluster::node::Node;
+use crate::cluster::context::Node;
 use crate::cluster::transaction::branches::decider_of;
 use crate::cluster::transaction::coordinator::{Failure, Transaction};
 use crate::cluster::transaction::shares::{Shares, check_available, divide};
@@ -48,7 +48,7 @@ impl Client {
 
     /// Counts the publishes against the credit of their places.
     fn note_published(&self, shares: &Shares) {
-        let nodes = self.cluster.nodes.load();
+        let nodes = self.cluster.nodes();
         let peers = shares
             .iter()
             .filter(|(_, share)| share.has_publishes())
@@ -90,8 +90,11 @@ impl Client {
             }
         };
         self.note_published(&shares);
-        let transaction =
-            Transaction::begin(&self.cluster, node.services.queues().next_transaction(), decider);
+        let transaction = Transaction::begin(
+            &self.context.transactions,
+            node.services.queues().next_transaction(),
+            decider,
+        );
         let ended =
             transaction.end(node.clone(), (connection, session), (shares, BTreeMap::new()), None, now);
         self.start_task(&asked, async move {
@@ -155,8 +158,9 @@ impl Client {
             (branch.number, decider_of(&self.cluster, &branch.xid)),
         );
         let hand_over = || {
-            Transaction::accept_in_branch(
+            self.context.branches.accept(
                 &self.cluster,
+                &self.context.transactions,
                 id,
                 place,
                 (connection.id(), session),
@@ -214,10 +218,10 @@ impl Client {
                 Err(refusal) => return asked.reply(Err(refusal)),
             };
         let transaction = self
-            .cluster
-            .transactions
-            .take_branch(cell.number)
-            .unwrap_or_else(|| Transaction::begin(&self.cluster, cell.number, decider));
+            .context
+            .branches
+            .take(cell.number)
+            .unwrap_or_else(|| Transaction::begin(&self.context.transactions, cell.number, decider));
         // Returned messages are dropped, because their publisher may have disconnected.
         let (routed, shares) = match check_available(&self.cluster, Place::Group(decider), now)
             .and_then(|()| self.divide((connection, session), &publishes, &[], now))

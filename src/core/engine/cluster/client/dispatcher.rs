@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 impl Dispatcher for Client {
     fn for_outbox(&self, outbox: &Arc<Outbox>) -> Arc<dyn Dispatcher> {
-        Client::new(&self.cluster, outbox)
+        Client::new(&self.context, outbox)
     }
 
     fn admit(&self, connection: ConnectionId) -> Result<(), Refusal> {
@@ -32,7 +32,7 @@ impl Dispatcher for Client {
             self.state.lock().behind.entry(session).or_default().push_back(request);
             return None;
         }
-        let asked = Asked::new(session, self.cluster.fit_request(request), now);
+        let asked = Asked::new(session, self.cluster.format().fit_request(request), now);
         if requests::follows_publishes(&asked.request)
             && self.state.lock().take_relayed()
             && self.ping_exchange_home(&asked)
@@ -84,7 +84,7 @@ impl Dispatcher for Client {
         flushes.iter().for_each(|mailbox| self.abandon_request(mailbox));
         self.resume(connection, now);
         if !self.state.lock().waiting.is_empty() {
-            self.cluster.ending.lock().push((connection.take_over(), unsettled.to_vec(), end));
+            self.context.ending.lock().push((connection.take_over(), unsettled.to_vec(), end));
             connection.caller().services().runtime().janitor().wake();
             return false;
         }
@@ -111,8 +111,7 @@ impl Dispatcher for Client {
         batch: &mut Batch<'_, '_>,
         scratch: &mut Scratch,
     ) -> bool {
-        let Some((sequencer, host)) = self.cluster.nodes.load().exchange_home().zip(batch.caller.host())
-        else {
+        let Some((sequencer, host)) = self.cluster.nodes().exchange_home().zip(batch.caller.host()) else {
             return false;
         };
         // Transacted publishes are routed only in their commit, which has no others.
@@ -125,12 +124,12 @@ impl Dispatcher for Client {
     }
 
     fn retain_existing(&self, cells: &mut Vec<Arc<QueueCell>>) {
-        let nodes = self.cluster.nodes.load();
+        let nodes = self.cluster.nodes();
         cells.retain(|cell| !nodes.has_gone(cell));
     }
 
     fn check_transaction(&self, publishes: usize, lists: &BatchScratch) -> Result<(), Refusal> {
-        let nodes = self.cluster.nodes.load();
+        let nodes = self.cluster.nodes();
         if lists.groups.iter().any(|group| !group.cell.is_local() && !nodes.has_gone(&group.cell)) {
             return Err(Refusal::SeveralNodes);
         }

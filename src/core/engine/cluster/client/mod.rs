@@ -19,6 +19,7 @@
 
 pub(super) mod absent_owner;
 pub(super) mod changes;
+pub(super) mod context;
 pub(super) mod coordinated;
 pub(super) mod dispatcher;
 pub(super) mod moved_queues;
@@ -29,16 +30,18 @@ pub(super) mod stale_deliveries;
 pub(super) mod transactions;
 pub(super) mod visits;
 
+use crate::cluster::context::Cluster;
 use crate::cluster::link::handle::ClientHandle;
 use crate::cluster::link::mailbox::{Mailbox, Outcome};
 use crate::cluster::link::peer::Peer;
-use crate::cluster::{Cluster, REQUEST_TIMEOUT};
+use crate::cluster::settings::REQUEST_TIMEOUT;
 use crate::model::Place;
 use crate::runtime::outbox::Outbox;
 use crate::session::{Answer, Caller, Connection, Dispatcher, Effect, Role};
+use context::ClientContext;
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::refusal::Unavailable;
-use fairlead_kernel::session::{Event, Request, SessionEnd, Unsettled};
+use fairlead_kernel::session::{Event, Request};
 use fairlead_kernel::{SessionId, Time};
 use parking_lot::Mutex;
 use remote_consumers::RemoteConsumers;
@@ -53,6 +56,7 @@ use visits::Visit;
 /// connection's task takes its lock, and never across a call of the connection.
 pub(crate) struct Client {
     cluster: Arc<Cluster>,
+    context: Arc<ClientContext>,
     handle: Arc<ClientHandle>,
     state: Mutex<State>,
     /// How many queues had moved when the consumers were last checked.
@@ -141,9 +145,6 @@ impl State {
     }
 }
 
-/// A connection that ends when its last requests are done.
-pub(super) type Ending = (Connection, Vec<Unsettled>, SessionEnd);
-
 impl std::fmt::Debug for Client {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Client").finish_non_exhaustive()
@@ -151,10 +152,11 @@ impl std::fmt::Debug for Client {
 }
 
 impl Client {
-    pub(crate) fn new(cluster: &Arc<Cluster>, outbox: &Arc<Outbox>) -> Arc<Client> {
+    pub(crate) fn new(context: &Arc<ClientContext>, outbox: &Arc<Outbox>) -> Arc<Client> {
         let handle = Arc::new(ClientHandle::new(outbox));
         Arc::new(Client {
-            cluster: Arc::clone(cluster),
+            cluster: Arc::clone(&context.cluster),
+            context: Arc::clone(context),
             handle,
             state: Mutex::default(),
             known_moves: AtomicU64::new(0),
@@ -187,7 +189,7 @@ impl Client {
             }
         }
         let mut unanswered = Unanswered(Some(self.mailbox(asked)));
-        self.cluster.groups.spawn(Box::pin(async move {
+        self.cluster.tasks.spawn(Box::pin(async move {
             let (answer, unanswered) = (task.await, &mut unanswered);
             unanswered.0.take().inspect(|mailbox| mailbox.put(Outcome::Answered(answer)));
         }));
@@ -196,7 +198,7 @@ impl Client {
     /// Have the mailbox told when the home of exchanges has caught up with this node, and what it has sent has come.
     /// Returns false if there is nobody to wait for.
     fn ping_exchange_home(&self, asked: &Asked) -> bool {
-        let nodes = self.cluster.nodes.load();
+        let nodes = self.cluster.nodes();
         nodes
             .exchange_home()
             .and_then(|home| nodes.peers.get(&home))
@@ -285,19 +287,6 @@ impl Asked {
 
     fn reply(&self, result: Answer) -> Option<Event> {
         Some(Event::Reply { session: self.session, result })
-    }
-}
-
-impl Cluster {
-    /// End the connections whose last requests are done by now. Returns whether that were all.
-    pub(crate) fn end_connections(&self, now: Time) -> bool {
-        let ready: Vec<_> = self
-            .ending
-            .lock()
-            .extract_if(.., |(connection, ..)| connection.caller().outbox().take_nudge())
-            .collect();
-        ready.into_iter().for_each(|(mut connection, unsettled, end)| connection.end(&unsettled, end, now));
-        self.ending.lock().is_empty()
     }
 }
 

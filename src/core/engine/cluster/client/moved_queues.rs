@@ -44,7 +44,7 @@ impl Client {
     /// Refuses to settle deliveries in a transaction if the copy of their queue would keep them.
     pub(super) fn check_not_moving(&self, caller: &Caller, deliveries: &[Unsettled]) -> Result<(), Refusal> {
         let closing = caller.services().queues().closing().enter();
-        if !deliveries.iter().any(|it| closing.contains(&it.queue) || self.cluster.moving.has_moved(it.queue))
+        if !deliveries.iter().any(|it| closing.contains(&it.queue) || self.context.moving.has_moved(it.queue))
         {
             return Ok(());
         }
@@ -55,7 +55,7 @@ impl Client {
 
     #[inline]
     pub(super) fn close_if_queue_has_moved(&self, connection: &mut Connection) {
-        let moving = &self.cluster.moving;
+        let moving = &self.context.moving;
         let count = moving.moved_count();
         if self.known_moves.load(Ordering::Relaxed) != count {
             self.known_moves.store(count, Ordering::Relaxed);

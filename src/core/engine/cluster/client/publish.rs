@@ -4,91 +4,32 @@
 //! disk.
 
 use super::Client;
-use crate::cluster::group::MAX_ENTRY_BODIES;
+use crate::cluster::context::Node;
+use crate::cluster::link::Fate;
+use crate::cluster::link::confirm::{Confirm, Publisher, tell_confirms};
+use crate::cluster::link::nodes::{Nodes, owner_of};
 use crate::cluster::link::peer::Unconfirmed;
 use crate::cluster::moving::detours::HeldPublish;
-use crate::cluster::node::Node;
-use crate::cluster::node::open_link::Fate;
+use crate::cluster::settings::MAX_ENTRY_BODIES;
 use crate::cluster::wire::Record;
-use crate::cluster::{Nodes, owner_of};
 use crate::model::{Place, group_of};
 use crate::queue::{BatchScratch, Scratch};
 use crate::runtime::counters::Counter;
-use crate::runtime::outbox::Outbox;
-use crate::services::Services;
 use crate::session::{
     Batch, Dispatcher, FoundQueues, Role, RoutedTargets, SessionTable, count_message, find_queues,
 };
 use crate::store::recorded_so_far;
 use crate::topology::VirtualHost;
 use fairlead_cluster_api::LinkEnd;
-use fairlead_journal::Position;
 use fairlead_kernel::queue::DiscardReason;
 use fairlead_kernel::refusal::Unavailable;
-use fairlead_kernel::session::{Event, Publish};
-use fairlead_kernel::{Origin, QueueId, Refusal, SessionId, Time};
+use fairlead_kernel::session::Publish;
+use fairlead_kernel::{Origin, QueueId, Refusal, Time};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-
-/// The confirm of one publish. The links that have to answer share it, and the last one tells it.
-#[derive(Debug)]
-pub(crate) struct Confirm {
-    publisher: Arc<Publisher>,
-    number: u64,
-    refused: AtomicBool,
-}
-
-/// The session that a row of confirms is for.
-#[derive(Debug)]
-struct Publisher {
-    outbox: Arc<Outbox>,
-    session: SessionId,
-    /// Whether the session has ended. Its numbers may be another session's by now.
-    ended: Arc<AtomicBool>,
-    /// The position in this node's journal that has to be on disk first.
-    position: Option<Position>,
-    /// Whether another node has relayed the publishes, and counts their confirms.
-    relayed: bool,
-}
-
-impl Confirm {
-    /// Note one node's answer. Returns the confirm if that was the last one.
-    pub(crate) fn conclude(self: Arc<Self>, accepted: bool) -> Option<Confirm> {
-        if !accepted {
-            self.refused.store(true, Ordering::Relaxed);
-        }
-        Arc::into_inner(self)
-    }
-
-    fn is_accepted(&self) -> bool {
-        !self.refused.load(Ordering::Relaxed)
-    }
-}
-
-/// Tell confirms to their sessions, in ranges.
-pub(crate) fn tell_confirms(services: &Services, confirms: impl Iterator<Item = Confirm>) {
-    let mut confirms = confirms.peekable();
-    while let Some(first) = confirms.next() {
-        let (from, mut to, accepted) = (first.number, first.number, first.is_accepted());
-        let alike =
-            |next: &Confirm| Arc::ptr_eq(&next.publisher, &first.publisher) && next.is_accepted() == accepted;
-        while confirms.next_if(|next| alike(next) && next.number == to + 1).is_some() {
-            to += 1;
-        }
-        let Publisher { ref outbox, session, ref ended, position, relayed } = *first.publisher;
-        if !ended.load(Ordering::Acquire) {
-            services.counters().add(Counter::Confirmed, if accepted && !relayed { to - from + 1 } else { 0 });
-            services.queues().tell_when_durable(
-                outbox,
-                position,
-                Event::Confirmed { session, from, to, accepted },
-            );
-        }
-    }
-}
 
 /// Where a part of a batch goes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -157,7 +98,7 @@ impl Client {
         batch: &mut Batch<'_, '_>,
         lists: &mut BatchScratch,
     ) {
-        let (nodes, count) = (self.cluster.nodes.load(), batch.publishes.len());
+        let (nodes, count) = (self.cluster.nodes(), batch.publishes.len());
         if nodes.is_cut_off() {
             // They may have missed a queue that this node does not know.
             let routed = (0..).zip(batch.publishes).filter(|(_, it)| !(it.independent && it.transacted));
@@ -182,7 +123,7 @@ impl Client {
         }
         let oversized = oversized(batch, lists);
         for index in &oversized {
-            self.cluster.groups.note_oversized(&batch.publishes[*index as usize].message, batch.now);
+            self.cluster.links.note_oversized(&batch.publishes[*index as usize].message, batch.now);
             batch.caller.services().counters().add(Counter::Refused, 1);
             batch.count_if_silent(&batch.publishes[*index as usize], DiscardReason::Refused);
             lists.refused.push(*index);
@@ -244,7 +185,7 @@ impl Client {
                 });
                 let node =
                     Node { services: batch.caller.shared_services(), cluster: Arc::clone(&self.cluster) };
-                node.detour(queue, held.collect());
+                self.context.moving.detours.hold(&node, queue, held.collect());
             }
         }
     }
@@ -298,9 +239,9 @@ impl Client {
 
     /// Logs a refused publish whose client has not asked for a confirm.
     fn warn_of_dropped(&self, node: Place, publish: &Publish<'_>, now: Time) {
-        if let Some(withheld) = self.cluster.dropped_publishes.pass(now) {
+        if let Some(withheld) = self.context.dropped_publishes.pass(now) {
             let (exchange, routing_key) = (publish.message.exchange, publish.message.routing_key);
-            let reason = self.cluster.nodes.load().away(node).to_string();
+            let reason = self.cluster.nodes().away(node).to_string();
             tracing::warn!(
                 exchange,
                 routing_key,
@@ -320,7 +261,7 @@ impl Client {
         record: Record,
     ) {
         let (services, now) = (batch.caller.services(), batch.now);
-        let unsent = if let Some(peer) = self.cluster.nodes.load().peers.get(&node) {
+        let unsent = if let Some(peer) = self.cluster.nodes().peers.get(&node) {
             self.state.lock().published_to.insert(node, Arc::clone(peer));
             peer.publish(publishes, record)
         } else {
@@ -334,7 +275,7 @@ impl Client {
             };
             publishes.filter_map(refuse).collect()
         };
-        self.cluster.conclude(services, unsent, Fate::Unknown(LinkEnd::Lost), now);
+        self.cluster.links.conclude(services, unsent, Fate::Unknown(LinkEnd::Lost), now);
     }
 }
 

@@ -7,7 +7,7 @@
 use super::{Asked, Client};
 use crate::cluster::link::handle::Recipient;
 use crate::cluster::link::mailbox::{Mailbox, Outcome};
-use crate::cluster::owner_of;
+use crate::cluster::link::nodes::owner_of;
 use crate::model::Place;
 use crate::queue::QueueCell;
 use crate::runtime::outbox::Outbox;
@@ -247,7 +247,7 @@ impl Client {
         consumers.has_detached =
             consumers.by_id.values().any(|consumer| !matches!(consumer.phase, Phase::Attached));
         if consumers.has_detached {
-            self.cluster
+            self.context
                 .suspended
                 .0
                 .lock()
@@ -276,7 +276,7 @@ impl Client {
                 connection.caller().send_later(Event::ConsumerCancelled { session, consumer: id });
                 return false;
             }
-            Phase::Suspended { .. } if !self.cluster.nodes.load().peers.contains_key(&owner) => {}
+            Phase::Suspended { .. } if !self.cluster.nodes().peers.contains_key(&owner) => {}
             Phase::Suspended { .. } => {
                 let (queue, settings) = (consumer.queue.name.to_string(), consumer.settings.clone());
                 let mailbox = self.handle.new_mailbox();

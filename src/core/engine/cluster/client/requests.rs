@@ -7,9 +7,9 @@ use super::absent_owner::is_repeatable;
 use super::moved_queues::waits_for_move;
 use super::transactions::{Needs, Reach};
 use super::{Asked, Client, Wait};
-use crate::cluster::REQUEST_TIMEOUT;
 use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::link::mailbox::Outcome;
+use crate::cluster::settings::REQUEST_TIMEOUT;
 use crate::model::Place;
 use crate::session::{Answer, Connection};
 use crate::store::outlives_restart;
@@ -126,7 +126,7 @@ impl Client {
                 let part = |deliveries| Request::KeepDeliveries { deliveries };
                 return self.split_by_node(connection, session, &deliveries, part, now);
             }
-            Request::RequireAmqp10 if self.cluster.nodes.load().format < NINTH_FORMAT => {
+            Request::RequireAmqp10 if self.cluster.nodes().format < NINTH_FORMAT => {
                 return asked.reply(Err(Unavailable::Format("AMQP 1.0".to_owned()).into()));
             }
             Request::RequireAmqp10 => self.state.lock().has_link_credit = true,
@@ -147,7 +147,7 @@ impl Client {
             // Only its home knows a deleted queue whose messages are still leaving.
             Request::IsAlternate { ref name } => {
                 let (nodes, here) = (
-                    self.cluster.nodes.load().node_peers().map(|peer| peer.place).collect(),
+                    self.cluster.nodes().node_peers().map(|peer| peer.place).collect(),
                     connection.queries().is_alternate(name),
                 );
                 return self.ask_in_turn(connection, asked, nodes, here);
@@ -162,7 +162,7 @@ impl Client {
     }
 
     fn dispatch_by_queue(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
-        let (proposals, nodes) = (&self.cluster.proposals, self.cluster.nodes.load());
+        let (proposals, nodes) = (&self.cluster.proposals, self.cluster.nodes());
         let (index, basis) = (proposals.index(), proposals.basis());
         let host = match connection.caller().opened_host() {
             Ok(host) => host,
@@ -193,7 +193,9 @@ impl Client {
                     return self.wait(asked, Wait::Map);
                 }
                 let is_strict = matches!(asked.request, Request::DeleteQueue { if_drained: true, .. });
-                if let Err(reason) = self.cluster.check_feature(is_strict.then(|| "if-drained".to_owned())) {
+                if let Err(reason) =
+                    self.cluster.format().check_feature(is_strict.then(|| "if-drained".to_owned()))
+                {
                     return asked.reply(Err(reason.into()));
                 }
                 let is_absent = match node {
@@ -237,17 +239,18 @@ impl Client {
         let Some(settings) = declared_settings(request).filter(|it| it.exclusive.is_none()) else {
             return Ok(None);
         };
-        let nodes = self.cluster.nodes.load();
+        let nodes = self.cluster.nodes();
         Ok(self
             .cluster
-            .chosen_node(&nodes, settings)?
+            .placer()
+            .chosen_node(settings)?
             .filter(|node| Some(*node) != nodes.own)
             .map(Place::Node))
     }
 
     /// Why the wait of a request for the cluster metadata has timed out.
     pub(super) fn cause_of_timeout(&self, connection: &Connection, request: &Request) -> Refusal {
-        let (nodes, named) = (self.cluster.nodes.load(), connection.caller().host().zip(queue_of(request)));
+        let (nodes, named) = (self.cluster.nodes(), connection.caller().host().zip(queue_of(request)));
         let owner = named.and_then(|(host, name)| nodes.home_of(host.topology().queue(name)?.id()));
         // The other nodes keep the queues of a node that only this one cannot reach.
         let unlinked = owner.filter(|owner| nodes.has_majority() && !nodes.peers.contains_key(owner));
@@ -293,7 +296,7 @@ impl Client {
             }
             _ => {}
         }
-        let nodes = self.cluster.nodes.load();
+        let nodes = self.cluster.nodes();
         let may_repeat = || {
             let host = connection.caller().host().zip(queue_of(&asked.request));
             match host
@@ -349,7 +352,7 @@ impl Client {
         let answer = match outcome {
             Outcome::Answered(answer) => answer,
             Outcome::Lost | Outcome::Again | Outcome::Agreed(_) | Outcome::NoMajority => {
-                Err(self.cluster.nodes.load().away(node))
+                Err(self.cluster.nodes().away(node))
             }
         };
         let joined = match (&asked.request, so_far, answer) {
@@ -376,7 +379,7 @@ impl Client {
 
     /// Deliveries by the node of their queue; `None` is this one.
     pub(super) fn by_node(&self, deliveries: &[Unsettled]) -> BTreeMap<Option<Place>, Vec<Unsettled>> {
-        let (nodes, mut by_node) = (self.cluster.nodes.load(), BTreeMap::<_, Vec<_>>::new());
+        let (nodes, mut by_node) = (self.cluster.nodes(), BTreeMap::<_, Vec<_>>::new());
         for of_queue in deliveries.chunk_by(|left, right| left.queue == right.queue) {
             by_node.entry(nodes.home_of(of_queue[0].queue)).or_default().extend_from_slice(of_queue);
         }

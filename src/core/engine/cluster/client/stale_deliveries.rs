@@ -6,11 +6,11 @@
 //! delivery whose tag is not the present generation is stale.
 
 use super::{Asked, Client};
-use crate::cluster::serving::guest::is_browsed;
+use crate::cluster::wire::held::is_browsed;
 use crate::model::Place;
 use crate::session::Connection;
 use fairlead_kernel::session::{Outcome, Request, Unsettled};
-use fairlead_kernel::{Refusal, Sequence, Time};
+use fairlead_kernel::{Refusal, Time};
 
 impl Client {
     /// Removes the stale deliveries from a settlement or a commit, and the tags from the other deliveries.
@@ -31,7 +31,7 @@ impl Client {
                     && (connection.requester().sessions.branch_of(session).is_some()
                         || self.state.lock().branches.contains_key(&session))
                 {
-                    self.handle.disconnect(&self.cluster.nodes.load().away(place));
+                    self.handle.disconnect(&self.cluster.nodes().away(place));
                 }
                 Ok(())
             }
@@ -42,7 +42,7 @@ impl Client {
             Request::Commit { settlements } => {
                 for (_, deliveries) in settlements.iter_mut() {
                     if let Some(place) = self.retain_current(deliveries) {
-                        self.handle.disconnect(&self.cluster.nodes.load().away(place));
+                        self.handle.disconnect(&self.cluster.nodes().away(place));
                     }
                 }
                 let Some(refusal) = self.handle.disconnected_for() else { return Ok(()) };
@@ -64,7 +64,7 @@ impl Client {
         if generations.is_empty() {
             return None;
         }
-        let (nodes, mut stale) = (self.cluster.nodes.load(), None);
+        let (nodes, mut stale) = (self.cluster.nodes(), None);
         deliveries.retain_mut(|delivery| {
             let Some(place) = nodes.home_of(delivery.queue) else { return true };
             let (sequence, tag) = delivery.sequence.split_tag();
@@ -75,10 +75,4 @@ impl Client {
         });
         stale
     }
-}
-
-/// The sequence under which a client knows a delivery.
-pub(crate) fn tag_sequence(sequence: Sequence, generation: u16) -> Sequence {
-    // A browser's deliveries need no tag, because its connection is closed when their link is lost.
-    if is_browsed(sequence) { sequence } else { sequence.with_tag(generation) }
 }

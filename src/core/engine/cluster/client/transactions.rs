@@ -10,7 +10,7 @@
 //! publishes to one always goes to that node.
 
 use super::{Asked, Client, Wait};
-use crate::cluster::owner_of;
+use crate::cluster::link::nodes::owner_of;
 use crate::cluster::transaction::branches::{prepared_branches, step_prepared};
 use crate::cluster::transaction::coordinator::repeat_commits;
 use crate::cluster::wire::{Record, ToGuest};
@@ -60,7 +60,7 @@ fn is_elsewhere(answer: &Answer) -> bool {
 impl Client {
     /// The nodes whose queues these publishes reach, or that route for their exchanges.
     pub(super) fn reached_by(&self, caller: &Caller, publishes: &[Publish<'_>]) -> Result<Reach, Refusal> {
-        let (mut events, mut touched, nodes) = (Vec::new(), BTreeSet::new(), self.cluster.nodes.load());
+        let (mut events, mut touched, nodes) = (Vec::new(), BTreeSet::new(), self.cluster.nodes());
         let mut needs = Needs::Nothing;
         if let Some(mut batch) = Batch::new(caller, publishes, caller.services().clock().now(), &mut events) {
             for publish in publishes {
@@ -85,7 +85,7 @@ impl Client {
         let peer = self.visit(requester, node, session)?;
         // If the link ends now, a new guest must not commit the rest.
         self.handle.hold(node, session);
-        repeat_commits(&self.cluster, node);
+        repeat_commits(&self.cluster, &self.context.transactions, node);
         for publish in publishes {
             peer.write(|writer| {
                 writer.publish(publish);
@@ -124,7 +124,7 @@ impl Client {
     pub(super) fn commit(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
         let (session, Request::Commit { settlements }) = (asked.session, &asked.request) else { return None };
         // A partitioned node must not route, so the commit waits as other publishes do.
-        if self.cluster.nodes.load().is_cut_off()
+        if self.cluster.nodes().is_cut_off()
             && !connection.requester().sessions.open(session).transaction().publishes().is_empty()
         {
             return self.wait_for_map(asked);
@@ -232,7 +232,7 @@ impl Client {
     }
 
     pub(super) fn branch_step(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
-        let nodes = self.cluster.nodes.load();
+        let nodes = self.cluster.nodes();
         let others =
             nodes.names.keys().copied().filter(|node| Some(*node) != nodes.own).map(Place::Node).collect();
         let Request::Branch { xid, step } = &asked.request else {
@@ -276,7 +276,13 @@ impl Client {
                     let name = (Arc::clone(host.name()), (**xid).clone());
                     self.start_task(
                         &asked,
-                        step_prepared(self.node(connection), name, connection.caller().asker(), *step),
+                        step_prepared(
+                            self.node(connection),
+                            Arc::clone(&self.context.transactions),
+                            name,
+                            connection.caller().asker(),
+                            *step,
+                        ),
                     );
                     self.wait(asked, Wait::Groups(others))
                 }

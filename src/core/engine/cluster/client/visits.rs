@@ -51,7 +51,7 @@ impl Client {
         node: Place,
         session: SessionId,
     ) -> Result<Arc<Peer>, Refusal> {
-        let (id, nodes) = (requester.caller.id(), self.cluster.nodes.load());
+        let (id, nodes) = (requester.caller.id(), self.cluster.nodes());
         let mut state = self.state.lock();
         // Only `remove_lost_visits` makes way for a new guest, so that no request is checked for one and sent to another.
         if let Some(visit) = state.visits.get(&node).filter(|visit| visit.peer.is_closed()) {

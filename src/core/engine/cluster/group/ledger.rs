@@ -1,9 +1,8 @@
 //! What this node's clients have in a group: sessions, consumers, credit and deliveries. The ledger follows
 //! the records that cross the group link, so that a new leader can restore it all.
 
-use crate::cluster::serving::guest::is_browsed;
 use crate::cluster::wire::group::{ConsumerClaim, GuestClaim};
-use crate::cluster::wire::held::Removal;
+use crate::cluster::wire::held::{Removal, is_browsed};
 use crate::cluster::wire::{FromGuest, Reader, Record, ToGuest, held};
 use crate::services::Services;
 use fairlead_cluster_api::Unreadable;

@@ -1,17 +1,18 @@
 //! Decides whether a new queue is replicated, and on which node or in which group it is placed.
 
 use super::Groups;
-use crate::cluster::{Cluster, Nodes};
+use crate::cluster::link::nodes::Nodes;
+use crate::cluster::proposals::Proposals;
+use crate::cluster::settings::NodeSettings;
 use crate::model::replicated_id;
-use crate::store::outlives_restart;
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_cluster_api::{NodeId, RunId};
 use fairlead_kernel::refusal::Unavailable;
-use fairlead_kernel::settings::{Argument, Destination, QueueKind, QueueSettings};
+use fairlead_kernel::settings::{Argument, Destination, QueueSettings};
 use fairlead_kernel::topology::TopologyCommand;
-use fairlead_kernel::value::Value;
 use fairlead_kernel::{QueueId, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// A group counts as crowded only above this many queues.
@@ -26,53 +27,27 @@ pub fn member_name(name: &str) -> &str {
     name.strip_prefix("fairlead@").unwrap_or(name)
 }
 
-/// Which new queues are replicated in a cluster of three or more nodes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Replicate {
-    /// For tests: all queues that are not exclusive, because third-party suites declare few durable queues.
-    Shared,
-    /// All durable queues that are not exclusive.
-    #[default]
-    Durable,
-    /// Only quorum queues.
-    Quorum,
-    /// No queues.
-    None,
+pub(crate) struct Placer<'a> {
+    pub(crate) settings: &'a NodeSettings,
+    pub(crate) groups: &'a Groups,
+    pub(crate) proposals: &'a Proposals,
+    pub(crate) nodes: Arc<Nodes>,
 }
 
-impl Replicate {
-    pub(crate) fn applies_to(self, settings: &QueueSettings) -> bool {
-        let asks_for_one = settings
-            .arguments
-            .iter()
-            .any(|it| it.name == "x-quorum-initial-group-size" && it.value.means_same(&Value::Int32(1)));
-        let is_chosen = match self {
-            Replicate::Shared => settings.exclusive.is_none(),
-            Replicate::Durable => outlives_restart(settings),
-            Replicate::Quorum => outlives_restart(settings) && settings.kind == QueueKind::Quorum,
-            Replicate::None => false,
-        };
-        is_chosen && !asks_for_one
-    }
-}
-
-impl Cluster {
+impl Placer<'_> {
     /// The node that a declaration or the configuration chooses for a new queue, if any.
     ///
     /// # Errors
     /// The cluster has no such node.
-    pub(crate) fn chosen_node(
-        &self,
-        nodes: &Nodes,
-        settings: &QueueSettings,
-    ) -> Result<Option<NodeId>, Refusal> {
-        let find =
-            |name: &str| nodes.names.iter().find(|(_, known)| ***known == *name).map(|(node, _)| Some(*node));
+    pub(crate) fn chosen_node(&self, settings: &QueueSettings) -> Result<Option<NodeId>, Refusal> {
+        let find = |name: &str| {
+            self.nodes.names.iter().find(|(_, known)| ***known == *name).map(|(node, _)| Some(*node))
+        };
         match (settings.arguments.iter().find(|it| it.name == NODE_ARGUMENT), &self.settings.place) {
             (Some(Argument { value, .. }), _) => {
                 value.as_text().map(member_name).and_then(find).ok_or_else(|| {
                     let given = value.as_text().map_or("not a string".to_owned(), |name| format!("{name:?}"));
-                    let names: BTreeSet<_> = nodes.names.values().collect();
+                    let names: BTreeSet<_> = self.nodes.names.values().collect();
                     Refusal::UnknownNode(format!("{NODE_ARGUMENT} is {given}, expected one of {names:?}"))
                 })
             }
@@ -83,17 +58,17 @@ impl Cluster {
 
     /// Removes the configured local queues that name another node, with their bindings. That node declares them.
     pub(crate) fn retain_own_declarations(&self, commands: &mut Vec<TopologyCommand>) {
-        let (nodes, mut others) = (self.nodes.load(), BTreeSet::new());
+        let mut others = BTreeSet::new();
         commands.retain(|command| match command {
             TopologyCommand::DeclareQueue { name, settings, .. }
                 if settings.arguments.iter().any(|it| it.name == NODE_ARGUMENT) =>
             {
-                let chosen = self.chosen_node(&nodes, settings);
+                let chosen = self.chosen_node(settings);
                 if let Err(refusal) = &chosen {
                     tracing::warn!(queue = &**name, "a configured queue is not declared: {refusal}");
                 }
                 let is_replicated = self.groups.exist() && self.settings.replicate.applies_to(settings);
-                let is_own = chosen.is_ok_and(|node| is_replicated || node == nodes.own);
+                let is_own = chosen.is_ok_and(|node| is_replicated || node == self.nodes.own);
                 others.extend((!is_own).then(|| name.to_string()));
                 is_own
             }
@@ -106,19 +81,18 @@ impl Cluster {
 
     /// This node's incarnation, and ids in groups for the copies of some of its queues.
     pub(crate) fn ids_for_copies(&self, count: usize) -> Option<(RunId, Vec<QueueId>)> {
-        let nodes = self.nodes.load();
-        let mut counts = self.groups.queue_counts(&nodes, &BTreeMap::new());
-        let run = nodes.run.as_ref()?.0;
+        let mut counts = self.groups.queue_counts(&self.nodes, &BTreeMap::new());
+        let run = self.nodes.run.as_ref()?.0;
         let next_id = |_| {
-            let group = choose(&mut counts, nodes.own, true)?;
+            let group = choose(&mut counts, self.nodes.own, true)?;
             replicated_id(run, group, self.groups.declared_queues.fetch_add(1, Ordering::Relaxed))
         };
         Some((run, (0..count).map(next_id).collect::<Option<_>>()?))
     }
 
     /// Gives the new queues that are to be replicated their ids in a group.
-    pub(crate) fn place_queues(&self, nodes: &Nodes, commands: &mut [TopologyCommand]) {
-        let Some((run, _)) = nodes.run else { return };
+    pub(crate) fn place_queues(&self, commands: &mut [TopologyCommand]) {
+        let Some((run, _)) = self.nodes.run else { return };
         let (is_idle, mut counts) = (!self.proposals.is_pending(self.proposals.last()), None);
         let mut proposed = self.groups.proposed_queues.lock();
         if is_idle {
@@ -127,10 +101,10 @@ impl Cluster {
         for command in commands {
             if let TopologyCommand::DeclareQueue { id, settings, .. } = command
                 && self.settings.replicate.applies_to(settings)
-                && let Ok(chosen) = self.chosen_node(nodes, settings)
+                && let Ok(chosen) = self.chosen_node(settings)
                 && let Some(group) = choose(
-                    counts.get_or_insert_with(|| self.groups.queue_counts(nodes, &proposed)),
-                    chosen.or(nodes.own),
+                    counts.get_or_insert_with(|| self.groups.queue_counts(&self.nodes, &proposed)),
+                    chosen.or(self.nodes.own),
                     chosen.is_none(),
                 )
             {
@@ -143,28 +117,7 @@ impl Cluster {
 }
 
 /// The number of queues in each group, and the node that should lead it.
-type Counts = BTreeMap<GroupId, (usize, NodeId)>;
-
-impl Groups {
-    /// Whether too few replicas of a group are running for it to have a leader.
-    pub(crate) fn lacks_majority(&self, nodes: &Nodes, group: GroupId) -> bool {
-        let known = self.known.load();
-        known.layout.groups.get(&group).is_some_and(|plan| !plan.has_majority_on(|node| nodes.reaches(node)))
-    }
-
-    /// Leaves out the groups without a running majority, unless all are like that. A missing leader is no reason,
-    /// because every handover would then change the placement.
-    fn queue_counts(&self, nodes: &Nodes, proposed: &BTreeMap<GroupId, usize>) -> Counts {
-        let known = self.known.load();
-        let count = |id| Some(known.groups.get(id)?.queue_count() + proposed.get(id).unwrap_or(&0));
-        let reached: BTreeSet<_> = nodes.names.keys().filter(|node| nodes.reaches(**node)).collect();
-        let planned = known.layout.groups.iter().filter(|(_, plan)| !plan.nodes.is_empty());
-        let (up, down): (Vec<_>, Vec<_>) =
-            planned.partition(|(_, plan)| plan.has_majority_on(|node| reached.contains(&node)));
-        let usable = if up.is_empty() { down } else { up }.into_iter();
-        usable.filter_map(|(id, plan)| Some((*id, (count(id)?, plan.preferred)))).collect()
-    }
-}
+pub(super) type Counts = BTreeMap<GroupId, (usize, NodeId)>;
 
 /// The emptiest group that `node` should lead. With `may_spill`, the emptiest of all if that one has 1.5
 /// times its share.

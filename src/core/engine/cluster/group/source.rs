@@ -4,13 +4,13 @@
 //! of them its log has. The source answers with its claims, and resends the others.
 
 use super::ledger::{Ledger, expects_answer, only_gives_up, refusal_of};
-use crate::cluster::REQUEST_TIMEOUT;
+use super::route::Route;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::link::responses::Responses;
-use crate::cluster::node::Node;
-use crate::cluster::node::open_link::Fate;
-use crate::cluster::serving::calls::Call;
-use crate::cluster::wire::group::{Claims, Route, ToLeader, ToSource};
+use crate::cluster::link::{Fate, LinkScope};
+use crate::cluster::settings::REQUEST_TIMEOUT;
+use crate::cluster::wire::calls::Call;
+use crate::cluster::wire::group::{Claims, ToLeader, ToSource};
 use crate::cluster::wire::step::Step;
 use crate::cluster::wire::{FromGuest, Reader, Record, ToGuest};
 use crate::store::group::Conversation;
@@ -30,6 +30,7 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) struct Source {
     peer: Arc<Peer>,
+    timeout: Option<Duration>,
     /// The incarnation whose clients the ledger describes.
     run: Option<RunId>,
     stage: Stage,
@@ -103,9 +104,10 @@ impl Outgoing {
 }
 
 impl Source {
-    pub(crate) fn new(peer: Arc<Peer>, now: Time) -> Source {
+    pub(crate) fn new(peer: Arc<Peer>, timeout: Option<Duration>, now: Time) -> Source {
         Source {
             peer,
+            timeout,
             run: None,
             stage: Stage::Detached(now),
             conversation: (Conversation::default(), Route::Here),
@@ -149,7 +151,7 @@ impl Source {
     /// source leaves.
     pub(crate) fn poll(
         &mut self,
-        node: &Node,
+        node: LinkScope<'_>,
         context: &mut Context<'_>,
         may_leave: bool,
         now: Time,
@@ -243,25 +245,29 @@ impl Source {
     }
 
     /// A new incarnation is a new source. The clients of the old one are being disconnected.
-    fn follow_run(&mut self, node: &Node, now: Time) {
-        let run = node.cluster.nodes.load().run.as_ref().map(|(run, _)| *run);
+    fn follow_run(&mut self, node: LinkScope<'_>, now: Time) {
+        let run = node.links.nodes().own_run();
         if std::mem::replace(&mut self.run, run).is_some_and(|before| Some(before) != run) {
             self.give_up(node, |_| true, now);
-            *self = Source { run, withheld: self.withheld, ..Source::new(Arc::clone(&self.peer), now) };
+            *self = Source {
+                run,
+                withheld: self.withheld,
+                ..Source::new(Arc::clone(&self.peer), self.timeout, now)
+            };
         }
     }
 
     /// Does the work that depends on time and on alarms.
-    pub(crate) fn tick(&mut self, node: &Node, now: Time) {
+    pub(crate) fn tick(&mut self, node: LinkScope<'_>, now: Time) {
         if let Stage::Detached(detached) = self.stage {
             self.absorb_unsent();
             // The publishers that a partition has blocked continue just before the group elects a leader, so
             // the timeout begins again for them.
-            if node.cluster.nodes.load().is_cut_off() {
+            if node.links.nodes().is_cut_off() {
                 self.partitioned_at = now;
             }
             let timeout_from = detached.max(self.partitioned_at);
-            let timeout = node.cluster.settings.node_timeout.unwrap_or(NODE_TIMEOUT);
+            let timeout = self.timeout.unwrap_or(NODE_TIMEOUT);
             let is_overdue = |it: &Outgoing| {
                 if only_gives_up(&it.record) {
                     // A client that is being closed for lack of a leader must not wait a second time.
@@ -296,7 +302,7 @@ impl Source {
     }
 
     /// Tells the senders of the selected records that their outcome is unknown, and forgets the records.
-    fn give_up(&mut self, node: &Node, selects: impl Fn(&Outgoing) -> bool, now: Time) {
+    fn give_up(&mut self, node: LinkScope<'_>, selects: impl Fn(&Outgoing) -> bool, now: Time) {
         let mut overdue = Vec::new();
         for list in [&mut self.unanswered, &mut self.sent, &mut self.unsent] {
             if list.iter().any(&selects) {
@@ -321,16 +327,16 @@ impl Source {
         }
     }
 
-    fn conclude(&self, node: &Node, numbers: RangeInclusive<u64>, fate: Fate, now: Time) {
-        node.cluster.conclude(&node.services, self.peer.take_unconfirmed(numbers), fate, now);
+    fn conclude(&self, node: LinkScope<'_>, numbers: RangeInclusive<u64>, fate: Fate, now: Time) {
+        node.links.conclude(node.services, self.peer.take_unconfirmed(numbers), fate, now);
     }
 
-    fn return_credit(&mut self, node: &Node, now: Time) {
+    fn return_credit(&mut self, node: LinkScope<'_>, now: Time) {
         if self.withheld > 0 && self.peer.alarm().is_none() {
             let had_credit = self.peer.has_credit();
             self.peer.make_room(std::mem::take(&mut self.withheld));
             if !had_credit {
-                node.cluster.send_departures(&node.services, now);
+                node.links.departures.send(node.links, node.services, now);
             }
         }
     }
@@ -338,7 +344,7 @@ impl Source {
     /// Takes a leader's message. Returns whether the source has something to send now.
     pub(crate) fn receive(
         &mut self,
-        node: &Node,
+        node: LinkScope<'_>,
         (conversation, route): (Conversation, Route),
         message: ToSource,
         records: &[u8],
@@ -375,7 +381,7 @@ impl Source {
         Ok(false)
     }
 
-    fn acknowledge(&mut self, node: &Node, committed: u64, now: Time) {
+    fn acknowledge(&mut self, node: LinkScope<'_>, committed: u64, now: Time) {
         self.acknowledged = self.acknowledged.max(committed);
         while let Some(outgoing) = self.sent.pop_front_if(|it| it.number <= committed) {
             self.withheld += outgoing.credit;
@@ -388,7 +394,7 @@ impl Source {
     }
 
     /// Continues with a new leader, whose log has the records up to `last`.
-    fn resume(&mut self, node: &Node, last: u64, now: Time) {
+    fn resume(&mut self, node: LinkScope<'_>, last: u64, now: Time) {
         self.acknowledge(node, last, now);
         // A move or a purge that is repeated would take other messages.
         self.give_up(
@@ -414,7 +420,7 @@ impl Source {
         self.conclude(node, 0..=last_done, Fate::Taken, now);
     }
 
-    fn take_responses(&mut self, node: &Node, records: &[u8], now: Time) -> Result<(), Unreadable> {
+    fn take_responses(&mut self, node: LinkScope<'_>, records: &[u8], now: Time) -> Result<(), Unreadable> {
         let mut records = Reader::new(records);
         while !records.rest.is_empty() {
             let (record, messages) = records.record()?;
@@ -425,12 +431,12 @@ impl Source {
 
     fn take_response(
         &mut self,
-        node: &Node,
+        node: LinkScope<'_>,
         response: Record,
         messages: Reader<'_>,
         now: Time,
     ) -> Result<(), Unreadable> {
-        let Node { services, cluster } = node;
+        let LinkScope { services, links } = node;
         match &response {
             // The source returns the credit itself, because it outlives the leader.
             Record::Room(_) => return Ok(()),
@@ -474,7 +480,7 @@ impl Source {
             }
             _ => {}
         }
-        Responses { services, cluster, peer: &self.peer, arrived: &mut self.arrived }
+        Responses { services, links, peer: &self.peer, arrived: &mut self.arrived }
             .take(response, messages, now)
     }
 

@@ -1,6 +1,6 @@
 //! The addresses at which clients can reach the nodes that serve. Each node sends its own over its links.
 
-use crate::cluster::Nodes;
+use super::nodes::Nodes;
 use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::wire::Record;
 use parking_lot::Mutex;

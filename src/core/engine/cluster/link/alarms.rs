@@ -3,8 +3,8 @@
 //! Each node reports its alarm to the others. They stop reading the connections that publish to that node, and notify
 //! their clients, just as the node does with its own publishers.
 
+use super::nodes::Nodes;
 use super::peer::Peer;
-use crate::cluster::Nodes;
 use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::wire::{Alarm, Record};
 use crate::runtime::outbox::Outbox;

@@ -3,39 +3,33 @@
 //! These sections apply only on their own node, so a difference makes a login or a queue depend on the node.
 //! Each node sends a digest of each section over its links.
 
+use super::nodes::Nodes;
 use super::peer::Peer;
-use crate::cluster::Nodes;
 use crate::cluster::format::NINTH_FORMAT;
-use crate::cluster::wire::Record;
+use crate::cluster::wire::{Digests, Record};
 use crate::model::{Settings, encode_named};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The sections of the configuration that nodes compare.
 pub const COMPARED_SECTIONS: [&str; 2] = ["users", "policies"];
 
-/// A checksum for each of [`COMPARED_SECTIONS`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Digests([u32; 2]);
-
-impl Digests {
-    /// Passwords are left out: a digest would allow guessing them, and equal passwords may have different hashes.
-    fn of(settings: &Settings) -> Digests {
-        let (users, access) = (&settings.authentication.users, &settings.access);
-        let tags = users.iter().flat_map(|(name, user)| user.tags.iter().map(move |tag| (name, tag)));
-        let permissions = access.permissions.values().flatten();
-        let permissions = permissions.map(|it| [&it.user, &it.vhost, &it.configure, &it.write, &it.read]);
-        let users = (
-            settings.authentication.built_in_guest,
-            [unordered(users.keys()), unordered(tags), unordered(access.permissions.keys())],
-            [unordered(permissions), unordered(&access.topics), unordered(&access.limits)],
-        );
-        let hosts = settings.virtual_hosts.iter();
-        let policies = hosts.flat_map(|host| host.policies.iter().map(|policy| (&host.name, policy)));
-        Digests([unordered([users]), unordered(policies)])
-    }
+/// Passwords are left out: a digest would allow guessing them, and equal passwords may have different hashes.
+fn digests_of(settings: &Settings) -> Digests {
+    let (users, access) = (&settings.authentication.users, &settings.access);
+    let tags = users.iter().flat_map(|(name, user)| user.tags.iter().map(move |tag| (name, tag)));
+    let permissions = access.permissions.values().flatten();
+    let permissions = permissions.map(|it| [&it.user, &it.vhost, &it.configure, &it.write, &it.read]);
+    let users = (
+        settings.authentication.built_in_guest,
+        [unordered(users.keys()), unordered(tags), unordered(access.permissions.keys())],
+        [unordered(permissions), unordered(&access.topics), unordered(&access.limits)],
+    );
+    let hosts = settings.virtual_hosts.iter();
+    let policies = hosts.flat_map(|host| host.policies.iter().map(|policy| (&host.name, policy)));
+    Digests([unordered([users]), unordered(policies)])
 }
 
 /// A checksum that does not depend on the order of the items.
@@ -69,7 +63,7 @@ impl Comparison {
     pub(crate) fn exchange(&self, nodes: &Nodes, settings: &Arc<Settings>) {
         let mut state = self.0.lock();
         state.own.take_if(|(known, _)| !Arc::ptr_eq(known, settings));
-        let own = state.own.get_or_insert_with(|| (Arc::clone(settings), Digests::of(settings))).1;
+        let own = state.own.get_or_insert_with(|| (Arc::clone(settings), digests_of(settings))).1;
         let peers = nodes.node_peers().filter(|_| nodes.format >= NINTH_FORMAT);
         let found: BTreeMap<_, _> =
             peers.filter_map(|peer| Some((peer.name(), compare(peer, own)?))).collect();

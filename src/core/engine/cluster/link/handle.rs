@@ -1,7 +1,7 @@
 //! The part of a client that links use. It receives what the client's forwarded connections send.
 
 use super::mailbox::{Mailbox, Outcome};
-use crate::cluster::client::stale_deliveries::tag_sequence;
+use crate::cluster::wire::held::is_browsed;
 use crate::model::Place;
 use crate::runtime::outbox::Outbox;
 use crate::session::Answer;
@@ -220,4 +220,10 @@ impl ClientHandle {
     pub(crate) fn take_loss(&self) -> bool {
         self.has_loss.load(Ordering::Relaxed) && self.has_loss.swap(false, Ordering::AcqRel)
     }
+}
+
+/// The sequence under which a client knows a delivery.
+pub(crate) fn tag_sequence(sequence: Sequence, generation: u16) -> Sequence {
+    // A browser's deliveries need no tag, because its connection is closed when their link is lost.
+    if is_browsed(sequence) { sequence } else { sequence.with_tag(generation) }
 }

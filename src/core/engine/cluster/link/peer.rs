@@ -3,12 +3,13 @@
 
 use super::addresses::LinkAddresses;
 use super::alarms::LinkAlarms;
+use super::confirm::Confirm;
 use super::departures::Departure;
 use super::digests::LinkDigests;
+use super::figures::SentFigures;
 use super::handle::ClientHandle;
 use super::mailbox::Mailbox;
-use crate::cluster::client::publish::Confirm;
-use crate::cluster::serving::calls::{Call, Returned, SentFigures};
+use crate::cluster::wire::calls::{Call, Returned};
 use crate::cluster::wire::frames::Frames;
 use crate::cluster::wire::{Record, Writer};
 use crate::model::Place;

@@ -1,11 +1,9 @@
 //! Passes the responses that arrive over a link to the publishers, clients and callers that wait for them.
 
-use super::handle::ClientHandle;
+use super::handle::{ClientHandle, tag_sequence};
 use super::mailbox::Outcome;
 use super::peer::Peer;
-use crate::cluster::Cluster;
-use crate::cluster::client::stale_deliveries::tag_sequence;
-use crate::cluster::node::open_link::Fate;
+use super::{Fate, Links};
 use crate::cluster::wire::{FromGuest, Reader, Record, unreadable};
 use crate::queue::KEEP;
 use crate::services::Services;
@@ -16,7 +14,7 @@ use fairlead_kernel::session::{Delivery, Event};
 
 pub(crate) struct Responses<'a> {
     pub(crate) services: &'a Services,
-    pub(crate) cluster: &'a Cluster,
+    pub(crate) links: &'a Links,
     /// The sending end of the link.
     pub(crate) peer: &'a Peer,
     /// Memory for deliveries that arrive.
@@ -25,7 +23,7 @@ pub(crate) struct Responses<'a> {
 
 impl Responses<'_> {
     pub(crate) fn take(&mut self, record: Record, messages: Reader<'_>, now: Time) -> Result<(), Unreadable> {
-        let Responses { services, cluster, peer, .. } = *self;
+        let Responses { services, links, peer, .. } = *self;
         match record {
             Record::Pong => {
                 peer.with(|state| state.pings.pop_front()).flatten().inspect(|it| it.put(Outcome::Again));
@@ -33,14 +31,14 @@ impl Responses<'_> {
             Record::Confirmed { from, to, accepted } => {
                 let confirmed = peer.take_unconfirmed(from..=to.max(from));
                 let fate = if accepted { Fate::Taken } else { Fate::Refused };
-                cluster.conclude(services, confirmed, fate, now);
+                links.conclude(services, confirmed, fate, now);
                 if !peer.has_credit() {
-                    cluster.send_departures(services, now);
+                    links.departures.send(links, services, now);
                 }
             }
             Record::Room(bytes) => {
                 peer.make_room(bytes);
-                cluster.send_departures(services, now);
+                links.departures.send(links, services, now);
             }
             Record::FromGuest(connection, message) => {
                 // The guest of a connection that has ended returns these deliveries itself.

@@ -5,10 +5,9 @@
 //! Until that change is applied, the node registers no queue and makes no checkpoint, and the cluster admits
 //! no other node. The journal therefore stays that of a single broker, and a crash only repeats the proposal.
 
-use super::{Change, Map, Proposal, declarations};
-use crate::cluster::Cluster;
+use super::{Change, Map, declarations};
 use crate::model::{AdministeredChange, AdministeredState, AnnotationKey};
-use fairlead_cluster_api::{NodeId, RunId, Unreadable};
+use fairlead_cluster_api::{NodeId, RunId};
 use fairlead_kernel::topology::{TopologyCommand, TopologySnapshot};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -57,7 +56,7 @@ impl Adoption {
     }
 
     /// The number of queues that a single broker has declared.
-    fn queues(&self) -> usize {
+    pub(crate) fn queues(&self) -> usize {
         let is_adopted = |command: &&TopologyCommand| matches!(command, TopologyCommand::DeclareQueue { id, .. } if RunId::of_number(id.0) == ADOPTED_RUN);
         self.commands().filter(is_adopted).count()
     }
@@ -69,42 +68,5 @@ impl Adoption {
             let topology = map.host(host);
             *topology = topology.apply_all(commands);
         }
-    }
-}
-
-impl Cluster {
-    /// Proposes the adoption, if one is pending. Returns whether it is.
-    pub(crate) fn propose_adoption(&self, map: &Map) -> bool {
-        let Some(adoption) = self.adoption.lock().clone() else { return false };
-        tracing::info!(queues = adoption.queues(), "importing the definitions of the single broker");
-        self.proposals.propose(&Proposal::new(map.head.version, Change::Adoption(adoption)), None);
-        true
-    }
-
-    /// Ends the pending adoption when the metadata has definitions. Returns whether it has ended now.
-    ///
-    /// # Errors
-    /// The definitions are not those of this journal, so the node would delete the journal's queues.
-    pub(crate) fn end_adoption(&self, map: &Map) -> Result<bool, Unreadable> {
-        let mut pending = self.adoption.lock();
-        let Some(adoption) = &*pending else { return Ok(false) };
-        if map.head.runs.get(&ADOPTED_RUN) == Some(&adoption.node) {
-            tracing::info!(
-                queues = adoption.queues(),
-                "the cluster has adopted the data of the single broker"
-            );
-        } else if map.administered.basis.is_none() {
-            return Ok(false);
-        } else if adoption.queues() > 0 {
-            return Err(Unreadable(
-                "the journal belongs to a single broker, but the `cluster` directory belongs to a cluster that \
-                 has not adopted it; no message was changed: restore both directories from one copy, or delete \
-                 the `cluster` directory to use the journal again"
-                    .to_owned(),
-            ));
-        }
-        // Otherwise this is the journal of a member from a release that recorded no identity.
-        *pending = None;
-        Ok(true)
     }
 }

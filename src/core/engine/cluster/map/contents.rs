@@ -1,4 +1,4 @@
-//! Read access to the cluster metadata, for backups.
+//! Read access to the cluster metadata.
 
 use super::Map;
 use super::layout::Layout;
@@ -39,5 +39,10 @@ impl Map {
 
     pub(crate) fn hosts(&self) -> &BTreeMap<Arc<str>, Topology> {
         &self.hosts
+    }
+
+    /// The nodes that have an incarnation.
+    pub(crate) fn living_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.head.living.keys().filter_map(|run| self.head.runs.get(run).copied())
     }
 }

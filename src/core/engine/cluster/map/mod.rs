@@ -5,14 +5,9 @@
 //! saw and the parts that the decision read. If any of those parts has changed since, every node skips the
 //! proposal, and the proposing node decides again.
 //!
-//! - `proposals`: this node's pending proposals and their waiters
-//! - `application`: callbacks from the cluster layer
-//! - `follow`: applies metadata changes to the running broker
-//! - `layout`: proposals about the groups of replicated queues
-//! - `duties`: proposals that take nodes out of service
-//! - `moves`, `move_requests`: the queues that move into groups, and the requests for that
-//! - `declared`: proposals from the configuration and from administrators
-//! - `contents`: the metadata as a backup reads it
+//! - `layout`, `planner`: the groups of replicated queues, and how they change
+//! - `moves`: the queues that move into groups
+//! - `contents`: read access
 //! - `snapshot`: the encoding and the hash of the whole metadata
 //! - `adoption`: the import of a single broker's definitions
 

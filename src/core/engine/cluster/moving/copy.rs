@@ -1,10 +1,10 @@
 //! The copy of one queue: the owner node turns its entries and their changes into commands, and the leader of the
 //! group gives these commands to the copy.
 
-use crate::cluster::group::MAX_ENTRY_BODIES;
 use crate::cluster::link::departures::as_publish;
 use crate::cluster::link::peer::Peer;
-use crate::cluster::serving::calls::{Call, Returned};
+use crate::cluster::settings::MAX_ENTRY_BODIES;
+use crate::cluster::wire::calls::{Call, CopyStep, Returned};
 use crate::cluster::wire::{Reader, unreadable};
 use crate::queue::QueueCell;
 use crate::runtime::run_blocking;
@@ -17,7 +17,6 @@ use fairlead_kernel::effect::Fetch;
 use fairlead_kernel::queue::{Backlog, SavedEntry, SavedMessage, Uncopied};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{Message, QueueId, Refusal, Sequence, SessionId, Time};
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// A message may be removed or relocated while it is being read, so only this many failures in a row end a move.
@@ -25,15 +24,6 @@ const READ_ATTEMPTS: u32 = 10;
 
 /// The most entries in one command. A replica writes at most one page per command, and no page is shorter.
 const ENTRIES_PER_COMMAND: usize = 16;
-
-/// Commands for the copy of a queue. Each `Enqueue` or `Annotate` takes the next messages of the record.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct CopyStep {
-    target: QueueId,
-    /// The sequence that the copy must have reached. Otherwise its group has lost an earlier step.
-    from: Sequence,
-    commands: Vec<QueueCommand>,
-}
 
 /// A step with its messages.
 pub(super) struct Shipment {
@@ -247,33 +237,31 @@ impl Shipment {
     }
 }
 
-impl CopyStep {
-    /// Gives the commands to a copy that this node leads.
-    pub(crate) fn execute(
-        &self,
-        services: &Services,
-        messages: Reader<'_>,
-        now: Time,
-    ) -> Result<Result<(), Refusal>, Unreadable> {
-        messages.publishes(SessionId(0), false, |publishes| {
-            let entries: Vec<_> = publishes.iter().map(|publish| publish.entry(now)).collect();
-            let mut rest = &entries[..];
-            let commands: Vec<_> = self
-                .commands
-                .iter()
-                .map(|command| Some((command, rest.split_off(..command.messages())?)))
-                .collect::<Option<_>>()
-                .ok_or_else(|| unreadable("a copied queue lacks a message"))?;
-            let is_done = services.queues().led().get(self.target).is_some_and(|cell| {
-                services.queues().step(&cell, now, |q| {
-                    let mut fits = q.queue.next_sequence() == self.from;
-                    for (command, entries) in commands {
-                        command.with(entries, |it| fits = fits && q.queue.replay(it, &mut q.turn).is_ok());
-                    }
-                    fits
-                })
-            });
-            Ok(if is_done { Ok(()) } else { Err(Unavailable::Moving.into()) })
-        })?
-    }
+/// Gives the commands to a copy that this node leads.
+pub(crate) fn execute_copy(
+    step: &CopyStep,
+    services: &Services,
+    messages: Reader<'_>,
+    now: Time,
+) -> Result<Result<(), Refusal>, Unreadable> {
+    messages.publishes(SessionId(0), false, |publishes| {
+        let entries: Vec<_> = publishes.iter().map(|publish| publish.entry(now)).collect();
+        let mut rest = &entries[..];
+        let commands: Vec<_> = step
+            .commands
+            .iter()
+            .map(|command| Some((command, rest.split_off(..command.messages())?)))
+            .collect::<Option<_>>()
+            .ok_or_else(|| unreadable("a copied queue lacks a message"))?;
+        let is_done = services.queues().led().get(step.target).is_some_and(|cell| {
+            services.queues().step(&cell, now, |q| {
+                let mut fits = q.queue.next_sequence() == step.from;
+                for (command, entries) in commands {
+                    command.with(entries, |it| fits = fits && q.queue.replay(it, &mut q.turn).is_ok());
+                }
+                fits
+            })
+        });
+        Ok(if is_done { Ok(()) } else { Err(Unavailable::Moving.into()) })
+    })?
 }

@@ -1,10 +1,10 @@
 //! Holds the publishes for a closing queue on the publisher's node, until the cluster metadata says where they go.
 
-use crate::cluster::group::MAX_ENTRY_BODIES;
+use crate::cluster::context::Node;
+use crate::cluster::link::Fate;
 use crate::cluster::link::departures::as_publish;
 use crate::cluster::link::peer::Unconfirmed;
-use crate::cluster::node::Node;
-use crate::cluster::node::open_link::Fate;
+use crate::cluster::settings::MAX_ENTRY_BODIES;
 use crate::cluster::transaction::held_parts::pending_write;
 use crate::cluster::wire::Record;
 use crate::model::Place;
@@ -83,7 +83,7 @@ impl Detours {
         }
     }
 
-    pub(super) fn closed_queues(&self) -> Vec<(QueueId, Names)> {
+    pub(crate) fn closed_queues(&self) -> Vec<(QueueId, Names)> {
         let closed = |(queue, detour): (&QueueId, &Detour)| match detour {
             Detour::Closed { names, .. } => Some((*queue, names.clone())),
             Detour::Open(_) => None,
@@ -106,102 +106,102 @@ impl Detours {
         });
         overdue
     }
-}
 
-impl Node {
     /// Takes publishes for a queue that was closing when their batch began.
-    pub(crate) fn detour(&self, queue: QueueId, publishes: Vec<HeldPublish>) {
-        let Node { services, cluster } = self;
-        let detours = &cluster.moving.detours;
-        match detours.by_queue.lock().get_mut(&queue) {
+    pub(crate) fn hold(&self, node: &Node, queue: QueueId, publishes: Vec<HeldPublish>) {
+        let Node { services, cluster } = node;
+        match self.by_queue.lock().get_mut(&queue) {
             Some(Detour::Closed { held, .. }) => {
                 let bytes = memory_of(&publishes);
-                detours.held_bytes.fetch_add(bytes, Ordering::Relaxed);
+                self.held_bytes.fetch_add(bytes, Ordering::Relaxed);
                 services.runtime().memory_changed(bytes.cast_signed());
                 held.extend(publishes);
             }
-            Some(Detour::Open(destination)) => self.pass_on(*destination, publishes),
+            Some(Detour::Open(destination)) => pass_on(node, *destination, publishes),
             None => {
-                self.count_silent(queue, &publishes, DiscardReason::Unavailable);
-                cluster.conclude(services, confirms_of(publishes), Fate::Refused, services.clock().now());
+                count_silent(node, queue, &publishes, DiscardReason::Unavailable);
+                cluster.links.conclude(
+                    services,
+                    confirms_of(publishes),
+                    Fate::Refused,
+                    services.clock().now(),
+                );
             }
         }
     }
 
-    pub(super) fn open_detour(&self, queue: QueueId, destination: Option<QueueId>) {
-        let Node { services, cluster } = self;
-        let detours = &cluster.moving.detours;
+    pub(crate) fn open(&self, node: &Node, queue: QueueId, destination: Option<QueueId>) {
         // The lock keeps later publishes behind these.
-        let mut all = detours.by_queue.lock();
+        let mut all = self.by_queue.lock();
         if let Some(Detour::Closed { held, .. }) = all.insert(queue, Detour::Open(destination)) {
             let bytes = memory_of(&held);
-            detours.held_bytes.fetch_sub(bytes, Ordering::Relaxed);
-            services.runtime().memory_changed(-bytes.cast_signed());
-            self.pass_on(destination, held);
+            self.held_bytes.fetch_sub(bytes, Ordering::Relaxed);
+            node.services.runtime().memory_changed(-bytes.cast_signed());
+            pass_on(node, destination, held);
         }
     }
+}
 
-    /// Counts the publishes that do not reach their queue and have no confirm to report that.
-    fn count_silent(&self, queue: QueueId, publishes: &[HeldPublish], reason: DiscardReason) {
-        let lost = publishes.iter().filter(|publish| publish.confirm.is_none()).count() as u64;
-        match self.services.queues().get(queue) {
-            Some(cell) => cell.count_discarded(self.services.runtime(), reason, lost),
-            None => self.services.runtime().discards().add(reason, lost),
-        }
+/// Counts the publishes that do not reach their queue and have no confirm to report that.
+fn count_silent(node: &Node, queue: QueueId, publishes: &[HeldPublish], reason: DiscardReason) {
+    let lost = publishes.iter().filter(|publish| publish.confirm.is_none()).count() as u64;
+    match node.services.queues().get(queue) {
+        Some(cell) => cell.count_discarded(node.services.runtime(), reason, lost),
+        None => node.services.runtime().discards().add(reason, lost),
     }
+}
 
-    fn pass_on(&self, destination: Option<QueueId>, mut publishes: Vec<HeldPublish>) {
-        let Node { services, cluster } = self;
-        let (nodes, now) = (cluster.nodes.load(), services.clock().now());
-        let Some(queue) = destination else {
-            services.runtime().discards().add(DiscardReason::QueueDeleted, publishes.len() as u64);
-            return cluster.conclude(services, confirms_of(publishes), Fate::Taken, now);
-        };
-        let Some(place) = nodes.home_of(queue) else { return self.enqueue_held(queue, publishes) };
-        let is_oversized =
-            |it: &mut HeldPublish| matches!(place, Place::Group(_)) && it.body_bytes() > MAX_ENTRY_BODIES;
-        let oversized: Vec<_> = publishes.extract_if(.., is_oversized).collect();
-        self.count_silent(queue, &oversized, DiscardReason::Refused);
-        let mut unsent = confirms_of(oversized);
-        if let Some(peer) = nodes.peers.get(&place) {
-            for some in publishes.chunks_mut(PUBLISHES_PER_RECORD) {
-                let record = Record::Publish(vec![(queue, std::iter::once(0..some.len() as u32).collect())]);
-                let publishes = some.iter_mut().map(|HeldPublish { entry, mandatory, confirm }| {
-                    (
-                        Publish { mandatory: *mandatory, ..as_publish(&RecordedEntry::view(entry), now) },
-                        confirm.take(),
-                    )
-                });
-                unsent.extend(peer.publish(publishes, record));
-            }
-        } else {
-            self.count_silent(queue, &publishes, DiscardReason::Unavailable);
+fn pass_on(node: &Node, destination: Option<QueueId>, mut publishes: Vec<HeldPublish>) {
+    let Node { services, cluster } = node;
+    let (nodes, now) = (cluster.nodes(), services.clock().now());
+    let Some(queue) = destination else {
+        services.runtime().discards().add(DiscardReason::QueueDeleted, publishes.len() as u64);
+        return cluster.links.conclude(services, confirms_of(publishes), Fate::Taken, now);
+    };
+    let Some(place) = nodes.home_of(queue) else { return enqueue_held(node, queue, publishes) };
+    let is_oversized =
+        |it: &mut HeldPublish| matches!(place, Place::Group(_)) && it.body_bytes() > MAX_ENTRY_BODIES;
+    let oversized: Vec<_> = publishes.extract_if(.., is_oversized).collect();
+    count_silent(node, queue, &oversized, DiscardReason::Refused);
+    let mut unsent = confirms_of(oversized);
+    if let Some(peer) = nodes.peers.get(&place) {
+        for some in publishes.chunks_mut(PUBLISHES_PER_RECORD) {
+            let record = Record::Publish(vec![(queue, std::iter::once(0..some.len() as u32).collect())]);
+            let publishes = some.iter_mut().map(|HeldPublish { entry, mandatory, confirm }| {
+                (
+                    Publish { mandatory: *mandatory, ..as_publish(&RecordedEntry::view(entry), now) },
+                    confirm.take(),
+                )
+            });
+            unsent.extend(peer.publish(publishes, record));
         }
-        unsent.extend(confirms_of(publishes));
-        cluster.conclude(services, unsent, Fate::Unknown(LinkEnd::Lost), now);
+    } else {
+        count_silent(node, queue, &publishes, DiscardReason::Unavailable);
     }
+    unsent.extend(confirms_of(publishes));
+    cluster.links.conclude(services, unsent, Fate::Unknown(LinkEnd::Lost), now);
+}
 
-    /// Gives publishes to a queue of this node that has reopened, and confirms them when they are on disk.
-    fn enqueue_held(&self, queue: QueueId, mut publishes: Vec<HeldPublish>) {
-        let Node { services, cluster } = self;
-        let (mut scratch, now) = (Box::<Scratch>::default(), services.clock().now());
-        if let Some(cell) = services.queues().get(queue) {
-            let mut entries: Vec<_> = publishes.iter().map(|publish| publish.entry.view()).collect();
-            // A queue that is gone counts as deleted after it has received the messages.
-            let _ = cell
-                .enter(services.queues(), &mut scratch, now, |q| q.queue.publish(&mut entries, &mut q.turn));
-            cell.count_refused(services.runtime(), &scratch.effects, |at| publishes[at].confirm.is_none());
-        }
-        let refused =
-            scratch.effects.refused.iter().filter_map(|index| publishes[*index as usize].confirm.take());
-        cluster.conclude(services, refused.collect(), Fate::Refused, now);
-        let (written, confirms) = (pending_write(services, ()), confirms_of(publishes));
-        let node = self.clone();
-        cluster.groups.spawn(Box::pin(async move {
-            // The caller holds locks, under which this work must not be done.
-            node.services.queues().follow_up(&mut scratch, now);
-            let fate = if written.on_disk().await.is_ok() { Fate::Taken } else { Fate::Refused };
-            node.cluster.conclude(&node.services, confirms, fate, node.services.clock().now());
-        }));
+/// Gives publishes to a queue of this node that has reopened, and confirms them when they are on disk.
+fn enqueue_held(node: &Node, queue: QueueId, mut publishes: Vec<HeldPublish>) {
+    let Node { services, cluster } = node;
+    let (mut scratch, now) = (Box::<Scratch>::default(), services.clock().now());
+    if let Some(cell) = services.queues().get(queue) {
+        let mut entries: Vec<_> = publishes.iter().map(|publish| publish.entry.view()).collect();
+        // A queue that is gone counts as deleted after it has received the messages.
+        let _ =
+            cell.enter(services.queues(), &mut scratch, now, |q| q.queue.publish(&mut entries, &mut q.turn));
+        cell.count_refused(services.runtime(), &scratch.effects, |at| publishes[at].confirm.is_none());
     }
+    let refused =
+        scratch.effects.refused.iter().filter_map(|index| publishes[*index as usize].confirm.take());
+    cluster.links.conclude(services, refused.collect(), Fate::Refused, now);
+    let (written, confirms) = (pending_write(services, ()), confirms_of(publishes));
+    let node = node.clone();
+    cluster.tasks.spawn(Box::pin(async move {
+        // The caller holds locks, under which this work must not be done.
+        node.services.queues().follow_up(&mut scratch, now);
+        let fate = if written.on_disk().await.is_ok() { Fate::Taken } else { Fate::Refused };
+        node.cluster.links.conclude(&node.services, confirms, fate, node.services.clock().now());
+    }));
 }

@@ -1,5 +1,6 @@
 //! Moves durable local queues into groups. docs/internals/moving-queues.md explains the protocol.
 //!
+//! - `requests`: asks for moves
 //! - `mover`: the owner node's task, which takes a batch of queues through all phases
 //! - `copy`: what the owner node reads from a queue, and what the group's leader does with it
 //! - `detours`: the publishes that every node holds back while a queue is closing
@@ -11,10 +12,10 @@ pub(super) mod detours;
 pub(super) mod mover;
 pub(super) mod requests;
 
-use crate::cluster::map::Map;
+use crate::cluster::context::{Cluster, Node};
+use crate::cluster::link::nodes::owner_of;
 use crate::cluster::map::moves::MoveChange;
-use crate::cluster::node::Node;
-use crate::cluster::{Cluster, owner_of};
+use crate::cluster::map::{Change, Map};
 use crate::services::Services;
 use crate::store::group::QueueHead;
 use detours::Detours;
@@ -29,7 +30,7 @@ use tokio::sync::Notify;
 
 /// This node's part in the moves of all nodes.
 #[derive(Default)]
-pub(super) struct Moving {
+pub(crate) struct Moving {
     pub(super) detours: Detours,
     /// The copies that this node's groups know, by their ids. Rank: above a group's `Declared`.
     incoming: Mutex<BTreeMap<QueueId, QueueHead>>,
@@ -52,44 +53,20 @@ impl Moving {
     pub(super) fn moved_count(&self) -> u64 {
         self.moved_count.load(Ordering::Acquire)
     }
-}
-
-impl Node {
-    /// Ends the detours of the queues that are no longer closing, and gives the moved ones their new ids. Call this
-    /// before the broker shows a change of the map, so that no publish overtakes those that were held back.
-    pub(super) fn end_closings(&self, map: &Map) {
-        let Node { services, cluster } = self;
-        for (id, (host, name)) in cluster.moving.detours.closed_queues() {
-            if map.moves().active.get(&id).is_some_and(|active| active.is_closing) {
-                continue;
-            }
-            let successor = map.queue(&host, &name).map(|queue| queue.id());
-            self.open_detour(id, successor);
-            if let (Some(host), Some(successor)) =
-                (services.hosts().host(&host), successor.filter(|it| *it != id))
-            {
-                let names = [Arc::clone(&name)].into();
-                cluster
-                    .publish(services, &host, names, false, |before| before.with_queue_id(&name, successor));
-            }
-        }
-    }
 
     /// Does the work that depends on time. Returns true if it should be called again soon.
-    pub(super) fn tend_moves(&self, now: Time) -> bool {
-        let overdue = self.cluster.moving.detours.tend(&self.services, now);
+    pub(super) fn run_due(self: &Arc<Self>, node: &Node, now: Time) -> bool {
+        let overdue = self.detours.tend(&node.services, now);
         if !overdue.is_empty() {
-            self.cluster.propose_move(MoveChange::Reopen(overdue));
+            node.cluster.try_propose(Change::Move(MoveChange::Reopen(overdue)));
         }
-        self.cluster.moving.tick.notify_waiters();
-        mover::start_if_due(self, now)
+        self.tick.notify_waiters();
+        mover::start_if_due(node, self, now)
     }
-}
 
-impl Cluster {
     /// Takes over the copies and the closing queues of the map. Call this after the broker shows a change.
-    pub(super) fn follow_moves(&self, services: &Services, map: &Map) {
-        let (moves, mut incoming) = (map.moves(), self.moving.incoming.lock());
+    pub(super) fn follow(&self, cluster: &Cluster, services: &Services, map: &Map) {
+        let (moves, mut incoming) = (map.moves(), self.incoming.lock());
         if moves.active.is_empty() && incoming.is_empty() {
             return;
         }
@@ -101,44 +78,50 @@ impl Cluster {
                 (Arc::clone(&it.host), Arc::clone(&it.name), Arc::clone(queue.settings()));
             let head = QueueHead { host, name, settings };
             if before.remove(&active.target).is_none() {
-                self.groups.set_incoming(active.target, Some(head.clone()), true);
+                cluster.groups.set_incoming(active.target, Some(head.clone()), true);
             }
             if active.is_closing {
-                self.moving.detours.close(*id, &head, services.clock().now());
+                self.detours.close(*id, &head, services.clock().now());
                 closing.insert(*id);
             }
             incoming.insert(active.target, head);
         }
         for (target, head) in before {
             let has_switched = map.queue(&head.host, &head.name).is_some_and(|queue| queue.id() == target);
-            self.groups.set_incoming(target, has_switched.then_some(head), false);
+            cluster.groups.set_incoming(target, has_switched.then_some(head), false);
         }
         services.queues().closing().set(closing);
     }
 
     /// Passes the users of a queue on to the replicated queue that has taken its name.
-    pub(super) fn hand_over(&self, services: &Services, queue: QueueId, successor: QueueId) {
-        self.moving.moved.lock().insert(queue);
-        self.moving.moved_count.fetch_add(1, Ordering::AcqRel);
+    pub(super) fn hand_over(
+        &self,
+        cluster: &Cluster,
+        services: &Services,
+        queue: QueueId,
+        successor: QueueId,
+    ) {
+        self.moved.lock().insert(queue);
+        self.moved_count.fetch_add(1, Ordering::AcqRel);
         if let (Some(old), Some(new)) = (services.queues().get(queue), services.queues().get(successor)) {
-            self.redirect_departures(services, &old, &new);
+            cluster.links.departures.redirect(services, &old, &new);
         }
         // Each connection looks for its consumers of the queue.
         services.connections().all().iter().for_each(|entry| entry.outbox.nudge());
     }
+}
 
-    /// Succeeds if this node holds its work for a queue back, and has sent all earlier work to the queue's node.
-    pub(super) fn check_flushed(&self, services: &Services, queue: QueueId) -> Result<(), Refusal> {
-        let closing = services.queues().closing();
-        let is_closing = closing.enter().contains(&queue);
-        let owner = services.queues().get(queue).and_then(|cell| owner_of(&cell));
-        if is_closing
-            && closing.is_settled()
-            && owner.is_none_or(|owner| !self.departures.wait_for(owner.place))
-        {
-            Ok(())
-        } else {
-            Err(Unavailable::Moving.into())
-        }
+/// Succeeds if this node holds its work for a queue back, and has sent all earlier work to the queue's node.
+pub(super) fn check_flushed(cluster: &Cluster, services: &Services, queue: QueueId) -> Result<(), Refusal> {
+    let closing = services.queues().closing();
+    let is_closing = closing.enter().contains(&queue);
+    let owner = services.queues().get(queue).and_then(|cell| owner_of(&cell));
+    if is_closing
+        && closing.is_settled()
+        && owner.is_none_or(|owner| !cluster.links.departures.wait_for(owner.place))
+    {
+        Ok(())
+    } else {
+        Err(Unavailable::Moving.into())
     }
 }

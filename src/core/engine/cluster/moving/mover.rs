@@ -4,13 +4,15 @@
 //! the whole cluster. A queue that fails leaves its batch, and is tried again later.
 
 use super::copy::QueueCopy;
+use super::requests::request_own_moves;
+use super::{Moving, check_flushed};
+use crate::cluster::context::Node;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::map::moves::MoveChange;
 use crate::cluster::map::{Change, Proposal};
-use crate::cluster::node::Node;
-use crate::cluster::serving::calls::Call;
+use crate::cluster::wire::calls::Call;
 use crate::model::{Place, group_of};
-use crate::queue::{QueueCell, RemoteQueues};
+use crate::queue::QueueCell;
 use fairlead_journal::Space;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{QueueId, Refusal, Time};
@@ -49,10 +51,10 @@ pub(super) struct Schedule {
 }
 
 /// Starts a batch if queues of this node wait for their moves. Returns whether a batch is running.
-pub(super) fn start_if_due(node: &Node, now: Time) -> bool {
+pub(super) fn start_if_due(node: &Node, moving: &Arc<Moving>, now: Time) -> bool {
     let Node { services, cluster } = node;
     let (with_adopted, mut retries) = {
-        let mut schedule = cluster.moving.schedule.lock();
+        let mut schedule = moving.schedule.lock();
         if schedule.is_running || now < schedule.next_search {
             return schedule.is_running;
         }
@@ -60,10 +62,10 @@ pub(super) fn start_if_due(node: &Node, now: Time) -> bool {
         (!schedule.has_requested_adopted, schedule.retries.clone())
     };
     // The end of startup resumes all queues, even one that a move has paused.
-    if !cluster.has_joined() || services.queues().has_paused() || !cluster.nodes.load().has_majority() {
+    if !cluster.has_joined() || services.queues().has_paused() || !cluster.nodes().has_majority() {
         return false;
     }
-    let has_adopted = cluster.request_own_moves(with_adopted);
+    let has_adopted = request_own_moves(cluster, with_adopted);
     let sources: Vec<_> = {
         let map = cluster.map.lock();
         let requested = &map.moves().requested;
@@ -73,19 +75,26 @@ pub(super) fn start_if_due(node: &Node, now: Time) -> bool {
         requested.keys().filter(is_due).filter_map(|id| services.queues().get(*id)).take(BATCH).collect()
     };
     let is_running = !sources.is_empty();
-    let mut schedule = cluster.moving.schedule.lock();
+    let mut schedule = moving.schedule.lock();
     (schedule.is_running, schedule.has_requested_adopted, schedule.retries) =
         (is_running, !has_adopted, retries);
     drop(schedule);
     if is_running {
-        let mover = Mover { node: node.clone(), copies: Vec::new(), is_paused: false, report_at: now };
-        cluster.groups.spawn(Box::pin(mover.run(sources)));
+        let mover = Mover {
+            node: node.clone(),
+            moving: Arc::clone(moving),
+            copies: Vec::new(),
+            is_paused: false,
+            report_at: now,
+        };
+        cluster.tasks.spawn(Box::pin(mover.run(sources)));
     }
     is_running
 }
 
 struct Mover {
     node: Node,
+    moving: Arc<Moving>,
     copies: Vec<QueueCopy>,
     /// Whether the queues of `copies` deliver nothing.
     is_paused: bool,
@@ -108,7 +117,7 @@ impl Mover {
         }
         self.fail_if("the nodes have not held back its publishers in time", |_| true).await;
         let next_search = self.now().after_milliseconds(SEARCH_EVERY);
-        let mut schedule = self.node.cluster.moving.schedule.lock();
+        let mut schedule = self.moving.schedule.lock();
         (schedule.is_running, schedule.next_search) = (false, next_search);
     }
 
@@ -121,7 +130,7 @@ impl Mover {
     }
 
     async fn tick(&self) {
-        self.node.cluster.moving.tick.notified().await;
+        self.moving.tick.notified().await;
     }
 
     async fn rest(&self) {
@@ -162,7 +171,7 @@ impl Mover {
         let ended: Vec<_> = self.copies.extract_if(.., has_ended).collect();
         drop(map);
         for QueueCopy { source, copied, .. } in &ended {
-            if self.node.cluster.moving.has_moved(source.id()) {
+            if self.moving.has_moved(source.id()) {
                 let (vhost, queue) = (&**source.host.name(), &*source.name);
                 tracing::info!(
                     vhost,
@@ -177,7 +186,7 @@ impl Mover {
     }
 
     async fn begin(&mut self, sources: Vec<Arc<QueueCell>>) {
-        let Some((run, targets)) = self.node.cluster.ids_for_copies(sources.len()) else { return };
+        let Some((run, targets)) = self.node.cluster.placer().ids_for_copies(sources.len()) else { return };
         self.copies = sources.into_iter().zip(targets).map(|(cell, id)| QueueCopy::begin(cell, id)).collect();
         let ids = self.copies.iter().map(|copy| (copy.source.id(), copy.target)).collect();
         self.commit(MoveChange::Begin(run, ids)).await;
@@ -191,7 +200,7 @@ impl Mover {
             let (vhost, queue) = (&**source.host.name(), &*source.name);
             tracing::warn!(vhost, queue, "cannot move the queue now, and will try again: {problem}");
             {
-                let mut schedule = self.node.cluster.moving.schedule.lock();
+                let mut schedule = self.moving.schedule.lock();
                 let delay =
                     schedule.retries.get(&id).map_or(RETRY_AFTER.0, |(last, _)| RETRY_AFTER.1.min(2 * last));
                 schedule.retries.insert(id, (delay, self.now().after_milliseconds(delay)));
@@ -202,7 +211,7 @@ impl Mover {
 
     /// Whether a node is short of memory or disk space for one of the copies.
     fn has_alarm(&self) -> bool {
-        let nodes = self.node.cluster.nodes.load();
+        let nodes = self.node.cluster.nodes();
         let mut groups =
             self.copies.iter().filter_map(|copy| nodes.peers.get(&Place::Group(group_of(copy.target)?)));
         groups.any(|group| group.alarm().is_some())
@@ -214,7 +223,7 @@ impl Mover {
     async fn send_round(&mut self, is_last: bool) -> bool {
         self.drop_ended();
         let (Node { services, cluster }, now) = (self.node.clone(), self.now());
-        let (Some(store), nodes) = (services.store(), cluster.nodes.load_full()) else { return true };
+        let (Some(store), nodes) = (services.store(), cluster.nodes().clone()) else { return true };
         let mut budget = if self.has_alarm() { 0 } else { ROUND_BYTES };
         let (mut is_complete, mut calls, mut failures) = (true, Vec::new(), Vec::new());
         // The first queue may take the whole budget, so the queues take turns.
@@ -254,16 +263,16 @@ impl Mover {
         }
         if !self.is_paused && self.report_at.after_milliseconds(REPORT_EVERY) <= now {
             self.report_at = now;
-            cluster.propose_move(MoveChange::Copied(
+            cluster.try_propose(Change::Move(MoveChange::Copied(
                 self.copies.iter().map(|it| (it.source.id(), it.copied)).collect(),
-            ));
+            )));
         }
         is_complete
     }
 
     /// The links to the other running nodes, or `None` if one is missing.
     fn links(&self) -> Option<Vec<Arc<Peer>>> {
-        let (map, nodes) = (self.node.cluster.map.lock(), self.node.cluster.nodes.load());
+        let (map, nodes) = (self.node.cluster.map.lock(), self.node.cluster.nodes());
         let others = map.living_nodes().filter(|node| Some(*node) != nodes.own);
         others.map(|node| nodes.peers.get(&Place::Node(node)).cloned()).collect()
     }
@@ -344,7 +353,7 @@ impl Mover {
             for call in calls {
                 call.await?;
             }
-            cluster.check_flushed(services, queue)
+            check_flushed(cluster, services, queue)
         });
         while self.is_closing() {
             let mut tick = std::pin::pin!(self.tick());

@@ -1,24 +1,45 @@
 //! Callbacks from the cluster layer: Raft log entries, snapshots, the start of an incarnation, and new links.
 
-use super::Node;
+use super::Parts;
+use super::duties::follow_duty;
 use super::open_link::OpenLink;
+use crate::cluster::context::Node;
 use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::map::adoption::ADOPTED_RUN;
 use crate::cluster::map::{Change, Map};
 use crate::cluster::transaction::held_parts::RecoveredParts;
 use crate::lifecycle::Startup;
-use fairlead_cluster_api::replication::Replication;
+use crate::store::group::RecoveredGroup;
+use fairlead_cluster_api::replication::{GroupId, Replication};
 use fairlead_cluster_api::{Agreed, AgreedLog, Application, Link, NodeId, RunId, Unreadable};
 use fairlead_kernel::session::CloseReason;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-impl Node {
+pub(super) struct Callbacks {
+    pub(super) node: Node,
+    pub(super) parts: Arc<Parts>,
+}
+
+impl Callbacks {
+    fn follow_layout(&self, map: &Map, recovered: BTreeMap<GroupId, RecoveredGroup>) {
+        let Node { services, cluster } = &self.node;
+        let living = map.head.living.keys().copied().filter(|run| map.head.runs.contains_key(run)).collect();
+        let last_run = map.head.runs.last_key_value().map_or(RunId::NONE, |(run, _)| *run);
+        let (scope, timeout) = (self.node.link_scope(), cluster.settings.node_timeout);
+        let added = cluster.groups.follow(scope, map.layout(), (living, last_run), timeout);
+        self.parts.replicas.add(&self.node, added, recovered);
+        cluster.groups.tick_all();
+        follow_duty(&self.node, map.layout());
+        self.parts.planning.set_due();
+        services.runtime().janitor().wake();
+    }
+
     /// Publish the map's runs and names. If this process's run has ended, its clients have lost their queues.
     fn follow_runs(&self, map: &Map) {
         let oldest_run = map.head.living.keys().next().copied();
-        self.cluster.change_nodes(|nodes| {
+        self.node.cluster.links.change_nodes(|nodes| {
             let known = nodes.runs.last().map_or(RunId(0), |(run, _)| *run);
             let runs =
                 map.head.runs.get_key_value(&ADOPTED_RUN).into_iter().chain(map.head.runs.range(known..));
@@ -27,55 +48,55 @@ impl Node {
             nodes.oldest_run = oldest_run;
             nodes.format = map.head.format();
         });
-        self.cluster.nodes.load().peers.values().for_each(|peer| peer.set_format(map.head.format()));
-        self.services.runtime().delay_budget().set_enabled(map.head.format() >= NINTH_FORMAT);
+        self.node.cluster.nodes().peers.values().for_each(|peer| peer.set_format(map.head.format()));
+        self.node.services.runtime().delay_budget().set_enabled(map.head.format() >= NINTH_FORMAT);
         if self.own_run() != oldest_run {
-            self.services.hosts().clear_histories();
+            self.node.services.hosts().clear_histories();
         }
         if self.own_run().is_some_and(|run| !map.head.living.contains_key(&run)) {
-            self.cluster.change_nodes(|nodes| nodes.run = None);
-            self.cluster.joined.send_replace(false);
-            self.cluster.proposals.set_log(None);
+            self.node.cluster.links.change_nodes(|nodes| nodes.run = None);
+            self.node.cluster.joined.send_replace(false);
+            self.node.cluster.proposals.set_log(None);
             let reason =
                 CloseReason::Operator("this node was disconnected from its cluster for too long".to_owned());
-            self.services.connections().close_open(&reason);
+            self.node.services.connections().close_open(&reason);
         }
     }
 
     /// Begins the work of this process's run. The first run also registers the queues of the journal.
     fn take_part(&self, map: &Map) {
-        let Node { services, cluster } = self;
-        if let (Some(store), Some(node)) = (services.store(), cluster.nodes.load().own) {
+        let Node { services, cluster } = &self.node;
+        if let (Some(store), Some(node)) = (services.store(), cluster.nodes().own) {
             store.record_node(node);
         }
-        let mut recovered = cluster.recovered.lock().take();
-        cluster.begin_planning(services.clock().now());
+        let mut recovered = self.parts.recovered.lock().take();
+        self.parts.planning.begin(services.clock().now());
         self.follow_layout(
             map,
             recovered.as_mut().map(|it| std::mem::take(&mut it.groups)).unwrap_or_default(),
         );
         if let Some(mut recovered) = recovered {
             let parts = RecoveredParts::take_from(&mut recovered);
-            cluster.follow_moves(services, map);
-            cluster.align(services, map);
+            self.parts.server.clients.moving.follow(cluster, services, map);
+            self.parts.follower.align(services, map);
             Startup(services).register_queues(recovered);
-            cluster.transactions.held().restore(services, parts);
-            cluster.following.store(true, Ordering::Release);
+            self.parts.server.clients.transactions.held.restore(services, parts);
+            self.parts.follower.following.store(true, Ordering::Release);
         }
-        cluster.delete_missing_queues(services);
-        cluster.declare_soon(services);
+        self.parts.follower.delete_missing_queues(services);
+        self.parts.declaring.declare_soon(&self.node);
     }
 
     /// Continues a run that has waited for its adoption to be applied.
     fn follow_adoption(&self, map: &Map) -> Result<(), Unreadable> {
-        if self.cluster.end_adoption(map)? && self.own_run().is_some() {
+        if self.parts.adoption.end(map)? && self.own_run().is_some() {
             self.take_part(map);
         }
         Ok(())
     }
 
     fn own_run(&self) -> Option<RunId> {
-        self.cluster.nodes.load().run.as_ref().map(|(run, _)| *run)
+        self.node.cluster.nodes().own_run()
     }
 
     /// The number of this run's last proposal that the map has had.
@@ -84,12 +105,12 @@ impl Node {
     }
 }
 
-impl Application for Node {
+impl Application for Callbacks {
     fn check_identity(&self, node: NodeId, is_member: bool) -> Result<(), String> {
-        let recorded = self.services.store().and_then(|store| store.node());
-        if let Some(adoption) = &mut *self.cluster.adoption.lock() {
+        let recorded = self.node.services.store().and_then(|store| store.node());
+        if let Some(adoption) = &mut *self.parts.adoption.0.lock() {
             adoption.node = node;
-            if self.cluster.settings.adopt {
+            if self.node.cluster.settings.adopt {
                 return Ok(());
             }
             if !is_member {
@@ -98,7 +119,7 @@ impl Application for Node {
                     .to_owned());
             }
         }
-        let recovered = self.cluster.recovered.lock();
+        let recovered = self.parts.recovered.lock();
         let mut queues = recovered.iter().flat_map(|recovered| recovered.queues.keys());
         let owner = match recorded {
             Some(owner) if owner == node => return Ok(()),
@@ -117,101 +138,104 @@ impl Application for Node {
     }
 
     fn is_adopting(&self) -> bool {
-        self.cluster.adoption.lock().is_some()
+        self.parts.adoption.0.lock().is_some()
     }
 
     fn set_replication(&self, replication: Arc<dyn Replication>) {
-        self.cluster.groups.set_replication(replication);
+        self.node.cluster.tasks.set_replication(replication);
     }
 
     fn durable_position(&self) -> u64 {
-        self.services.store().map_or(0, |store| store.durable().0)
+        self.node.services.store().map_or(0, |store| store.durable().0)
     }
 
     fn check_removal(&self, node: NodeId) -> Result<(), String> {
-        self.cluster.check_removal(node)
+        self.node.cluster.groups.check_removal(&self.node.cluster.nodes(), node)
     }
 
     fn apply(&self, index: u64, agreed: Agreed<'_>) -> Result<(), Unreadable> {
-        let Node { services, cluster } = self;
+        let Node { services, cluster } = &self.node;
         let mut map = cluster.map.lock();
         let changes = map.apply(index, agreed)?;
         cluster.proposals.applying(index);
-        cluster.groups.set_metadata_version(map.head.version);
+        self.parts.replicas.set_metadata_version(map.head.version);
         if !matches!(agreed, Agreed::Change(..)) || matches!(changes[..], [Change::Adoption(_)]) {
             self.follow_runs(&map);
         }
-        if cluster.is_following()
+        if self.parts.follower.is_following()
             && (!matches!(agreed, Agreed::Change(..)) || matches!(changes[..], [Change::Layout(_)]))
         {
             self.follow_layout(&map, BTreeMap::new());
         }
-        if matches!(agreed, Agreed::FormatRaised(_)) && cluster.is_following() {
-            cluster.declare_soon(services);
+        if matches!(agreed, Agreed::FormatRaised(_)) && self.parts.follower.is_following() {
+            self.parts.declaring.declare_soon(&self.node);
         }
-        if cluster.is_following() {
-            self.end_closings(&map);
+        if self.parts.follower.is_following() {
+            self.parts.follower.end_closings(&self.node, &map);
         }
         let mut last = None;
-        for change in changes.into_iter().filter(|_| cluster.is_following()) {
-            last = Some(cluster.follow(services, &map, change));
+        for change in changes.into_iter().filter(|_| self.parts.follower.is_following()) {
+            last = Some(self.parts.follower.follow(services, &map, change));
         }
-        if cluster.is_following() {
-            cluster.follow_moves(services, &map);
+        if self.parts.follower.is_following() {
+            self.parts.server.clients.moving.follow(cluster, services, &map);
         }
         cluster.proposals.applied(map.head.version, self.own_number(&map), last.as_ref());
         self.follow_adoption(&map)?;
-        if cluster.declaring.lock().is_some() {
+        if self.parts.declaring.is_due() {
             services.runtime().janitor().wake();
         }
         Ok(())
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        self.cluster.map.lock().snapshot()
+        self.node.cluster.map.lock().snapshot()
     }
 
     fn restore(&self, snapshot: &[u8]) -> Result<(), Unreadable> {
-        let Node { services, cluster } = self;
+        let Node { services, cluster } = &self.node;
         let mut map = cluster.map.lock();
         *map = Map::restore(snapshot)?;
         cluster.proposals.applying(map.head.index);
-        cluster.groups.set_metadata_version(map.head.version);
+        self.parts.replicas.set_metadata_version(map.head.version);
         self.follow_runs(&map);
-        if cluster.is_following() {
+        if self.parts.follower.is_following() {
             self.follow_layout(&map, BTreeMap::new());
-            self.end_closings(&map);
-            cluster.align(services, &map);
-            cluster.follow_moves(services, &map);
-            cluster.delete_missing_queues(services);
+            self.parts.follower.end_closings(&self.node, &map);
+            self.parts.follower.align(services, &map);
+            self.parts.server.clients.moving.follow(cluster, services, &map);
+            self.parts.follower.delete_missing_queues(services);
         }
         cluster.proposals.applied(map.head.version, self.own_number(&map), None);
         self.follow_adoption(&map)
     }
 
     fn begin(&self, run: RunId, log: Arc<dyn AgreedLog>) {
-        let Node { services, cluster } = self;
+        let Node { services, cluster } = &self.node;
         let map = cluster.map.lock();
         services.queues().registry().continue_at(run.first_number());
         services.connections().continue_at(run.first_number());
         services.queues().continue_transactions_at(run.first_number());
-        cluster.change_nodes(|nodes| {
+        cluster.links.change_nodes(|nodes| {
             nodes.own = map.head.runs.get(&run).copied();
             nodes.run = Some((run, Arc::clone(&log)));
         });
         cluster.proposals.set_log(Some(log));
-        if !cluster.propose_adoption(&map) {
+        if !self.parts.adoption.propose(&cluster.proposals, &map) {
             self.take_part(&map);
         }
     }
 
     fn known_everywhere(&self, index: u64) {
-        self.cluster.proposals.known_everywhere(index);
-        self.cluster.groups.metadata_is_known();
-        self.cluster.proposals.release(self.cluster.nodes.load().is_cut_off(), self.services.clock().now());
+        self.node.cluster.proposals.known_everywhere(index);
+        self.parts.replicas.metadata_is_known();
+        self.node
+            .cluster
+            .proposals
+            .release(self.node.cluster.nodes().is_cut_off(), self.node.services.clock().now());
     }
 
     fn open_link(&self, peer: RunId) -> Arc<dyn Link> {
-        Arc::new(OpenLink::new(&self.services, &self.cluster, peer))
+        Arc::new(OpenLink::new(&self.node, &self.parts, peer))
     }
 }

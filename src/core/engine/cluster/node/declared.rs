@@ -1,62 +1,74 @@
 //! Proposals that come from the configuration and from administrators.
 
-use super::Node;
+use super::handle::NodeHandle;
+use super::planning::Planning;
 use crate::administration::{Command, Configuration, Decide, Fault, MetadataLog, Outcome};
-use crate::cluster::Cluster;
+use crate::cluster::context::Node;
 use crate::cluster::map::{Change, Proposal};
 use crate::runtime::BoxFuture;
 use crate::runtime::events::Actor;
-use crate::services::Services;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::settings::QueueSettings;
+use parking_lot::Mutex;
 
 /// Most commands of a virtual host in one proposal.
 const COMMANDS: usize = 1000;
 
-impl Cluster {
+/// Whether the configuration may declare something that the map lacks, and the proposal that has to be applied
+/// before the next look. Rank: leaf.
+#[derive(Default)]
+pub(super) struct Declaring(Mutex<Option<u64>>);
+
+impl Declaring {
+    pub(super) fn is_due(&self) -> bool {
+        self.0.lock().is_some()
+    }
+
     /// Have the janitor propose what the configuration declares.
-    pub(crate) fn declare_soon(&self, services: &Services) {
-        let last = self.proposals.last();
-        *self.declaring.lock() = Some(last);
+    pub(crate) fn declare_soon(&self, node: &Node) {
+        let Node { services, cluster } = node;
+        let last = cluster.proposals.last();
+        *self.0.lock() = Some(last);
         services.runtime().janitor().wake();
     }
 
     /// Propose what the configuration declares and the map lacks. When that is nothing, the node has joined.
-    pub(crate) fn propose_declarations(&self, services: &Services) {
-        let Some(after) = *self.declaring.lock() else { return };
-        if !self.is_following() || self.proposals.is_pending(after) {
+    pub(crate) fn propose_declarations(&self, planning: &Planning, node: &Node) {
+        let Node { services, cluster } = node;
+        let Some(after) = *self.0.lock() else { return };
+        if cluster.proposals.is_pending(after) {
             return;
         }
-        let map = self.map.lock();
-        if self.nodes.load().run.is_none() || self.awaits_groups(&map, services.clock().now()) {
+        let map = cluster.map.lock();
+        if cluster.nodes().run.is_none() || planning.awaits_groups(cluster, &map, services.clock().now()) {
             return;
         }
-        *self.declaring.lock() = None;
+        *self.0.lock() = None;
         let mut changes = Vec::new();
         if map.administered.basis.is_none() {
             changes.push(Change::Administered(services.metadata().load().records().collect()));
         }
         for (host, mut commands) in Configuration(services).missing_declarations() {
-            self.fit_declarations(&mut commands);
-            self.retain_own_declarations(&mut commands);
+            cluster.format().fit_declarations(&mut commands);
+            cluster.placer().retain_own_declarations(&mut commands);
             commands.truncate(COMMANDS);
-            self.place_queues(&self.nodes.load(), &mut commands);
+            cluster.placer().place_queues(&mut commands);
             if !commands.is_empty() || !map.hosts.contains_key(&host) {
                 changes.push(Change::Topology(host, commands));
             }
         }
         if changes.is_empty() {
-            self.joined.send_replace(true);
+            cluster.joined.send_replace(true);
         }
         for change in changes {
-            self.proposals.propose(&Proposal::new(map.head.version, change), None);
-            self.declare_soon(services);
+            cluster.proposals.propose(&Proposal::new(map.head.version, change), None);
+            self.declare_soon(node);
         }
     }
 }
 
-impl MetadataLog for Node {
+impl MetadataLog for NodeHandle {
     /// Returns when every node has applied the changes.
     fn commit<'a>(
         &'a self,
@@ -64,20 +76,20 @@ impl MetadataLog for Node {
         decide: Decide<'a>,
         _by: Option<&'a Actor>,
     ) -> BoxFuture<'a, Result<Outcome, Fault>> {
-        Box::pin(self.agree(move || {
-            let basis = self.cluster.proposals.basis();
-            let (outcome, changes) = decide(&self.cluster.fit_command(command.clone()))?;
-            self.cluster.check_changes(&changes)?;
+        Box::pin(self.node.agree(move || {
+            let basis = self.node.cluster.proposals.basis();
+            let (outcome, changes) = decide(&self.node.cluster.format().fit_command(command.clone()))?;
+            self.node.cluster.format().check_changes(&changes)?;
             Ok((outcome, (!changes.is_empty()).then(|| Proposal::new(basis, Change::Administered(changes)))))
         }))
     }
 
     fn check_available(&self) -> Result<(), Unavailable> {
-        if self.cluster.has_joined() { Ok(()) } else { Err(Unavailable::NotJoined) }
+        if self.node.cluster.has_joined() { Ok(()) } else { Err(Unavailable::NotJoined) }
     }
 
     fn names_unknown_node(&self, settings: &QueueSettings) -> bool {
-        matches!(self.cluster.chosen_node(&self.cluster.nodes.load(), settings), Err(Refusal::UnknownNode(_)))
+        matches!(self.node.cluster.placer().chosen_node(settings), Err(Refusal::UnknownNode(_)))
     }
 
     fn declares_directly(&self) -> bool {
@@ -85,6 +97,6 @@ impl MetadataLog for Node {
     }
 
     fn settings_changed(&self) {
-        self.cluster.declare_soon(&self.services);
+        self.parts.declaring.declare_soon(&self.node);
     }
 }

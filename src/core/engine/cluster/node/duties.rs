@@ -1,7 +1,6 @@
 //! Operators' requests about nodes: draining them, moving their replicas away, and balancing the leaders.
 
-use super::Node;
-use crate::cluster::Cluster;
+use crate::cluster::context::Node;
 use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::map::layout::{Duty, Layout, LayoutChange, REPLICAS, Traits};
 use crate::cluster::map::{Change, Map, Proposal};
@@ -53,7 +52,7 @@ pub enum DutyError {
     Unavailable(#[from] Unavailable),
 }
 
-fn change_of_duty(map: &Map, name: &str, duty: Duty) -> Result<LayoutChange, DutyError> {
+pub(super) fn change_of_duty(map: &Map, name: &str, duty: Duty) -> Result<LayoutChange, DutyError> {
     let (layout, names) = (&map.head.layout, &map.head.names);
     let node = names.iter().find(|(_, known)| ***known == *name).map(|(node, _)| *node);
     let node =
@@ -78,64 +77,39 @@ fn change_of_duty(map: &Map, name: &str, duty: Duty) -> Result<LayoutChange, Dut
     }
 }
 
-impl Node {
-    pub(crate) async fn set_duty(&self, name: &str, duty: Duty) -> Result<(), DutyError> {
-        self.change_layout(|map| change_of_duty(map, name, duty)).await
+/// Returns when every node has applied the change.
+pub(super) async fn change_layout(
+    node: &Node,
+    decide: impl Fn(&Map) -> Result<LayoutChange, DutyError> + Sync,
+) -> Result<(), DutyError> {
+    if !node.cluster.has_joined() {
+        return Err(Unavailable::NotJoined.into());
     }
-
-    pub(crate) async fn rebalance(&self) -> Result<(), DutyError> {
-        self.change_layout(|_| Ok(LayoutChange::Rebalance)).await
-    }
-
-    /// Returns when every node has applied the change.
-    async fn change_layout(
-        &self,
-        decide: impl Fn(&Map) -> Result<LayoutChange, DutyError> + Sync,
-    ) -> Result<(), DutyError> {
-        if !self.cluster.has_joined() {
-            return Err(Unavailable::NotJoined.into());
+    node.agree(|| {
+        let map = node.cluster.map.lock();
+        if map.head.format() < NINTH_FORMAT {
+            return Err(DutyError::Format);
         }
-        self.agree(|| {
-            let map = self.cluster.map.lock();
-            if map.head.format() < NINTH_FORMAT {
-                return Err(DutyError::Format);
-            }
-            let change = decide(&map)?;
-            // The moves that a removal causes could outdate the proposals of a repeated command until its timeout.
-            let is_repeated =
-                matches!(change, LayoutChange::Duty(node, duty) if map.head.layout.duty(node) == duty);
-            Ok(((), (!is_repeated).then(|| Proposal::new(map.head.version, Change::Layout(change)))))
-        })
-        .await
-    }
-
-    /// Closes this node's connections when it is drained.
-    pub(super) fn follow_duty(&self, layout: &Layout) {
-        let is_drained = self.cluster.nodes.load().own.is_some_and(|own| layout.duty(own) != Duty::Serving);
-        match (self.cluster.is_drained.swap(is_drained, Ordering::SeqCst), is_drained) {
-            (false, true) => {
-                tracing::warn!(
-                    "this node is drained: it refuses clients until `fairlead ctl cluster resume`"
-                );
-                // This kind of close makes the client libraries of both protocols reconnect.
-                let reason = CloseReason::NodeLost(Unavailable::Drained.to_string());
-                self.services.connections().close_open(&reason);
-            }
-            (true, false) => tracing::info!("this node is no longer drained"),
-            (false, false) | (true, true) => {}
-        }
-    }
+        let change = decide(&map)?;
+        // The moves that a removal causes could outdate the proposals of a repeated command until its timeout.
+        let is_repeated =
+            matches!(change, LayoutChange::Duty(node, duty) if map.head.layout.duty(node) == duty);
+        Ok(((), (!is_repeated).then(|| Proposal::new(map.head.version, Change::Layout(change)))))
+    })
+    .await
 }
 
-impl Cluster {
-    pub(crate) fn member_reports(&self) -> Vec<MemberReport> {
-        let head = &self.map.lock().head;
-        let report = |(node, name): (&NodeId, &Arc<str>)| MemberReport {
-            name: Arc::clone(name),
-            traits: head.layout.traits(*node).clone(),
-            duty: head.layout.duty(*node),
-            differences: self.comparison.differences(name),
-        };
-        head.names.iter().map(report).collect()
+/// Closes this node's connections when it is drained.
+pub(super) fn follow_duty(node: &Node, layout: &Layout) {
+    let is_drained = node.cluster.nodes().own.is_some_and(|own| layout.duty(own) != Duty::Serving);
+    match (node.cluster.is_drained.swap(is_drained, Ordering::SeqCst), is_drained) {
+        (false, true) => {
+            tracing::warn!("this node is drained: it refuses clients until `fairlead ctl cluster resume`");
+            // This kind of close makes the client libraries of both protocols reconnect.
+            let reason = CloseReason::NodeLost(Unavailable::Drained.to_string());
+            node.services.connections().close_open(&reason);
+        }
+        (true, false) => tracing::info!("this node is no longer drained"),
+        (false, false) | (true, true) => {}
     }
 }

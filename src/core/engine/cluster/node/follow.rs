@@ -5,13 +5,13 @@
 //! first, and removed from the metadata afterwards.
 
 use crate::administration::Applier;
-use crate::cluster::Cluster;
+use crate::cluster::client::context::ClientContext;
+use crate::cluster::context::{Cluster, Node};
 use crate::cluster::map::moves::is_movable;
-use crate::cluster::map::{Change, Map, Proposal};
+use crate::cluster::map::{Change, Map};
+use crate::cluster::moving::Moving;
 use crate::model::{AdministeredChange, DEFAULT_HOST, group_of};
-use crate::queue::{
-    DeleteIf, Owner, QueueCell, REPLY_PREFIX, RemoteQueues, send_last_message, update_queues,
-};
+use crate::queue::{DeleteIf, Owner, QueueCell, REPLY_PREFIX, send_last_message, update_queues};
 use crate::services::Services;
 use crate::store::group::QueueHead;
 use crate::store::outlives_restart;
@@ -19,14 +19,59 @@ use crate::topology::{TopologyPair, VirtualHost};
 use fairlead_kernel::QueueId;
 use fairlead_kernel::topology::{QueueRecord, Topology, TopologyCommand, TopologySnapshot};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The queue of that name, if the first topology has it and the second does not.
 fn only_in<'a>(first: &'a Topology, second: &Topology, name: &str) -> Option<&'a Arc<QueueRecord>> {
     first.queue(name).filter(|queue| second.queue(name).is_none_or(|other| other.id() != queue.id()))
 }
 
-impl Cluster {
+pub(super) struct Follower {
+    cluster: Arc<Cluster>,
+    moving: Arc<Moving>,
+    /// No earlier process has recorded a queue with this id or a higher one.
+    unrecorded_from: QueueId,
+    /// The highest id of a queue that was created here. Checkpoints save this instead of the next id, because a queue
+    /// whose declaration is not applied yet must not count as deleted after a crash.
+    pub(super) last_recorded: AtomicU64,
+    /// Whether the broker has its queues, and follows the map.
+    pub(super) following: AtomicBool,
+}
+
+impl Follower {
+    pub(super) fn new(clients: &ClientContext, unrecorded_from: QueueId) -> Follower {
+        Follower {
+            cluster: Arc::clone(&clients.cluster),
+            moving: Arc::clone(&clients.moving),
+            unrecorded_from,
+            last_recorded: AtomicU64::new(unrecorded_from.0.saturating_sub(1)),
+            following: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn is_following(&self) -> bool {
+        self.following.load(Ordering::Acquire)
+    }
+
+    /// Ends the detours of the queues that are no longer closing, and gives the moved ones their new ids. Call this
+    /// before the broker shows a change of the map, so that no publish overtakes those that were held back.
+    pub(super) fn end_closings(&self, node: &Node, map: &Map) {
+        let services = &node.services;
+        for (id, (host, name)) in self.moving.detours.closed_queues() {
+            if map.moves().active.get(&id).is_some_and(|active| active.is_closing) {
+                continue;
+            }
+            let successor = map.queue(&host, &name).map(|queue| queue.id());
+            self.moving.detours.open(node, id, successor);
+            if let (Some(host), Some(successor)) =
+                (services.hosts().host(&host), successor.filter(|it| *it != id))
+            {
+                let names = [Arc::clone(&name)].into();
+                self.publish(services, &host, names, false, |before| before.with_queue_id(&name, successor));
+            }
+        }
+    }
+
     /// Take over one change that the map has. Returns the topologies before and after, if it changes one.
     pub(super) fn follow(&self, services: &Services, map: &Map, change: Change) -> Option<TopologyPair> {
         match change {
@@ -89,7 +134,7 @@ impl Cluster {
         create: bool,
         next: impl FnOnce(&Topology) -> Topology,
     ) -> TopologyPair {
-        let (now, nodes) = (services.clock().now(), self.nodes.load());
+        let (now, nodes) = (services.clock().now(), self.cluster.nodes());
         let mut change = host.change();
         let before = Arc::clone(&change.current);
         let after = Arc::new(next(&before));
@@ -98,7 +143,7 @@ impl Cluster {
         for queue in names.iter().filter_map(|name| only_in(&after, &before, name)) {
             let (id, name, settings) = (queue.id(), Arc::clone(queue.name()), Arc::clone(queue.settings()));
             if let Some(place) = nodes.home_of(id) {
-                self.groups.set_declared(
+                self.cluster.groups.set_declared(
                     id,
                     Some(QueueHead {
                         host: Arc::clone(host.name()),
@@ -121,7 +166,7 @@ impl Cluster {
                 self.last_recorded.fetch_max(id.0, Ordering::AcqRel);
                 let cell = services.queues().create_cell(host, &after, &name, now);
                 if let Some(owner) = settings.exclusive {
-                    match self.exclusive.lock().get_mut(&owner) {
+                    match self.cluster.exclusive.lock().get_mut(&owner) {
                         Some(queues) => drop(queues.insert(id)),
                         None => ownerless.extend(cell),
                     }
@@ -136,7 +181,7 @@ impl Cluster {
         for queue in gone {
             let successor = after.queue(queue.name()).map(|it| it.id()).filter(|id| group_of(*id).is_some());
             if let Some(successor) = successor.filter(|_| is_movable(queue)) {
-                self.hand_over(services, queue.id(), successor);
+                self.moving.hand_over(&self.cluster, services, queue.id(), successor);
             }
             self.remove_queue(services, queue);
         }
@@ -151,12 +196,12 @@ impl Cluster {
     }
 
     fn remove_queue(&self, services: &Services, queue: &QueueRecord) {
-        self.groups.set_declared(queue.id(), None);
+        self.cluster.groups.set_declared(queue.id(), None);
         if let Some(owner) = queue.settings().exclusive {
-            self.exclusive.lock().get_mut(&owner).map(|queues| queues.remove(&queue.id()));
+            self.cluster.exclusive.lock().get_mut(&owner).map(|queues| queues.remove(&queue.id()));
         }
         // A queue that was deleted here may still be sending its messages to its alternate exchange.
-        let was_deleted = self.deleted.lock().remove(&queue.id());
+        let was_deleted = self.cluster.deleted.lock().remove(&queue.id());
         if let Some(cell) = services.queues().get(queue.id()).filter(|_| !was_deleted) {
             services.queues().delete_outright(&cell, None, services.clock().now());
         }
@@ -165,7 +210,7 @@ impl Cluster {
     /// Has the groups delete the queues of a virtual host that is about to be deleted.
     fn undeclare_host(&self, services: &Services, name: &str) {
         let Some(host) = services.hosts().host(name) else { return };
-        host.topology().queues().for_each(|queue| self.groups.set_declared(queue.id(), None));
+        host.topology().queues().for_each(|queue| self.cluster.groups.set_declared(queue.id(), None));
     }
 
     fn follow_reply_address(&self, services: &Services, token: &str, queue: Option<QueueId>) {
@@ -175,7 +220,7 @@ impl Cluster {
             }
             return;
         };
-        if let Some(place) = self.nodes.load().home_of(id) {
+        if let Some(place) = self.cluster.nodes().home_of(id) {
             // Replies are found by their token alone, so any virtual host will do.
             let (name, host) = (format!("{REPLY_PREFIX}{token}").into(), ensure_host(services, DEFAULT_HOST));
             services.queues().replies().insert(
@@ -215,24 +260,11 @@ impl Cluster {
         }
     }
 
-    /// Tell the map that a queue of this node is deleted.
-    pub(crate) fn propose_deletion(&self, host: &VirtualHost, id: QueueId, name: Arc<str>) {
-        self.deleted.lock().insert(id);
-        let change =
-            Change::Topology(Arc::clone(host.name()), vec![TopologyCommand::DeleteQueue { id, name }]);
-        self.proposals.propose(&Proposal::of_fact(change), None);
-    }
-
-    /// Tell the map that an address for direct replies has come or gone.
-    pub(crate) fn propose_reply_address(&self, token: &str, queue: Option<QueueId>) {
-        self.proposals.propose(&Proposal::of_fact(Change::ReplyAddress(token.into(), queue)), None);
-    }
-
     /// Delete queues from the map that it places here, and that are not here. A run has ended between their deletion
     /// and its agreement, or before their declaration was on disk and answered.
     pub(super) fn delete_missing_queues(&self, services: &Services) {
         for host in services.hosts().load().values() {
-            for queue in host.topology().queues().filter(|queue| self.is_local(queue.id())) {
+            for queue in host.topology().queues().filter(|queue| self.cluster.is_local(queue.id())) {
                 if services.queues().get(queue.id()).is_none()
                     || services.queues().emptying_queues().contains(queue.id())
                 {
@@ -242,7 +274,7 @@ impl Cluster {
                         queue = &**name,
                         "deleting a queue from the cluster metadata: its owner node does not have it"
                     );
-                    self.propose_deletion(host, queue.id(), Arc::clone(name));
+                    self.cluster.propose_deletion(host, queue.id(), name);
                 }
             }
         }

@@ -1,9 +1,11 @@
 //! The cluster's implementation of the interface that this node's queues use to reach other nodes.
 
+use super::Parts;
 use crate::cluster::link::departures::{Source, as_publish};
+use crate::cluster::link::nodes::owner_of;
+use crate::cluster::map::Proposal;
 use crate::cluster::transaction::verdict_for;
 use crate::cluster::wire::Record;
-use crate::cluster::{Cluster, owner_of};
 use crate::model::Place;
 use crate::queue::{Owner, Placement, QueueCell, RemoteQueues};
 use crate::runtime::Runtime;
@@ -16,24 +18,28 @@ use fairlead_kernel::{QueueId, Time};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-impl RemoteQueues for Cluster {
+impl RemoteQueues for Parts {
     fn is_local(&self, queue: QueueId) -> bool {
-        self.nodes.load().home_of(queue).is_none()
+        self.cluster.is_local(queue)
     }
 
     fn owner_name(&self, placement: Placement) -> Option<Arc<str>> {
         match placement {
             Placement::Remote(Owner { place: Place::Node(node), .. }) => {
-                self.nodes.load().names.get(&node).cloned()
+                self.cluster.nodes().names.get(&node).cloned()
             }
-            Placement::Remote(Owner { place: Place::Group(group), .. }) => self.leader_name(group),
+            Placement::Remote(Owner { place: Place::Group(group), .. }) => {
+                self.cluster.groups.leader_name(&self.cluster.nodes(), group)
+            }
             Placement::Local => None,
         }
     }
 
     fn replica_names(&self, placement: Placement) -> Vec<Arc<str>> {
         match placement {
-            Placement::Remote(Owner { place: Place::Group(group), .. }) => self.member_names(group),
+            Placement::Remote(Owner { place: Place::Group(group), .. }) => {
+                self.cluster.groups.member_names(&self.cluster.nodes(), group)
+            }
             _ => self.owner_name(placement).into_iter().collect(),
         }
     }
@@ -47,7 +53,7 @@ impl RemoteQueues for Cluster {
     }
 
     fn last_recorded_queue(&self) -> Option<QueueId> {
-        Some(QueueId(self.last_recorded.load(Ordering::Acquire)))
+        Some(QueueId(self.follower.last_recorded.load(Ordering::Acquire)))
     }
 
     fn blocked(&self) -> Option<&'static str> {
@@ -55,15 +61,18 @@ impl RemoteQueues for Cluster {
     }
 
     fn announce_reply_address(&self, token: &str, queue: Option<QueueId>) {
-        self.propose_reply_address(token, queue);
+        self.cluster.proposals.propose(
+            &Proposal::of_fact(crate::cluster::map::Change::ReplyAddress(token.into(), queue)),
+            None,
+        );
     }
 
     fn is_cut_off(&self) -> bool {
-        self.nodes.load().is_cut_off()
+        self.cluster.nodes().is_cut_off()
     }
 
     fn has_registered_queues(&self) -> bool {
-        self.is_following()
+        self.follower.is_following()
     }
 
     fn send(
@@ -74,11 +83,11 @@ impl RemoteQueues for Cluster {
         source: Option<Source>,
         now: Time,
     ) -> bool {
-        self.begin_departures(runtime, targets, entry, source, now)
+        self.cluster.links.departures.begin(&self.cluster.links, runtime, targets, entry, source, now)
     }
 
     fn forward_last_message(&self, targets: &[Arc<QueueCell>], entry: &NewEntry<'_>, now: Time) {
-        for peer in self.nodes.load().peers.values().filter(|peer| !peer.is_far_behind()) {
+        for peer in self.cluster.nodes().peers.values().filter(|peer| !peer.is_far_behind()) {
             let mut there = targets.to_vec();
             there.retain(|cell| owner_of(cell).is_some_and(|home| home.place == peer.place));
             if !there.is_empty() {
@@ -88,18 +97,20 @@ impl RemoteQueues for Cluster {
     }
 
     fn roll_back_parts(&self, transaction: u64, back: Outcome) {
-        self.transactions
-            .take_branch(transaction)
+        self.server
+            .clients
+            .branches
+            .take(transaction)
             .into_iter()
-            .for_each(|it| it.roll_back(self, None, verdict_for(back)));
+            .for_each(|it| it.roll_back(&self.cluster, None, verdict_for(back)));
     }
 
     fn prepared_branches(&self) -> u64 {
-        self.groups.led_branches()
+        self.replicas.led_branches()
     }
 
     fn visit_replicas(&self, visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {
-        self.groups.visit_replicas(visit);
+        self.replicas.visit_replicas(visit);
     }
 
     fn commit_deletions(&self, change: &mut Change<'_>, host: &VirtualHost, commands: Vec<TopologyCommand>) {
@@ -107,7 +118,7 @@ impl RemoteQueues for Cluster {
         change.replace(Arc::clone(&change.current), commands);
         for command in change.commands() {
             if let TopologyCommand::DeleteQueue { id, name } = command {
-                self.propose_deletion(host, *id, Arc::clone(name));
+                self.cluster.propose_deletion(host, *id, name);
             }
         }
     }

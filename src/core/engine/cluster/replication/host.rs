@@ -2,7 +2,7 @@
 
 use super::member::{Member, Scope};
 use super::replica::Replica;
-use crate::cluster::node::Node;
+use crate::cluster::context::Node;
 use crate::runtime::run_blocking;
 use crate::store::Store;
 use crate::store::group::{SnapshotReader, SnapshotWriter, TransferError};
@@ -97,7 +97,7 @@ impl ReplicaHost for Host {
             .load()
             .layout
             .groups
-            .get(&self.member.id())?
+            .get(&self.member.group.id())?
             .nodes
             .get(&replica)
             .copied()
@@ -166,7 +166,7 @@ impl Receiving {
             FailedSnapshots { count: failures.count + 1, retry_at: now.after_milliseconds(1000 * seconds) };
         drop(failures);
         tracing::warn!(
-            group = self.host.member.id().0,
+            group = self.host.member.group.id().0,
             bytes = self.bytes,
             retry_in_seconds = seconds,
             "this node's replica could not store a snapshot: {error}"
@@ -194,7 +194,7 @@ impl SnapshotSink for Receiving {
         if self.next_report <= now {
             self.next_report = now.after_milliseconds(REPORT_EVERY);
             tracing::info!(
-                group = self.host.member.id().0,
+                group = self.host.member.group.id().0,
                 bytes = self.bytes,
                 "this node's replica is still receiving a snapshot"
             );
@@ -232,7 +232,7 @@ impl SnapshotSink for Receiving {
                 std::future::pending::<()>().await;
             }
             tracing::info!(
-                group = host.member.id().0,
+                group = host.member.group.id().0,
                 bytes,
                 "this node's replica has caught up from a snapshot"
             );

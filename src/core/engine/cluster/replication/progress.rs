@@ -6,14 +6,13 @@
 
 use super::member::Scope;
 use super::replica::Replica;
+use crate::cluster::group::route::send;
 use crate::cluster::map::layout::GroupPlan;
-use crate::cluster::wire::group::{GroupMessage, send};
+use crate::cluster::wire::group::{GroupMessage, Lag, Lags};
 use crate::store::Distribution;
 use fairlead_cluster_api::replication::ReplicaId;
 use fairlead_kernel::Time;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -23,19 +22,6 @@ const VALID_FOR: Duration = Duration::from_secs(3);
 /// Upper bounds for counting the durations of commits, in microseconds.
 const COMMIT_BOUNDS: [u64; 11] =
     [250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 100_000, 500_000, 2_500_000, 10_000_000];
-
-/// How far a replica is behind its leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lag {
-    /// The bytes of the leader's retained log that the replica lacks.
-    pub bytes: u64,
-    /// Whether the replica lacks more than the leader's log retains.
-    pub needs_snapshot: bool,
-    /// Whether the replica lacks only the latest few entries.
-    pub is_caught_up: bool,
-}
-
-pub(crate) type Lags = BTreeMap<ReplicaId, Lag>;
 
 /// What this node knows about the progress of one group.
 #[derive(Clone, Default)]
@@ -73,8 +59,8 @@ pub(crate) fn publish(
     drop(published);
     let Some(leader) = leader.filter(|_| age >= MEASURE_EVERY) else { return };
     let lags = measure(leader, plan);
-    for peer in scope.node.cluster.nodes.load().node_peers() {
-        send(peer, scope.member.id(), GroupMessage::Lags(lags.clone()), &[]);
+    for peer in scope.node.cluster.nodes().node_peers() {
+        send(peer, scope.group.id(), GroupMessage::Lags(lags.clone()), &[]);
     }
     progress.lock().set_lags(lags, scope.now);
 }

@@ -180,7 +180,7 @@ impl Replica {
                 .is_some()
             {
                 self.leadership = Some(Leadership::new(scope, self.state.epoch));
-                scope.member.request_tick();
+                scope.group.request_tick();
             }
         }
         self.steering.trim_if_long(scope, &self.log, &self.state);
@@ -192,7 +192,7 @@ impl Replica {
         if self.steering.set_view(view) {
             self.resign(scope);
         }
-        scope.member.request_tick();
+        scope.group.request_tick();
     }
 
     pub(crate) fn proposal_failed(&mut self, scope: Scope<'_>) {
@@ -285,7 +285,7 @@ struct Applying<'a> {
 impl ReplicaQueues for Applying<'_> {
     fn create(&mut self, id: QueueId, head: &mut QueueHead) {
         if let Some(declared) =
-            self.scope.member.declared().queues.get(&id).filter(|declared| *declared == head)
+            self.scope.group.declared().queues.get(&id).filter(|declared| *declared == head)
         {
             head.clone_from(declared);
         }

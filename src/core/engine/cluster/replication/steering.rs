@@ -2,6 +2,7 @@
 //! is kept.
 
 use super::member::Scope;
+use crate::cluster::map::Change;
 use crate::cluster::map::layout::{GroupPlan, LayoutChange};
 use crate::model::Place;
 use crate::store::group::{GroupLog, GroupState};
@@ -159,7 +160,7 @@ impl Steering {
         let is_slow = self.unsynced.is_some_and(|(_, since)| scope.now.since(since) >= SLOW_SYNC);
         if is_slow && !self.has_slow_disk {
             tracing::warn!(
-                group = scope.member.id().0,
+                group = scope.group.id().0,
                 "a sync of this node's journal takes longer than {SLOW_SYNC:?}; the other replicas take over the group"
             );
         }
@@ -169,11 +170,11 @@ impl Steering {
     pub(super) fn note_damage(&mut self, scope: Scope<'_>, reason: &str) {
         if !std::mem::replace(&mut self.is_damaged, true) {
             tracing::error!(
-                group = scope.member.id().0,
+                group = scope.group.id().0,
                 reason,
                 "this node's replica is damaged; it stops leading, and is replaced once the other replicas are running"
             );
-            scope.member.request_tick();
+            scope.group.request_tick();
         }
     }
 
@@ -199,8 +200,7 @@ impl Steering {
     }
 
     pub(super) fn count_retained(&mut self, scope: Scope<'_>, bytes: usize) -> usize {
-        let (total, before) =
-            (&scope.node.cluster.groups.retained_bytes, std::mem::replace(&mut self.counted, bytes));
+        let (total, before) = (&scope.context.retained_bytes, std::mem::replace(&mut self.counted, bytes));
         total.fetch_add(bytes, Ordering::Relaxed);
         total.fetch_sub(before, Ordering::Relaxed) - before
     }
@@ -243,7 +243,7 @@ impl Steering {
         log: &GroupLog,
         state: &GroupState,
     ) -> Course {
-        let nodes = scope.node.cluster.nodes.load();
+        let nodes = scope.node.cluster.nodes();
         let is_linked = |node| Some(node) == nodes.own || nodes.peers.contains_key(&Place::Node(node));
         let linked: BTreeSet<ReplicaId> =
             plan.nodes.iter().filter(|(_, node)| is_linked(**node)).map(|(replica, _)| *replica).collect();
@@ -270,10 +270,10 @@ impl Steering {
     ) -> Course {
         let cluster = &scope.node.cluster;
         // Sources reach a leader only over the links of its node's incarnation.
-        let is_reachable = cluster.nodes.load().run.is_some();
+        let is_reachable = cluster.nodes().run.is_some();
         // The other nodes may have ended a partitioned node's incarnation and closed their links to it, while one of
         // them still follows its Raft leadership.
-        let is_cut_off = cluster.nodes.load().is_cut_off();
+        let is_cut_off = cluster.nodes().is_cut_off();
         self.partitioned_since = is_cut_off.then(|| self.partitioned_since.unwrap_or(scope.now));
         let is_partitioned =
             self.partitioned_since.is_some_and(|since| scope.now.since(since) >= PARTITIONED_FOR);
@@ -313,7 +313,7 @@ impl Steering {
             .map(|_| self.preferred_since.unwrap_or(scope.now));
 
         let cannot_serve = !is_reachable || (self.is_damaged && plan.wanted.len() > 1);
-        let is_leaving = cluster.groups.is_leaving.load(Ordering::Acquire);
+        let is_leaving = scope.context.is_leaving.load(Ordering::Acquire);
         let is_balance_due = preferred_is_fit
             && (scope.now < known.rebalance_until
                 || (!may_lead(self.id) && preferred.is_some_and(may_lead))
@@ -350,15 +350,15 @@ impl Steering {
     fn repair(&self, scope: Scope<'_>, plan: &GroupPlan, state: &GroupState) -> bool {
         let (Some(raft), membership) = (self.raft(), &self.view.membership) else { return false };
         let report = |change| {
-            scope.node.cluster.report_to_layout(change);
+            scope.node.cluster.try_propose(Change::Layout(change));
             true
         };
         if self.is_damaged && !plan.damaged.contains(&self.id) {
-            return report(LayoutChange::Damaged(scope.member.id(), self.id));
+            return report(LayoutChange::Damaged(scope.group.id(), self.id));
         }
         if let Some(lost) = self.lost_majority(plan) {
             tracing::warn!(
-                group = scope.member.id().0,
+                group = scope.group.id().0,
                 "taking over a group that has lost its majority; messages that only the lost replicas had are gone"
             );
             raft.remove_lost(lost);
@@ -381,7 +381,7 @@ impl Steering {
             raft.change_membership(next, plan.wanted.clone());
             return true;
         }
-        next == plan.wanted && !plan.is_settled() && report(LayoutChange::Settled(scope.member.id(), next))
+        next == plan.wanted && !plan.is_settled() && report(LayoutChange::Settled(scope.group.id(), next))
     }
 
     /// The replicas to remove, if an operator has removed a majority and this replica is the one to take
@@ -399,7 +399,7 @@ impl Steering {
 
 /// Ranks the replicas by how well their nodes are connected.
 fn reach_of_replicas(scope: Scope<'_>, plan: &GroupPlan) -> BTreeMap<ReplicaId, Reverse<Isolation>> {
-    let nodes = scope.node.cluster.nodes.load();
+    let nodes = scope.node.cluster.nodes();
     plan.nodes
         .iter()
         .filter_map(|(replica, node)| Some((*replica, Reverse(nodes.isolation(*node)?))))

@@ -4,10 +4,10 @@
 //! Like an adapter, it tracks its deliveries, so it can requeue them if the other node is lost. Its consumers
 //! regain credit when the client has taken their deliveries, so the two nodes share one window.
 
-use crate::cluster::Cluster;
 use crate::cluster::client::Client;
+use crate::cluster::client::context::ClientContext;
 use crate::cluster::link::peer::Peer;
-use crate::cluster::wire::held::{HeldDeliveries, Removal};
+use crate::cluster::wire::held::{HeldDeliveries, Removal, is_browsed};
 use crate::cluster::wire::{FromGuest, Reader, Record, ToGuest, held};
 use crate::queue::QueueCell;
 use crate::services::Services;
@@ -35,11 +35,6 @@ pub(crate) struct Guest {
     ended: bool,
 }
 
-/// Whether a delivery went to a browser. The queue marks those in the highest bit.
-pub(crate) fn is_browsed(sequence: Sequence) -> bool {
-    sequence.0 >> 63 == 1
-}
-
 /// Puts a guest in line for sending.
 struct Ready(Arc<Peer>, ConnectionId);
 
@@ -52,14 +47,14 @@ impl Wake for Ready {
 impl Guest {
     pub(crate) fn new(
         services: &Arc<Services>,
-        cluster: &Arc<Cluster>,
+        clients: &Arc<ClientContext>,
         peer: &Arc<Peer>,
         (id, host): (ConnectionId, &str),
         role: Role,
     ) -> Guest {
         let delivered = role.group().map(|_| BTreeMap::new());
         let caller = Caller::internal(services, services.hosts().host(host), role, Some(id));
-        let client = Client::new(cluster, caller.outbox());
+        let client = Client::new(clients, caller.outbox());
         let connection = Connection::new(caller, Arc::clone(&client) as _);
         let waker = Waker::from(Arc::new(Ready(Arc::clone(peer), id)));
         Guest {

@@ -5,8 +5,8 @@
 //! a client's confirms. Credit is returned to the other node only while this node would accept input from its
 //! own publishers.
 
-use crate::cluster::Cluster;
 use crate::cluster::client::Client;
+use crate::cluster::client::context::ClientContext;
 use crate::cluster::link::peer::{CREDIT, Peer};
 use crate::cluster::wire::{Reader, Record, unreadable};
 use crate::model::DEFAULT_HOST;
@@ -36,11 +36,15 @@ pub(crate) struct Intake {
 }
 
 impl Intake {
-    pub(crate) fn new(services: &Arc<Services>, cluster: &Arc<Cluster>, group: Option<GroupId>) -> Intake {
+    pub(crate) fn new(
+        services: &Arc<Services>,
+        clients: &Arc<ClientContext>,
+        group: Option<GroupId>,
+    ) -> Intake {
         // For publishes that are routed already, any virtual host will do.
         let role = Role::Forwarded { actor: None, is_restricted: false, group };
         let caller = Caller::internal(services, services.hosts().host(DEFAULT_HOST), role, None);
-        let client = Client::new(cluster, caller.outbox());
+        let client = Client::new(clients, caller.outbox());
         let connection = Connection::new(caller, client);
         Intake { connection, taken: 0 }
     }

@@ -1,19 +1,27 @@
 //! Executes what another node asks of this node's queues, or of a group that this node leads.
+//!
+//! - `guest`: forwarded connections of the other node's clients
+//! - `intake`: publishes that the other node has routed or relayed
+//! - `calls`: operator requests
 
 pub(super) mod calls;
 pub(super) mod guest;
 pub(super) mod intake;
 
-use crate::cluster::Cluster;
+use crate::cluster::backup::participant::Participant;
+use crate::cluster::client::context::ClientContext;
 use crate::cluster::link::peer::Peer;
+use crate::cluster::moving::check_flushed;
+use crate::cluster::moving::copy::execute_copy;
 use crate::cluster::transaction::follow_up::is_closed_here;
 use crate::cluster::transaction::held_parts::pending_write;
+use crate::cluster::wire::calls::{Call, Returned};
 use crate::cluster::wire::step::{Part, Step, StepAnswer};
 use crate::cluster::wire::{Reader, Record, ToGuest, unreadable};
 use crate::services::Services;
 use crate::session::Role;
 use crate::transaction::{PreparedParts, SettlementsByQueue};
-use calls::{Call, PendingReturns, Returned};
+use calls::PendingReturns;
 use fairlead_cluster_api::Unreadable;
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_kernel::refusal::{Refusal, Unavailable};
@@ -25,9 +33,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Context;
 
+/// The parts of this node that execute requests from links.
+#[derive(Clone)]
+pub(crate) struct Server {
+    pub(crate) clients: Arc<ClientContext>,
+    pub(crate) backup: Arc<Participant>,
+}
+
+/// The serving side of one link.
 pub(crate) struct Serving {
     services: Arc<Services>,
-    cluster: Arc<Cluster>,
+    server: Server,
     /// Takes the responses.
     peer: Arc<Peer>,
     /// `None` means this node's own queues.
@@ -42,16 +58,16 @@ pub(crate) struct Serving {
 impl Serving {
     pub(crate) fn new(
         services: &Arc<Services>,
-        cluster: &Arc<Cluster>,
+        server: &Server,
         peer: &Arc<Peer>,
         group: Option<GroupId>,
     ) -> Serving {
         Serving {
             services: Arc::clone(services),
-            cluster: Arc::clone(cluster),
+            server: server.clone(),
             peer: Arc::clone(peer),
             group,
-            intake: Intake::new(services, cluster, group),
+            intake: Intake::new(services, &server.clients, group),
             guests: BTreeMap::new(),
             returns: PendingReturns::default(),
             delivered: Vec::new(),
@@ -59,14 +75,18 @@ impl Serving {
     }
 
     pub(crate) fn take(&mut self, record: Record, messages: Reader<'_>, now: Time) -> Result<(), Unreadable> {
-        let Serving { services, cluster, peer, group, intake, guests, returns, delivered } = self;
+        let Serving { services, server, peer, group, intake, guests, returns, delivered } = self;
+        let cluster = &server.clients.cluster;
         match record {
             Record::Publish(targets) => intake.publish(peer, messages, Routing::Done(&targets), now)?,
             Record::Relay(host) => intake.publish(peer, messages, Routing::In(&host), now)?,
             Record::Ping => drop(peer.send(Record::Pong)),
             Record::Open { connection, host, actor, restricted } => {
                 let role = Role::Forwarded { actor, is_restricted: restricted, group: *group };
-                guests.insert(connection, Guest::new(services, cluster, peer, (connection, &host), role));
+                guests.insert(
+                    connection,
+                    Guest::new(services, &server.clients, peer, (connection, &host), role),
+                );
             }
             Record::ToGuest(connection, message) => {
                 let ends = matches!(message, ToGuest::End(_));
@@ -80,15 +100,15 @@ impl Serving {
             }
             Record::Call(number, Call::Transaction(step)) => self.take_step(number, step, messages, now)?,
             Record::Call(number, Call::Backup(backup, step)) => {
-                let backup = Some(Box::new(cluster.backup.take((services, cluster), backup, step)));
+                let backup = Some(Box::new(server.backup.take((services, cluster), backup, step)));
                 peer.send(Record::Return(number, Ok(Returned { backup, ..Returned::default() })));
             }
             Record::Call(number, Call::Copy(step)) if group.is_some() => {
-                let result = step.execute(services, messages, now)?;
+                let result = execute_copy(&step, services, messages, now)?;
                 peer.send(Record::Return(number, result.map(|()| Returned::default())));
             }
             Record::Call(number, Call::Flush(queue)) => {
-                let result = cluster.check_flushed(services, queue);
+                let result = check_flushed(cluster, services, queue);
                 peer.send(Record::Return(number, result.map(|()| Returned::default())));
             }
             Record::Call(number, call) => returns.call(services, peer, number, call),
@@ -105,25 +125,27 @@ impl Serving {
         messages: Reader<'_>,
         now: Time,
     ) -> Result<(), Unreadable> {
-        let (services, cluster) = (Arc::clone(&self.services), Arc::clone(&self.cluster));
-        let result = match step {
-            Step::Prepare(part) => {
-                let decider = part.decider.ok_or_else(|| unreadable("a node's part has no decider"))?;
-                cluster
-                    .transactions
-                    .held()
-                    .prepare(&services, part.number, decider, |parts| {
-                        self.prepare(parts, *part, messages, now)
-                    })?
-                    .map(|()| None)
-            }
-            Step::Finish(number, verdict) => {
-                cluster.transactions.held().finish(&services, number, verdict);
-                Ok(None)
-            }
-            Step::IsOpen(number) => Ok(is_closed_here(&cluster, number).then_some(StepAnswer::Closed)),
-            _ => return Err(unreadable("expected a step for a node")),
-        };
+        let (services, clients) = (Arc::clone(&self.services), Arc::clone(&self.server.clients));
+        let result =
+            match step {
+                Step::Prepare(part) => {
+                    let decider = part.decider.ok_or_else(|| unreadable("a node's part has no decider"))?;
+                    clients
+                        .transactions
+                        .held
+                        .prepare(&services, part.number, decider, |parts| {
+                            self.prepare(parts, *part, messages, now)
+                        })?
+                        .map(|()| None)
+                }
+                Step::Finish(number, verdict) => {
+                    clients.transactions.held.finish(&services, number, verdict);
+                    Ok(None)
+                }
+                Step::IsOpen(number) => Ok(is_closed_here(&clients.cluster, &clients.transactions, number)
+                    .then_some(StepAnswer::Closed)),
+                _ => return Err(unreadable("expected a step for a node")),
+            };
         match result {
             Ok(None) => self.returns.add(&self.peer, call, pending_write(&services, 0)),
             other => drop(self.peer.send(Record::Return(call, other.map(Returned::of_step)))),

@@ -2,10 +2,9 @@
 //! transaction manager can use any node.
 
 use super::coordinator::complete;
-use crate::cluster::Cluster;
+use super::{Transactions, send_step};
+use crate::cluster::context::{Cluster, Node};
 use crate::cluster::map::layout::REPLICAS;
-use crate::cluster::node::Node;
-use crate::cluster::wire::step;
 use crate::cluster::wire::step::{Step, StepAnswer};
 use crate::model::Place;
 use crate::runtime::counters::Counter;
@@ -20,7 +19,7 @@ use std::sync::Arc;
 
 /// The number of groups that every cluster with groups has.
 fn first_groups(cluster: &Cluster) -> u8 {
-    (REPLICAS * cluster.groups_per_node()) as u8
+    (REPLICAS * cluster.settings.groups_per_node()) as u8
 }
 
 /// The group that decides a branch. Stored decisions depend on this function, so it must never change.
@@ -34,16 +33,17 @@ pub(crate) fn decider_of(cluster: &Cluster, xid: &Xid) -> GroupId {
 /// Gives a prepared branch its verdict. Without one, this only checks that the asker may use the branch.
 pub(crate) async fn end_prepared(
     node: &Node,
+    transactions: &Transactions,
     (host, xid): (Arc<str>, Xid),
     asker: Asker,
     verdict: Option<Verdict>,
 ) -> Result<(), Refusal> {
     let decider = decider_of(&node.cluster, &xid);
     if let Some(StepAnswer::Decided(number, decision)) =
-        step::send(&node.cluster, Place::Group(decider), Step::Complete { host, xid, asker, verdict }, &[])
+        send_step(&node.cluster, Place::Group(decider), Step::Complete { host, xid, asker, verdict }, &[])
             .await?
     {
-        complete(node, decider, number, &decision).await;
+        complete(node, transactions, decider, number, &decision).await;
     }
     match verdict {
         Some(Verdict::Commit) => node.services.counters().add(Counter::BranchesCommitted, 1),
@@ -56,6 +56,7 @@ pub(crate) async fn end_prepared(
 /// Executes a transaction manager's step for a branch that a group may have.
 pub(crate) async fn step_prepared(
     node: Node,
+    transactions: Arc<Transactions>,
     name: (Arc<str>, Xid),
     asker: Asker,
     step: BranchStep,
@@ -74,7 +75,7 @@ pub(crate) async fn step_prepared(
         BranchStep::Resume => return Err(BranchFault::NotSuspended.into()),
         BranchStep::Suspend | BranchStep::End { .. } => return Err(BranchFault::NotAssociated.into()),
     };
-    end_prepared(&node, name, asker, verdict).await.and(answer)
+    end_prepared(&node, &transactions, name, asker, verdict).await.and(answer)
 }
 
 /// Asks the groups for the prepared branches of a virtual host, or of all.
@@ -84,7 +85,7 @@ pub(crate) fn prepared_branches(
 ) -> impl Future<Output = Result<Vec<BranchRecord>, Refusal>> + use<> {
     let deciders = (0..first_groups(cluster)).filter(|_| cluster.groups.exist());
     let calls: Vec<_> = deciders
-        .map(|group| step::send(cluster, Place::Group(GroupId(group)), Step::Recover(host.cloned()), &[]))
+        .map(|group| send_step(cluster, Place::Group(GroupId(group)), Step::Recover(host.cloned()), &[]))
         .collect();
     async {
         let mut branches = Vec::new();

@@ -1,10 +1,8 @@
 //! Takes one transaction from its first part to its decision, on the node of its client.
 
 use super::shares::{Share, Shares};
-use super::verdict_for;
-use crate::cluster::Cluster;
-use crate::cluster::node::Node;
-use crate::cluster::wire::step;
+use super::{Transactions, send_step, verdict_for};
+use crate::cluster::context::{Cluster, Node};
 use crate::cluster::wire::step::{Part, Step, StepResult};
 use crate::model::Place;
 use crate::services::Services;
@@ -16,7 +14,7 @@ use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::Unsettled;
 use fairlead_kernel::{ConnectionId, QueueId, Refusal, SessionId, Time};
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The refusal of a call to a group that may still have been carried out.
@@ -44,47 +42,30 @@ pub(crate) struct Transaction {
     parts: Vec<Boxed<StepResult>>,
     /// The queues whose deliveries an open branch has accepted.
     accepted_from: BTreeSet<QueueId>,
-    open: Arc<Mutex<BTreeSet<u64>>>,
+    all: Arc<Transactions>,
 }
 
 impl Drop for Transaction {
     fn drop(&mut self) {
-        self.open.lock().remove(&self.number);
+        self.all.open.lock().remove(&self.number);
     }
 }
 
 impl Transaction {
-    pub(crate) fn begin(cluster: &Cluster, number: u64, decider: GroupId) -> Transaction {
-        let open = Arc::clone(&cluster.transactions.open);
-        open.lock().insert(number);
+    pub(crate) fn begin(transactions: &Arc<Transactions>, number: u64, decider: GroupId) -> Transaction {
+        transactions.open.lock().insert(number);
         Transaction {
             number,
             decider,
             places: BTreeSet::new(),
             parts: Vec::new(),
             accepted_from: BTreeSet::new(),
-            open,
+            all: Arc::clone(transactions),
         }
     }
 
     pub(crate) fn accepted_from(&self) -> impl Iterator<Item = QueueId> {
         self.accepted_from.iter().copied()
-    }
-
-    /// Passes deliveries that an open branch has accepted to their place. They must leave their session now,
-    /// because the branch may outlive it.
-    pub(crate) fn accept_in_branch(
-        cluster: &Cluster,
-        (number, decider): (u64, GroupId),
-        place: Place,
-        client: (ConnectionId, SessionId),
-        accepted: Vec<Unsettled>,
-    ) {
-        let mut branches = cluster.transactions.branches.lock();
-        let transaction =
-            branches.entry(number).or_insert_with(|| Transaction::begin(cluster, number, decider));
-        transaction.accepted_from.extend(accepted.iter().map(|delivery| delivery.queue));
-        transaction.send_part(cluster, place, client, Share { accepted, ..Share::default() }, Some(decider));
     }
 
     fn send_part(
@@ -99,8 +80,8 @@ impl Transaction {
         let part =
             Part { number: self.number, decider, targets: share.targets, client, accepted: share.accepted };
         self.places.insert(place);
-        repeat_commits(cluster, place);
-        self.parts.push(step::send(cluster, place, Step::Prepare(part.into()), &publishes));
+        repeat_commits(cluster, &self.all, place);
+        self.parts.push(send_step(cluster, place, Step::Prepare(part.into()), &publishes));
     }
 
     fn prepare_here(
@@ -114,11 +95,10 @@ impl Transaction {
         let publishes: Vec<_> = share.publishes.iter().map(|publish| publish.as_publish(session)).collect();
         let mut transacting = connection.routed_transacting();
         accepted.append(&mut transacting.take_accepted(session, share.accepted, now));
-        let result =
-            node.cluster.transactions.held.prepare(&node.services, self.number, self.decider, |parts| {
-                transacting.prepare(parts, accepted, (&publishes, &share.targets), now)
-            });
-        self.places.extend(node.cluster.nodes.load().own.map(Place::Node));
+        let result = self.all.held.prepare(&node.services, self.number, self.decider, |parts| {
+            transacting.prepare(parts, accepted, (&publishes, &share.targets), now)
+        });
+        self.places.extend(node.cluster.nodes().own.map(Place::Node));
         self.parts.push(if result.is_ok() {
             on_disk(&node.services)
         } else {
@@ -168,17 +148,17 @@ impl Transaction {
             verdict: branch.is_none().then_some(Verdict::Commit),
             branch,
         };
-        match step::send(&node.cluster, decider, Step::Decide(number, decision.clone().into()), &[]).await {
+        match send_step(&node.cluster, decider, Step::Decide(number, decision.clone().into()), &[]).await {
             Ok(_) => {
-                complete(&node, self.decider, number, &decision).await;
+                complete(&node, &self.all, self.decider, number, &decision).await;
                 Ok(())
             }
             Err(NO_ANSWER) => {
                 // A leader may still read the request. That is over when the group has answered a later one.
                 let cluster = Arc::clone(&node.cluster);
-                node.cluster.groups.spawn(Box::pin(async move {
+                node.cluster.tasks.spawn(Box::pin(async move {
                     while let Err(NO_ANSWER) =
-                        step::send(&cluster, decider, Step::Resolve { number, fence: false }, &[]).await
+                        send_step(&cluster, decider, Step::Resolve { number, fence: false }, &[]).await
                     {
                     }
                     drop(self);
@@ -197,20 +177,52 @@ impl Transaction {
     /// Nobody waits for the answers, because a place that misses this call finds out by asking. `services` is
     /// needed if this node has a part.
     pub(crate) fn roll_back(self, cluster: &Cluster, services: Option<&Services>, verdict: Verdict) {
-        self.places.iter().for_each(|place| drop(finish_at(cluster, services, *place, self.number, verdict)));
+        self.places
+            .iter()
+            .for_each(|place| drop(finish_at(cluster, &self.all, services, *place, self.number, verdict)));
+    }
+}
+
+/// The open branches that have accepted deliveries of other places. Rank: below a branch, above a peer.
+#[derive(Default)]
+pub(crate) struct OpenBranches(Mutex<BTreeMap<u64, Transaction>>);
+
+impl OpenBranches {
+    /// Passes deliveries that an open branch has accepted to their place. They must leave their session now,
+    /// because the branch may outlive it.
+    pub(crate) fn accept(
+        &self,
+        cluster: &Cluster,
+        transactions: &Arc<Transactions>,
+        (number, decider): (u64, GroupId),
+        place: Place,
+        client: (ConnectionId, SessionId),
+        accepted: Vec<Unsettled>,
+    ) {
+        let mut branches = self.0.lock();
+        let transaction =
+            branches.entry(number).or_insert_with(|| Transaction::begin(transactions, number, decider));
+        transaction.accepted_from.extend(accepted.iter().map(|delivery| delivery.queue));
+        transaction.send_part(cluster, place, client, Share { accepted, ..Share::default() }, Some(decider));
+    }
+
+    pub(crate) fn take(&self, number: u64) -> Option<Transaction> {
+        self.0.lock().remove(&number)
     }
 }
 
 /// Repeats the commits that a place has missed, so that a client's next transaction does not overtake them.
-pub(crate) fn repeat_commits(cluster: &Cluster, place: Place) {
-    let unfinished = &cluster.transactions.unfinished;
-    let missed: Vec<_> = unfinished.lock().range((place, 0)..=(place, u64::MAX)).copied().collect();
+pub(crate) fn repeat_commits(cluster: &Cluster, transactions: &Arc<Transactions>, place: Place) {
+    let missed: Vec<_> =
+        transactions.unfinished.lock().range((place, 0)..=(place, u64::MAX)).copied().collect();
     for (_, number) in missed {
-        let (call, unfinished) =
-            (finish_at(cluster, None, place, number, Verdict::Commit), Arc::clone(unfinished));
-        cluster.groups.spawn(Box::pin(async move {
+        let (call, transactions) = (
+            finish_at(cluster, transactions, None, place, number, Verdict::Commit),
+            Arc::clone(transactions),
+        );
+        cluster.tasks.spawn(Box::pin(async move {
             if call.await.is_ok() {
-                unfinished.lock().remove(&(place, number));
+                transactions.unfinished.lock().remove(&(place, number));
             }
         }));
     }
@@ -225,35 +237,44 @@ fn on_disk(services: &Services) -> Boxed<StepResult> {
 /// Tells a place the verdict now. The future has the result.
 pub(super) fn finish_at(
     cluster: &Cluster,
+    transactions: &Transactions,
     services: Option<&Services>,
     place: Place,
     number: u64,
     verdict: Verdict,
 ) -> Boxed<StepResult> {
-    let nodes = cluster.nodes.load();
+    let nodes = cluster.nodes();
     match (place, services) {
         (Place::Node(node), Some(services)) if Some(node) == nodes.own => {
-            cluster.transactions.held.finish(services, number, verdict);
+            transactions.held.finish(services, number, verdict);
             on_disk(services)
         }
         // The part was lost with its node.
         (Place::Node(node), _) if !nodes.names.contains_key(&node) => Box::pin(std::future::ready(Ok(None))),
-        _ => step::send(cluster, place, Step::Finish(number, verdict), &[]),
+        _ => send_step(cluster, place, Step::Finish(number, verdict), &[]),
     }
 }
 
 /// Carries out a logged decision, if it has a verdict. The decider's leader repeats this until every place
 /// has answered.
-pub(crate) async fn complete(node: &Node, decider: GroupId, number: u64, decision: &Decision) {
+pub(crate) async fn complete(
+    node: &Node,
+    transactions: &Transactions,
+    decider: GroupId,
+    number: u64,
+    decision: &Decision,
+) {
     let (Some(verdict), decider) = (decision.verdict, Place::Group(decider)) else { return };
     let others = decision.places.iter().filter(|place| **place != decider);
     let calls: Vec<_> = others
-        .map(|place| (*place, finish_at(&node.cluster, Some(&node.services), *place, number, verdict)))
+        .map(|place| {
+            (*place, finish_at(&node.cluster, transactions, Some(&node.services), *place, number, verdict))
+        })
         .collect();
     let mut have_finished = true;
     for (place, call) in calls {
         let has_finished = call.await.is_ok();
-        let mut unfinished = node.cluster.transactions.unfinished.lock();
+        let mut unfinished = transactions.unfinished.lock();
         if has_finished {
             unfinished.remove(&(place, number));
         } else if verdict == Verdict::Commit {
@@ -262,6 +283,6 @@ pub(crate) async fn complete(node: &Node, decider: GroupId, number: u64, decisio
         have_finished &= has_finished;
     }
     if have_finished {
-        drop(step::send(&node.cluster, decider, Step::Forget(number), &[]));
+        drop(send_step(&node.cluster, decider, Step::Forget(number), &[]));
     }
 }

@@ -1,9 +1,9 @@
 //! The parts that this node's own queues hold of transactions that a group decides. The journal keeps each as
 //! it keeps a prepared branch, under a name that says which group that is.
 
-use super::finish_parts;
 use super::follow_up::{Retries, resolve};
-use crate::cluster::node::Node;
+use super::{Transactions, finish_parts};
+use crate::cluster::context::Node;
 use crate::model::{DEFAULT_HOST, Place};
 use crate::services::Services;
 use crate::store::group::Verdict;
@@ -98,11 +98,12 @@ impl HeldParts {
     }
 
     /// Asks what has become of the transactions whose parts have been held for a while.
-    pub(crate) fn run_due(&self, node: &Node, now: Time) {
-        let Some(own) = node.cluster.nodes.load().own else { return };
+    pub(crate) fn run_due(&self, node: &Node, transactions: &Arc<Transactions>, now: Time) {
+        let Some(own) = node.cluster.nodes().own else { return };
         let mut inquiries = self.inquiries.lock();
         let due = inquiries
             .take_due(self.parts.lock().iter().map(|(number, (decider, _))| (*number, *decider)), now);
-        due.into_iter().for_each(|(number, decider)| resolve(node, Place::Node(own), number, decider));
+        due.into_iter()
+            .for_each(|(number, decider)| resolve(node, transactions, Place::Node(own), number, decider));
     }
 }

@@ -1,7 +1,8 @@
 //! Divides the work of a transaction among its places.
 
-use crate::cluster::group::MAX_ENTRY_BODIES;
-use crate::cluster::{Cluster, owner_of};
+use crate::cluster::context::Cluster;
+use crate::cluster::link::nodes::owner_of;
+use crate::cluster::settings::MAX_ENTRY_BODIES;
 use crate::model::Place;
 use crate::session::{RoutedPublishes, RoutedTargets};
 use crate::transaction::WaitingPublish;
@@ -34,7 +35,7 @@ pub(crate) fn divide(
     accepted: BTreeMap<Option<Place>, Vec<Unsettled>>,
     now: Time,
 ) -> Result<Shares, Refusal> {
-    let nodes = cluster.nodes.load();
+    let nodes = cluster.nodes();
     if !routed.publishes.is_empty() && nodes.is_cut_off() {
         return Err(Unavailable::Majority.into());
     }
@@ -75,6 +76,6 @@ pub(crate) fn divide(
 pub(crate) fn check_available(cluster: &Cluster, place: Place, now: Time) -> Result<(), Refusal> {
     match place {
         Place::Group(group) if cluster.groups.is_down(group, now) => Err(Unavailable::Leader.into()),
-        _ => cluster.nodes.load().peer(place).map(drop),
+        _ => cluster.nodes().peer(place).map(drop),
     }
 }

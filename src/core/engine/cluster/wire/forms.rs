@@ -4,7 +4,7 @@
 //! link, so a change in the kernel causes a compile error here instead of changing the bytes. A new variant
 //! or field needs a new cluster format.
 
-use crate::cluster::serving::calls::Returned;
+use super::calls::Returned;
 use crate::session::Answer;
 use fairlead_kernel::branch::{BranchFault, BranchStep, Standing, Xid};
 use fairlead_kernel::message::Annotations;

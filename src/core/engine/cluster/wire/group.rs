@@ -3,13 +3,10 @@
 //! The records of a group link travel inside these messages, over the link between the two nodes or within
 //! the process.
 
-use super::Record;
 use super::held::HeldDeliveries;
-use crate::cluster::link::peer::Peer;
-use crate::cluster::replication::progress::Lags;
 use crate::runtime::events::Actor;
 use crate::store::group::Conversation;
-use fairlead_cluster_api::replication::GroupId;
+use fairlead_cluster_api::replication::ReplicaId;
 use fairlead_kernel::settings::ConsumerSettings;
 use fairlead_kernel::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
 use serde::{Deserialize, Serialize};
@@ -106,24 +103,15 @@ pub(crate) struct CountedCredit {
     pub(crate) delivered: u32,
 }
 
-/// The way between a leader and a source.
-#[derive(Clone, Debug)]
-pub(crate) enum Route {
-    /// Both are in this process.
-    Here,
-    Link(Arc<Peer>),
+/// How far a replica is behind its leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lag {
+    /// The bytes of the leader's retained log that the replica lacks.
+    pub bytes: u64,
+    /// Whether the replica lacks more than the leader's log retains.
+    pub needs_snapshot: bool,
+    /// Whether the replica lacks only the latest few entries.
+    pub is_caught_up: bool,
 }
 
-impl Route {
-    pub(crate) fn is_closed(&self) -> bool {
-        matches!(self, Route::Link(peer) if peer.is_closed())
-    }
-}
-
-/// Sends a message with records over the link to another node.
-pub(crate) fn send(peer: &Peer, group: GroupId, message: GroupMessage, records: &[u8]) {
-    peer.write(|writer| {
-        writer.records(records);
-        Record::Group(group, message)
-    });
-}
+pub(crate) type Lags = BTreeMap<ReplicaId, Lag>;

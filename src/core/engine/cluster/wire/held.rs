@@ -52,3 +52,8 @@ pub(crate) fn keep(held: &mut HeldDeliveries, session: SessionId, deliveries: &[
         }
     }
 }
+
+/// Whether a delivery went to a browser. The queue marks those in the highest bit.
+pub(crate) fn is_browsed(sequence: Sequence) -> bool {
+    sequence.0 >> 63 == 1
+}

@@ -5,6 +5,7 @@
 //! as remaining durations, because the clocks of nodes differ. Due times are absolute, so that a publish
 //! that is sent again after a failover keeps its time.
 
+pub(super) mod calls;
 pub(super) mod forms;
 pub(super) mod frames;
 #[cfg(feature = "fuzzing")]
@@ -16,14 +17,12 @@ pub(super) mod held;
 pub(super) mod statistics;
 pub(super) mod step;
 
-use crate::cluster::format::NINTH_FORMAT;
-use crate::cluster::link::digests::Digests;
-use crate::cluster::serving::calls::Call;
 use crate::model::{decode, write_compact, write_named};
 use crate::queue::{QueueCell, TotalTraffic};
 use crate::runtime::events::Actor;
 use crate::session::{Answer, RoutedTargets};
 use bytes::{BufMut, BytesMut};
+use calls::Call;
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_cluster_api::{FIRST_FORMAT, Unreadable};
 use fairlead_kernel::branch::Xid;
@@ -87,6 +86,10 @@ pub(crate) enum Alarm {
     Memory,
     Disk,
 }
+
+/// A checksum for each of the compared sections of the configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Digests(pub(crate) [u32; 2]);
 
 impl Record {
     /// The record of one message for these queues.
@@ -384,7 +387,7 @@ mod tests {
         let other = MessageView { routing_key: "k", persistent: true, origin: Origin::Amqp010, ..first };
         let sent = [first.to_shared(), first.with_header("n", HeaderValue::Number(7)), other.to_shared()];
         let mut frame = BytesMut::new();
-        write_record(&mut frame, NINTH_FORMAT, |writer| {
+        write_record(&mut frame, crate::tests::formats::CURRENT, |writer| {
             sent.iter().for_each(|message| writer.message(&Message::view(message)));
             Record::Room(1)
         });

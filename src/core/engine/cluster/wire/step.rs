@@ -1,15 +1,12 @@
 //! The calls of the commit protocol. They need cluster format 9. Each names its transaction by number, and a
 //! number names the incarnation that coordinates it.
 
-use crate::cluster::Cluster;
-use crate::cluster::serving::calls::Call;
-use crate::model::Place;
 use crate::session::RoutedTargets;
 use crate::store::group::{BranchRecord, Decision, Verdict};
 use crate::transaction::Asker;
-use fairlead_cluster_api::replication::{Boxed, GroupId};
+use fairlead_cluster_api::replication::GroupId;
 use fairlead_kernel::branch::Xid;
-use fairlead_kernel::session::{Publish, Unsettled};
+use fairlead_kernel::session::Unsettled;
 use fairlead_kernel::{ConnectionId, Refusal, SessionId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -56,15 +53,3 @@ pub(crate) enum StepAnswer {
 }
 
 pub(crate) type StepResult = Result<Option<StepAnswer>, Refusal>;
-
-/// Sends a step now. The future has its result.
-pub(crate) fn send(
-    cluster: &Cluster,
-    place: Place,
-    step: Step,
-    publishes: &[Publish<'_>],
-) -> Boxed<StepResult> {
-    let call =
-        cluster.nodes.load().peer(place).map(|peer| peer.call_with(Call::Transaction(step), publishes));
-    Box::pin(async { Ok(call?.await?.transaction) })
-}

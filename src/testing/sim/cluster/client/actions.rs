@@ -89,7 +89,7 @@ impl Client {
                 self.busy_until = context.witness.time.now() + context.random.below(2_000);
                 Ok(())
             }
-            36..40 if !context.broker.groups().is_empty() => self.manage_branch(context),
+            36..40 if !lacks_groups(context.broker) => self.manage_branch(context),
             40..75 if !self.held.is_empty() => {
                 let others = [
                     Outcome::Rejected,
@@ -171,7 +171,7 @@ impl Client {
             queue.dead_letters_to.and_then(|target| queues.get(target)).is_some_and(Queue::is_there);
         queue.time_to_live = (has_target && random.one_in(3)).then(|| 1 + random.below(2_000));
         queue.replicated = is_replicated_by_default(&queue, context.plan.replicate)
-            && !context.broker.groups().is_empty()
+            && !lacks_groups(context.broker)
             && !random.one_in(5);
         queues.push(queue);
         context.witness.note("queue", format_args!("{}, {:?}", queues.len() - 1, queues.last()));
@@ -182,7 +182,7 @@ impl Client {
         let queue = &mut context.model.queues[number];
         if !queue.replicated {
             queue.homes.insert(context.plan.place.filter(|_| queue.owner.is_none()).unwrap_or(self.node));
-        } else if context.broker.groups().is_empty() {
+        } else if lacks_groups(context.broker) {
             // This node lags behind, and would declare a local queue.
             return Ok(());
         }
@@ -392,4 +392,8 @@ impl Client {
             );
         }
     }
+}
+
+fn lacks_groups(broker: &fairlead_engine::Broker) -> bool {
+    broker.node().is_none_or(|node| node.groups().is_empty())
 }

@@ -153,7 +153,7 @@ pub(super) fn run(world: &mut World) -> Checked {
     for _ in 0..FAILURES {
         work(world, &mut probe, &mut queues)?;
         let leaders =
-            world.processes().skip(1).filter(|(_, it)| it.broker.groups().iter().any(|group| group.leads));
+            world.processes().skip(1).filter(|(_, it)| it.handle.groups().iter().any(|group| group.leads));
         let leaders: Vec<usize> = leaders.map(|(node, _)| node).collect();
         let node = pick(&mut world.random, leaders).unwrap_or(1);
         match world.random.below(3) {

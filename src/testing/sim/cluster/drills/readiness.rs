@@ -18,7 +18,7 @@ const PREFIX: &str = "ready";
 
 /// The conditions of `/health/ready` that depend on the network.
 fn is_ready(process: &Process) -> bool {
-    let (status, groups) = (process.node.status(), process.broker.groups());
+    let (status, groups) = (process.node.status(), process.handle.groups());
     let lacking = unreachable_leaders(&status, groups.iter().filter_map(|group| group.needed_nodes()));
     process.serves() && !status.cut_off && lacking.is_none()
 }
@@ -30,7 +30,7 @@ fn queues_with_majority(world: &World, process: &Process) -> Vec<String> {
         statuses.filter(|(_, it)| it.leader.is_some() && !it.cut_off).map(|it| it.0).collect();
     let cuts = world.network.lock().cuts.clone();
     let are_linked = |a: usize, b: usize| a != b && !cuts.contains(&(a, b)) && !cuts.contains(&(b, a));
-    let mut groups = process.broker.groups();
+    let mut groups = process.handle.groups();
     groups.retain(|group| {
         let voters = group.replicas.iter().filter(|it| it.voter).filter_map(|it| it.node.parse().ok());
         let voters: Vec<usize> = voters.filter(|node| up.contains(node)).collect();

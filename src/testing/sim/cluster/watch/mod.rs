@@ -151,7 +151,7 @@ pub(crate) struct WatchedEngine {
 
 impl WatchedEngine {
     fn check_state(&self) {
-        let Some((_, hash)) = self.broker.map_hash() else { return };
+        let Some((_, hash)) = self.broker.node().map(|node| node.map_hash()) else { return };
         self.witness.check(self.witness.log.lock().state(self.node, self.applied.load(Relaxed), hash));
     }
 }

@@ -133,7 +133,7 @@ impl Watch {
 
 /// Checks that the replicas of a node have the states that others had at the same indexes.
 pub(crate) fn check_states(witness: &Witness, node: usize, broker: &Broker) {
-    for (group, index, hashes) in broker.replica_hashes() {
+    for (group, index, hashes) in broker.node().into_iter().flat_map(|node| node.replica_hashes()) {
         let mut groups = witness.groups.lock();
         witness.check(groups.entry(GroupId(group)).or_default().states.check((node, group), index, hashes));
     }

@@ -5,8 +5,8 @@
 //! continue, and persistent messages wait only on disk. They are read again when the place accepts them.
 
 use super::Departure;
-use crate::cluster::TICK;
 use crate::cluster::link::peer::{CREDIT, Peer, Unconfirmed};
+use crate::cluster::settings::TICK;
 use crate::queue::{Cause, QueueCell};
 use crate::services::Services;
 use fairlead_kernel::queue::RebuiltLetter;

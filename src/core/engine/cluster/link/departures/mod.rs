@@ -7,11 +7,11 @@
 //!
 //! - `backlog`: the transfers that wait for one place
 
+use super::nodes::owner_of;
 use super::peer::{Peer, Unconfirmed};
-use crate::cluster::group::MAX_ENTRY_BODIES;
-use crate::cluster::node::open_link::Fate;
+use super::{Fate, Links};
+use crate::cluster::settings::MAX_ENTRY_BODIES;
 use crate::cluster::wire::{Record, time_left};
-use crate::cluster::{Cluster, owner_of};
 use crate::model::Place;
 use crate::queue::{Cause, Leaving, QueueCell, Scratch, conclude};
 use crate::runtime::Runtime;
@@ -35,13 +35,6 @@ const RECORD_BYTES: usize = size_of::<Departure>() + size_of::<Source>() + 64;
 /// Messages that wait for each node. Rank: above a queue and a peer.
 #[derive(Default)]
 pub(crate) struct Departures(Mutex<BTreeMap<Place, Backlog>>);
-
-impl Departures {
-    /// Whether transfers to a place have yet to be sent.
-    pub(crate) fn wait_for(&self, place: Place) -> bool {
-        self.0.lock().get(&place).is_some_and(|backlog| backlog.len() > 0)
-    }
-}
 
 /// A message on its way to queues of one node.
 #[derive(Debug)]
@@ -131,11 +124,17 @@ pub(crate) fn as_publish<'m>(entry: &NewEntry<'m>, now: Time) -> Publish<'m> {
     }
 }
 
-impl Cluster {
+impl Departures {
+    /// Whether transfers to a place have yet to be sent.
+    pub(crate) fn wait_for(&self, place: Place) -> bool {
+        self.0.lock().get(&place).is_some_and(|backlog| backlog.len() > 0)
+    }
+
     /// Send a message to those of `targets` that live on other nodes. Returns whether there are any. Then its
     /// source drops it later, and the caller must not do that.
-    pub(crate) fn begin_departures(
+    pub(crate) fn begin(
         &self,
+        links: &Links,
         runtime: &Runtime,
         targets: &[Arc<QueueCell>],
         entry: &NewEntry<'_>,
@@ -149,7 +148,7 @@ impl Cluster {
         for (cell, home) in targets.iter().filter_map(|cell| Some((cell, owner_of(cell)?))) {
             groups.entry((home.place, is_retried.then(|| cell.id()))).or_default().push(Arc::clone(cell));
         }
-        let (count, nodes) = (groups.len(), self.nodes.load());
+        let (count, nodes) = (groups.len(), links.nodes());
         let sources = std::iter::repeat_n(source.map(|source| Arc::new(Mutex::new(source))), count);
         for (((node, _), targets), source) in groups.into_iter().zip(sources) {
             let NewEntry { message, expires, due, priority } = *entry;
@@ -166,7 +165,7 @@ impl Cluster {
                 must_arrive,
                 is_set_aside: false,
             };
-            let mut all = self.departures.0.lock();
+            let mut all = self.0.lock();
             let (waiting, peer) = (all.entry(node).or_default(), nodes.peers.get(&node));
             if departure.source.is_some() || (peer.is_some() && waiting.len() < WAITING_MOST) {
                 runtime.memory_changed(departure.bytes());
@@ -185,9 +184,9 @@ impl Cluster {
     }
 
     /// Sends the transfers that still wait for a moved queue to its successor. Only a node that has missed the move has any.
-    pub(crate) fn redirect_departures(&self, services: &Services, old: &QueueCell, new: &Arc<QueueCell>) {
+    pub(crate) fn redirect(&self, services: &Services, old: &QueueCell, new: &Arc<QueueCell>) {
         let (Some(from), Some(to)) = (owner_of(old), owner_of(new)) else { return };
-        let (mut all, mut redirected) = (self.departures.0.lock(), Vec::new());
+        let (mut all, mut redirected) = (self.0.lock(), Vec::new());
         let Some(backlog) = all.get_mut(&from.place) else { return };
         for departure in backlog.all().filter(|it| it.targets.iter().any(|cell| cell.id() == old.id())) {
             // The original ends like a transfer to a deleted queue.
@@ -208,9 +207,9 @@ impl Cluster {
     }
 
     /// Sends the transfers that are ready, after credit has arrived.
-    pub(crate) fn send_departures(&self, services: &Services, now: Time) {
-        let nodes = self.nodes.load();
-        for (place, backlog) in self.departures.0.lock().iter_mut() {
+    pub(crate) fn send(&self, links: &Links, services: &Services, now: Time) {
+        let nodes = links.nodes();
+        for (place, backlog) in self.0.lock().iter_mut() {
             let Some(peer) = nodes.peers.get(place) else { continue };
             backlog.send(peer, now);
             if backlog.can_refill() {
@@ -221,12 +220,12 @@ impl Cluster {
 
     /// Moves waiting transfers between memory and disk, and sends them. Transfers whose queues were deleted need not
     /// wait for their node. Returns true if there is more to do soon.
-    pub(crate) fn tend_departures(&self, services: &Services, now: Time) -> bool {
-        let nodes = self.nodes.load();
+    pub(crate) fn tend(&self, links: &Links, services: &Services, now: Time) -> bool {
+        let nodes = links.nodes();
         let is_gone =
             |cell: &Arc<QueueCell>| nodes.has_gone(cell) || services.queues().get(cell.id()).is_none();
         let (mut done, mut oversized, mut has_more) = (Vec::new(), Vec::new(), false);
-        let mut all = self.departures.0.lock();
+        let mut all = self.0.lock();
         // Expiry is not stopped by the memory alarm, so the records of its letters need a limit of their own.
         let stored_bytes = (all.values().map(Backlog::stored).sum::<usize>() * RECORD_BYTES) as u64;
         let may_grow = stored_bytes < services.runtime().memory().stop_above() / 4;
@@ -250,25 +249,19 @@ impl Cluster {
         });
         drop(all);
         for message in oversized.iter().filter_map(|departure| departure.message.as_ref()) {
-            self.groups.note_oversized(&Message::view(message), now);
+            links.note_oversized(&Message::view(message), now);
         }
-        self.conclude_departures(services, oversized, Fate::Refused, now);
+        self.conclude(services, oversized, Fate::Refused, now);
         done.iter().for_each(|departure| departure.count_refused(services.runtime()));
         let (staying, others) = done.into_iter().partition(|departure| departure.must_arrive);
-        self.conclude_departures(services, staying, Fate::Refused, now);
-        self.conclude_departures(services, others, Fate::Taken, now);
+        self.conclude(services, staying, Fate::Refused, now);
+        self.conclude(services, others, Fate::Taken, now);
         has_more
     }
 
-    pub(crate) fn conclude_departures(
-        &self,
-        services: &Services,
-        departures: Vec<Departure>,
-        fate: Fate,
-        now: Time,
-    ) {
+    pub(crate) fn conclude(&self, services: &Services, departures: Vec<Departure>, fate: Fate, now: Time) {
         if let Fate::Unknown(_) = fate {
-            let mut all = self.departures.0.lock();
+            let mut all = self.0.lock();
             return departures
                 .into_iter()
                 .rev()

@@ -6,11 +6,12 @@ use super::queues::LedQueues;
 use super::transactions::LedTransactions;
 use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::group::ledger::{expects_answer, refusal_of};
+use crate::cluster::group::route::{Route, send};
 use crate::cluster::link::peer::Peer;
 use crate::cluster::replication::member::Scope;
 use crate::cluster::serving::Serving;
-use crate::cluster::serving::calls::{Call, Returned};
-use crate::cluster::wire::group::{Claims, GroupMessage, Route, ToSource, send};
+use crate::cluster::wire::calls::{Call, Returned};
+use crate::cluster::wire::group::{Claims, GroupMessage, ToSource};
 use crate::cluster::wire::{Reader, Record, ToGuest};
 use crate::model::Place;
 use crate::store::group::{Conversation, GroupState, Item, OpenEntry};
@@ -75,7 +76,7 @@ impl Attachment {
         (source, route): (RunId, Route),
         conversation: Conversation,
     ) -> Attachment {
-        let responses = Arc::new(Peer::new(Place::Group(scope.member.id()), Arc::default()));
+        let responses = Arc::new(Peer::new(Place::Group(scope.group.id()), Arc::default()));
         responses.set_format(NINTH_FORMAT);
         // The number and the kept responses are filled in when everything before is applied.
         let held = [(entry.mark(), ToSource::Leads(0), Bytes::new())].into();
@@ -135,8 +136,12 @@ impl Attachment {
             self.entry.add(&Item::Attached(self.source, self.conversation));
         }
         self.hold(ToSource::Restored(self.continues.unwrap_or(self.conversation)), Bytes::new());
-        let serving =
-            Serving::new(&scope.node.services, &scope.node.cluster, &self.responses, Some(scope.member.id()));
+        let serving = Serving::new(
+            &scope.node.services,
+            &scope.context.server,
+            &self.responses,
+            Some(scope.group.id()),
+        );
         Some((*claims, self.serving.insert(serving)))
     }
 
@@ -186,7 +191,7 @@ impl Attachment {
     /// Takes what the guests have to say, and logs what must survive a failover.
     pub(super) fn collect_output(&mut self, scope: Scope<'_>, queues: &mut LedQueues) {
         let (Stage::Restored, Some(serving)) = (&self.stage, &mut self.serving) else { return };
-        let (context, mut frames) = (&mut Context::from_waker(scope.member.waker()), Vec::new());
+        let (context, mut frames) = (&mut Context::from_waker(scope.group.waker()), Vec::new());
         serving.poll(context);
         loop {
             serving.send_ready();
@@ -228,13 +233,16 @@ impl Attachment {
     fn send(&self, scope: Scope<'_>, message: ToSource, records: &[u8]) {
         match &self.route {
             Route::Link(peer) => {
-                send(peer, scope.member.id(), GroupMessage::ToSource(self.conversation, message), records)
+                send(peer, scope.group.id(), GroupMessage::ToSource(self.conversation, message), records)
             }
             Route::Here => {
-                if let Err(error) =
-                    scope.member.tell_source(scope.node, (self.conversation, Route::Here), message, records)
-                {
-                    tracing::error!(group = scope.member.id().0, %error, "cannot read this node's own responses");
+                if let Err(error) = scope.group.tell_source(
+                    scope.node.link_scope(),
+                    (self.conversation, Route::Here),
+                    message,
+                    records,
+                ) {
+                    tracing::error!(group = scope.group.id().0, %error, "cannot read this node's own responses");
                 }
             }
         }

@@ -4,13 +4,13 @@
 //! connection's earlier publishes. A request for a deleted queue, and the reply to a deletion, wait until the
 //! queue has left the cluster metadata.
 
-use crate::cluster::REQUEST_TIMEOUT;
 use crate::cluster::client::requests::queue_of;
-use crate::cluster::node::Node;
+use crate::cluster::context::Node;
 use crate::cluster::replication::member::Scope;
 use crate::cluster::serving::Serving;
-use crate::cluster::serving::calls::Call;
 use crate::cluster::serving::guest::Guest;
+use crate::cluster::settings::REQUEST_TIMEOUT;
+use crate::cluster::wire::calls::Call;
 use crate::cluster::wire::{FromGuest, Reader, Record, ToGuest};
 use crate::model::group_of;
 use crate::session::Answer;
@@ -70,7 +70,7 @@ impl DeferredRequests {
 /// The queue of this group that a request names.
 fn named_queue(scope: Scope<'_>, guest: &mut Guest, request: &Request) -> Option<QueueId> {
     let id = guest.connection().caller().host()?.topology().queue(queue_of(request)?)?.id();
-    (group_of(id) == Some(scope.member.id())).then_some(id)
+    (group_of(id) == Some(scope.group.id())).then_some(id)
 }
 
 impl Deferred {
@@ -92,7 +92,7 @@ impl Deferred {
             if !is_usable && scope.now < until {
                 return Some(Deferred::Request(record, 0));
             }
-            if !is_usable || (is_deletion && !cluster.nodes.load().has_majority()) {
+            if !is_usable || (is_deletion && !cluster.nodes().has_majority()) {
                 guest.tell(FromGuest::Reply(*session, Err(Unavailable::Majority.into())));
                 return None;
             }
@@ -111,7 +111,7 @@ impl Deferred {
 impl Deletion {
     fn run(mut self, scope: Scope<'_>, serving: &mut Serving, until: Time) -> Option<Deferred> {
         let proposals = &scope.node.cluster.proposals;
-        if self.removed_at.is_none() && !scope.member.declared().queues.contains_key(&self.queue) {
+        if self.removed_at.is_none() && !scope.group.declared().queues.contains_key(&self.queue) {
             self.removed_at = Some(proposals.index());
         }
         scope.member.await_metadata();

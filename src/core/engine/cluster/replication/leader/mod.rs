@@ -18,8 +18,9 @@ mod transactions;
 
 use super::member::Scope;
 use super::replica::Cells;
+use crate::cluster::group::route::Route;
 use crate::cluster::map::layout::GroupPlan;
-use crate::cluster::wire::group::{Route, ToLeader};
+use crate::cluster::wire::group::ToLeader;
 use crate::queue::QueueCell;
 use crate::store::group::{Conversation, GroupState, Header, Item, OpenEntry};
 use attachment::Attachment;
@@ -83,7 +84,7 @@ enum Phase {
 
 impl Leadership {
     pub(super) fn new(scope: Scope<'_>, epoch: u64) -> Leadership {
-        let entry = Arc::new(OpenEntry::new(scope.member.waker().clone()));
+        let entry = Arc::new(OpenEntry::new(scope.group.waker().clone()));
         Leadership {
             epoch,
             phase: Phase::AwaitingMetadata,
@@ -159,14 +160,14 @@ impl Leadership {
     /// Keeps one conversation with each source that this node is linked to.
     fn follow_links(&mut self, scope: Scope<'_>, founder: u64) {
         let cluster = &scope.node.cluster;
-        let mut routes: BTreeMap<RunId, Route> = cluster
-            .groups
+        let mut routes: BTreeMap<RunId, Route> = scope
+            .context
             .links
             .lock()
             .iter()
             .map(|(run, peer)| (*run, Route::Link(Arc::clone(peer))))
             .collect();
-        routes.extend(cluster.nodes.load().run.as_ref().map(|(run, _)| (*run, Route::Here)));
+        routes.extend(cluster.nodes().run.as_ref().map(|(run, _)| (*run, Route::Here)));
         let lost: Vec<_> = self
             .attachments
             .extract_if(.., |run, it| !routes.get(run).is_some_and(|route| it.uses(route)))
@@ -226,7 +227,7 @@ impl Leadership {
         let applied = stored.state.number;
         let committed = self.proposed_at.len().saturating_sub((self.proposed - applied) as usize);
         for time in self.proposed_at.drain(..committed) {
-            scope.node.cluster.groups.commit_times.add(scope.now.since(time));
+            scope.context.commit_times.add(scope.now.since(time));
         }
         match self.phase {
             Phase::AwaitingMetadata | Phase::Closed(_) => return,
@@ -239,7 +240,7 @@ impl Leadership {
             self.phase = Phase::Serving;
             self.queues.resume(scope);
             tracing::info!(
-                group = scope.member.id().0,
+                group = scope.group.id().0,
                 queues = stored.cells.len(),
                 "this node now leads a group of queues"
             );
@@ -317,7 +318,7 @@ impl Leadership {
         let header = || Header {
             epoch: self.epoch,
             number: self.proposed + 1,
-            metadata_version: scope.node.cluster.groups.metadata_version.load(Ordering::SeqCst),
+            metadata_version: scope.context.metadata_version.load(Ordering::SeqCst),
             retain_from,
         };
         self.entry.take(header, in_flight < IN_FLIGHT_SMALL).inspect(|_| {
@@ -331,7 +332,7 @@ impl Leadership {
         self.entry.end();
         if self.phase != Phase::AwaitingMetadata {
             self.queues.resign(scope, state, cells);
-            tracing::info!(group = scope.member.id().0, "this node no longer leads a group of queues");
+            tracing::info!(group = scope.group.id().0, "this node no longer leads a group of queues");
         }
         self.attachments.into_values().for_each(|attachment| attachment.abandon(scope));
     }

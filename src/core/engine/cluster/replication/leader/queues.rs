@@ -69,7 +69,7 @@ impl LedQueues {
             .queues()
             .led()
             .change(|led| cells.iter().for_each(|(id, cell)| led.insert_mut(*id, Arc::clone(cell))));
-        let mut declared = scope.member.declared();
+        let mut declared = scope.group.declared();
         self.incoming = declared.incoming.iter().copied().filter(|id| cells.contains_key(id)).collect();
         declared.changed =
             Some(declared.queues.keys().chain(cells.keys()).chain(&state.tombstones).copied().collect());
@@ -107,7 +107,7 @@ impl LedQueues {
         let serving = self.cells.values().filter(|cell| !self.incoming.contains(&cell.id()));
         serving.for_each(|cell| cell.with_log(|queue, _| queue.set_paused(false)));
         self.applied.extend(self.cells.keys());
-        scope.member.request_tick();
+        scope.group.request_tick();
     }
 
     pub(super) fn pause(&mut self) {
@@ -133,13 +133,13 @@ impl LedQueues {
     }
 
     pub(super) fn follow_metadata(&mut self, scope: Scope<'_>, state: &GroupState) {
-        let changed = scope.member.declared().changed.as_mut().map(std::mem::take);
+        let changed = scope.group.declared().changed.as_mut().map(std::mem::take);
         changed.into_iter().flatten().for_each(|id| self.reconcile(scope, state, id));
     }
 
     fn reconcile(&mut self, scope: Scope<'_>, state: &GroupState, id: QueueId) {
         let (head, is_tombstone) =
-            (scope.member.declared().queues.get(&id).cloned(), state.tombstones.contains(&id));
+            (scope.group.declared().queues.get(&id).cloned(), state.tombstones.contains(&id));
         if is_tombstone {
             self.cells.remove(&id);
             self.horizons.remove(&id);
@@ -151,18 +151,18 @@ impl LedQueues {
             // is one.
             (Some(head), _) if is_deleted => {
                 if self.removing.insert(id) {
-                    scope.node.cluster.propose_removal(id, &head);
+                    scope.node.cluster.propose_removal(&head.host, id, &head.name);
                 }
             }
             (Some(head), None) => self.create(scope, id, head),
             (Some(head), Some(cell))
-                if self.incoming.contains(&id) && !scope.member.declared().incoming.contains(&id) =>
+                if self.incoming.contains(&id) && !scope.group.declared().incoming.contains(&id) =>
             {
                 self.incoming.remove(&id);
                 take_over_queue(scope, cell, &head, Sequence(0));
                 cell.with_log(|queue, _| queue.set_paused(self.is_paused));
                 self.applied.insert(id);
-                scope.member.request_tick();
+                scope.group.request_tick();
             }
             (None, Some(cell)) if !scope.node.services.queues().emptying_queues().contains(id) => {
                 scope.node.services.queues().delete_outright(cell, None, scope.now);
@@ -178,7 +178,7 @@ impl LedQueues {
     fn create(&mut self, scope: Scope<'_>, id: QueueId, head: QueueHead) {
         let services = &scope.node.services;
         let cell = empty_cell(services, id, &head);
-        let is_incoming = scope.member.declared().incoming.contains(&id);
+        let is_incoming = scope.group.declared().incoming.contains(&id);
         self.incoming.extend(is_incoming.then_some(id));
         self.entry.add(&Item::Create(id, head));
         cell.with_log(|_, log| log.lead(Some(Arc::clone(&self.entry))));
@@ -206,7 +206,7 @@ impl LedQueues {
     /// finds them deleted.
     pub(super) fn resign(self, scope: Scope<'_>, state: &GroupState, cells: &mut Cells) {
         let services = &scope.node.services;
-        scope.member.declared().changed = None;
+        scope.group.declared().changed = None;
         services.queues().led().change(|led| self.cells.keys().for_each(|id| _ = led.remove_mut(id)));
         for (id, cell) in self.cells {
             let (mut queue, mut log) = cell.surrender(services.queues());

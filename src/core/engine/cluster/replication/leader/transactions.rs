@@ -194,26 +194,26 @@ impl LedTransactions {
     /// Follows up on old parts and decisions. It acts only on what is `applied`, because other places cannot
     /// take it back.
     pub(super) fn tick(&mut self, scope: Scope<'_>, applied: &GroupTransactions) {
-        let (node, group) = (scope.node, scope.member.id());
+        let (node, group) = (scope.node, scope.group.id());
+        let all = &scope.context.server.clients.transactions;
         for (number, decider) in self
             .inquiries
             .take_due(applied.prepared.iter().map(|(number, (decider, _))| (*number, *decider)), scope.now)
         {
-            resolve(node, Place::Group(group), number, decider);
+            resolve(node, all, Place::Group(group), number, decider);
         }
         let decided = applied.decisions.iter().filter(|(_, decision)| decision.verdict.is_some());
         for (number, decision) in
             self.completions.take_due(decided.map(|(number, decision)| (*number, decision)), scope.now)
         {
-            let (own_node, decision) = (node.clone(), decision.clone());
+            let (own_node, all, decision) = (node.clone(), Arc::clone(all), decision.clone());
             node.cluster
-                .groups
-                .spawn(Box::pin(async move { complete(&own_node, group, number, &decision).await }));
+                .tasks
+                .spawn(Box::pin(async move { complete(&own_node, &all, group, number, &decision).await }));
         }
         // A node that is cut off may not know a new virtual host.
-        let is_deleted = |host: &str| {
-            node.services.hosts().host(host).is_none() && !node.cluster.nodes.load().is_cut_off()
-        };
+        let is_deleted =
+            |host: &str| node.services.hosts().host(host).is_none() && !node.cluster.nodes().is_cut_off();
         let orphans: Vec<u64> = self
             .waiting
             .iter()
