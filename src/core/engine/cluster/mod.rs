@@ -6,6 +6,9 @@
 //! docs/internals/cluster-engine.md lists the parts of this module in their order, and its locks. It has no threads or
 //! sockets: the cluster layer drives it through [`fairlead_cluster_api`].
 
+#[macro_use]
+mod request;
+
 mod backup;
 mod client;
 mod context;

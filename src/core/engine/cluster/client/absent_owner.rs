@@ -61,7 +61,7 @@ impl Client {
                 self.declare_without_owner(connection, asked, &queue)
             }
             Request::Subscribe { .. } if super::outlasts_link(connection.caller(), owner) => {
-                self.add_remote_consumer(connection, &asked, (queue, owner), true);
+                self.consumers.add(connection, &asked, (queue, owner), true);
                 asked.reply(Ok(Reply::Done))
             }
             // A client's routine clean-up must not discard an unknown number of messages.

@@ -4,11 +4,11 @@
 //! applied them, the request is completed with its events and its reply. If the metadata has changed
 //! meanwhile, it is decided again.
 
-use super::requests::declares_exclusive;
 use super::{Asked, Client, Wait};
 use crate::cluster::link::mailbox::Outcome;
 use crate::cluster::map::Proposal;
 use crate::cluster::proposals::Waiter;
+use crate::cluster::request::declares_exclusive;
 use crate::model::group_of;
 use crate::session::{Answer, Connection, Effect, concerns_durable_state};
 use crate::topology::{Decision, is_declaration};
@@ -145,10 +145,11 @@ impl Client {
         let Some(answer) =
             connection.declarations().complete(asked.session, &asked.request, effect, now).transpose()
         else {
-            if connection.caller().role().group().is_some() {
+            if let Some(returns) =
+                self.returns.as_ref().filter(|_| connection.caller().role().group().is_some())
+            {
                 // The leader holds the repeated request until the queue has left the metadata.
-                self.state.lock().moved_away = true;
-                return None;
+                return returns.send_back();
             }
             return self.wait_for_map(asked);
         };
@@ -197,7 +198,7 @@ impl Client {
             Request::CloseSession { end, unsettled } => {
                 // Guests know what they have delivered.
                 connection.close_session(session, &std::mem::take(unsettled), *end, now);
-                let visited = self.visited_by(session);
+                let visited = self.visits.visited_by(session);
                 if !visited.is_empty() {
                     return self.ask_in_turn(connection, asked, visited, Ok(Reply::Done));
                 }

@@ -53,7 +53,7 @@ impl Client {
             .iter()
             .filter(|(_, share)| share.has_publishes())
             .filter_map(|(place, _)| nodes.peers.get(place.as_ref()?));
-        self.state.lock().published_to.extend(peers.map(|peer| (peer.place, Arc::clone(peer))));
+        self.publishing.used.lock().extend(peers.map(|peer| (peer.place, Arc::clone(peer))));
     }
 
     /// Commits a session's transaction. Its rejections and releases follow as ordinary settlements.
@@ -168,7 +168,12 @@ impl Client {
             )
         };
         if !coordinator.accept_remotely(branch, (session, deliveries.len()), now, hand_over) {
-            self.tell_request(connection, place, session, Request::Settle { outcome: FAILED, deliveries });
+            self.visits.tell_request(
+                connection,
+                place,
+                session,
+                Request::Settle { outcome: FAILED, deliveries },
+            );
         }
     }
 

@@ -1,9 +1,7 @@
 //! A client connection's implementation of the session component's interface.
 
-use super::remote_consumers::RemoteConsumers;
-use super::visits::Visit;
-use super::{Asked, Client, Wait, reply_by_outbox, requests};
-use crate::cluster::wire::{Record, ToGuest};
+use super::{Client, reply_by_outbox};
+use crate::cluster::wire::ToGuest;
 use crate::queue::{BatchScratch, Owner, QueueCell, Scratch};
 use crate::runtime::outbox::Outbox;
 use crate::session::{Batch, Caller, Connection, Dispatcher, Requester, SessionTable};
@@ -14,7 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 impl Dispatcher for Client {
     fn for_outbox(&self, outbox: &Arc<Outbox>) -> Arc<dyn Dispatcher> {
-        Client::new(&self.context, outbox)
+        Client::new(&self.context, outbox, None)
     }
 
     fn admit(&self, connection: ConnectionId) -> Result<(), Refusal> {
@@ -28,24 +26,13 @@ impl Dispatcher for Client {
         request: Request,
         now: Time,
     ) -> Option<Event> {
-        if self.is_waiting(session) {
-            self.state.lock().behind.entry(session).or_default().push_back(request);
-            return None;
-        }
-        let asked = Asked::new(session, self.cluster.format().fit_request(request), now);
-        if requests::follows_publishes(&asked.request)
-            && self.state.lock().take_relayed()
-            && self.ping_exchange_home(&asked)
-        {
-            return self.wait(asked, Wait::Relayed);
-        }
-        self.begin(connection, asked, now)
+        self.submit(connection, session, (request, false), now)
     }
 
     fn resume(&self, connection: &mut Connection, now: Time) {
         self.close_if_queue_has_moved(connection);
         self.remove_lost_visits(connection);
-        self.send_queued_requests(connection.id());
+        self.visits.send_queued_requests(connection.id());
         let mut previous = None;
         loop {
             let Some((asked, wait, outcome)) = self.state.lock().take_finished(previous) else { break };
@@ -61,10 +48,10 @@ impl Dispatcher for Client {
             }
             loop {
                 let Some(request) = self.state.lock().next_request(session) else { break };
-                reply_by_outbox(connection, |connection| self.execute(connection, session, request, now));
+                reply_by_outbox(connection, |connection| self.submit(connection, session, request, now));
             }
         }
-        self.resume_consumers(connection, now);
+        self.consumers.resume(&self.visits, &|session| self.is_waiting(session), connection, now);
     }
 
     fn end(&self, connection: &mut Connection, unsettled: &[Unsettled], end: SessionEnd, now: Time) -> bool {
@@ -77,11 +64,11 @@ impl Dispatcher for Client {
         }
         // A flush is answered only when the client reads.
         let is_flush = |request: &Request| matches!(request, Request::Flush { .. });
-        state.behind.values_mut().for_each(|requests| requests.retain(|request| !is_flush(request)));
+        state.behind.values_mut().for_each(|requests| requests.retain(|(request, _)| !is_flush(request)));
         let flushes = state.waiting.values().filter(|(asked, _)| is_flush(&asked.request));
         let flushes: Vec<_> = flushes.map(|(asked, _)| self.mailbox(asked)).collect();
         drop(state);
-        flushes.iter().for_each(|mailbox| self.abandon_request(mailbox));
+        flushes.iter().for_each(|mailbox| self.visits.abandon_request(mailbox));
         self.resume(connection, now);
         if !self.state.lock().waiting.is_empty() {
             self.context.ending.lock().push((connection.take_over(), unsettled.to_vec(), end));
@@ -101,7 +88,7 @@ impl Dispatcher for Client {
     }
 
     fn forward(&self, sessions: &mut SessionTable, batch: &mut Batch<'_, '_>, lists: &mut BatchScratch) {
-        self.forward_publishes(sessions, batch, lists);
+        self.publishing.forward_publishes(sessions, batch, lists);
     }
 
     fn relay(
@@ -118,7 +105,7 @@ impl Dispatcher for Client {
         if batch.publishes[indexes[0] as usize].transacted {
             batch.refuse_all(&Refusal::SeveralNodes);
         } else {
-            self.relay_publishes(sessions, (sequencer, host), indexes, batch, scratch);
+            self.publishing.relay_publishes(sessions, (sequencer, host), indexes, batch, scratch);
         }
         true
     }
@@ -154,30 +141,30 @@ impl Dispatcher for Client {
     }
 
     fn grant(&self, connection: ConnectionId, owner: Owner, consumer: ConsumerId, bytes: u64) {
-        self.tell(connection, owner.place, ToGuest::Credit(consumer, bytes));
+        self.visits.tell(connection, owner.place, ToGuest::Credit(consumer, bytes));
     }
 
     fn has_published(&self) -> bool {
-        !self.state.lock().published_to.is_empty()
+        !self.publishing.used.lock().is_empty()
     }
 
     fn poll_room(&self, connection: ConnectionId, context: &mut Context<'_>) -> Poll<()> {
-        let mut state = self.state.lock();
-        state.published_to.retain(|_, peer| !peer.has_room(connection, true, context.waker()));
-        state.published_to.values().for_each(|peer| peer.report_alarm_to(connection, self.handle.outbox()));
-        let has_room = |visit: &Visit| visit.peer.has_room(connection, false, context.waker());
-        // An AMQP 1.0 adapter stops its publishers itself during an alarm, and goes on reading settlements.
+        let mut used = self.publishing.used.lock();
+        used.retain(|_, peer| !peer.has_room(connection, true, context.waker()));
+        used.values().for_each(|peer| peer.report_alarm_to(connection, self.handle.outbox()));
+        // An adapter with absolute credit stops its publishers itself during an alarm, and goes on reading settlements.
         let may_read =
-            state.published_to.values().all(|peer| state.has_link_credit && peer.alarm().is_some());
-        if may_read && state.visits.values().all(has_room) { Poll::Ready(()) } else { Poll::Pending }
+            used.values().all(|peer| self.consumers.has_absolute_credit() && peer.alarm().is_some());
+        if may_read && self.visits.have_room(connection, context.waker()) {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
     }
 
     fn begin_leaving(&self, connection: ConnectionId) {
-        let mut state = self.state.lock();
-        state.consumers = RemoteConsumers::default();
-        for visit in state.visits.values() {
-            visit.peer.send(Record::ToGuest(connection, ToGuest::Leave));
-        }
+        self.consumers.clear();
+        self.visits.begin_leaving(connection);
     }
 
     fn drop_consumers(&self, caller: &Caller) {

@@ -4,11 +4,13 @@
 //! A session has at most one pending operation, and its later requests are queued after it. The outcome
 //! arrives in the operation's mailbox, and the connection's task continues the next time it polls its outbox.
 //! Sessions wait independently, but take turns in asking the same place.
+//!
+//! - `context`: what all connections share
 //! - `dispatcher`: the interface that the session component calls
 //! - `requests`: decides which node executes a request
 //! - `changes`: requests that change the cluster metadata
 //! - `visits`: the connection's forwarding state
-//! - `handle`: receives the responses of forwarded connections
+//! - `forwarded`: the other end, at which a forwarded request arrives
 //! - `absent_owner`: requests for a queue whose owner node is unavailable
 //! - `remote_consumers`: suspends and resumes the consumers of such a queue
 //! - `stale_deliveries`: ignores the settlements of deliveries from a lost link
@@ -22,6 +24,7 @@ pub(super) mod changes;
 pub(super) mod context;
 pub(super) mod coordinated;
 pub(super) mod dispatcher;
+pub(super) mod forwarded;
 pub(super) mod moved_queues;
 pub(super) mod publish;
 pub(super) mod remote_consumers;
@@ -33,32 +36,39 @@ pub(super) mod visits;
 use crate::cluster::context::Cluster;
 use crate::cluster::link::handle::ClientHandle;
 use crate::cluster::link::mailbox::{Mailbox, Outcome};
-use crate::cluster::link::peer::Peer;
+use crate::cluster::request::follows_publishes;
 use crate::cluster::settings::REQUEST_TIMEOUT;
 use crate::model::Place;
 use crate::runtime::outbox::Outbox;
-use crate::session::{Answer, Caller, Connection, Dispatcher, Effect, Role};
+use crate::session::{Answer, Caller, Connection, Effect, Role};
 use context::ClientContext;
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::refusal::Unavailable;
-use fairlead_kernel::session::{Event, Request};
+use fairlead_kernel::session::{Event, Request, SessionEnd};
 use fairlead_kernel::{SessionId, Time};
+use forwarded::Returns;
 use parking_lot::Mutex;
+use publish::Publishing;
 use remote_consumers::RemoteConsumers;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use visits::Visit;
+use std::sync::atomic::{AtomicU64, Ordering};
+use visits::Visits;
 
 /// What a connection has only on a node. It is shared so that it can be used beside `&mut Connection`; only the
-/// connection's task takes its lock, and never across a call of the connection.
+/// connection's task takes its locks, and never across a call of the connection.
 pub(crate) struct Client {
     cluster: Arc<Cluster>,
     context: Arc<ClientContext>,
     handle: Arc<ClientHandle>,
     state: Mutex<State>,
+    visits: Visits,
+    consumers: RemoteConsumers,
+    publishing: Publishing,
+    /// Only a forwarded connection has this.
+    returns: Option<Returns>,
     /// How many queues had moved when the consumers were last checked.
     known_moves: AtomicU64,
 }
@@ -66,28 +76,18 @@ pub(crate) struct Client {
 #[derive(Default)]
 struct State {
     waiting: BTreeMap<SessionId, (Asked, Wait)>,
-    /// The requests that follow the pending operation of their session.
-    behind: BTreeMap<SessionId, VecDeque<Request>>,
-    visits: BTreeMap<Place, Visit>,
-    consumers: RemoteConsumers,
-    /// Peers that the connection has published to since they last had room.
-    published_to: BTreeMap<Place, Arc<Peer>>,
-    /// Whether the home of exchanges may not have routed all publishes of the connection yet.
-    has_relayed: bool,
+    /// The requests that follow the pending operation of their session, each with its `Asked::may_create`.
+    behind: BTreeMap<SessionId, VecDeque<(Request, bool)>>,
     /// The sessions that work on a branch on another node.
     branches: BTreeMap<SessionId, (Place, Xid)>,
-    /// Whether the client speaks AMQP 1.0, where credit is absolute and can be taken from publishers.
-    has_link_credit: bool,
-    /// For a guest: whether its request may create a queue.
-    may_create: bool,
-    /// For a guest: whether its request's queue is not here any more.
-    moved_away: bool,
 }
 
 /// A request that is being carried out.
 struct Asked {
     session: SessionId,
     request: Request,
+    /// Whether the client's node has chosen this node to create the queue of a forwarded declaration.
+    may_create: bool,
     /// When it stops waiting for the cluster.
     until: Time,
     /// Created on first use, because most requests never wait.
@@ -117,12 +117,6 @@ enum Wait {
 }
 
 impl State {
-    /// Whether the sequencer node may not have routed all publishes yet. If so, the caller must ping it.
-    fn take_relayed(&mut self) -> bool {
-        std::mem::take(&mut self.has_relayed)
-            || self.waiting.values().any(|(_, wait)| matches!(wait, Wait::Relayed))
-    }
-
     /// Removes the first pending operation after that of `previous` whose outcome has arrived.
     fn take_finished(&mut self, previous: Option<SessionId>) -> Option<(Asked, Wait, Outcome)> {
         let mut later =
@@ -133,7 +127,7 @@ impl State {
     }
 
     /// Removes the next queued request of a session, unless the session is waiting.
-    fn next_request(&mut self, session: SessionId) -> Option<Request> {
+    fn next_request(&mut self, session: SessionId) -> Option<(Request, bool)> {
         if self.waiting.contains_key(&session) {
             return None;
         }
@@ -152,11 +146,19 @@ impl std::fmt::Debug for Client {
 }
 
 impl Client {
-    pub(crate) fn new(context: &Arc<ClientContext>, outbox: &Arc<Outbox>) -> Arc<Client> {
+    pub(crate) fn new(
+        context: &Arc<ClientContext>,
+        outbox: &Arc<Outbox>,
+        returns: Option<Returns>,
+    ) -> Arc<Client> {
         let handle = Arc::new(ClientHandle::new(outbox));
         Arc::new(Client {
             cluster: Arc::clone(&context.cluster),
             context: Arc::clone(context),
+            visits: Visits::new(&context.cluster, &handle),
+            consumers: RemoteConsumers::new(context, &handle),
+            publishing: Publishing::new(context, &handle),
+            returns,
             handle,
             state: Mutex::default(),
             known_moves: AtomicU64::new(0),
@@ -258,33 +260,56 @@ impl Client {
         }
     }
 
-    /// Executes a request of another node's client, and puts the reply into the outbox.
-    pub(crate) fn execute_forwarded(
+    /// Forgets the guests whose links have closed. Their deliveries become stale, and their consumers are suspended.
+    pub(super) fn remove_lost_visits(&self, connection: &mut Connection) {
+        if !self.handle.take_loss() {
+            return;
+        }
+        for (place, visit) in self.visits.take_lost() {
+            let why = visit.peer.away();
+            // The link may not have reported its end to this client yet.
+            self.handle.lose(place, &why);
+            let has_tag = self.handle.next_generation(place);
+            if !(self.consumers.suspend(connection, place) && has_tag) {
+                self.handle.disconnect(&why);
+            }
+        }
+    }
+
+    /// Ends all guests. They return what they have delivered.
+    fn end_visits(&self, caller: &Caller, end: SessionEnd) {
+        self.visits.end_all(caller, end);
+        self.publishing.used.lock().values().for_each(|peer| peer.remove_client(caller.id()));
+    }
+
+    /// Whether the sequencer node may not have routed all publishes yet. If so, the caller must ping it.
+    fn take_relayed(&self) -> bool {
+        self.publishing.has_relayed.swap(false, Ordering::Relaxed)
+            || self.state.lock().waiting.values().any(|(_, wait)| matches!(wait, Wait::Relayed))
+    }
+
+    /// Begins a request, or queues it behind the pending operation of its session.
+    fn submit(
         &self,
         connection: &mut Connection,
         session: SessionId,
-        request: Request,
-        may_create: bool,
+        (request, may_create): (Request, bool),
         now: Time,
-    ) {
-        // A declaration may be waiting while another session settles its deliveries.
-        if requests::names_queue(&request) {
-            self.state.lock().may_create = may_create;
+    ) -> Option<Event> {
+        if self.is_waiting(session) {
+            self.state.lock().behind.entry(session).or_default().push_back((request, may_create));
+            return None;
         }
-        reply_by_outbox(connection, |connection| self.execute(connection, session, request, now));
-    }
-
-    /// Whether a forwarded request must return to its node, because its queue is no longer here.
-    pub(crate) fn take_moved_away(&self) -> bool {
-        std::mem::take(&mut self.state.lock().moved_away)
+        let (request, until) = (self.cluster.format().fit_request(request), now.after(REQUEST_TIMEOUT));
+        let asked = Asked { session, request, may_create, until, mailbox: OnceCell::new() };
+        if follows_publishes(&asked.request) && self.take_relayed() && self.ping_exchange_home(&asked) {
+            return self.wait(asked, Wait::Relayed);
+        }
+        self.begin(connection, asked, now)
     }
 }
 
 impl Asked {
-    fn new(session: SessionId, request: Request, now: Time) -> Asked {
-        Asked { session, request, until: now.after(REQUEST_TIMEOUT), mailbox: OnceCell::new() }
-    }
-
     fn reply(&self, result: Answer) -> Option<Event> {
         Some(Event::Reply { session: self.session, result })
     }

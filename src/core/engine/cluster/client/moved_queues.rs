@@ -3,9 +3,9 @@
 //! Requests wait while the queue is closing. Deliveries do not move with their queue, so its consumers are
 //! disconnected afterwards, and a transaction that acknowledges one of its deliveries fails.
 
-use super::requests::queue_of;
 use super::{Asked, Client, Wait};
 use crate::cluster::link::mailbox::Outcome;
+use crate::cluster::request::queue_of;
 use crate::queue::Passage;
 use crate::session::{Caller, Connection};
 use fairlead_kernel::Refusal;

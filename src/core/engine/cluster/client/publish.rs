@@ -3,21 +3,20 @@
 //! A publish is confirmed when all target nodes have confirmed it and the local queues have written it to
 //! disk.
 
-use super::Client;
+use super::context::ClientContext;
 use crate::cluster::context::Node;
 use crate::cluster::link::Fate;
 use crate::cluster::link::confirm::{Confirm, Publisher, tell_confirms};
+use crate::cluster::link::handle::ClientHandle;
 use crate::cluster::link::nodes::{Nodes, owner_of};
-use crate::cluster::link::peer::Unconfirmed;
+use crate::cluster::link::peer::{Peer, Unconfirmed};
 use crate::cluster::moving::detours::HeldPublish;
 use crate::cluster::settings::MAX_ENTRY_BODIES;
 use crate::cluster::wire::Record;
 use crate::model::{Place, group_of};
 use crate::queue::{BatchScratch, Scratch};
 use crate::runtime::counters::Counter;
-use crate::session::{
-    Batch, Dispatcher, FoundQueues, Role, RoutedTargets, SessionTable, count_message, find_queues,
-};
+use crate::session::{Batch, FoundQueues, Role, RoutedTargets, SessionTable, count_message, find_queues};
 use crate::store::recorded_so_far;
 use crate::topology::VirtualHost;
 use fairlead_cluster_api::LinkEnd;
@@ -25,6 +24,7 @@ use fairlead_kernel::queue::DiscardReason;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::{Origin, QueueId, Refusal, Time};
+use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -90,7 +90,22 @@ fn shares<'a>(
     shares
 }
 
-impl Client {
+/// The publishes of one connection to other places.
+pub(super) struct Publishing {
+    context: Arc<ClientContext>,
+    handle: Arc<ClientHandle>,
+    /// The peers that the connection has published to since they last had room.
+    pub(super) used: Mutex<BTreeMap<Place, Arc<Peer>>>,
+    /// Whether the sequencer may not have routed all publishes of the connection yet.
+    pub(super) has_relayed: AtomicBool,
+}
+
+impl Publishing {
+    pub(super) fn new(context: &Arc<ClientContext>, handle: &Arc<ClientHandle>) -> Publishing {
+        let (context, handle) = (Arc::clone(context), Arc::clone(handle));
+        Publishing { context, handle, used: Mutex::default(), has_relayed: AtomicBool::new(false) }
+    }
+
     /// Send the publishes of a batch to other nodes. This node's queues have got theirs.
     pub(crate) fn forward_publishes(
         &self,
@@ -98,7 +113,7 @@ impl Client {
         batch: &mut Batch<'_, '_>,
         lists: &mut BatchScratch,
     ) {
-        let (nodes, count) = (self.cluster.nodes(), batch.publishes.len());
+        let (nodes, count) = (self.context.cluster.nodes(), batch.publishes.len());
         if nodes.is_cut_off() {
             // They may have missed a queue that this node does not know.
             let routed = (0..).zip(batch.publishes).filter(|(_, it)| !(it.independent && it.transacted));
@@ -123,7 +138,7 @@ impl Client {
         }
         let oversized = oversized(batch, lists);
         for index in &oversized {
-            self.cluster.links.note_oversized(&batch.publishes[*index as usize].message, batch.now);
+            self.context.cluster.links.note_oversized(&batch.publishes[*index as usize].message, batch.now);
             batch.caller.services().counters().add(Counter::Refused, 1);
             batch.count_if_silent(&batch.publishes[*index as usize], DiscardReason::Refused);
             lists.refused.push(*index);
@@ -183,8 +198,10 @@ impl Client {
                     mandatory,
                     confirm,
                 });
-                let node =
-                    Node { services: batch.caller.shared_services(), cluster: Arc::clone(&self.cluster) };
+                let node = Node {
+                    services: batch.caller.shared_services(),
+                    cluster: Arc::clone(&self.context.cluster),
+                };
                 self.context.moving.detours.hold(&node, queue, held.collect());
             }
         }
@@ -221,7 +238,7 @@ impl Client {
             (publish, confirms[index].take().map(|confirm| Unconfirmed::Publish(confirm, true)))
         });
         self.send_publishes(batch, home, publishes, Record::Relay(Arc::clone(host.name())));
-        self.state.lock().has_relayed = true;
+        self.has_relayed.store(true, Ordering::Relaxed);
         scratch.batch.forwarded = forwarded;
     }
 
@@ -233,7 +250,8 @@ impl Client {
         scratch: &mut Scratch,
     ) -> Result<FoundQueues, Refusal> {
         let mut found = find_queues(publish, batch, scratch)?;
-        self.retain_existing(&mut found.cells);
+        let nodes = self.context.cluster.nodes();
+        found.cells.retain(|cell| !nodes.has_gone(cell));
         Ok(found)
     }
 
@@ -241,7 +259,7 @@ impl Client {
     fn warn_of_dropped(&self, node: Place, publish: &Publish<'_>, now: Time) {
         if let Some(withheld) = self.context.dropped_publishes.pass(now) {
             let (exchange, routing_key) = (publish.message.exchange, publish.message.routing_key);
-            let reason = self.cluster.nodes().away(node).to_string();
+            let reason = self.context.cluster.nodes().away(node).to_string();
             tracing::warn!(
                 exchange,
                 routing_key,
@@ -261,8 +279,8 @@ impl Client {
         record: Record,
     ) {
         let (services, now) = (batch.caller.services(), batch.now);
-        let unsent = if let Some(peer) = self.cluster.nodes().peers.get(&node) {
-            self.state.lock().published_to.insert(node, Arc::clone(peer));
+        let unsent = if let Some(peer) = self.context.cluster.nodes().peers.get(&node) {
+            self.used.lock().insert(node, Arc::clone(peer));
             peer.publish(publishes, record)
         } else {
             let refuse = |(publish, waiting): (Publish<'_>, Option<Unconfirmed>)| {
@@ -275,7 +293,7 @@ impl Client {
             };
             publishes.filter_map(refuse).collect()
         };
-        self.cluster.links.conclude(services, unsent, Fate::Unknown(LinkEnd::Lost), now);
+        self.context.cluster.links.conclude(services, unsent, Fate::Unknown(LinkEnd::Lost), now);
     }
 }
 

@@ -4,8 +4,10 @@
 //! the node has a link. Consumers that cannot continue in this way have their connection closed instead, so that the
 //! client's library reconnects and declares again.
 
-use super::{Asked, Client};
-use crate::cluster::link::handle::Recipient;
+use super::Asked;
+use super::context::ClientContext;
+use super::visits::Visits;
+use crate::cluster::link::handle::{ClientHandle, Recipient};
 use crate::cluster::link::mailbox::{Mailbox, Outcome};
 use crate::cluster::link::nodes::owner_of;
 use crate::model::Place;
@@ -20,13 +22,22 @@ use fairlead_kernel::{ConnectionId, ConsumerId, Refusal, SessionId, Time};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Milliseconds between two attempts to resume suspended consumers.
 const RETRY_INTERVAL: u64 = 250;
 
 /// A connection's consumers on other nodes.
-#[derive(Default)]
 pub(super) struct RemoteConsumers {
+    context: Arc<ClientContext>,
+    handle: Arc<ClientHandle>,
+    state: Mutex<Table>,
+    /// Whether the client sets credit as a delivery count, and its adapter can take credit from publishers.
+    has_absolute_credit: AtomicBool,
+}
+
+#[derive(Default)]
+struct Table {
     by_id: BTreeMap<ConsumerId, RemoteConsumer>,
     /// The number of consumers at which those that their queues have cancelled are removed.
     prune_at: usize,
@@ -59,16 +70,6 @@ enum Phase {
     Resuming(Arc<Mailbox>),
 }
 
-impl RemoteConsumers {
-    pub(super) fn remove(&mut self, consumer: ConsumerId) {
-        self.by_id.remove(&consumer);
-    }
-
-    pub(super) fn remove_session(&mut self, session: SessionId) {
-        self.by_id.retain(|_, consumer| consumer.session != session);
-    }
-}
-
 /// The connections with suspended consumers, and when they are woken next. Rank: leaf.
 #[derive(Default)]
 pub(crate) struct SuspendedClients(Mutex<(BTreeMap<ConnectionId, Arc<Outbox>>, Time)>);
@@ -86,9 +87,40 @@ impl SuspendedClients {
     }
 }
 
-impl Client {
+impl RemoteConsumers {
+    pub(super) fn new(context: &Arc<ClientContext>, handle: &Arc<ClientHandle>) -> RemoteConsumers {
+        let (context, handle) = (Arc::clone(context), Arc::clone(handle));
+        RemoteConsumers {
+            context,
+            handle,
+            state: Mutex::default(),
+            has_absolute_credit: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn use_absolute_credit(&self) {
+        self.has_absolute_credit.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_absolute_credit(&self) -> bool {
+        self.has_absolute_credit.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn remove(&self, consumer: ConsumerId) {
+        self.state.lock().by_id.remove(&consumer);
+    }
+
+    pub(super) fn remove_session(&self, session: SessionId) {
+        self.state.lock().by_id.retain(|_, consumer| consumer.session != session);
+        self.handle.forget_drains(session);
+    }
+
+    pub(super) fn clear(&self) {
+        *self.state.lock() = Table::default();
+    }
+
     /// Records the consumer of a `Subscribe` request.
-    pub(super) fn add_remote_consumer(
+    pub(super) fn add(
         &self,
         connection: &mut Connection,
         asked: &Asked,
@@ -112,9 +144,9 @@ impl Client {
             .queue(&queue.name)
             .is_some_and(|it| outlives_restart(it.settings()) && !it.settings().auto_delete);
         // Only the owner node knows how much of the granted credit is left, unless that is a delivery count.
-        let can_suspend = stays && (!settings.granted || self.state.lock().has_link_credit);
+        let can_suspend = stays && (!settings.granted || self.has_absolute_credit());
         let phase = if is_suspended { Phase::Suspended { retry_at: Time(0) } } else { Phase::Attached };
-        let consumers = &mut self.state.lock().consumers;
+        let consumers = &mut *self.state.lock();
         if consumers.by_id.len() >= consumers.prune_at {
             consumers.by_id.retain(|id, _| connection.subscriptions().get(*id).is_some());
             consumers.prune_at = 2 * consumers.by_id.len() + 1;
@@ -141,8 +173,8 @@ impl Client {
     }
 
     /// Suspends the consumers of a node whose link is lost. Returns false if one of them cannot continue later.
-    pub(super) fn suspend_consumers(&self, connection: &mut Connection, owner: Place) -> bool {
-        let consumers = &mut self.state.lock().consumers;
+    pub(super) fn suspend(&self, connection: &mut Connection, owner: Place) -> bool {
+        let consumers = &mut *self.state.lock();
         consumers.by_id.retain(|id, _| connection.subscriptions().get(*id).is_some());
         let mut can_continue = true;
         for (id, consumer) in consumers.by_id.iter_mut().filter(|(_, consumer)| consumer.owner == owner) {
@@ -154,33 +186,10 @@ impl Client {
         can_continue
     }
 
-    /// Executes a request for a consumer on the node of its queue.
-    pub(super) fn control_consumer(
-        &self,
-        connection: &mut Connection,
-        id: ConsumerId,
-        asked: Asked,
-        now: Time,
-    ) -> Option<Event> {
-        if let Request::Unsubscribe { .. } = asked.request {
-            self.handle.forget_drain(asked.session, id);
-        }
-        if self.control_detached_consumer(connection, id, &asked) {
-            return None;
-        }
-        let Some(owner) = connection.subscriptions().get(id).and_then(|it| owner_of(it.cell())) else {
-            return self.execute_here(connection, asked, now);
-        };
-        if let Request::Grant { .. } = asked.request {
-            self.tell_request(connection, owner.place, asked.session, asked.request);
-            return None;
-        }
-        self.forward_request(connection, asked, owner.place, false)
-    }
-
     /// Passes a credit limit to the node of the consumer's queue, or keeps it until that node is back.
     pub(super) fn set_credit(
         &self,
+        visits: &Visits,
         connection: &mut Connection,
         (session, id): (SessionId, ConsumerId),
         mut limit: u32,
@@ -193,14 +202,14 @@ impl Client {
         if drain {
             self.handle.begin_drain(session, id);
         }
-        if let Some(consumer) = self.state.lock().consumers.by_id.get_mut(&id) {
+        if let Some(consumer) = self.state.lock().by_id.get_mut(&id) {
             consumer.limit = (!drain).then_some(limit);
             if !matches!(consumer.phase, Phase::Attached) {
                 return self.handle.end_drain(session, id);
             }
             limit = limit.wrapping_sub(consumer.earlier_deliveries);
         }
-        self.tell_request(
+        visits.tell_request(
             connection,
             owner.place,
             session,
@@ -209,13 +218,18 @@ impl Client {
     }
 
     /// Executes a request for a consumer that is not attached. Returns false if the request is for the owner node.
-    fn control_detached_consumer(&self, connection: &mut Connection, id: ConsumerId, asked: &Asked) -> bool {
-        let consumers = &mut self.state.lock().consumers;
+    pub(super) fn control_detached(
+        &self,
+        connection: &mut Connection,
+        id: ConsumerId,
+        asked: &Asked,
+    ) -> bool {
+        let consumers = &mut *self.state.lock();
         let Some(consumer) = consumers.by_id.get_mut(&id) else { return false };
         match (&asked.request, &consumer.phase) {
             (Request::Unsubscribe { .. }, phase) => {
                 let is_suspended = matches!(phase, Phase::Suspended { .. });
-                consumers.remove(id);
+                consumers.by_id.remove(&id);
                 if !is_suspended {
                     return false;
                 }
@@ -238,12 +252,20 @@ impl Client {
     }
 
     /// Subscribes suspended consumers again if their node is back, and handles the node's answers.
-    pub(super) fn resume_consumers(&self, connection: &mut Connection, now: Time) {
-        if !self.state.lock().consumers.has_detached || self.handle.is_disconnected() {
+    pub(super) fn resume(
+        &self,
+        visits: &Visits,
+        is_waiting: &dyn Fn(SessionId) -> bool,
+        connection: &mut Connection,
+        now: Time,
+    ) {
+        if !self.state.lock().has_detached || self.handle.is_disconnected() {
             return;
         }
-        let mut consumers = std::mem::take(&mut self.state.lock().consumers);
-        consumers.by_id.retain(|id, consumer| self.resume_consumer(connection, *id, consumer, now));
+        let mut consumers = std::mem::take(&mut *self.state.lock());
+        consumers
+            .by_id
+            .retain(|id, consumer| self.resume_consumer(visits, is_waiting, connection, *id, consumer, now));
         consumers.has_detached =
             consumers.by_id.values().any(|consumer| !matches!(consumer.phase, Phase::Attached));
         if consumers.has_detached {
@@ -254,12 +276,14 @@ impl Client {
                 .0
                 .insert(connection.id(), Arc::clone(connection.caller().outbox()));
         }
-        self.state.lock().consumers = consumers;
+        *self.state.lock() = consumers;
     }
 
     /// Returns false if the consumer has ended.
     fn resume_consumer(
         &self,
+        visits: &Visits,
+        is_waiting: &dyn Fn(SessionId) -> bool,
         connection: &mut Connection,
         id: ConsumerId,
         consumer: &mut RemoteConsumer,
@@ -269,20 +293,20 @@ impl Client {
         match &consumer.phase {
             Phase::Attached => {}
             // The session may be waiting for the lost answer to this very subscription.
-            Phase::Suspended { retry_at } if now < *retry_at || self.is_waiting(session) => {}
+            Phase::Suspended { retry_at } if now < *retry_at || is_waiting(session) => {}
             Phase::Suspended { .. }
                 if connection.caller().services().queues().get(consumer.queue.id()).is_none() =>
             {
                 connection.caller().send_later(Event::ConsumerCancelled { session, consumer: id });
                 return false;
             }
-            Phase::Suspended { .. } if !self.cluster.nodes().peers.contains_key(&owner) => {}
+            Phase::Suspended { .. } if !self.context.cluster.nodes().peers.contains_key(&owner) => {}
             Phase::Suspended { .. } => {
                 let (queue, settings) = (consumer.queue.name.to_string(), consumer.settings.clone());
                 let mailbox = self.handle.new_mailbox();
                 consumer.phase = Phase::Resuming(Arc::clone(&mailbox));
                 let request = Request::Subscribe { consumer: id, queue, settings };
-                self.send_request(
+                visits.send_request(
                     connection,
                     (owner, session),
                     request,
@@ -303,10 +327,10 @@ impl Client {
                     if let Some(limit) = consumer.limit.map(|it| it.wrapping_sub(consumer.earlier_deliveries))
                     {
                         let request = Request::SetCredit { consumer: id, limit, drain: false };
-                        self.tell_request(connection, owner, session, request);
+                        visits.tell_request(connection, owner, session, request);
                     }
                     if let Some((messages, bytes)) = consumer.credit.take() {
-                        self.tell_request(
+                        visits.tell_request(
                             connection,
                             owner,
                             session,

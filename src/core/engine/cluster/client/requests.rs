@@ -4,11 +4,15 @@
 //! A request for a whole session is executed locally, and then on each node that the session has used.
 
 use super::absent_owner::is_repeatable;
+use super::forwarded::dispatch_forwarded;
 use super::moved_queues::waits_for_move;
 use super::transactions::{Needs, Reach};
 use super::{Asked, Client, Wait};
 use crate::cluster::format::NINTH_FORMAT;
+use crate::cluster::link::handle::Recipient;
 use crate::cluster::link::mailbox::Outcome;
+use crate::cluster::link::nodes::owner_of;
+use crate::cluster::request::{declared_settings, declares_exclusive, queue_of};
 use crate::cluster::settings::REQUEST_TIMEOUT;
 use crate::model::Place;
 use crate::session::{Answer, Connection};
@@ -16,63 +20,8 @@ use crate::store::outlives_restart;
 use fairlead_kernel::effect::Slot;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Reply, Request, Unsettled};
-use fairlead_kernel::settings::{Destination, QueueSettings};
-use fairlead_kernel::{Refusal, SessionId, Time, session};
+use fairlead_kernel::{ConsumerId, Refusal, SessionId, Time, session};
 use std::collections::BTreeMap;
-
-/// The name of the queue that a request is about.
-pub(crate) fn queue_of(request: &Request) -> Option<&str> {
-    match request {
-        Request::DeclareQueue { name, .. }
-        | Request::EnsureQueue { name, .. }
-        | Request::DeleteQueue { name, .. }
-        | Request::PurgeQueue { name }
-        | Request::DescribeQueue { name }
-        | Request::Subscribe { queue: name, .. }
-        | Request::Get { queue: name, .. }
-        | Request::UnbindKey { queue: name, .. } => Some(name),
-        Request::Bind(binding)
-        | Request::BindKey(binding)
-        | Request::BindAlone(binding)
-        | Request::Unbind(binding) => match &binding.destination {
-            Destination::Queue(name) => Some(name),
-            Destination::Exchange(_) => None,
-        },
-        _ => None,
-    }
-}
-
-pub(super) fn names_queue(request: &Request) -> bool {
-    queue_of(request).is_some()
-}
-
-/// Whether a request must not overtake earlier publishes: it changes where they go, or looks at a queue.
-pub(super) fn follows_publishes(request: &Request) -> bool {
-    names_queue(request)
-        || matches!(
-            request,
-            Request::Bind(_)
-                | Request::Unbind(_)
-                | Request::DeleteExchange { .. }
-                | Request::Commit { .. }
-                | Request::SetCredit { drain: true, .. }
-        )
-}
-
-/// The settings of a request that may create a queue.
-fn declared_settings(request: &Request) -> Option<&QueueSettings> {
-    match request {
-        Request::DeclareQueue { settings: Some(settings), .. } | Request::EnsureQueue { settings, .. } => {
-            Some(settings)
-        }
-        _ => None,
-    }
-}
-
-/// Whether a declaration is of an exclusive queue; `None` for requests that create no queue.
-pub(super) fn declares_exclusive(request: &Request) -> Option<bool> {
-    declared_settings(request).map(|settings| settings.exclusive.is_some())
-}
 
 impl Client {
     pub(super) fn dispatch(&self, connection: &mut Connection, asked: Asked, now: Time) -> Option<Event> {
@@ -80,19 +29,14 @@ impl Client {
         if !closing.is_empty() && waits_for_move(connection.caller(), &asked.request, &closing) {
             return self.wait_for_move(connection, asked);
         }
-        if names_queue(&asked.request) {
-            return self.dispatch_by_queue(connection, asked, now);
-        }
-        if let Request::Commit { .. } = asked.request {
-            return self.commit(connection, asked, now);
-        }
         if let Some(branch) = self.branch_to_coordinate(connection, &asked) {
             return self.coordinate_branch(connection, asked, branch, now);
         }
-        if connection.caller().role().is_forwarded() {
-            return self.execute_here(connection, asked, now);
+        match &self.returns {
+            Some(returns) => dispatch_forwarded(self, returns, connection, asked, now),
+            None if queue_of(&asked.request).is_some() => self.dispatch_by_queue(connection, asked, now),
+            None => self.dispatch_by_kind(connection, asked, now),
         }
-        self.dispatch_by_kind(connection, asked, now)
     }
 
     /// Dispatches a client's request that names no queue.
@@ -109,7 +53,7 @@ impl Client {
                 return self.control_consumer(connection, consumer, asked, now);
             }
             Request::SetCredit { consumer, limit, drain } => {
-                self.set_credit(connection, (session, consumer), limit, drain, now);
+                self.consumers.set_credit(&self.visits, connection, (session, consumer), limit, drain, now);
                 return None;
             }
             Request::Modify { deliveries, failed, undeliverable_here, annotations, due } => {
@@ -129,14 +73,13 @@ impl Client {
             Request::RequireAmqp10 if self.cluster.nodes().format < NINTH_FORMAT => {
                 return asked.reply(Err(Unavailable::Format("AMQP 1.0".to_owned()).into()));
             }
-            Request::RequireAmqp10 => self.state.lock().has_link_credit = true,
+            Request::RequireAmqp10 => self.consumers.use_absolute_credit(),
             Request::CloseSession { .. } => {
-                self.state.lock().consumers.remove_session(session);
-                self.handle.forget_drains(session);
+                self.consumers.remove_session(session);
             }
             Request::SetSessionWindow { .. } => {
-                for node in self.visited_by(session) {
-                    self.tell_request(connection, node, session, asked.request.clone());
+                for node in self.visits.visited_by(session) {
+                    self.visits.tell_request(connection, node, session, asked.request.clone());
                 }
             }
             Request::Acquire { ref deliveries } => {
@@ -156,7 +99,14 @@ impl Client {
             Request::Branch { .. } | Request::RecoverBranches => {
                 return self.branch_step(connection, asked, now);
             }
-            _ => {}
+            Request::Commit { .. } => return self.commit(connection, asked, now),
+            local_request!() => {}
+            // Of these, only a binding between two exchanges names no queue.
+            queue_request!()
+            | Request::EnsureQueue { .. }
+            | Request::DeleteQueue { .. }
+            | Request::Subscribe { .. }
+            | Request::Get { .. } => {}
         }
         self.execute_here(connection, asked, now)
     }
@@ -171,18 +121,7 @@ impl Client {
         let queue = queue_of(&asked.request).and_then(|name| host.topology().queue(name).cloned());
         let home = queue.as_ref().and_then(|queue| nodes.home_of(queue.id()));
         let role = connection.caller().role();
-        let is_here = || {
-            if queue.is_some() {
-                home == role.group().map(Place::Group)
-            } else {
-                self.state.lock().may_create
-            }
-        };
-        if role.is_forwarded() && !is_here() {
-            self.state.lock().moved_away = true;
-            return None;
-        }
-        match (queue, home.filter(|_| !role.is_forwarded())) {
+        match (queue, home) {
             (Some(queue), Some(node)) => {
                 if !nodes.peers.contains_key(&node)
                     && !outlives_restart(queue.settings())
@@ -217,14 +156,14 @@ impl Client {
                     if is_absent {
                         return self.execute_without_owner(connection, asked, (cell, node), basis, now);
                     }
-                    self.add_remote_consumer(connection, &asked, (cell, node), false);
+                    self.consumers.add(connection, &asked, (cell, node), false);
                 }
                 return self.forward_request(connection, asked, node, false);
             }
             (Some(queue), None) if self.cluster.deleted.lock().contains(&queue.id()) => {
                 return self.wait_for_map(asked);
             }
-            (None, _) if !role.is_forwarded() => match self.chosen_owner(&asked.request) {
+            (None, _) => match self.chosen_owner(&asked.request) {
                 Ok(Some(node)) => return self.forward_request(connection, asked, node, true),
                 Ok(None) => {}
                 Err(refusal) => return asked.reply(Err(refusal)),
@@ -284,7 +223,7 @@ impl Client {
         match (&asked.request, matches!(outcome, Outcome::Answered(Ok(_)))) {
             (Request::Subscribe { consumer, .. }, false) => {
                 connection.subscriptions().forget(*consumer);
-                self.state.lock().consumers.remove(*consumer);
+                self.consumers.remove(*consumer);
             }
             (Request::Subscribe { consumer, .. }, true) => {
                 if let Some(consumer) = connection.subscriptions().get_mut(*consumer) {
@@ -357,7 +296,8 @@ impl Client {
         };
         let joined = match (&asked.request, so_far, answer) {
             (Request::CloseSession { .. }, so_far, _) => {
-                self.end_visit_of(node, asked.session);
+                self.state.lock().branches.remove(&asked.session);
+                self.visits.end_visit_of(node, asked.session);
                 so_far
             }
             (Request::Branch { .. }, so_far, answer) => {
@@ -397,7 +337,7 @@ impl Client {
     ) -> Option<Event> {
         for (node, deliveries) in self.by_node(deliveries) {
             match node {
-                Some(place) => self.tell_request(connection, place, session, part(deliveries)),
+                Some(place) => self.visits.tell_request(connection, place, session, part(deliveries)),
                 None => drop(connection.execute_locally(session, part(deliveries), now)),
             }
         }
@@ -439,14 +379,54 @@ impl Client {
                 (Some(place), Some(branch)) => {
                     self.accept_remotely((connection, session), branch, place, deliveries, now)
                 }
-                (Some(place), None) => {
-                    self.tell_request(connection, place, session, Request::Settle { outcome, deliveries })
-                }
+                (Some(place), None) => self.visits.tell_request(
+                    connection,
+                    place,
+                    session,
+                    Request::Settle { outcome, deliveries },
+                ),
                 (None, _) => {
                     drop(connection.execute_locally(session, Request::Settle { outcome, deliveries }, now))
                 }
             }
         }
         refused
+    }
+
+    /// Send a request that has an answer. The mailbox gets that, or hears that the node is lost.
+    pub(super) fn ask(
+        &self,
+        connection: &mut Connection,
+        node: Place,
+        asked: &Asked,
+        create: bool,
+        direct: bool,
+    ) {
+        let recipient = Recipient { mailbox: self.mailbox(asked), is_direct: direct };
+        self.visits.send_request(connection, (node, asked.session), asked.request.clone(), create, recipient);
+    }
+
+    /// Executes a request for a consumer on the node of its queue.
+    pub(super) fn control_consumer(
+        &self,
+        connection: &mut Connection,
+        id: ConsumerId,
+        asked: Asked,
+        now: Time,
+    ) -> Option<Event> {
+        if let Request::Unsubscribe { .. } = asked.request {
+            self.handle.forget_drain(asked.session, id);
+        }
+        if self.consumers.control_detached(connection, id, &asked) {
+            return None;
+        }
+        let Some(owner) = connection.subscriptions().get(id).and_then(|it| owner_of(it.cell())) else {
+            return self.execute_here(connection, asked, now);
+        };
+        if let Request::Grant { .. } = asked.request {
+            self.visits.tell_request(connection, owner.place, asked.session, asked.request);
+            return None;
+        }
+        self.forward_request(connection, asked, owner.place, false)
     }
 }

@@ -64,7 +64,9 @@ impl Client {
         let mut needs = Needs::Nothing;
         if let Some(mut batch) = Batch::new(caller, publishes, caller.services().clock().now(), &mut events) {
             for publish in publishes {
-                let found = Scratch::with(|scratch| self.find_existing_queues(publish, &mut batch, scratch))?;
+                let found = Scratch::with(|scratch| {
+                    self.publishing.find_existing_queues(publish, &mut batch, scratch)
+                })?;
                 touched.extend(found.cells.iter().map(|cell| owner_of(cell).map(|owner| owner.place)));
                 if found.remembers {
                     touched.insert(nodes.exchange_home());
@@ -82,7 +84,7 @@ impl Client {
         session: SessionId,
         publishes: &[Publish<'_>],
     ) -> Result<(), Refusal> {
-        let peer = self.visit(requester, node, session)?;
+        let peer = self.visits.visit(requester, node, session)?;
         // If the link ends now, a new guest must not commit the rest.
         self.handle.hold(node, session);
         repeat_commits(&self.cluster, &self.context.transactions, node);
@@ -92,7 +94,7 @@ impl Client {
                 Record::ToGuest(requester.caller.id(), ToGuest::Transacted(session))
             });
         }
-        self.state.lock().published_to.insert(node, peer);
+        self.publishing.used.lock().insert(node, peer);
         Ok(())
     }
 
@@ -218,7 +220,7 @@ impl Client {
         session: SessionId,
         node: Place,
     ) -> Result<(), Refusal> {
-        let (peer, id) = (self.visit(requester, node, session)?, requester.caller.id());
+        let (peer, id) = (self.visits.visit(requester, node, session)?, requester.caller.id());
         self.handle.hold(node, session);
         let xid = requester.sessions.open(session).branches().move_to(
             requester.caller.services().coordinator(),

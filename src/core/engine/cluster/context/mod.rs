@@ -1,5 +1,7 @@
 //! The state that all higher parts share. Each of those keeps its own state beside it.
 
+pub(super) mod tasks;
+
 use crate::cluster::format::Format;
 use crate::cluster::group::Groups;
 use crate::cluster::group::placement::Placer;
@@ -21,8 +23,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tasks::Tasks;
 use tokio::sync::watch;
-
-pub(super) mod tasks;
 
 #[derive(Default)]
 pub(crate) struct Cluster {

@@ -1,6 +1,7 @@
 //! What this node's clients have in a group: sessions, consumers, credit and deliveries. The ledger follows
 //! the records that cross the group link, so that a new leader can restore it all.
 
+use crate::cluster::request::has_reply;
 use crate::cluster::wire::group::{ConsumerClaim, GuestClaim};
 use crate::cluster::wire::held::{Removal, is_browsed};
 use crate::cluster::wire::{FromGuest, Reader, Record, ToGuest, held};
@@ -184,7 +185,20 @@ impl Ledger {
                     guest.held.insert((session, browsed.queue, sequence), browsed.consumer);
                 }
             }
-            _ => {}
+            // `absorb`, `committed` and `delivered` follow those of these that change a claim.
+            (
+                stateless_request!()
+                | settlement!()
+                | Request::Grant { .. }
+                | Request::SetCredit { .. }
+                | Request::SetSessionWindow { .. }
+                | Request::EnsureQueue { .. }
+                | Request::Acquire { .. }
+                | Request::Get { .. }
+                | Request::Commit { .. }
+                | Request::Branch { .. },
+                _,
+            ) => {}
         }
     }
 
@@ -255,15 +269,7 @@ impl Ledger {
 /// Whether the leader responds to a record with a reply or a return.
 pub(crate) fn expects_answer(record: &Record) -> bool {
     match record {
-        Record::ToGuest(_, ToGuest::Request { request, .. }) => !matches!(
-            request,
-            Request::Settle { .. }
-                | Request::Modify { .. }
-                | Request::KeepDeliveries { .. }
-                | Request::Grant { .. }
-                | Request::SetCredit { .. }
-                | Request::SetSessionWindow { .. }
-        ),
+        Record::ToGuest(_, ToGuest::Request { request, .. }) => has_reply(request),
         other => matches!(other, Record::Call(..)),
     }
 }

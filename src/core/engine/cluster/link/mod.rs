@@ -7,18 +7,6 @@
 //! - `departures`: messages that the broker itself sends, such as dead letters
 //! - `addresses`, `alarms`, `digests`, `figures`: the state that nodes report to each other
 
-use crate::cluster::settings::MAX_ENTRY_BODIES;
-use crate::runtime::LogLimit;
-use crate::services::Services;
-use arc_swap::ArcSwap;
-use confirm::tell_confirms;
-use departures::Departures;
-use fairlead_cluster_api::LinkEnd;
-use fairlead_kernel::{MessageView, Time};
-use nodes::Nodes;
-use peer::Unconfirmed;
-use std::sync::Arc;
-
 pub(super) mod addresses;
 pub(super) mod alarms;
 pub(super) mod confirm;
@@ -30,6 +18,18 @@ pub(super) mod mailbox;
 pub(super) mod nodes;
 pub(super) mod peer;
 pub(super) mod responses;
+
+use crate::cluster::settings::MAX_ENTRY_BODIES;
+use crate::runtime::LogLimit;
+use crate::services::Services;
+use arc_swap::ArcSwap;
+use confirm::tell_confirms;
+use departures::Departures;
+use fairlead_cluster_api::LinkEnd;
+use fairlead_kernel::{MessageView, Time};
+use nodes::Nodes;
+use peer::Unconfirmed;
+use std::sync::Arc;
 
 /// What has become of a message that was sent to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -180,7 +180,7 @@ impl NodeHandle {
     }
 
     pub(crate) fn dispatcher(&self) -> Arc<dyn Dispatcher> {
-        Client::new(&self.parts.server.clients, &Arc::default())
+        Client::new(&self.parts.server.clients, &Arc::default(), None)
     }
 
     pub(crate) fn backup(&self) -> &Participant {

@@ -5,6 +5,17 @@
 //! - `follow`: applies changes of the metadata to the running broker
 //! - `adoption`, `declared`, `duties`, `planning`: the proposals that no client causes
 
+pub(super) mod adoption;
+pub(super) mod application;
+pub(super) mod declared;
+pub(super) mod duties;
+pub(super) mod follow;
+pub(super) mod handle;
+pub(super) mod open_link;
+pub(super) mod operations;
+pub(super) mod planning;
+pub(super) mod remote_queues;
+
 use crate::cluster::client::context::ClientContext;
 use crate::cluster::context::{Cluster, Node};
 use crate::cluster::link::addresses::Addresses;
@@ -22,17 +33,6 @@ use parking_lot::Mutex;
 use planning::Planning;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-
-pub(super) mod adoption;
-pub(super) mod application;
-pub(super) mod declared;
-pub(super) mod duties;
-pub(super) mod follow;
-pub(super) mod handle;
-pub(super) mod open_link;
-pub(super) mod operations;
-pub(super) mod planning;
-pub(super) mod remote_queues;
 
 /// The reason given to publishers while their node may not route.
 pub const CUT_OFF: &str = "cut off from the cluster";

@@ -7,6 +7,14 @@
 //! - `leader`: the work of a leader
 //! - `progress`, `report`: the state of the groups for operators
 
+pub(super) mod host;
+pub(super) mod leader;
+pub(super) mod member;
+pub(super) mod progress;
+pub(super) mod replica;
+pub(super) mod report;
+pub(super) mod steering;
+
 use crate::cluster::context::{Cluster, Node};
 use crate::cluster::group::entry::Group;
 use crate::cluster::link::peer::Peer;
@@ -27,14 +35,6 @@ use report::{GroupReport, ReplicaHashes, group_report};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-
-pub(super) mod host;
-pub(super) mod leader;
-pub(super) mod member;
-pub(super) mod progress;
-pub(super) mod replica;
-pub(super) mod report;
-pub(super) mod steering;
 
 /// This node's members of all groups.
 pub(crate) struct Replicas {

@@ -4,8 +4,8 @@
 //! Like an adapter, it tracks its deliveries, so it can requeue them if the other node is lost. Its consumers
 //! regain credit when the client has taken their deliveries, so the two nodes share one window.
 
-use crate::cluster::client::Client;
 use crate::cluster::client::context::ClientContext;
+use crate::cluster::client::forwarded::Forwarded;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::wire::held::{HeldDeliveries, Removal, is_browsed};
 use crate::cluster::wire::{FromGuest, Reader, Record, ToGuest, held};
@@ -24,7 +24,7 @@ use std::task::{Context, Wake, Waker};
 
 pub(crate) struct Guest {
     connection: Connection,
-    client: Arc<Client>,
+    dispatcher: Forwarded,
     peer: Arc<Peer>,
     waker: Waker,
     held: HeldDeliveries,
@@ -54,12 +54,11 @@ impl Guest {
     ) -> Guest {
         let delivered = role.group().map(|_| BTreeMap::new());
         let caller = Caller::internal(services, services.hosts().host(host), role, Some(id));
-        let client = Client::new(clients, caller.outbox());
-        let connection = Connection::new(caller, Arc::clone(&client) as _);
+        let (dispatcher, connection) = Forwarded::connect(clients, caller);
         let waker = Waker::from(Arc::new(Ready(Arc::clone(peer), id)));
         Guest {
             connection,
-            client,
+            dispatcher,
             peer: Arc::clone(peer),
             waker,
             held: BTreeMap::new(),
@@ -143,9 +142,15 @@ impl Guest {
                 self.refused.remove(&session);
             }
             Request::Acquire { deliveries } => return self.acquire(session, deliveries, now),
-            _ => {}
+            stateless_request!()
+            | consumer_request!()
+            | Request::EnsureQueue { .. }
+            | Request::DeleteQueue { .. }
+            | Request::Get { .. }
+            | Request::SetSessionWindow { .. }
+            | Request::Branch { .. } => {}
         }
-        self.client.execute_forwarded(&mut self.connection, session, request, create, now);
+        self.dispatcher.execute(&mut self.connection, session, request, create, now);
         if let Some(slot) =
             subscribes.and_then(|id| self.connection.subscriptions().get(id).map(Consumer::slot))
         {
@@ -220,7 +225,7 @@ impl Guest {
                 None => self.send_deliveries(now),
             }
         }
-        if self.client.take_moved_away() {
+        if self.dispatcher.take_return() {
             self.tell(FromGuest::Again);
         }
         self.connection.count_encoded();

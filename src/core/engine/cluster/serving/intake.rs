@@ -44,7 +44,7 @@ impl Intake {
         // For publishes that are routed already, any virtual host will do.
         let role = Role::Forwarded { actor: None, is_restricted: false, group };
         let caller = Caller::internal(services, services.hosts().host(DEFAULT_HOST), role, None);
-        let client = Client::new(clients, caller.outbox());
+        let client = Client::new(clients, caller.outbox(), None);
         let connection = Connection::new(caller, client);
         Intake { connection, taken: 0 }
     }

@@ -4,9 +4,9 @@
 //! connection's earlier publishes. A request for a deleted queue, and the reply to a deletion, wait until the
 //! queue has left the cluster metadata.
 
-use crate::cluster::client::requests::queue_of;
 use crate::cluster::context::Node;
 use crate::cluster::replication::member::Scope;
+use crate::cluster::request::queue_of;
 use crate::cluster::serving::Serving;
 use crate::cluster::serving::guest::Guest;
 use crate::cluster::settings::REQUEST_TIMEOUT;
