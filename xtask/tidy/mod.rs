@@ -80,8 +80,10 @@ fn check(texts: &[Text], paths: &[String], crates: &[arrows::Crate]) -> Vec<Find
         findings.extend(links::check(text, paths));
     }
     findings.extend(folders::check(paths));
-    let table = texts.iter().find(|text| text.path == arrows::PAGE).map_or("", |text| &text.text);
-    findings.extend(arrows::check(table, crates));
-    findings.extend(layers::check(table, texts));
+    let page = |path| texts.iter().find(|text| text.path == path).map_or("", |text| &text.text);
+    findings.extend(arrows::check(page(arrows::PAGE), crates));
+    for order in [layers::ENGINE, layers::CLUSTER] {
+        findings.extend(layers::check(&order, page(order.page), texts));
+    }
     findings
 }
