@@ -13,11 +13,11 @@ use fairlead_kernel::{
     Body, HeadReader, MessageView, Origin, Overlay, QueueId, Sequence, SessionId, Time, Value,
 };
 
-pub const READERS: HeadReaders = HeadReaders {
-    amqp_0_9_1: &amqp_0_9_1::HEAD_READER,
-    amqp_0_10: &amqp_0_10::HEAD_READER,
-    amqp_1_0: &HEAD_READER,
-};
+pub const READERS: HeadReaders = HeadReaders::new([
+    (Origin::Amqp091, &amqp_0_9_1::HEAD_READER),
+    (Origin::Amqp010, &amqp_0_10::HEAD_READER),
+    (Origin::Amqp100, &HEAD_READER),
+]);
 const NOW: Time = Time(1_700_000_000_000_000_000);
 
 pub fn run(data: &[u8]) {

@@ -43,6 +43,7 @@ use fairlead_amqp_0_9_1::translate::names::NameKey;
 use fairlead_bridge::Bridges;
 use fairlead_engine::{Broker, SettingsError};
 use fairlead_journal::Progress;
+use fairlead_kernel::Origin;
 use fairlead_kernel::message::HeadReaders;
 use fairlead_management::{DefinitionsError, Life, Recovery, StartupServer};
 use fairlead_resumption::SessionRegistry;
@@ -172,11 +173,11 @@ fn hint(error: &io::Error) -> &'static str {
 }
 
 /// Reads the heads of stored messages.
-const READERS: HeadReaders = HeadReaders {
-    amqp_0_9_1: &fairlead_amqp_0_9_1::translate::HEAD_READER,
-    amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER,
-    amqp_1_0: &fairlead_amqp_1_0::message::HEAD_READER,
-};
+const READERS: HeadReaders = HeadReaders::new([
+    (Origin::Amqp091, &fairlead_amqp_0_9_1::translate::HEAD_READER),
+    (Origin::Amqp010, &fairlead_amqp_0_10::translate::HEAD_READER),
+    (Origin::Amqp100, &fairlead_amqp_1_0::message::HEAD_READER),
+]);
 
 /// Runs a broker until it is told to stop.
 ///

@@ -1,5 +1,6 @@
 //! Identifiers and time.
 
+pub use crate::origin::Origin;
 use std::time::Duration;
 
 /// A point in time, in nanoseconds since the Unix epoch, always given by the caller.
@@ -82,16 +83,4 @@ impl Sequence {
         let tag = (self.0 >> Sequence::TAG_SHIFT) as u16 & Sequence::MAX_TAG;
         (Sequence(self.0 ^ u64::from(tag) << Sequence::TAG_SHIFT), tag)
     }
-}
-
-/// The protocol whose encoding a message's head has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[repr(u8)]
-pub enum Origin {
-    /// AMQP 0-9-1: property flags and property list of the content header.
-    Amqp091 = 0,
-    /// AMQP 0-10: the header segment.
-    Amqp010 = 1,
-    /// AMQP 1.0: the sections in front of the body.
-    Amqp100 = 2,
 }

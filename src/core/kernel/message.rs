@@ -3,7 +3,8 @@
 //! An adapter gives a [`MessageView`], which is borrowed from its read buffer. A queue copies small messages
 //! into its chunks, and keeps larger ones as a shared [`Message`]. Both are read as a [`MessageView`] again.
 
-use crate::ids::{ConnectionId, Origin, Time};
+use crate::ids::{ConnectionId, Time};
+use crate::origin::Origin;
 use crate::properties::{BodyKind, CommonProperties};
 use crate::queue::OriginId;
 use crate::value::Value;
@@ -81,7 +82,7 @@ pub struct MessageView<'a> {
 impl MessageView<'_> {
     /// An empty message without a publisher.
     pub const EMPTY: MessageView<'static> = MessageView {
-        origin: Origin::Amqp091,
+        origin: Origin::OF_EMPTY_HEAD,
         persistent: false,
         publisher: ConnectionId(0),
         exchange: "",
@@ -134,7 +135,9 @@ impl MessageView<'_> {
     /// The annotations that AMQP 1.0 consumers have added, as headers for the other protocols.
     #[must_use]
     pub fn annotation_headers(&self, readers: &HeadReaders) -> Vec<(String, Value)> {
-        self.overlay.map(|overlay| readers.amqp_1_0.annotations(overlay)).unwrap_or_default()
+        self.overlay
+            .map(|overlay| readers.of(Origin::OF_ANNOTATIONS).annotations(overlay))
+            .unwrap_or_default()
     }
 
     /// The message with a header that the broker adds. It replaces a header of the same name.
@@ -393,14 +396,7 @@ pub trait HeadReader: Send + Sync {
 
 /// The readers of all protocols that this broker speaks.
 #[derive(Clone, Copy)]
-pub struct HeadReaders {
-    /// For [`Origin::Amqp091`].
-    pub amqp_0_9_1: &'static dyn HeadReader,
-    /// For [`Origin::Amqp010`].
-    pub amqp_0_10: &'static dyn HeadReader,
-    /// For [`Origin::Amqp100`].
-    pub amqp_1_0: &'static dyn HeadReader,
-}
+pub struct HeadReaders([&'static dyn HeadReader; Origin::ALL.len()]);
 
 impl std::fmt::Debug for HeadReaders {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -409,19 +405,28 @@ impl std::fmt::Debug for HeadReaders {
 }
 
 impl HeadReaders {
+    /// # Panics
+    /// The readers are not in the order of [`Origin::ALL`].
+    #[must_use]
+    pub const fn new(readers: [(Origin, &'static dyn HeadReader); Origin::ALL.len()]) -> HeadReaders {
+        let (mut all, mut index) = (HeadReaders::uniform(readers[0].1), 0);
+        while index < readers.len() {
+            assert!(readers[index].0 as usize == index);
+            all.0[index] = readers[index].1;
+            index += 1;
+        }
+        all
+    }
+
     /// One reader for every origin, for programs whose messages all have the same encoding.
     #[must_use]
     pub const fn uniform(reader: &'static dyn HeadReader) -> HeadReaders {
-        HeadReaders { amqp_0_9_1: reader, amqp_0_10: reader, amqp_1_0: reader }
+        HeadReaders([reader; _])
     }
 
     /// The reader for messages of that protocol.
     #[must_use]
     pub fn of(&self, origin: Origin) -> &'static dyn HeadReader {
-        match origin {
-            Origin::Amqp091 => self.amqp_0_9_1,
-            Origin::Amqp010 => self.amqp_0_10,
-            Origin::Amqp100 => self.amqp_1_0,
-        }
+        self.0[origin as usize]
     }
 }

@@ -15,12 +15,6 @@ pub const GROUP_ID: &str = "JMSXGroupID";
 pub const GROUP_SEQUENCE: &str = "JMSXGroupSeq";
 /// The annotation with the JMS interface of a message. Only the JMS clients of AMQP 1.0 set it.
 pub const JMS_INTERFACE: &str = "x-opt-jms-msg-type";
-/// The header for `JMSType` in AMQP 0-10. In AMQP 1.0, that is the subject.
-pub const JMS_TYPE_0_10: &str = "x-jms-type";
-/// The content type of a JMS `ObjectMessage` in AMQP 0-10.
-pub const JAVA_OBJECT_0_10: &str = "application/java-object-stream";
-/// The content type of a JMS `ObjectMessage` in AMQP 1.0.
-pub const JAVA_OBJECT_1_0: &str = "application/x-java-serialized-object";
 /// The prefix of a UUID that was converted to text.
 pub const UUID_PREFIX: &str = "urn:uuid:";
 /// The header for an AMQP 1.0 message id that is not a short string.

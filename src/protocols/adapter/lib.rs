@@ -3,6 +3,7 @@
 //! An adapter is a state machine over bytes. It has no socket, no clock and no access to the engine. The driver feeds it
 //! input and engine events, and collects its publishes, requests and output.
 
+pub mod jms;
 mod timers;
 
 pub use timers::Timers;

@@ -174,7 +174,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         if let Some(traces) = &mut self.traces {
             traces.note_request(session, &request);
         }
-        let opens = matches!(request, Request::OpenVirtualHost { .. } | Request::RequireAmqp10);
+        let opens = matches!(request, Request::OpenVirtualHost { .. } | Request::UseProtocol(_));
         let logs_in = matches!(
             request,
             Request::Authenticate { .. } | Request::BeginScram { .. } | Request::ContinueScram { .. }

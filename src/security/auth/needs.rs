@@ -174,7 +174,7 @@ pub fn of_request(request: &Request) -> Vec<Need<'_>> {
         | Request::KeepDeliveries { .. }
         | Request::OpenTransaction
         | Request::ReleaseName { .. }
-        | Request::RequireAmqp10
+        | Request::UseProtocol(_)
         | Request::ClaimName { .. }
         | Request::LocateQueue { .. }
         | Request::RecoverBranches => Vec::new(),

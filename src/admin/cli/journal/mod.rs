@@ -14,6 +14,7 @@ use fairlead_amqp_0_9_1::translate::HEAD_READER;
 use fairlead_engine::cluster::MergeError;
 use fairlead_engine::{CLUSTER_FOLDER, Described, Describer, Detail, JOURNAL_FOLDER, missing};
 use fairlead_journal::{Error, Folder, Report, Stopped, Stored, StreamId};
+use fairlead_kernel::Origin;
 use fairlead_kernel::message::HeadReaders;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -24,11 +25,11 @@ use std::process::ExitCode;
 
 /// The exit code if something is damaged, or if no snapshot or merge was made.
 const DAMAGED: u8 = 1;
-pub(crate) const READERS: HeadReaders = HeadReaders {
-    amqp_0_9_1: &HEAD_READER,
-    amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER,
-    amqp_1_0: &fairlead_amqp_1_0::message::HEAD_READER,
-};
+pub(crate) const READERS: HeadReaders = HeadReaders::new([
+    (Origin::Amqp091, &HEAD_READER),
+    (Origin::Amqp010, &fairlead_amqp_0_10::translate::HEAD_READER),
+    (Origin::Amqp100, &fairlead_amqp_1_0::message::HEAD_READER),
+]);
 
 /// Inspect or copy the journal.
 #[derive(Args, Debug)]

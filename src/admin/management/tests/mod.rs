@@ -14,6 +14,7 @@ use axum::http::{HeaderMap, Request};
 use axum::{Extension, Router};
 use fairlead_engine::auth::{Authentication, DeclaredUser, Secret};
 use fairlead_engine::{Broker, Settings};
+use fairlead_kernel::Origin;
 use fairlead_kernel::message::HeadReaders;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
@@ -64,11 +65,11 @@ impl Port {
             plain_without_tls: true,
             ..Authentication::default()
         };
-        let readers = HeadReaders {
-            amqp_0_9_1: &fairlead_amqp_0_9_1::translate::HEAD_READER,
-            amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER,
-            amqp_1_0: &fairlead_amqp_1_0::message::HEAD_READER,
-        };
+        let readers = HeadReaders::new([
+            (Origin::Amqp091, &fairlead_amqp_0_9_1::translate::HEAD_READER),
+            (Origin::Amqp010, &fairlead_amqp_0_10::translate::HEAD_READER),
+            (Origin::Amqp100, &fairlead_amqp_1_0::message::HEAD_READER),
+        ]);
         let broker = Broker::new(Settings::default(), readers).unwrap();
         let bridges = fairlead_bridge::service::Settings { max_bridges: 10, ..Default::default() };
         let mut options = Options {

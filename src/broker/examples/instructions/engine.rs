@@ -9,6 +9,7 @@ use fairlead_engine::administration::Permission;
 use fairlead_engine::auth::Authentication;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, Connection, Endpoints, Settings};
+use fairlead_kernel::Origin;
 use fairlead_kernel::Time;
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::output::Output;
@@ -67,11 +68,11 @@ fn broker() -> Result<Arc<Broker>, String> {
 
 /// Reads the heads of messages, as in the broker.
 pub fn readers() -> HeadReaders {
-    HeadReaders {
-        amqp_0_9_1: &HEAD_READER,
-        amqp_0_10: &fairlead_amqp_0_10::translate::HEAD_READER,
-        amqp_1_0: &fairlead_amqp_1_0::message::HEAD_READER,
-    }
+    HeadReaders::new([
+        (Origin::Amqp091, &HEAD_READER),
+        (Origin::Amqp010, &fairlead_amqp_0_10::translate::HEAD_READER),
+        (Origin::Amqp100, &fairlead_amqp_1_0::message::HEAD_READER),
+    ])
 }
 
 /// Opens a connection in the engine, as if it came from this machine.

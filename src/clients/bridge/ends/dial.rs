@@ -114,7 +114,7 @@ impl Connector for Dialer {
                 Place::Local(vhost) => return dialer.local(vhost, role),
                 Place::Remote(remote) => remote,
             };
-            if remote.protocol == Origin::Amqp100 && !dialer.broker.bridging().has_amqp_1_0() {
+            if remote.protocol == Origin::Amqp100 && !dialer.broker.bridging().has_origin_ids() {
                 return Err(Failure::other(
                     "AMQP 1.0 is available when all nodes of the cluster are upgraded",
                 ));

@@ -106,7 +106,7 @@ impl LocalEnd {
                 vhost: vhost.to_owned(),
                 product,
                 protocol,
-                has_origin_ids: broker.bridging().has_amqp_1_0(),
+                has_origin_ids: broker.bridging().has_origin_ids(),
             },
             is_restricted: user.is_restricted,
             max_message_size,

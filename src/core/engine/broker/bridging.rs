@@ -67,7 +67,7 @@ impl Bridging<'_> {
 
     /// Whether AMQP 1.0 messages and origin ids may be stored. In a cluster, all nodes must be upgraded first.
     #[must_use]
-    pub fn has_amqp_1_0(&self) -> bool {
+    pub fn has_origin_ids(&self) -> bool {
         self.0.node().is_none_or(|node| !node.has_first_format())
     }
 

@@ -70,7 +70,7 @@ macro_rules! stateless_request {
     () => {
         local_request!()
             | queue_request!()
-            | Request::RequireAmqp10
+            | Request::UseProtocol(_)
             | Request::IsAlternate { .. }
             | Request::RecoverBranches
     };
@@ -97,7 +97,7 @@ pub(crate) fn queue_of(request: &Request) -> Option<&str> {
         local_request!()
         | consumer_request!()
         | settlement!()
-        | Request::RequireAmqp10
+        | Request::UseProtocol(_)
         | Request::CloseSession { .. }
         | Request::SetSessionWindow { .. }
         | Request::Acquire { .. }

@@ -84,8 +84,9 @@ impl QueueIndex {
 
     /// At most 20 of the queues whose dead letters can reach this queue, by name.
     pub fn dead_letter_sources(&self, queue: &IndexedQueue) -> &[Arc<str>] {
-        let find =
-            || self.topology.dead_letter_sources(self.readers.of(Origin::Amqp091), MAX_DEAD_LETTER_SOURCES);
+        let find = || {
+            self.topology.dead_letter_sources(self.readers.of(Origin::OF_EMPTY_HEAD), MAX_DEAD_LETTER_SOURCES)
+        };
         self.dead_letter_sources.get_or_init(find).get(&queue.record.id()).map_or(&[], Vec::as_slice)
     }
 }

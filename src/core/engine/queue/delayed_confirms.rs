@@ -14,8 +14,8 @@ use crate::queue::scratch::BatchScratch;
 use crate::runtime::counters::{Counter, Counters};
 use crate::runtime::outbox::Outbox;
 use fairlead_journal::Position;
+use fairlead_kernel::SessionId;
 use fairlead_kernel::session::{Event, Publish};
-use fairlead_kernel::{Origin, SessionId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -72,7 +72,7 @@ pub(crate) fn queues_to_wait_for(
     index: usize,
     publish: &Publish<'_>,
 ) -> Option<Vec<Arc<QueueCell>>> {
-    if over_threshold.is_empty() || publish.message.origin == Origin::Amqp091 {
+    if over_threshold.is_empty() || !publish.message.origin.traits().flow_delays_confirms {
         return None;
     }
     let from = over_threshold.partition_point(|(at, _)| (*at as usize) < index);

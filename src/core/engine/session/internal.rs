@@ -20,7 +20,7 @@ pub(crate) fn any_has_routes(services: &Services, vhost: &str, exchanges: &[&str
 /// Whether a message that the broker itself publishes would reach any queue.
 pub(crate) fn would_reach(services: &Services, vhost: &str, exchange: &str, key: &str) -> bool {
     let Some(host) = services.hosts().host(vhost) else { return false };
-    let reader = services.readers().amqp_0_10;
+    let reader = services.readers().of(fairlead_kernel::Origin::OF_EMPTY_HEAD);
     let routable = Routable { keys: &[key], reader, head: &[], seed: 0 };
     Scratch::with(|scratch| {
         scratch.targets.clear();

@@ -80,7 +80,7 @@ pub(crate) fn concerns_durable_state(request: &Request) -> bool {
         | Request::KeepDeliveries { .. }
         | Request::OpenTransaction
         | Request::ReleaseName { .. }
-        | Request::RequireAmqp10
+        | Request::UseProtocol(_)
         | Request::ClaimName { .. }
         | Request::ListBindings { .. }
         | Request::LocateQueue { .. }
@@ -354,7 +354,7 @@ impl Connection {
             | Request::KeepDeliveries { .. }
             | Request::OpenTransaction
             | Request::ReleaseName { .. }
-            | Request::RequireAmqp10
+            | Request::UseProtocol(_)
             | Request::ClaimName { .. }
             | Request::CheckPublish { .. }
             | Request::Unsubscribe { .. } => Ok(Reply::Done),

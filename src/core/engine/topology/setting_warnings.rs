@@ -37,9 +37,15 @@ impl SettingWarnings {
     }
 
     /// Warns about the arguments of a new queue. AMQP 0-10 has its own names for most of them.
-    pub(crate) fn of_queue(&self, object: (&str, &str), settings: &QueueSettings, is_0_10: bool, now: Time) {
+    pub(crate) fn of_queue(
+        &self,
+        object: (&str, &str),
+        settings: &QueueSettings,
+        has_own_names: bool,
+        now: Time,
+    ) {
         let names = || settings.arguments.iter().map(|argument| &argument.name);
-        if !is_0_10 {
+        if !has_own_names {
             return self.check(object, Place::QueueArgument, names(), now);
         }
         self.check(object, Place::QueueArgument, names().filter(|name| name.starts_with("x-")), now);
@@ -47,7 +53,10 @@ impl SettingWarnings {
         for argument in known.filter(|it| !it.policy_key.is_some_and(is_kept_as_given)) {
             self.log(
                 object,
-                &format!("the queue argument {:?} has no effect over AMQP 0-10", argument.name),
+                &format!(
+                    "the queue argument {:?} has no effect in the protocol of this client",
+                    argument.name
+                ),
                 now,
             );
         }

@@ -287,8 +287,9 @@ pub enum Request {
     /// Begin a session that only holds transactions, and is not counted or listed as a channel. It commits
     /// deliveries of other sessions, and a refused commit returns them to their queues. There is no reply.
     OpenTransaction,
-    /// Check that every node of the cluster can store and deliver AMQP 1.0 messages. The answer is for session 0.
-    RequireAmqp10,
+    /// Apply the [traits](crate::Origin::traits) of a protocol to the connection, and check that every node can read its
+    /// messages. A protocol with absolute credit or a newer cluster format must send this. The answer is for session 0.
+    UseProtocol(crate::Origin),
     /// Claim a name among the connections of this node, virtual host and user, until the connection ends.
     ClaimName {
         /// The name.

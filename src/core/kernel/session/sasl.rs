@@ -65,17 +65,17 @@ pub type CredentialsReader = fn(&[u8]) -> Option<(&str, &[u8])>;
 #[derive(Clone, Copy, Debug)]
 pub enum Profile {
     /// There are no challenges, and therefore no SCRAM.
-    Amqp091 {
+    WithoutChallenges {
         /// Decodes the field table of AMQPLAIN.
         amqplain: CredentialsReader,
     },
     /// SCRAM's last message is a challenge, to which the client sends an empty response.
-    Amqp010 {
+    FinalChallenge {
         /// The server's nonce.
         nonce: u128,
     },
     /// SCRAM's last message is part of the outcome.
-    Amqp10 {
+    FinalOutcome {
         /// The server's nonce.
         nonce: u128,
         /// Whether some valid credentials work only with PLAIN. Clients choose the strongest mechanism and try no
@@ -95,7 +95,7 @@ pub enum Step {
     Success {
         /// The authenticated user.
         user: String,
-        /// SCRAM's last message, with [`Profile::Amqp10`].
+        /// SCRAM's last message, with [`Profile::FinalOutcome`].
         additional_data: Option<Vec<u8>>,
     },
 }
@@ -163,13 +163,13 @@ impl Sasl {
         let takes_secrets = transport.takes_secrets(allow_plain);
         let offers_plain = takes_secrets && configured.contains(&SaslMechanism::Plain);
         let offers_scram = match profile {
-            Profile::Amqp091 { .. } => false,
-            Profile::Amqp010 { .. } => true,
-            Profile::Amqp10 { needs_plain, .. } => !(needs_plain && offers_plain),
+            Profile::WithoutChallenges { .. } => false,
+            Profile::FinalChallenge { .. } => true,
+            Profile::FinalOutcome { needs_plain, .. } => !(needs_plain && offers_plain),
         };
         let offered = configured.iter().copied().filter(|mechanism| match mechanism {
             SaslMechanism::Plain => takes_secrets,
-            SaslMechanism::AmqPlain => takes_secrets && matches!(profile, Profile::Amqp091 { .. }),
+            SaslMechanism::AmqPlain => takes_secrets && matches!(profile, Profile::WithoutChallenges { .. }),
             SaslMechanism::Anonymous => true,
             SaslMechanism::ScramSha1 | SaslMechanism::ScramSha256 | SaslMechanism::ScramSha512 => {
                 offers_scram
@@ -206,7 +206,7 @@ impl Sasl {
         };
         if response.is_empty()
             && mechanism.needs_response()
-            && !matches!(self.profile, Profile::Amqp091 { .. })
+            && !matches!(self.profile, Profile::WithoutChallenges { .. })
         {
             self.awaiting = Awaiting::InitialResponse(mechanism);
             return Ok(Step::Challenge(Vec::new()));
@@ -252,7 +252,7 @@ impl Sasl {
                 Ok(Step::Challenge(message))
             }
             (Awaiting::ScramServerFinal, Reply::Challenge { message }) => {
-                if let Profile::Amqp10 { .. } = self.profile {
+                if let Profile::FinalOutcome { .. } = self.profile {
                     // The engine expects the empty response, which this client will not send.
                     self.awaiting = Awaiting::Outcome { additional_data: Some(message) };
                     return Ok(Step::Request(Request::ContinueScram { response: Vec::new() }));
@@ -279,8 +279,8 @@ impl Sasl {
 
     fn first_request(&self, mechanism: SaslMechanism, response: &[u8]) -> Option<Request> {
         let (amqplain, nonce) = match self.profile {
-            Profile::Amqp091 { amqplain } => (Some(amqplain), None),
-            Profile::Amqp010 { nonce } | Profile::Amqp10 { nonce, .. } => (None, Some(nonce)),
+            Profile::WithoutChallenges { amqplain } => (Some(amqplain), None),
+            Profile::FinalChallenge { nonce } | Profile::FinalOutcome { nonce, .. } => (None, Some(nonce)),
         };
         let scram = |hash| Some(Request::BeginScram { hash, nonce: nonce?, response: response.to_vec() });
         let authenticate = |mechanism, (user, secret): (&str, &[u8])| {
@@ -316,7 +316,7 @@ mod tests {
     use super::SaslMechanism::{AmqPlain, Anonymous, External, Plain, ScramSha256};
     use super::*;
 
-    const AMQP_1_0: Profile = Profile::Amqp10 { nonce: 7, needs_plain: false };
+    const AMQP_1_0: Profile = Profile::FinalOutcome { nonce: 7, needs_plain: false };
 
     fn exchange(profile: Profile, loopback: bool) -> Sasl {
         Sasl::new(profile, &[External, ScramSha256, Plain, AmqPlain], &Transport::plain(loopback), false)
@@ -324,11 +324,11 @@ mod tests {
 
     #[test]
     fn the_offer_depends_on_protocol_transport_and_credentials() {
-        let needs_plain = Profile::Amqp10 { nonce: 7, needs_plain: true };
+        let needs_plain = Profile::FinalOutcome { nonce: 7, needs_plain: true };
         for (profile, loopback, expected) in [
-            (Profile::Amqp091 { amqplain: plain }, true, "PLAIN AMQPLAIN"),
-            (Profile::Amqp091 { amqplain: plain }, false, ""),
-            (Profile::Amqp010 { nonce: 7 }, true, "SCRAM-SHA-256 PLAIN"),
+            (Profile::WithoutChallenges { amqplain: plain }, true, "PLAIN AMQPLAIN"),
+            (Profile::WithoutChallenges { amqplain: plain }, false, ""),
+            (Profile::FinalChallenge { nonce: 7 }, true, "SCRAM-SHA-256 PLAIN"),
             (AMQP_1_0, true, "SCRAM-SHA-256 PLAIN"),
             (needs_plain, true, "PLAIN"),
             (needs_plain, false, "SCRAM-SHA-256"),

@@ -119,7 +119,7 @@ pub(crate) fn server_properties(config: &ConnectionConfig) -> Vec<u8> {
 
 impl AwaitStartOk {
     pub(crate) fn new(config: &ConnectionConfig, transport: &Transport, peer: Peer) -> AwaitStartOk {
-        let profile = Profile::Amqp010 { nonce: peer.nonce };
+        let profile = Profile::FinalChallenge { nonce: peer.nonce };
         AwaitStartOk { sasl: Box::new(Sasl::new(profile, &config.mechanisms, transport, config.allow_plain)) }
     }
 

@@ -50,7 +50,7 @@ pub(crate) fn converted_body(message: &MessageView<'_>, readers: &HeadReaders) -
         return None;
     }
     let mut encoded = Vec::new();
-    put_value(&mut encoded, &readers.amqp_1_0.structured_body(message)?);
+    put_value(&mut encoded, &readers.of(Origin::Amqp100).structured_body(message)?);
     let (content_type, _) = CONTENT_TYPES.into_iter().find(|(_, code)| encoded.first() == Some(code))?;
     Some(ConvertedBody { content_type, bytes: Bytes::from(encoded).slice(1..) })
 }

@@ -7,10 +7,10 @@ use super::heads::{DeliveryDetails, delivery_properties, message_properties, put
 use super::values::{map_content, to_properties};
 use crate::codec::Map;
 use crate::spec::message::{DeliveryMode, DeliveryPriority, DeliveryProperties, MessageProperties, ReplyTo};
+use fairlead_adapter::jms::{JAVA_OBJECT_0_10, JAVA_OBJECT_1_0, JMS_TYPE_0_10};
 use fairlead_kernel::message::MessageView;
 use fairlead_kernel::properties::{
-    BodyKind, CommonProperties, JAVA_OBJECT_0_10, JAVA_OBJECT_1_0, JMS_INTERFACE, JMS_TYPE_0_10,
-    SECTIONS_KIND, SUBJECT, UUID_PREFIX, hyphenated, parse_uuid,
+    BodyKind, CommonProperties, JMS_INTERFACE, SECTIONS_KIND, SUBJECT, UUID_PREFIX, hyphenated, parse_uuid,
 };
 use fairlead_kernel::{HeadReader, Origin, Value};
 

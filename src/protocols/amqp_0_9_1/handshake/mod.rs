@@ -89,7 +89,7 @@ pub(crate) struct Opened {
 
 impl AwaitStartOk {
     pub(crate) fn new(config: &ConnectionConfig, transport: &Transport) -> AwaitStartOk {
-        let profile = Profile::Amqp091 { amqplain: sasl::amqplain };
+        let profile = Profile::WithoutChallenges { amqplain: sasl::amqplain };
         AwaitStartOk { sasl: Box::new(Sasl::new(profile, &config.mechanisms, transport, config.allow_plain)) }
     }
 

@@ -54,7 +54,7 @@ pub(super) struct Handshake {
 
 impl Handshake {
     pub(super) fn start(cx: &mut Context) -> Handshake {
-        let profile = Profile::Amqp10 { nonce: cx.peer.nonce, needs_plain: cx.peer.needs_plain };
+        let profile = Profile::FinalOutcome { nonce: cx.peer.nonce, needs_plain: cx.peer.needs_plain };
         let mut sasl = Sasl::new(profile, &cx.config.mechanisms, &cx.peer.transport, cx.config.allow_plain);
         // RabbitMQ's clients choose ANONYMOUS when they have no user name.
         if cx.config.implies_guest && cx.peer.transport.loopback && cx.peer.uses_sasl && !cx.peer.is_websocket
@@ -263,7 +263,7 @@ async fn enter(engine: Engine, hostname: String, claim: Request) -> Result<Strin
         result => result?,
     };
     engine.ask(claim).await?;
-    engine.ask(Request::RequireAmqp10).await?;
+    engine.ask(Request::UseProtocol(fairlead_kernel::Origin::Amqp100)).await?;
     Ok(vhost.to_owned())
 }
 

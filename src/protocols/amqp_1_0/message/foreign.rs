@@ -9,9 +9,9 @@ use super::{deaths, names};
 use crate::codec::{Encoded, Writer, code};
 use crate::spec::{Header, Properties, descriptor};
 use bytes::Bytes;
+use fairlead_adapter::jms::{JAVA_OBJECT_0_10, JAVA_OBJECT_1_0, JMS_TYPE_0_10};
 use fairlead_kernel::properties::{
-    BodyKind, JAVA_OBJECT_0_10, JAVA_OBJECT_1_0, JMS_TYPE_0_10, LONG_CORRELATION_ID, LONG_MESSAGE_ID,
-    SECTIONS_KIND, UUID_PREFIX, parse_uuid,
+    BodyKind, LONG_CORRELATION_ID, LONG_MESSAGE_ID, SECTIONS_KIND, UUID_PREFIX, parse_uuid,
 };
 use fairlead_kernel::{HeadReader, MessageView, Origin, Value};
 

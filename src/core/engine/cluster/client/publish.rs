@@ -23,7 +23,7 @@ use fairlead_cluster_api::LinkEnd;
 use fairlead_kernel::queue::DiscardReason;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::Publish;
-use fairlead_kernel::{Origin, QueueId, Refusal, Time};
+use fairlead_kernel::{QueueId, Refusal, Time};
 use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -118,9 +118,9 @@ impl Publishing {
             // They may have missed a queue that this node does not know.
             let routed = (0..).zip(batch.publishes).filter(|(_, it)| !(it.independent && it.transacted));
             lists.refused.extend(routed.map(|(index, _): (u32, _)| index));
-            // A nack ends an AMQP 0-10 session for good. After a lost connection, the client resends instead.
+            // After a lost connection, such a client resends instead of giving up.
             if matches!(batch.caller.role(), Role::Client)
-                && batch.publishes.iter().any(|it| it.message.origin == Origin::Amqp010)
+                && batch.publishes.iter().any(|it| it.message.origin.traits().nack_ends_session)
             {
                 self.handle.disconnect(&Unavailable::Majority.into());
             }

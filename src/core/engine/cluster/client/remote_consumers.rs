@@ -98,8 +98,8 @@ impl RemoteConsumers {
         }
     }
 
-    pub(super) fn use_absolute_credit(&self) {
-        self.has_absolute_credit.store(true, Ordering::Relaxed);
+    pub(super) fn set_absolute_credit(&self, is_absolute: bool) {
+        self.has_absolute_credit.store(is_absolute, Ordering::Relaxed);
     }
 
     pub(super) fn has_absolute_credit(&self) -> bool {

@@ -8,7 +8,6 @@ use super::forwarded::dispatch_forwarded;
 use super::moved_queues::waits_for_move;
 use super::transactions::{Needs, Reach};
 use super::{Asked, Client, Wait};
-use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::link::handle::Recipient;
 use crate::cluster::link::mailbox::Outcome;
 use crate::cluster::link::nodes::owner_of;
@@ -70,10 +69,13 @@ impl Client {
                 let part = |deliveries| Request::KeepDeliveries { deliveries };
                 return self.split_by_node(connection, session, &deliveries, part, now);
             }
-            Request::RequireAmqp10 if self.cluster.nodes().format < NINTH_FORMAT => {
-                return asked.reply(Err(Unavailable::Format("AMQP 1.0".to_owned()).into()));
+            Request::UseProtocol(origin) => {
+                let traits = origin.traits();
+                if let Err(reason) = self.cluster.format().require(traits.cluster_format, traits.name) {
+                    return asked.reply(Err(reason.into()));
+                }
+                self.consumers.set_absolute_credit(traits.has_absolute_credit);
             }
-            Request::RequireAmqp10 => self.consumers.use_absolute_credit(),
             Request::CloseSession { .. } => {
                 self.consumers.remove_session(session);
             }

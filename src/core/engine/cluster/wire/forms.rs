@@ -14,7 +14,7 @@ use fairlead_kernel::session::{
     SessionEnd, Unsettled,
 };
 use fairlead_kernel::settings::{Binding, ConsumerSettings, Destination, ExchangeSettings, QueueSettings};
-use fairlead_kernel::{ConsumerId, Refusal, Sequence, Time, Value};
+use fairlead_kernel::{ConsumerId, Origin, Refusal, Sequence, Time, Value};
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]
@@ -177,7 +177,7 @@ pub(crate) enum RequestForm {
     #[serde(skip)]
     OpenTransaction,
     #[serde(skip)]
-    RequireAmqp10,
+    UseProtocol(Origin),
     #[serde(skip)]
     ClaimName {
         name: String,

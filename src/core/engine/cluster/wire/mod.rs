@@ -329,9 +329,7 @@ impl<'a> Reader<'a> {
         let [alike, has_overlay] = self.array()?.map(|flag| flag != 0);
         if !alike {
             let [origin, persistent] = self.array()?;
-            let origins = [Origin::Amqp091, Origin::Amqp010, Origin::Amqp100];
-            self.last.origin =
-                *origins.get(usize::from(origin)).ok_or_else(|| unreadable("unknown protocol"))?;
+            self.last.origin = Origin::from_byte(origin).ok_or_else(|| unreadable("unknown protocol"))?;
             self.last.persistent = persistent != 0;
             self.last.publisher = ConnectionId(self.number()?);
             self.last.exchange = str::from_utf8(self.bytes()?).map_err(unreadable)?;

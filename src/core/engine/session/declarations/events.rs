@@ -111,12 +111,17 @@ impl TopologyEvents<'_> {
     }
 
     /// Warns about the settings of a new queue.
-    pub(super) fn warn_about_queue(&self, queue: &QueueRecord, requested: &QueueSettings, is_0_10: bool) {
+    pub(super) fn warn_about_queue(
+        &self,
+        queue: &QueueRecord,
+        requested: &QueueSettings,
+        has_own_names: bool,
+    ) {
         static SINGLE_REPLICA: Once = Once::new();
         self.caller.services.hosts().setting_warnings().of_queue(
             (self.host.name(), queue.name()),
             requested,
-            is_0_10,
+            has_own_names,
             self.now,
         );
         if queue.settings().kind == QueueKind::Quorum && group_of(queue.id()).is_none() {

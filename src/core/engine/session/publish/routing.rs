@@ -12,7 +12,7 @@ use fairlead_kernel::queue::Volume;
 use fairlead_kernel::router::{Routable, STEPS_MAX};
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::topology::RouteMemo;
-use fairlead_kernel::{MessageView, Origin, Refusal};
+use fairlead_kernel::{MessageView, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -169,8 +169,9 @@ pub(crate) fn count_message(
 /// Bytes that a message counts at its exchange: its head and body, unless its protocol counts differently.
 #[inline]
 pub(super) fn counted_size(readers: &HeadReaders, message: &MessageView<'_>) -> u64 {
-    match message.origin {
-        Origin::Amqp091 | Origin::Amqp100 => (message.head.len() + message.body.len()) as u64,
-        Origin::Amqp010 => readers.amqp_0_10.size(message),
+    if message.origin.traits().has_own_size {
+        readers.of(message.origin).size(message)
+    } else {
+        (message.head.len() + message.body.len()) as u64
     }
 }

@@ -147,7 +147,7 @@ impl<'a> PlainMessages<'a> {
         let mut fields = Fields(payload);
         let front = Front::decode(&mut fields).filter(|front| front.overlay == 0 && front.parts == 0)?;
         let message = MessageView {
-            origin: origin(front.flags & !TRANSIENT)?,
+            origin: Origin::from_byte(front.flags & !TRANSIENT)?,
             persistent: front.flags & TRANSIENT == 0,
             publisher: front.publisher,
             exchange: fields.repeated_text(front.exchange.into(), &mut self.exchange)?,
@@ -189,7 +189,7 @@ impl<'a> StoredMessage<'a> {
         let mut fields = Fields(payload);
         let front = Front::decode(&mut fields)?;
         let flags = front.flags;
-        let origin = origin(flags & !(SHARED | TRANSIENT | DELAYED))?;
+        let origin = Origin::from_byte(flags & !(SHARED | TRANSIENT | DELAYED))?;
         let due = Time(if flags & DELAYED == 0 { 0 } else { fields.long()? });
         let exchange = fields.text(front.exchange.into())?;
         let routing_key = fields.text(front.routing_key.into())?;
@@ -291,10 +291,6 @@ impl<'a> StoredMessage<'a> {
         };
         NewEntry { message, expires: self.expires, due: self.due, priority: self.priority }
     }
-}
-
-fn origin(byte: u8) -> Option<Origin> {
-    [Origin::Amqp091, Origin::Amqp010, Origin::Amqp100].into_iter().find(|origin| *origin as u8 == byte)
 }
 
 #[cfg(test)]

@@ -4,8 +4,9 @@
 //! A publisher often sends many messages with the same names. Chunks and delivery batches keep such a label
 //! once, and each message has only the number of its label.
 
-use crate::ids::{ConnectionId, Origin};
+use crate::ids::ConnectionId;
 use crate::message::{Body, MessageView};
+use crate::origin::Origin;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Label {
@@ -47,11 +48,7 @@ impl Label {
     }
 
     fn origin(&self) -> Origin {
-        match self.shape >> 32 & 0xff {
-            0 => Origin::Amqp091,
-            1 => Origin::Amqp010,
-            _ => Origin::Amqp100,
-        }
+        Origin::from_byte((self.shape >> 32) as u8).unwrap_or_else(|| unreachable!("`shape` has an origin"))
     }
 }
 

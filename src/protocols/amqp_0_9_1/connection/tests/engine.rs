@@ -76,7 +76,7 @@ fn usual_answer(request: &Request) -> Option<Reply> {
         | Request::Commit { .. }
         | Request::Rollback
         | Request::Branch { .. }
-        | Request::RequireAmqp10
+        | Request::UseProtocol(_)
         | Request::ClaimName { .. }
         | Request::ListBindings { .. }
         | Request::LocateQueue { .. }

@@ -1,0 +1,93 @@
+//! The protocols in which messages arrive. No other module of the kernel or the engine names one.
+
+/// Derives the list and the decoder from the variants, so that neither can miss one.
+macro_rules! origins {
+    ($($(#[$doc:meta])* $name:ident = $byte:literal,)*) => {
+        /// The protocol whose encoding a message's head has. Its number is stored, and sent to other nodes.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[repr(u8)]
+        pub enum Origin {
+            $($(#[$doc])* $name = $byte,)*
+        }
+
+        impl Origin {
+            /// All origins, in the order of their numbers.
+            pub const ALL: &[Origin] = &[$(Origin::$name),*];
+
+            /// The origin with this number.
+            #[inline]
+            #[must_use]
+            pub const fn from_byte(byte: u8) -> Option<Origin> {
+                match byte {
+                    $($byte => Some(Origin::$name),)*
+                    _ => None,
+                }
+            }
+        }
+    };
+}
+
+origins! {
+    /// AMQP 0-9-1: property flags and property list of the content header.
+    Amqp091 = 0,
+    /// AMQP 0-10: the header segment.
+    Amqp010 = 1,
+    /// AMQP 1.0: the sections in front of the body.
+    Amqp100 = 2,
+}
+
+/// The properties of a protocol that the engine has to know.
+#[derive(Clone, Copy, Debug)]
+pub struct ProtocolTraits {
+    /// The name in error messages.
+    pub name: &'static str,
+    /// Whether a refused publish ends the client's session for good.
+    pub nack_ends_session: bool,
+    /// Whether confirms wait while a queue is above its flow threshold.
+    pub flow_delays_confirms: bool,
+    /// Whether credit is a delivery count, which the adapter can also take from publishers.
+    pub has_absolute_credit: bool,
+    /// Whether [`HeadReader::size`](crate::message::HeadReader::size) differs from the length of head and body.
+    pub has_own_size: bool,
+    /// The first cluster format whose nodes can read the protocol's messages.
+    pub cluster_format: u32,
+}
+
+impl Origin {
+    /// The origin of a message without a head, for which all readers find nothing.
+    pub const OF_EMPTY_HEAD: Origin = Origin::Amqp091;
+    /// The encoding in which the annotations of an overlay are stored.
+    pub const OF_ANNOTATIONS: Origin = Origin::Amqp100;
+
+    /// The properties of the protocol.
+    #[inline]
+    #[must_use]
+    pub const fn traits(self) -> ProtocolTraits {
+        match self {
+            Origin::Amqp091 => ProtocolTraits {
+                name: "AMQP 0-9-1",
+                nack_ends_session: false,
+                flow_delays_confirms: false,
+                has_absolute_credit: false,
+                has_own_size: false,
+                cluster_format: 1,
+            },
+            Origin::Amqp010 => ProtocolTraits {
+                name: "AMQP 0-10",
+                nack_ends_session: true,
+                flow_delays_confirms: true,
+                has_absolute_credit: false,
+                has_own_size: true,
+                cluster_format: 1,
+            },
+            Origin::Amqp100 => ProtocolTraits {
+                name: "AMQP 1.0",
+                nack_ends_session: false,
+                flow_delays_confirms: true,
+                has_absolute_credit: true,
+                has_own_size: false,
+                cluster_format: 9,
+            },
+        }
+    }
+}
