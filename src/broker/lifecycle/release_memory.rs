@@ -66,7 +66,7 @@ impl MemoryWatch {
 
 /// Asks the allocator to return free memory. Returns whether it did.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[allow(unsafe_code, reason = "no safe call asks for this; measured in docs/internals/experiments.md")]
+#[allow(unsafe_code, reason = "no safe call asks for this; measured in docs/operating/sizing.md")]
 fn release() -> bool {
     // SAFETY: the declaration is that of malloc.h, `int malloc_trim(size_t)`. It takes the allocator's own locks, may be
     // called by any thread at any time, and touches free memory only.

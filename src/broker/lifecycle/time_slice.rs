@@ -13,7 +13,7 @@ const NANOSECONDS: u64 = 100_000;
 
 /// Asks for short time slices for this thread. Its policy and its nice value stay.
 #[cfg(target_os = "linux")]
-#[allow(unsafe_code, reason = "no safe call asks for this; measured in docs/internals/experiments.md")]
+#[allow(unsafe_code, reason = "no safe call asks for this; measured in docs/decisions/0005-journal.md")]
 pub fn shorten() -> io::Result<()> {
     let wanted = libc::sched_attr { sched_runtime: NANOSECONDS, ..attributes()? };
     if wanted.sched_policy != libc::SCHED_OTHER as u32 {

@@ -6,7 +6,7 @@
 //! majority; its own grant always counts. An index that a majority has cleared has therefore been applied by
 //! every node that routes.
 //!
-//! docs/internals/leases.md describes the protocol and gives its safety argument.
+//! docs/internals/leases.md describes the protocol and lease-safety.md gives its safety argument.
 
 use std::collections::VecDeque;
 use std::time::Duration;

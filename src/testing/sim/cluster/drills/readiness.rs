@@ -1,5 +1,5 @@
 //! The invariant `ready`: whichever links are cut, a node that reports ready confirms publishes to every queue whose
-//! group has a majority. docs/clusters.md defines that majority under "Cut links".
+//! group has a majority. docs/operating/cluster-guarantees.md defines that majority under "Cut links".
 
 use super::probe::Probe;
 use crate::cluster::Bug;
