@@ -1,4 +1,4 @@
-//! The protocols in which messages arrive. No other module of the kernel or the engine names one.
+//! The protocols in which messages arrive. The kernel and the engine ask for their traits instead of naming them.
 
 /// Derives the list and the decoder from the variants, so that neither can miss one.
 macro_rules! origins {

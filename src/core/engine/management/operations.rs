@@ -229,7 +229,7 @@ impl Operations {
     }
 
     /// Sends a request to the other nodes that this one is linked to. Returns each node's name with its answer,
-    /// or with `None` if it has not answered in time. Before cluster format 4, no node is asked.
+    /// or with `None` if it has not answered in time. Before cluster format 9, no node is asked.
     pub async fn ask_other_nodes(
         &self,
         query: &ClientQuery,

@@ -279,7 +279,7 @@ pub struct ConsumerReport {
     pub active: bool,
     /// Deliveries so far, including those to browsers.
     pub delivered: u64,
-    /// Other nodes send this from cluster format 8 on.
+    /// Other nodes send this from cluster format 9 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settlements: Option<Settlements>,
 }

@@ -67,7 +67,7 @@ pub(crate) struct Client {
     visits: Visits,
     consumers: RemoteConsumers,
     publishing: Publishing,
-    /// Only a forwarded connection has this.
+    /// Only the connection of a guest has this.
     returns: Option<Returns>,
     /// How many queues had moved when the consumers were last checked.
     known_moves: AtomicU64,

@@ -1,4 +1,4 @@
-//! The state that all higher parts share. Each of those keeps its own state beside it.
+//! The state that all later parts share. Each of those keeps its own state beside it.
 
 pub(super) mod tasks;
 

@@ -23,6 +23,7 @@ pub(crate) struct Group {
     id: GroupId,
     /// Takes the records of this node's clients.
     peer: Arc<Peer>,
+    /// Rank: below a replica, above the locks of the other components.
     pub(crate) source: Mutex<Source>,
     /// Rank: leaf.
     declared: Mutex<Declared>,

@@ -45,7 +45,7 @@ pub(crate) enum Unconfirmed {
 pub(crate) struct Peer {
     pub(crate) place: Place,
     name: Arc<str>,
-    /// `None` when the link is closed. Rank: leaf.
+    /// `None` when the link is closed. Rank: above `alarms`.
     state: Mutex<Option<PeerState>>,
     /// Bytes of publishes for which the peer has not made room again.
     owed: AtomicU64,

@@ -20,6 +20,7 @@ pub(super) mod snapshot;
 #[cfg(test)]
 mod tests;
 
+use crate::cluster::format::NINTH_FORMAT;
 use crate::model::{AdministeredChange, AdministeredState, decode, encode_named, group_of};
 use crate::store::outlives_restart;
 use adoption::Adoption;
@@ -43,11 +44,11 @@ pub(crate) enum Change {
     Administered(Vec<AdministeredChange>),
     /// The address for direct replies with that token leads to this queue, or to none any more.
     ReplyAddress(Box<str>, Option<QueueId>),
-    /// Cluster format 9.
+    /// Not in cluster format 1.
     Layout(LayoutChange),
-    /// The first definitions of a cluster that a single broker has become. Cluster format 9.
+    /// The first definitions of a cluster that a single broker has become. Not in cluster format 1.
     Adoption(Adoption),
-    /// Cluster format 9.
+    /// Not in cluster format 1.
     Move(MoveChange),
 }
 
@@ -191,14 +192,16 @@ pub(crate) struct Head {
     pub(crate) format: Option<u32>,
     #[serde(default, skip_serializing_if = "Layout::is_empty")]
     pub(crate) layout: Layout,
-    /// Cluster format 9.
+    /// Not in cluster format 1.
     #[serde(default, skip_serializing_if = "Moves::is_empty")]
     pub(crate) moves: Moves,
 }
 
 impl Head {
+    /// Formats 2 to 8 count as 9, because every node that such a cluster admits understands it. Otherwise its groups
+    /// would run without the alarms of other nodes until the last member has returned.
     pub(crate) fn format(&self) -> u32 {
-        self.format.unwrap_or(FIRST_FORMAT)
+        self.format.map_or(FIRST_FORMAT, |format| format.max(NINTH_FORMAT))
     }
 
     fn keep_members(&mut self) {

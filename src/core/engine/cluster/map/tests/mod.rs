@@ -143,3 +143,13 @@ fn a_snapshot_has_the_bytes_of_its_changes_and_the_hash_is_their_checksum() {
     assert_eq!(map.snapshot(), expected);
     assert_eq!(map.hash().1, u64::from(crc32c::crc32c(&expected)));
 }
+
+#[test]
+fn a_retired_format_has_the_features_of_the_ninth() {
+    let mut map = Map::default();
+    assert_eq!(map.head.format(), 1);
+    for (stored, used) in [(2, 9), (3, 9), (8, 9), (10, 10)] {
+        map.apply(stored.into(), Agreed::FormatRaised(stored)).unwrap();
+        assert_eq!((map.head.format, map.head.format()), (Some(stored), used));
+    }
+}
