@@ -23,7 +23,7 @@ pub(super) struct Outcome {
     pub(super) other_data: Option<OtherData>,
 }
 
-/// The kinds of failure. docs/operating/backups.md describes them.
+/// The kinds of failure. docs/reference/command-line.md describes them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(super) enum Reason {
     InvalidArgument,
