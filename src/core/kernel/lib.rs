@@ -26,7 +26,6 @@ pub mod extensions;
 pub mod hops;
 pub mod ids;
 pub mod message;
-pub mod origin;
 pub mod output;
 pub mod pattern;
 pub mod properties;
@@ -39,8 +38,7 @@ pub mod settings;
 pub mod topology;
 pub mod value;
 
-pub use ids::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
+pub use ids::{ConnectionId, ConsumerId, Origin, QueueId, Sequence, SessionId, Time};
 pub use message::{Body, HeadReader, Message, MessageView, Overlay};
-pub use origin::Origin;
 pub use refusal::Refusal;
 pub use value::Value;

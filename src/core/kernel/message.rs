@@ -3,8 +3,7 @@
 //! An adapter gives a [`MessageView`], which is borrowed from its read buffer. A queue copies small messages
 //! into its chunks, and keeps larger ones as a shared [`Message`]. Both are read as a [`MessageView`] again.
 
-use crate::ids::{ConnectionId, Time};
-use crate::origin::Origin;
+use crate::ids::{ConnectionId, Origin, Time};
 use crate::properties::{BodyKind, CommonProperties};
 use crate::queue::OriginId;
 use crate::value::Value;

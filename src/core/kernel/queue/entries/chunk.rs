@@ -193,9 +193,8 @@ fn to_u32(value: usize) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::ConnectionId;
+    use crate::ids::{ConnectionId, Origin};
     use crate::message::Body;
-    use crate::origin::Origin;
 
     fn store(chunks: &mut Chunks, key: &str, body: &[u8]) -> (u32, u32) {
         let message = MessageView {

@@ -4,9 +4,8 @@
 //! A publisher often sends many messages with the same names. Chunks and delivery batches keep such a label
 //! once, and each message has only the number of its label.
 
-use crate::ids::ConnectionId;
+use crate::ids::{ConnectionId, Origin};
 use crate::message::{Body, MessageView};
-use crate::origin::Origin;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Label {

@@ -101,9 +101,8 @@ pub(crate) fn view<'a>(bytes: &'a [u8], label: u32, labels: &'a Labels) -> Messa
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::ConnectionId;
+    use crate::ids::{ConnectionId, Origin};
     use crate::message::Overlay;
-    use crate::origin::Origin;
     use bytes::Bytes;
 
     fn message<'a>(head: &'a [u8], body: Body<'a>) -> MessageView<'a> {

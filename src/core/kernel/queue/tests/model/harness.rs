@@ -2,9 +2,8 @@
 
 use crate::command::{Apply, Command, CommandLog, NewEntry, RecordedCommand};
 use crate::effect::{DeliveryCursor, Effects, Slot};
-use crate::ids::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
+use crate::ids::{ConnectionId, ConsumerId, Origin, QueueId, Sequence, SessionId, Time};
 use crate::message::{Body, DeathReason, HeadReader, HeadReaders, Message, MessageView};
-use crate::origin::Origin;
 use crate::queue::entries::entry::{ACQUIRED, LEAVING, MessageLocation};
 use crate::queue::entries::message_memory::release_message;
 use crate::queue::{Attachment, Delivered, Got, Queue, QueueError, SharedWindows, Turn};

@@ -1,6 +1,8 @@
 //! Identifiers and time.
 
-pub use crate::origin::Origin;
+mod origin;
+
+pub use origin::{Origin, ProtocolTraits};
 use std::time::Duration;
 
 /// A point in time, in nanoseconds since the Unix epoch, always given by the caller.
