@@ -12,14 +12,14 @@
 //! - `merge`: builds the data directory of a single broker from them
 //! - `salvage`: does the same with the local queues of one node that cannot start
 
-pub(super) mod absence;
+mod absence;
 pub(super) mod coordinator;
-pub(super) mod copies;
-pub(super) mod export;
-pub(super) mod manifest;
-pub(super) mod merge;
+mod copies;
+mod export;
+mod manifest;
+mod merge;
 pub(super) mod participant;
-pub(super) mod salvage;
+mod salvage;
 
 pub use coordinator::BackupError;
 pub use copies::MergeError;

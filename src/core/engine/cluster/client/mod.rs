@@ -19,19 +19,19 @@
 //! - `transactions`: decides where a transaction ends
 //! - `coordinated`: transactions in a group or over several places
 
-pub(super) mod absent_owner;
-pub(super) mod changes;
+mod absent_owner;
+mod changes;
 pub(super) mod context;
-pub(super) mod coordinated;
-pub(super) mod dispatcher;
+mod coordinated;
+mod dispatcher;
 pub(super) mod forwarded;
-pub(super) mod moved_queues;
-pub(super) mod publish;
-pub(super) mod remote_consumers;
-pub(super) mod requests;
-pub(super) mod stale_deliveries;
-pub(super) mod transactions;
-pub(super) mod visits;
+mod moved_queues;
+mod publish;
+mod remote_consumers;
+mod requests;
+mod stale_deliveries;
+mod transactions;
+mod visits;
 
 use crate::cluster::context::Cluster;
 use crate::cluster::link::handle::ClientHandle;

@@ -9,7 +9,7 @@ pub(super) mod entry;
 pub(super) mod ledger;
 pub(super) mod placement;
 pub(super) mod route;
-pub(super) mod source;
+mod source;
 
 use crate::cluster::link::LinkScope;
 use crate::cluster::link::figures::copy_led_figures;

@@ -12,11 +12,11 @@
 //! - `adoption`: the import of a single broker's definitions
 
 pub(super) mod adoption;
-pub(super) mod contents;
+mod contents;
 pub(super) mod layout;
 pub(super) mod moves;
 pub(super) mod planner;
-pub(super) mod snapshot;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 

@@ -9,7 +9,7 @@
 
 pub(super) mod copy;
 pub(super) mod detours;
-pub(super) mod mover;
+mod mover;
 pub(super) mod requests;
 
 use crate::cluster::context::{Cluster, Node};

@@ -100,7 +100,7 @@ impl Follower {
             Change::ReplyAddress(token, queue) => self.follow_reply_address(services, &token, queue),
             // No node follows the metadata before an adoption.
             Change::Layout(_) | Change::Adoption(_) => {}
-            // `end_closings` and `follow_moves` take these from the map.
+            // `end_closings` and `Moving::follow` take these from the map.
             Change::Move(_) => {}
         }
         None

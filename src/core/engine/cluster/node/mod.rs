@@ -5,16 +5,16 @@
 //! - `follow`: applies changes of the metadata to the running broker
 //! - `adoption`, `declared`, `duties`, `planning`: the proposals that no client causes
 
-pub(super) mod adoption;
-pub(super) mod application;
-pub(super) mod declared;
+mod adoption;
+mod application;
+mod declared;
 pub(super) mod duties;
-pub(super) mod follow;
+mod follow;
 pub(super) mod handle;
-pub(super) mod open_link;
-pub(super) mod operations;
-pub(super) mod planning;
-pub(super) mod remote_queues;
+mod open_link;
+mod operations;
+mod planning;
+mod remote_queues;
 
 use crate::cluster::client::context::ClientContext;
 use crate::cluster::context::{Cluster, Node};

@@ -28,7 +28,7 @@ use std::time::Duration;
 /// A node that is shutting down does not wait longer for a group without a leader.
 const LEAVE_WITHOUT_LEADER: Duration = Duration::from_millis(500);
 
-pub(crate) struct Member {
+pub(super) struct Member {
     pub(super) group: Arc<Group>,
     context: Arc<ReplicaContext>,
     /// Rank: above the group's source.
@@ -43,16 +43,16 @@ pub(crate) struct Member {
 
 /// What the parts of a member work with during one call.
 #[derive(Clone, Copy)]
-pub(crate) struct Scope<'a> {
-    pub(crate) node: &'a Node,
-    pub(crate) member: &'a Member,
-    pub(crate) group: &'a Group,
-    pub(crate) context: &'a ReplicaContext,
-    pub(crate) now: Time,
+pub(super) struct Scope<'a> {
+    pub(super) node: &'a Node,
+    pub(super) member: &'a Member,
+    pub(super) group: &'a Group,
+    pub(super) context: &'a ReplicaContext,
+    pub(super) now: Time,
 }
 
 impl Member {
-    pub(crate) fn new(
+    pub(super) fn new(
         node: &Node,
         context: &Arc<ReplicaContext>,
         group: Arc<Group>,
@@ -73,7 +73,7 @@ impl Member {
         })
     }
 
-    pub(crate) fn scope<'a>(&'a self, node: &'a Node) -> Scope<'a> {
+    pub(super) fn scope<'a>(&'a self, node: &'a Node) -> Scope<'a> {
         Scope {
             node,
             member: self,
@@ -83,21 +83,21 @@ impl Member {
         }
     }
 
-    pub(crate) fn progress(&self) -> Progress {
+    pub(super) fn progress(&self) -> Progress {
         self.progress.lock().clone()
     }
 
-    pub(crate) fn await_metadata(&self) {
+    pub(super) fn await_metadata(&self) {
         self.awaits_metadata.store(true, Ordering::SeqCst);
     }
 
-    pub(crate) fn wake_if_awaiting_metadata(&self) {
+    pub(super) fn wake_if_awaiting_metadata(&self) {
         if self.awaits_metadata.swap(false, Ordering::SeqCst) {
             self.group.waker().wake_by_ref();
         }
     }
 
-    pub(crate) fn has_left(&self, now: Time) -> bool {
+    pub(super) fn has_left(&self, now: Time) -> bool {
         let source = self.group.source.lock();
         self.has_handed_over.load(Ordering::Acquire)
             && (source.has_left()
@@ -105,7 +105,7 @@ impl Member {
     }
 
     /// Uses the replica, if this node has one. With `id`, it must be that one.
-    pub(crate) fn with_replica<R>(
+    pub(super) fn with_replica<R>(
         &self,
         id: Option<ReplicaId>,
         work: impl FnOnce(&mut Replica) -> R,
@@ -113,12 +113,12 @@ impl Member {
         self.replica.lock().as_mut().filter(|replica| id.is_none_or(|id| id == replica.id())).map(work)
     }
 
-    pub(crate) fn visit_replica(&self, visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {
+    pub(super) fn visit_replica(&self, visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {
         self.with_replica(None, |replica| replica.visit(visit));
     }
 
     /// Takes a message from another node.
-    pub(crate) fn receive(
+    pub(super) fn receive(
         &self,
         node: &Node,
         (run, peer): (RunId, &Arc<Peer>),
@@ -148,7 +148,7 @@ impl Member {
     }
 
     /// The member's task.
-    pub(crate) fn run(self: Arc<Self>, node: Node) -> Boxed<()> {
+    pub(super) fn run(self: Arc<Self>, node: Node) -> Boxed<()> {
         let (member, own_node) = (Arc::clone(&self), node.clone());
         // The replica's data stays, because a checkpoint may still follow.
         let guard =

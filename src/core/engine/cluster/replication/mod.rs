@@ -7,13 +7,13 @@
 //! - `leader`: the work of a leader
 //! - `progress`, `report`: the state of the groups for operators
 
-pub(super) mod host;
+mod host;
 pub(super) mod leader;
-pub(super) mod member;
-pub(super) mod progress;
-pub(super) mod replica;
+mod member;
+mod progress;
+mod replica;
 pub(super) mod report;
-pub(super) mod steering;
+mod steering;
 
 use crate::cluster::context::{Cluster, Node};
 use crate::cluster::group::entry::Group;

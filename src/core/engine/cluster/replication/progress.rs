@@ -25,23 +25,23 @@ const COMMIT_BOUNDS: [u64; 11] =
 
 /// What this node knows about the progress of one group.
 #[derive(Clone, Default)]
-pub(crate) struct Progress {
+pub(super) struct Progress {
     /// The Raft term and the last applied index of this node's replica, if it has one.
-    pub(crate) position: Option<(u64, u64)>,
+    pub(super) position: Option<(u64, u64)>,
     /// Whether this node's replica leads.
-    pub(crate) leads: bool,
-    pub(crate) lags: Lags,
+    pub(super) leads: bool,
+    pub(super) lags: Lags,
     measured: Time,
 }
 
 impl Progress {
-    pub(crate) fn set_lags(&mut self, lags: Lags, now: Time) {
+    pub(super) fn set_lags(&mut self, lags: Lags, now: Time) {
         (self.lags, self.measured) = (lags, now);
     }
 }
 
 /// Updates a group's published progress. A leader also sends it to the other nodes.
-pub(crate) fn publish(
+pub(super) fn publish(
     scope: Scope<'_>,
     progress: &Mutex<Progress>,
     replica: Option<&Replica>,
@@ -81,21 +81,21 @@ fn measure(leader: &Replica, plan: &GroupPlan) -> Lags {
 
 /// The times from proposing an entry to applying it, over all groups that this node has led.
 #[derive(Default)]
-pub(crate) struct CommitTimes {
+pub(super) struct CommitTimes {
     /// The last bucket counts the times above all bounds.
     buckets: [AtomicU64; COMMIT_BOUNDS.len() + 1],
     microseconds: AtomicU64,
 }
 
 impl CommitTimes {
-    pub(crate) fn add(&self, time: Duration) {
+    pub(super) fn add(&self, time: Duration) {
         let microseconds = time.as_micros() as u64;
         self.buckets[COMMIT_BOUNDS.partition_point(|bound| *bound < microseconds)]
             .fetch_add(1, Ordering::Relaxed);
         self.microseconds.fetch_add(microseconds, Ordering::Relaxed);
     }
 
-    pub(crate) fn in_seconds(&self) -> Distribution {
+    pub(super) fn in_seconds(&self) -> Distribution {
         let counts = self.buckets.each_ref().map(|bucket| bucket.load(Ordering::Relaxed));
         let below = COMMIT_BOUNDS.iter().enumerate();
         Distribution {

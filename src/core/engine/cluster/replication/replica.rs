@@ -22,21 +22,21 @@ use std::sync::Arc;
 /// Milliseconds for which a replica does not begin to lead again after a proposal has failed.
 const RETRY_AFTER: u64 = 50;
 
-pub(crate) type Cells = BTreeMap<QueueId, Arc<QueueCell>>;
+pub(super) type Cells = BTreeMap<QueueId, Arc<QueueCell>>;
 
-pub(crate) struct Replica {
-    pub(crate) log: GroupLog,
-    pub(crate) state: GroupState,
+pub(super) struct Replica {
+    pub(super) log: GroupLog,
+    pub(super) state: GroupState,
     /// The queues of `state`. Only a leader takes steps on them.
     cells: Cells,
-    pub(crate) steering: Steering,
+    pub(super) steering: Steering,
     /// The value in the entry with which this replica has proposed to begin an epoch.
     beginning: Option<u64>,
     leadership: Option<Leadership>,
 }
 
 /// Puts a queue of a replica into a new cell, which is not registered.
-pub(crate) fn replica_cell(
+pub(super) fn replica_cell(
     services: &Services,
     head: &QueueHead,
     (mut queue, log): (Queue, Log),
@@ -53,7 +53,7 @@ pub(crate) fn replica_cell(
     cell
 }
 
-pub(crate) fn empty_cell(services: &Services, id: QueueId, head: &QueueHead) -> Arc<QueueCell> {
+pub(super) fn empty_cell(services: &Services, id: QueueId, head: &QueueHead) -> Arc<QueueCell> {
     let queue = head.empty_queue(id, *services.readers(), services.clock().now());
     let log = services.store().map_or(Log::Memory, |store| Log::new(store, &queue));
     replica_cell(services, head, (queue, log))
@@ -69,7 +69,7 @@ fn cells_of(services: &Services, state: &GroupState, queues: Vec<(Queue, Log)>) 
 }
 
 impl Replica {
-    pub(crate) fn new(
+    pub(super) fn new(
         services: &Services,
         log: GroupLog,
         state: GroupState,
@@ -86,25 +86,25 @@ impl Replica {
         }
     }
 
-    pub(crate) fn id(&self) -> ReplicaId {
+    pub(super) fn id(&self) -> ReplicaId {
         self.log.replica()
     }
 
-    pub(crate) fn is_started(&self) -> bool {
+    pub(super) fn is_started(&self) -> bool {
         self.steering.raft().is_some()
     }
 
-    pub(crate) fn start(&mut self, raft: Arc<dyn replication::Replica>) {
+    pub(super) fn start(&mut self, raft: Arc<dyn replication::Replica>) {
         self.steering.set_raft(Some(raft));
     }
 
-    pub(crate) fn stop(&mut self, scope: Scope<'_>) {
+    pub(super) fn stop(&mut self, scope: Scope<'_>) {
         self.resign(scope);
         self.steering.set_raft(None);
     }
 
     /// Stops the replica, and deletes its log and its queues.
-    pub(crate) fn remove(mut self, scope: Scope<'_>) {
+    pub(super) fn remove(mut self, scope: Scope<'_>) {
         self.steering.raft().inspect(|raft| raft.stop());
         self.stop(scope);
         self.steering.count_retained(scope, 0);
@@ -117,23 +117,23 @@ impl Replica {
         }
     }
 
-    pub(crate) fn visit(&mut self, visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {
+    pub(super) fn visit(&mut self, visit: &mut ReplicaVisitor<'_, Arc<QueueCell>>) {
         self.log.is_damaged = self.steering.is_damaged();
         visit(&mut self.log, &self.state, &self.cells);
     }
 
-    pub(crate) fn capture(&self) -> Vec<QueueCapture> {
+    pub(super) fn capture(&self) -> Vec<QueueCapture> {
         self.cells.values().map(|cell| cell.with_log(|queue, log| QueueCapture::of(queue, log))).collect()
     }
 
     /// A digest of the applied contents of each queue. Replicas that have applied the same entries have the
     /// same digests.
-    pub(crate) fn hashes(&self) -> Vec<(QueueId, u64)> {
+    pub(super) fn hashes(&self) -> Vec<(QueueId, u64)> {
         self.cells.iter().map(|(id, cell)| (*id, cell.with_log(|queue, _| queue.replica_hash()))).collect()
     }
 
     /// Replaces the state by a snapshot. That is durable only after a checkpoint.
-    pub(crate) fn install(&mut self, scope: Scope<'_>, state: GroupState, queues: Vec<(Queue, Log)>) {
+    pub(super) fn install(&mut self, scope: Scope<'_>, state: GroupState, queues: Vec<(Queue, Log)>) {
         let services = &scope.node.services;
         self.resign(scope);
         self.log.replace_by_snapshot(state.applied.last);
@@ -144,7 +144,7 @@ impl Replica {
         self.state = state;
     }
 
-    pub(crate) fn append(
+    pub(super) fn append(
         &mut self,
         scope: Scope<'_>,
         entries: Vec<Entry>,
@@ -155,7 +155,7 @@ impl Replica {
         Ok(())
     }
 
-    pub(crate) fn apply(&mut self, scope: Scope<'_>, through: u64) -> Result<(), String> {
+    pub(super) fn apply(&mut self, scope: Scope<'_>, through: u64) -> Result<(), String> {
         for logged in self.log.take_committed(through) {
             let header =
                 if let Payload::Data(data) = &logged.entry.payload { Header::decode(data) } else { None };
@@ -188,14 +188,14 @@ impl Replica {
         Ok(())
     }
 
-    pub(crate) fn set_view(&mut self, scope: Scope<'_>, view: GroupView) {
+    pub(super) fn set_view(&mut self, scope: Scope<'_>, view: GroupView) {
         if self.steering.set_view(view) {
             self.resign(scope);
         }
         scope.group.request_tick();
     }
 
-    pub(crate) fn proposal_failed(&mut self, scope: Scope<'_>) {
+    pub(super) fn proposal_failed(&mut self, scope: Scope<'_>) {
         self.resign(scope);
         self.steering.pause_until(scope.now.after_milliseconds(RETRY_AFTER));
     }
@@ -208,7 +208,7 @@ impl Replica {
     }
 
     /// Takes a source's message. Call [`Replica::advance`] afterwards.
-    pub(crate) fn take(
+    pub(super) fn take(
         &mut self,
         scope: Scope<'_>,
         from: (RunId, Conversation),
@@ -222,7 +222,7 @@ impl Replica {
     }
 
     /// Does whatever the leader can do now.
-    pub(crate) fn advance(&mut self, scope: Scope<'_>) {
+    pub(super) fn advance(&mut self, scope: Scope<'_>) {
         let (Some(leadership), Some(raft)) = (&mut self.leadership, self.steering.raft()) else { return };
         leadership.advance(scope, Stored { state: &self.state, cells: &self.cells });
         while let Some(data) = leadership.next_proposal(scope, &self.state, self.steering.retain_from()) {
@@ -238,7 +238,7 @@ impl Replica {
         }
     }
 
-    pub(crate) fn tick(&mut self, scope: Scope<'_>, plan: &GroupPlan) {
+    pub(super) fn tick(&mut self, scope: Scope<'_>, plan: &GroupPlan) {
         let course = self.steering.tick(scope, plan, &self.log, &self.state);
         match (course, &mut self.leadership) {
             (Course::Lead, None) if self.beginning.is_none() => {
@@ -265,11 +265,11 @@ impl Replica {
     }
 
     /// Whether this replica leads, and another one could take over.
-    pub(crate) fn has_work_to_hand_over(&self) -> bool {
+    pub(super) fn has_work_to_hand_over(&self) -> bool {
         self.leadership.is_some() && self.steering.has_successor()
     }
 
-    pub(crate) fn leadership(&self) -> Option<&Leadership> {
+    pub(super) fn leadership(&self) -> Option<&Leadership> {
         self.leadership.as_ref()
     }
 }

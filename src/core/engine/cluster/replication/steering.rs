@@ -53,7 +53,7 @@ pub(super) enum Course {
     Wait,
 }
 
-pub(crate) struct Steering {
+pub(super) struct Steering {
     id: ReplicaId,
     raft: Option<Arc<dyn Replica>>,
     view: GroupView,

@@ -4,9 +4,9 @@
 //! - `intake`: publishes that the other node has routed or relayed
 //! - `calls`: operator requests
 
-pub(super) mod calls;
+mod calls;
 pub(super) mod guest;
-pub(super) mod intake;
+mod intake;
 
 use crate::cluster::backup::participant::Participant;
 use crate::cluster::client::context::ClientContext;

@@ -6,7 +6,7 @@
 //! that is sent again after a failover keeps its time.
 
 pub(super) mod calls;
-pub(super) mod forms;
+mod forms;
 pub(super) mod frames;
 #[cfg(feature = "fuzzing")]
 pub(super) mod fuzzing;

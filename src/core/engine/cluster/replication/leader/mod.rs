@@ -50,7 +50,7 @@ pub(super) struct Stored<'a> {
     pub(super) cells: &'a Cells,
 }
 
-pub(crate) struct Leadership {
+pub(super) struct Leadership {
     epoch: u64,
     phase: Phase,
     entry: Arc<OpenEntry>,
@@ -103,7 +103,7 @@ impl Leadership {
         matches!(self.phase, Phase::Serving | Phase::Pausing(..) | Phase::Closing(..))
     }
 
-    pub(crate) fn waiting_branches(&self) -> u64 {
+    pub(super) fn waiting_branches(&self) -> u64 {
         self.transactions.waiting_branches()
     }
 
