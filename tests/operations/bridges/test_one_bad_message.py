@@ -21,6 +21,7 @@ def pass_large_messages(here, there, protocol, prefetch):
     there.declare(queue, arguments=LIMITED)
     there.send(queue, "0", "1", LARGE, "2", LARGE, "3", "4")
     here.bridge("b", {"remote": there.remote(protocol=protocol), "queue": queue}, LOCAL, wait=None, prefetch=prefetch)
+    until(lambda: here.api.request("GET", "queues/%2F/q")[0] == 200, "the bridge declares its target")
     assert here.bodies("q", 5) == numbers(5)
     here.wait("b", state="running", error="limits.incomplete_message_bytes", held=2, forwarded=5, failures=0, unconfirmed=0)
     until(lambda: "a bridge cannot read a message" in here.log(), "the warning")
