@@ -66,7 +66,7 @@ pub(crate) async fn back_up(
     folder: &str,
     report: impl FnMut(BackupProgress),
 ) -> Result<(), BackupError> {
-    let result = async { Backup::new(node, own)?.run(folder, report).await }.await;
+    let result = async { Backup::new(node, own).await?.run(folder, report).await }.await;
     let counter = if result.is_ok() { Counter::SnapshotsMade } else { Counter::SnapshotsFailed };
     node.services.counters().add(counter, 1);
     result
@@ -74,11 +74,25 @@ pub(crate) async fn back_up(
 
 /// See `NodeHandle::cut_export`.
 pub(crate) async fn cut_export(node: &Node, own: &Participant, number: u64) -> Result<(), BackupError> {
-    Backup { number, ..Backup::new(node, own)? }.cut().await
+    Backup { number, ..Backup::new(node, own).await? }.cut().await
+}
+
+fn has_unlinked_incarnation(node: &Node) -> bool {
+    let nodes = node.cluster.nodes();
+    node.cluster
+        .map
+        .lock()
+        .living_nodes()
+        .any(|it| Some(it) != nodes.own && nodes.peer(Place::Node(it)).is_err())
 }
 
 impl<'a> Backup<'a> {
-    fn new(node: &'a Node, own: &'a Participant) -> Result<Backup<'a>, BackupError> {
+    async fn new(node: &'a Node, own: &'a Participant) -> Result<Backup<'a>, BackupError> {
+        // The status shows a member as down before that is committed, which may need an election.
+        let until = Instant::now() + REQUEST_TIMEOUT / 2;
+        while has_unlinked_incarnation(node) && Instant::now() < until {
+            sleep(REPORT_EVERY).await;
+        }
         let nodes = node.cluster.nodes();
         let own_name = nodes.own.and_then(|own| nodes.names.get(&own)).ok_or(BackupError::NotJoined)?;
         if nodes.format < NINTH_FORMAT {
