@@ -49,10 +49,13 @@ def use_across(home, other, name):
         assert depth(remote, name) == 0
 
 
-def check_format(node, older):
+def check_format(node, older, before):
     """What an old node cannot read is refused until the last one is upgraded."""
-    until(lambda: (node.status()["cluster_format"], sorted(node.status()["format_waits_for"])) == (1 if older else 11, older), "the format")
+    expected = before if older else 11
+    until(lambda: (node.status()["cluster_format"], sorted(node.status()["format_waits_for"])) == (expected, older), "the format")
     assert all(name in node.ctl("status").splitlines()[-1] for name in older)
+    if before > 1:
+        return
     requests = {
         "exchanges/%2F/shards": {"type": "x-modulus-hash"},
         "users/strong": company.user("strong", "sha512"),
@@ -93,10 +96,11 @@ def check_replication(nodes):
 
 
 @pytest.mark.parametrize("leader_first", [True, False], ids=["leader_first", "leader_last"])
-def test_a_rolling_upgrade_loses_nothing(members, leader_first):
+@pytest.mark.parametrize(("release", "before"), [("EARLIER_FAIRLEAD", 1), ("PREVIOUS_FAIRLEAD", 9)])
+def test_a_rolling_upgrade_loses_nothing(members, leader_first, release, before):
     nodes, names = members.planned(3), (f"q{number}" for number in itertools.count())
     for node in nodes:
-        node.binary, node.amqp = provided("EARLIER_FAIRLEAD"), free_address()
+        node.binary, node.amqp = provided(release), free_address()
     for node in together(*start(*nodes)):
         node.channel().queue_declare(node.name, durable=True)
         declare_with_backlog(node, f"{node.name}.backlog")
@@ -113,8 +117,11 @@ def test_a_rolling_upgrade_loses_nothing(members, leader_first):
             node.start()
             together(*nodes)
             flows_again(publishers, consumers, f"the upgrade of {node.name}")
-            check_format(node, [one.name for one in nodes if one.binary != binary()])
+            check_format(node, [one.name for one in nodes if one.binary != binary()], before)
             for home, other in itertools.permutations(nodes, 2):
                 use_across(home, other, next(names))
             until(lambda: len({node.status()["map"]["hash"] for node in nodes}) == 1, "all nodes have the same metadata")
-    check_replication(nodes)
+    if before == 1:
+        check_replication(nodes)
+    else:
+        assert all(get_bodies(nodes[0].channel(), f"{home.name}.backlog", len(BACKLOG)) == BACKLOG for home in nodes)

@@ -120,7 +120,7 @@ pub static ALL: &[Suite] = &[
         &[
             (Core, &[Python]),
             (Extended, &[QpidPython, Libraries]),
-            (Long, &[NetworkFaults, Strace, EarlierRelease, Jms, Spring]),
+            (Long, &[NetworkFaults, Strace, EarlierRelease, PreviousRelease, Jms, Spring]),
         ],
     )
     .in_parts(3),
