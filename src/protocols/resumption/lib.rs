@@ -339,7 +339,7 @@ fn finish_attach(driver: &mut Amqp010, result: AttachResult, engine: &Connection
     }
 }
 
-/// Hands a session to the registry. `end` is how the session ends if nobody attaches it.
+/// Hands a session to the registry. `end` is how the session ends if no client attaches it.
 fn store_session(driver: &mut Amqp010, channel: u16, session: Box<DetachedSession>, end: SessionEnd) {
     if let Some(traces) = &mut driver.traces {
         traces.end_session(SessionId(channel));

@@ -57,7 +57,7 @@ pub struct StoredSession {
     pub session: Box<DetachedSession>,
     /// The engine's part.
     pub engine: Connection,
-    /// How the session ends if nobody attaches it.
+    /// How the session ends if no client attaches it.
     pub end: SessionEnd,
 }
 

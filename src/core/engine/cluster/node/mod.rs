@@ -54,7 +54,7 @@ pub(crate) struct Parts {
     comparison: Comparison,
     /// The queues of the journal, until the first run begins. Before that they would lack policies and exchanges.
     recovered: Mutex<Option<RecoveredQueues>>,
-    /// Whether somebody was told to stop publishing.
+    /// Whether a publisher has been blocked.
     has_blocked: AtomicBool,
 }
 
