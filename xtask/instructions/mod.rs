@@ -1,7 +1,7 @@
 //! `cargo xtask instructions`: counts the instructions per message in the codec, the kernel and the engine,
 //! without sockets. It runs callgrind on fixed input, so the result does not depend on the machine's load.
 //!
-//! Each stage of the broker's `instructions` example is run with few rounds and with many, and the difference
+//! Each stage of `fairlead-instructions` is run with few rounds and with many, and the difference
 //! excludes startup. The results are compared with those recorded in docs/internals/performance.md.
 
 use std::fs;
@@ -12,7 +12,8 @@ use clap::Args;
 
 use crate::image::PRODUCTION;
 
-const STAGES: [&str; 5] = ["codec", "kernel", "engine", "engine-0-10", "engine-0-10-explicit"];
+const PROGRAM: &str = "fairlead-instructions";
+const STAGES: [&str; 6] = ["typical", "codec", "kernel", "engine", "engine-0-10", "engine-0-10-explicit"];
 /// Rounds of the two runs of a stage.
 const ROUNDS: [u32; 2] = [10, 110];
 /// Where the last figures are recorded, as rows `| STAGE | FIGURE | ...`.
@@ -31,8 +32,8 @@ pub enum InstructionsError {
         /// Why.
         source: std::io::Error,
     },
-    /// The example did not compile.
-    #[error("the example does not build; see the compiler's words above")]
+    /// The program did not compile.
+    #[error("{PROGRAM} does not build; see the compiler's output above")]
     Build,
     /// A run did not say what is needed of it.
     #[error("{stage} with {rounds} rounds gave no count; it said:\n{said}")]
@@ -64,12 +65,12 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> Result<(), InstructionsError> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), Into::into);
-    let build = ["build", "--profile", PRODUCTION, "--locked", "--quiet", "--package", "fairlead-broker"];
-    let built = crate::machine::cargo(&root).args(build).args(["--example", "instructions"]).status();
+    let build = ["build", "--profile", PRODUCTION, "--locked", "--quiet", "--package", PROGRAM];
+    let built = crate::machine::cargo(&root).args(build).status();
     if !built.map_err(|source| io("cargo", source))?.success() {
         return Err(InstructionsError::Build);
     }
-    let program = target.join(PRODUCTION).join("examples/instructions");
+    let program = target.join(PRODUCTION).join(PROGRAM);
     let record = root.join(RECORD);
     let record = fs::read_to_string(&record).map_err(|source| io(RECORD, source))?;
     let mut grown = None;

@@ -58,7 +58,7 @@ impl Runner<'_> {
         if self.steps() == 0 {
             return Err(Error::Usage(
                 "no selected scenario can run on these targets; expected flows or latency for two nodes, and \
-                 persistent-* for three"
+                 persistent-* or typical-replicated for three"
                     .to_owned(),
             ));
         }

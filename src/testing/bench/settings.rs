@@ -20,7 +20,7 @@ pub struct Settings {
     #[arg(long)]
     pub interleave: bool,
     /// Consume with acknowledgements. In persistent-*, which otherwise has no consumers, also drain the
-    /// queues
+    /// queues. The consumers of typical* always acknowledge each message, with a prefetch of 250
     #[arg(long)]
     pub ack: bool,
     /// With --ack: maximum unacknowledged deliveries per consumer. Consumers acknowledge every quarter of
@@ -28,7 +28,7 @@ pub struct Settings {
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..))]
     pub prefetch: u16,
     /// Maximum messages in flight between a publisher and its consumers [default: 8 MiB of bodies, 128 to
-    /// 50,000]
+    /// 50,000]. In typical*, all publishers share it [default: 10,000]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub window: Option<u64>,
     /// With two nodes: declare queues on the publishers' node instead of the consumers'

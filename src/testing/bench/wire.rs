@@ -6,6 +6,7 @@ use clap::ValueEnum;
 use fairlead_amqp_0_9_1::codec::Payload;
 use fairlead_amqp_0_9_1::codec::frame::ENVELOPE_SIZE;
 use fairlead_amqp_0_9_1::spec::{BasicProperties, basic};
+use fairlead_bench::typical::Message;
 use fairlead_client::{Connection, Consumer, ContentProgress, Error, PublishTemplate};
 
 /// A protocol that can be measured.
@@ -53,7 +54,7 @@ impl Wire {
         }
     }
 
-    /// Writes encoded publishes of equal size. AMQP 1.0 numbers them in place.
+    /// Writes encoded publishes. AMQP 1.0 numbers them in place.
     pub async fn write(&mut self, bytes: &mut [u8]) -> Result<(), Error> {
         match self {
             Self::Amqp091(connection) => connection.write(bytes).await,
@@ -98,6 +99,21 @@ impl Wire {
                 Template::Amqp010(TransferTemplate::new(to, persistent, body_size, session.frame_max))
             }
             Self::Amqp100(link) => Template::Amqp100(link.template(to, persistent, body_size)),
+        }
+    }
+
+    /// A typical message, for a publisher with confirms whose messages name their own routes.
+    pub fn typical_template(&self, exchange: &str, message: &Message, persistent: bool) -> Template {
+        match self {
+            Self::Amqp091(connection) => {
+                Template::Amqp091(message.publish(exchange, persistent, connection.frame_max()))
+            }
+            Self::Amqp010(session) => {
+                Template::Amqp010(TransferTemplate::typical(exchange, message, persistent, session.frame_max))
+            }
+            Self::Amqp100(_) => {
+                Template::Amqp100(amqp_1_0::TransferTemplate::typical(exchange, message, persistent))
+            }
         }
     }
 

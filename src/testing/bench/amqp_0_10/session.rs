@@ -145,10 +145,13 @@ pub async fn consume(
         let count = u64::from(session.take_frames(|_| Ok(()))?);
         lane.add_received(number, count);
         next += count;
-        if matches!(acknowledge, Acknowledge::Every(every) if count > 0 && next - first >= every) {
-            let mut set = SequenceSetBuffer::default();
-            set.push(std::mem::replace(&mut first, next) as u32, (next - 1) as u32);
-            session.state.send(&Accept { transfers: Some(set.as_set()) }, false, &mut session.out);
+        if let Some(span) = acknowledge.span(next - first) {
+            while first < next {
+                let mut set = SequenceSetBuffer::default();
+                set.push(first as u32, (first + span - 1) as u32);
+                session.state.send(&Accept { transfers: Some(set.as_set()) }, false, &mut session.out);
+                first += span;
+            }
             // The completion moves the window.
             session.state.complete_all(&mut session.out);
         }

@@ -1,13 +1,14 @@
 //! Encodes many transfers into one buffer.
 
 use super::CHANNEL;
-use fairlead_amqp_0_10::codec::SegmentKind;
 use fairlead_amqp_0_10::codec::frame::{
     FIRST_SEGMENT, HEADER_SIZE, LAST_SEGMENT, Segment, put_command_payload, put_segment,
 };
+use fairlead_amqp_0_10::codec::{Map, SegmentKind, map_of, put_text_entry};
 use fairlead_amqp_0_10::spec::message::{
     AcceptMode, AcquireMode, DeliveryMode, DeliveryProperties, MessageProperties, Transfer,
 };
+use fairlead_bench::typical::{CONTENT_TYPE, Message};
 
 /// A transfer with all but its body encoded once: what repeats costs one copy. It is as qpid's clients send it: not to be
 /// accepted, with the length of its body.
@@ -22,6 +23,42 @@ pub struct TransferTemplate {
 impl TransferTemplate {
     /// For messages to an exchange by a key, with bodies of `body_size` bytes in frames of at most `frame_max` bytes.
     pub fn new((exchange, key): (&str, &str), persistent: bool, body_size: usize, frame_max: u16) -> Self {
+        let delivery = DeliveryProperties { routing_key: Some(key), ..DeliveryProperties::default() };
+        Self::with_properties(
+            exchange,
+            (delivery, MessageProperties::default()),
+            persistent,
+            body_size,
+            frame_max,
+        )
+    }
+
+    /// A typical message.
+    pub fn typical(exchange: &str, message: &Message, persistent: bool, frame_max: u16) -> Self {
+        let headers = map_of(message.headers.len(), |out| {
+            message.headers.iter().for_each(|(name, value)| put_text_entry(out, name, value));
+        });
+        let delivery = DeliveryProperties {
+            routing_key: Some(&message.key),
+            timestamp: Some(message.timestamp),
+            ..DeliveryProperties::default()
+        };
+        let properties = MessageProperties {
+            message_id: Some(message.id),
+            content_type: Some(CONTENT_TYPE),
+            application_headers: Some(Map::from_content(&headers)),
+            ..MessageProperties::default()
+        };
+        Self::with_properties(exchange, (delivery, properties), persistent, message.body_size, frame_max)
+    }
+
+    fn with_properties(
+        exchange: &str,
+        (delivery, properties): (DeliveryProperties<'_>, MessageProperties<'_>),
+        persistent: bool,
+        body_size: usize,
+        frame_max: u16,
+    ) -> Self {
         let transfer = Transfer {
             destination: Some(exchange),
             accept_mode: Some(AcceptMode::NONE),
@@ -30,11 +67,10 @@ impl TransferTemplate {
         let mut command = Vec::new();
         put_command_payload(&mut command, false, &transfer);
         let delivery_mode = persistent.then_some(DeliveryMode::PERSISTENT);
-        let routing_key = Some(key);
         let mut header = Vec::new();
-        DeliveryProperties { delivery_mode, routing_key, ..DeliveryProperties::default() }.put(&mut header);
+        DeliveryProperties { delivery_mode, ..delivery }.put(&mut header);
         let content_length = Some(body_size as u64);
-        MessageProperties { content_length, ..MessageProperties::default() }.put(&mut header);
+        MessageProperties { content_length, ..properties }.put(&mut header);
         let mut head = Vec::new();
         put_segment(&mut head, segment(SegmentKind::Command, FIRST_SEGMENT), frame_max, &command);
         put_segment(&mut head, segment(SegmentKind::Header, 0), frame_max, &header);

@@ -129,17 +129,20 @@ impl Link {
         TransferTemplate::new(to.as_deref(), self.is_settled, persistent, body_size)
     }
 
-    /// Numbers and writes transfers of equal size, as fast as link credit and the session window allow.
+    /// Numbers and writes transfers, as fast as link credit and the session window allow.
     pub async fn write(&mut self, mut transfers: &mut [u8]) -> Result<(), Error> {
-        while let Some(size) =
-            frame::read(transfers, self.frame_max).map_err(unexpected)?.map(|first| first.size)
-        {
+        while !transfers.is_empty() {
             self.wait_until(|link| link.session.can_send(HANDLE)).await?;
-            let (first, count) = self.session.reserve(HANDLE, (transfers.len() / size) as u32);
-            let (allowed, rest) = transfers.split_at_mut(count as usize * size);
-            for (index, transfer) in (0..).zip(allowed.chunks_exact_mut(size)) {
-                set_number(transfer, first.wrapping_add(index));
+            let next_end = |at: &usize| frame_size(&transfers[*at..]).map(|size| at + size);
+            let waiting = std::iter::successors(frame_size(transfers), next_end).count();
+            let (first, count) = self.session.reserve(HANDLE, waiting as u32);
+            let mut end = 0;
+            for index in 0..count {
+                set_number(&mut transfers[end..], first.wrapping_add(index));
+                let size = frame_size(&transfers[end..]).filter(|size| *size <= self.frame_max);
+                end += size.ok_or_else(|| unexpected("a maximum frame size below that of a message"))?;
             }
+            let (allowed, rest) = transfers.split_at_mut(end);
             self.socket.write(allowed).await?;
             transfers = rest;
         }
@@ -220,6 +223,10 @@ impl Link {
     }
 }
 
+fn frame_size(frames: &[u8]) -> Option<usize> {
+    frames.first_chunk().map(|size| u32::from_be_bytes(*size) as usize)
+}
+
 #[inline]
 fn next_frame(bytes: &[u8]) -> Result<Option<(frame::Frame<'_>, usize)>, frame::FrameError> {
     Ok(frame::read(bytes, FRAME_MAX as usize)?.map(|frame| (frame, frame.size)))
@@ -237,10 +244,12 @@ pub async fn consume(
         let count = u64::from(link.take_frames(|_| Ok(()))?);
         lane.add_received(number, count);
         unsettled += count;
-        if matches!(acknowledge, Acknowledge::Every(every) if unsettled >= every) {
-            let last = link.complete_id;
-            let first = last.wrapping_sub(std::mem::take(&mut unsettled) as u32 - 1);
-            link.session.accept(first, last, &mut link.out);
+        if let Some(span) = acknowledge.span(unsettled) {
+            while unsettled > 0 {
+                let first = link.complete_id.wrapping_sub(unsettled as u32 - 1);
+                link.session.accept(first, first.wrapping_add(span as u32 - 1), &mut link.out);
+                unsettled -= span;
+            }
             link.renew_credit();
         }
         link.read().await?;

@@ -1,8 +1,10 @@
 //! Encodes many transfers into one buffer.
 
 use super::CHANNEL;
-use fairlead_amqp_1_0::codec::{Writer, code, frame};
+use fairlead_amqp_1_0::codec::{Encoded, Writer, code, frame};
+use fairlead_amqp_1_0::message::address_of;
 use fairlead_amqp_1_0::spec::{Header, Properties, Transfer, descriptor};
+use fairlead_bench::typical::{CONTENT_TYPE, Message};
 
 /// The offset of the delivery id in a frame: after the descriptor, the list's header, the handle and a format code.
 const ID_AT: usize = frame::HEADER_SIZE + 8;
@@ -19,6 +21,40 @@ pub struct TransferTemplate {
 impl TransferTemplate {
     /// `to` is the address for a link without a target.
     pub fn new(to: Option<&str>, settled: bool, persistent: bool, body_size: usize) -> Self {
+        Self::with_sections(settled, persistent, body_size, |writer| {
+            if to.is_some() {
+                writer.composite(&Properties { to, ..Properties::default() });
+            }
+        })
+    }
+
+    /// An unsettled typical message, for a link without a target.
+    pub fn typical(exchange: &str, message: &Message, persistent: bool) -> Self {
+        let id = Writer::collect(|writer| writer.string(&String::from_utf8_lossy(&message.id)));
+        Self::with_sections(false, persistent, message.body_size, |writer| {
+            writer.composite(&Properties {
+                message_id: Some(Encoded(&id)),
+                to: Some(&address_of(exchange, &message.key)),
+                content_type: Some(CONTENT_TYPE),
+                creation_time: Some(message.timestamp.cast_signed() * 1000),
+                ..Properties::default()
+            });
+            writer.descriptor(descriptor::APPLICATION_PROPERTIES);
+            writer.map(|writer| {
+                for (name, value) in &message.headers {
+                    writer.string(name);
+                    writer.string(value);
+                }
+            });
+        })
+    }
+
+    fn with_sections(
+        settled: bool,
+        persistent: bool,
+        body_size: usize,
+        write_sections: impl FnOnce(&mut Writer<'_>),
+    ) -> Self {
         let transfer = Transfer {
             // This value reserves four bytes.
             delivery_id: Some(u32::MAX),
@@ -32,9 +68,7 @@ impl TransferTemplate {
         let mut writer = Writer::new(&mut head);
         // RabbitMQ before 4.2 treats a message without a header as durable.
         writer.composite(&Header { durable: Some(persistent), ..Header::default() });
-        if to.is_some() {
-            writer.composite(&Properties { to, ..Properties::default() });
-        }
+        write_sections(&mut writer);
         writer.descriptor(descriptor::DATA);
         writer.length_prefix(code::BINARY_8, body_size);
         frame::set_size(&mut head, body_size);

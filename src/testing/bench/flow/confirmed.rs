@@ -1,10 +1,10 @@
 //! A publisher with confirms and a limit on unconfirmed messages.
 //!
-//! Each body begins with the message's number, so that the receiver can distinguish a loss from a duplicate.
 //! Confirm latency is measured from just before the write of the message until the confirm is read. In AMQP
 //! 0-10, the completion of a transfer serves as its confirm, and in AMQP 1.0 the outcome `accepted`.
 
 use super::Lane;
+use super::messages::{Messages, NumberedMessages};
 use crate::wire::Wire;
 use fairlead_amqp_0_9_1::codec::Payload;
 use fairlead_amqp_0_9_1::spec::Method;
@@ -15,19 +15,11 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Instant;
 
-/// Bytes of the number in front of a body, big-endian. No body is smaller.
-pub const NUMBER_SIZE: usize = 8;
-
 /// The publisher, on channel 1 of its connection, which is in confirm mode, or in a session that has sent nothing else.
 #[derive(Debug)]
 pub struct ConfirmedPublisher {
     wire: Wire,
-    /// `window` publishes.
-    batch: Vec<u8>,
-    /// Bytes of a publish.
-    each: usize,
-    /// Where the number stands in a publish.
-    number_at: usize,
+    messages: Box<dyn Messages>,
     window: usize,
     unconfirmed: Unconfirmed,
     /// The number of the next message.
@@ -38,7 +30,8 @@ pub struct ConfirmedPublisher {
 }
 
 impl ConfirmedPublisher {
-    /// A publisher to `queue`, whose messages are persistent or not. `body_size` is at least [`NUMBER_SIZE`].
+    /// A publisher to `queue`, whose messages are persistent or not. `body_size` is at least
+    /// [`NUMBER_SIZE`](super::NUMBER_SIZE).
     pub async fn new(
         mut wire: Wire,
         queue: &str,
@@ -48,22 +41,20 @@ impl ConfirmedPublisher {
     ) -> Result<Self, Error> {
         wire.start_publishing(Some(("", queue)), true).await?;
         let template = wire.template(("", queue), persistent, body_size);
-        let body = vec![b'.'; body_size];
-        let mut batch = Vec::with_capacity(window * template.encoded_size());
-        for _ in 0..window {
-            template.encode(&body, &mut batch);
-        }
-        Ok(Self {
+        Ok(Self::with_messages(wire, Box::new(NumberedMessages::new(&template, body_size, window)), window))
+    }
+
+    /// A publisher on a connection that has started to publish with confirms.
+    pub fn with_messages(wire: Wire, messages: Box<dyn Messages>, window: usize) -> Self {
+        Self {
             wire,
-            batch,
-            each: template.encoded_size(),
-            number_at: template.body_at(),
+            messages,
             window,
             unconfirmed: Unconfirmed::default(),
             next: 0,
             confirmed: Rc::default(),
             latencies: None,
-        })
+        }
     }
 
     /// How many were confirmed, also to be looked at while it runs.
@@ -117,30 +108,32 @@ impl ConfirmedPublisher {
             if self.unconfirmed.waiting == 0 {
                 lane.wait_for_room(1).await;
             }
-            let most = lane.room().min(end - self.next);
-            let written = self.write(usize::try_from(most).unwrap_or(usize::MAX)).await?;
-            lane.add_published(written as u64);
+            let count = lane.room().min(end - self.next).min(self.room() as u64);
+            // Other publishers of the lane run while this one waits for its socket.
+            lane.add_published(count);
+            self.write(count as usize).await?;
             self.take_confirms().await?;
         }
         self.settle().await
     }
 
-    /// Writes what the window has room for, `most` at most; gives how many that were.
-    async fn write(&mut self, most: usize) -> Result<usize, Error> {
-        let count = most.min(self.window - self.unconfirmed.waiting);
-        if count > 0 {
-            for publish in self.batch.chunks_exact_mut(self.each).take(count) {
-                publish[self.number_at..self.number_at + NUMBER_SIZE]
-                    .copy_from_slice(&self.next.to_be_bytes());
-                self.next += 1;
-            }
+    fn room(&self) -> usize {
+        self.window - self.unconfirmed.waiting
+    }
+
+    /// Writes as many messages as the window has room for, up to `most`.
+    async fn write(&mut self, most: usize) -> Result<(), Error> {
+        let mut left = most.min(self.room());
+        while left > 0 {
+            let (bytes, encoded) = self.messages.encode(self.next, left);
+            (self.next, left) = (self.next + encoded as u64, left - encoded);
             if let Wire::Amqp010(session) = &mut self.wire {
-                session.state.count_transfers(count);
+                session.state.count_transfers(encoded);
             }
-            self.unconfirmed.publish(count, Instant::now());
-            self.wire.write(&mut self.batch[..count * self.each]).await?;
+            self.unconfirmed.publish(encoded, Instant::now());
+            self.wire.write(bytes).await?;
         }
-        Ok(count)
+        Ok(())
     }
 
     /// Waits until something comes, and takes all confirms in it.

@@ -1,6 +1,6 @@
 //! The consumer: scans and counts frames in the read buffer.
 
-use super::Lane;
+use super::{Deliveries, Lane};
 use crate::wire::Wire;
 use crate::{amqp_0_10, amqp_1_0};
 use fairlead_amqp_0_9_1::codec::Payload;
@@ -14,6 +14,24 @@ pub enum Acknowledge {
     Never,
     /// Up to the latest delivery, when so many have come since the last acknowledgement.
     Every(u64),
+    /// Each delivery with its own frame. The frames for one read are written together.
+    Individually,
+}
+
+impl Acknowledge {
+    /// The number of deliveries after which acknowledgements are due.
+    fn threshold(self) -> Option<u64> {
+        match self {
+            Self::Never => None,
+            Self::Every(count) => Some(count),
+            Self::Individually => Some(1),
+        }
+    }
+
+    /// How many of the `unsettled` deliveries each acknowledgement covers, if they are due.
+    pub fn span(self, unsettled: u64) -> Option<u64> {
+        (unsettled >= self.threshold()?).then_some(if self == Self::Individually { 1 } else { unsettled })
+    }
 }
 
 /// Receives and counts for consumer `number` of the lane. Ends with an error only.
@@ -24,6 +42,14 @@ pub async fn consume(
     acknowledge: Acknowledge,
 ) -> Result<(), Error> {
     match wire {
+        Wire::Amqp091(connection) if acknowledge == Acknowledge::Individually => {
+            let mut deliveries = Deliveries::default();
+            loop {
+                lane.add_received(number, deliveries.take(connection, |_| ())?);
+                deliveries.acknowledge(connection).await?;
+                connection.read().await?;
+            }
+        }
         Wire::Amqp091(connection) => consume_0_9_1(connection, lane, number, acknowledge).await,
         Wire::Amqp010(session) => amqp_0_10::consume(session, lane, number, acknowledge).await,
         Wire::Amqp100(link) => amqp_1_0::consume(link, lane, number, acknowledge).await,
@@ -72,11 +98,7 @@ pub(super) struct Tags {
 
 impl Tags {
     pub(super) fn new(acknowledge: Acknowledge) -> Self {
-        let every = match acknowledge {
-            Acknowledge::Never => None,
-            Acknowledge::Every(count) => Some(count),
-        };
-        Self { every, coming: 0, complete: 0, acknowledged: 0 }
+        Self { every: acknowledge.threshold(), coming: 0, complete: 0, acknowledged: 0 }
     }
 
     /// Takes a method's payload: a delivery carries its tag. Without acknowledgements it is not looked at.

@@ -2,7 +2,7 @@
 //! order.
 
 use super::Lane;
-use super::confirmed::NUMBER_SIZE;
+use super::NUMBER_SIZE;
 use super::consumer::{Acknowledge, Tags};
 use fairlead_amqp_0_9_1::codec::Payload;
 use fairlead_client::{Connection, ContentProgress, Error};

@@ -6,18 +6,20 @@
 //!     +------ waits while the lane's window is full --+
 //! ```
 //!
-//! A lane is one publisher with its consumers. The window limits the messages between them, so that a broker
+//! A lane consists of publishers and their consumers. The window limits the messages between them, so that a broker
 //! is measured while it moves messages and not while it stores a backlog.
 
 mod confirmed;
 mod consumer;
 mod drain;
+mod messages;
 mod publisher;
 mod worker;
 
-pub use confirmed::{ConfirmedPublisher, NUMBER_SIZE};
+pub use confirmed::ConfirmedPublisher;
 pub use consumer::{Acknowledge, consume};
 pub use drain::drain;
+pub use messages::{NUMBER_SIZE, PreparedMessage, TypicalMessages};
 pub use publisher::{Batches, publish};
 pub use worker::Deliveries;
 
@@ -34,7 +36,7 @@ pub enum Progress {
     Slowest,
 }
 
-/// One publisher, its consumers, and the messages between them.
+/// Publishers, their consumers, and the messages between them.
 #[derive(Debug)]
 pub struct Lane {
     published: Cell<u64>,

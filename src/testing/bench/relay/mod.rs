@@ -8,11 +8,12 @@
 //!
 //! For single calls it does the minimum that any broker must do: `polling` keeps it awake, and `disk` syncs
 //! once per binding of a durable queue. If a queue has several consumers, `crowd` distributes its messages
-//! round-robin.
+//! round-robin. `typical` routes the messages that are published to an exchange with confirms.
 
 mod crowd;
 mod disk;
 mod polling;
+mod typical;
 
 use crate::error::Error;
 use disk::Disk;
@@ -119,6 +120,9 @@ async fn serve(stream: &Rc<TcpStream>, consumers: &Consumers) -> Result<(), Faul
                 }
                 match answer(stream, consumers, frame.channel, &method).await? {
                     Next::Continue => {}
+                    Next::Copy(receivers) if confirms => {
+                        return typical::route(stream, buffer, start..filled, &receivers).await;
+                    }
                     Next::Copy(receivers) => return copy(stream, buffer, start..filled, &receivers).await,
                     Next::Share(receivers) => publisher = Some(crowd::Publisher::new(receivers, confirms)),
                     Next::End => return Ok(()),

@@ -257,7 +257,8 @@ async fn start(
     Ok(lane)
 }
 
-async fn measure(
+/// Warms up, and measures the deliveries of lanes that are running.
+pub async fn measure(
     lanes: &[Rc<Lane>],
     target: &Target,
     settings: &Settings,

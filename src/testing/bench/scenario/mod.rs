@@ -5,7 +5,6 @@ mod crowd;
 mod flow;
 mod idle;
 mod large;
-mod large_restart;
 mod latency;
 mod objects;
 mod persistent;
@@ -13,7 +12,7 @@ mod restart;
 mod shovel;
 mod start;
 mod stored;
-mod unacked_pin;
+mod typical;
 mod watch;
 mod work_queue;
 
@@ -23,6 +22,7 @@ use crate::measure::{Metric, Sample};
 use crate::settings::Settings;
 use crate::target::{Place, Source, Target};
 use crate::wire::Protocol;
+use typical::Variant;
 use watch::within;
 
 /// Something that can be measured.
@@ -41,6 +41,7 @@ pub struct Scenario {
 #[derive(Clone, Copy, Debug)]
 enum Work {
     Flow(flow::Shape),
+    Typical(Variant),
     Persistent(persistent::Shape),
     Queue(work_queue::Shape),
     Crowd(crowd::Shape),
@@ -102,6 +103,12 @@ scenarios! {
     "paged-plain-10x", BacklogPeakResident, Work::Paged { scale: 10, expires: false }, "the same with ten times as many messages";
     "paged-expiring", BacklogPeakResident, Work::Paged { scale: 1, expires: true }, "paged-plain with an expiry on each message (only when named)";
     "paged-expiring-10x", BacklogPeakResident, Work::Paged { scale: 10, expires: true }, "the same with ten times as many messages";
+    "typical", MessagesPerSecond, Work::Typical(Variant::Plain), "varied messages of 100 to 1,500 B from 10 publishers through a topic exchange to 10 consumers, with confirms and acknowledgements";
+    "typical-persistent", MessagesPerSecond, Work::Typical(Variant::Persistent), "the same with persistent messages";
+    "typical-replicated", MessagesPerSecond, Work::Typical(Variant::Replicated), "the same with replicated queues (--nodes 3 only)";
+    "typical-direct", MessagesPerSecond, Work::Typical(Variant::Direct), "typical through the default exchange (only when named)";
+    "typical-1024b", MessagesPerSecond, Work::Typical(Variant::BodySize(1024)), "typical with bodies of 1,024 B (only when named)";
+    "typical-1025b", MessagesPerSecond, Work::Typical(Variant::BodySize(1025)), "the same with 1,025 B";
     "1x1-16b", MessagesPerSecond, Work::Flow(flow::Shape::pairs(1, 16)), "1 publisher, 1 queue, 1 consumer, 16 B";
     "1x1-256b", MessagesPerSecond, Work::Flow(flow::Shape::pairs(1, 256)), "the same, 256 B";
     "1x1-1kb", MessagesPerSecond, Work::Flow(flow::Shape::pairs(1, 1024)), "the same, 1 KB (1,024 B)";
@@ -185,6 +192,7 @@ impl Scenario {
         match self.work {
             Work::Persistent(shape) => !shape.quorum,
             Work::Flow(shape) => shape.usual(),
+            Work::Typical(variant) => !matches!(variant, Variant::Direct | Variant::BodySize(_)),
             Work::Idle(idle::What::FirstMessages { scale }) => scale == 1,
             Work::Queue(_)
             | Work::Crowd(_)
@@ -203,7 +211,7 @@ impl Scenario {
     pub fn suits(&self, source: &Source) -> bool {
         let Source { place, protocol, second, replicated } = source;
         if *replicated {
-            return matches!(self.work, Work::Persistent(_));
+            return matches!(self.work, Work::Persistent(_) | Work::Typical(Variant::Replicated));
         }
         if matches!(self.work, Work::Flow(shape) if shape.has_headers()) && *protocol != Protocol::Amqp091 {
             return false;
@@ -215,12 +223,13 @@ impl Scenario {
         let usual = *protocol == Protocol::default();
         match self.work {
             Work::Flow(shape) => shape.relayed() || !matches!(place, Place::Relay),
-            Work::Latency => true,
+            Work::Latency | Work::Typical(Variant::Plain) => true,
+            Work::Typical(Variant::Replicated) => false,
             Work::Shovel => usual && matches!(place, Place::Binary(_) | Place::RabbitMq(_)),
             Work::Calls(calls::What::Connections | calls::What::Bindings { .. })
             | Work::Crowd(crowd::Shape::Shared | crowd::Shape::Durable) => usual,
             Work::Start | Work::Restart(_) => usual && matches!(place, Place::Binary(_)),
-            Work::Persistent(_) | Work::Logins => !matches!(place, Place::Relay),
+            Work::Typical(_) | Work::Persistent(_) | Work::Logins => !matches!(place, Place::Relay),
             Work::Queue(_)
             | Work::Paged { .. }
             | Work::Crowd(_)
@@ -252,6 +261,7 @@ impl Scenario {
             | Work::Paged { .. }
             | Work::Restart(_) => true,
             Work::Flow(_)
+            | Work::Typical(_)
             | Work::Persistent(_)
             | Work::Queue(_)
             | Work::Crowd(_)
@@ -285,6 +295,7 @@ impl Scenario {
             | Work::Paged { .. }
             | Work::Restart(_) => 1,
             Work::Flow(_)
+            | Work::Typical(_)
             | Work::Persistent(_)
             | Work::Queue(_)
             | Work::Crowd(_)
@@ -306,6 +317,7 @@ impl Scenario {
     ) -> Result<Sample, Error> {
         match self.work {
             Work::Flow(shape) => flow::run(shape, target, settings, report).await,
+            Work::Typical(variant) => typical::run(variant, target, settings, report).await,
             Work::Persistent(shape) => persistent::run(shape, target, settings, report).await,
             Work::Queue(shape) => work_queue::run(shape, target, settings, report).await,
             Work::Crowd(shape) => crowd::run(shape, target, settings, report).await,
@@ -330,8 +342,8 @@ impl Scenario {
                 let work = async {
                     match what {
                         AfterRestart::Backlog => restart::run(target, settings, report).await,
-                        AfterRestart::Large => large_restart::run(target, settings, report).await,
-                        AfterRestart::Pinned => unacked_pin::run(target, settings, report).await,
+                        AfterRestart::Large => restart::large::run(target, settings, report).await,
+                        AfterRestart::Pinned => restart::unacked_pin::run(target, settings, report).await,
                     }
                 };
                 interruptible(within(settings.at_most, &name, work)).await

@@ -44,6 +44,16 @@ fn persistent_messages_are_confirmed_by_one_publisher_and_by_ten() {
 }
 
 #[test]
+fn typical_traffic_flows_over_every_protocol_and_through_replicas() {
+    for protocol in ["0-9-1", "0-10", "1.0"] {
+        for scenario in ["typical", "typical-persistent", "typical-direct"] {
+            check(scenario, &["--protocol", protocol, "--window", "500"], &["messages_per_second"]);
+        }
+    }
+    check("typical-replicated", &["--nodes", "3", "--window", "500"], &["messages_per_second"]);
+}
+
+#[test]
 fn a_backlog_is_worked_off_message_by_message() {
     check("work-queue-1", &[], &["messages_per_second", "broker_cpu_seconds_per_million"]);
     check("work-queue-100", &[], &["messages_per_second"]);
@@ -75,8 +85,8 @@ fn the_costs_of_many_bindings_and_queues_are_measured() {
 }
 
 #[test]
-fn the_relay_serves_calls_and_crowds_too() {
-    for scenario in ["open-close", "bind-durable", "crowd", "crowd-durable"] {
+fn the_relay_serves_calls_crowds_and_typical_traffic() {
+    for scenario in ["open-close", "bind-durable", "crowd", "crowd-durable", "typical"] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead-bench"));
         command.args(["limit", "--no-pin", "--warm-up", "0.1", "--duration", "0.1", "--rounds", "1"]);
         let output = command.args(["--scenario", scenario]).output().unwrap();

@@ -3,13 +3,13 @@
 //!
 //! Afterwards the broker is killed and restarted, and must still have the old message.
 
-use super::Report;
-use super::restart::{QUEUE, process, publisher, warm_start};
-use super::watch::watched;
+use super::{QUEUE, process, publisher, warm_start};
 use crate::error::Error;
 use crate::flow::{Lane, NUMBER_SIZE, Progress, drain};
 use crate::machine::disk;
 use crate::measure::{Metric, Sample};
+use crate::scenario::Report;
+use crate::scenario::watch::watched;
 use crate::settings::Settings;
 use crate::target::Target;
 use fairlead_client::Message;

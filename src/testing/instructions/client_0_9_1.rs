@@ -12,7 +12,11 @@ use fairlead_engine::Broker;
 use std::hint::black_box;
 use std::sync::Arc;
 
-type Side = crate::engine::Side<Adapter, SharedSessions>;
+/// The maximum frame size that the clients negotiate.
+pub const FRAME_MAX: u32 = 131_072;
+
+/// An AMQP 0-9-1 connection.
+pub type Side = crate::engine::Side<Adapter, SharedSessions>;
 
 /// A publisher, and a consumer that does not acknowledge.
 pub struct Amqp091Client {
@@ -43,7 +47,7 @@ impl Client for Amqp091Client {
 }
 
 /// Logs in, and opens channel 1.
-fn log_in(broker: &Arc<Broker>) -> Result<Side, String> {
+pub fn log_in(broker: &Arc<Broker>) -> Result<Side, String> {
     let engine = connect(broker)?;
     let config = Arc::new(ConnectionConfig::default());
     let peer = Peer { connection: engine.id(), loopback: true, encrypted: false };
@@ -57,18 +61,19 @@ fn log_in(broker: &Arc<Broker>) -> Result<Side, String> {
         ..connection::StartOk::default()
     };
     call(&mut side, 0, &login)?;
-    call(&mut side, 0, &connection::TuneOk { channel_max: 2047, frame_max: 131_072, heartbeat: 0 })?;
+    call(&mut side, 0, &connection::TuneOk { channel_max: 2047, frame_max: FRAME_MAX, heartbeat: 0 })?;
     call(&mut side, 0, &connection::Open { virtual_host: "/" })?;
     call(&mut side, 1, &channel::Open)?;
     if side.is_authenticated() { Ok(side) } else { Err("the login was refused".to_owned()) }
 }
 
-fn call(side: &mut Side, channel: u16, method: &impl EncodeMethod) -> Result<(), String> {
+/// Sends a method, and fails if the broker refuses it.
+pub fn call(side: &mut Side, channel: u16, method: &impl EncodeMethod) -> Result<(), String> {
     let mut bytes = Vec::new();
     frame::encode_method(&mut bytes, channel, method);
     let answer = side.say(&bytes)?;
     let Some((Frame { payload: Payload::Method(method), .. }, _)) =
-        frame::decode(answer, 131_072).ok().flatten()
+        frame::decode(answer, FRAME_MAX).ok().flatten()
     else {
         return Ok(());
     };

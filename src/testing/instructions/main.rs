@@ -1,4 +1,4 @@
-//! Fixed work without sockets, for `cargo xtask instructions` to count: `instructions STAGE ROUNDS`.
+//! Fixed work without sockets, for `cargo xtask instructions` to count: `fairlead-instructions STAGE ROUNDS`.
 //!
 //! A round is one read buffer full of publishes of 16 bytes, as a busy client sends them, to one queue with one
 //! consumer that does not acknowledge. The program prints the number of messages in all rounds. To leave out the
@@ -9,12 +9,14 @@
 //! - `engine`: bytes in, bytes out, through adapter, engine, queue, outbox and adapter. Contains the other two.
 //! - `engine-0-10`: like `engine`, but with AMQP 0-10, unbounded credit and no accepts.
 //! - `engine-0-10-explicit`: like `engine-0-10`, but with a window; the client accepts and completes each round.
+//! - `typical`: like `engine`, but with its own rounds of varied messages, confirms and acknowledgements.
 
 mod client_0_10;
 mod client_0_9_1;
 mod codec;
 mod engine;
 mod kernel;
+mod typical;
 
 use client_0_9_1::Amqp091Client;
 use client_0_10::Amqp010Client;
@@ -36,6 +38,7 @@ fn main() -> ExitCode {
         [stage, rounds] => {
             rounds.parse().map_err(|_| format!("`{rounds}` is not a number")).and_then(|rounds: u32| {
                 match stage {
+                    "typical" => engine::run::<typical::TypicalClient>(rounds),
                     "codec" => Ok(codec::run(rounds)),
                     "kernel" => kernel::run(rounds),
                     "engine" => engine::run::<Amqp091Client>(rounds),

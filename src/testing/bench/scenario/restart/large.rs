@@ -1,11 +1,11 @@
 //! One very large persistent message: stored, and delivered unchanged after the broker was killed and started again.
 
-use super::Report;
-use super::idle::Baseline;
-use super::large::{receive, send};
-use super::restart::{QUEUE, process, warm_start};
+use super::{QUEUE, process, warm_start};
 use crate::error::Error;
 use crate::measure::{Metric, Sample};
+use crate::scenario::Report;
+use crate::scenario::idle::Baseline;
+use crate::scenario::large::{receive, send};
 use crate::settings::Settings;
 use crate::target::Target;
 use fairlead_amqp_0_9_1::codec::Payload;

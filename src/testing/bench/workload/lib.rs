@@ -1,0 +1,3 @@
+//! The workload that the load generator shares with `cargo xtask instructions`.
+
+pub mod typical;
