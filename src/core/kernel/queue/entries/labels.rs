@@ -88,7 +88,6 @@ impl Labels {
         self.names.as_bytes().get(range).is_some_and(|known| same_bytes(known, name.as_bytes()))
     }
 
-    #[cold]
     #[inline(never)]
     fn push(&mut self, message: &MessageView<'_>) -> u32 {
         let names = to_u32(self.names.len());

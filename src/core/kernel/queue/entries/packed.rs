@@ -5,11 +5,14 @@
 
 use super::labels::Labels;
 use crate::message::{Body, MessageView};
+use crate::output::SHARE_FROM;
 
 /// Bytes before the head of a packed message.
 pub(crate) const HEADER: usize = 8;
-/// Larger bodies are shared instead of packed.
-pub(crate) const LARGEST_BODY: usize = 1024;
+/// Larger bodies are shared instead of packed. Smaller ones would be copied into a socket's output in any case.
+pub(crate) const LARGEST_BODY: usize = SHARE_FROM - 1;
+/// The limit for a body that is shared already, so that several queues do not each keep a copy.
+const LARGEST_SHARED_BODY: usize = 1024;
 /// Larger heads are shared instead of packed.
 const LARGEST_HEAD: usize = 1024;
 /// Longer names are shared instead of packed.
@@ -42,7 +45,8 @@ pub(crate) fn lengths(message: &MessageView<'_>) -> Option<Lengths> {
     let body = message.body.len();
     let head = message.head.len();
     let names = message.exchange.len() + message.routing_key.len();
-    if body > LARGEST_BODY || head > LARGEST_HEAD || names > LONGEST_NAME || message.overlay.is_some() {
+    let largest = if let Body::Slice(_) = message.body { LARGEST_BODY } else { LARGEST_SHARED_BODY };
+    if body > largest || head > LARGEST_HEAD || names > LONGEST_NAME || message.overlay.is_some() {
         return None;
     }
     Some(Lengths((body as u32) << 16 | head as u32))
@@ -176,7 +180,8 @@ mod tests {
     fn large_and_changed_messages_are_not_packed() {
         assert!(lengths(&message(&[0; 1024], Body::Slice(&[0; 1024]))).is_some());
         assert_eq!(lengths(&message(&[0; 1025], Body::Slice(&[]))), None);
-        assert_eq!(lengths(&message(&[], Body::Slice(&[0; 1025]))), None);
+        assert_eq!(lengths(&message(&[], Body::Slice(&[0; LARGEST_BODY + 1]))), None);
+        assert_eq!(lengths(&message(&[], Body::Segments(&[Bytes::from_static(&[0; 1025])]))), None);
         let overlay = Overlay::default();
         let changed = MessageView { overlay: Some(&overlay), ..message(&[], Body::Slice(&[])) };
         assert_eq!(lengths(&changed), None);

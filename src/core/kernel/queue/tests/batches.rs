@@ -43,7 +43,7 @@ fn publish(bench: &mut Bench<NoLog>, key: &str, publisher: u64, bodies: &[&str])
 
 #[test]
 fn batches_are_joined_in_order_and_walked_in_pieces() {
-    let large = "L".repeat(3000);
+    let large = "L".repeat(5000);
     // One queue delivers messages at once, the other has kept them for a while.
     for waits in [false, true] {
         let mut bench = Bench::with_log(&QueueSettings::default(), NoLog);
@@ -108,7 +108,7 @@ fn each_consumer_has_its_own_runs() {
 fn deliveries_that_are_alike_are_marked() {
     let mut bench = Bench::with_log(&QueueSettings::default(), NoLog);
     bench.attach(1, &ConsumerSettings::default()).expect("nobody is there");
-    let large = "L".repeat(3000);
+    let large = "L".repeat(5000);
     publish(&mut bench, "a", 1, &["one", "two", &large, "three", "four"]);
     publish(&mut bench, "b", 1, &["five", "six"]);
     let mut outbox = DeliveryBatch::default();
@@ -125,7 +125,7 @@ fn deliveries_that_are_alike_are_marked() {
         told
     };
     let told = |alike: [bool; 7]| {
-        let lengths = [3, 3, 3000, 5, 4, 4, 3];
+        let lengths = [3, 3, 5000, 5, 4, 4, 3];
         let keys = ["a", "a", "a", "a", "a", "b", "b"].map(str::to_owned);
         keys.into_iter().zip(lengths).zip(alike).map(|((key, length), alike)| (key, length, alike)).collect()
     };

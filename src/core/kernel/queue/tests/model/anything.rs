@@ -161,7 +161,7 @@ fn texts(messages: &[(u8, u8, bool)]) -> Vec<(String, String, u8)> {
     messages
         .iter()
         .map(|(name, priority, large)| {
-            let body = if *large { "L".repeat(2000) } else { format!("body {name}") };
+            let body = if *large { "L".repeat(5000) } else { format!("body {name}") };
             (format!("key={name};group={}", name % 2), body, *priority)
         })
         .collect()
