@@ -75,7 +75,7 @@ impl Client {
 
     /// Whether a declaration has found a queue that this node stores. The node knows that queue without the others.
     fn is_own_queue(&self, queue: Option<QueueId>) -> bool {
-        queue.is_some_and(|queue| self.cluster.nodes().home_of(queue).is_none())
+        queue.is_some_and(|queue| self.cluster.is_local(queue))
     }
 
     /// Decides on a declaration, and proposes its commands.
