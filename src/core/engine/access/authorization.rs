@@ -1,8 +1,8 @@
 //! The cached permissions of one connection.
 //!
 //! A request is checked on arrival. A publish is checked when its route is looked up, and only permitted
-//! routes are cached, so there is no per-message cost. A consumer is checked when it starts and after each
-//! permission change.
+//! routes are cached, so a cached route has no per-message cost. A consumer is checked when it starts and after
+//! each permission change.
 
 use super::{EVERYTHING, NOTHING, check};
 use crate::access::AccessControl;

@@ -3,6 +3,7 @@
 
 use crate::queue::cell::QueueCell;
 use crate::queue::delayed_confirms::OverThreshold;
+use crate::queue::registry::QueueMap;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::effect::{Crossing, DeliveryBatch, Effects};
 use fairlead_kernel::topology::Targets;
@@ -95,6 +96,16 @@ impl BatchScratch {
             self.groups.push(Group { cell: Arc::clone(cell), count: 0 });
             at
         })
+    }
+
+    /// Like [`BatchScratch::group`], but looks for the queue in `queues` only if it has no group yet.
+    pub(crate) fn group_by_id(&mut self, id: QueueId, queues: &QueueMap) -> Option<u32> {
+        let found = if self.groups.len() <= FEW_GROUPS {
+            self.groups.iter().position(|group| group.cell.id() == id).map(|at| at as u32)
+        } else {
+            self.group_of.get(&id).copied()
+        };
+        found.or_else(|| Some(self.group(queues.get(&id)?)))
     }
 
     /// Add a publish to a group.

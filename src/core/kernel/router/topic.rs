@@ -9,6 +9,7 @@
 use super::multiset::Multiset;
 use super::{Matches, Target};
 use rpds::RedBlackTreeMapSync;
+use smallvec::SmallVec;
 use std::ptr;
 use std::sync::Arc;
 
@@ -27,7 +28,14 @@ struct Node {
 
 /// The words of a key. An empty key has none, but there is an empty word between two dots.
 fn words(key: &str) -> impl Iterator<Item = &str> {
-    key.split('.').take(if key.is_empty() { 0 } else { usize::MAX })
+    let mut rest = Some(key).filter(|key| !key.is_empty());
+    // Words are so short that `str::split` takes longer to start its search than this takes to finish.
+    std::iter::from_fn(move || {
+        let text = rest?;
+        let end = text.bytes().position(|byte| byte == b'.').unwrap_or(text.len());
+        rest = text.get(end + 1..);
+        text.get(..end)
+    })
 }
 
 /// The most nodes that a binding key can need for itself. Each takes about 220 bytes: 60,000 keys of 102
@@ -56,13 +64,17 @@ impl Topic {
     }
 
     pub(super) fn route<'t>(&'t self, key: &str, matches: &mut Matches<'t, '_>) {
-        let mut reached = Reached { here: vec![&self.0], stay: Vec::new() };
+        let mut reached = Reached::default();
+        reached.here.push(&self.0);
         reached.enter_hashes();
         for word in words(key) {
             if !matches.spend(reached.here.len() + reached.stay.len()) {
                 return;
             }
             reached.step(word);
+            if reached.is_final() {
+                break;
+            }
         }
         for node in reached.here.iter().chain(&reached.stay) {
             node.targets.add_to(matches);
@@ -105,8 +117,12 @@ impl Node {
         }
     }
 
+    fn reads_word(&self) -> bool {
+        !self.words.is_empty() || self.star.is_some()
+    }
+
     fn is_empty(&self) -> bool {
-        self.targets.is_empty() && self.words.is_empty() && self.star.is_none() && self.hash.is_none()
+        self.targets.is_empty() && !self.reads_word() && self.hash.is_none()
     }
 }
 
@@ -120,30 +136,46 @@ fn remove_below<'w>(child: &mut Option<Arc<Node>>, words: impl Iterator<Item = &
     }
 }
 
+/// Usual keys reach few nodes, and need no allocation.
+type Nodes<'t> = SmallVec<[&'t Node; 8]>;
+
 /// The nodes that the words so far can have reached, each once.
+#[derive(Default)]
 struct Reached<'t> {
     /// Nodes that exactly the last word has reached.
-    here: Vec<&'t Node>,
+    here: Nodes<'t>,
     /// Nodes below a `#`, which any further word reaches again.
-    stay: Vec<&'t Node>,
+    stay: Nodes<'t>,
 }
 
 impl Reached<'_> {
     fn step(&mut self, word: &str) {
-        let mut next = Vec::with_capacity(self.here.len() + self.stay.len());
+        let mut next = Nodes::new();
         for node in self.here.iter().chain(&self.stay) {
-            next.extend(node.words.get(word).map(|child| &**child));
-            next.extend(node.star.as_deref());
+            if let Some(child) = node.words.get(word) {
+                next.push(child);
+            }
+            if let Some(child) = &node.star {
+                next.push(child);
+            }
         }
         self.here = next;
         self.enter_hashes();
+    }
+
+    /// Whether the result is the same with and without further words.
+    fn is_final(&self) -> bool {
+        self.here.iter().all(|node| !node.reads_word() && node.targets.is_empty())
+            && self.stay.iter().all(|node| !node.reads_word())
     }
 
     /// Also enter the `#` nodes, because `#` may stand for no word at all. A node in `stay` has no `#` below
     /// it: see [`pattern_words`].
     fn enter_hashes(&mut self) {
         let before = self.stay.len();
-        self.stay.extend(self.here.iter().filter_map(|node| node.hash.as_deref()));
+        for child in self.here.iter().filter_map(|node| node.hash.as_deref()) {
+            self.stay.push(child);
+        }
         if before > 0 && self.stay.len() > before {
             self.stay.sort_unstable_by_key(|node| ptr::from_ref(*node));
             self.stay.dedup_by(|left, right| ptr::eq(*left, *right));

@@ -123,7 +123,9 @@ impl Topology {
         self.exchanges.get(exchange).and_then(|found| self.route_from(found, message, None, targets))
     }
 
-    fn route_from(
+    /// Like [`Topology::route_avoiding`], for an exchange that the caller has looked up in this snapshot. Returns
+    /// `None` if routing takes too many steps.
+    pub fn route_from(
         &self,
         first: &ExchangeRecord,
         message: &Routable<'_>,

@@ -8,6 +8,7 @@
 
 pub(crate) mod backlog;
 pub(crate) mod batch;
+mod checked_exchanges;
 pub(crate) mod confirms;
 pub(crate) mod enqueue;
 mod notes;
@@ -22,6 +23,7 @@ use crate::session::caller::Caller;
 use crate::session::dispatcher::{Dispatcher, Requester};
 use crate::session::publish::backlog::WriteBacklog;
 use crate::session::publish::batch::Batch;
+use crate::session::publish::checked_exchanges::CheckedExchanges;
 use crate::session::publish::confirms::{HeldConfirms, confirm_batch};
 use crate::session::publish::enqueue::{enqueue_groups, route_missed};
 use crate::session::publish::route_cache::RouteCache;
@@ -34,6 +36,7 @@ use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Event, Publish};
 use fairlead_kernel::{QueueId, Refusal, Time};
 use std::ops::Range;
+use std::sync::Arc;
 
 /// Queues that another node has routed a batch to, each with the indexes of its publishes.
 pub(crate) type RoutedTargets = Vec<(QueueId, Vec<Range<u32>>)>;
@@ -202,6 +205,8 @@ impl Publishing<'_> {
         scratch: &mut Scratch,
     ) -> u64 {
         self.publisher.batches += 1;
+        let topology = Arc::clone(&batch.topology);
+        let mut checked = CheckedExchanges::new(&topology);
         let mut taken = 0;
         let mut next = 0;
         while let Some(publish) = batch.publishes.get(next) {
@@ -234,10 +239,12 @@ impl Publishing<'_> {
             }
             match self.place_by_cache(index, batch, scratch) {
                 Some(end) => next = end,
-                None => self.place_by_topology(index, batch, scratch),
+                None if checked.place(index, batch, scratch) => {}
+                None => self.place_by_topology(index, &mut checked, batch, scratch),
             }
             taken += (next - index) as u64;
         }
+        checked.finish();
         self.publisher.routes.end_counts();
         self.publisher.notes.note(self.caller, &scratch.batch.groups, batch.now);
         taken
@@ -278,7 +285,13 @@ impl Publishing<'_> {
     }
 
     /// Places one publish, and caches its route if the topology allows that.
-    fn place_by_topology(&mut self, index: usize, batch: &mut Batch<'_, '_>, scratch: &mut Scratch) {
+    fn place_by_topology(
+        &mut self,
+        index: usize,
+        checked: &mut CheckedExchanges<'_>,
+        batch: &mut Batch<'_, '_>,
+        scratch: &mut Scratch,
+    ) {
         let publish = &batch.publishes[index];
         // A publish to a reply address is not routed, and must not find the observers of the previous one.
         scratch.targets.clear();
@@ -295,6 +308,7 @@ impl Publishing<'_> {
                 }
                 if let Some((memo, figures)) = memo.zip(place_in_queues(index, &cells, batch, scratch)) {
                     let names = (publish.message.exchange, publish.message.routing_key);
+                    checked.add(index, batch, &figures);
                     self.publisher.routes.keep(names, memo, cells, figures);
                 }
             }

@@ -50,6 +50,8 @@ impl Route {
 #[derive(Debug, Default)]
 pub(crate) struct RouteCache {
     table: Vec<Option<Box<Route>>>,
+    /// The hash of each route in the table, so that a miss reads no route.
+    hashes: Vec<u32>,
     last: usize,
     /// Places of the routes that count messages of the current batch.
     counting: Vec<u16>,
@@ -61,8 +63,9 @@ impl RouteCache {
     pub(crate) fn find(&mut self, topology: &Topology, exchange: &str, key: &str) -> Option<&mut Route> {
         let mut place = self.last;
         if !is_for(self.table.get(place), exchange, key) {
-            place = self.place(exchange, key);
-            if !is_for(self.table.get(place), exchange, key) {
+            let hash = hash_names(exchange, key);
+            place = self.place(hash);
+            if self.hashes.get(place) != Some(&hash) || !is_for(self.table.get(place), exchange, key) {
                 return None;
             }
         }
@@ -94,13 +97,14 @@ impl RouteCache {
         cells: Vec<Arc<QueueCell>>,
         figures: Arc<ExchangeCounters>,
     ) {
-        let mut place = self.place(exchange, key);
+        let hash = hash_names(exchange, key);
+        let mut place = self.place(hash);
         if self.table.is_empty() || (self.table[place].is_some() && self.table.len() < LARGEST) {
             self.end_counts();
             self.grow();
-            place = self.place(exchange, key);
+            place = self.place(hash);
         }
-        self.last = place;
+        (self.last, self.hashes[place]) = (place, hash);
         if let Some(before) = &mut self.table[place] {
             before.pass_count_on();
         }
@@ -120,17 +124,16 @@ impl RouteCache {
         let size = if self.table.is_empty() { SMALLEST } else { self.table.len() * 2 };
         let before = std::mem::take(&mut self.table);
         self.table.resize_with(size, || None);
-        for route in before.into_iter().flatten() {
-            let place = self.place(&route.exchange, &route.key);
-            self.table[place] = Some(route);
+        let hashes = std::mem::replace(&mut self.hashes, vec![0; size]);
+        for (route, hash) in before.into_iter().zip(hashes).filter(|(route, _)| route.is_some()) {
+            let place = self.place(hash);
+            (self.table[place], self.hashes[place]) = (route, hash);
         }
     }
 
-    /// The place in the table for this exchange and key.
-    fn place(&self, exchange: &str, key: &str) -> usize {
-        let hash = hash_bytes(hash_bytes(0, exchange.as_bytes()), key.as_bytes());
+    fn place(&self, hash: u32) -> usize {
         // The table's size is a power of two, or zero.
-        (hash >> 32) as usize & self.table.len().wrapping_sub(1)
+        hash as usize & self.table.len().wrapping_sub(1)
     }
 }
 
@@ -148,6 +151,12 @@ fn same_text(left: &str, right: &str) -> bool {
     left.len() == right.len() && (left.is_empty() || left == right)
 }
 
+fn hash_names(exchange: &str, key: &str) -> u32 {
+    let hash = hash_bytes(hash_bytes(0, exchange.as_bytes()), key.as_bytes());
+    // The last bytes of a key affect only the highest bits, and the table uses the lowest.
+    (hash >> 32) as u32 ^ (hash >> 54) as u32
+}
+
 /// Multiply and rotate over eight bytes at a time: enough to spread keys over a table.
 fn hash_bytes(seed: u64, bytes: &[u8]) -> u64 {
     let step = |hash: u64, word: u64| (hash.rotate_left(5) ^ word).wrapping_mul(0x517C_C1B7_2722_0A95);
@@ -156,7 +165,6 @@ fn hash_bytes(seed: u64, bytes: &[u8]) -> u64 {
     for chunk in &mut chunks {
         hash = step(hash, u64::from_le_bytes(chunk.try_into().unwrap_or_default()));
     }
-    let mut tail = [0; 8];
-    tail[..chunks.remainder().len()].copy_from_slice(chunks.remainder());
-    step(hash, u64::from_le_bytes(tail))
+    let short = || bytes.iter().fold(0, |word, byte| word << 8 | u64::from(*byte));
+    step(hash, bytes.last_chunk().map_or_else(short, |tail| u64::from_le_bytes(*tail)))
 }

@@ -1,6 +1,6 @@
 //! Finds the queues of a publish in the topology, if the route cache does not have them.
 
-use crate::queue::{QueueCell, Scratch};
+use crate::queue::{InternalQueue, QueueCell, Scratch};
 use crate::runtime::counters::Counter;
 use crate::runtime::run_blocking;
 use crate::session::caller::Caller;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// Steps of routing after which the rest of a batch counts as long work, of some milliseconds. One message
 /// may take [`STEPS_MAX`], and a batch has hundreds.
-const STEPS_AT_ONCE: u64 = 100_000;
+pub(super) const STEPS_AT_ONCE: u64 = 100_000;
 
 /// The destinations that the publishes of a connection do not reach.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,9 +58,7 @@ pub(crate) fn find_queues(
         return find_target_queue(name, batch);
     }
     let message = &publish.message;
-    if message.exchange.is_empty()
-        && let Some(cell) = services.queues().replies().find(message.routing_key)
-    {
+    if let Some(cell) = reply_queue(caller, message) {
         services.counters().add(Counter::Replies, 1);
         return Ok(FoundQueues { cells: vec![cell], memo: None, remembers: false });
     }
@@ -88,16 +86,26 @@ pub(crate) fn find_queues(
     if let Some(filter) = &caller.route_filter {
         cells.retain(|cell| filter.admits(&cell.name));
     }
-    let internal = services.queues().internal().get().zip(caller.host());
-    let internal =
-        internal.filter(|(queue, host)| queue.is_addressed(host, message.exchange, message.routing_key));
-    let internal = internal.map(|(queue, _)| {
+    let internal = internal_queue(caller, message).map(|queue| {
         queue.accept_from(caller.id, (caller.own_actor(), caller.authorization.principal().cloned()))
     });
     // The internal queue has to hear of each message who sent it.
     let memo = routed.memo.filter(|_| complete && internal.is_none());
     cells.extend(internal);
     Ok(FoundQueues { cells, memo, remembers: routed.remembers })
+}
+
+/// The queue of the direct reply address to which a message is sent.
+#[inline]
+pub(super) fn reply_queue(caller: &Caller, message: &MessageView<'_>) -> Option<Arc<QueueCell>> {
+    message.exchange.is_empty().then(|| caller.services.queues().replies().find(message.routing_key))?
+}
+
+/// The queue of the broker's internal connection, if a message is addressed to it.
+#[inline]
+pub(super) fn internal_queue<'c>(caller: &'c Caller, message: &MessageView<'_>) -> Option<&'c InternalQueue> {
+    let (queue, host) = caller.services.queues().internal().get().zip(caller.host())?;
+    queue.is_addressed(host, message.exchange, message.routing_key).then_some(queue)
 }
 
 /// See [`Connection::set_target_queue`](crate::Connection::set_target_queue).

@@ -1,6 +1,7 @@
 //! Tests of batched publishing: groups, confirms, returned and rejected messages, and concurrently deleted
 //! queues.
 
+mod changing_keys;
 pub(crate) mod exchange_history;
 pub(crate) mod flow_control;
 
