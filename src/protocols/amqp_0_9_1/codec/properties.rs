@@ -4,7 +4,7 @@
 //! where they are. [`crate::spec::BasicProperties`] decodes all fields, for code that changes them. Spec:
 //! AMQP 0-9-1, clause 4.2.6.1 "The Content Header".
 
-use super::{DecodeError, Reader};
+use super::{DecodeError, Reader, Table};
 use crate::spec::basic_properties::{
     APP_ID, CONTENT_ENCODING, CONTENT_TYPE, CORRELATION_ID, DELIVERY_MODE, EXPIRATION, HEADERS, MESSAGE_ID,
     PRIORITY, REPLY_TO, RESERVED, TIMESTAMP, TYPE, USER_ID,
@@ -60,6 +60,20 @@ pub fn scan(properties: &[u8]) -> Result<Scan, DecodeError> {
         [0x10, 0, mode] => Ok(Scan { flags: DELIVERY_MODE, delivery_mode: Some(mode), ..Scan::default() }),
         _ => scan_list(properties),
     }
+}
+
+/// Whether properties that [`scan`] has accepted have a header with this name.
+#[inline(never)]
+pub(crate) fn has_header(properties: &[u8], name: &str) -> bool {
+    let headers = || {
+        let mut reader = Reader::new(properties);
+        let flags = reader.short().ok().filter(|flags| flags & HEADERS != 0)?;
+        let mut list = List { reader, flags, total: properties.len() };
+        list.skip(CONTENT_TYPE).ok()?;
+        list.skip(CONTENT_ENCODING).ok()?;
+        list.reader.longstr().ok().map(Table::from_validated)
+    };
+    headers().is_some_and(|headers| headers.get(name).is_some())
 }
 
 fn scan_list(properties: &[u8]) -> Result<Scan, DecodeError> {

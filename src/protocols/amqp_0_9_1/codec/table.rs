@@ -63,10 +63,18 @@ impl<'a> Table<'a> {
         TableIter { reader: Reader::new(self.content) }
     }
 
+    /// Like [`Table::iter`], but does not check again that the names are UTF-8.
+    #[inline]
+    pub(crate) fn raw_fields(&self) -> impl Iterator<Item = (&'a [u8], Value<'a>)> {
+        let mut reader = Reader::new(self.content);
+        std::iter::from_fn(move || Some((reader.shortstr_bytes().ok()?, Value::read(&mut reader).ok()?)))
+    }
+
     /// The first value with this name.
+    #[inline]
     #[must_use]
     pub fn get(&self, name: &str) -> Option<Value<'a>> {
-        self.iter().find(|(found, _)| *found == name).map(|(_, value)| value)
+        self.raw_fields().find(|(found, _)| *found == name.as_bytes()).map(|(_, value)| value)
     }
 }
 
@@ -177,7 +185,11 @@ impl<'a> Iterator for ArrayIter<'a> {
 fn validate_fields(content: &[u8], depth: usize) -> Result<(), DecodeError> {
     let mut reader = Reader::new(content);
     while !reader.rest().is_empty() {
-        reader.shortstr()?;
+        let name = reader.shortstr_bytes()?;
+        // The test for ASCII is much cheaper, and nearly always succeeds.
+        if !name.is_ascii() && str::from_utf8(name).is_err() {
+            return Err(DecodeError::MalformedUtf8);
+        }
         validate_value(&mut reader, depth)?;
     }
     Ok(())
@@ -191,6 +203,7 @@ fn validate_values(content: &[u8], depth: usize) -> Result<(), DecodeError> {
     Ok(())
 }
 
+#[inline]
 fn validate_value(reader: &mut Reader<'_>, depth: usize) -> Result<(), DecodeError> {
     let inner = depth - 1;
     match Value::read(reader)? {

@@ -140,13 +140,14 @@ fn user_id(bytes: &[u8]) -> Result<&str, Fault> {
 /// Finds the due time, and whether there are CC or BCC headers, which must be arrays.
 fn inspect_headers(headers: Table<'_>, now: Time, facts: &mut HeadFacts<'_>) -> Result<(), Fault> {
     let mut has_delay = false;
-    for (name, field) in headers {
-        has_delay |= matches!(name, DELIVERY_TIME | DELIVERY_DELAY);
-        if matches!(name, "CC" | "BCC") {
+    for (name, field) in headers.raw_fields() {
+        has_delay |= name == DELIVERY_TIME.as_bytes() || name == DELIVERY_DELAY.as_bytes();
+        if matches!(name, b"CC" | b"BCC") {
             facts.extra_keys = true;
             if field.as_array().is_none() {
                 return Err(Fault::precondition(format!(
-                    "invalid message: {{unacceptable_type_in_header,\"{name}\",{}}}",
+                    "invalid message: {{unacceptable_type_in_header,\"{}\",{}}}",
+                    name.escape_ascii(),
                     field.type_name()
                 )));
             }

@@ -3,7 +3,7 @@
 //! Most deliveries contain the properties unchanged. They are only rebuilt if there is something to add or to
 //! hide.
 
-use super::heads::headers_of;
+use crate::codec::properties::has_header;
 use crate::codec::{Table, TableWriter};
 use crate::spec::BasicProperties;
 use crate::spec::basic_properties::HEADERS;
@@ -34,7 +34,7 @@ pub(crate) fn needs_rewriting(head: &[u8], overlay: Option<&Overlay>, tell_count
     }
     // The first two bytes are the flags, and most messages have no headers at all.
     let has_headers = head.first().is_some_and(|flags| u16::from_be_bytes([*flags, 0]) & HEADERS != 0);
-    has_headers && headers_of(head).is_some_and(|headers| headers.get(BCC).is_some())
+    has_headers && has_header(head, BCC)
 }
 
 /// The properties to deliver instead of `head`.

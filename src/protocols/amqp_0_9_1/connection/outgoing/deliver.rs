@@ -146,7 +146,8 @@ impl Connection {
                     let start = out.len();
                     put_deliver(out, number, consumer_tag, tag, delivery);
                     put_small_content(out, number, message.head, body);
-                    if !body.is_empty() {
+                    // A template pays off only once a route repeats.
+                    if delivery.alike && !body.is_empty() {
                         let frames = &out[start..out.len() - body.len() - 1];
                         self.template.store(frames, TAG_BEHIND + consumer_tag.len(), message.head.len());
                     }
