@@ -110,7 +110,9 @@ impl Connection {
             });
             if let (Body::Slice(body), false) = (body, bare) {
                 put_segment(out, segment(SegmentKind::Body, LAST_SEGMENT), frame_max, body);
-                let repeatable = message.origin == Origin::Amqp010 && details.time_to_live.is_none();
+                // A template pays off only once a route repeats.
+                let repeatable =
+                    delivery.alike && message.origin == Origin::Amqp010 && details.time_to_live.is_none();
                 if repeatable && body.len() <= payload_max(frame_max) {
                     let frames = &out[start..out.len() - body.len()];
                     let made_of = (message.head, delivery.redelivered);

@@ -52,7 +52,16 @@ impl Connection {
 
     pub(crate) fn accept(&mut self, context: CommandContext, command: &Accept<'_>) -> CommandResult {
         let Some(session) = self.sessions.get_mut(&context.channel) else { return Ok(Progress::Complete) };
-        let mut deliveries = Vec::new();
+        // Consecutive accepts become one request, which locks each queue once.
+        let mut new = Vec::new();
+        let deliveries = match self.requests.back_mut() {
+            Some((last, Request::Settle { outcome: Outcome::Accepted, deliveries }))
+                if last.0 == context.channel =>
+            {
+                deliveries
+            }
+            _ => &mut new,
+        };
         let mut transaction = session.transaction.as_mut();
         session.outgoing.visit(command.transfers.unwrap_or_default(), |number, transfer| {
             if !transfer.settles || transfer.in_transaction {
@@ -69,7 +78,7 @@ impl Connection {
                 }
             }
         });
-        self.settle(context.channel, Outcome::Accepted, deliveries);
+        self.settle(context.channel, Outcome::Accepted, new);
         Ok(Progress::Complete)
     }
 
