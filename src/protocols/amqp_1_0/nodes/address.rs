@@ -8,6 +8,8 @@ use percent_encoding::percent_decode_str;
 
 /// The address of RabbitMQ's management node.
 pub(crate) const MANAGEMENT: &str = "/management";
+/// The end of the reserved addresses of other management nodes.
+const MANAGEMENT_SUFFIX: &str = "/$management";
 /// The longest name or routing key in bytes. The other protocols cannot carry longer ones.
 pub(crate) const MAX_NAME: usize = 255;
 /// The longest address in bytes, which fits two percent-encoded names.
@@ -61,7 +63,7 @@ impl Address {
         if address.is_empty() || address.len() > MAX_ADDRESS {
             return Err(Fault::invalid(format_args!("expected an address of 1 to {MAX_ADDRESS} bytes")));
         }
-        if address.starts_with('$') || address.ends_with("/$management") || address == MANAGEMENT {
+        if address.starts_with('$') || address.ends_with(MANAGEMENT_SUFFIX) || address == MANAGEMENT {
             return Err(Fault::new(
                 amqp_error::NOT_IMPLEMENTED,
                 format_args!("the address '{address}' is reserved"),
@@ -105,6 +107,15 @@ impl Address {
     }
 }
 
+/// Splits an exchange's address before its routing key, if the key is valid and needs no decoding. All addresses with
+/// the same first part then differ only in that key.
+pub(crate) fn split_key(address: &str) -> Option<(&str, &str)> {
+    let path = address.strip_prefix("/exchanges/").or_else(|| address.strip_prefix("/exchange/"))?;
+    let (_, key) = path.split_once('/')?;
+    let is_plain = key.len() <= MAX_NAME && !key.contains('%') && !address.ends_with(MANAGEMENT_SUFFIX);
+    is_plain.then(|| address.split_at(address.len() - key.len()))
+}
+
 /// Reads a name as `EXCHANGE`, and then as `EXCHANGE/KEY`.
 pub(super) fn as_exchanges(name: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
     let split = name.split_once('/').map(|(exchange, key)| (exchange, Some(key)));
@@ -129,4 +140,26 @@ pub(super) fn checked_name(name: &str) -> Result<String, Fault> {
         )));
     }
     Ok(name.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_split_off_only_if_parsing_gives_the_same_key() {
+        let (longest, too_long) = ("k".repeat(MAX_NAME), "k".repeat(MAX_NAME + 1));
+        for prefix in ["/exchanges/a%2Fb/", "/exchange/a%2Fb/"] {
+            for key in ["", "a.b", "a/b", "ключ", &longest] {
+                let address = format!("{prefix}{key}");
+                assert_eq!(split_key(&address), Some((prefix, key)));
+                let parsed = Address::parse(&address, Hint::None).ok();
+                assert_eq!(parsed, Some(Address::Exchange("a/b".into(), Some(key.into()))));
+            }
+            for key in ["a%20b", "%", "$management", "a/$management", &too_long] {
+                assert_eq!(split_key(&format!("{prefix}{key}")), None);
+            }
+        }
+        assert_eq!(["/exchange/e", "/exchanges/e", "/queues/a/b", "e/key"].map(split_key), [None; 4]);
+    }
 }

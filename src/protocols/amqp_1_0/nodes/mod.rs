@@ -7,7 +7,7 @@ mod resolver;
 mod source;
 mod subscription;
 
-pub(crate) use address::{Hint, MANAGEMENT, MAX_NAME};
+pub(crate) use address::{Hint, MANAGEMENT, MAX_NAME, split_key};
 pub(crate) use dynamic::{DynamicNode, DynamicQueues};
 pub(crate) use resolver::{Resolver, Route, RouteKind};
 pub(crate) use source::{OpenedNode, SourceRequest};

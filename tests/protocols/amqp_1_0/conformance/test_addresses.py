@@ -179,6 +179,15 @@ def test_an_anonymous_link_keeps_the_order_over_many_addresses(connect, name):
     assert [received.message.body for received in receiver.drain(2000)] == list(range(1200))
 
 
+def test_an_anonymous_link_routes_by_the_key_in_each_address_and_keeps_the_subject(peer, name):
+    receiver = peer.receiver(f"topic://{name}.*")
+    keys = ["one", "two", "t%68ree", "fo/ur", "one"]
+    peer.publish(None, *(Message(body=key, subject="other", address=f"/exchanges/amq.topic/{name}.{key}") for key in keys))
+    messages = [received.message for received in receiver.drain(10)]
+    assert [message.annotations["x-routing-key"] for message in messages] == [f"{name}.{key}" for key in ("one", "two", "three", "fo/ur", "one")]
+    assert {message.subject for message in messages} == {"other"}
+
+
 def test_an_unresolved_address_rejects_only_its_message_and_is_not_cached(peer, declare, name):
     sender, message = peer.sender(), Message(body="hello", address=f"/queues/{name}")
     assert rejection(sender.send(message)) == "amqp:not-found"

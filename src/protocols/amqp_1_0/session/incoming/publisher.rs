@@ -115,10 +115,10 @@ impl Publisher {
             .filter(|_| !transacted)
             .map(|id| Overlay { origin_id: Some(id), ..Overlay::default() });
         if let Payload::InReadBuffer(bytes) = payload
-            && let message = parse(bytes, cx)?
+            && let mut message = parse(bytes, cx)?
             && let Cow::Borrowed(head) = message.head
         {
-            let Some((route, session, number)) = self.place(route, transfer, &message, cx)? else {
+            let Some((route, session, number)) = self.place(route, transfer, &mut message, cx)? else {
                 return Ok(Handled::Retry);
             };
             batch.set_route(&route);
@@ -128,8 +128,8 @@ impl Publisher {
             batch.publishes.push(to_publish(&message, head, (session, number), transacted, cx));
             return Ok(Handled::Done);
         }
-        let message = parse(payload.bytes(), cx)?;
-        let Some((route, session, number)) = self.place(route, transfer, &message, cx)? else {
+        let mut message = parse(payload.bytes(), cx)?;
+        let Some((route, session, number)) = self.place(route, transfer, &mut message, cx)? else {
             return Ok(Handled::Retry);
         };
         let body = match payload {
@@ -147,7 +147,7 @@ impl Publisher {
         &mut self,
         route: Option<&Arc<Route>>,
         transfer: Transfers,
-        message: &Incoming<'_>,
+        message: &mut Incoming<'_>,
         cx: &mut Context,
     ) -> Result<Option<Placement>, Fault> {
         let route =

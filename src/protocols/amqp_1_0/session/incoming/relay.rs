@@ -3,7 +3,7 @@
 use crate::context::{Context, session_of};
 use crate::error::Fault;
 use crate::message::Incoming;
-use crate::nodes::{Hint, Resolver, Route};
+use crate::nodes::{Hint, Resolver, Route, split_key};
 use crate::procedure::Procedure;
 use crate::session::Action;
 use crate::spec::amqp_error;
@@ -26,9 +26,12 @@ pub(super) struct Relay {
 
 impl Relay {
     /// The route of a message. Returns `None` if the engine has to be asked first.
+    ///
+    /// The addresses of one exchange share a route without a key, so that a new key does not end the batch with a
+    /// request to the engine. The key then replaces the subject in `message`, but not in its encoded head.
     pub(super) fn route(
         &mut self,
-        message: &Incoming<'_>,
+        message: &mut Incoming<'_>,
         channel: u16,
         cx: &mut Context,
     ) -> Result<Option<Arc<Route>>, Fault> {
@@ -44,10 +47,15 @@ impl Relay {
             self.cache.clear();
             self.expires = cx.timers.now().after(MAX_AGE);
         }
-        if let Some(route) = self.resolved.take().transpose()? {
-            self.cache.insert(address.into(), (hint, route));
+        let (name, key) = split_key(address).map_or((address, None), |(prefix, key)| (prefix, Some(key)));
+        message.subject = key.or(message.subject);
+        if let Some(mut route) = self.resolved.take().transpose()? {
+            if key.is_some() {
+                route = Arc::new(Route { exchange: route.exchange.clone(), key: None, kind: route.kind });
+            }
+            self.cache.insert(name.into(), (hint, route));
         }
-        if let Some((_, route)) = self.cache.get(address).filter(|(cached, _)| *cached == hint) {
+        if let Some((_, route)) = self.cache.get(name).filter(|(cached, _)| *cached == hint) {
             return Ok(Some(Arc::clone(route)));
         }
         let (address, creates_queues) = (address.to_owned(), cx.config.create_queues);
