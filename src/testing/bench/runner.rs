@@ -57,8 +57,8 @@ impl Runner<'_> {
     pub async fn run(&self) -> Result<Vec<Row>, Error> {
         if self.steps() == 0 {
             return Err(Error::Usage(
-                "no selected scenario can run on these targets; expected flows or latency for two nodes, and \
-                 persistent-* or typical-replicated for three"
+                "no selected scenario can run on these targets; expected flows or latency with --nodes 2, and \
+                 persistent-* or typical-replicated with --nodes 3"
                     .to_owned(),
             ));
         }
