@@ -195,6 +195,20 @@ def test_a_missing_node_and_its_queues_are_reported(tmp_path):
         wait_for(c1.api, set())
 
 
+def test_a_node_that_cannot_rejoin_its_cluster_says_so(tmp_path):
+    with Members(tmp_path) as members:
+        c1, c2, c3 = members.started(3)
+        for node in (c1, c2, c3):
+            node.kill()
+        c1.start()
+        wait_for(c1.api, {("no_majority", "fairlead")})
+        code, text = doctor(c1)
+        assert code == 3 and "has not joined its cluster" in text
+        c2.start()
+        c3.start()
+        wait_for(c1.api, set())
+
+
 @pytest.mark.long
 def test_every_node_reports_a_stuck_consumer_but_not_slow_ones(tmp_path):
     with Members(tmp_path) as members:

@@ -40,7 +40,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracker::{Object, Symptom};
 
 /// The shortest time between two rounds.
@@ -83,7 +83,7 @@ impl Rounds {
         bridges: &[Observed],
         full: &[ConsumerReport],
     ) {
-        let now = state.broker.clock().now().0 / 1_000_000;
+        let now = now(state);
         let mut symptoms = self.scanned(state, now);
         symptoms.extend(nodes::of_this_node(state, &self.scan));
         symptoms.extend(nodes::of_other_nodes(state));
@@ -117,6 +117,11 @@ impl Rounds {
     }
 }
 
+/// The time in milliseconds since 1970.
+fn now(state: &AppState) -> u64 {
+    state.broker.clock().now().0 / 1_000_000
+}
+
 /// The CPU time of this thread. The elapsed time would delay the findings of an overloaded broker, which needs them most.
 fn cpu_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
@@ -129,7 +134,10 @@ pub(crate) fn start(state: AppState, listeners: Listeners) {
         let mut rounds = Rounds::default();
         loop {
             // A node that has not joined has outdated figures, and sees all other nodes as absent.
-            if !state.broker.has_joined() {
+            if timeout(INTERVAL, state.broker.joined()).await.is_err() {
+                let tracker =
+                    state.findings.current().tracker.next(now(&state), vec![nodes::not_joined(&state)]);
+                state.findings.0.send_replace(Arc::new(Published { tracker, ..Published::default() }));
                 state.broker.joined().await;
             }
             let bridges = state.options.bridges.observe().await;

@@ -41,6 +41,12 @@ impl Losses {
     }
 }
 
+pub(super) fn not_joined(state: &AppState) -> Symptom {
+    let summary =
+        "The node has not joined its cluster, so it serves no clients, and its lists may be incomplete.";
+    Symptom::new(Code::NoMajority, Object::node(&state.options.node), summary, &[])
+}
+
 pub(super) fn of_this_node(state: &AppState, scan: &Scan) -> Vec<Symptom> {
     let node = || Object::node(&state.options.node);
     let largest = |index: usize| scan.largest[index].iter().map(|(_, queue)| queue.clone()).collect();
