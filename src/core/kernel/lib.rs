@@ -15,7 +15,6 @@
 //! - `session`: the messages between adapters and the engine.
 //! - `selector`: the filter language of consumers.
 //! - `delay`: the headers and settings that delay messages.
-//! - `jobs`: the settings of queues for background jobs.
 //! - `hops`: the headers that end loops between brokers.
 //! - `branch`: branches of distributed transactions.
 
@@ -26,7 +25,6 @@ pub mod effect;
 pub mod extensions;
 pub mod hops;
 pub mod ids;
-pub mod jobs;
 pub mod message;
 pub mod output;
 pub mod pattern;

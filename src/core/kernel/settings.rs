@@ -4,7 +4,6 @@
 use crate::delay::{DELAY_KEYS, DelaySettings};
 use crate::extensions::{ExchangeExtensions, Extensions};
 use crate::ids::ConnectionId;
-use crate::jobs::{JOB_KEYS, JobSettings};
 use crate::selector::Selector;
 use crate::value::Value;
 use serde::{Deserialize, Serialize};
@@ -163,9 +162,6 @@ pub struct Limits {
     /// The settings for delayed messages and retries. See [`Limits::with_keys`].
     #[serde(skip)]
     pub delays: Option<Box<DelaySettings>>,
-    /// The settings for background jobs. See [`Limits::with_keys`].
-    #[serde(skip)]
-    pub jobs: Option<Box<JobSettings>>,
 }
 
 /// The policy key for [`Limits::dead_letters_at_least_once`].
@@ -188,9 +184,6 @@ impl Limits {
         for (key, value) in keys {
             if DELAY_KEYS.contains(&key) {
                 self.delays.get_or_insert_default().add_key(key, value);
-            }
-            if JOB_KEYS.contains(&key) {
-                self.jobs.get_or_insert_default().add_key(key, value);
             }
             let (limit, words) = match key {
                 DEAD_LETTER_STRATEGY => (&mut self.dead_letters_at_least_once, DEAD_LETTER_STRATEGIES),

@@ -74,7 +74,6 @@ pub(crate) fn limit_keys(limits: &Limits) -> [(&'static str, Value); 9] {
         dead_letters_at_least_once: _,
         requeue_at_tail: _,
         delays: _,
-        jobs: _,
     } = limits;
     [
         ("max-length", json!(max_messages)),

@@ -5,7 +5,6 @@ use crate::administration::{BRIDGE_TOPICS, Command};
 use crate::model::AdministeredChange;
 use fairlead_auth::HashAlgorithm;
 use fairlead_kernel::delay::{DELAY_KEYS, LIMIT_COUNTS};
-use fairlead_kernel::jobs::{FAIR_KEY_ARGUMENT, JOB_KEYS};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Outcome, Request};
 use fairlead_kernel::settings::{Destination, ExchangeKind, Limits};
@@ -19,8 +18,6 @@ pub(crate) const NINTH_FORMAT: u32 = 9;
 pub(crate) const TENTH_FORMAT: u32 = 10;
 /// The format that adds listing, cancelling and delivering delayed messages.
 pub(crate) const ELEVENTH_FORMAT: u32 = 11;
-/// The format that adds the settings for background jobs, and changes to existing queues.
-pub(crate) const TWELFTH_FORMAT: u32 = 12;
 
 fn is_new_exchange(command: &TopologyCommand) -> bool {
     matches!(command, TopologyCommand::DeclareExchange { settings, .. }
@@ -93,17 +90,14 @@ impl Format {
             .map_or(Ok(()), |feature| Err(Unavailable::Format(feature)))
     }
 
-    /// Refuses the first of these queue arguments or policy keys that needs a newer format.
-    fn check_settings<'n>(
+    /// Refuses the first of these queue arguments or policy keys that is about delays and needs a newer format.
+    fn check_delay_settings<'n>(
         &self,
         prefix: &str,
         mut names: impl Iterator<Item = &'n String>,
     ) -> Result<(), Unavailable> {
         let format = self.0;
         let is_too_new = |key: &str| {
-            if JOB_KEYS.contains(&key) || FAIR_KEY_ARGUMENT.strip_prefix("x-") == Some(key) {
-                return format < TWELFTH_FORMAT;
-            }
             DELAY_KEYS.contains(&key)
                 && format < if key == LIMIT_COUNTS { TENTH_FORMAT } else { NINTH_FORMAT }
         };
@@ -137,7 +131,7 @@ impl Format {
                 return Err(observers_unavailable());
             }
             if let TopologyCommand::DeclareQueue { settings, .. } = command {
-                self.check_settings("x-", settings.arguments.iter().map(|argument| &argument.name))?;
+                self.check_delay_settings("x-", settings.arguments.iter().map(|argument| &argument.name))?;
             }
         }
         self.check_exchange_types(commands)
@@ -152,7 +146,7 @@ impl Format {
             if let AdministeredChange::Policy(_, policy)
             | AdministeredChange::OperatorPolicy(_, _, Some(policy)) = change
             {
-                self.check_settings("", policy.other_keys.iter().map(|(key, _)| key))?;
+                self.check_delay_settings("", policy.other_keys.iter().map(|(key, _)| key))?;
             }
         }
         if self.0 < TENTH_FORMAT
@@ -173,7 +167,6 @@ impl Format {
                 limits.dead_letters_at_least_once == Some(true)
                     || limits.requeue_at_tail == Some(true)
                     || limits.delays.is_some()
-                    || limits.jobs.is_some()
             });
         }
         command

@@ -9,7 +9,6 @@ use super::{
     BindingRecord, Bindings, ExchangeRecord, Policy, QueueRecord, Topology, TopologyCommand, canonical,
 };
 use crate::ids::QueueId;
-use crate::jobs::Fairness;
 use crate::router::{BINDINGS_PER_WEIGHT, Router, Target, nodes, weight};
 use crate::settings::{Binding, Destination, ExchangeKind, ExchangeSettings, Limits, QueueSettings};
 use std::sync::Arc;
@@ -314,14 +313,7 @@ impl Topology {
             policy::merge(&limits, &it.limits)
                 .with_keys(it.other_keys.iter().map(|(key, value)| (key.as_str(), value)))
         });
-        let mut merged = policy::protect_parked(name, settings, merged);
-        if let [_, Some(operator)] = found
-            && Fairness::of(settings).is_some()
-        {
-            let jobs = merged.jobs.get_or_insert_default();
-            (jobs.hard_max_messages, jobs.hard_max_bytes) =
-                (operator.limits.max_messages, operator.limits.max_bytes);
-        }
+        let merged = policy::protect_parked(name, settings, merged);
         let merged = (merged != settings.limits).then(|| Arc::new(merged));
         let [regular, operator] = found.map(|policy| policy.map(|it| it.name.as_str().into()));
         let has_policy = regular.is_some() || operator.is_some();
