@@ -124,15 +124,15 @@ impl World {
         assert!(self.connection.is_open(), "the handshake is good");
     }
 
-    /// One delivery, and another like it.
+    /// Two deliveries.
     fn deliver(&mut self, channel: u16, head: &[u8]) {
-        for alike in [false, true] {
-            self.deliver_one(channel, head, alike);
+        for _ in 0..2 {
+            self.deliver_one(channel, head);
         }
         self.flush(&mut Batch::default(), false);
     }
 
-    fn deliver_one(&mut self, channel: u16, head: &[u8], alike: bool) {
+    fn deliver_one(&mut self, channel: u16, head: &[u8]) {
         self.delivered += 1;
         let message =
             MessageView { origin: Origin::Amqp010, head, body: Body::Slice(head), ..MessageView::EMPTY };
@@ -146,7 +146,6 @@ impl World {
             delivery_count: 0,
             tell_delivery_count: false,
             remaining: 0,
-            alike,
             expires: Time(0),
             message,
         };

@@ -141,7 +141,6 @@ impl World {
             delivery_count: 0,
             tell_delivery_count: false,
             remaining: 0,
-            alike: false,
             expires: Time(0),
             message,
         };

@@ -105,7 +105,6 @@ pub fn delivery(message: MessageView<'_>) -> Delivery<'_> {
         delivery_count: 0,
         tell_delivery_count: false,
         remaining: 0,
-        alike: false,
         expires: Time(0),
         message,
     }

@@ -4,7 +4,7 @@
 //! queue, it moves the deliveries into outboxes. Then it carries out the other effects, and calls
 //! [`Effects::clear`].
 
-pub use crate::queue::{DeliveryBatch, DeliveryCursor, Following, Run, Slot};
+pub use crate::queue::{DeliveryBatch, DeliveryCursor, Run, Slot};
 
 use crate::ids::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
 use crate::message::{DeathReason, Message};
@@ -92,8 +92,6 @@ pub struct Effects {
     /// By slot: the index in `batches` for the higher slots, or 0. So a step costs nothing for consumers that it skips.
     batch_indexes: Vec<u32>,
     touched: Vec<Slot>,
-    /// Rises with each pass of dispatch, because chunks may have changed in between.
-    pub(crate) pass: u64,
     pub(crate) scratch: crate::queue::Scratch,
     /// The message that a Get found.
     pub got: DeliveryBatch,

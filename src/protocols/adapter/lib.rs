@@ -8,7 +8,6 @@ mod timers;
 
 pub use timers::Timers;
 
-use fairlead_kernel::effect::Following;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::session::{
@@ -80,25 +79,8 @@ pub trait Adapter: Send + 'static {
     /// Records that the client was alive at `time`.
     fn note_activity(&mut self, time: Time);
 
-    /// Encodes one delivery. If its session cannot take it any more, the message returns to its queue. If
-    /// [`Delivery::alike`] is set, the previous delivery of the queue's batch must be the last one that was encoded.
+    /// Encodes one delivery. If its session cannot take it any more, the message returns to its queue.
     fn deliver(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output);
-    /// The fast path, for connections without tracing: encodes `first`, and optionally the deliveries after it until
-    /// `output` holds `limit` bytes.
-    ///
-    /// Mark this method `#[inline]`, but not [`Self::deliver`]. The compiler inlines a large encoder into the driver's
-    /// loop only if it has a single caller in that crate.
-    #[inline]
-    fn deliver_batch(
-        &mut self,
-        first: &Delivery<'_>,
-        _following: &mut Following<'_>,
-        now: Time,
-        output: &mut Output,
-        _limit: usize,
-    ) {
-        self.deliver(first, now, output);
-    }
     /// Appends all pending output other than deliveries.
     fn transmit(&mut self, output: &mut Output);
 

@@ -4,7 +4,6 @@ use crate::bridging::TagReader;
 use crate::codec::{Composite, Encoded, frame};
 use crate::connection::{ConnectionConfig, Peer};
 use crate::error::Fault;
-use crate::message::RepeatedPrefix;
 use crate::nodes::DynamicQueues;
 use crate::session::{Action, Unconfirmed};
 use crate::spec::{Disposition, amqp_error};
@@ -46,7 +45,6 @@ pub(crate) struct Context {
     pub(crate) client: Client,
     pub(crate) timers: Timers,
     pub(crate) frames: Frames,
-    pub(crate) repeated_prefix: RepeatedPrefix,
     pub(crate) requests: Requests,
     /// Messages that could not stay in the read buffer.
     pub(crate) published: VecDeque<OwnedPublish>,
@@ -76,7 +74,6 @@ impl Context {
             config,
             peer,
             client: Client::default(),
-            repeated_prefix: RepeatedPrefix::default(),
             requests: Requests::default(),
             published: VecDeque::new(),
             errors: VecDeque::new(),

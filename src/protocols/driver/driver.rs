@@ -10,7 +10,6 @@ use crate::sessions::{Sessions, SharedSessions};
 use crate::status::ConnectionStatus;
 use fairlead_adapter::{Adapter, Decoded};
 use fairlead_engine::{Broker, Connection, Description, SessionDescription, Transactions};
-use fairlead_kernel::effect::Following;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Delivery, Event, Publish, Request};
 use fairlead_kernel::topology::Topology;
@@ -226,15 +225,11 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         limit: usize,
         reply_bytes: &mut usize,
     ) -> bool {
-        let adapter = &mut self.adapter;
-        let any = match &mut self.traces {
-            None => encode_deliveries(engine, output, limit, reply_bytes, |it, following, output| {
-                adapter.deliver_batch(it, following, now, output, limit)
-            }),
-            Some(traces) => encode_deliveries(engine, output, limit, reply_bytes, |it, _, output| {
-                traces.deliver(adapter, it, now, output)
-            }),
-        };
+        let Driver { adapter, traces, .. } = self;
+        let any = encode_deliveries(engine, output, limit, reply_bytes, |it, output| match traces {
+            None => adapter.deliver(it, now, output),
+            Some(traces) => traces.deliver(adapter, it, now, output),
+        });
         if self.adapter.has_request() {
             self.execute_requests(engine, now);
         }
@@ -339,13 +334,13 @@ pub fn encode_deliveries(
     output: &mut Output,
     limit: usize,
     reply_bytes: &mut usize,
-    mut encode: impl FnMut(&Delivery<'_>, &mut Following<'_>, &mut Output),
+    mut encode: impl FnMut(&Delivery<'_>, &mut Output),
 ) -> bool {
     let mut any = false;
-    engine.walk_deliveries_with(|delivery, following| {
+    engine.walk_deliveries(|delivery| {
         any = true;
         let before = output.pending();
-        encode(delivery, following, output);
+        encode(delivery, output);
         if delivery.consumer.is_none() {
             *reply_bytes += output.pending() - before;
         }

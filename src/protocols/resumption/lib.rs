@@ -441,14 +441,13 @@ fn deliver_one(
             moved = true;
             continue;
         }
-        let any = match traces {
-            None => encode_deliveries(own, output, bound, &mut 0, |it, following, output| {
-                adapter.deliver_batch(&Delivery { session, ..*it }, following, now, output, bound);
-            }),
-            Some(traces) => encode_deliveries(own, output, bound, &mut 0, |it, _, output| {
-                traces.deliver(adapter, &Delivery { session, ..*it }, now, output);
-            }),
-        };
+        let any = encode_deliveries(own, output, bound, &mut 0, |it, output| {
+            let delivery = Delivery { session, ..*it };
+            match traces {
+                None => adapter.deliver(&delivery, now, output),
+                Some(traces) => traces.deliver(adapter, &delivery, now, output),
+            }
+        });
         if driver.adapter.has_request() {
             driver.execute_requests(engine, now);
         }

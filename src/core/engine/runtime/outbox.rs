@@ -7,7 +7,7 @@
 
 use fairlead_journal::Position;
 use fairlead_kernel::ConsumerId;
-use fairlead_kernel::effect::{DeliveryBatch, DeliveryCursor, Following, Run};
+use fairlead_kernel::effect::{DeliveryBatch, DeliveryCursor, Run};
 use fairlead_kernel::session::{Delivery, Event};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -319,7 +319,7 @@ impl TakenEvents {
     pub(crate) fn walk<'a>(
         &'a mut self,
         known: impl Fn(ConsumerId) -> bool,
-        mut each: impl FnMut(&Delivery<'a>, &mut Following<'a>) -> ControlFlow<()>,
+        mut each: impl FnMut(&Delivery<'a>) -> ControlFlow<()>,
     ) {
         let mut left = self.before_event();
         let TakenEvents { contents, cursor, walked, .. } = self;
@@ -328,8 +328,8 @@ impl TakenEvents {
         while left > 0 && flow.is_continue() && deliveries.enter_run(cursor) {
             let consumer = deliveries.runs()[cursor.run].consumer;
             let count = if consumer.is_none_or(&known) {
-                deliveries.walk_run_with(cursor, left, |delivery, following| {
-                    flow = each(delivery, following);
+                deliveries.walk_run(cursor, left, |delivery| {
+                    flow = each(delivery);
                     flow
                 })
             } else {

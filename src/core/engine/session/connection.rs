@@ -23,7 +23,6 @@ use crate::session::requests::Answer;
 use crate::session::role::Role;
 use crate::session::table::SessionTable;
 use crate::topology::VirtualHost;
-use fairlead_kernel::effect::Following;
 use fairlead_kernel::session::{
     CloseReason, Delivery, Event, Outcome, Properties, Publish, Reply, SessionEnd, Unsettled,
 };
@@ -243,16 +242,7 @@ impl Connection {
     /// Passes the deliveries before the next event to `each`, until it breaks. Deliveries to the consumers of
     /// closed sessions are skipped, because they have been requeued.
     #[inline]
-    pub fn walk_deliveries<'a>(&'a mut self, mut each: impl FnMut(&Delivery<'a>) -> ControlFlow<()>) {
-        self.walk_deliveries_with(|delivery, _| each(delivery));
-    }
-
-    /// Like [`Connection::walk_deliveries`], but `each` may also take the deliveries that follow its own.
-    #[inline]
-    pub fn walk_deliveries_with<'a>(
-        &'a mut self,
-        each: impl FnMut(&Delivery<'a>, &mut Following<'a>) -> ControlFlow<()>,
-    ) {
+    pub fn walk_deliveries<'a>(&'a mut self, each: impl FnMut(&Delivery<'a>) -> ControlFlow<()>) {
         if self.taken.is_empty() && !self.take_outbox() {
             return;
         }

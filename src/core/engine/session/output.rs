@@ -75,7 +75,7 @@ pub(super) fn drop_deliveries(caller: &Caller, taken: &mut TakenEvents) {
     caller.outbox().take(&mut pending);
     for mut taken in [std::mem::take(taken), pending] {
         while !taken.is_empty() {
-            taken.walk(|_| false, |_, _| ControlFlow::Continue(()));
+            taken.walk(|_| false, |_| ControlFlow::Continue(()));
             taken.next_event().into_iter().for_each(|event| caller.send_later(event));
         }
     }

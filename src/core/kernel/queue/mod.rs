@@ -43,7 +43,7 @@ mod tests;
 pub use copying::Uncopied;
 pub use counters::{Counters, SeldomCounters};
 pub use discards::DiscardReason;
-pub use dispatch::delivery_batch::{DeliveryBatch, DeliveryCursor, Following, Run, Slot};
+pub use dispatch::delivery_batch::{DeliveryBatch, DeliveryCursor, Run, Slot};
 pub use entries::cursor::{Ahead, Cursor, EntryState, Seen};
 pub use entries::stored_pages::{ReleasedPages, StoredPage};
 pub use entries::volume::Volume;

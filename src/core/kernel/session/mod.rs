@@ -113,9 +113,6 @@ pub struct Delivery<'a> {
     pub expires: Time,
     /// For a Get: the number of ready messages left in the queue.
     pub remaining: u64,
-    /// Whether session, consumer, exchange and routing key are those of the delivery that was read just
-    /// before. An adapter may then reuse what it wrote for that one.
-    pub alike: bool,
     /// The message.
     pub message: MessageView<'a>,
 }

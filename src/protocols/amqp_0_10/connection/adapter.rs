@@ -5,7 +5,6 @@ use crate::connection::{Batch, Connection, Phase, ProtocolError, REPLIES_BOUND, 
 use crate::session::{Session, State};
 use crate::spec::connection::Heartbeat;
 use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError};
-use fairlead_kernel::effect::Following;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::session::{Delivery, Event, OwnedPublish, Publish, Request, SessionEnd, Unsettled};
@@ -86,18 +85,6 @@ impl Adapter for Connection {
 
     fn deliver(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
         self.encode_delivery(delivery, now, output);
-    }
-
-    #[inline]
-    fn deliver_batch(
-        &mut self,
-        first: &Delivery<'_>,
-        _: &mut Following<'_>,
-        now: Time,
-        output: &mut Output,
-        _: usize,
-    ) {
-        self.encode_delivery(first, now, output);
     }
 
     fn transmit(&mut self, output: &mut Output) {

@@ -55,7 +55,6 @@ use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{OwnedPublish, Request, SessionEnd, Transport};
-use outgoing::delivery_template::DeliveryTemplate;
 use replies::PendingReply;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -94,8 +93,6 @@ pub struct Connection {
     /// The size of all commands that are still arriving, in bytes.
     incomplete_bytes: u64,
     replies: Output,
-    /// The frames of the last delivery, for a similar one.
-    template: DeliveryTemplate,
     /// Errors that have closed a session or the connection, until `poll_error` takes them.
     faults: VecDeque<ProtocolError>,
     last_consumer: u32,
@@ -170,7 +167,6 @@ impl Connection {
             stamp: None,
             incomplete_bytes: 0,
             replies: Output::default(),
-            template: DeliveryTemplate::default(),
             faults: VecDeque::new(),
             last_consumer: 0,
             flow: Flow::default(),

@@ -52,11 +52,6 @@ impl Subscription {
         self.messages.is_none() && self.bytes.is_none()
     }
 
-    /// Whether nothing can happen to its transfers after they were sent.
-    pub(crate) fn is_final(&self) -> bool {
-        !self.explicit && self.acquires && self.is_unbounded()
-    }
-
     /// Takes credit for a message of this size, and returns the transfer.
     #[inline]
     pub(crate) fn sends(&mut self, delivery: &Delivery<'_>, size: u64, now: Time) -> Transfer {

@@ -4,7 +4,6 @@ use super::incoming::content::content_error;
 use crate::codec::{Payload, frame};
 use crate::connection::{Batch, Connection, Phase, ProtocolError, Scope, may_follow_publishes};
 use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError};
-use fairlead_kernel::effect::Following;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::session::{Delivery, Event, OwnedPublish, Publish, Request, SessionEnd, Unsettled};
@@ -89,21 +88,6 @@ impl Adapter for Connection {
 
     fn deliver(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
         self.encode_delivery(delivery, now, output);
-    }
-
-    #[inline]
-    fn deliver_batch(
-        &mut self,
-        first: &Delivery<'_>,
-        following: &mut Following<'_>,
-        now: Time,
-        output: &mut Output,
-        limit: usize,
-    ) {
-        self.encode_delivery(first, now, output);
-        if first.alike {
-            self.deliver_following(first, following, now, output, limit);
-        }
     }
 
     fn transmit(&mut self, output: &mut Output) {

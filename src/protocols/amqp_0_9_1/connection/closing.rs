@@ -63,7 +63,6 @@ impl Connection {
             return false;
         }
         channel.state = State::Ending;
-        self.template.clear();
         let held = channel.content.take().map_or(0, |content| content.held());
         let unsettled = channel.take_unsettled();
         self.incomplete_bytes -= held;

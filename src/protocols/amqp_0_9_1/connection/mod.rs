@@ -15,7 +15,7 @@
 //! - `handshaking`: frames before the connection is open.
 //! - `incoming`: frames of an open connection; `methods` carries out the methods.
 //! - `replies`: the engine's replies. `events`: the engine's other events.
-//! - `outgoing`: deliveries.
+//! - `deliver`: deliveries and returned messages.
 //! - `closing`: ends channels and the connection. `shutdown`: graceful closing at broker shutdown.
 //! - `timers`: deadlines and heartbeats.
 //! - `describe`: the connection's details for management.
@@ -23,12 +23,12 @@
 mod adapter;
 mod closing;
 mod config;
+mod deliver;
 mod describe;
 mod events;
 mod handshaking;
 pub(crate) mod incoming;
 mod methods;
-pub(crate) mod outgoing;
 mod replies;
 mod shutdown;
 #[cfg(test)]
@@ -51,7 +51,6 @@ use fairlead_adapter::Timers;
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{OwnedPublish, Request, SessionEnd, Transport};
-use outgoing::delivery_template::DeliveryTemplate;
 use replies::PendingReply;
 use shutdown::Shutdown;
 use std::collections::VecDeque;
@@ -78,8 +77,6 @@ pub struct Connection {
     /// The size of all messages that are still arriving, in bytes.
     incomplete_bytes: u64,
     replies: Output,
-    /// The frames of the last delivery, for a similar one.
-    template: DeliveryTemplate,
     /// Errors that have closed a channel or the connection, until `poll_error` takes them.
     faults: VecDeque<ProtocolError>,
     names: Names,
@@ -158,7 +155,6 @@ impl Connection {
             published: VecDeque::new(),
             incomplete_bytes: 0,
             replies: Output::default(),
-            template: DeliveryTemplate::default(),
             faults: VecDeque::new(),
             names: Names::new(key, peer.connection),
             last_consumer: 0,

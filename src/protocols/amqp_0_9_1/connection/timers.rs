@@ -76,11 +76,6 @@ impl Connection {
                 next = Some(next.map_or(at, |next| next.min(at)));
             }
         }
-        if next.is_none() {
-            // The next delivery must start the timer, which the short way for repeated deliveries does not
-            // do.
-            self.template.clear();
-        }
         self.timers.set_settlement_check(next, bounds.shortest());
         for (number, bound) in late {
             self.settlement_timed_out(number, bound, now);

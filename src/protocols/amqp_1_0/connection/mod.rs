@@ -17,7 +17,6 @@ use crate::context::{CONNECTION, Context, channel_of, session_of};
 use crate::session::{Action, Handled, return_unsent};
 use crate::spec::{Close, amqp_error, connection_error, descriptor};
 use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError};
-use fairlead_kernel::effect::Following;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{CloseReason, Delivery, Event, OwnedPublish, Publish, Request, SessionEnd};
 use fairlead_kernel::session::{SettlementBounds, Unsettled, look_every};
@@ -145,22 +144,6 @@ impl Connection {
                 fault.as_ref().is_some_and(|fault| fault.condition != connection_error::FRAMING_ERROR);
             self.phase = if awaits_answer { Phase::AwaitingClose } else { Phase::Closed };
         }
-    }
-
-    #[inline]
-    fn encode_delivery(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
-        self.cx.timers.set_now(now);
-        self.cx.repeated_prefix.observe(delivery);
-        // The link's attach frame may still be waiting.
-        self.transmit(output);
-        match self.sessions.by_channel.get_mut(&channel_of(delivery.session)) {
-            Some(session) => session.deliver(delivery, output, &mut self.cx),
-            None => return_unsent(delivery, &mut self.cx),
-        }
-        if !self.cx.actions.is_empty() {
-            self.advance();
-        }
-        self.transmit(output);
     }
 
     fn set_blocked(&mut self, is_blocked: bool) {
@@ -332,19 +315,17 @@ impl Adapter for Connection {
     }
 
     fn deliver(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
-        self.encode_delivery(delivery, now, output);
-    }
-
-    #[inline]
-    fn deliver_batch(
-        &mut self,
-        first: &Delivery<'_>,
-        _: &mut Following<'_>,
-        now: Time,
-        output: &mut Output,
-        _: usize,
-    ) {
-        self.encode_delivery(first, now, output);
+        self.cx.timers.set_now(now);
+        // The link's attach frame may still be waiting.
+        self.transmit(output);
+        match self.sessions.by_channel.get_mut(&channel_of(delivery.session)) {
+            Some(session) => session.deliver(delivery, output, &mut self.cx),
+            None => return_unsent(delivery, &mut self.cx),
+        }
+        if !self.cx.actions.is_empty() {
+            self.advance();
+        }
+        self.transmit(output);
     }
 
     #[inline]

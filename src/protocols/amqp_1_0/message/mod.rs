@@ -13,7 +13,6 @@ mod forwarded;
 mod heads;
 mod names;
 mod parse;
-mod repeated;
 mod sections;
 #[cfg(test)]
 mod tests;
@@ -25,8 +24,6 @@ pub use forwarded::{encode_stored, received_message, republished_head, with_to};
 pub use heads::{HEAD_READER, Heads};
 pub(crate) use parse::retry_time;
 pub use parse::{Incoming, MAX_HEAD_BYTES, MessageError, parse};
-pub(crate) use repeated::RepeatedPrefix;
-pub(crate) use sections::has_binary_body;
 pub use values::{put_value, to_value};
 
 /// The priority of a message whose header has none.

@@ -94,11 +94,6 @@ impl<'a> Sections<'a> {
     }
 }
 
-/// Whether any bytes of the right length are a valid body for this head.
-pub(crate) fn has_binary_body(head: &[u8]) -> bool {
-    matches!(Sections::split(head).body_code(), Some(code::BINARY_8 | code::BINARY_32))
-}
-
 /// A section without its descriptor.
 fn content(section: &[u8]) -> Encoded<'_> {
     let mut reader = Reader::new(section);

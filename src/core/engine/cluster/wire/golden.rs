@@ -88,7 +88,6 @@ fn a_delivery_keeps_its_bytes() {
         delivery_count: 3,
         redelivered: true,
         message: MESSAGE,
-        alike: false,
         ..run.delivery()
     };
     let golden = unhex(&format!("0100000000000000 0200000000000000 0300 01 00 00 {LABEL} {CONTENT}"));

@@ -250,8 +250,6 @@ pub(crate) struct Read<'a> {
     view: MessageView<'a>,
     /// The same message with its overlay, if it has one. That cannot be borrowed from the frame.
     owned: Option<Arc<Message>>,
-    /// Whether it has the names of the one before.
-    alike: bool,
 }
 
 impl Read<'_> {
@@ -319,8 +317,8 @@ impl<'a> Reader<'a> {
         let expires = self.optional()?.map_or(Time(0), |left| now.after_milliseconds(left));
         let (sequence, delivery_count) = (Sequence(self.number()?), u16::from_le_bytes(self.array()?));
         let (redelivered, read) = (self.array()? != [0], self.message()?);
-        let (message, alike) = (read.view(), read.alike);
-        take(&Delivery { expires, sequence, delivery_count, redelivered, message, alike, ..run.delivery() });
+        let message = read.view();
+        take(&Delivery { expires, sequence, delivery_count, redelivered, message, ..run.delivery() });
         Ok(())
     }
 
@@ -341,7 +339,7 @@ impl<'a> Reader<'a> {
             let overlay: Overlay = decode(self.bytes()?).map_err(unreadable)?;
             owned = Some(MessageView { overlay: Some(&overlay), ..view }.to_shared());
         }
-        Ok(Read { view, owned, alike })
+        Ok(Read { view, owned })
     }
 
     fn take(&mut self, length: u64) -> Result<&'a [u8], Unreadable> {

@@ -4,13 +4,11 @@
 //! connection, by swapping them if the outbox is empty. The connection's task then reads them as
 //! [`Delivery`]s. The fields that consecutive deliveries share are stored once, as a [`Run`].
 
-use crate::command::NewEntry;
 use crate::ids::{ConsumerId, QueueId, Sequence, SessionId, Time};
-use crate::message::{Body, Message, MessageView};
+use crate::message::{Message, MessageView};
 use crate::queue::entries::chunk::Chunks;
-use crate::queue::entries::labels::{Labels, same_label};
+use crate::queue::entries::labels::Labels;
 use crate::queue::entries::packed::{self, Lengths};
-use crate::queue::entries::volume::Volume;
 use crate::session::Delivery;
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
@@ -99,9 +97,6 @@ pub struct DeliveryBatch {
     records: Vec<Record>,
     bytes: Vec<u8>,
     labels: Labels,
-    /// The label that was last copied from a chunk: the pass of dispatch, the chunk, the label's number there
-    /// and here.
-    taken_over: Option<(u64, u32, u32, u32)>,
     /// The expiry of deliveries that have one, by index. Most have none.
     expiries: Vec<(usize, Time)>,
     /// Bytes of shared messages, for [`DeliveryBatch::memory`].
@@ -118,41 +113,6 @@ pub struct DeliveryCursor {
     /// What these deliveries cost, in bytes.
     pub cost: u64,
     record: usize,
-}
-
-/// The deliveries of a run that follow the one which is being read.
-#[derive(Debug)]
-pub struct Following<'a> {
-    records: &'a [Record],
-    bytes: &'a [u8],
-    /// The label of the delivery that is being read, unless its message is shared.
-    label: Option<u32>,
-    /// The cost of all deliveries that were read.
-    cost: u64,
-}
-
-impl Following<'_> {
-    /// Offers the sequence, head and body of each first-time delivery that would be marked [`Delivery::alike`], until
-    /// there is another kind or `take` returns false. The declined delivery is read as usual.
-    #[inline]
-    pub fn take_alike(&mut self, mut take: impl FnMut(Sequence, &[u8], &[u8]) -> bool) {
-        let Following { mut records, bytes, label: Some(expected), mut cost } = *self else { return };
-        while let [record, rest @ ..] = records
-            && let Record {
-                source: Source::Packed { offset, label },
-                delivery_count: 0,
-                redelivered: false,
-                ..
-            } = *record
-            && label == expected
-            && let (head, body) = packed::contents(&bytes[offset as usize..])
-            && take(record.sequence, head, body)
-        {
-            records = rest;
-            cost += u64::from(record.cost);
-        }
-        (self.records, self.cost) = (records, cost);
-    }
 }
 
 impl DeliveryBatch {
@@ -192,7 +152,6 @@ impl DeliveryBatch {
         self.bytes.clear();
         self.expiries.clear();
         self.labels.clear(keep);
-        self.taken_over = None;
         self.shared_bytes = 0;
         self.runs.shrink_to(keep / size_of::<Run>());
         self.records.shrink_to(keep / size_of::<Record>());
@@ -210,7 +169,6 @@ impl DeliveryBatch {
         self.expiries.extend(other.expiries.drain(..).map(|(at, time)| (before + at, time)));
         let base = self.merge_bytes(&mut other.bytes);
         let labels = self.labels.append(&mut other.labels);
-        other.taken_over = None;
         self.records.append(&mut other.records);
         for record in &mut self.records[before..] {
             if let Source::Packed { offset, label } = &mut record.source {
@@ -283,59 +241,33 @@ impl DeliveryBatch {
         most: usize,
         mut each: impl FnMut(&Delivery<'a>) -> ControlFlow<()>,
     ) -> usize {
-        self.walk_run_with(cursor, most, |delivery, _| each(delivery))
-    }
-
-    /// Like [`DeliveryBatch::walk_run`], but `each` may also take the deliveries that follow its own.
-    #[inline]
-    pub fn walk_run_with<'a>(
-        &'a self,
-        cursor: &mut DeliveryCursor,
-        most: usize,
-        mut each: impl FnMut(&Delivery<'a>, &mut Following<'a>) -> ControlFlow<()>,
-    ) -> usize {
         let Some(run) = self.runs.get(cursor.run) else { return 0 };
         let most = most.min((run.count - cursor.taken) as usize);
         let rest = self.records.get(cursor.record..).unwrap_or_default();
         let mut delivery = run.delivery();
-        let most = most.min(rest.len());
-        let mut following = Following { records: &rest[..most], bytes: &self.bytes, label: None, cost: 0 };
-        let some_expire = !self.expiries.is_empty();
-        while let [record, rest @ ..] = following.records {
-            if some_expire {
-                delivery.expires = self.expiry_of(cursor.record + most - following.records.len());
+        let (mut walked, mut cost) = (0, 0);
+        for record in rest.iter().take(most) {
+            if !self.expiries.is_empty() {
+                delivery.expires = self.expiry_of(cursor.record + walked);
             }
-            following.records = rest;
-            following.cost += u64::from(record.cost);
             delivery.sequence = record.sequence;
             delivery.redelivered = record.redelivered;
             delivery.delivery_count = record.delivery_count;
-            match &record.source {
+            delivery.message = match &record.source {
                 Source::Packed { offset, label } => {
-                    let (head, body) = packed::contents(&self.bytes[*offset as usize..]);
-                    delivery.alike = following.label == Some(*label);
-                    if delivery.alike {
-                        delivery.message.head = head;
-                        delivery.message.body = Body::Slice(body);
-                    } else {
-                        following.label = Some(*label);
-                        delivery.message = self.labels.view(*label, head, body);
-                    }
+                    packed::view(&self.bytes[*offset as usize..], *label, &self.labels)
                 }
-                Source::Shared(message) => {
-                    following.label = None;
-                    delivery.alike = false;
-                    delivery.message = Message::view(message);
-                }
-            }
-            if each(&delivery, &mut following).is_break() {
+                Source::Shared(message) => Message::view(message),
+            };
+            walked += 1;
+            cost += u64::from(record.cost);
+            if each(&delivery).is_break() {
                 break;
             }
         }
-        let walked = most - following.records.len();
         cursor.record += walked;
         cursor.taken += to_u32(walked);
-        cursor.cost += following.cost;
+        cursor.cost += cost;
         walked
     }
 
@@ -375,99 +307,47 @@ impl DeliveryBatch {
         self.runs.is_empty()
     }
 
-    /// Add a message that is packed in a chunk. Returns its cost. `pass` must change whenever the labels of
-    /// the chunk may have changed.
+    /// Add a message that is packed in a chunk. Returns its cost.
     #[inline]
     pub(crate) fn push_packed(
         &mut self,
         properties: DeliveryProperties,
         chunks: &Chunks,
         (chunk, offset): (u32, u32),
-        pass: u64,
     ) -> u32 {
         let (bytes, labels) = chunks.at(chunk, offset);
         let (theirs, record) = packed::record(bytes);
-        let label = match self.taken_over {
-            Some((at, from, number, ours)) if (at, from, number) == (pass, chunk, theirs) => ours,
-            _ => {
-                let ours = self.labels.note(&packed::view(record, theirs, labels));
-                self.taken_over = Some((pass, chunk, theirs, ours));
-                ours
-            }
-        };
+        let label = self.labels.note(&packed::view(record, theirs, labels));
         let offset = to_u32(self.bytes.len());
         self.bytes.extend_from_slice(record);
         let cost = to_u32(record.len()) + OVERHEAD;
         self.push(properties, Source::Packed { offset, label }, cost)
     }
 
-    /// Add a message that comes straight from its publisher, with these lengths. Returns its cost. Messages
-    /// with the same `pass` and `kind` have the same label.
+    /// Add a message that comes straight from its publisher, with these lengths. Returns its cost.
     #[inline]
     pub(crate) fn push_new(
         &mut self,
         properties: DeliveryProperties,
         message: &MessageView<'_>,
         lengths: Lengths,
-        (pass, kind): (u64, u32),
     ) -> u32 {
-        let label = match self.taken_over {
-            Some((at, 0, of, ours)) if (at, of) == (pass, kind) => ours,
-            _ => {
-                let ours = self.labels.note(message);
-                self.taken_over = Some((pass, 0, kind, ours));
-                ours
-            }
-        };
-        let offset = to_u32(self.bytes.len());
-        packed::pack(message, lengths, label, &mut self.bytes);
-        self.push(properties, Source::Packed { offset, label }, to_u32(lengths.packed()) + OVERHEAD)
+        let source = self.pack(message, lengths);
+        self.push(properties, source, to_u32(lengths.packed()) + OVERHEAD)
     }
 
-    /// Adds the leading `entries` that are small, do not expire, and have the label of `previous`, which must be the
-    /// message that was added last. It stops when their cost reaches `max_cost`. Returns their volume and their cost.
-    #[inline(never)]
-    pub(crate) fn push_alike(
-        &mut self,
-        previous: &MessageView<'_>,
-        entries: &[NewEntry<'_>],
-        max_cost: u32,
-    ) -> (Volume, u32) {
-        let (mut added, mut total_cost) = (Volume::default(), 0);
-        let (Some(&Record { mut sequence, source: Source::Packed { label, .. }, .. }), Some(run)) =
-            (self.records.last(), self.runs.last_mut())
-        else {
-            return (added, total_cost);
-        };
-        for NewEntry { message, expires, .. } in entries {
-            if total_cost >= max_cost || expires.0 != 0 || !same_label(previous, message) {
-                break;
-            }
-            let Some(lengths) = packed::lengths(message) else { break };
-            let source = Source::Packed { offset: to_u32(self.bytes.len()), label };
-            let cost = to_u32(lengths.packed()) + OVERHEAD;
-            sequence.0 += 1;
-            self.records.push(Record { sequence, source, cost, delivery_count: 0, redelivered: false });
-            packed::pack(message, lengths, label, &mut self.bytes);
-            added.add_one(lengths.body());
-            total_cost += cost;
-        }
-        run.count += u32::try_from(added.messages).unwrap_or(u32::MAX);
-        run.cost += u64::from(total_cost);
-        (added, total_cost)
+    #[inline(always)]
+    fn pack(&mut self, message: &MessageView<'_>, lengths: Lengths) -> Source {
+        let (offset, label) = (to_u32(self.bytes.len()), self.labels.note(message));
+        packed::pack(message, lengths, label, &mut self.bytes);
+        Source::Packed { offset, label }
     }
 
     /// Add a delivery that another node has made, with what it has cost there.
     pub fn push_remote(&mut self, delivery: &Delivery<'_>, cost: u32) {
         let Delivery { sequence, delivery_count, redelivered, ref message, .. } = *delivery;
         let source = if let Some(lengths) = packed::lengths(message) {
-            let label = match self.records.last() {
-                Some(Record { source: Source::Packed { label, .. }, .. }) if delivery.alike => *label,
-                _ => self.labels.note(message),
-            };
-            let offset = to_u32(self.bytes.len());
-            packed::pack(message, lengths, label, &mut self.bytes);
-            Source::Packed { offset, label }
+            self.pack(message, lengths)
         } else {
             self.shared_bytes += message.head.len() + message.body.len();
             Source::Shared(message.to_shared())
@@ -520,7 +400,6 @@ impl Run {
             tell_delivery_count: self.tell_delivery_count,
             expires: Time(0),
             remaining: self.remaining,
-            alike: false,
             message: MessageView::EMPTY,
         }
     }

@@ -31,7 +31,6 @@ use crate::queue::dispatch::delivery_batch::{DeliveryBatch, DeliveryProperties, 
 use crate::queue::entries::chunk::Chunks;
 use crate::queue::entries::contents::{EntryIndex, StopReason};
 use crate::queue::entries::entry::{Entry, MessageLocation, REDELIVERED};
-use crate::queue::entries::labels::same_label;
 use crate::queue::entries::message_memory::shared_size;
 use crate::queue::entries::packed;
 use std::sync::Arc;
@@ -50,13 +49,11 @@ impl Queue {
 
     pub(super) fn dispatch_ready<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
         if !self.consumers.browsers.is_empty() {
-            turn.effects.pass += 1;
             self.dispatch_browsers(turn);
         }
         if self.state.contents.ready.messages == 0 {
             return;
         }
-        turn.effects.pass += 1;
         if self.is_selective() {
             self.dispatch_selective(turn);
         } else {
@@ -120,8 +117,7 @@ impl Queue {
         let Queue { state, consumers, counters, .. } = self;
         let slot = consumers.slot(index);
         let Some(consumer) = consumers.at_mut(index) else { return StopReason::Refused };
-        let Effects { scratch, pass, .. } = &mut *turn.effects;
-        let (pass, mut accepted) = (*pass, std::mem::take(&mut scratch.accepted));
+        let mut accepted = std::mem::take(&mut turn.effects.scratch.accepted);
         let batch = turn.effects.batch(slot, || run);
         let mut delivered = 0;
         let stopped = state.contents.acquire_while(expiry, |chunks, entry| {
@@ -131,7 +127,7 @@ impl Queue {
             if !consumer.take_window_place(turn.windows, counters.delivered + delivered) {
                 return false;
             }
-            consumer.charge(append(batch, chunks, entry, 0, pass));
+            consumer.charge(append(batch, chunks, entry, 0));
             counters.redelivered += u64::from(entry.has(REDELIVERED));
             delivered += 1;
             if !consumer.acknowledge {
@@ -161,9 +157,8 @@ impl Queue {
                     consumers.end_turn(index);
                     continue;
                 }
-                let pass = turn.effects.pass;
                 let batch = turn.effects.batch(slot, || new_run(*id, settings, consumers, index));
-                let cost = append(batch, chunks, entry, 0, pass);
+                let cost = append(batch, chunks, entry, 0);
                 if consumers.charge_front(index, cost) {
                     counters.delivered += 1;
                 } else {
@@ -196,9 +191,6 @@ impl Queue {
             return 0;
         }
         let Queue { state, consumers, settings, id, .. } = self;
-        turn.effects.pass += 1;
-        let pass = turn.effects.pass;
-        let mut kind = 0;
         let mut passed = 0;
         let mut bytes = 0;
         let mut sequence = state.next;
@@ -211,27 +203,15 @@ impl Queue {
             let batch = turn.effects.batch(slot, || new_run(*id, settings, consumers, index));
             let Some(consumer) = consumers.at_mut(index) else { break };
             let before = passed;
-            let takes_runs = alone && consumer.credit == u32::MAX && state.contents.whole.is_none();
             while let Some(entry) = entries.get(passed)
                 && consumer.can_take()
                 && !entry.expired_before(turn.now)
                 && (alone || before == passed)
             {
-                if passed > 0 && !same_label(&entries[passed - 1].message, &entry.message) {
-                    kind += 1;
-                }
                 bytes += state.contents.size_of(&entry.message);
-                consumer.charge(append_new(batch, sequence, entry, (pass, kind)));
+                consumer.charge(append_new(batch, sequence, entry));
                 sequence.0 += 1;
                 passed += 1;
-                if takes_runs {
-                    let room = u32::try_from(consumer.outbox_room).unwrap_or(0);
-                    let (added, cost) = batch.push_alike(&entry.message, &entries[passed..], room);
-                    consumer.outbox_room -= i64::from(cost);
-                    bytes += added.bytes;
-                    sequence.0 += added.messages;
-                    passed += usize::try_from(added.messages).unwrap_or(usize::MAX);
-                }
             }
             consumers.end_turn(index);
             if passed == before || passed == entries.len() {
@@ -283,7 +263,6 @@ impl Queue {
         mark: u64,
         effects: &mut Effects,
     ) -> bool {
-        let pass = effects.pass;
         let slot = self.consumers.slot(index);
         let wants_id =
             self.consumers.origin_ids > 0 && self.consumers.get(slot).is_some_and(|it| it.origin_ids);
@@ -293,7 +272,7 @@ impl Queue {
         let contents = &self.state.contents;
         let cost = match marked {
             Some(message) => append_marked(batch, message, contents.at(entry_index), mark),
-            None => append(batch, &contents.chunks, contents.at(entry_index), mark, pass),
+            None => append(batch, &contents.chunks, contents.at(entry_index), mark),
         };
         let Some(consumer) = self.consumers.at_mut(index) else { return false };
         consumer.charge(cost);
@@ -303,12 +282,10 @@ impl Queue {
 
 /// Add an entry's message to a batch. Returns what it costs.
 #[inline]
-fn append(batch: &mut DeliveryBatch, chunks: &Chunks, entry: &Entry, mark: u64, pass: u64) -> u32 {
+fn append(batch: &mut DeliveryBatch, chunks: &Chunks, entry: &Entry, mark: u64) -> u32 {
     let properties = delivery_properties(entry, mark);
     let cost = match &entry.location {
-        MessageLocation::Inline { chunk, offset } => {
-            batch.push_packed(properties, chunks, (*chunk, *offset), pass)
-        }
+        MessageLocation::Inline { chunk, offset } => batch.push_packed(properties, chunks, (*chunk, *offset)),
         MessageLocation::Shared(message) => {
             batch.push_shared(properties, Arc::clone(message), shared_size(message))
         }
@@ -336,11 +313,11 @@ fn append_marked(batch: &mut DeliveryBatch, message: Arc<Message>, entry: &Entry
 
 /// Add a message that never becomes an entry to a batch. Returns what it costs.
 #[inline]
-fn append_new(batch: &mut DeliveryBatch, sequence: Sequence, entry: &NewEntry<'_>, kind: (u64, u32)) -> u32 {
+fn append_new(batch: &mut DeliveryBatch, sequence: Sequence, entry: &NewEntry<'_>) -> u32 {
     let message = &entry.message;
     let properties = DeliveryProperties { sequence, delivery_count: 0, redelivered: false };
     let cost = match packed::lengths(message) {
-        Some(lengths) => batch.push_new(properties, message, lengths, kind),
+        Some(lengths) => batch.push_new(properties, message, lengths),
         None => {
             let shared = message.to_shared();
             let bytes = shared_size(&shared);

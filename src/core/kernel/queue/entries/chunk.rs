@@ -41,30 +41,16 @@ pub(crate) struct Chunks {
 }
 
 impl Chunks {
-    /// Copy a message of these lengths into a chunk. Returns the number of the chunk, and the offset. `alike`
-    /// is the chunk and label of a living message that has the same label, if one is known. It is set to
-    /// those of this message.
+    /// Copy a message of these lengths into a chunk. Returns the number of the chunk, and the offset.
     #[inline]
-    pub(crate) fn store(
-        &mut self,
-        message: &MessageView<'_>,
-        lengths: Lengths,
-        alike: &mut Option<(u32, u32)>,
-    ) -> (u32, u32) {
+    pub(crate) fn store(&mut self, message: &MessageView<'_>, lengths: Lengths) -> (u32, u32) {
         if self.filling.bytes.capacity() - self.filling.bytes.len() < lengths.packed() {
             self.open(lengths.packed());
         }
         let chunk = &mut self.filling;
-        let label = match *alike {
-            Some((number, label)) if number == self.number => label,
-            _ => {
-                let before = chunk.labels.memory();
-                let label = chunk.labels.note(message);
-                self.allocated += chunk.labels.memory() - before;
-                *alike = Some((self.number, label));
-                label
-            }
-        };
+        let before = chunk.labels.memory();
+        let label = chunk.labels.note(message);
+        self.allocated += chunk.labels.memory() - before;
         let offset = to_u32(chunk.bytes.len());
         packed::pack(message, lengths, label, &mut chunk.bytes);
         chunk.live += 1;
@@ -209,7 +195,7 @@ mod tests {
             shared: None,
         };
         let lengths = packed::lengths(&message).expect("it is small");
-        chunks.store(&message, lengths, &mut None)
+        chunks.store(&message, lengths)
     }
 
     fn body(chunks: &Chunks, (chunk, offset): (u32, u32)) -> Vec<u8> {

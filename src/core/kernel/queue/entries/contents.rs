@@ -6,7 +6,6 @@ use super::chunk::Chunks;
 use super::entry::{
     ACQUIRED, Entry, ExpiryCheck, FETCHING, LEAVING, MessageLocation, REDELIVERED, SET_ASIDE,
 };
-use super::labels;
 use super::message_memory::{keep_message, shared_size, to_u32, view};
 use super::page_list::PageList;
 use super::priority_level::{Place, PriorityLevel};
@@ -111,8 +110,6 @@ impl Contents {
         let mut positions = positions.iter();
         let mut bytes = 0;
         let mut messages = entries.len() as u64;
-        let mut label = None;
-        let mut before: Option<&MessageView<'_>> = None;
         for run in entries.chunk_by(|left, right| left.priority == right.priority) {
             let level_index = if self.split { 1 } else { level_index_of(&mut self.levels, run[0].priority) };
             for entry in run {
@@ -124,14 +121,10 @@ impl Contents {
                     continue;
                 }
                 let stored = position != 0 && self.is_over_budget();
-                if before.is_none_or(|before| !labels::same_label(before, &entry.message)) {
-                    label = None;
-                }
-                before = Some(&entry.message);
                 let (location, mut size) = if stored {
                     (MessageLocation::Stored, to_u32(entry.message.body.len()))
                 } else {
-                    keep_message(&mut self.chunks, &mut self.shared_bytes, &entry.message, &mut label)
+                    keep_message(&mut self.chunks, &mut self.shared_bytes, &entry.message)
                 };
                 if let Some(readers) = &self.whole {
                     size = whole_size(readers, &entry.message);
@@ -179,7 +172,7 @@ impl Contents {
     pub(crate) fn add_ready(&mut self, saved: &SavedEntry) {
         let location = match &saved.message {
             SavedMessage::Here(message) => {
-                keep_message(&mut self.chunks, &mut self.shared_bytes, &Message::view(message), &mut None).0
+                keep_message(&mut self.chunks, &mut self.shared_bytes, &Message::view(message)).0
             }
             SavedMessage::Stored { .. } => MessageLocation::Stored,
         };
@@ -436,15 +429,10 @@ impl Contents {
         removed
     }
 
-    /// Keep a message in memory that has come from the store. See [`Chunks::store`] for `alike`.
+    /// Keep a message in memory that has come from the store.
     #[inline]
-    pub(crate) fn load_message(
-        &mut self,
-        entry_index: EntryIndex,
-        message: &MessageView<'_>,
-        alike: &mut Option<(u32, u32)>,
-    ) {
-        let (location, _) = keep_message(&mut self.chunks, &mut self.shared_bytes, message, alike);
+    pub(crate) fn load_message(&mut self, entry_index: EntryIndex, message: &MessageView<'_>) {
+        let (location, _) = keep_message(&mut self.chunks, &mut self.shared_bytes, message);
         let entry = self.at_mut(entry_index);
         entry.location = location;
         entry.flags &= !FETCHING;

@@ -51,21 +51,6 @@ impl Label {
     }
 }
 
-/// Whether two messages have the same label. This is cheap if both use the same slices for their names.
-#[inline(always)]
-pub(crate) fn same_label(left: &MessageView<'_>, right: &MessageView<'_>) -> bool {
-    same_text(left.routing_key, right.routing_key)
-        && same_text(left.exchange, right.exchange)
-        && left.publisher == right.publisher
-        && left.origin == right.origin
-        && left.persistent == right.persistent
-}
-
-#[inline]
-fn same_text(left: &str, right: &str) -> bool {
-    left.len() == right.len() && (left.as_ptr() == right.as_ptr() || left.is_empty() || left == right)
-}
-
 impl Labels {
     /// The number of the message's label. It is the last label if that one fits, else a new one.
     /// [`super::packed::lengths`] has checked that the names are short enough.

@@ -20,11 +20,10 @@ pub(crate) fn keep_message(
     chunks: &mut Chunks,
     shared_bytes: &mut usize,
     message: &MessageView<'_>,
-    alike: &mut Option<(u32, u32)>,
 ) -> (MessageLocation, u32) {
     match packed::lengths(message) {
         Some(packed) => {
-            let (chunk, offset) = chunks.store(message, packed, alike);
+            let (chunk, offset) = chunks.store(message, packed);
             (MessageLocation::Inline { chunk, offset }, packed.body())
         }
         None => {
@@ -78,7 +77,7 @@ impl Contents {
         let Contents { levels, chunks, shared_bytes, released, unstored_bytes, .. } = self;
         let entry = levels[entry_index.level_index].at_mut(entry_index.place);
         if !matches!(entry.location, MessageLocation::Stored) {
-            let (location, _) = keep_message(chunks, shared_bytes, message, &mut None);
+            let (location, _) = keep_message(chunks, shared_bytes, message);
             release_message(chunks, shared_bytes, &std::mem::replace(&mut entry.location, location));
         }
         if position != 0 {

@@ -56,11 +56,7 @@ pub(crate) fn lengths(message: &MessageView<'_>) -> Option<Lengths> {
 #[inline(always)]
 pub(crate) fn pack(message: &MessageView<'_>, lengths: Lengths, label: u32, into: &mut Vec<u8>) {
     into.extend_from_slice(&(u64::from(label) | u64::from(lengths.0) << 32).to_le_bytes());
-    match *message.head {
-        // A message without properties has only their flags, which are not worth a call to copy them.
-        [first, second] => into.extend_from_slice(&[first, second]),
-        _ => into.extend_from_slice(message.head),
-    }
+    into.extend_from_slice(message.head);
     match message.body {
         Body::Slice(slice) => into.extend_from_slice(slice),
         Body::Segments(segments) => pack_segments(segments, into),

@@ -77,7 +77,6 @@ impl Queue {
             self.fetch_message(entry_index, turn.effects);
             return Got::Waiting;
         }
-        turn.effects.pass += 1;
         turn.effects.got.begin(Run {
             queue: self.id,
             slot: None,
@@ -96,13 +95,7 @@ impl Queue {
                 turn.effects.got.push_shared(properties, message, size);
             }
             (None, MessageLocation::Inline { chunk, offset }) => {
-                let pass = turn.effects.pass;
-                turn.effects.got.push_packed(
-                    properties,
-                    &self.state.contents.chunks,
-                    (*chunk, *offset),
-                    pass,
-                );
+                turn.effects.got.push_packed(properties, &self.state.contents.chunks, (*chunk, *offset));
             }
             (None, MessageLocation::Shared(message)) => {
                 turn.effects.got.push_shared(properties, Arc::clone(message), shared_size(message));

@@ -8,7 +8,6 @@ use crate::effect::Fetch;
 use crate::ids::Sequence;
 use crate::message::MessageView;
 use crate::queue::entries::entry::{Entry, FETCHING, MessageLocation};
-use crate::queue::entries::labels::same_label;
 use crate::queue::{DiscardReason, Queue, QueueGone, SharedWindows, Turn};
 use std::num::NonZeroUsize;
 use std::ops::Range;
@@ -38,15 +37,11 @@ impl Queue {
     /// Keep messages that have come from the store. Nothing else happens before the next step, so that a
     /// start can complete all queues before any of them acts.
     pub fn restore_messages(&mut self, messages: &[(Sequence, MessageView<'_>)]) {
-        let (mut previous, mut label) = (None, None);
         for (sequence, message) in messages {
             if let Some(entry_index) = self.state.contents.find(*sequence)
                 && matches!(self.state.contents.at(entry_index).location, MessageLocation::Stored)
             {
-                if previous.replace(message).is_none_or(|previous| !same_label(previous, message)) {
-                    label = None;
-                }
-                self.state.contents.load_message(entry_index, message, &mut label);
+                self.state.contents.load_message(entry_index, message);
                 self.index_keys(std::iter::once(*sequence));
             } else if self.needs_messages() {
                 self.state.contents.load_delayed(*sequence, message);

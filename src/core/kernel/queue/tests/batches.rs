@@ -105,37 +105,6 @@ fn each_consumer_has_its_own_runs() {
 }
 
 #[test]
-fn deliveries_that_are_alike_are_marked() {
-    let mut bench = Bench::with_log(&QueueSettings::default(), NoLog);
-    bench.attach(1, &ConsumerSettings::default()).expect("nobody is there");
-    let large = "L".repeat(5000);
-    publish(&mut bench, "a", 1, &["one", "two", &large, "three", "four"]);
-    publish(&mut bench, "b", 1, &["five", "six"]);
-    let mut outbox = DeliveryBatch::default();
-    bench.effects.drain_deliveries(|_, batch| outbox.append(batch));
-    let walk = |most: usize| {
-        let (mut cursor, mut told) = (DeliveryCursor::default(), Vec::new());
-        while outbox.enter_run(&mut cursor) {
-            outbox.walk_run(&mut cursor, most, |delivery| {
-                let message = &delivery.message;
-                told.push((message.routing_key.to_owned(), text_of(message).len(), delivery.alike));
-                ControlFlow::Continue(())
-            });
-        }
-        told
-    };
-    let told = |alike: [bool; 7]| {
-        let lengths = [3, 3, 5000, 5, 4, 4, 3];
-        let keys = ["a", "a", "a", "a", "a", "b", "b"].map(str::to_owned);
-        keys.into_iter().zip(lengths).zip(alike).map(|((key, length), alike)| (key, length, alike)).collect()
-    };
-    let whole: Vec<_> = told([false, true, false, false, true, false, true]);
-    assert_eq!(walk(usize::MAX), whole);
-    let in_pieces: Vec<_> = told([false, true, false, false, false, false, true]);
-    assert_eq!(walk(4), in_pieces, "nothing is said of a walk before");
-}
-
-#[test]
 fn each_delivery_has_its_own_expiry_however_batches_are_joined_and_walked() {
     let times = [0, 5, 0, 0, 7, 8, 0];
     for waits in [false, true] {

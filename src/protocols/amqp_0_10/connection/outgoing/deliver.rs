@@ -23,37 +23,7 @@ use fairlead_kernel::session::{Delivery, Outcome, Request, Unsettled};
 
 impl Connection {
     /// See [`Adapter::deliver`].
-    #[inline]
     pub(crate) fn encode_delivery(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
-        // The remaining time to live is different for each delivery.
-        if !delivery.alike || delivery.expires.0 != 0 || !self.deliver_again(delivery, now, output) {
-            self.template.clear();
-            self.deliver_any(delivery, now, output);
-        }
-    }
-
-    /// The fast way for a small message like the previous one. Returns false if this is not one.
-    #[inline]
-    fn deliver_again(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) -> bool {
-        let Body::Slice(body) = delivery.message.body else { return false };
-        if !self.template.fits(delivery.message.head, delivery.redelivered)
-            || body.len() > payload_max(self.frame_max)
-        {
-            return false;
-        }
-        let Some(session) = self.sessions.get_mut(&delivery.session.0) else { return false };
-        if let Some(size) = self.template.size(body) {
-            let subscription = delivery.consumer.and_then(|consumer| session.subscriptions.of(consumer));
-            let Some(subscription) = subscription else { return false };
-            session.outgoing.push(subscription.sends(delivery, size, now));
-        } else {
-            session.outgoing.next();
-        }
-        output.inline(|out| self.template.put(out, body));
-        true
-    }
-
-    fn deliver_any(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
         self.timers.set_now(now);
         self.transmit(output);
         let SessionId(channel) = delivery.session;
@@ -70,7 +40,6 @@ impl Connection {
             other => self.readers.of(other).size(message),
         };
         session.outgoing.push(subscription.sends(delivery, size, now));
-        let is_final = subscription.is_final();
         let acquire =
             if subscription.acquires { AcquireMode::PRE_ACQUIRED } else { AcquireMode::NOT_ACQUIRED };
         let command = message::Transfer {
@@ -98,9 +67,7 @@ impl Connection {
         let frame_max = self.frame_max;
         let segment = |kind, flags| Segment { kind, channel, flags };
         let bare = is_without_body(message);
-        let mut start = 0;
         output.inline(|out| {
-            start = out.len();
             put_built_segment(out, segment(SegmentKind::Command, FIRST_SEGMENT), frame_max, |out| {
                 put_command_payload(out, false, &command);
             });
@@ -110,14 +77,6 @@ impl Connection {
             });
             if let (Body::Slice(body), false) = (body, bare) {
                 put_segment(out, segment(SegmentKind::Body, LAST_SEGMENT), frame_max, body);
-                // A template pays off only once a route repeats.
-                let repeatable =
-                    delivery.alike && message.origin == Origin::Amqp010 && details.time_to_live.is_none();
-                if repeatable && body.len() <= payload_max(frame_max) {
-                    let frames = &out[start..out.len() - body.len()];
-                    let made_of = (message.head, delivery.redelivered);
-                    self.template.store(frames, made_of, size - body.len() as u64, is_final);
-                }
             }
         });
         if let (Body::Segments(segments), false) = (body, bare) {

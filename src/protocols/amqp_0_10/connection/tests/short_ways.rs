@@ -1,19 +1,11 @@
-//! Tests that the fast paths for transfers, in both directions, give the same results as the general paths.
+//! Tests that the fast path for incoming transfers gives the same results as the general path.
 
-use super::steps::delivery;
 use super::test_client::TestClient;
 use crate::codec::SegmentKind;
 use crate::codec::frame::{self, Segment, put_command_payload, put_segment};
-use crate::spec::message::{
-    AcceptMode, CreditUnit, DeliveryProperties, Flow, MessageProperties, Subscribe, Transfer,
-};
+use crate::spec::message::{AcceptMode, DeliveryProperties, MessageProperties, Transfer};
 use crate::spec::session::Attach;
 use fairlead_adapter::Adapter;
-use fairlead_kernel::ids::{Origin, Time};
-use fairlead_kernel::message::{Body, MessageView};
-use fairlead_kernel::output::Output;
-use fairlead_kernel::session::Delivery;
-use std::io::IoSlice;
 
 fn transfer(
     channel: u16,
@@ -98,67 +90,4 @@ fn a_fault_among_transfers_ends_their_session_at_its_place() {
     broken_head.truncate(broken_head.len() - 1);
     let broken = transfer(1, "e", Some(AcceptMode::NONE), &broken_head, b"body");
     check(&[&good[..], &broken, &good].concat(), 1);
-}
-
-fn subscribe(client: &mut TestClient, accept_mode: AcceptMode, messages: u32) {
-    let (queue, destination, accept_mode) = (Some("q"), Some("d"), Some(accept_mode));
-    client.command(1, &Subscribe { queue, destination, accept_mode, ..Subscribe::default() });
-    for (unit, value) in [(CreditUnit::MESSAGE, messages), (CreditUnit::BYTE, u32::MAX)] {
-        client.command(1, &Flow { destination, unit: Some(unit), value: Some(value) });
-    }
-    client.sent();
-}
-
-/// Encodes deliveries with different headers, bodies and redelivered flags. Either all but the first are
-/// marked as alike, or none.
-fn delivered(alike: bool, accept_mode: AcceptMode, messages: u32) -> (Vec<u8>, usize) {
-    let mut client = TestClient::open();
-    subscribe(&mut client, accept_mode, messages);
-    let (one, two) = (head("k", 1), head("k", 2));
-    let row: [(&[u8], &[u8], bool); 7] = [
-        (&one, b"first", false),
-        (&one, b"the same header", false),
-        (&one, b"", false),
-        (&two, b"another", false),
-        (&two, b"again", true),
-        (&two, b"and again", true),
-        (&one, &[b'.'; 70_000], true),
-    ];
-    for (sequence, (head, body, redelivered)) in (0..).zip(row) {
-        let message = MessageView {
-            origin: Origin::Amqp010,
-            exchange: "e",
-            routing_key: "k",
-            head,
-            body: Body::Slice(body),
-            ..MessageView::EMPTY
-        };
-        let delivery = Delivery {
-            acknowledge: accept_mode == AcceptMode::EXPLICIT,
-            redelivered,
-            alike: alike && sequence > 0,
-            ..delivery(sequence, message)
-        };
-        client.connection.deliver(&delivery, Time(2), &mut client.output);
-    }
-    let unsettled = client.connection.take_unsettled().into_iter().map(|(_, all)| all.len()).sum();
-    (bytes_of(&client.output), unsettled)
-}
-
-fn bytes_of(output: &Output) -> Vec<u8> {
-    let mut slices = [IoSlice::new(&[]); 16];
-    let filled = output.slices(&mut slices);
-    slices[..filled].iter().flat_map(|slice| slice.to_vec()).collect()
-}
-
-#[test]
-fn a_delivery_from_the_template_is_encoded_like_any_other() {
-    for (accept_mode, messages, unsettled) in
-        [(AcceptMode::NONE, u32::MAX, 0), (AcceptMode::NONE, 10, 0), (AcceptMode::EXPLICIT, 10, 7)]
-    {
-        let (repeated, anew) =
-            (delivered(true, accept_mode, messages), delivered(false, accept_mode, messages));
-        assert!(repeated == anew, "{accept_mode:?} with {messages}");
-        assert_eq!(repeated.1, unsettled);
-    }
 }

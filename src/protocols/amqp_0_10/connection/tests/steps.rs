@@ -49,7 +49,6 @@ pub(super) fn delivery(sequence: u64, message: MessageView<'_>) -> Delivery<'_> 
         tell_delivery_count: false,
         expires: Time(0),
         remaining: 0,
-        alike: false,
         message,
     }
 }
@@ -61,7 +60,7 @@ pub(super) fn deliver_until(client: &mut TestClient, sequence: u64, expires: Tim
         body: Body::Slice(b"body"),
         ..MessageView::EMPTY
     };
-    let delivery = Delivery { expires, alike: sequence > 1, ..delivery(sequence, message) };
+    let delivery = Delivery { expires, ..delivery(sequence, message) };
     client.connection.deliver(&delivery, Time(2), &mut client.output);
 }
 

@@ -37,7 +37,7 @@ impl Connection {
             return 0;
         }
         let mut rest = bytes;
-        // Most publishers repeat channel, exchange and key. The same bytes are decoded only once.
+        // A repeated method frame yields the same slices, by which the engine routes a run of publishes at once.
         let mut known = PublishPrefix::default();
         let end = batch.complete.len().saturating_add(most);
         while batch.complete.len() < end {
@@ -52,47 +52,13 @@ impl Connection {
             let Some(content) = Content::find(behind, &known, self.frame_max) else { break };
             let Some(publish) = self.accept(&content, &known, now) else { break };
             batch.complete.push(publish);
-            let front = &rest[..rest.len() - content.rest.len() - content.body.len() - 1];
             rest = content.rest;
-            if rest.starts_with(front) {
-                rest = self.take_repetitions(rest, front, &mut batch.complete, end);
-            }
         }
         let taken = bytes.len() - rest.len();
         if taken > 0 {
             self.timers.received(now);
         }
         taken
-    }
-
-    /// Takes publishes that differ from the last of `publishes` only in the contents of their bodies, until there are
-    /// `end` in all. `front` is that publish's encoding without its body and the final byte. Returns the remaining bytes.
-    #[inline(never)]
-    fn take_repetitions<'a>(
-        &mut self,
-        mut rest: &'a [u8],
-        front: &[u8],
-        publishes: &mut Vec<Publish<'a>>,
-        end: usize,
-    ) -> &'a [u8] {
-        let Some(model) = publishes.last() else { return rest };
-        let Some(channel) = self.channels.get_mut(model.session.0) else { return rest };
-        let body_size = model.message.body.len();
-        while publishes.len() < end
-            && let Some((body, [FRAME_END, after @ ..])) =
-                rest.strip_prefix(front).and_then(|it| it.split_at_checked(body_size))
-        {
-            // A push would copy the large value twice, by way of the stack.
-            let index = publishes.len();
-            publishes.extend_from_within(index - 1..index);
-            let publish = &mut publishes[index];
-            publish.message.body = Body::Slice(body);
-            if let Mode::Confirm(confirms) = &mut channel.mode {
-                publish.confirm = Some(confirms.next());
-            }
-            rest = after;
-        }
-        rest
     }
 
     /// Returns the publish, if nothing about it or its channel is special.

@@ -282,7 +282,6 @@ pub(super) struct TestDelivery<'a> {
     pub(super) head: &'a [u8],
     pub(super) body: &'a [u8],
     pub(super) overlay: Option<&'a Overlay>,
-    pub(super) alike: bool,
 }
 
 impl Default for TestDelivery<'_> {
@@ -299,7 +298,6 @@ impl Default for TestDelivery<'_> {
             head: &[0, 0],
             body: b"body",
             overlay: None,
-            alike: false,
         }
     }
 }
@@ -317,7 +315,6 @@ impl TestDelivery<'_> {
             tell_delivery_count: self.delivery_count > 0,
             expires: Time(0),
             remaining: self.remaining,
-            alike: self.alike,
             message: MessageView {
                 origin: Origin::Amqp091,
                 persistent: false,

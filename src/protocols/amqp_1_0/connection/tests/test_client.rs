@@ -341,7 +341,6 @@ impl TestClient {
             tell_delivery_count: false,
             expires: Time(0),
             remaining: 0,
-            alike: false,
             message: MessageView { origin: Origin::Amqp100, head, body, ..MessageView::EMPTY },
         };
         self.next_sequence += 1;

@@ -3,7 +3,6 @@
 mod batch;
 mod control;
 mod link;
-mod pattern;
 mod publisher;
 mod relay;
 mod unconfirmed;

@@ -2,7 +2,6 @@
 
 use super::batch::Batch;
 use super::link::{Assembly, IncomingLink, Sink};
-use super::pattern::Pattern;
 use super::relay::Relay;
 use super::unconfirmed::Transfers;
 use crate::codec::{Reader, frame};
@@ -72,23 +71,10 @@ impl Publisher {
             && has_valid_key(route, &message)
         {
             batch.set_route(route);
-            let publish = to_publish(&message, head, (session, 0), false, cx);
-            let (frame, rest) = bytes[consumed..].split_at(size);
-            let head_start = size - payload.len();
-            let tag =
-                transfer.delivery_tag.filter(|_| rest.get(head_start..head_start + head.len()) == Some(head));
-            let pattern = tag.and_then(|tag| Pattern::of(frame, run.first.wrapping_add(count), tag, head));
-            let mut next = Some(message.body);
-            while let Some(body) = next.filter(|_| count < max) {
-                self.last_confirm += 1;
-                let message = MessageView { body: Body::Slice(body), ..publish.message };
-                batch.publishes.push(Publish { message, confirm: Some(self.last_confirm), ..publish });
-                count += 1;
-                consumed += size;
-                next = pattern
-                    .as_ref()
-                    .and_then(|it| it.body_of(&bytes[consumed..], run.first.wrapping_add(count)));
-            }
+            self.last_confirm += 1;
+            batch.publishes.push(to_publish(&message, head, (session, self.last_confirm), false, cx));
+            count += 1;
+            consumed += size;
         }
         if count > 0 {
             (run.count, run.route) = (count, route.kind);

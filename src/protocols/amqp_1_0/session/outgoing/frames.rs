@@ -44,7 +44,7 @@ impl Envelope {
         delivery: &Delivery<'_>,
         max_size: usize,
         output: &mut Output,
-        cx: &mut Context,
+        cx: &Context,
     ) -> bool {
         let ([c0, c1], [h0, h1, h2, h3], [i0, i1, i2, i3]) =
             (self.channel.to_be_bytes(), self.handle.to_be_bytes(), self.id.to_be_bytes());
@@ -65,8 +65,7 @@ impl Envelope {
                 None => bytes.extend_from_slice(&header),
                 Some(id) => frame::write(bytes, frame::AMQP, self.channel, &self.transfer(&tag_of(id))),
             }
-            let (body, footer) =
-                cx.repeated_prefix.encode(delivery, &cx.config.readers, cx.timers.now(), bytes);
+            let (body, footer) = encode_delivery(delivery, &cx.config.readers, cx.timers.now(), bytes);
             let more = body.len() + footer.len();
             if bytes.len() - start + more > max_size {
                 return bytes.truncate(start);

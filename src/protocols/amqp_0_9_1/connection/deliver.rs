@@ -5,7 +5,7 @@
 
 use crate::channel::State;
 use crate::codec::frame::{
-    CONTENT_HEAD_SIZE, ENVELOPE_SIZE, HEAD_SIZE, body_head, encode_body, encode_header, encode_method,
+    CONTENT_HEAD_SIZE, ENVELOPE_SIZE, body_head, encode_body, encode_header, encode_method,
 };
 use crate::connection::Connection;
 use crate::connection::replies::OnReply;
@@ -16,7 +16,6 @@ use crate::translate::{
 };
 use bytes::Bytes;
 use fairlead_adapter::Adapter;
-use fairlead_kernel::effect::Following;
 use fairlead_kernel::ids::{ConsumerId, Origin, SessionId, Time};
 use fairlead_kernel::message::{Body, Message, MessageView};
 use fairlead_kernel::output::Output;
@@ -25,8 +24,6 @@ use std::sync::Arc;
 
 /// The most bytes in the three frames of a small message that are neither names nor content.
 const FRAMES: usize = 64;
-/// The bytes of basic.deliver's frame before its delivery tag, not counting the consumer tag.
-const TAG_BEHIND: usize = HEAD_SIZE + 4 + 1;
 /// The bytes that translated properties leave free in their frame for headers such as the delivery count.
 const ADDED_HEADER_BYTES: usize = 256;
 
@@ -34,17 +31,10 @@ impl Connection {
     /// See [`Adapter::deliver`].
     #[inline]
     pub(crate) fn encode_delivery(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
-        if delivery.message.origin != Origin::Amqp091 {
-            self.template.clear();
+        if delivery.message.origin != Origin::Amqp091 || is_annotated(&delivery.message) {
             return self.deliver_foreign(delivery, now, output);
         }
-        if !delivery.alike || !self.deliver_again(delivery, now, output) {
-            self.template.clear();
-            if is_annotated(&delivery.message) {
-                return self.deliver_foreign(delivery, now, output);
-            }
-            self.deliver_any(delivery, now, output);
-        }
+        self.deliver_native(delivery, now, output);
     }
 
     /// Encodes a message that another protocol has published or annotated, with its properties translated.
@@ -56,68 +46,10 @@ impl Connection {
             head = without_largest_headers(&head, max_bytes);
         }
         let message = MessageView { origin: Origin::Amqp091, head: &head, ..delivery.message };
-        self.deliver_any(&Delivery { message, ..*delivery }, now, output);
-        // The next delivery may be marked as like this one, but this one was translated.
-        self.template.clear();
+        self.deliver_native(&Delivery { message, ..*delivery }, now, output);
     }
 
-    /// The fast way for a small message like the previous one. Returns false if this is not one.
-    #[inline]
-    fn deliver_again(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) -> bool {
-        let message = &delivery.message;
-        let Body::Slice(body) = message.body else { return false };
-        if !self.template.fits(message.head, body)
-            || body.len() > payload_max(self.frame_max)
-            || needs_rewriting(message.head, message.overlay, visible_delivery_count(delivery).is_some())
-        {
-            return false;
-        }
-        let Some(channel) = self.channels.get_mut(delivery.session.0) else { return false };
-        let tag = next_tag(&mut channel.unsettled, delivery, now);
-        output.inline(|out| self.template.put(out, tag, delivery.redelivered, message.head, body));
-        true
-    }
-
-    pub(crate) fn deliver_following(
-        &mut self,
-        last: &Delivery<'_>,
-        following: &mut Following<'_>,
-        now: Time,
-        output: &mut Output,
-        limit: usize,
-    ) {
-        let room = limit.saturating_sub(output.pending());
-        output.inline(|out| self.deliver_by_template(last, following, now, out, room));
-    }
-
-    /// Encodes about `room` bytes of the deliveries after `last`, as long as they fit its template. This loop does only
-    /// the work that differs from one message to the next.
-    #[inline(never)]
-    fn deliver_by_template(
-        &mut self,
-        last: &Delivery<'_>,
-        following: &mut Following<'_>,
-        now: Time,
-        out: &mut Vec<u8>,
-        room: usize,
-    ) {
-        let Some(channel) = self.channels.get_mut(last.session.0) else { return };
-        let (end, max_body, template) =
-            (out.len().saturating_add(room), payload_max(self.frame_max), &self.template);
-        following.take_alike(|sequence, head, body| {
-            let fits = out.len() < end
-                && template.fits(head, body)
-                && body.len() <= max_body
-                && !needs_rewriting(head, None, false);
-            if fits {
-                let tag = next_tag(&mut channel.unsettled, &Delivery { sequence, ..*last }, now);
-                template.put(out, tag, false, head, body);
-            }
-            fits
-        });
-    }
-
-    fn deliver_any(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
+    fn deliver_native(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
         self.timers.set_now(now);
         self.timers.sent();
         self.transmit(output);
@@ -143,14 +75,8 @@ impl Connection {
                     && !needs_rewriting(message.head, message.overlay, count.is_some()) =>
             {
                 output.inline(|out| {
-                    let start = out.len();
                     put_deliver(out, number, consumer_tag, tag, delivery);
                     put_small_content(out, number, message.head, body);
-                    // A template pays off only once a route repeats.
-                    if delivery.alike && !body.is_empty() {
-                        let frames = &out[start..out.len() - body.len() - 1];
-                        self.template.store(frames, TAG_BEHIND + consumer_tag.len(), message.head.len());
-                    }
                 });
             }
             (Some(consumer_tag), _) => {
