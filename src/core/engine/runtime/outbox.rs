@@ -374,6 +374,10 @@ impl TakenEvents {
             }
         }
         self.credited = self.cursor;
+        // The settlements may arrive before the next batch does, and their queue can reuse only unshared chunks.
+        if self.contents.deliveries.is_walked(&self.cursor) {
+            self.contents.deliveries.release_chunks();
+        }
     }
 
     /// Show `each` the deliveries that have not been walked.

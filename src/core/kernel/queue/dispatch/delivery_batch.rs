@@ -3,12 +3,13 @@
 //! A queue's dispatch fills a batch for each consumer. The engine moves whole batches into the outbox of the
 //! connection, by swapping them if the outbox is empty. The connection's task then reads them as
 //! [`Delivery`]s. The fields that consecutive deliveries share are stored once, as a [`Run`].
+//!
+//! A batch copies its first small messages. Once it is long, it refers to the queue's full chunks instead.
 
 use crate::ids::{ConsumerId, QueueId, Sequence, SessionId, Time};
 use crate::message::{Message, MessageView};
 use crate::queue::entries::chunk::Chunks;
-use crate::queue::entries::labels::Labels;
-use crate::queue::entries::packed::{self, Lengths};
+use crate::queue::entries::packed::{self, Lengths, PackedMessages};
 use crate::session::Delivery;
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
@@ -17,6 +18,9 @@ use std::sync::Arc;
 /// Bytes that a delivery takes of its consumer's transfer window besides its message: the record here, and
 /// the frames of its protocol.
 const OVERHEAD: u32 = 64;
+/// A batch may refer to one chunk per this many bytes of its deliveries. A client that stops reading can therefore keep
+/// only a fixed multiple of its transfer window in memory, even if each of its messages lies in another chunk.
+const COST_PER_CHUNK: u64 = 16 << 10;
 
 /// The place of a consumer in its queue. A later consumer in the same place has a different `Slot`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -69,6 +73,13 @@ enum Source {
         /// The number of its label.
         label: u32,
     },
+    /// In a chunk of the queue.
+    Chunk {
+        /// The index in the batch's chunks.
+        chunk: u32,
+        offset: u32,
+        label: u32,
+    },
     /// On its own.
     Shared(Arc<Message>),
 }
@@ -95,8 +106,8 @@ pub(crate) struct DeliveryProperties {
 pub struct DeliveryBatch {
     runs: Vec<Run>,
     records: Vec<Record>,
-    bytes: Vec<u8>,
-    labels: Labels,
+    copied: PackedMessages,
+    chunks: Vec<Arc<PackedMessages>>,
     /// The expiry of deliveries that have one, by index. Most have none.
     expiries: Vec<(usize, Time)>,
     /// Bytes of shared messages, for [`DeliveryBatch::memory`].
@@ -134,14 +145,14 @@ impl DeliveryBatch {
         &self.runs
     }
 
-    /// Bytes that the batch takes: its buffers as allocated, and the shared messages.
+    /// Bytes that the batch takes: its buffers as allocated, and the chunks and messages that it shares.
     #[must_use]
     pub fn memory(&self) -> usize {
         self.runs.capacity() * size_of::<Run>()
             + self.records.capacity() * size_of::<Record>()
-            + self.bytes.capacity()
+            + self.copied.memory()
+            + self.chunks.iter().map(|chunk| chunk.memory()).sum::<usize>()
             + self.expiries.capacity() * size_of::<(usize, Time)>()
-            + self.labels.memory()
             + self.shared_bytes
     }
 
@@ -149,14 +160,20 @@ impl DeliveryBatch {
     pub fn clear(&mut self, keep: usize) {
         self.runs.clear();
         self.records.clear();
-        self.bytes.clear();
+        self.copied.bytes.clear();
         self.expiries.clear();
-        self.labels.clear(keep);
+        self.copied.labels.clear(keep);
+        self.release_chunks();
         self.shared_bytes = 0;
         self.runs.shrink_to(keep / size_of::<Run>());
         self.records.shrink_to(keep / size_of::<Record>());
-        self.bytes.shrink_to(keep);
+        self.copied.bytes.shrink_to(keep);
         self.expiries.shrink_to(keep / size_of::<(usize, Time)>());
+    }
+
+    /// Lets the queues reuse their chunks. No delivery of the batch may be read afterwards.
+    pub fn release_chunks(&mut self) {
+        self.chunks = Vec::new();
     }
 
     /// Move all deliveries of `other` to the end of this batch. An empty batch takes the other's buffers.
@@ -167,13 +184,16 @@ impl DeliveryBatch {
         }
         let before = self.records.len();
         self.expiries.extend(other.expiries.drain(..).map(|(at, time)| (before + at, time)));
-        let base = self.merge_bytes(&mut other.bytes);
-        let labels = self.labels.append(&mut other.labels);
+        let base = self.merge_bytes(&mut other.copied.bytes);
+        let labels = self.copied.labels.append(&mut other.copied.labels);
+        let chunks = to_u32(self.chunks.len());
+        self.chunks.append(&mut other.chunks);
         self.records.append(&mut other.records);
         for record in &mut self.records[before..] {
-            if let Source::Packed { offset, label } = &mut record.source {
-                *offset += base;
-                *label += labels;
+            match &mut record.source {
+                Source::Packed { offset, label } => (*offset, *label) = (*offset + base, *label + labels),
+                Source::Chunk { chunk, .. } => *chunk += chunks,
+                Source::Shared(_) => {}
             }
         }
         match (self.runs.last_mut(), other.runs.first()) {
@@ -190,17 +210,17 @@ impl DeliveryBatch {
     /// Takes the bytes of another batch, and returns their offset. Only the shorter buffer is copied: a large batch
     /// often follows the single message that was split between two socket reads.
     fn merge_bytes(&mut self, other: &mut Vec<u8>) -> u32 {
-        let mut base = to_u32(self.bytes.len());
-        if self.records.len() * size_of::<Record>() + self.bytes.len() < other.len() {
-            std::mem::swap(&mut self.bytes, other);
+        let mut base = to_u32(self.copied.bytes.len());
+        if self.records.len() * size_of::<Record>() + self.copied.bytes.len() < other.len() {
+            std::mem::swap(&mut self.copied.bytes, other);
             for record in &mut self.records {
                 if let Source::Packed { offset, .. } = &mut record.source {
-                    *offset += to_u32(self.bytes.len());
+                    *offset += to_u32(self.copied.bytes.len());
                 }
             }
             base = 0;
         }
-        self.bytes.append(other);
+        self.copied.bytes.append(other);
         base
     }
 
@@ -254,9 +274,8 @@ impl DeliveryBatch {
             delivery.redelivered = record.redelivered;
             delivery.delivery_count = record.delivery_count;
             delivery.message = match &record.source {
-                Source::Packed { offset, label } => {
-                    packed::view(&self.bytes[*offset as usize..], *label, &self.labels)
-                }
+                Source::Packed { offset, label } => self.copied.view(*offset, *label),
+                Source::Chunk { chunk, offset, label } => self.chunks[*chunk as usize].view(*offset, *label),
                 Source::Shared(message) => Message::view(message),
             };
             walked += 1;
@@ -315,16 +334,30 @@ impl DeliveryBatch {
         chunks: &Chunks,
         (chunk, offset): (u32, u32),
     ) -> u32 {
-        let (bytes, labels) = chunks.at(chunk, offset);
-        let (theirs, record) = packed::record(bytes);
-        let label = self.labels.note(&packed::view(record, theirs, labels));
-        let offset = to_u32(self.bytes.len());
-        self.bytes.extend_from_slice(record);
-        let cost = to_u32(record.len()) + OVERHEAD;
-        self.push(properties, Source::Packed { offset, label }, cost)
+        if let Some(full) = chunks.full(chunk)
+            && let Some(chunk) = self.refer_to(full)
+        {
+            let (label, lengths) = full.header(offset);
+            return self.push(properties, Source::Chunk { chunk, offset, label }, cost_of(lengths));
+        }
+        let message = chunks.view(chunk, offset);
+        let lengths = packed::lengths(&message).unwrap_or_else(|| unreachable!("the message is packed"));
+        self.push_new(properties, &message, lengths)
     }
 
-    /// Add a message that comes straight from its publisher, with these lengths. Returns its cost.
+    /// The index of a chunk in this batch. `None` if the batch is too short to refer to a further chunk.
+    #[inline]
+    fn refer_to(&mut self, chunk: &Arc<PackedMessages>) -> Option<u32> {
+        if !self.chunks.last().is_some_and(|last| Arc::ptr_eq(last, chunk)) {
+            if self.runs.last()?.cost / COST_PER_CHUNK <= self.chunks.len() as u64 {
+                return None;
+            }
+            self.chunks.push(Arc::clone(chunk));
+        }
+        Some(to_u32(self.chunks.len() - 1))
+    }
+
+    /// Add a copy of a small message with these lengths. Returns its cost.
     #[inline]
     pub(crate) fn push_new(
         &mut self,
@@ -333,13 +366,12 @@ impl DeliveryBatch {
         lengths: Lengths,
     ) -> u32 {
         let source = self.pack(message, lengths);
-        self.push(properties, source, to_u32(lengths.packed()) + OVERHEAD)
+        self.push(properties, source, cost_of(lengths))
     }
 
     #[inline(always)]
     fn pack(&mut self, message: &MessageView<'_>, lengths: Lengths) -> Source {
-        let (offset, label) = (to_u32(self.bytes.len()), self.labels.note(message));
-        packed::pack(message, lengths, label, &mut self.bytes);
+        let (offset, label) = self.copied.push(message, lengths);
         Source::Packed { offset, label }
     }
 
@@ -407,6 +439,11 @@ impl Run {
     fn continues_with(&self, next: &Run) -> bool {
         Run { count: next.count, cost: next.cost, ..*self } == *next && self.slot.is_some()
     }
+}
+
+#[inline]
+fn cost_of(lengths: Lengths) -> u32 {
+    to_u32(lengths.packed()) + OVERHEAD
 }
 
 /// Transfer windows keep batches far below 4 GiB, so lengths fit.

@@ -24,13 +24,13 @@ impl Block {
     }
 
     #[inline]
-    pub(crate) fn push(&mut self, entry: Entry) {
+    pub(crate) fn push(&mut self, entry: Entry) -> &mut Entry {
         if self.entries.is_empty() {
             self.first = entry.sequence;
         }
         self.last = entry.sequence;
         self.live += 1;
-        self.entries.push(entry);
+        self.entries.push_mut(entry)
     }
 
     /// The index behind the last entry with a sequence up to `last`, but at least `from`.

@@ -3,39 +3,41 @@
 //! Chunks are filled from front to back, and freed when all their messages are dead. The first chunk grows with
 //! its messages up to 4 KiB, so that thousands of quiet queues use little memory. Later chunks double up to 256 KiB.
 //! [`Chunks::trim`] makes an empty queue start small again. A dead chunk between live chunks costs only its header.
+//!
+//! A full chunk never changes, so batches of deliveries can refer to it instead of copying its messages.
 
-use super::labels::Labels;
-use super::packed::{self, Lengths};
+use super::packed::{Lengths, PackedMessages};
 use crate::message::MessageView;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// A chunk grows to this size before another one is started.
 const SMALLEST: usize = 4 * 1024;
 const LARGEST: usize = 256 * 1024;
-/// Bytes for labels that an empty chunk keeps.
-const KEEP_LABELS: usize = 1024;
 
 #[derive(Debug, Default)]
-struct Chunk {
-    bytes: Vec<u8>,
-    labels: Labels,
+struct Chunk<M> {
+    messages: M,
     /// The number of living messages.
     live: u32,
 }
+
+/// The messages are `None` once all of them are dead.
+type FullChunk = Chunk<Option<Arc<PackedMessages>>>;
 
 /// The chunks of a queue in the order of their numbers.
 #[derive(Debug, Default)]
 pub(crate) struct Chunks {
     /// Chunks that have no more room.
-    full: VecDeque<Chunk>,
+    full: VecDeque<FullChunk>,
     /// The chunk that new messages go to. Its number follows those of the full chunks.
-    filling: Chunk,
+    filling: Chunk<PackedMessages>,
     /// The number of the first full chunk. Numbers wrap around.
     first: u32,
     /// The number of the chunk that is being filled.
     number: u32,
-    /// The memory of a dead chunk, for the next one.
-    spare: Option<Vec<u8>>,
+    /// The memory of a dead chunk, for the next one. No batch refers to it.
+    spare: Option<Arc<PackedMessages>>,
     /// Bytes allocated for chunks and their labels.
     allocated: usize,
 }
@@ -44,36 +46,33 @@ impl Chunks {
     /// Copy a message of these lengths into a chunk. Returns the number of the chunk, and the offset.
     #[inline]
     pub(crate) fn store(&mut self, message: &MessageView<'_>, lengths: Lengths) -> (u32, u32) {
-        if self.filling.bytes.capacity() - self.filling.bytes.len() < lengths.packed() {
+        let bytes = &self.filling.messages.bytes;
+        if bytes.capacity() - bytes.len() < lengths.packed() {
             self.open(lengths.packed());
         }
-        let chunk = &mut self.filling;
-        let before = chunk.labels.memory();
-        let label = chunk.labels.note(message);
-        self.allocated += chunk.labels.memory() - before;
-        let offset = to_u32(chunk.bytes.len());
-        packed::pack(message, lengths, label, &mut chunk.bytes);
-        chunk.live += 1;
+        let Chunk { messages, live } = &mut self.filling;
+        let before = messages.labels.memory();
+        let (offset, _) = messages.push(message, lengths);
+        self.allocated += messages.labels.memory() - before;
+        *live += 1;
         (self.number, offset)
     }
 
     /// The message at that place.
     #[inline]
     pub(crate) fn view(&self, chunk: u32, offset: u32) -> MessageView<'_> {
-        let (bytes, labels) = self.at(chunk, offset);
-        let (label, record) = packed::record(bytes);
-        packed::view(record, label, labels)
+        let messages = self.full(chunk).map_or(&self.filling.messages, |full| full);
+        messages.view(offset, messages.header(offset).0)
     }
 
-    /// The packed message at that place with all bytes behind it, and the labels of its chunk.
+    /// The messages of a chunk that has living ones. `None` if the chunk is still being filled.
     #[inline]
-    pub(crate) fn at(&self, chunk: u32, offset: u32) -> (&[u8], &Labels) {
-        let chunk = if chunk == self.number {
-            &self.filling
-        } else {
-            &self.full[chunk.wrapping_sub(self.first) as usize]
-        };
-        (&chunk.bytes[offset as usize..], &chunk.labels)
+    pub(crate) fn full(&self, chunk: u32) -> Option<&Arc<PackedMessages>> {
+        if chunk == self.number {
+            return None;
+        }
+        let messages = self.full[chunk.wrapping_sub(self.first) as usize].messages.as_ref();
+        Some(messages.unwrap_or_else(|| unreachable!("an entry refers to a dead chunk")))
     }
 
     /// Note that this many messages of a chunk are dead.
@@ -104,14 +103,14 @@ impl Chunks {
 
     /// Bytes that the chunks take, including their headers.
     pub(crate) fn memory(&self) -> usize {
-        self.allocated + self.full.capacity() * size_of::<Chunk>()
+        self.allocated + self.full.capacity() * size_of::<FullChunk>()
     }
 
     /// Grow the chunk or start a new one, because a message of that length does not fit.
     #[cold]
     #[inline(never)]
     fn open(&mut self, length: usize) {
-        let bytes = &mut self.filling.bytes;
+        let bytes = &mut self.filling.messages.bytes;
         let (before, needed) = (bytes.capacity(), bytes.len() + length);
         if needed <= SMALLEST {
             bytes.reserve_exact(needed.next_power_of_two() - bytes.len());
@@ -119,18 +118,20 @@ impl Chunks {
             return;
         }
         let wanted = (before * 2).clamp(SMALLEST, LARGEST).max(length);
-        let spare = self.spare.take_if(|spare| spare.capacity() >= wanted);
-        let bytes = spare.unwrap_or_else(|| {
-            let bytes = Vec::with_capacity(wanted);
-            self.allocated += bytes.capacity();
-            bytes
+        let spare = self.spare.take_if(|spare| spare.bytes.capacity() >= wanted);
+        let mut shared = spare.unwrap_or_else(|| {
+            let messages = PackedMessages { bytes: Vec::with_capacity(wanted), ..PackedMessages::default() };
+            self.allocated += messages.memory();
+            Arc::new(messages)
         });
-        let full = std::mem::replace(&mut self.filling, Chunk { bytes, ..Chunk::default() });
-        if full.live > 0 {
-            self.full.push_back(full);
-            self.number = self.number.wrapping_add(1);
-        } else {
-            self.allocated -= full.bytes.capacity() + full.labels.memory();
+        let empty = Arc::get_mut(&mut shared).unwrap_or_else(|| unreachable!("a spare chunk is not shared"));
+        std::mem::swap(empty, &mut self.filling.messages);
+        match std::mem::take(&mut self.filling.live) {
+            0 => self.allocated -= shared.memory(),
+            live => {
+                self.full.push_back(Chunk { messages: Some(shared), live });
+                self.number = self.number.wrapping_add(1);
+            }
         }
     }
 
@@ -138,27 +139,21 @@ impl Chunks {
     #[cold]
     #[inline(never)]
     fn restart(&mut self) {
-        self.filling.bytes.clear();
-        let before = self.filling.labels.memory();
-        self.filling.labels.clear(KEEP_LABELS);
-        self.allocated -= before - self.filling.labels.memory();
+        self.allocated -= clear(&mut self.filling.messages);
     }
 
     /// Free a full chunk, because all its messages are dead.
     #[cold]
     #[inline(never)]
     fn free(&mut self, index: usize) {
-        let chunk = std::mem::take(&mut self.full[index]);
-        self.allocated -= chunk.labels.memory();
-        let mut bytes = chunk.bytes;
-        bytes.clear();
-        match &self.spare {
-            Some(spare) if spare.capacity() >= bytes.capacity() => self.allocated -= bytes.capacity(),
-            _ => {
-                let replaced = self.spare.replace(bytes);
-                self.allocated -= replaced.map_or(0, |spare| spare.capacity());
-            }
+        let mut unused = self.full[index].messages.take();
+        if let Some(messages) = unused.as_mut().and_then(Arc::get_mut)
+            && self.spare.as_ref().is_none_or(|spare| spare.bytes.capacity() < messages.bytes.capacity())
+        {
+            self.allocated -= clear(messages);
+            std::mem::swap(&mut self.spare, &mut unused);
         }
+        self.allocated -= unused.map_or(0, |messages| messages.memory());
         while self.full.front().is_some_and(|chunk| chunk.live == 0) {
             self.full.pop_front();
             self.first = self.first.wrapping_add(1);
@@ -169,11 +164,13 @@ impl Chunks {
     }
 }
 
-/// Chunks are at most 256 KiB.
-#[inline]
-#[allow(clippy::cast_possible_truncation, reason = "offsets are bounded by LARGEST")]
-fn to_u32(value: usize) -> u32 {
-    value as u32
+/// Empties a chunk, and returns the bytes that this has freed. Messages with changing keys need a label each, so the
+/// labels keep memory in proportion to the chunk's size.
+fn clear(messages: &mut PackedMessages) -> usize {
+    let before = messages.memory();
+    messages.bytes.clear();
+    messages.labels.clear(messages.bytes.capacity() / 4);
+    before - messages.memory()
 }
 
 #[cfg(test)]
@@ -181,6 +178,7 @@ mod tests {
     use super::*;
     use crate::ids::{ConnectionId, Origin};
     use crate::message::Body;
+    use crate::queue::entries::packed;
 
     fn store(chunks: &mut Chunks, key: &str, body: &[u8]) -> (u32, u32) {
         let message = MessageView {
@@ -207,11 +205,10 @@ mod tests {
 
     /// Bytes allocated, counted afresh.
     fn counted(chunks: &Chunks) -> usize {
-        let each = |chunk: &Chunk| chunk.bytes.capacity() + chunk.labels.memory();
-        chunks.full.iter().map(each).sum::<usize>()
-            + each(&chunks.filling)
-            + chunks.spare.as_ref().map_or(0, Vec::capacity)
-            + chunks.full.capacity() * size_of::<Chunk>()
+        let shared = chunks.full.iter().flat_map(|chunk| &chunk.messages).chain(&chunks.spare);
+        shared.map(|messages| messages.memory()).sum::<usize>()
+            + chunks.filling.messages.memory()
+            + chunks.full.capacity() * size_of::<FullChunk>()
     }
 
     #[test]
@@ -228,14 +225,18 @@ mod tests {
         }
         // The first message keeps its own small chunk. The last chunk and one spare stay for new messages.
         assert_eq!(body(&chunks, places[0]), 0u32.to_le_bytes());
-        assert!(chunks.memory() < SMALLEST + 2 * LARGEST + 64 * size_of::<Chunk>(), "{}", chunks.memory());
+        assert!(
+            chunks.memory() < SMALLEST + 2 * LARGEST + 64 * size_of::<FullChunk>(),
+            "{}",
+            chunks.memory()
+        );
         assert_eq!(chunks.memory(), counted(&chunks));
         chunks.release(places[0].0, 1);
         chunks.trim();
         assert_eq!(chunks.memory(), 0);
         let again = store(&mut chunks, "k", b"again");
         assert_eq!(body(&chunks, again), b"again");
-        assert_eq!(chunks.filling.bytes.capacity(), 16);
+        assert_eq!(chunks.filling.messages.bytes.capacity(), 16);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use super::chunk::Chunks;
 use super::entry::{
     ACQUIRED, Entry, ExpiryCheck, FETCHING, LEAVING, MessageLocation, REDELIVERED, SET_ASIDE,
 };
-use super::message_memory::{keep_message, shared_size, to_u32, view};
+use super::message_memory::{keep_message, shared_size, view};
 use super::page_list::PageList;
 use super::priority_level::{Place, PriorityLevel};
 use super::schedule::Schedule;
@@ -120,20 +120,13 @@ impl Contents {
                     messages -= 1;
                     continue;
                 }
-                let stored = position != 0 && self.is_over_budget();
-                let (location, mut size) = if stored {
-                    (MessageLocation::Stored, to_u32(entry.message.body.len()))
-                } else {
-                    keep_message(&mut self.chunks, &mut self.shared_bytes, &entry.message)
-                };
-                if let Some(readers) = &self.whole {
-                    size = whole_size(readers, &entry.message);
-                }
+                let is_in_memory = position == 0 || !self.is_over_budget();
+                let size = u32::try_from(self.size_of(&entry.message)).unwrap_or(u32::MAX);
                 self.expiring += u64::from(entry.expires.0 != 0);
                 self.unstored_bytes += if position == 0 { u64::from(size) } else { 0 };
                 bytes += u64::from(size);
-                self.levels[level_index].push(Entry {
-                    location,
+                let pushed = self.levels[level_index].push(Entry {
+                    location: MessageLocation::Stored,
                     sequence,
                     expires: entry.expires,
                     position,
@@ -142,6 +135,14 @@ impl Contents {
                     priority: entry.priority,
                     flags: 0,
                 });
+                if is_in_memory {
+                    keep_message(
+                        &mut self.chunks,
+                        &mut self.shared_bytes,
+                        &entry.message,
+                        &mut pushed.location,
+                    );
+                }
                 sequence.0 += 1;
             }
         }
@@ -170,12 +171,10 @@ impl Contents {
 
     /// Add a saved entry, ready. Its sequence is higher than any before.
     pub(crate) fn add_ready(&mut self, saved: &SavedEntry) {
-        let location = match &saved.message {
-            SavedMessage::Here(message) => {
-                keep_message(&mut self.chunks, &mut self.shared_bytes, &Message::view(message)).0
-            }
-            SavedMessage::Stored { .. } => MessageLocation::Stored,
-        };
+        let mut location = MessageLocation::Stored;
+        if let SavedMessage::Here(message) = &saved.message {
+            keep_message(&mut self.chunks, &mut self.shared_bytes, &Message::view(message), &mut location);
+        }
         let entry = Entry {
             location,
             sequence: saved.sequence,
@@ -432,9 +431,8 @@ impl Contents {
     /// Keep a message in memory that has come from the store.
     #[inline]
     pub(crate) fn load_message(&mut self, entry_index: EntryIndex, message: &MessageView<'_>) {
-        let (location, _) = keep_message(&mut self.chunks, &mut self.shared_bytes, message);
-        let entry = self.at_mut(entry_index);
-        entry.location = location;
+        let entry = self.levels[entry_index.level_index].at_mut(entry_index.place);
+        keep_message(&mut self.chunks, &mut self.shared_bytes, message, &mut entry.location);
         entry.flags &= !FETCHING;
     }
 

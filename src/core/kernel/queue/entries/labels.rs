@@ -73,7 +73,7 @@ impl Labels {
         self.names.as_bytes().get(range).is_some_and(|known| same_bytes(known, name.as_bytes()))
     }
 
-    #[inline(never)]
+    #[inline]
     fn push(&mut self, message: &MessageView<'_>) -> u32 {
         let names = to_u32(self.names.len());
         self.names.push_str(message.exchange);
@@ -87,7 +87,7 @@ impl Labels {
     }
 
     /// The message with that label, head and body.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn view<'a>(&'a self, label: u32, head: &'a [u8], body: &'a [u8]) -> MessageView<'a> {
         let label = &self.list[label as usize];
         MessageView {

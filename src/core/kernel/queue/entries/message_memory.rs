@@ -14,23 +14,24 @@ pub(crate) fn to_u32(length: usize) -> u32 {
     u32::try_from(length).unwrap_or(u32::MAX)
 }
 
-/// Keep a message in memory. Returns where it is, and the length of its body.
+/// Keep a message in memory, and set `location` to where it is.
+///
+/// A returned location would be copied by way of the stack. That copy has to wait until the message's bytes have reached
+/// the cache, which stalls the CPU for every message.
 #[inline(always)]
 pub(crate) fn keep_message(
     chunks: &mut Chunks,
     shared_bytes: &mut usize,
     message: &MessageView<'_>,
-) -> (MessageLocation, u32) {
-    match packed::lengths(message) {
-        Some(packed) => {
-            let (chunk, offset) = chunks.store(message, packed);
-            (MessageLocation::Inline { chunk, offset }, packed.body())
-        }
-        None => {
-            let shared = message.to_shared();
-            *shared_bytes += shared_size(&shared);
-            (MessageLocation::Shared(shared), to_u32(message.body.len()))
-        }
+    location: &mut MessageLocation,
+) {
+    if let Some(lengths) = packed::lengths(message) {
+        let (chunk, offset) = chunks.store(message, lengths);
+        *location = MessageLocation::Inline { chunk, offset };
+    } else {
+        let shared = message.to_shared();
+        *shared_bytes += shared_size(&shared);
+        *location = MessageLocation::Shared(shared);
     }
 }
 
@@ -77,8 +78,9 @@ impl Contents {
         let Contents { levels, chunks, shared_bytes, released, unstored_bytes, .. } = self;
         let entry = levels[entry_index.level_index].at_mut(entry_index.place);
         if !matches!(entry.location, MessageLocation::Stored) {
-            let (location, _) = keep_message(chunks, shared_bytes, message);
-            release_message(chunks, shared_bytes, &std::mem::replace(&mut entry.location, location));
+            let old = std::mem::replace(&mut entry.location, MessageLocation::Stored);
+            keep_message(chunks, shared_bytes, message, &mut entry.location);
+            release_message(chunks, shared_bytes, &old);
         }
         if position != 0 {
             match std::mem::replace(&mut entry.position, position) {

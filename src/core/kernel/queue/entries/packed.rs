@@ -4,6 +4,7 @@
 //! The rest of the message is in its label: see `labels`.
 
 use super::labels::Labels;
+use super::message_memory::to_u32;
 use crate::message::{Body, MessageView};
 use crate::output::SHARE_FROM;
 
@@ -30,10 +31,15 @@ impl Lengths {
         self.0 >> 16
     }
 
+    #[inline]
+    fn head(self) -> usize {
+        (self.0 & 0xffff) as usize
+    }
+
     /// The length of the packed message, including its header.
     #[inline]
     pub(crate) fn packed(self) -> usize {
-        HEADER + (self.0 >> 16) as usize + (self.0 & 0xffff) as usize
+        HEADER + self.head() + self.body() as usize
     }
 }
 
@@ -52,50 +58,57 @@ pub(crate) fn lengths(message: &MessageView<'_>) -> Option<Lengths> {
     Some(Lengths((body as u32) << 16 | head as u32))
 }
 
-/// Append a message to `into`. `lengths` are those that [`lengths`] gave for it.
-#[inline(always)]
-pub(crate) fn pack(message: &MessageView<'_>, lengths: Lengths, label: u32, into: &mut Vec<u8>) {
-    into.extend_from_slice(&(u64::from(label) | u64::from(lengths.0) << 32).to_le_bytes());
-    into.extend_from_slice(message.head);
-    match message.body {
-        Body::Slice(slice) => into.extend_from_slice(slice),
-        Body::Segments(segments) => pack_segments(segments, into),
+/// Packed messages with their labels. A message is identified by its offset.
+#[derive(Debug, Default)]
+pub(crate) struct PackedMessages {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) labels: Labels,
+}
+
+impl PackedMessages {
+    /// Appends a message, and returns its offset and the number of its label. `lengths` are those that [`lengths`] gave
+    /// for it.
+    #[inline(always)]
+    pub(crate) fn push(&mut self, message: &MessageView<'_>, lengths: Lengths) -> (u32, u32) {
+        let (offset, label) = (to_u32(self.bytes.len()), self.labels.note(message));
+        self.bytes.extend_from_slice(&(u64::from(label) | u64::from(lengths.0) << 32).to_le_bytes());
+        self.bytes.extend_from_slice(message.head);
+        match message.body {
+            Body::Slice(slice) => self.bytes.extend_from_slice(slice),
+            Body::Segments(segments) => pack_segments(segments, &mut self.bytes),
+        }
+        (offset, label)
+    }
+
+    /// The number of the label and the lengths of the message at this offset.
+    #[inline]
+    #[allow(clippy::cast_possible_truncation, reason = "the fields are cut out of the header")]
+    pub(crate) fn header(&self, offset: u32) -> (u32, Lengths) {
+        let mut header = [0u8; HEADER];
+        header.copy_from_slice(&self.bytes[offset as usize..][..HEADER]);
+        let header = u64::from_le_bytes(header);
+        (header as u32, Lengths((header >> 32) as u32))
+    }
+
+    /// The message at this offset. The caller gives its label, because joining two batches renumbers labels without
+    /// rewriting the headers.
+    #[inline(always)]
+    pub(crate) fn view(&self, offset: u32, label: u32) -> MessageView<'_> {
+        let (_, lengths) = self.header(offset);
+        let (head, body) = self.bytes[offset as usize..][HEADER..lengths.packed()].split_at(lengths.head());
+        self.labels.view(label, head, body)
+    }
+
+    /// Bytes allocated.
+    #[inline]
+    pub(crate) fn memory(&self) -> usize {
+        self.bytes.capacity() + self.labels.memory()
     }
 }
 
 #[inline(never)]
 fn pack_segments(segments: &[bytes::Bytes], into: &mut Vec<u8>) {
     segments.iter().for_each(|segment| into.extend_from_slice(segment));
-}
-
-#[inline]
-#[allow(clippy::cast_possible_truncation, reason = "the fields are cut out of the header")]
-fn header(bytes: &[u8]) -> (u32, usize, usize) {
-    let mut header = [0u8; HEADER];
-    header.copy_from_slice(&bytes[..HEADER]);
-    let header = u64::from_le_bytes(header);
-    (header as u32, (header >> 32) as usize & 0xffff, (header >> 48) as usize)
-}
-
-/// The packed message at the front of `bytes`, without the bytes behind it, and the number of its label.
-#[inline]
-pub(crate) fn record(bytes: &[u8]) -> (u32, &[u8]) {
-    let (label, head, body) = header(bytes);
-    (label, &bytes[..HEADER + head + body])
-}
-
-/// The head and the body of the packed message at the front of `bytes`.
-#[inline]
-pub(crate) fn contents(bytes: &[u8]) -> (&[u8], &[u8]) {
-    let (_, head, body) = header(bytes);
-    bytes[HEADER..HEADER + head + body].split_at(head)
-}
-
-/// Read the packed message at the front of `bytes`. `label` is its number in `labels`.
-#[inline]
-pub(crate) fn view<'a>(bytes: &'a [u8], label: u32, labels: &'a Labels) -> MessageView<'a> {
-    let (head, body) = contents(bytes);
-    labels.view(label, head, body)
 }
 
 #[cfg(test)]
@@ -123,7 +136,7 @@ mod tests {
     fn a_packed_message_is_read_back() {
         let segments = [Bytes::from_static(b"one"), Bytes::new(), Bytes::from_static(b"two")];
         let large = [9u8; LARGEST_BODY];
-        let mut labels = Labels::default();
+        let mut packed = PackedMessages::default();
         for (body, whole) in [
             (Body::Slice(b"sixteen bytes ok"), &b"sixteen bytes ok"[..]),
             (Body::Slice(b""), b""),
@@ -131,16 +144,14 @@ mod tests {
             (Body::Slice(&large), &large),
         ] {
             let original = message(&[7; LARGEST_HEAD], body);
-            let mut bytes = Vec::new();
-            let label = labels.note(&original);
-            assert_eq!(label, 0, "one label serves all");
             let lengths = lengths(&original).expect("it is small");
-            pack(&original, lengths, label, &mut bytes);
-            assert_eq!(bytes.len(), lengths.packed());
+            let (offset, label) = packed.push(&original, lengths);
+            assert_eq!(label, 0, "one label serves all");
+            assert_eq!(packed.bytes.len(), offset as usize + lengths.packed());
             assert_eq!(lengths.body() as usize, whole.len());
-            bytes.extend_from_slice(b"what follows");
-            assert_eq!(record(&bytes).1.len(), bytes.len() - 12);
-            let read = view(&bytes, label, &labels);
+            packed.bytes.extend_from_slice(b"what follows");
+            assert_eq!(packed.header(offset), (label, lengths));
+            let read = packed.view(offset, label);
             assert_eq!((read.origin, read.persistent), (Origin::Amqp010, true));
             assert_eq!(read.publisher, original.publisher);
             assert_eq!((read.exchange, read.routing_key), ("amq.topic", "a.ключ"));

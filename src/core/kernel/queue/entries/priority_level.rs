@@ -52,9 +52,9 @@ impl PriorityLevel {
 
     /// Add a ready entry at the end. Its sequence is higher than all others.
     #[inline(always)]
-    pub(crate) fn push(&mut self, entry: Entry) {
+    pub(crate) fn push(&mut self, entry: Entry) -> &mut Entry {
         self.ready += 1;
-        self.open_block(entry.sequence).push(entry);
+        self.open_block(entry.sequence).push(entry)
     }
 
     /// The last block, with room for an entry that has this sequence.

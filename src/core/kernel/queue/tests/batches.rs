@@ -182,3 +182,46 @@ fn one_publish_of_many_messages_is_delivered_like_single_publishes() {
         assert_eq!(deliver(200), deliver(1), "window of {transfer_window} bytes");
     }
 }
+
+/// A queue with a backlog of several full chunks. Message `n` has the key `key-n`, and a body that repeats `n`.
+fn backlog(count: usize) -> (Bench<NoLog>, Vec<Told>) {
+    let mut bench = Bench::with_log(&QueueSettings::default(), NoLog);
+    let all: Vec<Told> =
+        (1..=count as u64).map(|n| (n, format!("key-{n}"), format!("{n:5}").repeat(200), n % 3)).collect();
+    all.iter().for_each(|(_, key, body, publisher)| publish(&mut bench, key, *publisher, &[body]));
+    (bench, all)
+}
+
+#[test]
+fn deliveries_from_full_chunks_outlive_their_entries_and_the_reuse_of_the_queue() {
+    let (mut bench, expected) = backlog(2000);
+    let mut outbox = DeliveryBatch::default();
+    // Both consumers settle at once, so the queue frees its chunks while the batches refer to them.
+    for (number, transfer_window) in [(1, 700_000), (2, 10 << 20)] {
+        bench
+            .attach_with(number, &ConsumerSettings::default(), transfer_window, false)
+            .expect("the queue is shared");
+        bench.effects.drain_deliveries(|_, batch| outbox.append(batch));
+    }
+    assert_eq!((outbox.runs().len(), bench.queue.depth().messages), (2, 0));
+    bench.queue.set_paused(true);
+    publish(&mut bench, "other", 9, &["x".repeat(1000).as_str(); 2000]);
+    assert!(walk(&outbox, &mut DeliveryCursor::default(), usize::MAX) == expected);
+    outbox.release_chunks();
+    assert!(outbox.memory() < 1_000_000, "most messages were not copied: {}", outbox.memory());
+}
+
+#[test]
+fn a_consumer_that_gets_few_messages_of_each_chunk_keeps_no_chunk() {
+    let (mut bench, _) = backlog(4000);
+    bench.queue.set_paused(true);
+    (1..=400).for_each(|number| {
+        _ = bench.attach(number, &ConsumerSettings::default()).expect("the queue is shared")
+    });
+    bench.queue.set_paused(false);
+    bench.step(|queue, turn| queue.tick(turn)).expect("the queue exists");
+    let mut batches = Vec::new();
+    bench.effects.drain_deliveries(|_, batch| batches.push((batch.len(), batch.memory())));
+    assert_eq!(batches.len(), 400);
+    assert!(batches.iter().all(|(count, memory)| *count == 10 && *memory < 32 << 10), "{batches:?}");
+}
