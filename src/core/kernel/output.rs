@@ -45,6 +45,15 @@ impl Output {
         self.pending
     }
 
+    /// Exchanges the buffer for copied bytes with an empty one. Does nothing while bytes are pending.
+    #[inline]
+    pub fn swap_buffer(&mut self, empty: &mut Vec<u8>) {
+        debug_assert!(empty.is_empty());
+        if self.pending == 0 {
+            std::mem::swap(&mut self.inline, empty);
+        }
+    }
+
     /// Append by copying: `write` may only append to the vector.
     #[inline]
     pub fn inline(&mut self, write: impl FnOnce(&mut Vec<u8>)) {

@@ -7,13 +7,14 @@
 //! - `socket`: the byte stream, which may run through a WebSocket.
 //! - `status`: what the HTTP API shows about the connection, and why it ends.
 //! - `publish_budget`: how much one iteration may publish.
-//! - `input`, `publish_memory`: buffers that the connections of a thread share.
+//! - `input`, `output_memory`, `publish_memory`: buffers that the connections of a thread share.
 //! - `polling`: when a connection busy-polls before it sleeps.
 //! - `timer`: the connection's single timer.
 
 mod deferral;
 mod driver;
 mod input;
+mod output_memory;
 mod polling;
 mod publish_budget;
 mod publish_memory;

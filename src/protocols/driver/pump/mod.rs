@@ -17,6 +17,7 @@ pub use ending::End;
 
 use crate::Driver;
 use crate::input::Input;
+use crate::output_memory;
 use crate::polling::Poller;
 use crate::sessions::Sessions;
 use crate::socket::Socket;
@@ -41,7 +42,7 @@ const OUTPUT_BOUND: usize = 256 * 1024;
 /// While this many bytes of answers are unwritten, further requests wait in the socket. Deliveries do not
 /// count, because a client that publishes and consumes may write before it reads.
 const ANSWERS_BOUND: usize = 1024 * 1024;
-/// How much output memory a busy connection may keep, in bytes.
+/// The largest output buffer that is used again, in bytes.
 const OUTPUT_KEEP: usize = OUTPUT_BOUND + 64 * 1024;
 /// The most slices in one vectored write.
 const SLICES: usize = 64;
@@ -185,6 +186,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
             self.driver.handle_timeout(&mut self.engine, now);
         }
         let timed_out = self.driver.adapter.is_closed() && !was_closed;
+        output_memory::lend(&mut self.output);
         moved |= self.take_outbox(now);
         moved |= S::deliver(&mut self.driver, &mut self.engine, now, &mut self.output, OUTPUT_BOUND);
         self.answers += self.driver.transmit(&mut self.output);
@@ -194,6 +196,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         }
         moved |= self.driver.defer_slow_sessions(now);
         moved |= self.write(context, now)?;
+        output_memory::take_back(&mut self.output);
         self.driver.replaced_topology = None;
         if timeouts_apply && self.unread_due().is_some_and(|due| due <= now) {
             self.driver.status.set_end_reason(|| {
