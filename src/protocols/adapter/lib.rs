@@ -50,7 +50,8 @@ pub trait Adapter: Send + 'static {
     }
     /// Sets the timestamp that the next messages get, in seconds since 1970, if the protocol has one.
     fn set_timestamp(&mut self, _seconds: Option<u64>) {}
-    /// The fast path: decodes up to `max` complete publishes at the start of `bytes`. Returns the bytes consumed.
+    /// The fast path: decodes up to `max` complete publishes at the start of `bytes`, and optionally the settlements before
+    /// them. Returns the bytes consumed.
     fn decode_publishes<'a>(
         &mut self,
         bytes: &'a [u8],

@@ -72,7 +72,16 @@ impl UnsettledDeliveries {
     }
 
     /// Remove a delivery. `None` if its tag was never given, or it is settled.
+    #[inline]
     pub fn take(&mut self, tag: u64) -> Option<Unsettled> {
+        // Most clients settle in order, which needs no search and leaves no hole.
+        if self.deliveries.len() == self.count
+            && self.count > 1
+            && let Some(oldest) = self.deliveries.pop_front_if(|oldest| oldest.tag == tag)
+        {
+            self.count -= 1;
+            return oldest.delivery;
+        }
         self.take_with_time(tag).map(|(delivery, _)| delivery)
     }
 

@@ -88,6 +88,7 @@ impl<'a> Value<'a> {
 }
 
 /// Reads a type that is nothing but bytes. Spec: clause 3.3: the upper half of the type code is its width.
+#[inline]
 fn read_binary<'a>(code: u8, reader: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
     match code >> 4 {
         width @ 0..=7 => reader.take(1 << width),
@@ -125,6 +126,20 @@ impl<'a> Map<'a> {
             let code = reader.uint8()?;
             Ok((name, Value::read(code, reader)?))
         })
+    }
+
+    /// The names of the entries. This only skips the values, and does not check that any text is UTF-8.
+    #[inline]
+    pub(crate) fn names(self) -> impl Iterator<Item = &'a [u8]> {
+        let names = items(self.0, |reader| {
+            let (name, code) = (reader.vbin8()?, reader.uint8()?);
+            // The last class of types takes no bytes.
+            if code < 0xf0 {
+                read_binary(code, reader)?;
+            }
+            Ok(name)
+        });
+        names.map_while(Result::ok)
     }
 
     /// The value with this name; `None` if it, or an entry before it, cannot be read.

@@ -83,9 +83,8 @@ pub(crate) fn inspect(head: &[u8]) -> Result<HeadFacts<'_>, DecodeError> {
                 let properties = MessageProperties::decode(found.fields)?;
                 facts.has_delay = properties.application_headers.is_some_and(|headers| {
                     headers
-                        .entries()
-                        .map_while(Result::ok)
-                        .any(|(name, _)| matches!(name, DELIVERY_TIME | DELIVERY_DELAY))
+                        .names()
+                        .any(|name| name == DELIVERY_TIME.as_bytes() || name == DELIVERY_DELAY.as_bytes())
                 });
                 // Qpid's C++ client always sends this field. An empty one names no user.
                 facts.user_id = properties.user_id.filter(|user_id| !user_id.is_empty());
@@ -307,6 +306,29 @@ mod tests {
         let mut named = Vec::new();
         MessageProperties { user_id: Some(b"ann"), ..properties }.put(&mut named);
         assert_eq!(inspect(&named).map(|facts| facts.user_id), Ok(Some(&b"ann"[..])));
+    }
+
+    #[test]
+    fn a_delay_is_found_after_headers_of_any_width() {
+        let values = [
+            Value::Void,
+            Value::Boolean(true),
+            Value::Int16(1),
+            Value::UInt32(1),
+            Value::Float64(1.0),
+            Value::Text(DELIVERY_DELAY.to_owned()),
+            Value::Bytes(vec![0; 70_000]),
+            Value::Map(vec![(DELIVERY_TIME.to_owned(), Value::Int64(1))]),
+        ];
+        for (name, has_delay) in [(DELIVERY_TIME, true), (DELIVERY_DELAY, true), ("x-opt-delivery", false)] {
+            let mut headers: Vec<_> =
+                (0..).zip(&values).map(|(n, value): (u8, _)| (format!("h{n}"), value.clone())).collect();
+            headers.push((name.to_owned(), Value::Int64(1)));
+            let (content, mut head) = (map_content(&headers), Vec::new());
+            let application_headers = Some(Map::from_content(&content));
+            MessageProperties { application_headers, ..MessageProperties::default() }.put(&mut head);
+            assert_eq!(inspect(&head).map(|facts| facts.has_delay), Ok(has_delay), "{name}");
+        }
     }
 
     #[test]

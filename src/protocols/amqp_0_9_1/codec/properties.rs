@@ -63,7 +63,7 @@ pub fn scan(properties: &[u8]) -> Result<Scan, DecodeError> {
 }
 
 /// Whether properties that [`scan`] has accepted have a header with this name.
-#[inline(never)]
+#[inline]
 pub(crate) fn has_header(properties: &[u8], name: &str) -> bool {
     let headers = || {
         let mut reader = Reader::new(properties);
@@ -73,7 +73,7 @@ pub(crate) fn has_header(properties: &[u8], name: &str) -> bool {
         list.skip(CONTENT_ENCODING).ok()?;
         list.reader.longstr().ok().map(Table::from_validated)
     };
-    headers().is_some_and(|headers| headers.get(name).is_some())
+    headers().is_some_and(|headers| headers.names().any(|found| found == name.as_bytes()))
 }
 
 fn scan_list(properties: &[u8]) -> Result<Scan, DecodeError> {

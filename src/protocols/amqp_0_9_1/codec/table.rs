@@ -63,18 +63,29 @@ impl<'a> Table<'a> {
         TableIter { reader: Reader::new(self.content) }
     }
 
-    /// Like [`Table::iter`], but does not check again that the names are UTF-8.
+    /// The names of the fields, without a second check that they are UTF-8.
     #[inline]
-    pub(crate) fn raw_fields(&self) -> impl Iterator<Item = (&'a [u8], Value<'a>)> {
-        let mut reader = Reader::new(self.content);
-        std::iter::from_fn(move || Some((reader.shortstr_bytes().ok()?, Value::read(&mut reader).ok()?)))
+    pub(crate) fn names(&self) -> impl Iterator<Item = &'a [u8]> {
+        self.encoded_fields().map(|(name, _)| name)
+    }
+
+    /// Each name, with the bytes that begin with its value.
+    #[inline]
+    fn encoded_fields(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+        let mut rest = self.content;
+        std::iter::from_fn(move || {
+            let (name, value) = split_name(rest)?;
+            rest = skip_string(value).or_else(|| skip_value(value))?;
+            Some((name, value))
+        })
     }
 
     /// The first value with this name.
     #[inline]
     #[must_use]
     pub fn get(&self, name: &str) -> Option<Value<'a>> {
-        self.raw_fields().find(|(found, _)| *found == name.as_bytes()).map(|(_, value)| value)
+        let (_, value) = self.encoded_fields().find(|(found, _)| *found == name.as_bytes())?;
+        Value::read(&mut Reader::new(value)).ok()
     }
 }
 
@@ -181,16 +192,42 @@ impl<'a> Iterator for ArrayIter<'a> {
     }
 }
 
+/// Splits a field's name from the bytes after it.
+#[inline]
+fn split_name(field: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = field.split_first()?;
+    rest.split_at_checked(usize::from(*length))
+}
+
+/// The bytes after a value, if it is a complete long string. Most headers are strings, and need no decoding.
+#[inline]
+fn skip_string(value: &[u8]) -> Option<&[u8]> {
+    let (&[b'S', length @ ..], rest) = value.split_first_chunk::<5>()? else { return None };
+    rest.get(u32::from_be_bytes(length) as usize..)
+}
+
+/// The bytes after a value of any type.
+#[inline(never)]
+fn skip_value(value: &[u8]) -> Option<&[u8]> {
+    let mut reader = Reader::new(value);
+    Value::read(&mut reader).ok().map(|_| reader.rest())
+}
+
 /// Validates the fields of a table. `depth` is how many more levels are allowed, including this one.
-fn validate_fields(content: &[u8], depth: usize) -> Result<(), DecodeError> {
-    let mut reader = Reader::new(content);
-    while !reader.rest().is_empty() {
-        let name = reader.shortstr_bytes()?;
+fn validate_fields(mut content: &[u8], depth: usize) -> Result<(), DecodeError> {
+    while !content.is_empty() {
+        let Some((name, value)) = split_name(content) else { return Err(DecodeError::Truncated) };
         // The test for ASCII is much cheaper, and nearly always succeeds.
         if !name.is_ascii() && str::from_utf8(name).is_err() {
             return Err(DecodeError::MalformedUtf8);
         }
-        validate_value(&mut reader, depth)?;
+        content = if let Some(rest) = skip_string(value) {
+            rest
+        } else {
+            let mut reader = Reader::new(value);
+            validate_value(&mut reader, depth)?;
+            reader.rest()
+        };
     }
     Ok(())
 }
@@ -203,7 +240,7 @@ fn validate_values(content: &[u8], depth: usize) -> Result<(), DecodeError> {
     Ok(())
 }
 
-#[inline]
+#[inline(never)]
 fn validate_value(reader: &mut Reader<'_>, depth: usize) -> Result<(), DecodeError> {
     let inner = depth - 1;
     match Value::read(reader)? {

@@ -49,18 +49,8 @@ pub enum Value<'a> {
 
 impl<'a> Value<'a> {
     /// Reads one value, type octet first. Nested tables and arrays are only measured, not validated.
-    #[inline]
     pub(super) fn read(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
-        // Most headers are strings. This part is small enough to be inlined into the loops over them.
-        match reader.octet()? {
-            b'S' => reader.longstr().map(Self::LongString),
-            other => Self::read_other(other, reader),
-        }
-    }
-
-    #[inline(never)]
-    fn read_other(field_type: u8, reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
-        Ok(match field_type {
+        Ok(match reader.octet()? {
             b't' => Self::Boolean(reader.octet()? != 0),
             b'b' => Self::Int8(reader.octet()? as i8),
             b'B' => Self::UInt8(reader.octet()?),
@@ -72,6 +62,7 @@ impl<'a> Value<'a> {
             b'f' => Self::Float32(f32::from_bits(reader.long()?)),
             b'd' => Self::Float64(f64::from_bits(reader.longlong()?)),
             b'D' => Self::Decimal { scale: reader.octet()?, mantissa: reader.long()? as i32 },
+            b'S' => Self::LongString(reader.longstr()?),
             b'x' => Self::Bytes(reader.longstr()?),
             b'A' => Self::Array(Array::from_validated(reader.longstr()?)),
             b'T' => Self::Timestamp(reader.longlong()?),

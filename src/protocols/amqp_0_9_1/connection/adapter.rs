@@ -30,7 +30,8 @@ impl Adapter for Connection {
         batch: &mut Self::Batch<'a>,
         max: usize,
     ) -> usize {
-        self.handle_whole_publishes(bytes, now, batch, max)
+        let acks = self.handle_single_acks(bytes, now, batch);
+        acks + self.handle_whole_publishes(&bytes[acks..], now, batch, max)
     }
 
     #[inline]

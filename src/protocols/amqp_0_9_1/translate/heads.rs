@@ -109,6 +109,7 @@ pub(crate) fn inspect(properties: &[u8], now: Time) -> Result<Inspected<'_>, Fau
     if found.flags == 0 { Ok(Inspected::default()) } else { inspect_found(properties, &found, now) }
 }
 
+#[inline]
 fn inspect_found<'a>(properties: &'a [u8], found: &Scan, now: Time) -> Result<Inspected<'a>, Fault> {
     let persistent = match found.delivery_mode {
         // Some clients send 0 for "not set".
@@ -126,8 +127,10 @@ fn inspect_found<'a>(properties: &'a [u8], found: &Scan, now: Time) -> Result<In
     if let Some(span) = found.expiration {
         facts.time_to_live = Some(expiration(span.of(properties))?);
     }
-    if let Some(span) = found.headers {
-        inspect_headers(Table::from_validated(span.of(properties)), now, &mut facts)?;
+    if let Some(headers) = found.headers.map(|span| Table::from_validated(span.of(properties)))
+        && headers.names().any(|name| is_extra_keys(name) || is_delay(name))
+    {
+        inspect_headers(headers, now, &mut facts)?;
     }
     let direct_reply = found.reply_to.is_some_and(|span| span.of(properties) == REPLY_TO.as_bytes());
     Ok(Inspected { facts, direct_reply })
@@ -137,17 +140,27 @@ fn user_id(bytes: &[u8]) -> Result<&str, Fault> {
     std::str::from_utf8(bytes).map_err(|_| Fault::precondition("user_id property is not UTF-8"))
 }
 
+#[inline]
+fn is_extra_keys(name: &[u8]) -> bool {
+    matches!(name, b"CC" | b"BCC")
+}
+
+#[inline]
+fn is_delay(name: &[u8]) -> bool {
+    name == DELIVERY_TIME.as_bytes() || name == DELIVERY_DELAY.as_bytes()
+}
+
 /// Finds the due time, and whether there are CC or BCC headers, which must be arrays.
+#[inline(never)]
 fn inspect_headers(headers: Table<'_>, now: Time, facts: &mut HeadFacts<'_>) -> Result<(), Fault> {
     let mut has_delay = false;
-    for (name, field) in headers.raw_fields() {
-        has_delay |= name == DELIVERY_TIME.as_bytes() || name == DELIVERY_DELAY.as_bytes();
-        if matches!(name, b"CC" | b"BCC") {
+    for (name, field) in headers {
+        has_delay |= is_delay(name.as_bytes());
+        if is_extra_keys(name.as_bytes()) {
             facts.extra_keys = true;
             if field.as_array().is_none() {
                 return Err(Fault::precondition(format!(
-                    "invalid message: {{unacceptable_type_in_header,\"{}\",{}}}",
-                    name.escape_ascii(),
+                    "invalid message: {{unacceptable_type_in_header,\"{name}\",{}}}",
                     field.type_name()
                 )));
             }

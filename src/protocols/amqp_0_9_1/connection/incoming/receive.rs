@@ -131,7 +131,7 @@ impl Connection {
 
     /// Whether a method may come now on this channel.
     #[inline]
-    fn takes_method(&mut self, number: u16, batch: &Batch<'_>) -> bool {
+    pub(in crate::connection) fn takes_method(&mut self, number: u16, batch: &Batch<'_>) -> bool {
         batch.partial.is_none()
             && self
                 .channels

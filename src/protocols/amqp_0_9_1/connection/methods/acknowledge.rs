@@ -3,19 +3,56 @@
 //! Acknowledgements that follow each other on the same channel with the same outcome become one request, so
 //! that a read buffer full of them enters each queue once.
 
-use super::super::Connection;
+use super::super::{Batch, Connection, Phase};
 use crate::channel::{Channel, Mode};
 use crate::connection::incoming::receive::not_implemented;
 use crate::error::Fault;
-use crate::spec::basic;
-use fairlead_kernel::ids::SessionId;
+use crate::spec::{FRAME_END, FRAME_METHOD, basic};
+use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::session::{Outcome, Request, Unsettled};
 use std::collections::VecDeque;
 
 /// The outcome of a requeue: the delivery counts, and the message is flagged as redelivered.
 const REQUEUED: Outcome = Outcome::Released { delivered: true };
+/// The size of a frame with basic.ack.
+const ACK_FRAME: usize = 21;
 
 impl Connection {
+    /// The fast path for a client that acknowledges each message: takes the individual acknowledgements of one channel at
+    /// the start of `bytes`, and returns their size. [`handle_frame`](Self::handle_frame) handles any other frame, and an
+    /// unknown tag.
+    pub(in crate::connection) fn handle_single_acks(
+        &mut self,
+        bytes: &[u8],
+        now: Time,
+        batch: &Batch<'_>,
+    ) -> usize {
+        let frames = bytes.as_chunks::<ACK_FRAME>().0;
+        let Some((number, _)) = frames.first().and_then(single_ack) else { return 0 };
+        if !matches!(self.phase, Phase::Open) || !self.takes_method(number, batch) {
+            return 0;
+        }
+        let Some(Channel { mode: Mode::Plain | Mode::Confirm(_), unsettled, .. }) =
+            self.channels.get_mut(number)
+        else {
+            return 0;
+        };
+        let Some(deliveries) = settlement(&mut self.requests, SessionId(number), Outcome::Accepted) else {
+            return 0;
+        };
+        let before = deliveries.len();
+        for (_, tag) in frames.iter().map_while(single_ack).take_while(|(channel, _)| *channel == number) {
+            let Some(delivery) = unsettled.take(tag) else { break };
+            deliveries.push(delivery);
+        }
+        let taken = deliveries.len() - before;
+        if deliveries.is_empty() {
+            self.requests.pop_back();
+        }
+        self.timers.received(now);
+        taken * ACK_FRAME
+    }
+
     pub(in crate::connection) fn ack(&mut self, number: u16, method: &basic::Ack) -> Result<(), Fault> {
         self.settle(number, method.delivery_tag, method.multiple, Outcome::Accepted)
     }
@@ -72,6 +109,16 @@ impl Connection {
         // A recover is not part of a transaction. Settlements that wait for the commit stay there.
         self.settle_at_once(number, 0, true, REQUEUED)
     }
+}
+
+/// The channel and the delivery tag, if the frame is a valid basic.ack without the flag `multiple`.
+#[inline]
+fn single_ack(frame: &[u8; ACK_FRAME]) -> Option<(u16, u64)> {
+    let [FRAME_METHOD, c0, c1, 0, 0, 0, 13, i0, i1, i2, i3, tag @ .., 0, FRAME_END] = *frame else {
+        return None;
+    };
+    (u32::from_be_bytes([i0, i1, i2, i3]) == basic::Ack::ID)
+        .then_some((u16::from_be_bytes([c0, c1]), u64::from_be_bytes(tag)))
 }
 
 fn refused(requeue: bool, requeued: Outcome) -> Outcome {

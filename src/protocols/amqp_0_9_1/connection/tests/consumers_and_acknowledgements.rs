@@ -298,6 +298,37 @@ fn a_read_full_of_acknowledgements_is_one_request() {
 }
 
 #[test]
+fn the_fast_path_for_acknowledgements_gives_the_results_of_the_general_path() {
+    // Each is a channel, a tag and the flag `multiple`. Tags 0 and 6 are unknown, and channel 2 is not open.
+    let acks = [
+        (1, 1, false),
+        (1, 2, false),
+        (1, 5, false),
+        (1, 3, true),
+        (1, 0, false),
+        (1, 6, false),
+        (2, 4, false),
+    ];
+    let count = acks.len();
+    for (number, is_transacted) in (0..count.pow(3)).flat_map(|number| [(number, false), (number, true)]) {
+        let sent = [number % count, number / count % count, number / count / count].map(|index| acks[index]);
+        let [fast, general] = [true, false].map(|short_way| {
+            let (mut client, mut frames) = (with_five(), Vec::new());
+            client.short_way = short_way;
+            if is_transacted {
+                client.send(1, &tx::Select);
+            }
+            for (channel, delivery_tag, multiple) in sent {
+                encode_method(&mut frames, channel, &basic::Ack { delivery_tag, multiple });
+            }
+            client.feed(&frames);
+            (client.requests(), client.received(), client.connection.take_unsettled())
+        });
+        assert_eq!(fast, general, "{sent:?}, transacted: {is_transacted}");
+    }
+}
+
+#[test]
 fn what_is_unsettled_goes_back_with_its_channel() {
     let mut client = with_five();
     client.send(1, &basic::Ack { delivery_tag: 2, multiple: false });
