@@ -64,17 +64,23 @@ impl Topic {
     }
 
     pub(super) fn route<'t>(&'t self, key: &str, matches: &mut Matches<'t, '_>) {
+        let (mut node, mut words) = (&self.0, words(key));
+        // Up to the first wildcard, a key reaches at most one node.
+        while node.star.is_none() && node.hash.is_none() {
+            let Some(word) = words.next() else { return node.targets.add_to(matches) };
+            let (true, Some(child)) = (matches.spend(1), node.words.get(word)) else { return };
+            node = child;
+        }
         let mut reached = Reached::default();
-        reached.here.push(&self.0);
+        reached.here.push(node);
         reached.enter_hashes();
-        for word in words(key) {
+        while !reached.is_final()
+            && let Some(word) = words.next()
+        {
             if !matches.spend(reached.here.len() + reached.stay.len()) {
                 return;
             }
             reached.step(word);
-            if reached.is_final() {
-                break;
-            }
         }
         for node in reached.here.iter().chain(&reached.stay) {
             node.targets.add_to(matches);

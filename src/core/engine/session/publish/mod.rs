@@ -309,7 +309,7 @@ impl Publishing<'_> {
                 if let Some((memo, figures)) = memo.zip(place_in_queues(index, &cells, batch, scratch)) {
                     let names = (publish.message.exchange, publish.message.routing_key);
                     checked.add(index, batch, &figures);
-                    self.publisher.routes.keep(names, memo, cells, figures);
+                    self.publisher.routes.keep(&batch.topology, names, memo, cells, figures);
                 }
             }
         }

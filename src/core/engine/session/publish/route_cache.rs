@@ -1,6 +1,6 @@
 //! A per-connection cache of recent routes, from `(exchange, key)` to queues.
 //!
-//! A lookup tries the route of the previous message, then one slot of a hash table. The topology determines
+//! A lookup tries one slot of a hash table. The topology determines
 //! whether a cached route is still valid. The table grows only for connections that use many keys.
 
 use crate::queue::QueueCell;
@@ -15,6 +15,9 @@ const COUNTING_KEPT: usize = 8;
 /// The smallest and the largest size of the table.
 const SMALLEST: usize = 8;
 const LARGEST: usize = 1024;
+/// The routes of an exchange with at most this many bindings do not make the table grow beyond this size. In a larger one
+/// they would leave the CPU's cache between their uses, and reading them would cost more than routing again.
+const FEW_BINDINGS: usize = 64;
 
 /// A cached route.
 #[derive(Debug)]
@@ -52,6 +55,7 @@ pub(crate) struct RouteCache {
     table: Vec<Option<Box<Route>>>,
     /// The hash of each route in the table, so that a miss reads no route.
     hashes: Vec<u32>,
+    /// The place of the route that was found or kept last.
     last: usize,
     /// Places of the routes that count messages of the current batch.
     counting: Vec<u16>,
@@ -61,13 +65,10 @@ impl RouteCache {
     /// The cached route for this exchange and key, if it still holds.
     #[inline]
     pub(crate) fn find(&mut self, topology: &Topology, exchange: &str, key: &str) -> Option<&mut Route> {
-        let mut place = self.last;
-        if !is_for(self.table.get(place), exchange, key) {
-            let hash = hash_names(exchange, key);
-            place = self.place(hash);
-            if self.hashes.get(place) != Some(&hash) || !is_for(self.table.get(place), exchange, key) {
-                return None;
-            }
+        let hash = hash_names(exchange, key);
+        let place = self.place(hash);
+        if self.hashes.get(place) != Some(&hash) || !is_for(self.table.get(place), exchange, key) {
+            return None;
         }
         self.last = place;
         let route = self.table.get_mut(place)?.as_deref_mut()?;
@@ -92,6 +93,7 @@ impl RouteCache {
     /// Cache a route.
     pub(crate) fn keep(
         &mut self,
+        topology: &Topology,
         (exchange, key): (&str, &str),
         memo: RouteMemo,
         cells: Vec<Arc<QueueCell>>,
@@ -99,7 +101,13 @@ impl RouteCache {
     ) {
         let hash = hash_names(exchange, key);
         let mut place = self.place(hash);
-        if self.table.is_empty() || (self.table[place].is_some() && self.table.len() < LARGEST) {
+        // The default exchange has no explicit bindings, and searches all queues.
+        let is_cheap = || {
+            !exchange.is_empty()
+                && topology.exchange(exchange).is_some_and(|it| it.binding_count() <= FEW_BINDINGS)
+        };
+        let may_grow = || self.table.len() < if is_cheap() { FEW_BINDINGS } else { LARGEST };
+        if self.table.is_empty() || (self.table[place].is_some() && may_grow()) {
             self.end_counts();
             self.grow();
             place = self.place(hash);
