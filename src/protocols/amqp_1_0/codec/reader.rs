@@ -110,8 +110,19 @@ impl<'a> Reader<'a> {
     /// Any value, with all its contents checked.
     pub fn encoded(&mut self) -> Result<Encoded<'a>> {
         let start = self.bytes;
-        check(self.value()?, 0)?;
+        if !self.skip_short_ascii() {
+            check(self.value()?, 0)?;
+        }
         Ok(Encoded(&start[..start.len() - self.bytes.len()]))
+    }
+
+    /// Consumes the next value if it is a short string or symbol in ASCII. Most keys and values of a message are, and
+    /// this test is much cheaper than decoding them.
+    #[inline]
+    fn skip_short_ascii(&mut self) -> bool {
+        let [code::STRING_8 | code::SYMBOL_8, length, rest @ ..] = self.bytes else { return false };
+        let ascii = rest.split_at_checked(usize::from(*length)).filter(|(text, _)| text.is_ascii());
+        ascii.map(|(_, rest)| self.bytes = rest).is_some()
     }
 
     /// Any value. Only its outermost level is checked.
@@ -307,6 +318,9 @@ fn check(value: Value<'_>, depth: u32) -> Result<()> {
         _ => return Ok(()),
     };
     for _ in 0..count {
+        if code.is_none() && depth < MAX_DEPTH && elements.skip_short_ascii() {
+            continue;
+        }
         let code = code.map_or_else(|| elements.byte().map_err(|_| Count), Ok)?;
         check(elements.value_of(code)?, depth + 1)?;
     }

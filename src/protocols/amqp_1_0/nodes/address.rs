@@ -111,7 +111,8 @@ impl Address {
 /// the same first part then differ only in that key.
 pub(crate) fn split_key(address: &str) -> Option<(&str, &str)> {
     let path = address.strip_prefix("/exchanges/").or_else(|| address.strip_prefix("/exchange/"))?;
-    let (_, key) = path.split_once('/')?;
+    // Names are so short that `str::split_once` takes longer to start its search than this takes to finish.
+    let key = path.get(path.bytes().position(|byte| byte == b'/')? + 1..)?;
     let is_plain = key.len() <= MAX_NAME && !key.contains('%') && !address.ends_with(MANAGEMENT_SUFFIX);
     is_plain.then(|| address.split_at(address.len() - key.len()))
 }

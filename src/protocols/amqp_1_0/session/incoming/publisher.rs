@@ -42,7 +42,7 @@ pub(super) struct Publisher {
 }
 
 impl Publisher {
-    /// The fast path: publishes the leading frames that each hold a whole message for this link's route, outside a
+    /// The fast path: publishes the leading frames that each hold a whole message with a known route, outside a
     /// transaction. It stops at anything unusual. Returns the number of frames, and their bytes.
     pub(super) fn publish_run<'a>(
         &mut self,
@@ -53,22 +53,25 @@ impl Publisher {
         batch: &mut Batch<'a>,
         cx: &mut Context,
     ) -> (u32, usize) {
-        let (Sink::Route(route), None, None, None) =
-            (&link.sink, &link.assembly, cx.blocked_bytes, &cx.client.origin_tags)
-        else {
-            return (0, 0);
+        let fixed_route = match (&link.sink, &link.assembly, cx.blocked_bytes, &cx.client.origin_tags) {
+            (Sink::Route(route), None, None, None) => Some(route),
+            (Sink::Relay, None, None, None) => None,
+            _ => return (0, 0),
         };
         let (session, max) = (session_of(run.channel), max.min(link.credit as usize) as u32);
         let max_size = u64::from(cx.config.max_frame_size).min(cx.config.max_message_size) as usize;
-        let (mut count, mut consumed) = (0, 0);
+        let (mut count, mut consumed, mut kind) = (0, 0, None);
         while count < max
             && let Some((transfer, payload, size)) = whole_transfer(&bytes[consumed..], run.channel, max_size)
             && transfer.handle == run.handle
             && link.describe(run.channel, &transfer)
                 == Some(Transfers { first: run.first.wrapping_add(count), ..run })
-            && let Ok(message) = message::parse(payload, cx.timers.now())
+            && let Ok(mut message) = message::parse(payload, cx.timers.now())
             && let Cow::Borrowed(head) = message.head
+            && let Some(route) =
+                fixed_route.or_else(|| self.relay.cached_route(&mut message, cx.timers.now()))
             && has_valid_key(route, &message)
+            && *kind.get_or_insert(route.kind) == route.kind
         {
             batch.set_route(route);
             self.last_confirm += 1;
@@ -76,8 +79,8 @@ impl Publisher {
             count += 1;
             consumed += size;
         }
-        if count > 0 {
-            (run.count, run.route) = (count, route.kind);
+        if let Some(kind) = kind {
+            (run.count, run.route) = (count, kind);
             cx.unconfirmed.add(session, self.last_confirm, run);
             link.count_messages(count);
         }

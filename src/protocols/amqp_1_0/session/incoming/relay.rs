@@ -25,6 +25,14 @@ pub(super) struct Relay {
 }
 
 impl Relay {
+    /// Like [`Relay::route`], but only reads the cache. Returns `None` if that is not enough.
+    #[inline]
+    pub(super) fn cached_route(&self, message: &mut Incoming<'_>, now: Time) -> Option<&Arc<Route>> {
+        let (name, hint) = lookup_key(message.to?, message);
+        let is_current = now < self.expires && self.resolved.is_none();
+        self.cache.get(name).filter(|(cached, _)| is_current && *cached == hint).map(|(_, route)| route)
+    }
+
     /// The route of a message. Returns `None` if the engine has to be asked first.
     ///
     /// The addresses of one exchange share a route without a key, so that a new key does not end the batch with a
@@ -41,16 +49,14 @@ impl Relay {
                 "expected the property 'to', because the link has no target address",
             )
         };
-        let (address, hint) =
-            (message.to.ok_or_else(missing)?, Hint::of_jms_destination(message.jms_destination));
+        let address = message.to.ok_or_else(missing)?;
         if cx.timers.now() >= self.expires || self.cache.len() >= MAX_CACHED {
             self.cache.clear();
             self.expires = cx.timers.now().after(MAX_AGE);
         }
-        let (name, key) = split_key(address).map_or((address, None), |(prefix, key)| (prefix, Some(key)));
-        message.subject = key.or(message.subject);
+        let (name, hint) = lookup_key(address, message);
         if let Some(mut route) = self.resolved.take().transpose()? {
-            if key.is_some() {
+            if split_key(address).is_some() {
                 route = Arc::new(Route { exchange: route.exchange.clone(), key: None, kind: route.kind });
             }
             self.cache.insert(name.into(), (hint, route));
@@ -69,4 +75,12 @@ impl Relay {
     pub(super) fn forget(&mut self) {
         self.cache.clear();
     }
+}
+
+/// The cache's key for an address. If the address has a routing key, that becomes the subject of `message`.
+#[inline]
+fn lookup_key<'a>(address: &'a str, message: &mut Incoming<'a>) -> (&'a str, Hint) {
+    let (name, key) = split_key(address).map_or((address, None), |(prefix, key)| (prefix, Some(key)));
+    message.subject = key.or(message.subject);
+    (name, Hint::of_jms_destination(message.jms_destination))
 }
