@@ -6,7 +6,7 @@
 use super::context::ClientContext;
 use crate::cluster::context::Node;
 use crate::cluster::link::Fate;
-use crate::cluster::link::confirm::{Confirm, Publisher, tell_confirms};
+use crate::cluster::link::confirm::{Confirm, Publisher};
 use crate::cluster::link::handle::ClientHandle;
 use crate::cluster::link::nodes::{Nodes, owner_of};
 use crate::cluster::link::peer::{Peer, Unconfirmed};
@@ -147,15 +147,23 @@ impl Publishing {
         if shares.is_empty() {
             return;
         }
-        let mut forwarded: Vec<bool> =
-            (0..count).map(|index| shares.values().any(|it| it.durable[index].is_some())).collect();
-        let confirms = confirms(sessions, batch, &forwarded);
-        let refused = lists.refused.iter().filter_map(|index| confirms[*index as usize].as_ref());
-        refused.for_each(|confirm| confirm.refused.store(true, Ordering::Relaxed));
+        // For each publish, the number of shares that have it and are not sent yet.
+        let mut unsent: Vec<usize> = (0..count)
+            .map(|index| shares.values().filter(|it| it.durable[index].is_some()).count())
+            .collect();
+        let mut forwarded: Vec<bool> = unsent.iter().map(|shares| *shares > 0).collect();
+        let mut confirms = confirms(sessions, batch, &forwarded);
+        lists.refused.iter().for_each(|index| confirms[*index as usize].iter_mut().for_each(Confirm::refuse));
         for (way, share) in shares {
-            self.send_share(batch, way, &share, &confirms);
+            self.send_share(batch, way, &share, |index| {
+                unsent[index] -= 1;
+                if unsent[index] == 0 {
+                    confirms[index].take()
+                } else {
+                    confirms[index].as_mut().map(Confirm::split)
+                }
+            });
         }
-        tell_confirms(batch.caller.services(), confirms.into_iter().flatten().filter_map(Arc::into_inner));
         forwarded.iter_mut().zip(&lists.forwarded).for_each(|(forwarded, relayed)| *forwarded |= relayed);
         lists.forwarded = forwarded;
     }
@@ -165,18 +173,14 @@ impl Publishing {
         batch: &Batch<'_, '_>,
         way: Way,
         share: &Share<'_>,
-        confirms: &[Option<Arc<Confirm>>],
+        mut confirm_of: impl FnMut(usize) -> Option<Confirm>,
     ) {
         let publishes = share.durable.iter().enumerate().filter_map(|(index, durable)| {
             let durable = (*durable)?;
             // The other node refuses a mandatory message if one of its queues has just gone. An operator's move
             // needs that, and a client does not expect it.
             let mandatory = batch.publishes[index].mandatory && batch.caller.role().is_unlisted();
-            Some((
-                index,
-                mandatory,
-                confirms[index].clone().map(|confirm| Unconfirmed::Publish(confirm, durable)),
-            ))
+            Some((index, mandatory, confirm_of(index).map(|confirm| Unconfirmed::Publish(confirm, durable))))
         });
         match way {
             Way::Place(place) => {
@@ -311,11 +315,7 @@ fn oversized(batch: &Batch<'_, '_>, lists: &BatchScratch) -> Vec<u32> {
 }
 
 /// The confirms of the publishes that are forwarded and want one.
-fn confirms(
-    sessions: &mut SessionTable,
-    batch: &Batch<'_, '_>,
-    forwarded: &[bool],
-) -> Vec<Option<Arc<Confirm>>> {
+fn confirms(sessions: &mut SessionTable, batch: &Batch<'_, '_>, forwarded: &[bool]) -> Vec<Option<Confirm>> {
     let mut last: Option<Arc<Publisher>> = None;
     let confirm = |(publish, forwarded): (&Publish<'_>, &bool)| {
         let (number, session) = (publish.confirm.filter(|_| *forwarded)?, publish.session);
@@ -330,7 +330,7 @@ fn confirms(
                 relayed: batch.caller.role().is_forwarded(),
             })
         });
-        Some(Arc::new(Confirm { publisher: Arc::clone(publisher), number, refused: AtomicBool::new(false) }))
+        Some(Confirm::new(publisher, number))
     };
     batch.publishes.iter().zip(forwarded).map(confirm).collect()
 }

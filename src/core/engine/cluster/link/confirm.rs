@@ -9,12 +9,15 @@ use fairlead_kernel::session::Event;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The confirm of one publish. The links that have to answer share it, and the last one tells it.
+/// The confirm of one publish, or the part of it that waits for one of several links.
 #[derive(Debug)]
 pub(crate) struct Confirm {
-    pub(crate) publisher: Arc<Publisher>,
-    pub(crate) number: u64,
-    pub(crate) refused: AtomicBool,
+    publisher: Arc<Publisher>,
+    number: u64,
+    is_refused: bool,
+    /// Whether any part is refused. The last part to conclude is sent to the client. Most publishes go to one place, and
+    /// need no allocation.
+    shared_refusal: Option<Arc<AtomicBool>>,
 }
 
 /// The session that a row of confirms is for.
@@ -31,16 +34,33 @@ pub(crate) struct Publisher {
 }
 
 impl Confirm {
+    pub(crate) fn new(publisher: &Arc<Publisher>, number: u64) -> Confirm {
+        Confirm { publisher: Arc::clone(publisher), number, is_refused: false, shared_refusal: None }
+    }
+
+    /// Makes the confirm negative, whatever the links answer.
+    pub(crate) fn refuse(&mut self) {
+        self.is_refused = true;
+    }
+
+    /// Returns a further part, which has to be concluded too.
+    pub(crate) fn split(&mut self) -> Confirm {
+        let shared_refusal = Some(Arc::clone(self.shared_refusal.get_or_insert_default()));
+        Confirm { shared_refusal, ..Confirm::new(&self.publisher, self.number) }
+    }
+
     /// Note one node's answer. Returns the confirm if that was the last one.
-    pub(crate) fn conclude(self: Arc<Self>, accepted: bool) -> Option<Confirm> {
-        if !accepted {
-            self.refused.store(true, Ordering::Relaxed);
+    pub(crate) fn conclude(mut self, accepted: bool) -> Option<Confirm> {
+        self.is_refused |= !accepted;
+        if let Some(shared) = self.shared_refusal.take() {
+            shared.fetch_or(self.is_refused, Ordering::Relaxed);
+            self.is_refused = Arc::into_inner(shared)?.into_inner();
         }
-        Arc::into_inner(self)
+        Some(self)
     }
 
     fn is_accepted(&self) -> bool {
-        !self.refused.load(Ordering::Relaxed)
+        !self.is_refused
     }
 }
 
@@ -62,6 +82,32 @@ pub(crate) fn tell_confirms(services: &Services, confirms: impl Iterator<Item = 
                 position,
                 Event::Confirmed { session, from, to, accepted },
             );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_last_part_confirms_and_any_refusal_makes_it_negative() {
+        let (outbox, ended) = Default::default();
+        let publisher =
+            Arc::new(Publisher { outbox, session: SessionId(1), ended, position: None, relayed: false });
+        // Each of three parts can be refused by its link. The fourth case is a local queue's refusal.
+        for refused in [None, Some(0), Some(1), Some(2), Some(3)] {
+            for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
+                let mut confirm = Confirm::new(&publisher, 7);
+                if refused == Some(3) {
+                    confirm.refuse();
+                }
+                let mut parts = [Some(confirm.split()), Some(confirm.split()), Some(confirm)];
+                let results = order.map(|part| {
+                    parts[part].take()?.conclude(refused != Some(part)).map(|it| it.is_accepted())
+                });
+                assert_eq!(results, [None, None, Some(refused.is_none())], "{refused:?} in {order:?}");
+            }
         }
     }
 }

@@ -2,7 +2,7 @@
 //! place, in order.
 //!
 //! - `nodes`: the current links
-//! - `peer`: the sending end of one link, which all tasks use
+//! - `peer`: the sending end of one link, which all tasks use. It keeps its unconfirmed messages in `numbered`
 //! - `responses`: passes responses to what waits for them: a `confirm`, a client's `handle` or a `mailbox`
 //! - `departures`: messages that the broker itself sends, such as dead letters
 //! - `addresses`, `alarms`, `digests`, `figures`: the state that nodes report to each other
@@ -16,6 +16,7 @@ pub(super) mod figures;
 pub(super) mod handle;
 pub(super) mod mailbox;
 pub(super) mod nodes;
+mod numbered;
 pub(super) mod peer;
 pub(super) mod responses;
 

@@ -9,6 +9,7 @@ use super::digests::LinkDigests;
 use super::figures::SentFigures;
 use super::handle::ClientHandle;
 use super::mailbox::Mailbox;
+use super::numbered::Numbered;
 use crate::cluster::wire::calls::{Call, Returned};
 use crate::cluster::wire::frames::Frames;
 use crate::cluster::wire::{Record, Writer};
@@ -36,7 +37,7 @@ const UNSENT: usize = 16 << 20;
 #[derive(Debug)]
 pub(crate) enum Unconfirmed {
     /// A client's publish, and whether one of its queues may outlive the peer's run.
-    Publish(Arc<Confirm>, bool),
+    Publish(Confirm, bool),
     Departure(Box<Departure>),
 }
 
@@ -66,7 +67,7 @@ pub(crate) struct PeerState {
     sender: Option<Waker>,
     /// The last number that a publish or a call got.
     pub(crate) number: u64,
-    pub(crate) unconfirmed: BTreeMap<u64, Unconfirmed>,
+    pub(crate) unconfirmed: Numbered<Unconfirmed>,
     pub(crate) calls: BTreeMap<u64, oneshot::Sender<Result<Returned, Refusal>>>,
     /// This node's connections that have a guest there.
     pub(crate) clients: BTreeMap<ConnectionId, Arc<ClientHandle>>,
@@ -147,17 +148,19 @@ impl Peer {
         record: Record,
     ) -> Vec<Unconfirmed> {
         self.wake_with(|PeerState { frames, number, unconfirmed, .. }| {
+            let (first, mut added) = (*number + 1, Vec::new());
             let bytes = frames.write(|writer| {
                 for (publish, waiting) in publishes.by_ref() {
                     let confirm = waiting.map(|waiting| {
                         *number += 1;
-                        unconfirmed.insert(*number, waiting);
+                        added.push(waiting);
                         *number
                     });
                     writer.publish(&Publish { confirm, ..publish });
                 }
                 record
             });
+            unconfirmed.insert(first, added);
             self.owed.fetch_add(bytes, Ordering::Relaxed);
         });
         publishes.filter_map(|(_, waiting)| waiting).collect()
@@ -212,7 +215,7 @@ impl Peer {
     }
 
     pub(crate) fn has_confirmed_all(&self) -> bool {
-        self.with(|state| state.unconfirmed.is_empty()) == Some(true)
+        self.with(|state| state.unconfirmed.first().is_none()) == Some(true)
     }
 
     pub(crate) fn is_far_behind(&self) -> bool {
@@ -234,8 +237,7 @@ impl Peer {
 
     /// Removes the publishes with these record numbers from those that await their confirms.
     pub(crate) fn take_unconfirmed(&self, numbers: RangeInclusive<u64>) -> Vec<Unconfirmed> {
-        self.with(|state| state.unconfirmed.extract_if(numbers, |_, _| true).map(|it| it.1).collect())
-            .unwrap_or_default()
+        self.with(|state| state.unconfirmed.take(numbers)).unwrap_or_default()
     }
 
     /// Take credit for publishes back, and wake the connections that wait.

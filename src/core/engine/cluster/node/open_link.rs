@@ -125,11 +125,11 @@ impl Link for OpenLink {
             }
         });
         parts.replicas.link_closed(*run);
-        let (Some(serving), Some(state)) = (serving, peer.close()) else { return };
+        let (Some(serving), Some(mut state)) = (serving, peer.close()) else { return };
         peer.set_alarm(None);
         let now = services.clock().now();
         serving.end(now);
-        cluster.links.conclude(services, state.unconfirmed.into_values().collect(), Fate::Unknown(end), now);
+        cluster.links.conclude(services, state.unconfirmed.take(0..=u64::MAX), Fate::Unknown(end), now);
         state.clients.values().for_each(|client| client.lose(peer.place, &peer.away()));
         state.pings.iter().for_each(|mailbox| mailbox.put(Outcome::Lost));
         state.paused.into_values().for_each(Waker::wake);

@@ -154,7 +154,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match self.tokens.identifier()? {
-            Identifier::Name(name) => visitor.visit_str(name),
+            Identifier::Name(name) => visitor.visit_bytes(name),
             Identifier::Index(index) => visitor.visit_u64(index),
         }
     }

@@ -40,7 +40,8 @@ impl Token<'_> {
 
 /// Identifies a field or a variant.
 pub(super) enum Identifier<'a> {
-    Name(&'a str),
+    /// It is only compared with the known names, so it need not be validated as UTF-8.
+    Name(&'a [u8]),
     Index(u64),
 }
 
@@ -104,9 +105,16 @@ impl<'a> Tokens<'a> {
         }
     }
 
+    #[inline(never)]
     pub(super) fn identifier(&mut self) -> Result<Identifier<'a>> {
+        if let [first, rest @ ..] = self.rest
+            && let Marker::FixStr(length) = Marker::from_u8(*first)
+        {
+            self.rest = rest;
+            return self.take(length.into()).map(Identifier::Name);
+        }
         match self.next()? {
-            Token::String(name) => Ok(Identifier::Name(name)),
+            Token::String(name) => Ok(Identifier::Name(name.as_bytes())),
             Token::Unsigned(index) => Ok(Identifier::Index(index)),
             token => Err(token.unexpected(&"the name of a field or a variant")),
         }

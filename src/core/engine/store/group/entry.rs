@@ -67,7 +67,8 @@ impl Header {
 /// An entry, split into its sections.
 pub(super) struct Sections<'a> {
     pub(super) header: Header,
-    pub(super) messages: Vec<&'a [u8]>,
+    /// The messages, each preceded by its length.
+    messages: &'a [u8],
     /// The items, followed by their length.
     pub(super) tail: &'a [u8],
 }
@@ -76,11 +77,19 @@ impl<'a> Sections<'a> {
     pub(super) fn of(data: &'a [u8]) -> Option<Sections<'a>> {
         let items = usize::try_from(u64::from_le_bytes(*data.last_chunk()?)).ok()?;
         let (front, tail) = data.split_at_checked(data.len().checked_sub(items.checked_add(8)?)?)?;
-        let (mut rest, mut messages) = (front.get(HEADER_BYTES..)?, Vec::new());
-        while !rest.is_empty() {
-            messages.push(take_message(&mut rest)?);
-        }
-        Some(Sections { header: Header::decode(front)?, messages, tail })
+        Some(Sections { header: Header::decode(front)?, messages: front.get(HEADER_BYTES..)?, tail })
+    }
+
+    /// The messages in order. The last item is `None` if a length is wrong.
+    ///
+    /// Each length depends on the previous one, so a separate pass over a large entry would wait for one cache miss after
+    /// another. Handle each message before taking the next.
+    pub(super) fn messages(&self) -> impl Iterator<Item = Option<&'a [u8]>> {
+        let mut rest = self.messages;
+        std::iter::from_fn(move || {
+            let mut unread = Some(std::mem::take(&mut rest)).filter(|rest| !rest.is_empty())?;
+            Some(take_message(&mut unread).inspect(|_| rest = unread))
+        })
     }
 
     pub(super) fn items(&self) -> Result<Vec<Item>, String> {

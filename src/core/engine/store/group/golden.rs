@@ -56,5 +56,5 @@ fn a_log_entry_with_a_message_keeps_its_bytes() {
     );
     assert_eq!(hex(&open.take(|| header, true).unwrap()), hex(&golden));
     let read = Sections::of(&golden).unwrap();
-    assert_eq!((read.header, read.messages.len(), read.items().unwrap().len()), (header, 1, 1));
+    assert_eq!((read.header, read.messages().flatten().count(), read.items().unwrap().len()), (header, 1, 1));
 }

@@ -322,9 +322,9 @@ impl GroupLog {
             Payload::Membership(membership) => EntryRecord::Membership(id, membership.clone()),
             Payload::Data(data) => {
                 let sections = Sections::of(data)?;
-                stored.positions.reserve_exact(sections.messages.len());
                 let mut plain = PlainMessages::default();
-                for message in &sections.messages {
+                for message in sections.messages() {
+                    let message = message?;
                     if message.len() <= WHOLE_BODY && plain.decode(message).is_some() {
                         stored.positions.push(self.store.append_live(
                             self.stream,
@@ -340,7 +340,7 @@ impl GroupLog {
                 rest.chunks_exact(PIECE_BYTES)
                     .for_each(|piece| _ = self.put(kind::PIECE, &[Part::Slice(piece)]));
                 rest.drain(..pieces * PIECE_BYTES);
-                EntryRecord::Data { id, messages: sections.messages.len(), pieces }
+                EntryRecord::Data { id, messages: stored.positions.len(), pieces }
             }
         };
         let position = self.put(kind::ENTRY, &[Part::Slice(&encode_named(&record)), Part::Slice(&rest)]);

@@ -115,16 +115,14 @@ impl GroupState {
         stored: &StoredMessages,
         queues: &mut impl ReplicaQueues,
     ) -> Result<(), String> {
-        let (mut plain, mut entries) =
-            (PlainMessages::default(), Vec::with_capacity(sections.messages.len()));
-        entries.extend(sections.messages.iter().map_while(|message| plain.decode(message)));
-        if entries.len() == sections.messages.len() {
+        let (mut plain, mut entries) = (PlainMessages::default(), Vec::with_capacity(stored.positions.len()));
+        entries.extend(sections.messages().map_while(|message| plain.decode(message?)));
+        if entries.len() == stored.positions.len() {
             return self.apply_commands(sections.items()?, &entries, stored, queues);
         }
         let messages: Vec<_> = sections
-            .messages
-            .iter()
-            .map(|it| StoredMessage::decode(it))
+            .messages()
+            .map(|it| StoredMessage::decode(it?))
             .collect::<Option<_>>()
             .ok_or(MISMATCH)?;
         let shared = shared_messages(&messages).ok_or(MISMATCH)?;

@@ -123,7 +123,7 @@ impl Backlog {
     /// Lets the source queues continue if a linked place confirms nothing, as a silent node or a group without a leader
     /// does. The letters that are in flight or ready keep their messages.
     pub(super) fn release_queues_if_stalled(&mut self, services: &Services, peer: &Peer, now: Time) {
-        let oldest = peer.with(|state| state.unconfirmed.keys().next().copied()).flatten();
+        let oldest = peer.with(|state| state.unconfirmed.first()).flatten();
         if oldest != self.stall_check.0 {
             self.stall_check = (oldest, now.after_milliseconds(STALLED_AFTER));
         }
