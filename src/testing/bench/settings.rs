@@ -28,7 +28,7 @@ pub struct Settings {
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..))]
     pub prefetch: u16,
     /// Maximum messages in flight between a publisher and its consumers [default: 8 MiB of bodies, 128 to
-    /// 50,000]. In typical*, all publishers share it [default: 10,000]
+    /// 50,000]. In typical*, all publishers share it, and it is 10,000 if the sizes vary
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub window: Option<u64>,
     /// With two nodes: declare queues on the publishers' node instead of the consumers'

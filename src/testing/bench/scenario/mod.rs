@@ -109,6 +109,10 @@ scenarios! {
     "typical-direct", MessagesPerSecond, Work::Typical(Variant::Direct), "typical through the default exchange (only when named)";
     "typical-1024b", MessagesPerSecond, Work::Typical(Variant::BodySize(1024)), "typical with bodies of 1,024 B (only when named)";
     "typical-1025b", MessagesPerSecond, Work::Typical(Variant::BodySize(1025)), "the same with 1,025 B";
+    "typical-4095b", MessagesPerSecond, Work::Typical(Variant::BodySize(4095)), "the same with 4,095 B, the largest body that a queue packs";
+    "typical-4096b", MessagesPerSecond, Work::Typical(Variant::BodySize(4096)), "the same with 4,096 B";
+    "typical-131064b", MessagesPerSecond, Work::Typical(Variant::BodySize(131_064)), "the same with 131,064 B, the largest body in one frame of AMQP 0-9-1";
+    "typical-131065b", MessagesPerSecond, Work::Typical(Variant::BodySize(131_065)), "the same with 131,065 B";
     "1x1-16b", MessagesPerSecond, Work::Flow(flow::Shape::pairs(1, 16)), "1 publisher, 1 queue, 1 consumer, 16 B";
     "1x1-256b", MessagesPerSecond, Work::Flow(flow::Shape::pairs(1, 256)), "the same, 256 B";
     "1x1-1kb", MessagesPerSecond, Work::Flow(flow::Shape::pairs(1, 1024)), "the same, 1 KB (1,024 B)";
@@ -126,6 +130,7 @@ scenarios! {
     "persistent-100", MessagesPerSecond, persistent(1, 100), "the same, 100 unconfirmed";
     "persistent-1000", MessagesPerSecond, persistent(1, 1000), "the same, 1,000 unconfirmed";
     "persistent-10x10", MessagesPerSecond, persistent(10, 1000), "the same, ten publishers to ten queues";
+    "persistent-4x1", MessagesPerSecond, persistent(4, 1), "the same, four publishers to four queues, each confirm awaited";
     "persistent-1-quorum", MessagesPerSecond, quorum(1, 1), "persistent-1 where peers have a quorum queue (only when named)";
     "persistent-100-quorum", MessagesPerSecond, quorum(1, 100), "the same, 100 unconfirmed";
     "persistent-1000-quorum", MessagesPerSecond, quorum(1, 1000), "the same, 1,000 unconfirmed";

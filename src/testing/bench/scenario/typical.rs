@@ -44,7 +44,10 @@ pub async fn run(
         let mut control = target.connect(0).await?;
         let (exchange, queues) = declare(variant, &mut control, objects).await.map_err(failed)?;
         target.check_replicas(&queues).await?;
-        let window = settings.window.unwrap_or((PUBLISHERS * CONFIRM_WINDOW) as u64);
+        let window = match variant {
+            Variant::BodySize(size) => settings.window_for(size),
+            _ => settings.window.unwrap_or((PUBLISHERS * CONFIRM_WINDOW) as u64),
+        };
         let (lane, mut tasks) = (Lane::new(queues.len(), Progress::Sum, window), Endless::new());
         for (number, queue) in queues.iter().enumerate() {
             let (mut wire, lane) = (target.wire(0).await?, Rc::clone(&lane));
