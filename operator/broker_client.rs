@@ -81,7 +81,7 @@ pub struct FoundQueue {
     pub arguments: Arguments,
     pub messages: Option<i64>,
     pub consumers: Option<i64>,
-    /// `down` while the owner node or the majority of the replicas is unavailable.
+    /// `running`, `paused`, or `down` while the owner node or the majority of the replicas is unavailable.
     pub state: Option<String>,
     /// The nodes with a replica, if the queue is replicated.
     pub members: Option<Vec<IgnoredAny>>,

@@ -41,7 +41,9 @@ impl Declared for Queue {
         let there = lists.queues.find(client, &declared_object(self).path, is_this).await?;
         let written = self.status.as_ref().and_then(|status| status.statistics.as_ref());
         let is_reported = |there: &FoundQueue| !is_down(there) && new_statistics(there, written).is_none();
-        if !there.is_some_and(|there| compare(self, &there).list().is_empty() && is_reported(&there)) {
+        let is_equal =
+            |there: &FoundQueue| compare(self, there).list().is_empty() && has_wanted_pause(self, there);
+        if !there.is_some_and(|there| is_equal(&there) && is_reported(&there)) {
             return Ok(false);
         }
         destination(self).has_all(access.broker, &self.spec.bindings).await
@@ -52,6 +54,13 @@ impl Declared for Queue {
         let mut found = None;
         let compare = |there: &FoundQueue| compare(self, found.insert(there.clone()));
         let declared = declared_object(self).apply(client, status, compare).await;
+        // A new queue is paused before its bindings bring messages.
+        if let (Some(is_paused), Ok(is_new)) = (self.spec.paused, &declared)
+            && (*is_new || !found.as_ref().is_some_and(|found| has_wanted_pause(self, found)))
+        {
+            let action = if is_paused { "pause" } else { "resume" };
+            client.put(&path(&["api", "queues", &self.spec.vhost, name(self), action]), &json!({})).await?;
+        }
         if let Some(found) = found.filter(|_| matches!(declared, Ok(false))) {
             status.statistics =
                 new_statistics(&found, status.statistics.as_ref()).or(status.statistics.take());
@@ -95,6 +104,11 @@ impl Declared for Queue {
 
 fn is_down(queue: &FoundQueue) -> bool {
     queue.state.as_deref() == Some("down")
+}
+
+fn has_wanted_pause(queue: &Queue, there: &FoundQueue) -> bool {
+    let state = if queue.spec.paused == Some(true) { "paused" } else { "running" };
+    queue.spec.paused.is_none() || there.state.as_deref() == Some(state)
 }
 
 /// The queue's statistics, if they should replace those in the status.

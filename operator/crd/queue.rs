@@ -46,6 +46,10 @@ pub struct QueueSpec {
     #[serde(default)]
     #[schemars(length(max = 1000))]
     pub bindings: Vec<Binding>,
+    /// If true, the queue delivers no messages, and if false, it is resumed. Without this field, the operator
+    /// leaves the state alone, so that it does not undo a pause from the console or the command line.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused: Option<bool>,
     /// What happens to the queue when this resource is deleted. `Delete` deletes the queue and its messages.
     /// `DeleteIfEmpty` waits until the queue is empty, and this resource remains until then. `Retain` keeps
     /// the queue. The operator deletes only a queue that it created.

@@ -172,3 +172,16 @@ def test_a_connection_is_inspected_and_closed_with_a_reason(node, api, console):
     console.submit(f"Close {address}", "Closed the connection.")
     with pytest.raises(pika.exceptions.ConnectionClosedByBroker, match="déploiement & more"):
         pump_until(connection, lambda: False)
+
+
+def test_a_queue_is_paused_and_resumed(api, console):
+    api.put("queues/%2F/jobs")
+    console.follow("Queues")
+    console.follow("jobs")
+    console.click("Pause queue")
+    console.submit("Pause queue", "Paused the queue.")
+    console.shows("The queue is paused.")
+    assert api.get("queues/%2F/jobs")["state"] == "paused"
+    console.click("Resume queue")
+    console.submit("Resume queue", "Resumed the queue.")
+    assert api.get("queues/%2F/jobs")["state"] == "running"

@@ -40,6 +40,22 @@ def test_a_queue_that_was_deleted_by_hand_comes_back_with_its_bindings(broker, t
     assert ready_messages(broker, "deleted") == 1
 
 
+def test_a_queue_is_paused_by_its_field_and_left_alone_without_it(broker, namespace):
+    def state():
+        return broker.http("GET", "queues", "/", "held")[1]["state"]
+
+    declare_queue(broker, "held", paused=True)
+    assert state() == "paused"
+    namespace.patch("queue.fairlead.dev", "held", {"spec": {"paused": False}})
+    until(lambda: state() == "running", "the resumed queue")
+    namespace.patch("queue.fairlead.dev", "held", {"spec": {"paused": None}})
+    until(lambda: (it := namespace.get("queue.fairlead.dev", "held"))["status"]["observedGeneration"] == it["metadata"]["generation"])
+    assert broker.http("PUT", "queues", "/", "held", "pause")[0] == 204
+    namespace.patch("queue.fairlead.dev", "held", {"spec": {"bindings": [{"source": "stocks", "routingKey": "later"}]}})
+    until(lambda: any(it["routing_key"] == "later" for it in broker.http("GET", "queues", "/", "held", "bindings")[1]), "the new binding")
+    assert state() == "paused"
+
+
 def test_a_queue_with_messages_is_not_deleted_until_it_is_empty(broker, namespace):
     declare_queue(broker, "full")
     publish(broker, "full", 2)

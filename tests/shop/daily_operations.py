@@ -199,6 +199,21 @@ def reload_configuration(shop):
     until(lambda: all(str(limit) in json.dumps(node.api.get("policies")) for node in shop.deployment.nodes), "the reload", pause=0.1)
 
 
+def pause_and_throttle(shop):
+    """A supplier's service is down, and then recovers slowly. The consumers of all three protocols stay connected."""
+    queues = ("mail", "receipts", "supplies")
+    for queue in queues:
+        shop.deployment.shell(f"fairlead ctl queues pause {queue}")
+    [message] = shop.send("mail", "mail.welcome", 1)
+    shop.ledger.await_traffic(["mail", "supplies"], 3)
+    assert not shop.ledger.delivery_times.get(message.id), "a paused queue has delivered a message"
+    shop.deployment.api.put("operator-policies/%2F/gentle", pattern="|".join(queues), definition={"max-delivery-rate": 200, "max-unacked": 2})
+    for queue in queues:
+        shop.deployment.shell(f"fairlead ctl queues resume {queue}")
+    shop.ledger.balance(*queues)
+    shop.deployment.api.delete("operator-policies/%2F/gentle")
+
+
 def scale_order_workers(shop):
     worker = shop.launch(Consumer(shop.ledger, shop.deployment, Pika, "orders"))
     shop.ledger.await_traffic(["orders"], 3)
@@ -221,5 +236,6 @@ ALL = [
     delete_a_campaign,
     import_own_definitions,
     reload_configuration,
+    pause_and_throttle,
     scale_order_workers,
 ]

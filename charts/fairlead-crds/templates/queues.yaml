@@ -136,6 +136,12 @@ spec:
                 minLength: 1
                 nullable: true
                 type: string
+              paused:
+                description: |-
+                  If true, the queue delivers no messages, and if false, it is resumed. Without this field, the operator
+                  leaves the state alone, so that it does not undo a pause from the console or the command line.
+                nullable: true
+                type: boolean
               updatePolicy:
                 default: Fail
                 description: |-

@@ -257,6 +257,8 @@ fn queue_routes(routes: &mut Routes) {
     routes.put(paths, queues::put, "Declare a queue");
     routes.delete(paths, queues::delete, "Delete a queue");
     routes.delete(&["/api/queues/{vhost}/{name}/contents"], queues::purge, "Purge the ready messages");
+    routes.put(&["/api/queues/{vhost}/{name}/pause"], queues::pause, "Pause the deliveries of a queue");
+    routes.put(&["/api/queues/{vhost}/{name}/resume"], queues::resume, "Resume the deliveries of a queue");
     routes.get(&["/api/queues/{vhost}/{name}/bindings"], queues::bindings, "List the bindings to a queue");
 }
 

@@ -10,6 +10,7 @@ pub mod declare;
 
 use fairlead_kernel::Value;
 use fairlead_kernel::delay;
+use fairlead_kernel::delivery_limits::{self, Rate};
 use fairlead_kernel::settings::{
     Argument, DEAD_LETTER_STRATEGIES, DEAD_LETTER_STRATEGY, EXPIRY_MAX, Order, Overflow, QueueKind,
     QueueSettings, REQUEUE_POSITION, REQUEUE_POSITIONS,
@@ -51,6 +52,8 @@ pub struct QueueArgument {
 pub enum Values {
     /// A whole number from the first to the second. If the first is -1, that value says that there is no limit.
     Number(i64, i64, fn(&mut QueueSettings, u64)),
+    /// A [`Rate`], which the kernel reads from the argument itself.
+    Rate,
     /// Any text.
     Text(fn(&mut QueueSettings, String)),
     /// The name of an exchange or a routing key: at most 255 bytes.
@@ -66,14 +69,14 @@ impl QueueArgument {
         QueueArgument { name, policy_key, name_0_10: None, compared: true, values }
     }
 
-    /// A setting for delays, which the kernel reads from the arguments: see `Limits::with_keys`.
-    const fn of_delays(name: &'static str, policy_key: &'static str, values: Values) -> QueueArgument {
+    /// A setting for delays or a limit on delivery, which the kernel reads from the arguments: see `Limits::with_keys`.
+    const fn of_key(name: &'static str, policy_key: &'static str, values: Values) -> QueueArgument {
         QueueArgument { name, policy_key: Some(policy_key), name_0_10: Some(name), compared: false, values }
     }
 }
 
 /// Every argument whose meaning the broker knows.
-pub static QUEUE_ARGUMENTS: [QueueArgument; 26] = [
+pub static QUEUE_ARGUMENTS: [QueueArgument; 29] = [
     QueueArgument::new(
         "x-queue-type",
         None,
@@ -178,36 +181,35 @@ pub static QUEUE_ARGUMENTS: [QueueArgument; 26] = [
             Values::Word(&REQUEUE_POSITIONS, |_, _| {}),
         )
     },
-    QueueArgument::of_delays("x-max-delayed", delay::MAX_DELAYED, Values::Number(0, i64::MAX, |_, _| {})),
-    QueueArgument::of_delays(
-        "x-delayed-retry-min",
-        delay::RETRY_MIN,
-        Values::Number(0, EXPIRY_MAX, |_, _| {}),
-    ),
-    QueueArgument::of_delays(
-        "x-delayed-retry-max",
-        delay::RETRY_MAX,
-        Values::Number(1, EXPIRY_MAX, |_, _| {}),
-    ),
-    QueueArgument::of_delays(
+    QueueArgument::of_key("x-max-delayed", delay::MAX_DELAYED, Values::Number(0, i64::MAX, |_, _| {})),
+    QueueArgument::of_key("x-delayed-retry-min", delay::RETRY_MIN, Values::Number(0, EXPIRY_MAX, |_, _| {})),
+    QueueArgument::of_key("x-delayed-retry-max", delay::RETRY_MAX, Values::Number(1, EXPIRY_MAX, |_, _| {})),
+    QueueArgument::of_key(
         "x-delayed-retry-multiplier",
         delay::RETRY_MULTIPLIER,
         Values::Number(1, 1000, |_, _| {}),
     ),
-    QueueArgument::of_delays(
-        "x-delayed-retry-jitter",
-        delay::RETRY_JITTER,
-        Values::Number(0, 100, |_, _| {}),
-    ),
-    QueueArgument::of_delays(
+    QueueArgument::of_key("x-delayed-retry-jitter", delay::RETRY_JITTER, Values::Number(0, 100, |_, _| {})),
+    QueueArgument::of_key(
         "x-delayed-retry-type",
         delay::RETRY_TYPE,
         Values::Word(&delay::RETRY_TYPES, |_, _| {}),
     ),
-    QueueArgument::of_delays(
+    QueueArgument::of_key(
         "x-delivery-limit-counts",
         delay::LIMIT_COUNTS,
         Values::Word(&delay::LIMIT_COUNTS_VALUES, |_, _| {}),
+    ),
+    QueueArgument::of_key("x-max-delivery-rate", delivery_limits::MAX_DELIVERY_RATE, Values::Rate),
+    QueueArgument::of_key(
+        "x-max-delivery-burst",
+        delivery_limits::MAX_DELIVERY_BURST,
+        Values::Number(1, delivery_limits::LARGEST_BURST as i64, |_, _| {}),
+    ),
+    QueueArgument::of_key(
+        "x-max-unacked",
+        delivery_limits::MAX_UNACKED,
+        Values::Number(1, i64::MAX, |_, _| {}),
     ),
     // Only the findings of the management API read this.
     QueueArgument {
@@ -243,6 +245,7 @@ pub fn is_in_force(argument: &Argument, settings: &QueueSettings) -> bool {
             Some(number) => u64::try_from(number).into_iter().for_each(|number| set(&mut applied, number)),
             None => return false,
         },
+        (Values::Rate, value, _) => return Rate::of(value).is_some(),
         (Values::Flag(set), Value::Boolean(flag), _) => set(&mut applied, *flag),
         (Values::Text(set) | Values::Name(set), _, Some(text)) => set(&mut applied, text.to_owned()),
         (Values::Word(words, set), _, Some(text)) => match words.iter().position(|word| *word == text) {
@@ -261,6 +264,7 @@ pub fn is_in_force(argument: &Argument, settings: &QueueSettings) -> bool {
 pub fn is_kept_as_given(policy_key: &str) -> bool {
     [DEAD_LETTER_STRATEGY, REQUEUE_POSITION, DISCARDS].contains(&policy_key)
         || delay::DELAY_KEYS.contains(&policy_key)
+        || delivery_limits::DELIVERY_KEYS.contains(&policy_key)
 }
 
 /// The argument of that name, if the broker knows its meaning.

@@ -15,12 +15,14 @@
 //! - `session`: the messages between adapters and the engine.
 //! - `selector`: the filter language of consumers.
 //! - `delay`: the headers and settings that delay messages.
+//! - `delivery_limits`: the settings that pause or limit deliveries.
 //! - `hops`: the headers that end loops between brokers.
 //! - `branch`: branches of distributed transactions.
 
 pub mod branch;
 pub mod command;
 pub mod delay;
+pub mod delivery_limits;
 pub mod effect;
 pub mod extensions;
 pub mod hops;

@@ -2,6 +2,7 @@
 //! protocol's arguments.
 
 use crate::delay::{DELAY_KEYS, DelaySettings};
+use crate::delivery_limits::{DELIVERY_KEYS, DeliveryLimits};
 use crate::extensions::{ExchangeExtensions, Extensions};
 use crate::ids::ConnectionId;
 use crate::selector::Selector;
@@ -162,6 +163,9 @@ pub struct Limits {
     /// The settings for delayed messages and retries. See [`Limits::with_keys`].
     #[serde(skip)]
     pub delays: Option<Box<DelaySettings>>,
+    /// The pause and the limits on deliveries. See [`Limits::with_keys`].
+    #[serde(skip)]
+    pub delivery: Option<Box<DeliveryLimits>>,
 }
 
 /// The policy key for [`Limits::dead_letters_at_least_once`].
@@ -185,6 +189,9 @@ impl Limits {
             if DELAY_KEYS.contains(&key) {
                 self.delays.get_or_insert_default().add_key(key, value);
             }
+            if DELIVERY_KEYS.contains(&key) {
+                self.delivery.get_or_insert_default().add_key(key, value);
+            }
             let (limit, words) = match key {
                 DEAD_LETTER_STRATEGY => (&mut self.dead_letters_at_least_once, DEAD_LETTER_STRATEGIES),
                 REQUEUE_POSITION => (&mut self.requeue_at_tail, REQUEUE_POSITIONS),
@@ -198,11 +205,15 @@ impl Limits {
 }
 
 impl QueueSettings {
-    /// The limits that the declaration asks for, including those that only its arguments hold.
+    /// The limits that the declaration asks for, including those that only its arguments hold, and the pause.
     #[must_use]
     pub fn declared_limits(&self) -> Limits {
         let keys = self.arguments.iter().filter_map(|it| Some((it.name.strip_prefix("x-")?, &it.value)));
-        self.limits.clone().with_keys(keys)
+        let mut limits = self.limits.clone().with_keys(keys);
+        if self.is_paused {
+            limits.delivery.get_or_insert_default().is_paused = true;
+        }
+        limits
     }
 }
 
@@ -236,6 +247,9 @@ pub struct QueueSettings {
     pub extensions: Option<Arc<Extensions>>,
     /// The arguments as the client gave them.
     pub arguments: Vec<Argument>,
+    /// Whether an operator has paused the deliveries. Declarations neither set nor compare it. Cluster format 12.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_paused: bool,
 }
 
 /// Where a binding leads.

@@ -127,7 +127,9 @@ pub fn of_request(request: &Request) -> Vec<Need<'_>> {
         Request::DeclareQueue { name, settings: Some(settings) }
         | Request::EnsureQueue { name, settings } => to_declare_queue(name, settings),
         Request::DeleteExchange { name, .. } => vec![Right::Configure.exchange(name)],
-        Request::DeleteQueue { name, .. } => vec![Right::Configure.queue(name)],
+        Request::DeleteQueue { name, .. } | Request::PauseQueue { name, .. } => {
+            vec![Right::Configure.queue(name)]
+        }
         Request::Bind(binding) | Request::BindKey(binding) | Request::Unbind(binding) => to_bind(binding),
         Request::ListBindings { source, destination, key } => to_use_bindings(source, destination, key),
         Request::CheckPublish { exchange, key: Some(key) } => vec![Right::Write.topic(exchange, key)],

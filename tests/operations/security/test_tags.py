@@ -35,6 +35,8 @@ REQUESTS = [
     ("PUT", "queues/hidden/new", {}, ""),
     ("DELETE", "queues/%2F/orders/contents", None, READERS),
     ("DELETE", "queues/hidden/orders/contents", None, ""),
+    ("PUT", "queues/%2F/orders/resume", {}, READERS),
+    ("PUT", "queues/hidden/orders/pause", {}, ""),
     ("PUT", "policies/%2F/short", POLICY, "policymaker"),
     ("PUT", "policies/hidden/short", POLICY, ""),
     ("PUT", "vhosts/new", {}, ""),

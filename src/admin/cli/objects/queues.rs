@@ -42,6 +42,10 @@ pub enum Queues {
         #[command(flatten)]
         confirmation: Confirmation,
     },
+    /// Stop the deliveries of a queue; it still accepts publishes and acknowledgements
+    Pause(Named),
+    /// Let a paused queue deliver again
+    Resume(Named),
     /// Drop the ready and delayed messages of a queue
     Purge(Removal),
     /// Publish a message to a queue; the exit code is 3 if there is no such queue
@@ -126,6 +130,8 @@ impl Queues {
                 let path = format!("{}?if-empty={if_empty}&if-unused={if_unused}", queue.path(Kind::Queues));
                 confirmation.delete(call, &path, &queue.words("queue"))
             }
+            Queues::Pause(queue) => set_paused(call, queue, true),
+            Queues::Resume(queue) => set_paused(call, queue, false),
             Queues::Purge(it) => call.purge(&it.named.vhost, &it.named.name, &it.confirmation),
             Queues::Publish { queue, message } => {
                 let exchange = Named { name: "amq.default".to_owned(), vhost: queue.vhost.clone() };
@@ -147,6 +153,12 @@ impl Queues {
             Queues::Deliver(selection) => selection.deliver(call),
         }
     }
+}
+
+fn set_paused(call: &Call<'_>, queue: &Named, is_paused: bool) -> Result<String, CtlError> {
+    let action = if is_paused { "pause" } else { "resume" };
+    call.api.put(&format!("{}/{action}", queue.path(Kind::Queues)), &json!({}))?;
+    Ok(call.done(&json!({ "paused": is_paused }), &format!("{action}d {}", queue.words("queue"))))
 }
 
 /// A message to publish.

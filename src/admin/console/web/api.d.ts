@@ -572,7 +572,7 @@ export interface File {
 
 export interface Finding {
   action: string;
-  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "limit_drops" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
+  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "limit_drops" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
   evidence: Record<string, number>;
   object: FindingObject;
   related: FindingObject[];
@@ -1071,8 +1071,11 @@ export interface PolicyDefinition {
   discards?: string;
   expires?: number;
   "max-delayed"?: number;
+  "max-delivery-burst"?: number;
+  "max-delivery-rate"?: number;
   "max-length"?: number;
   "max-length-bytes"?: number;
+  "max-unacked"?: number;
   "message-ttl"?: number;
   overflow?: string;
   "requeue-position"?: string;
@@ -1218,7 +1221,7 @@ export interface QueueFilter {
 }
 
 export interface QueueFinding {
-  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "limit_drops" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
+  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "limit_drops" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
   severity: "critical" | "warning";
   summary: string;
 }

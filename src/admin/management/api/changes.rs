@@ -221,9 +221,9 @@ impl Subject {
             Command::DeclareExchange { vhost, name, .. } | Command::DeleteExchange { vhost, name, .. } => {
                 subject(Thing::Exchange, Some(vhost), name)
             }
-            Command::DeclareQueue { vhost, name, .. } | Command::DeleteQueue { vhost, name, .. } => {
-                subject(Thing::Queue, Some(vhost), name)
-            }
+            Command::DeclareQueue { vhost, name, .. }
+            | Command::DeleteQueue { vhost, name, .. }
+            | Command::PauseQueue { vhost, name, .. } => subject(Thing::Queue, Some(vhost), name),
             Command::Bind { vhost, binding } | Command::Unbind { vhost, binding } => {
                 let (Destination::Queue(to) | Destination::Exchange(to)) = &binding.destination;
                 let source = subject(Thing::Binding, Some(vhost), &binding.source);

@@ -1,7 +1,7 @@
 //! `/api/policies`: limits and alternate exchanges for all queues and exchanges whose name matches a pattern.
 
 use super::changes::Stored;
-use super::fields::{Body, Fields, FromFields};
+use super::fields::{Body, Fields, FromFields, wrong};
 use crate::AppState;
 use crate::access::{PolicyAdministrator, Visible};
 use crate::answers::{Answer, Fault};
@@ -16,13 +16,23 @@ use fairlead_arguments::compatibility::Place;
 use fairlead_arguments::{QUEUE_ARGUMENTS, Values, is_kept_as_given, policy_range};
 use fairlead_bridge::definition::federation::POLICY_KEYS;
 use fairlead_engine::administration::{Command, PolicyReport};
+use fairlead_kernel::delivery_limits::Rate;
 use fairlead_kernel::settings::{Limits, QueueSettings};
 use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind};
 use schemars::JsonSchema;
 
 /// The keys of operator policies: numbers, of which the lower one wins.
-const OPERATOR_KEYS: [&str; 6] =
-    ["max-length", "max-length-bytes", "message-ttl", "expires", "delivery-limit", "max-delayed"];
+const OPERATOR_KEYS: [&str; 9] = [
+    "max-length",
+    "max-length-bytes",
+    "message-ttl",
+    "expires",
+    "delivery-limit",
+    "max-delayed",
+    "max-delivery-rate",
+    "max-delivery-burst",
+    "max-unacked",
+];
 
 /// A policy for the queues and exchanges whose names contain a match of `pattern`.
 #[derive(JsonSchema)]
@@ -198,6 +208,12 @@ fn limit(given: &Fields, key: &str, values: Values, queue: &mut QueueSettings) -
                 .and_then(|number| u64::try_from(number).ok())
                 .into_iter()
                 .for_each(|number| set(queue, number));
+        }
+        Values::Rate => {
+            let json = given.json(key);
+            if !json.is_null() && Rate::of(&given.value(key)?).is_none() {
+                return Err(wrong(key, json, Rate::EXPECTED));
+            }
         }
         Values::Text(set) | Values::Name(set) => {
             given.text(key)?.into_iter().for_each(|text| set(queue, text));

@@ -1,4 +1,4 @@
-//! `/api/queues`: shows, declares, purges and deletes queues, and lists their bindings.
+//! `/api/queues`: shows, declares, pauses, purges and deletes queues, and lists their bindings.
 
 use super::changes::{self, IfEmpty, IfUnused, Stored};
 use super::fields::{Arguments, Body, Fields, FromFields};
@@ -179,6 +179,35 @@ pub(crate) async fn delete(
     let command = Command::DeleteQueue { vhost, name, conditions: if_empty.parse(&if_unused)? };
     let by = manager.permit(&state, &command)?;
     mode.apply(&state, command, by).await
+}
+
+/// Stops the deliveries of a queue, which still accepts publishes and acknowledgements.
+pub(crate) async fn pause(
+    State(state): State<AppState>,
+    manager: Manager,
+    Path(queue): Path<(String, String)>,
+) -> Answer<NoContent> {
+    set_paused(&state, &manager, queue, true).await
+}
+
+/// Lets a paused queue deliver again.
+pub(crate) async fn resume(
+    State(state): State<AppState>,
+    manager: Manager,
+    Path(queue): Path<(String, String)>,
+) -> Answer<NoContent> {
+    set_paused(&state, &manager, queue, false).await
+}
+
+async fn set_paused(
+    state: &AppState,
+    manager: &Manager,
+    (vhost, name): (String, String),
+    is_paused: bool,
+) -> Answer<NoContent> {
+    let command = Command::PauseQueue { vhost, name, is_paused };
+    let by = manager.permit(state, &command)?;
+    changes::apply(state, command, by).await
 }
 
 /// The result of a purge.

@@ -58,9 +58,12 @@ fn compared<T>(before: Option<&T>, same: impl FnOnce(&T) -> bool, other: Differe
     }
 }
 
-/// Whether two queues behave alike. The same arguments may have been given by other types of numbers.
+/// Whether two queues behave alike, apart from a pause. The same arguments may have been given by other types of numbers.
 pub(super) fn alike(left: &QueueSettings, right: &QueueSettings) -> bool {
-    let bare = |settings: &QueueSettings| QueueSettings { arguments: Vec::new(), ..settings.clone() };
+    let bare = |settings: &QueueSettings| {
+        let running = QueueSettings { is_paused: false, ..settings.clone() };
+        (running.declared_limits().delivery, QueueSettings { arguments: Vec::new(), ..running })
+    };
     bare(left) == bare(right)
 }
 
@@ -160,12 +163,7 @@ impl Existing {
                 Difference::Changed,
             ),
             Command::DeclareExchange { vhost, name, settings } => {
-                let before = trial.topology(vhost).and_then(|topology| topology.exchange(name).cloned());
-                compared(
-                    before.as_ref(),
-                    |before| alike_exchanges(before.settings(), settings),
-                    Difference::Fixed,
-                )
+                compare_exchange(trial, vhost, name, settings)
             }
             Command::DeclareQueue { vhost, name, settings } => compare_queue(trial, vhost, name, settings),
             Command::Bind { vhost, binding } => {
@@ -182,7 +180,7 @@ impl Existing {
                 |before| Some(*before) == *value,
                 Difference::Changed,
             ),
-            // Definitions delete nothing.
+            // Definitions neither delete nor pause anything.
             Command::DeleteTopicPermission { .. }
             | Command::DeleteVirtualHost { .. }
             | Command::DeleteUser { .. }
@@ -191,10 +189,16 @@ impl Existing {
             | Command::DeleteOperatorPolicy { .. }
             | Command::DeleteExchange { .. }
             | Command::DeleteQueue { .. }
+            | Command::PauseQueue { .. }
             | Command::Annotate(_)
             | Command::Unbind { .. } => Difference::None,
         }
     }
+}
+
+fn compare_exchange(trial: &mut Trial, vhost: &str, name: &str, settings: &ExchangeSettings) -> Difference {
+    let before = trial.topology(vhost).and_then(|topology| topology.exchange(name).cloned());
+    compared(before.as_ref(), |before| alike_exchanges(before.settings(), settings), Difference::Fixed)
 }
 
 fn compare_queue(trial: &mut Trial, vhost: &str, name: &str, settings: &QueueSettings) -> Difference {

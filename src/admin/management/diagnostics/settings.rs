@@ -2,6 +2,7 @@
 
 use crate::model::policies::limit_keys;
 use fairlead_kernel::delay;
+use fairlead_kernel::delivery_limits::{self, Rate};
 use fairlead_kernel::settings::{
     DEAD_LETTER_STRATEGIES, DEAD_LETTER_STRATEGY, Limits, Overflow, REQUEUE_POSITION, REQUEUE_POSITIONS,
 };
@@ -40,11 +41,15 @@ pub(crate) fn keys(limits: &Limits) -> Vec<(&'static str, Value)> {
         _ => None,
     };
     let delays = limits.delays.as_deref().cloned().unwrap_or_default();
+    let delivery = limits.delivery.as_deref().copied().unwrap_or_default();
     let others = [
         ("overflow", json!(overflow)),
         (DEAD_LETTER_STRATEGY, word(DEAD_LETTER_STRATEGIES, limits.dead_letters_at_least_once)),
         (REQUEUE_POSITION, word(REQUEUE_POSITIONS, limits.requeue_at_tail)),
         (delay::LIMIT_COUNTS, word(delay::LIMIT_COUNTS_VALUES, delays.counts_releases)),
+        (delivery_limits::MAX_DELIVERY_RATE, json!(delivery.rate.map(Rate::per_second))),
+        (delivery_limits::MAX_DELIVERY_BURST, json!(delivery.burst)),
+        (delivery_limits::MAX_UNACKED, json!(delivery.max_unacked)),
         (delay::MAX_DELAYED, json!(delays.max_delayed)),
         (delay::RETRY_MIN, json!(delays.retry_min)),
         (delay::RETRY_MAX, json!(delays.retry_max)),
@@ -79,6 +84,9 @@ pub(crate) fn effective(topology: &Topology, queue: &QueueRecord) -> Vec<Effecti
         limits.dead_letters_at_least_once.get_or_insert_default();
     }
     limits.requeue_at_tail.get_or_insert_default();
+    if let Some(delivery) = &mut limits.delivery {
+        delivery.burst = delivery.rate.map(|rate| delivery.burst.unwrap_or(rate.default_burst()));
+    }
     let with_source = |key: (&'static str, Value)| {
         let source = sources.iter().find(|(_, keys)| keys.contains(&key)).map_or(Source::Default, |it| it.0);
         EffectiveSetting { name: key.0, value: key.1, source }

@@ -87,6 +87,7 @@ impl<'a> DeadLetterRoutes<'a> {
                 || route.is_some_and(|route| self.is_retry.get(&route) == Some(&true)),
             has_dead_letter_exchange: route.is_some(),
             expects_discards: self.discards_setting(queue) == Some(DISCARDS_EXPECTED.as_bytes()),
+            delivery: queue.effective_limits().delivery.as_deref().copied().unwrap_or_default(),
         }
     }
 

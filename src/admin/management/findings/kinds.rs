@@ -19,11 +19,13 @@ pub(crate) enum Code {
     QueueDown,
     MessagesUnreadable,
     DeadLettersLost,
+    QueuePaused,
     NoConsumers,
     ConsumersStalled,
     ConsumerStuck,
     NotAcknowledging,
     FallingBehind,
+    DeliveryLimited,
     Redeliveries,
     BridgeStopped,
     LimitRefuses,
@@ -74,11 +76,13 @@ impl Code {
             Code::LimitRefuses | Code::LimitDrops | Code::Discards | Code::Unroutable | Code::DeadLetters => {
                 Timing::Event(MINUTE)
             }
-            Code::NoConsumers | Code::ConsumersStalled | Code::Redeliveries | Code::BridgeStopped => {
-                Timing::Lasting(MINUTE)
-            }
+            Code::QueuePaused
+            | Code::NoConsumers
+            | Code::ConsumersStalled
+            | Code::Redeliveries
+            | Code::BridgeStopped => Timing::Lasting(MINUTE),
             // Its rule covers a minute. The second round rules out a minute that began in the middle of one burst.
-            Code::FallingBehind => Timing::Lasting(1),
+            Code::FallingBehind | Code::DeliveryLimited => Timing::Lasting(1),
             _ => Timing::Lasting(0),
         }
     }
@@ -98,6 +102,10 @@ impl Code {
             }
             Code::MessagesUnreadable => "Read the log for the damaged file, and check the disk.",
             Code::DeadLettersLost => "Bind a queue with enough room to each dead-letter exchange.",
+            Code::QueuePaused => "Resume the queue with `fairlead ctl queues resume`.",
+            Code::DeliveryLimited => {
+                "Raise the limit, or slow down the publishers. More consumers do not help."
+            }
             Code::NoConsumers => {
                 "Start the queue's consumers. If its messages are not needed, delete it or give it a limit."
             }

@@ -4,6 +4,7 @@ use super::kinds::Code;
 use super::tracker::{Object, Symptom};
 use super::window::Window;
 use fairlead_engine::report::QueueReport;
+use fairlead_kernel::delivery_limits::{DeliveryLimits, MAX_DELIVERY_RATE, MAX_UNACKED};
 
 /// The counters that are compared between two rounds. They only rise, except that they restart with a new leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -82,6 +83,7 @@ pub(super) struct Purpose {
     pub(super) has_dead_letter_exchange: bool,
     /// Its owner has said that it is meant to discard messages.
     pub(super) expects_discards: bool,
+    pub(super) delivery: DeliveryLimits,
 }
 
 /// What is remembered of a queue between rounds. It is small, because every queue that was ever used has one.
@@ -117,13 +119,18 @@ impl History {
             self.window = None;
         }
         let round = Round { before, now, window: self.window.as_deref(), purpose, object };
-        let lasting = [
-            round.no_consumers(),
-            round.stalled(),
-            round.falling_behind(),
-            round.not_acknowledging(),
-            round.redeliveries(),
-        ];
+        let lasting = if purpose.delivery.is_paused {
+            // The consumers are not the cause of this backlog.
+            [round.paused(), None, None, None, None]
+        } else {
+            [
+                round.no_consumers(),
+                round.stalled(),
+                round.falling_behind(),
+                round.not_acknowledging(),
+                round.redeliveries(),
+            ]
+        };
         lasting.into_iter().chain(round.events()).flatten()
     }
 }
@@ -171,6 +178,25 @@ impl Round<'_> {
         .map(|(code, summary, count)| Symptom::event(code, self.object, summary, count))
     }
 
+    fn paused(&self) -> Option<Symptom> {
+        let ready = self.now.ready;
+        (ready > 0).then(|| {
+            let summary = format!("The queue is paused, with {} waiting.", messages(ready));
+            self.symptom(Code::QueuePaused, summary, &[("messages_ready", ready)])
+        })
+    }
+
+    /// The policy key of the limit that has kept a minute's deliveries at `delivered`, if one has.
+    fn reached_limit(&self, delivered: u64) -> Option<&'static str> {
+        let DeliveryLimits { rate, max_unacked, .. } = self.purpose.delivery;
+        // Samples are not exactly a minute apart, and a few acknowledged messages may await their replacements.
+        let is_near = |count: u64, limit: u64| count >= limit - limit / 10;
+        let of_rate =
+            rate.is_some_and(|rate| is_near(delivered, rate.per_minute())).then_some(MAX_DELIVERY_RATE);
+        of_rate
+            .or(max_unacked.is_some_and(|most| is_near(self.now.unacknowledged, most)).then_some(MAX_UNACKED))
+    }
+
     fn no_consumers(&self) -> Option<Symptom> {
         let Figures { ready, consumers, .. } = self.now;
         // A client that polls with basic.get is a consumer too.
@@ -183,7 +209,9 @@ impl Round<'_> {
 
     fn stalled(&self) -> Option<Symptom> {
         let Figures { ready, unacknowledged, consumers, .. } = self.now;
-        let is_idle = self.growth(|it| it.delivered + it.acknowledged) == 0;
+        // A rate below one delivery per minute explains a minute without any.
+        let is_idle = self.growth(|it| it.delivered + it.acknowledged) == 0
+            && self.reached_limit(0) != Some(MAX_DELIVERY_RATE);
         (ready > 0 && unacknowledged > 0 && consumers > 0 && is_idle).then(|| {
             let held = messages(unacknowledged);
             let summary =
@@ -206,7 +234,14 @@ impl Round<'_> {
                 format!("{into} messages per minute arrive and {out} are delivered; {ready} are waiting.");
             let evidence =
                 [("messages_ready", ready), ("published_per_minute", into), ("delivered_per_minute", out)];
-            let mut symptom = self.symptom(Code::FallingBehind, summary, &evidence);
+            let mut symptom = match self.reached_limit(out) {
+                Some(key) => self.symptom(
+                    Code::DeliveryLimited,
+                    format!("The queue is at its limit {key}: {summary}"),
+                    &evidence,
+                ),
+                None => self.symptom(Code::FallingBehind, summary, &evidence),
+            };
             symptom.is_serious = ready > out;
             symptom
         })

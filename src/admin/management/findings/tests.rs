@@ -3,6 +3,8 @@
 use super::kinds::Code;
 use super::queues::{Figures, History, Purpose};
 use super::tracker::{Object, Tracker};
+use fairlead_kernel::Value;
+use fairlead_kernel::delivery_limits::{DeliveryLimits, Rate};
 
 const STEP: u64 = 5;
 
@@ -166,4 +168,26 @@ fn discards_are_reported_unless_they_are_dead_lettered_or_expected() {
         [Code::LimitDrops]
     );
     assert_eq!(with(Purpose { expects_discards: true, ..Purpose::default() }).run(5, discard), []);
+}
+
+#[test]
+fn a_pause_or_a_limit_is_named_instead_of_the_consumers() {
+    let with = |delivery, unacknowledged| Watched {
+        purpose: Purpose { delivery, ..Purpose::default() },
+        figures: Figures { unacknowledged, ..Figures::default() },
+        ..Watched::default()
+    };
+    let none = DeliveryLimits::default();
+    let mut paused = with(DeliveryLimits { is_paused: true, ..none }, 1);
+    assert_eq!(paused.run(120, flow(1, 10, 0)), [Code::QueuePaused]);
+    paused.purpose.delivery = none;
+    assert_eq!(paused.run(5, flow(1, 0, 240)), []);
+    let rate = |rate| DeliveryLimits { rate: Rate::of(&Value::Float64(rate)), ..none };
+    let mut limited = with(rate(2.0), 0);
+    assert_eq!(limited.run(120, flow(1, 100, 10)), [Code::DeliveryLimited]);
+    assert_eq!(limited.run(120, flow(1, 100, 5)), [Code::FallingBehind], "the consumers are below the rate");
+    assert_eq!(with(rate(0.001), 1).run(120, flow(1, 1, 0)), [], "the next delivery is not due yet");
+    let five = DeliveryLimits { max_unacked: Some(5), ..none };
+    assert_eq!(with(five, 5).run(120, flow(1, 100, 10)), [Code::DeliveryLimited]);
+    assert_eq!(with(five, 5).run(120, flow(1, 100, 0)), [Code::ConsumersStalled]);
 }

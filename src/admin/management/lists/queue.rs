@@ -134,7 +134,11 @@ impl<'a> QueueBuilder<'a> {
             node,
             group: report.group,
             kind: settings.kind.into(),
-            state: if is_up { "running" } else { "down" },
+            state: match (is_up, settings.is_paused) {
+                (false, _) => "down",
+                (true, true) => "paused",
+                (true, false) => "running",
+            },
             durable: settings.durable,
             auto_delete: settings.auto_delete,
             exclusive: settings.exclusive.is_some(),

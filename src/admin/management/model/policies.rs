@@ -74,6 +74,7 @@ pub(crate) fn limit_keys(limits: &Limits) -> [(&'static str, Value); 9] {
         dead_letters_at_least_once: _,
         requeue_at_tail: _,
         delays: _,
+        delivery: _,
     } = limits;
     [
         ("max-length", json!(max_messages)),
@@ -129,6 +130,7 @@ impl JsonSchema for PolicyDefinition {
             let Some(key) = argument.policy_key else { continue };
             keys[key] = match argument.values {
                 Values::Number(..) => generator.subschema_for::<i64>(),
+                Values::Rate => generator.subschema_for::<f64>(),
                 Values::Flag(_) => generator.subschema_for::<bool>(),
                 Values::Text(_) | Values::Name(_) | Values::Word(..) => generator.subschema_for::<String>(),
             }

@@ -77,7 +77,7 @@ pub(crate) struct Queue {
     pub(crate) node: Arc<str>,
     #[serde(rename = "type")]
     pub(crate) kind: QueueType,
-    /// `running`, or `down` while the owner node is unavailable or the queue's group has no leader.
+    /// `running`, `paused`, or `down` while the owner node is unavailable or the queue's group has no leader.
     pub(crate) state: &'static str,
     pub(crate) durable: bool,
     pub(crate) auto_delete: bool,

@@ -3,9 +3,10 @@
 
 use crate::config::yaml::node::{Node, Value as Yaml};
 use crate::config::yaml::section::Section;
-use crate::config::yaml::values::{Parsed, boolean, choice, integer, key, text, word};
+use crate::config::yaml::values::{Parsed, boolean, choice, integer, key, text, unexpected, word};
 use fairlead_arguments::{Values, queue_argument};
 use fairlead_kernel::Value;
+use fairlead_kernel::delivery_limits::Rate;
 
 /// How deep mappings and sequences may be nested in arguments. The limit for AMQP clients is the same.
 const DEPTH: usize = 16;
@@ -60,12 +61,18 @@ pub(crate) fn read(item: &Section, of: ItemKind) -> Option<Vec<(String, Value)>>
 fn check_queue(name: &str, value: &Yaml) -> Parsed<()> {
     match queue_argument(name).map(|argument| argument.values) {
         Some(Values::Number(least, most, _)) => integer(least..=most)(value).map(drop),
+        Some(Values::Rate) => rate(value).map(drop),
         Some(Values::Text(_)) => text(value).map(drop),
         Some(Values::Name(_)) => key(value).map(drop),
         Some(Values::Flag(_)) => boolean(value).map(drop),
         Some(Values::Word(words, _)) => word(words)(value).map(drop),
         None => Ok(()),
     }
+}
+
+/// A valid delivery rate, as it was given.
+pub(super) fn rate(value: &Yaml) -> Parsed<Value> {
+    any_value(value).ok().filter(|it| Rate::of(it).is_some()).ok_or_else(|| unexpected(value, Rate::EXPECTED))
 }
 
 fn check_exchange(name: &str, value: &Yaml) -> Parsed<()> {

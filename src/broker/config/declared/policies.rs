@@ -82,6 +82,7 @@ fn read_limit(
                 Err(_) => return Some(Value::Int64(number)),
             }
         }
+        Values::Rate => return definition.optional(name, super::arguments::rate),
         Values::Text(set) => set(queue, definition.optional(name, text)?),
         Values::Name(set) => set(queue, definition.optional(name, key)?),
         Values::Flag(set) => set(queue, definition.optional(name, boolean)?),

@@ -4,6 +4,7 @@ use super::wording::type_name;
 use super::{Declared, as_string};
 use crate::{PRIORITY_MAX, QUEUE_ARGUMENTS, QueueArgument, Values, is_compared};
 use fairlead_kernel::Value;
+use fairlead_kernel::delivery_limits::Rate;
 use fairlead_kernel::ids::ConnectionId;
 use fairlead_kernel::settings::{QueueKind, QueueSettings};
 
@@ -111,6 +112,11 @@ impl Arguments<'_> {
             Values::Number(least, most, set) => {
                 if let Some(number) = self.number(name, least, most)? {
                     set(settings, number);
+                }
+            }
+            Values::Rate => {
+                if self.0.argument(name).is_some_and(|value| Rate::of(value).is_none()) {
+                    return Err(self.invalid(name, &format!("\"expected {}\"", Rate::EXPECTED)));
                 }
             }
             Values::Text(set) => {

@@ -145,6 +145,15 @@ pub enum Command {
         /// The conditions of the deletion.
         conditions: super::DeleteIf,
     },
+    /// Pause or resume the deliveries of a queue.
+    PauseQueue {
+        /// The virtual host.
+        vhost: String,
+        /// The queue's name.
+        name: String,
+        /// False resumes the queue.
+        is_paused: bool,
+    },
     /// Create a binding, or find that it exists.
     Bind {
         /// The virtual host.
@@ -162,7 +171,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// The virtual host of a command that AMQP has too, and the permissions that it needs there. `None` for
+    /// The virtual host of a command for an exchange, a queue or a binding, and the permissions that it needs there. `None` for
     /// commands that need a tag.
     #[must_use]
     pub fn needs(&self) -> Option<(&str, Vec<Need<'_>>)> {
@@ -174,7 +183,9 @@ impl Command {
                 (vhost, needs::to_declare_queue(name, settings))
             }
             Command::DeleteExchange { vhost, name, .. } => (vhost, vec![Right::Configure.exchange(name)]),
-            Command::DeleteQueue { vhost, name, .. } => (vhost, vec![Right::Configure.queue(name)]),
+            Command::DeleteQueue { vhost, name, .. } | Command::PauseQueue { vhost, name, .. } => {
+                (vhost, vec![Right::Configure.queue(name)])
+            }
             Command::Bind { vhost, binding } | Command::Unbind { vhost, binding } => {
                 (vhost, needs::to_bind(binding))
             }

@@ -70,6 +70,12 @@ impl TopologyRequest {
                     Request::DeleteQueue { name: name.clone(), if_unused, if_empty, if_drained },
                 )
             }
+            Command::PauseQueue { vhost, name, is_paused } => (
+                vhost,
+                Thing::Queue,
+                name.clone(),
+                Request::PauseQueue { name: name.clone(), is_paused: *is_paused },
+            ),
             Command::Bind { vhost, binding } => {
                 (vhost, Thing::Binding, binding_name(binding), Request::Bind(binding.clone()))
             }
@@ -133,6 +139,7 @@ impl TopologyRequest {
         match (deletes, has_changed) {
             (true, true) => Ok(Outcome::Deleted { messages: 0 }),
             (true, false) => Err(Subject(self.thing, &self.name).not_found()),
+            (false, true) if matches!(self.request, Request::PauseQueue { .. }) => Ok(Outcome::Changed),
             (false, true) => Ok(Outcome::Made),
             (false, false) => Ok(Outcome::Unchanged),
         }

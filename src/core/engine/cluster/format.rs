@@ -5,6 +5,7 @@ use crate::administration::{BRIDGE_TOPICS, Command};
 use crate::model::AdministeredChange;
 use fairlead_auth::HashAlgorithm;
 use fairlead_kernel::delay::{DELAY_KEYS, LIMIT_COUNTS};
+use fairlead_kernel::delivery_limits::DELIVERY_KEYS;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Outcome, Request};
 use fairlead_kernel::settings::{Destination, ExchangeKind, Limits};
@@ -18,6 +19,8 @@ pub(crate) const NINTH_FORMAT: u32 = 9;
 pub(crate) const TENTH_FORMAT: u32 = 10;
 /// The format that adds listing, cancelling and delivering delayed messages.
 pub(crate) const ELEVENTH_FORMAT: u32 = 11;
+/// The format that adds pausing queues, and the limits on delivery.
+const TWELFTH_FORMAT: u32 = 12;
 
 fn is_new_exchange(command: &TopologyCommand) -> bool {
     matches!(command, TopologyCommand::DeclareExchange { settings, .. }
@@ -90,14 +93,17 @@ impl Format {
             .map_or(Ok(()), |feature| Err(Unavailable::Format(feature)))
     }
 
-    /// Refuses the first of these queue arguments or policy keys that is about delays and needs a newer format.
-    fn check_delay_settings<'n>(
+    /// Refuses the first of these queue arguments or policy keys that needs a newer format.
+    fn check_settings<'n>(
         &self,
         prefix: &str,
         mut names: impl Iterator<Item = &'n String>,
     ) -> Result<(), Unavailable> {
         let format = self.0;
         let is_too_new = |key: &str| {
+            if DELIVERY_KEYS.contains(&key) {
+                return format < TWELFTH_FORMAT;
+            }
             DELAY_KEYS.contains(&key)
                 && format < if key == LIMIT_COUNTS { TENTH_FORMAT } else { NINTH_FORMAT }
         };
@@ -130,8 +136,11 @@ impl Format {
             {
                 return Err(observers_unavailable());
             }
+            if let TopologyCommand::PauseQueue { .. } = command {
+                self.require(TWELFTH_FORMAT, "pausing a queue")?;
+            }
             if let TopologyCommand::DeclareQueue { settings, .. } = command {
-                self.check_delay_settings("x-", settings.arguments.iter().map(|argument| &argument.name))?;
+                self.check_settings("x-", settings.arguments.iter().map(|argument| &argument.name))?;
             }
         }
         self.check_exchange_types(commands)
@@ -146,7 +155,7 @@ impl Format {
             if let AdministeredChange::Policy(_, policy)
             | AdministeredChange::OperatorPolicy(_, _, Some(policy)) = change
             {
-                self.check_delay_settings("", policy.other_keys.iter().map(|(key, _)| key))?;
+                self.check_settings("", policy.other_keys.iter().map(|(key, _)| key))?;
             }
         }
         if self.0 < TENTH_FORMAT
@@ -167,6 +176,7 @@ impl Format {
                 limits.dead_letters_at_least_once == Some(true)
                     || limits.requeue_at_tail == Some(true)
                     || limits.delays.is_some()
+                    || limits.delivery.is_some()
             });
         }
         command

@@ -30,6 +30,7 @@ macro_rules! local_request {
             | Request::ClaimName { .. }
             | Request::ReleaseName { .. }
             | Request::LocateQueue { .. }
+            | Request::PauseQueue { .. }
     };
 }
 

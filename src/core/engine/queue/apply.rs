@@ -40,22 +40,28 @@ pub(crate) fn update_queues(
     pair: &TopologyPair,
     now: Time,
 ) {
-    let (mut has_policies, mut sources) = (false, BTreeSet::new());
+    let (mut may_change_limits, mut sources) = (false, BTreeSet::new());
     for command in commands {
         match command {
             TopologyCommand::Bind(binding) => drop(sources.insert(&binding.source)),
-            TopologyCommand::SetPolicies(_)
+            TopologyCommand::PauseQueue { .. }
+            | TopologyCommand::SetPolicies(_)
             | TopologyCommand::PutPolicy(_)
-            | TopologyCommand::DeletePolicy { .. } => has_policies = true,
+            | TopologyCommand::DeletePolicy { .. } => may_change_limits = true,
             _ => {}
         }
     }
-    if has_policies {
-        for record in pair.0.changed_limits(&pair.1) {
-            queues.reconfigure(record.id(), record.effective_limits(), now);
-        }
+    if may_change_limits {
+        update_limits(queues, pair, now);
     }
     sources.into_iter().for_each(|source| send_last_message(queues, host, source, pair, now));
+}
+
+/// Gives the queues the limits that differ between two topologies.
+pub(crate) fn update_limits(queues: &Queues, (before, after): &TopologyPair, now: Time) {
+    for record in before.changed_limits(after) {
+        queues.reconfigure(record.id(), record.effective_limits(), now);
+    }
 }
 
 /// Sends the last message of an exchange, if it retains one, to the queues that new bindings connect.

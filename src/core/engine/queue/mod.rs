@@ -27,7 +27,7 @@ mod placement;
 mod registry;
 mod scratch;
 
-pub(crate) use apply::{apply_commands, send_last_message, update_queues};
+pub(crate) use apply::{apply_commands, send_last_message, update_limits, update_queues};
 pub(crate) use cell::{LockedQueue, QueueCell};
 pub(crate) use closing::{ClosingQueues, Passage};
 pub use consumers::internal::Addressed;

@@ -49,6 +49,7 @@ pub(crate) fn concerns_durable_state(request: &Request) -> bool {
         | Request::BindAlone(_)
         | Request::Unbind(_)
         | Request::UnbindKey { .. }
+        | Request::PauseQueue { .. }
         | Request::PurgeQueue { .. } => true,
         Request::Authenticate { .. }
         | Request::BeginScram { .. }
@@ -311,6 +312,7 @@ impl Connection {
             | Request::BindKey(_)
             | Request::BindAlone(_)
             | Request::Unbind(_)
+            | Request::PauseQueue { .. }
             | Request::UnbindKey { .. } => self.declarations().execute(session, &request, now),
             Request::DeleteQueue { name, if_unused: unused, if_empty: empty, if_drained: drained } => {
                 self.declarations().delete_queue(session, &name, DeleteIf { unused, empty, drained }, now)

@@ -376,6 +376,7 @@ impl Recovery {
                     | CatalogueItem::Exchange(..)
                     | CatalogueItem::NoExchange(_)
                     | CatalogueItem::Binding(_)
+                    | CatalogueItem::Paused(..)
                     | CatalogueItem::NoBinding(_) => {}
                     CatalogueItem::Prepared(..) | CatalogueItem::Undone(_) => {
                         self.note_branch(&host, &item);
@@ -439,6 +440,7 @@ impl Recovery {
             | CatalogueItem::NoQueue(..)
             | CatalogueItem::Binding(_)
             | CatalogueItem::NoBinding(_)
+            | CatalogueItem::Paused(..)
             | CatalogueItem::EmptyingQueue(..)
             | CatalogueItem::Backlog(..)
             | CatalogueItem::Node(_) => {}

@@ -49,6 +49,7 @@ pub(crate) fn is_declaration(request: &Request) -> bool {
             | Request::BindAlone(_)
             | Request::Unbind(_)
             | Request::UnbindKey { .. }
+            | Request::PauseQueue { .. }
     )
 }
 
@@ -89,6 +90,9 @@ impl Decider<'_> {
             }
             Request::DeleteExchange { name, if_unused } => {
                 Vec::from_iter(topology.decide_delete_exchange(name, *if_unused)?)
+            }
+            Request::PauseQueue { name, is_paused } => {
+                Vec::from_iter(topology.decide_pause_queue(name, *is_paused, connection)?)
             }
             Request::Bind(binding) => Vec::from_iter(topology.decide_bind(binding, connection)?),
             Request::BindKey(binding) => Vec::from_iter(self.bind_key(binding)?),

@@ -90,6 +90,13 @@ pub enum Request {
         /// The binding key.
         key: String,
     },
+    /// Pause or resume the deliveries of a queue.
+    PauseQueue {
+        /// The queue's name.
+        name: String,
+        /// False resumes the queue.
+        is_paused: bool,
+    },
     /// Create a queue, or check that it exists.
     DeclareQueue {
         /// The queue's name. The adapter has chosen one if the client left that to the server.

@@ -54,6 +54,7 @@ impl Topology {
             }
             TopologyCommand::DeclareQueue { id, name, settings } => self.declare_queue(*id, name, settings),
             TopologyCommand::DeleteQueue { id, name } => self.delete_queue(*id, name),
+            TopologyCommand::PauseQueue { id, name, is_paused } => self.pause_queue(*id, name, *is_paused),
             TopologyCommand::Bind(binding) => self.bind(binding),
             TopologyCommand::Unbind(binding) => self.unbind(binding),
             TopologyCommand::SetPolicies(policies) => self.set_policies(policies.iter().cloned()),
@@ -141,6 +142,14 @@ impl Topology {
         let previous = self.queues.range(..Arc::clone(name)).next_back();
         let next = self.queues.range(Arc::clone(name)..).next();
         previous.into_iter().chain(next).map(|(_, queue)| &queue.settings).find(|it| ***it == *settings)
+    }
+
+    fn pause_queue(&mut self, id: QueueId, name: &Arc<str>, is_paused: bool) {
+        let Some(queue) = self.queues.get(name).filter(|queue| queue.id == id) else { return };
+        let settings = Arc::new(QueueSettings { is_paused, ..(*queue.settings).clone() });
+        let (policies, merged) = self.queue_policy(name, &settings);
+        let record = QueueRecord { settings, policies, merged, ..(**queue).clone() };
+        self.queues.insert_mut(Arc::clone(name), Arc::new(record));
     }
 
     fn delete_queue(&mut self, id: QueueId, name: &Arc<str>) {

@@ -122,6 +122,7 @@ pub(crate) fn limits(out: &mut Vec<u8>, limits: &Limits) {
         dead_letters_at_least_once: _,
         requeue_at_tail: _,
         delays: _,
+        delivery: _,
     } = limits;
     for limit in [*max_messages, *max_bytes, *message_ttl, *expires, delivery_limit.map(u64::from)] {
         option(out, limit, number);

@@ -53,4 +53,13 @@ pub enum TopologyCommand {
         /// The policy's name.
         name: String,
     },
+    /// Pause or resume the deliveries of a queue. Cluster format 12.
+    PauseQueue {
+        /// The queue's id. A new queue with the same name is not affected.
+        id: QueueId,
+        /// The queue's name.
+        name: Arc<str>,
+        /// False resumes the queue.
+        is_paused: bool,
+    },
 }

@@ -5,9 +5,10 @@
 
 use super::apply::units;
 use super::{BindingRecord, PREDECLARED, Topology, TopologyCommand};
+use crate::delivery_limits::DELIVERY_KEYS;
 use crate::ids::{ConnectionId, QueueId};
 use crate::refusal::{BadBinding, Bound, Difference, Refusal, Resource};
-use crate::settings::{Argument, Binding, Destination, ExchangeSettings, QueueSettings};
+use crate::settings::{Argument, Binding, Destination, ExchangeSettings, Limits, QueueSettings};
 use crate::value::Value;
 use std::sync::Arc;
 
@@ -197,6 +198,21 @@ impl Topology {
         Ok(Some(TopologyCommand::DeleteQueue { id: queue.id, name: Arc::clone(&queue.name) }))
     }
 
+    /// Pause or resume a queue. `None` if it is in that state already.
+    ///
+    /// # Errors
+    /// `NotFound` if there is no such queue, and `Locked` if it is exclusive to another connection.
+    pub fn decide_pause_queue(
+        &self,
+        name: &str,
+        is_paused: bool,
+        connection: ConnectionId,
+    ) -> Result<Option<TopologyCommand>, Refusal> {
+        let queue = self.queue_for(name, connection)?;
+        let command = TopologyCommand::PauseQueue { id: queue.id, name: Arc::clone(&queue.name), is_paused };
+        Ok((queue.settings.is_paused != is_paused).then_some(command))
+    }
+
     /// Create a binding. `None` if it exists.
     ///
     /// # Errors
@@ -298,6 +314,22 @@ fn queue_difference(wanted: &QueueSettings, current: &QueueSettings) -> Option<D
         .or_else(|| flag_difference("auto_delete", wanted.auto_delete, current.auto_delete))
         .or_else(|| argument_difference(&wanted.arguments, &current.arguments))
         .or_else(|| strategy_difference(&wanted.arguments, &current.arguments))
+        .or_else(|| delivery_difference(&wanted.arguments, &current.arguments))
+}
+
+/// A client that asks for a limit on delivery must get it. One that names none may use a queue that has one.
+fn delivery_difference(wanted: &[Argument], current: &[Argument]) -> Option<Difference> {
+    wanted.iter().find_map(|Argument { name, value, .. }| {
+        let key = name.strip_prefix("x-").filter(|key| DELIVERY_KEYS.contains(key))?;
+        let current = current.iter().find(|it| it.name == *name).map(|it| &it.value);
+        // The same rate can be written in several ways.
+        let meaning = |value: Option<&Value>| Limits::default().with_keys(value.map(|value| (key, value)));
+        (meaning(Some(value)) != meaning(current)).then(|| Difference::Argument {
+            name: name.clone(),
+            received: Some(value.clone()),
+            current: current.cloned(),
+        })
+    })
 }
 
 /// A client that asks for at-least-once dead letters must not be given a queue that drops them. The opposite is harmless.

@@ -243,6 +243,7 @@ pub(super) fn merge(declared: &Limits, policy: &Limits) -> Limits {
         dead_letters_at_least_once: declared.dead_letters_at_least_once,
         requeue_at_tail: declared.requeue_at_tail,
         delays: declared.delays.clone(),
+        delivery: declared.delivery.clone(),
         consumer_timeout: [declared.consumer_timeout, policy.consumer_timeout]
             .into_iter()
             .flatten()

@@ -145,6 +145,7 @@ fn queue(out: &mut Vec<u8>, id: QueueId, name: &str, settings: &QueueSettings) {
         limits,
         extensions,
         arguments,
+        is_paused,
     } = settings;
     c::number(out, id.0);
     c::text(out, name);
@@ -177,6 +178,7 @@ fn queue(out: &mut Vec<u8>, id: QueueId, name: &str, settings: &QueueSettings) {
         c::extensions(out, extensions);
     }
     c::arguments(out, arguments);
+    out.extend(is_paused.then_some(1));
 }
 
 fn binding(out: &mut Vec<u8>, binding: &super::BindingRecord) {

@@ -3,6 +3,7 @@
 use crate::error::Fault;
 use fairlead_arguments::{QUEUE_ARGUMENTS, Values};
 use fairlead_kernel::Value;
+use fairlead_kernel::delivery_limits::Rate;
 use fairlead_kernel::settings::QueueSettings;
 
 /// The arguments as the client sent them.
@@ -35,6 +36,14 @@ impl Arguments {
                         return Err(Fault::invalid(text));
                     }
                 },
+                Values::Rate => {
+                    if self.get(name).is_some_and(|value| Rate::of(value).is_none()) {
+                        return Err(Fault::invalid(format!(
+                            "{name} is invalid, expected {}",
+                            Rate::EXPECTED
+                        )));
+                    }
+                }
                 Values::Text(set) | Values::Name(set) => {
                     text().into_iter().for_each(|text| set(settings, text))
                 }

@@ -59,6 +59,15 @@ def test_a_drain_uses_up_the_credit(peer, queue, available):
     assert receiver.receive().message.body == "later"
 
 
+def test_a_drain_ends_at_the_limit_on_messages_in_progress(peer, declare, name):
+    queue = declare(name, max_unacked=2)
+    peer.publish(queue, *range(3))
+    receiver = peer.receiver(queue)
+    first, _ = receiver.drain(3)
+    first.accept()
+    assert peer.receiver(queue, credit=1).receive().message.body == 2
+
+
 def test_the_link_with_the_higher_priority_is_served_first(peer, queue):
     low, high = (peer.receiver(queue, credit=3, link={"properties": {symbol("rabbitmq:priority"): int32(it)}}) for it in (1, 5))
     assert peer.take(queue) == []

@@ -50,6 +50,9 @@ const UNITS = new Map([
   ['max-length', 'Messages'],
   ['max-delayed', 'Messages'],
   ['max-length-bytes', 'Bytes'],
+  ['max-delivery-rate', 'Messages per second'],
+  ['max-delivery-burst', 'Messages'],
+  ['max-unacked', 'Messages'],
   ['message-ttl', 'Milliseconds'],
   ['expires', 'Milliseconds'],
   ['consumer-timeout', 'Milliseconds'],
@@ -180,4 +183,7 @@ export const QUEUE_SETTINGS = {
   'dead-letter-routing-key': 'string',
   'delivery-limit': 'number',
   'consumer-timeout': 'number',
+  'max-delivery-rate': 'number',
+  'max-delivery-burst': 'number',
+  'max-unacked': 'number',
 };

@@ -97,6 +97,7 @@ impl View<'_> {
             | Command::DeleteExchange { .. }
             | Command::DeclareQueue { .. }
             | Command::DeleteQueue { .. }
+            | Command::PauseQueue { .. }
             | Command::Bind { .. }
             | Command::Unbind { .. } => Ok((Outcome::Unchanged, Vec::new())),
         }

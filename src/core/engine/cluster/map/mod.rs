@@ -131,9 +131,9 @@ fn add_parts(host: &str, command: &TopologyCommand, reads: &mut BTreeSet<Part>, 
             reads.insert(part(&[host, "bindings", name]));
             part(&[host, "exchange", name])
         }
-        TopologyCommand::DeclareQueue { name, .. } | TopologyCommand::DeleteQueue { name, .. } => {
-            part(&[host, "queue", name])
-        }
+        TopologyCommand::DeclareQueue { name, .. }
+        | TopologyCommand::DeleteQueue { name, .. }
+        | TopologyCommand::PauseQueue { name, .. } => part(&[host, "queue", name]),
         TopologyCommand::Bind(binding) | TopologyCommand::Unbind(binding) => {
             let (kind, name) = match &binding.destination {
                 Destination::Queue(name) => ("queue", name),

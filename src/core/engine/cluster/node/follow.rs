@@ -11,7 +11,9 @@ use crate::cluster::map::moves::is_movable;
 use crate::cluster::map::{Change, Map};
 use crate::cluster::moving::Moving;
 use crate::model::{AdministeredChange, DEFAULT_HOST, group_of};
-use crate::queue::{DeleteIf, Owner, QueueCell, REPLY_PREFIX, send_last_message, update_queues};
+use crate::queue::{
+    DeleteIf, Owner, QueueCell, REPLY_PREFIX, send_last_message, update_limits, update_queues,
+};
 use crate::services::Services;
 use crate::store::group::QueueHead;
 use crate::store::outlives_restart;
@@ -24,6 +26,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 /// The queue of that name, if the first topology has it and the second does not.
 fn only_in<'a>(first: &'a Topology, second: &Topology, name: &str) -> Option<&'a Arc<QueueRecord>> {
     first.queue(name).filter(|queue| second.queue(name).is_none_or(|other| other.id() != queue.id()))
+}
+
+/// The command that has paused or resumed a queue since an earlier topology, if there was one.
+fn pause_since(before: &Topology, queue: &QueueRecord) -> Option<TopologyCommand> {
+    let (id, name, is_paused) = (queue.id(), queue.name(), queue.settings().is_paused);
+    let earlier = before.queue(name).filter(|earlier| earlier.id() == id)?;
+    (earlier.settings().is_paused != is_paused).then(|| TopologyCommand::PauseQueue {
+        id,
+        name: Arc::clone(name),
+        is_paused,
+    })
 }
 
 pub(super) struct Follower {
@@ -113,9 +126,9 @@ impl Follower {
         commands: &[TopologyCommand],
     ) -> TopologyPair {
         let names = commands.iter().filter_map(|command| match command {
-            TopologyCommand::DeclareQueue { name, .. } | TopologyCommand::DeleteQueue { name, .. } => {
-                Some(Arc::clone(name))
-            }
+            TopologyCommand::DeclareQueue { name, .. }
+            | TopologyCommand::DeleteQueue { name, .. }
+            | TopologyCommand::PauseQueue { name, .. } => Some(Arc::clone(name)),
             _ => None,
         });
         let pair = self.publish(services, host, names.collect(), true, |before| before.apply_all(commands));
@@ -123,7 +136,7 @@ impl Follower {
         pair
     }
 
-    /// Publish the next topology, in which queues of these names may have come or gone. New queues of this node get
+    /// Publish the next topology, in which queues of these names may have come, gone or been paused. New queues of this node get
     /// a cell with `create`, or if they are durable and its journal has never had them. Other nodes answer
     /// declarations of such a queue while this node is unavailable, so it must not vanish.
     pub(crate) fn publish(
@@ -174,6 +187,9 @@ impl Follower {
                 recorded.push(TopologyCommand::DeclareQueue { id, name, settings });
             }
         }
+        let own =
+            names.iter().filter_map(|name| after.queue(name)).filter(|it| self.cluster.is_local(it.id()));
+        recorded.extend(own.filter_map(|queue| pause_since(&before, queue)));
         // Deletions were recorded when they happened.
         change.replace(Arc::clone(&after), recorded);
         change.publish();
@@ -250,6 +266,7 @@ impl Follower {
             let pair =
                 self.publish(services, &host, names, false, |before| aligned(services, before, agreed));
             services.hosts().forget_histories(&host);
+            update_limits(services.queues(), &pair, services.clock().now());
             pair.1.exchanges().for_each(|it| {
                 send_last_message(services.queues(), &host, it.name(), &pair, services.clock().now())
             });

@@ -192,6 +192,11 @@ pub(crate) enum RequestForm {
         name: String,
     },
     #[serde(skip)]
+    PauseQueue {
+        name: String,
+        is_paused: bool,
+    },
+    #[serde(skip)]
     CheckPublish {
         exchange: String,
         key: Option<String>,

@@ -42,7 +42,7 @@ impl TopologyEvents<'_> {
         self.emit(|actor, vhost| BrokerEvent::ExchangeDeclared { actor, vhost, name, settings, disposition });
     }
 
-    /// Reports the change that a binding request or an exchange deletion has made.
+    /// Reports the change that a binding request, a pause or an exchange deletion has made.
     pub(super) fn changed(&self, request: &Request, (before, after): &TopologyPair) {
         let hosts = self.caller.services.hosts();
         match request {
@@ -53,6 +53,12 @@ impl TopologyEvents<'_> {
                     vhost,
                     name: name.as_str().into(),
                 });
+            }
+            Request::PauseQueue { name, is_paused } => {
+                if let Some(by) = self.caller.actor() {
+                    let what = if *is_paused { "queue paused" } else { "queue resumed" };
+                    crate::runtime::audit::change(&by, self.host.name(), name, what);
+                }
             }
             Request::Bind(binding) | Request::BindKey(binding) => self.bound(binding, after),
             Request::BindAlone(binding) => {

@@ -42,6 +42,8 @@ pub(crate) enum CatalogueItem {
     Backlog(QueueId, Option<Backlog>),
     /// The journal belongs to this node of a cluster. Node 0 means that a single broker has taken it over.
     Node(fairlead_cluster_api::NodeId),
+    /// A queue was paused, or with false resumed. Journal format 7.
+    Paused(QueueId, Arc<str>, bool),
 }
 
 /// The effects on durable things of `commands`, which changed the topology from `before` to `after`.
@@ -81,6 +83,10 @@ fn change(before: &Topology, after: &Topology, command: &TopologyCommand) -> Opt
             .then(|| CatalogueItem::Queue(*id, Arc::clone(name), Arc::clone(settings))),
         TopologyCommand::DeleteQueue { id, name } => outlives_restart(before.queue(name)?.settings())
             .then(|| CatalogueItem::NoQueue(*id, Arc::clone(name))),
+        TopologyCommand::PauseQueue { id, name, is_paused } => {
+            outlives_restart(after.queue(name)?.settings())
+                .then(|| CatalogueItem::Paused(*id, Arc::clone(name), *is_paused))
+        }
         TopologyCommand::Bind(binding) => {
             joins_durable(after, binding).then(|| CatalogueItem::Binding(binding.clone()))
         }
@@ -164,6 +170,11 @@ impl HostCatalogue {
             CatalogueItem::EmptyingQueue(id, name, settings) => {
                 self.apply(CatalogueItem::NoQueue(id, name));
                 self.emptying_queues.insert(id, settings);
+            }
+            CatalogueItem::Paused(id, name, is_paused) => {
+                if let Some((_, settings)) = self.queues.get_mut(&name).filter(|(found, _)| *found == id) {
+                    Arc::make_mut(settings).is_paused = is_paused;
+                }
             }
             CatalogueItem::Binding(binding) => self.bind(binding),
             CatalogueItem::NoBinding(binding) => self.unbind(&key(&binding)),

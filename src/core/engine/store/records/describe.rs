@@ -141,6 +141,8 @@ fn describe_item(item: &CatalogueItem) -> (&'static str, Details) {
         CatalogueItem::EmptyingQueue(id, name, _) => {
             ("queue bequeathed", vec![("name", text(name)), ("number", Detail::Number(id.0))])
         }
+        CatalogueItem::Paused(_, name, true) => ("queue paused", vec![("name", text(name))]),
+        CatalogueItem::Paused(_, name, false) => ("queue resumed", vec![("name", text(name))]),
         CatalogueItem::Binding(binding) => ("bound", binding_details(binding)),
         CatalogueItem::NoBinding(binding) => ("unbound", binding_details(binding)),
         CatalogueItem::Prepared(number, xid, _) => {

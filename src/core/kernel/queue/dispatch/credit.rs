@@ -100,6 +100,9 @@ impl Queue {
         if !has_room {
             return false;
         }
+        if !browse && self.hold(turn.now).is_some() {
+            return true;
+        }
         let waits = match browse {
             true => {
                 let search_budget = &mut turn.effects.scratch.search_budget;

@@ -1,7 +1,7 @@
 //! Dispatch for queues where a consumer does not simply take the next entry.
 //!
-//! This path is used for message groups, fairshare and headers that the queue adds, and for consumers with a
-//! selector, limited byte credit, origin ids or no-local.
+//! This path is used for message groups, fairshare, limits on delivery and headers that the queue adds, and for
+//! consumers with a selector, limited byte credit, origin ids or no-local.
 //!
 //! Ready entries are tried in order, each with the consumers in round-robin order. An entry that no consumer
 //! may take now is parked, and stays ready. It is tried again when it is woken:
@@ -15,6 +15,7 @@ use crate::effect::Effects;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::priority_level::PriorityLevel;
 use crate::queue::features::groups::ParkedEntry;
+use crate::queue::features::throttle::Hold;
 use crate::queue::{Queue, STEP_LIMIT, SharedWindows, Slot, Turn};
 use std::cmp::Reverse;
 
@@ -25,6 +26,7 @@ impl Queue {
     /// Whether a consumer may not simply take the next entry.
     pub(crate) fn is_selective(&self) -> bool {
         self.groups.is_some()
+            || self.delivery_limits().is_some()
             || self.consumers.no_local > 0
             || self.consumers.selecting > 0
             || self.consumers.limited > 0
@@ -49,6 +51,11 @@ impl Queue {
                 tried += 1;
                 continue;
             };
+            if let Some(hold) = self.hold(turn.now) {
+                // Deliveries that need no acknowledgement are settled after this dispatch, which makes room.
+                turn.effects.more |= hold == Hold::MaxUnacked && !turn.effects.scratch.accepted.is_empty();
+                return self.continue_after(hold, turn.now);
+            }
             if examined == STEP_LIMIT || turn.effects.scratch.search_budget.is_spent() {
                 turn.effects.more = true;
                 return;
@@ -57,8 +64,11 @@ impl Queue {
             match self.try_deliver(EntryIndex { level_index, place }, turn) {
                 TryResult::Wait => return,
                 TryResult::Parked => {}
-                // An entry of a higher level may be awake now, or another level has its turn.
-                TryResult::Delivered => tried = 0,
+                TryResult::Delivered => {
+                    self.take_token(turn.now);
+                    // An entry of a higher level may be awake now, or another level has its turn.
+                    tried = 0;
+                }
                 TryResult::Expired => {
                     // The entry may have been woken for a consumer that can still take another.
                     self.wake(turn.effects);

@@ -13,6 +13,7 @@ use crate::message::{HeaderValue, Message, MessageView};
 use crate::queue::dispatch::fairshare::Fairshare;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::features::thresholds::Fullness;
+use crate::queue::features::throttle::Bucket;
 use crate::queue::origins::Origins;
 use crate::queue::steps::backlog::Backlog;
 use crate::queue::{Queue, QueueGone, SharedWindows, Turn};
@@ -35,6 +36,7 @@ pub(crate) struct ExtensionState {
     /// `Time(0)`: it need not wait.
     pub(crate) succession: Time,
     pub(crate) fullness: Fullness,
+    pub(crate) bucket: Bucket,
     /// The messages that were here before the time to live.
     pub(crate) backlog: Option<Backlog>,
     /// Only while the queue is being copied: see [`Queue::take_changes`].
@@ -74,6 +76,7 @@ impl ExtensionState {
             delete_at: Time(0),
             succession: Time(0),
             fullness: Fullness::default(),
+            bucket: Bucket::default(),
             backlog: None,
             changes: None,
             origins: None,

@@ -7,6 +7,7 @@
 //! - `last_value.rs`: queues that keep only the newest message of each key.
 //! - `selectors.rs`: consumers that filter messages.
 //! - `thresholds.rs`: flow control and alerts for queues that fill up.
+//! - `throttle.rs`: pausing, the delivery rate, and the limit on messages in progress.
 
 pub(crate) mod delays;
 pub(crate) mod extensions;
@@ -15,3 +16,4 @@ pub(crate) mod groups;
 pub(crate) mod last_value;
 pub(crate) mod selectors;
 pub(crate) mod thresholds;
+pub(crate) mod throttle;

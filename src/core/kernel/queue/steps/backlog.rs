@@ -38,6 +38,9 @@ impl Queue {
         if *self.state.limits != *limits {
             self.apply(&Command::Configure { limits }, &[]);
         }
+        if self.state.next > Sequence(1) {
+            self.empty_bucket(now);
+        }
         match noted.filter(|noted| Some(noted.time_to_live) == time_to_live) {
             // All messages got their expiry when they came in.
             _ if as_declared => {}

@@ -270,7 +270,7 @@ impl Queue {
         self.consumers = crate::queue::Consumers::default();
     }
 
-    /// Put other limits into force, because a policy has changed.
+    /// Put other limits into force, because a policy has changed or the queue is paused or resumed.
     ///
     /// # Errors
     /// [`QueueGone`] if the queue is deleted.
@@ -285,6 +285,7 @@ impl Queue {
                 self.begin_time_to_live(limits.message_ttl, turn.now);
             }
             self.commit(&Command::Configure { limits }, turn);
+            self.fit_bucket(turn.now);
         }
         self.dispatch(turn);
         self.finish(turn);

@@ -49,6 +49,10 @@ impl Queue {
             self.clear_delete_time();
         }
         self.continue_succession(turn.now);
+        if let Some(extended) = &mut self.extended {
+            // The dispatch sets it again if the rate still holds a message back.
+            extended.bucket.continue_at = Time(0);
+        }
         self.dispatch(turn);
         self.finish(turn);
         Ok(())

@@ -74,6 +74,7 @@ impl Queue {
         }
         if let Some(extended) = &self.extended {
             next = earlier(earlier(next, extended.succession), self.delete_time());
+            next = earlier(next, extended.bucket.continue_at);
         }
         (next.0 != 0).then_some(next)
     }

@@ -61,12 +61,15 @@ impl Queue {
         acknowledge: bool,
         turn: &mut Turn<'_, L, W>,
     ) -> Got {
+        let browse = self.settings.browse_only;
+        if !browse && self.hold(turn.now).is_some() {
+            return Got::Empty;
+        }
         let entry_index = match self.next_to_get(turn) {
             Ok(entry_index) => entry_index,
             Err(nothing) => return nothing,
         };
         let entry = self.state.contents.at(entry_index);
-        let browse = self.settings.browse_only;
         let sequence = entry.sequence;
         let properties = DeliveryProperties {
             sequence: Sequence(sequence.0 | if browse { BROWSED } else { 0 }),
@@ -113,6 +116,7 @@ impl Queue {
             counters.browsed_no_ack += u64::from(!acknowledge);
         } else {
             self.state.contents.acquire(entry_index);
+            self.take_token(turn.now);
             if !acknowledge {
                 push_sequence(&mut turn.effects.scratch.accepted, sequence);
             }

@@ -56,6 +56,7 @@ fn usual_answer(request: &Request) -> Option<Reply> {
         | Request::EnsureExchange { .. }
         | Request::EnsureQueue { .. }
         | Request::UnbindKey { .. }
+        | Request::PauseQueue { .. }
         | Request::TakeCredit { .. }
         | Request::Flush { .. }
         | Request::Acquire { .. }

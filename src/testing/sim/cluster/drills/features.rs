@@ -7,14 +7,15 @@ use crate::cluster::world::{World, pick};
 use crate::message::{KEY_HEADER, key_of};
 use crate::oracle::Checked;
 use crate::oracle::cluster::demand;
-use fairlead_kernel::ConsumerId;
 use fairlead_kernel::selector::Selector;
 use fairlead_kernel::session::{Request, Unsettled};
-use fairlead_kernel::settings::{ConsumerSettings, Order, QueueSettings};
+use fairlead_kernel::settings::{Argument, ConsumerSettings, Order, QueueSettings};
+use fairlead_kernel::{ConsumerId, Value};
 use std::collections::BTreeSet;
 
 const FAILURES: usize = 3;
-const STEPS_BETWEEN: usize = 40;
+const STEPS_BETWEEN: usize = 56;
+const MAX_UNACKED: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Feature {
@@ -23,6 +24,9 @@ enum Feature {
     Groups,
     Selectors,
     SingleActive,
+    MaxUnacked,
+    /// The queue is paused from the start, and resumed after the last failure.
+    Paused,
 }
 
 /// What the client knows about one queue. Its consumers have consecutive ids, beginning with an even one.
@@ -33,6 +37,7 @@ struct Queue {
     held: Vec<(u64, Unsettled)>,
     /// The highest priority among the confirmed messages when the last delivery was settled.
     least_priority: u8,
+    is_paused: bool,
 }
 
 impl Feature {
@@ -43,7 +48,13 @@ impl Feature {
             _ => Order::Fifo,
         };
         let group_header = (self == Feature::Groups).then(|| KEY_HEADER.to_owned());
+        let limit = Argument {
+            name: "x-max-unacked".into(),
+            value: Value::Int64(MAX_UNACKED as i64),
+            compared: false,
+        };
         QueueSettings {
+            arguments: Vec::from_iter((self == Feature::MaxUnacked).then_some(limit)),
             order,
             group_header,
             single_active_consumer: self == Feature::SingleActive,
@@ -77,7 +88,22 @@ impl Queue {
             let consumer = ConsumerId(2 + 2 * feature as u32 + side);
             probe.ask(world, Request::Subscribe { consumer, queue: name.clone(), settings })?;
         }
-        Ok(Queue { feature, waiting: BTreeSet::new(), held: Vec::new(), least_priority: 0 })
+        let mut queue = Queue {
+            feature,
+            waiting: BTreeSet::new(),
+            held: Vec::new(),
+            least_priority: 0,
+            is_paused: false,
+        };
+        queue.set_paused(world, probe, feature == Feature::Paused)?;
+        Ok(queue)
+    }
+
+    fn set_paused(&mut self, world: &mut World, probe: &mut Probe, is_paused: bool) -> Checked {
+        if std::mem::replace(&mut self.is_paused, is_paused) == is_paused {
+            return Ok(());
+        }
+        probe.ask(world, Request::PauseQueue { name: format!("{:?}", self.feature), is_paused })
     }
 
     fn deliver(&mut self, id: u64, delivery: Unsettled) -> Checked {
@@ -96,6 +122,8 @@ impl Queue {
                 delivery.consumer.is_some_and(|it| it.0 % 2 == key_of(id).cast_unsigned() / 2)
             }
             Feature::SingleActive => older.next().is_none() && others.is_empty(),
+            Feature::MaxUnacked => self.held.len() < MAX_UNACKED,
+            Feature::Paused => !self.is_paused,
         };
         demand(
             "features",
@@ -146,9 +174,9 @@ fn work(world: &mut World, probe: &mut Probe, queues: &mut [Queue]) -> Checked {
 }
 
 pub(super) fn run(world: &mut World) -> Checked {
-    use Feature::{Groups, LastValues, Priorities, Selectors, SingleActive};
+    use Feature::{Groups, LastValues, MaxUnacked, Paused, Priorities, Selectors, SingleActive};
     let mut probe = Probe::connect(world, 0)?;
-    let features = [Priorities, LastValues, Groups, Selectors, SingleActive].into_iter();
+    let features = [Priorities, LastValues, Groups, Selectors, SingleActive, MaxUnacked, Paused].into_iter();
     let mut queues = features.map(|it| Queue::open(world, &mut probe, it)).collect::<Checked<Vec<_>>>()?;
     for _ in 0..FAILURES {
         work(world, &mut probe, &mut queues)?;
@@ -163,6 +191,7 @@ pub(super) fn run(world: &mut World) -> Checked {
         work(world, &mut probe, &mut queues)?;
         world.heal()?;
     }
+    queues.iter_mut().try_for_each(|queue| queue.set_paused(world, &mut probe, false))?;
     let mut result = Ok(());
     world.wait_for(|world| {
         result = receive(world, &mut probe, &mut queues);

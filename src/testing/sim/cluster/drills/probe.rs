@@ -70,7 +70,8 @@ impl Probe {
     ) -> Checked {
         let node =
             Argument { name: "x-queue-node".into(), value: Value::Text(leader.to_string()), compared: false };
-        let settings = Some(Box::new(QueueSettings { durable: true, arguments: vec![node], ..settings }));
+        let arguments = settings.arguments.iter().cloned().chain([node]).collect();
+        let settings = Some(Box::new(QueueSettings { durable: true, arguments, ..settings }));
         self.ask(world, Request::DeclareQueue { name, settings })
     }
 

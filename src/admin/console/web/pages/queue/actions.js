@@ -1,4 +1,4 @@
-// The dialogs that create and delete queues.
+// The dialogs that create, pause and delete queues.
 
 import { put, remove } from '../../lib/api.js';
 import { h } from '../../lib/dom.js';
@@ -64,4 +64,19 @@ export function deleteQueues(queues, done) {
     },
     { hasNoInput: true, confirmsLoss: queues.length > 1 ? what : queues[0].name },
   );
+}
+
+/** Pauses a running queue, or resumes a paused one. @param {Api.Queue} queue */
+export function togglePause(queue) {
+  const [verb, consequence] =
+    queue.state === 'paused'
+      ? ['Resume', 'The consumers get the waiting messages.']
+      : ['Pause', 'The queue delivers nothing until it is resumed. It still accepts messages, and they still expire.'];
+  openAction({
+    title: `${verb} queue`,
+    submit: `${verb} queue`,
+    success: `${verb}d the queue.`,
+    content: () => h('p', {}, consequence),
+    requests: () => [put(`${queueUrl(queue)}/${verb.toLowerCase()}`, {})],
+  });
 }

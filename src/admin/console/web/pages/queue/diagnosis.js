@@ -9,7 +9,9 @@ export const offlineReplicas = ({ members = [], online = [] }) => members.filter
 
 /** Whether messages wait while the consumers hold others and take no more. @param {Api.Queue} queue */
 export const isHeldUp = (queue) =>
-  !!(queue.messages_ready && queue.messages_unacknowledged) && !rateOf(queue.message_stats?.deliver_get_details);
+  queue.state !== 'paused' &&
+  !!(queue.messages_ready && queue.messages_unacknowledged) &&
+  !rateOf(queue.message_stats?.deliver_get_details);
 
 /** @param {Api.Queue} queue */
 function outage(queue) {
@@ -18,14 +20,17 @@ function outage(queue) {
   return `its replicas have no leader${offline && ` (offline: ${offline})`}`;
 }
 
+/** The value of a limit, or infinity if the queue has none. @param {Api.Queue} queue @param {string} name */
+const limitOf = ({ effective_settings }, name) =>
+  Number(effective_settings?.find((setting) => setting.name === name)?.value ?? Infinity);
+
 /** The messages that still fit under the queue's limits. @param {Api.Queue} queue */
-function capacityLeft({ effective_settings, messages_ready = 0, message_bytes_ready = 0 }) {
-  const limit = (/** @type {string} */ name) =>
-    Number(effective_settings?.find((setting) => setting.name === name)?.value ?? Infinity);
+function capacityLeft(queue) {
+  const { messages_ready = 0, message_bytes_ready = 0 } = queue;
   const averageBytes = Math.max(message_bytes_ready / messages_ready, 1);
   return Math.min(
-    limit('max-length') - messages_ready,
-    (limit('max-length-bytes') - message_bytes_ready) / averageBytes,
+    limitOf(queue, 'max-length') - messages_ready,
+    (limitOf(queue, 'max-length-bytes') - message_bytes_ready) / averageBytes,
   );
 }
 
@@ -41,10 +46,23 @@ function trend(queue) {
     : `the backlog grows by ${rate(growth)}`;
 }
 
+/** Names the limit on delivery that holds the messages back, if there is one. @param {Api.Queue} queue */
+function reachedLimit(queue) {
+  const [perSecond, unacknowledged] = [limitOf(queue, 'max-delivery-rate'), limitOf(queue, 'max-unacked')];
+  if ((queue.messages_unacknowledged ?? 0) >= unacknowledged)
+    return `The queue has reached its limit of ${plural(unacknowledged, 'unacknowledged message')}.`;
+  // A sample covers a few seconds, so it can miss a delivery at a low rate.
+  const isReached = rateOf(queue.message_stats?.deliver_get_details) + 0.5 >= 0.9 * perSecond;
+  return isReached && `The queue limits its deliveries to ${perSecond} per second.`;
+}
+
 /** @param {Api.Queue} queue */
 function cause(queue) {
+  if (queue.state === 'paused') return '';
   if (!queue.consumers)
     return queue.dead_letter_sources?.length ? 'Dead letters wait here.' : 'The queue has no consumers.';
+  const limit = reachedLimit(queue);
+  if (limit) return limit;
   if (rateOf(queue.message_stats?.deliver_get_details) > 0) {
     return rateOf(queue.messages_ready_details) > 0 ? 'The consumers are slower than the publishers.' : '';
   }
@@ -61,8 +79,7 @@ function delays({ messages_delayed: count, next_delivery_at: due }) {
 }
 
 /** @param {Api.Queue} queue */
-export function diagnose(queue) {
-  if (queue.state === 'down') return `The queue is unavailable, because ${outage(queue)}.`;
+function traffic(queue) {
   const [incoming, outgoing] = [
     rateOf(queue.message_stats?.publish_details),
     rateOf(queue.message_stats?.deliver_get_details),
@@ -75,4 +92,10 @@ export function diagnose(queue) {
   if (queue.messages_ready) return [`${flow}; ${trend(queue)}.`, cause(queue), delays(queue)].filter(Boolean).join(' ');
   if (incoming || outgoing || queue.messages) return `${flow}; no message is ready. ${delays(queue)}`.trim();
   return delays(queue) || 'The queue is empty and idle.';
+}
+
+/** @param {Api.Queue} queue */
+export function diagnose(queue) {
+  if (queue.state === 'down') return `The queue is unavailable, because ${outage(queue)}.`;
+  return queue.state === 'paused' ? `The queue is paused. ${traffic(queue)}` : traffic(queue);
 }

@@ -37,7 +37,7 @@ import { bindingsTab } from '../exchange/bindings.js';
 import { publishToQueue } from '../exchange/draft.js';
 import { messageBrowser } from '../messages/browser.js';
 import { openTransfer } from '../messages/transfer.js';
-import { deleteQueues } from './actions.js';
+import { deleteQueues, togglePause } from './actions.js';
 import { consumerLayout } from './consumers.js';
 import { diagnose, isHeldUp } from './diagnosis.js';
 
@@ -199,10 +199,13 @@ export function page({ lifetime, object, findings }) {
   const browser = messageBrowser(lifetime, object);
   const bindings = bindingsTab(lifetime, 'queue', object);
   const locked = () => poll.data?.exclusive && 'Only the connection that owns an exclusive queue can do this.';
-  const actions = () => [
+  const actions = (/** @type {Api.Queue} */ queue) => [
     !param('tab') && rangeFilter(),
     button('Publish', () => publishToQueue(object, browser.reload), {
       denied: forbids('write', { ...object, name: '' }),
+    }),
+    button(queue.state === 'paused' ? 'Resume queue' : 'Pause queue', () => togglePause(queue), {
+      denied: locked() || forbids('configure', object),
     }),
     // The Messages tab has its own button, which respects the filter and the selection.
     param('tab') !== 'messages' &&
@@ -222,7 +225,7 @@ export function page({ lifetime, object, findings }) {
           kind === 'queue' && keyOf({ vhost: vhost ?? '', name }) === keyOf(object),
       ) ?? [];
     return [
-      heading(named(object.name), ['Queue in virtual host ', named(object.vhost)], poll.data && actions()),
+      heading(named(object.name), ['Queue in virtual host ', named(object.vhost)], poll.data && actions(poll.data)),
       loaded(poll, (queue) => [
         card('', [
           h('p.diagnosis', {}, diagnose(queue), showsHolders() && holders(queue, clients.byConnection())),

@@ -7,3 +7,4 @@ pub(crate) mod groups;
 mod links;
 pub(crate) mod origins;
 mod selectors;
+mod throttle;

@@ -5,6 +5,7 @@
 
 use super::harness::*;
 use crate::command::{DropReason, NewEntry};
+use crate::delivery_limits::{DeliveryLimits, Rate};
 use crate::effect::{DeliveryCursor, Slot};
 use crate::extensions::{Alerts, Extensions, Hysteresis, Marks};
 use crate::ids::{ConnectionId, QueueId, Sequence, SessionId};
@@ -13,6 +14,7 @@ use crate::queue::{BROWSED, Delivered, Queue, QueueError};
 use crate::selector::Selector;
 use crate::session::Outcome;
 use crate::settings::{ConsumerSettings, Limits, Order, Overflow, QueueSettings};
+use crate::value::Value;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,6 +39,7 @@ pub(super) enum Op {
     RollBack(u64),
     Move(u8),
     Live(Option<u64>),
+    Throttle(Option<DeliveryLimits>),
 }
 
 pub(super) fn settings() -> impl Strategy<Value = QueueSettings> {
@@ -132,7 +135,20 @@ pub(super) fn op() -> impl Strategy<Value = Op> {
         1 => (0u64..3).prop_map(Op::RollBack),
         1 => (0u8..4).prop_map(Op::Move),
         1 => prop::option::of(0u64..60).prop_map(Op::Live),
+        1 => prop::option::of(delivery_limits()).prop_map(Op::Throttle),
     ]
+}
+
+fn delivery_limits() -> impl Strategy<Value = DeliveryLimits> {
+    let count = || prop::option::of(1u64..5);
+    (prop::bool::weighted(0.3), any::<bool>(), count(), count()).prop_map(
+        |(is_paused, has_rate, burst, max_unacked)| DeliveryLimits {
+            is_paused,
+            rate: Rate::of(&Value::Int64(100)).filter(|_| has_rate),
+            burst,
+            max_unacked,
+        },
+    )
 }
 
 /// A queue, and what its users know.
@@ -239,10 +255,8 @@ impl World {
                 let moving = self.step(|queue, turn| queue.move_out(&picked, turn));
                 self.leaving.extend(moving.iter().map(|moving| (moving.sequence, DropReason::Moved)));
             }
-            Op::Live(message_ttl) => {
-                let limits = Limits { message_ttl: *message_ttl, ..self.bench.queue.limits().clone() };
-                self.step(|queue, turn| queue.reconfigure(&limits, turn));
-            }
+            Op::Live(message_ttl) => self.reconfigure(|limits| limits.message_ttl = *message_ttl),
+            Op::Throttle(delivery) => self.reconfigure(|limits| limits.delivery = delivery.map(Box::new)),
         }
     }
 
@@ -251,6 +265,26 @@ impl World {
         step: impl FnOnce(&mut Queue, &mut crate::queue::Turn<'_, MemoryLog, Windows>) -> Result<R, E>,
     ) -> R {
         self.bench.step(step).expect("the queue exists")
+    }
+
+    fn reconfigure(&mut self, change: impl FnOnce(&mut Limits)) {
+        let mut limits = self.bench.queue.limits().clone();
+        change(&mut limits);
+        self.step(|queue, turn| queue.reconfigure(&limits, turn));
+    }
+
+    /// Checks a step that has delivered `taken` messages, not counting those that were browsed.
+    fn check_delivery_limits(&self, taken: u64, op: &Op) {
+        let Some(limits) = self.bench.queue.delivery_limits().filter(|_| taken > 0) else { return };
+        assert!(!limits.is_paused, "a paused queue delivers after {op:?}");
+        assert!(
+            limits.max_unacked.is_none_or(|most| self.bench.queue.unsettled().messages <= most),
+            "after {op:?}"
+        );
+        assert!(
+            limits.rate.is_none_or(|rate| taken <= limits.burst.unwrap_or(rate.default_burst())),
+            "after {op:?}"
+        );
     }
 
     fn publish(&mut self, messages: &[(u8, u8, bool)], publisher: u64) {
@@ -377,6 +411,7 @@ impl World {
         };
         self.bench.effects.drain_deliveries(|_, batch| look(batch));
         look(&self.bench.effects.got);
+        self.check_delivery_limits(seen.iter().filter(|it| it.0.0 & BROWSED == 0).count() as u64, op);
         for (sequence, consumer, acknowledge, text) in &seen {
             if let Some((_, body, _)) = self.texts.get(&Sequence(sequence.0 & !BROWSED)) {
                 assert_eq!(text, body, "the wrong message under {sequence:?}");

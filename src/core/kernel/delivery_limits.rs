@@ -1,0 +1,124 @@
+//! The settings that hold back a queue's deliveries: a pause, a rate, and a limit on messages in progress.
+//!
+//! Like the settings for delays, the limits are stored only as policy keys, or as queue arguments with the prefix `x-`.
+
+use crate::value::Value;
+
+/// The policy key for [`DeliveryLimits::rate`].
+pub const MAX_DELIVERY_RATE: &str = "max-delivery-rate";
+/// The policy key for [`DeliveryLimits::burst`].
+pub const MAX_DELIVERY_BURST: &str = "max-delivery-burst";
+/// The policy key for [`DeliveryLimits::max_unacked`].
+pub const MAX_UNACKED: &str = "max-unacked";
+/// All policy keys of [`DeliveryLimits`].
+pub const DELIVERY_KEYS: [&str; 3] = [MAX_DELIVERY_RATE, MAX_DELIVERY_BURST, MAX_UNACKED];
+
+/// The largest burst. With the lowest rate, the time to refill it still fits into 64 bits of nanoseconds.
+pub const LARGEST_BURST: u32 = 1_000_000;
+
+const MILLION: u64 = 1_000_000;
+
+/// A number of deliveries per second, kept in millionths so that it compares exactly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Rate(u64);
+
+impl Rate {
+    /// The valid values, for error messages.
+    pub const EXPECTED: &str = "a number of deliveries per second from 0.0001 to 1000000";
+
+    /// Reads a valid rate. It may be a string, because some clients cannot send fractions in any other way.
+    #[must_use]
+    pub fn of(value: &Value) -> Option<Rate> {
+        let rate = match *value {
+            Value::Float32(rate) => rate.into(),
+            Value::Float64(rate) => rate,
+            Value::Decimal { scale, mantissa } => f64::from(mantissa) / 10_f64.powi(scale.into()),
+            _ => value.as_integer().map(|rate| rate as f64).or_else(|| parse(value))?,
+        };
+        let millionths = (rate * MILLION as f64).round();
+        (100.0..=1e12).contains(&millionths).then_some(Rate(millionths as u64))
+    }
+
+    /// The rate as a number.
+    #[must_use]
+    pub fn per_second(self) -> f64 {
+        self.0 as f64 / MILLION as f64
+    }
+
+    /// The whole deliveries that the rate allows in a minute.
+    #[must_use]
+    pub fn per_minute(self) -> u64 {
+        self.0 * 60 / MILLION
+    }
+
+    /// The time between two deliveries in nanoseconds, rounded up so that the rate is never exceeded.
+    pub(crate) fn interval(self) -> u64 {
+        (1_000_000_000 * MILLION).div_ceil(self.0)
+    }
+
+    /// A tenth of a second's deliveries, and at least one.
+    #[must_use]
+    pub fn default_burst(self) -> u64 {
+        (self.0 / (10 * MILLION)).max(1)
+    }
+}
+
+fn parse<T: std::str::FromStr>(value: &Value) -> Option<T> {
+    str::from_utf8(value.as_bytes()?).ok()?.trim().parse().ok()
+}
+
+/// What limits the deliveries of a queue, for all its consumers together. `None` is not set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct DeliveryLimits {
+    /// Whether an operator has paused the queue.
+    pub is_paused: bool,
+    /// The highest average rate.
+    pub rate: Option<Rate>,
+    /// How many deliveries may follow each other at once after an idle time. It has no effect without a rate.
+    pub burst: Option<u64>,
+    /// The most messages that are delivered and not settled.
+    pub max_unacked: Option<u64>,
+}
+
+impl DeliveryLimits {
+    /// Adds a policy key. Of two values, the lower one applies.
+    pub(crate) fn add_key(&mut self, key: &str, value: &Value) {
+        fn lower<T: Ord>(first: Option<T>, second: Option<T>) -> Option<T> {
+            first.into_iter().chain(second).min()
+        }
+        let number = value.as_integer().and_then(|it| u64::try_from(it).ok()).or_else(|| parse(value));
+        let count = number.filter(|it| *it > 0);
+        match key {
+            MAX_DELIVERY_RATE => self.rate = lower(self.rate, Rate::of(value)),
+            MAX_DELIVERY_BURST => {
+                self.burst = lower(self.burst, count.map(|it| it.min(LARGEST_BURST.into())))
+            }
+            MAX_UNACKED => self.max_unacked = lower(self.max_unacked, count),
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rate_may_be_any_kind_of_number_or_a_string() {
+        let decimal = Value::Decimal { scale: 1, mantissa: 25 };
+        for value in [Value::Float32(2.5), Value::Float64(2.5), decimal, Value::Text(" 2.5".into())] {
+            assert_eq!(Rate::of(&value).map(Rate::per_second), Some(2.5), "{value:?}");
+        }
+        assert_eq!(Rate::of(&Value::Int64(3)).map(Rate::interval), Some(333_333_334));
+    }
+
+    #[test]
+    fn a_rate_outside_the_range_is_invalid() {
+        let numbers = [0.0, -1.0, 0.000_09, 1_000_001.0, f64::NAN, f64::INFINITY].map(Value::Float64);
+        for value in
+            numbers.into_iter().chain([Value::Text("10/s".into()), Value::Boolean(true), Value::Void])
+        {
+            assert_eq!(Rate::of(&value), None, "{value:?}");
+        }
+    }
+}

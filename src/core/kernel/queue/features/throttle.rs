@@ -1,0 +1,91 @@
+//! Holds back deliveries while a queue is paused, or has reached its rate or its limit on messages in progress.
+//!
+//! The rate is a token bucket, stored as the time at which it is full again. Only the leader has it, so a queue that is
+//! restarted or has a new leader assumes that the bucket is empty.
+
+use crate::delivery_limits::DeliveryLimits;
+use crate::ids::Time;
+use crate::queue::Queue;
+use crate::queue::features::extensions::ExtensionState;
+use crate::settings::QueueSettings;
+
+/// The token bucket of a queue's delivery rate.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Bucket {
+    full_at: Time,
+    /// When a dispatch that has run out of tokens continues; `Time(0)` is never.
+    pub(crate) continue_at: Time,
+}
+
+/// Why a queue may not deliver a message now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hold {
+    Paused,
+    MaxUnacked,
+    /// The bucket has its next token at this time.
+    Rate(Time),
+}
+
+/// The nanoseconds that the bucket takes to gain one token, and to fill up.
+fn refill_times(limits: &DeliveryLimits) -> Option<(u64, u64)> {
+    let rate = limits.rate?;
+    Some((rate.interval(), rate.interval() * limits.burst.unwrap_or(rate.default_burst())))
+}
+
+impl Queue {
+    /// These do not wait for the log, so that a pause is in effect when its request is answered.
+    #[inline]
+    pub(crate) fn delivery_limits(&self) -> Option<&DeliveryLimits> {
+        self.proposed_limits().delivery.as_deref()
+    }
+
+    fn bucket(&mut self) -> &mut Bucket {
+        &mut self.extended.get_or_insert_with(|| ExtensionState::with(&QueueSettings::default())).bucket
+    }
+
+    /// What prevents a delivery at this time, if anything.
+    #[inline]
+    pub(crate) fn hold(&self, now: Time) -> Option<Hold> {
+        let limits = self.delivery_limits()?;
+        if limits.is_paused {
+            return Some(Hold::Paused);
+        }
+        if limits.max_unacked.is_some_and(|most| self.unsettled().messages >= most) {
+            return Some(Hold::MaxUnacked);
+        }
+        let (one, all) = refill_times(limits)?;
+        let next_token = Time(self.extended.as_ref()?.bucket.full_at.0.saturating_sub(all - one));
+        (next_token > now).then_some(Hold::Rate(next_token))
+    }
+
+    /// Schedules the end of a hold. A timer fires at most once per millisecond, however high the rate is.
+    pub(crate) fn continue_after(&mut self, hold: Hold, now: Time) {
+        if let Hold::Rate(next_token) = hold {
+            self.bucket().continue_at = next_token.max(now.after_milliseconds(1));
+        }
+    }
+
+    /// Takes the token for a delivery.
+    #[inline]
+    pub(crate) fn take_token(&mut self, now: Time) {
+        if let Some((one, _)) = self.delivery_limits().and_then(refill_times) {
+            let bucket = self.bucket();
+            bucket.full_at = Time(bucket.full_at.max(now).0.saturating_add(one));
+        }
+    }
+
+    /// Removes all tokens, because an earlier process or leader may have used them a moment ago.
+    pub(crate) fn empty_bucket(&mut self, now: Time) {
+        if let Some((_, all)) = self.delivery_limits().and_then(refill_times) {
+            self.bucket().full_at = Time(now.0.saturating_add(all));
+        }
+    }
+
+    /// After a change of the limits, ends a wait that only the earlier rate or burst required.
+    pub(crate) fn fit_bucket(&mut self, now: Time) {
+        let all = self.delivery_limits().and_then(refill_times).map_or(0, |(_, all)| all);
+        if let Some(extended) = &mut self.extended {
+            extended.bucket.full_at = extended.bucket.full_at.min(Time(now.0.saturating_add(all)));
+        }
+    }
+}
