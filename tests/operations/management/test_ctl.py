@@ -198,3 +198,13 @@ def test_a_list_is_sorted_and_reduced_to_chosen_columns(node, ctl):
     options = "--sort arguments.x-max-length --columns name,arguments.x-max-length --no-headers"
     assert ctl(f"queues list {options}") == ctl(f"list queues {options}") == "b     10\na     9\n"
     ctl("queues list --sort nmae", warning='no row has the field "nmae"')
+
+
+def test_a_pause_is_shown_where_it_explains_the_output(ctl):
+    ctl("queues declare jobs")
+    ctl("queues publish jobs task")
+    assert "paused" in ctl("queues pause jobs")
+    assert "paused" in ctl("queues list")
+    assert "task" not in ctl("queues get jobs", warning="the queue is paused")
+    ctl("queues resume jobs")
+    assert "task" in ctl("queues get jobs")

@@ -67,7 +67,7 @@ def test_a_pause_needs_an_existing_shared_queue_and_the_right_to_configure_it(no
     api, channel = Client(node), declare(node, 0)
     api.refused(404, "PUT", "queues/%2F/missing/pause")
     channel.queue_declare("own", exclusive=True)
-    assert "exclusive" in api.request("PUT", "queues/%2F/own/pause")[1]["reason"]
+    assert "an exclusive queue cannot be paused" in api.refused(400, "PUT", "queues/%2F/own/pause")
     assert api.add_user("worker", configure="^$").request("PUT", f"{PATH}/pause")[0] in (401, 403)
     assert node.queue("q")["state"] == "running"
 

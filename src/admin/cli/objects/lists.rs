@@ -175,7 +175,7 @@ impl Call<'_> {
         Ok(text.split_inclusive('\n').skip((filter.no_headers && !self.json).into()).collect())
     }
 
-    /// Prints objects of one kind. Queues have further columns if one of them is replicated or down, or if
+    /// Prints objects of one kind. Queues have further columns if one of them is replicated, paused or down, or if
     /// they are on several nodes.
     pub(super) fn items(&self, kind: Kind, rows: &Value) -> String {
         let mut columns = kind.columns().to_vec();
@@ -193,6 +193,12 @@ impl Call<'_> {
         let is_used =
             |column: &&str| all.iter().any(|row| row[*column].as_u64().is_some_and(|count| count > 0));
         columns.extend(["messages_delayed", "dropped"].into_iter().filter(is_used));
+        if kind == Kind::Queues
+            && !columns.contains(&"state")
+            && all.iter().any(|row| row["state"] == "paused")
+        {
+            columns.push("state");
+        }
         self.table(&columns, rows)
     }
 }

@@ -6,6 +6,7 @@ use crate::escape::{escaped, is_invisible};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::{Args, ValueEnum};
+use fairlead_kernel::delivery_limits::DELIVERY_KEYS;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -124,7 +125,25 @@ impl Shown {
     /// Makes a single request. Requeued messages would be read again, and removed ones exist only in this process.
     pub(super) fn get(&self, call: &Call<'_>, mode: &str) -> Result<String, CtlError> {
         let body = json!({ "ackmode": mode, "count": self.count, "truncate": self.truncate });
-        self.print_response(call, &post(call, &self.queue, "get", body)?, |last, _| last > 0)
+        let response = post(call, &self.queue, "get", body)?;
+        let shown = rows_of(&response).len();
+        if shown < self.count && self.is_held_back(call) {
+            eprintln!(
+                "note: {shown} shown; the queue is paused or limits its deliveries, which does not affect `browse`"
+            );
+            return self.print_response(call, &response, |_, _| false);
+        }
+        self.print_response(call, &response, |last, _| last > 0)
+    }
+
+    /// Whether the queue has ready messages, and a pause or a limit on delivery. It only chooses a note, so errors are
+    /// ignored.
+    fn is_held_back(&self, call: &Call<'_>) -> bool {
+        let is_limit = |setting: &Value| DELIVERY_KEYS.iter().any(|key| setting["name"] == *key);
+        call.api.get(&self.queue.path(super::Kind::Queues)).is_ok_and(|queue| {
+            queue["messages_ready"] != 0
+                && (queue["state"] == "paused" || rows_of(&queue["effective_settings"]).iter().any(is_limit))
+        })
     }
 
     /// Prints a response without pages. `has_more` gets the last `message_count` and the number of messages.

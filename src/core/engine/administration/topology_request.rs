@@ -156,6 +156,10 @@ impl TopologyRequest {
             }
             (Refusal::NoVirtualHost(name), ..) => Fault::NotFound { what: Thing::VirtualHost, name },
             (Refusal::Unavailable(reason), ..) => Fault::Unavailable(reason),
+            (Refusal::Locked(_), Request::PauseQueue { .. }, _) => {
+                let expected = "false: an exclusive queue cannot be paused".to_owned();
+                Subject(what, &name).invalid("exclusive", "true".to_owned(), expected)
+            }
             (Refusal::InUse(..), Request::DeleteExchange { .. }, _) => unmet(
                 "unused",
                 counted(topology.exchange(&name).map_or(0, |it| it.binding_count()) as u64, "binding"),

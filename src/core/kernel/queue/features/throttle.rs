@@ -81,11 +81,16 @@ impl Queue {
         }
     }
 
-    /// After a change of the limits, ends a wait that only the earlier rate or burst required.
-    pub(crate) fn fit_bucket(&mut self, now: Time) {
-        let all = self.delivery_limits().and_then(refill_times).map_or(0, |(_, all)| all);
-        if let Some(extended) = &mut self.extended {
-            extended.bucket.full_at = extended.bucket.full_at.min(Time(now.0.saturating_add(all)));
-        }
+    /// Keeps the number of tokens when the limits have changed from `earlier`. Otherwise a lower rate would release a
+    /// burst, and a higher one would still wait as long as the earlier one required.
+    pub(crate) fn fit_bucket(&mut self, earlier: Option<DeliveryLimits>, now: Time) {
+        let times =
+            earlier.as_ref().and_then(refill_times).zip(self.delivery_limits().and_then(refill_times));
+        let Some(bucket) = self.extended.as_mut().map(|extended| &mut extended.bucket) else { return };
+        bucket.full_at = times.map_or(Time(0), |((earlier_one, earlier_all), (one, all))| {
+            let earned = earlier_all.saturating_sub(bucket.full_at.0.saturating_sub(now.0));
+            let kept = u128::from(earned) * u128::from(one) / u128::from(earlier_one);
+            Time(now.0.saturating_add(all.saturating_sub(u64::try_from(kept).unwrap_or(all))))
+        });
     }
 }

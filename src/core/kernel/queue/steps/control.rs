@@ -284,8 +284,9 @@ impl Queue {
             if self.proposed_limits().message_ttl != limits.message_ttl {
                 self.begin_time_to_live(limits.message_ttl, turn.now);
             }
+            let earlier = self.delivery_limits().copied();
             self.commit(&Command::Configure { limits }, turn);
-            self.fit_bucket(turn.now);
+            self.fit_bucket(earlier, turn.now);
         }
         self.dispatch(turn);
         self.finish(turn);

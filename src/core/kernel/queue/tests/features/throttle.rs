@@ -100,6 +100,23 @@ fn a_higher_rate_ends_the_wait_of_a_lower_one() {
 }
 
 #[test]
+fn a_lower_rate_or_a_larger_burst_releases_nothing() {
+    let with = |rate, burst| {
+        limits(DeliveryLimits {
+            rate: Rate::of(&Value::Float64(rate)),
+            burst: Some(burst),
+            ..DeliveryLimits::default()
+        })
+    };
+    let mut bench = with_backlog(with(1.0, 100));
+    assert_eq!(deliveries_within(&mut bench, 500), 100);
+    reconfigure(&mut bench, &with(0.01, 100));
+    reconfigure(&mut bench, &with(0.01, 500));
+    assert_eq!(deliveries_within(&mut bench, 49_999), 0);
+    assert_eq!(deliveries_within(&mut bench, 1), 1, "half of a token was earned before");
+}
+
+#[test]
 fn a_new_leader_begins_with_an_empty_bucket() {
     let mut bench = Bench::limited(rate(100.0));
     bench.publish_bodies(&["m"; 100]);
