@@ -78,7 +78,8 @@ def test_the_rate_holds_for_consumers_on_three_nodes_and_through_a_failover(node
                 times.append(time.monotonic())
                 channel.basic_ack(method.delivery_tag)
             if time.monotonic() > end:
-                return channel.connection.close()
+                break
+        channel.connection.close()
 
     begun = time.monotonic()
     with ThreadPoolExecutor() as pool:

@@ -97,7 +97,8 @@ def test_the_lowest_limit_on_messages_in_progress_applies(make_node):
     api.delete("operator-policies/%2F/cap")
     assert len(inbox.settled()) == 4
     settings = {it["name"]: (it["value"], it["source"]) for it in api.get(PATH)["effective_settings"]}
-    assert [settings[f"max-{name}"] for name in ("unacked", "delivery-rate", "delivery-burst")] == [(3, "policy"), (1000.5, "policy"), (100, "default")]
+    limits = [settings[f"max-{name}"] for name in ("unacked", "delivery-rate", "delivery-burst")]
+    assert limits == [(3, "policy"), (1000.5, "policy"), (100, "default")]
 
 
 @pytest.mark.parametrize(("key", "value"), [("delivery-rate", 0), ("delivery-rate", "fast"), ("delivery-burst", 0), ("unacked", 0)])

@@ -18,11 +18,13 @@ import { offlineReplicas } from './queue/diagnosis.js';
 /** @type {Api.Finding['code'][]} */
 const FINDINGS = [
   'queue_down',
+  'queue_paused',
   'no_consumers',
   'consumers_stalled',
   'consumer_stuck',
   'not_acknowledging',
   'falling_behind',
+  'delivery_limited',
   'redeliveries',
   'limit_refuses',
   'limit_drops',

@@ -27,7 +27,15 @@ export const findingTitle = (code) => TITLES[code] ?? labelOf(code);
 export const findingKey = ({ code, object }) => JSON.stringify([code, object]);
 
 /** The summaries of these findings contain no names or addresses, so all their digits are counts. */
-const COUNTING = ['no_consumers', 'consumers_stalled', 'falling_behind', 'not_acknowledging', 'redeliveries'];
+const COUNTING = [
+  'queue_paused',
+  'no_consumers',
+  'consumers_stalled',
+  'falling_behind',
+  'delivery_limited',
+  'not_acknowledging',
+  'redeliveries',
+];
 /** A queue's diagnosis already states these findings. */
 const DIAGNOSED = ['no_consumers', 'consumers_stalled', 'queue_down'];
 const OBJECTS_AT_FIRST = 3;
