@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::state::State;
+use crate::state::{Peer, State};
 use crate::{Isolation, NodeId, NodeState, Status};
 
 /// The silence after which a link counts as cut. The other nodes have noticed a crash by then, and the groups have had
@@ -28,10 +28,13 @@ pub fn isolation(state: &State, node: NodeId) -> Option<Isolation> {
     Some(Isolation { lacks_leader, unheard })
 }
 
-/// The names of the members that have been silent here for a while, although another node receives their heartbeats.
+/// The names of the members that have been silent here for a while, or have not heard this node, although another node
+/// receives their heartbeats.
 pub fn cut_links(state: &State) -> Vec<String> {
+    // If only the direction towards a peer is cut, its heartbeats still arrive until it closes its connections.
+    let since = |peer: &Peer| peer.process.unheard_since.map_or(peer.last_sign, |it| it.min(peer.last_sign));
     let is_cut = |node: NodeId| {
-        state.peers.get(&node).is_some_and(|peer| state.now >= peer.last_sign + CUT_AFTER)
+        state.peers.get(&node).is_some_and(|peer| state.now >= since(peer) + CUT_AFTER)
             && state
                 .other_runs()
                 .any(|(other, _)| state.sees(other) && receives(state, other, node) == Some(true))

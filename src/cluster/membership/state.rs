@@ -158,6 +158,8 @@ pub struct Process {
     pub sent_report: Report,
     /// The members that the peer does not hear. `None` if its format has no reports.
     pub unheard: Option<BTreeSet<NodeId>>,
+    /// Since when these members have included this node.
+    pub unheard_since: Option<Duration>,
     pub given: Given,
     pub held: Held,
 }

@@ -121,6 +121,15 @@ impl<'a> Conversation<'a> {
         })
     }
 
+    fn note_report(&self, Report { durable, unheard }: Report) {
+        let (own, now) = (self.shared.lock().id, self.shared.runtime.now());
+        self.change_peer(|peer| {
+            let since = peer.process.unheard_since.unwrap_or(now);
+            peer.process.unheard_since = unheard.contains(&own).then_some(since);
+            (peer.durable, peer.process.unheard) = (peer.durable.max(durable), Some(unheard));
+        });
+    }
+
     fn step(&mut self, context: &mut Context<'_>) -> Result<(), Failure> {
         while let Poll::Ready(frame) = self.input.poll_frame(context, &mut *self.stream, &mut self.heard)? {
             let body = Bytes::copy_from_slice(&frame[HEADER..]);
@@ -203,11 +212,7 @@ impl<'a> Conversation<'a> {
             Message::Heartbeat(heartbeat) if self.peer.purpose == Purpose::Control => {
                 self.hear(heartbeat).ok_or_else(replaced)?
             }
-            Message::Report(Report { durable, unheard }) if self.peer.purpose == Purpose::Control => {
-                self.change_peer(|peer| {
-                    (peer.durable, peer.process.unheard) = (peer.durable.max(durable), Some(unheard))
-                });
-            }
+            Message::Report(report) if self.peer.purpose == Purpose::Control => self.note_report(report),
             Message::Position(position) if self.peer.purpose == Purpose::Control => {
                 // No task waits for this, so none is woken.
                 let mut state = self.shared.lock();

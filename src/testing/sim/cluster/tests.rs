@@ -82,6 +82,12 @@ fn rolling_restarts_hand_groups_over() {
     );
 }
 
+/// In this seed, a leader no longer hears a node that still hears it, and no other replica reaches more nodes.
+#[test]
+fn a_node_that_a_leader_does_not_hear_stops_being_ready_in_time() {
+    run(157, Bug::None, false).result.unwrap_or_else(|violation| panic!("{violation}"));
+}
+
 #[test]
 fn the_same_seed_gives_the_same_trace_and_another_one_does_not() {
     let mut hashes = std::collections::BTreeSet::new();
