@@ -132,9 +132,12 @@ timeouts:
   heartbeat: 60 s
   # The maximum time from the first byte of a connection until it is open, including authentication; 1 s to 10 min.
   handshake: 10 s
-  # How long a consumer may leave a delivery unacknowledged before its channel is closed; up to 365 d. 0 means no limit.
+  # How long a consumer may leave a delivery unacknowledged; up to 365 d. 0 means no limit.
   # This applies only to AMQP 0-9-1. For the other protocols, set consumer-timeout on the queue.
   acknowledgement: 30 min
+  # What happens after an acknowledgement timeout, unless the queue sets consumer-timeout-action: close (the channel),
+  # cancel (the consumer) or requeue (the message).
+  acknowledgement_action: close
   # How long an AMQP 0-9-1 or 1.0 client may leave the data from the broker unread. The broker then closes the
   # connection and requeues its deliveries. Up to 24 h; 0 means no limit.
   unread: 30 s

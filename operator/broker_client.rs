@@ -227,6 +227,14 @@ impl BrokerClient {
         self.write(Method::PUT, path, Some(body)).await
     }
 
+    /// Changes a part of an object.
+    ///
+    /// # Errors
+    /// When the broker does not answer, or refuses.
+    pub async fn patch(&self, path: &str, body: &Value) -> Result<(), Error> {
+        self.write(Method::PATCH, path, Some(body)).await.map(drop)
+    }
+
     /// Adds an object.
     ///
     /// # Errors
@@ -254,12 +262,16 @@ impl BrokerClient {
         }
     }
 
-    /// Previews a `PUT` of `body`, or else a deletion, and returns the preview.
+    /// Previews a request, and returns the preview.
     ///
     /// # Errors
     /// When the broker does not answer, refuses, or answers something else than `T`.
-    pub async fn dry_run<T: DeserializeOwned>(&self, path: &str, body: Option<&Value>) -> Result<T, Error> {
-        let method = if body.is_some() { Method::PUT } else { Method::DELETE };
+    pub async fn dry_run<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<T, Error> {
         let answer = self.send(method, &format!("{path}?dry_run=true"), body).await?;
         let (status, body) =
             answer.ok_or_else(|| Error::Refused(format!("the preview of {path} is too large")))?;

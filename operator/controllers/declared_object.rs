@@ -6,6 +6,7 @@ use super::{preview, saved_bindings};
 use crate::broker_client::{BrokerClient, ReadResult, WriteResult};
 use crate::crd::{AdoptionPolicy, DeclaredStatus, UpdatePolicy};
 use crate::error::Error;
+use http::Method;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -109,7 +110,9 @@ impl DeclaredObject {
     /// The path for a `PUT` of `body`, or else for a deletion, with the token of a preview if the object needs one.
     pub async fn confirmed_path(&self, client: &BrokerClient, body: Option<&Value>) -> Result<String, Error> {
         let Update::Previewed(limit) = self.update else { return Ok(self.path.clone()) };
-        let token = preview::approve(client.dry_run(&self.path, body).await?, limit)?;
+        let method = if body.is_some() { Method::PUT } else { Method::DELETE };
+        let consent = format!("spec.maxRemovedMessages is {limit}");
+        let token = preview::approve(client.dry_run(method, &self.path, body).await?, limit, &consent)?;
         Ok(format!("{}?confirm={token}", self.path))
     }
 
@@ -153,7 +156,7 @@ impl DeclaredObject {
         differences: &str,
     ) -> Result<(), Error> {
         let query = match policy {
-            UpdatePolicy::Fail => {
+            UpdatePolicy::Fail | UpdatePolicy::InPlace => {
                 return Err(Error::Differs(format!("{} cannot be changed: {differences}", self.what)));
             }
             _ if !status.created => {

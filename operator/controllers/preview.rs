@@ -1,16 +1,17 @@
-//! Compares the broker's preview of a change with `spec.maxRemovedMessages`.
+//! Compares the broker's preview of a change with the number of messages that it may remove.
 
 use crate::error::Error;
 use fairlead_api::preview::{Preview, Previewed};
 
-/// Returns the token that confirms a change, unless the change may remove more than `limit` messages.
-pub fn approve(Previewed { preview }: Previewed, limit: i64) -> Result<String, Error> {
+/// Returns the token that confirms a change, unless the change may remove more than `limit` messages. `consent`
+/// names the field of the resource that sets the limit.
+pub fn approve(Previewed { preview }: Previewed, limit: i64, consent: &str) -> Result<String, Error> {
     let Preview { confirm, would_lose, would_dead_letter, would_expire, queues, .. } = *preview;
     if i128::from(would_lose) + i128::from(would_dead_letter) + i128::from(would_expire) > limit.into() {
         let queue = queues.first().map_or("", |queue| &queue.name);
         return Err(Error::WouldRemoveMessages(format!(
             "the change would lose up to {would_lose} messages, dead-letter {would_dead_letter} and shorten the time \
-             to live of {would_expire}, for example in queue '{queue}'; spec.maxRemovedMessages is {limit}"
+             to live of {would_expire}, for example in queue '{queue}'; {consent}"
         )));
     }
     confirm.ok_or_else(|| Error::Unavailable("the messages of an affected queue cannot be counted".into()))

@@ -3,13 +3,16 @@
 use super::bindings::{Destination, Kind};
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
-use super::differences::Differences;
+use super::differences::{Differences, is_equal};
 use super::exchange::missing_exchange;
-use crate::broker_client::{FoundQueue, path};
+use super::preview;
+use crate::broker_client::{BrokerClient, FoundQueue, path};
 use crate::brokers::Broker;
-use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, Queue, QueueStatistics};
+use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, Queue, QueueStatistics, UpdatePolicy};
 use crate::error::Error;
 use fairlead_arguments::compatibility::Place;
+use fairlead_arguments::queue_argument;
+use http::Method;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
@@ -52,8 +55,16 @@ impl Declared for Queue {
     async fn apply(&self, access: &BrokerAccess<'_>, status: &mut DeclaredStatus) -> Result<bool, Error> {
         let client = &access.broker.client;
         let mut found = None;
-        let compare = |there: &FoundQueue| compare(self, found.insert(there.clone()));
-        let declared = declared_object(self).apply(client, status, compare).await;
+        let compare_found = |there: &FoundQueue| compare(self, found.insert(there.clone()));
+        let mut declared = declared_object(self).apply(client, status, compare_found).await;
+        // The broker also accepts a declaration with the queue's previous arguments, so its success proves nothing.
+        if let (UpdatePolicy::InPlace, Ok(false) | Err(Error::Differs(_)), Some(there)) =
+            (self.spec.update_policy, &declared, &found)
+            && update_in_place(self, there, client, status.created).await?
+        {
+            declared =
+                declared_object(self).apply(client, status, |there| compare(self, there)).await.map(|_| true);
+        }
         // A new queue is paused before its bindings bring messages.
         if let (Some(is_paused), Ok(is_new)) = (self.spec.paused, &declared)
             && (*is_new || !found.as_ref().is_some_and(|found| has_wanted_pause(self, found)))
@@ -100,6 +111,31 @@ impl Declared for Queue {
             other => other,
         }
     }
+}
+
+/// Changes the differing arguments that the broker can change in place. Returns whether there were any.
+async fn update_in_place(
+    queue: &Queue,
+    there: &FoundQueue,
+    client: &BrokerClient,
+    is_owned: bool,
+) -> Result<bool, Error> {
+    let (wanted, path) = (&queue.spec.arguments, declared_object(queue).path);
+    let changes: serde_json::Map<_, _> = (there.arguments.keys().chain(wanted.keys()))
+        .filter(|name| queue_argument(name).is_some_and(|argument| argument.policy_key.is_some()))
+        .map(|name| (name.clone(), wanted.get(name).cloned().unwrap_or_default()))
+        .filter(|(name, value)| !is_equal(&there.arguments.get(name).cloned().unwrap_or_default(), value))
+        .collect();
+    if changes.is_empty() {
+        return Ok(false);
+    }
+    let body = json!({ "arguments": changes });
+    if is_owned && queue.spec.deletion_policy == DataDeletionPolicy::Delete {
+        return client.patch(&path, &body).await.map(|()| true);
+    }
+    let consent = "that needs spec.deletionPolicy Delete, and a queue that the operator created";
+    let token = preview::approve(client.dry_run(Method::PATCH, &path, Some(&body)).await?, 0, consent)?;
+    client.patch(&format!("{path}?confirm={token}"), &body).await.map(|()| true)
 }
 
 fn is_down(queue: &FoundQueue) -> bool {

@@ -87,6 +87,8 @@ pub enum UpdatePolicy {
     Recreate,
     /// Like `Recreate`, but only if the queue is empty or the exchange is unused.
     RecreateIfEmpty,
+    /// Change the arguments of a queue that also have a policy key, and treat other differences like `Fail`.
+    InPlace,
 }
 
 /// A binding to an exchange.

@@ -52,6 +52,7 @@ pub enum ExchangeType {
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = SAME_CLUSTER, validation = SAME_NAME, validation = SAME_VHOST)]
+#[x_kube(validation = Rule::new("self.updatePolicy != 'InPlace'").message("updatePolicy InPlace is only for queues"))]
 pub struct ExchangeSpec {
     /// The BrokerCluster that hosts the exchange. Immutable.
     pub cluster_ref: ClusterRef,

@@ -268,6 +268,14 @@ impl Api {
         Ok(accepted(&url, request.send(body.to_string()))?.status() == StatusCode::CREATED)
     }
 
+    /// Sends a `PATCH`. Returns the response if it has a body.
+    pub(crate) fn patch(&self, path: &str, body: &Value) -> Result<Option<Value>, CtlError> {
+        let url = format!("{}{path}", self.base);
+        let request = self.logged_in(self.agent.patch(&url)).header("content-type", "application/json");
+        let response = accepted(&url, request.send(body.to_string()))?;
+        (response.status() != StatusCode::NO_CONTENT).then(|| read(&url, response)).transpose()
+    }
+
     /// Sends a `PUT` whose response has a body.
     pub(crate) fn put_and_read(&self, path: &str, body: &Value) -> Result<Value, CtlError> {
         let url = format!("{}{path}", self.base);

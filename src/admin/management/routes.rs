@@ -1,6 +1,7 @@
 //! The routes of the HTTP port. Each entry defines both the route and its operation in the OpenAPI document.
 
 use crate::access::explain;
+use crate::api::fair_keys;
 use crate::api::{
     self, bindings, branches, connections, exchanges, nodes, owners, policies, queues, restrictions, users,
     vhosts,
@@ -255,10 +256,14 @@ fn queue_routes(routes: &mut Routes) {
     let paths = &["/api/queues/{vhost}/{name}"];
     routes.get(paths, queues::one, "Show a queue with its consumers");
     routes.put(paths, queues::put, "Declare a queue");
+    routes.patch(paths, queues::patch, "Change arguments of a queue");
     routes.delete(paths, queues::delete, "Delete a queue");
     routes.delete(&["/api/queues/{vhost}/{name}/contents"], queues::purge, "Purge the ready messages");
     routes.put(&["/api/queues/{vhost}/{name}/pause"], queues::pause, "Pause the deliveries of a queue");
     routes.put(&["/api/queues/{vhost}/{name}/resume"], queues::resume, "Resume the deliveries of a queue");
+    let keys = &["/api/queues/{vhost}/{name}/keys"];
+    routes.get(keys, fair_keys::list, "List the longest keys of a fair queue");
+    routes.delete(keys, fair_keys::discard, "Purge the ready messages of one key");
     routes.get(&["/api/queues/{vhost}/{name}/bindings"], queues::bindings, "List the bindings to a queue");
 }
 

@@ -2,7 +2,8 @@
 
 use crate::config::yaml::section::Section;
 use crate::config::yaml::units::{show_bytes, show_duration};
-use crate::config::yaml::values::{duration, integer, size};
+use crate::config::yaml::values::{duration, integer, size, word};
+use fairlead_kernel::settings::{TIMEOUT_ACTIONS, TimeoutAction};
 use fairlead_kernel::topology::TopologyBounds;
 use std::time::Duration;
 
@@ -119,6 +120,8 @@ pub struct Timeouts {
     pub handshake: Duration,
     /// How long a delivery may stay unacknowledged; zero is no limit.
     pub acknowledgement: Duration,
+    /// The response to an acknowledgement timeout, unless the queue has its own.
+    pub acknowledgement_action: TimeoutAction,
     /// How long a detached AMQP 0-10 session is kept; zero means not at all.
     pub session: Duration,
     /// How long a stopping broker still serves clients, while others learn that it will stop.
@@ -141,6 +144,8 @@ impl Timeouts {
             handshake: section.required("handshake", duration(seconds(1)..=seconds(600))),
             acknowledgement: section
                 .required("acknowledgement", duration(Duration::ZERO..=seconds(365 * 86_400))),
+            acknowledgement_action: TimeoutAction::ALL
+                [section.required("acknowledgement_action", word(&TIMEOUT_ACTIONS))],
             session: section.required("session", duration(Duration::ZERO..=seconds(86_400))),
             leave: section.required("leave", duration(Duration::ZERO..=seconds(3600))),
             drain: section.required("drain", duration(Duration::ZERO..=seconds(3600))),

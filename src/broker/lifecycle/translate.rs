@@ -69,6 +69,7 @@ pub fn settings(config: &Config) -> Settings {
         connections_per_user: limits.connections_per_user.into(),
         topology: limits.topology(),
         transaction_bytes: limits.transaction_bytes,
+        timeout_action: config.timeouts.acknowledgement_action,
         branches: limits.distributed_transactions,
         branch_bytes: limits.distributed_transaction_bytes,
         arriving_bytes: memory / 3,

@@ -9,13 +9,16 @@ pub mod compatibility;
 pub mod declare;
 
 use fairlead_kernel::Value;
+use fairlead_kernel::deduplication::{self, LONGEST_WINDOW, MOST_IDS};
 use fairlead_kernel::delay;
 use fairlead_kernel::delivery_limits::{self, Rate};
+use fairlead_kernel::extensions::{Extensions, MOST_FAIR_KEYS};
 use fairlead_kernel::settings::{
     Argument, DEAD_LETTER_STRATEGIES, DEAD_LETTER_STRATEGY, EXPIRY_MAX, Order, Overflow, QueueKind,
-    QueueSettings, REQUEUE_POSITION, REQUEUE_POSITIONS,
+    QueueSettings, REQUEUE_POSITION, REQUEUE_POSITIONS, TIMEOUT_ACTION, TIMEOUT_ACTIONS,
 };
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 /// The highest `x-max-priority`: levels are 0 to this one.
 pub const PRIORITY_MAX: i64 = 255;
@@ -69,14 +72,14 @@ impl QueueArgument {
         QueueArgument { name, policy_key, name_0_10: None, compared: true, values }
     }
 
-    /// A setting for delays or a limit on delivery, which the kernel reads from the arguments: see `Limits::with_keys`.
+    /// A setting that the kernel reads from the arguments: see `Limits::with_keys`.
     const fn of_key(name: &'static str, policy_key: &'static str, values: Values) -> QueueArgument {
         QueueArgument { name, policy_key: Some(policy_key), name_0_10: Some(name), compared: false, values }
     }
 }
 
 /// Every argument whose meaning the broker knows.
-pub static QUEUE_ARGUMENTS: [QueueArgument; 29] = [
+pub static QUEUE_ARGUMENTS: [QueueArgument; 39] = [
     QueueArgument::new(
         "x-queue-type",
         None,
@@ -140,6 +143,11 @@ pub static QUEUE_ARGUMENTS: [QueueArgument; 29] = [
             }),
         )
     },
+    QueueArgument::of_key(
+        "x-consumer-timeout-action",
+        TIMEOUT_ACTION,
+        Values::Word(&TIMEOUT_ACTIONS, |_, _| {}),
+    ),
     QueueArgument::new(
         "x-max-priority",
         None,
@@ -211,6 +219,55 @@ pub static QUEUE_ARGUMENTS: [QueueArgument; 29] = [
         delivery_limits::MAX_UNACKED,
         Values::Number(1, i64::MAX, |_, _| {}),
     ),
+    QueueArgument::of_key(
+        "x-max-unacked-per-key",
+        delivery_limits::MAX_UNACKED_PER_KEY,
+        Values::Number(1, i64::MAX, |_, _| {}),
+    ),
+    QueueArgument {
+        name_0_10: Some("x-fair-key"),
+        ..QueueArgument::new(
+            "x-fair-key",
+            None,
+            Values::Name(|queue, header| extensions(queue).fair_key = Some(header)),
+        )
+    },
+    QueueArgument {
+        name_0_10: Some("x-max-fair-keys"),
+        ..QueueArgument::new(
+            "x-max-fair-keys",
+            None,
+            Values::Number(1, MOST_FAIR_KEYS as i64, |queue, keys| {
+                extensions(queue).max_fair_keys = Some(keys)
+            }),
+        )
+    },
+    QueueArgument::of_key(
+        "x-deduplication-window",
+        deduplication::WINDOW,
+        Values::Number(1, LONGEST_WINDOW as i64, |_, _| {}),
+    ),
+    QueueArgument::of_key(
+        "x-message-deduplication",
+        deduplication::MESSAGE_DEDUPLICATION,
+        Values::Flag(|_, _| {}),
+    ),
+    QueueArgument::of_key(
+        "x-cache-ttl",
+        deduplication::CACHE_TTL,
+        Values::Number(1, LONGEST_WINDOW as i64, |_, _| {}),
+    ),
+    QueueArgument::of_key(
+        "x-cache-size",
+        deduplication::CACHE_SIZE,
+        Values::Number(1, MOST_IDS as i64, |_, _| {}),
+    ),
+    QueueArgument::of_key("x-deduplication-header", deduplication::HEADER, Values::Name(|_, _| {})),
+    QueueArgument::of_key(
+        "x-max-deduplication-ids",
+        deduplication::MAX_IDS,
+        Values::Number(1, MOST_IDS as i64, |_, _| {}),
+    ),
     // Only the findings of the management API read this.
     QueueArgument {
         compared: false,
@@ -223,6 +280,42 @@ pub static QUEUE_ARGUMENTS: [QueueArgument; 29] = [
     // Every queue keeps long backlogs on disk, so that the mode means nothing.
     QueueArgument::new("x-queue-mode", None, Values::Word(&["default", "lazy"], |_, _| {})),
 ];
+
+fn extensions(queue: &mut QueueSettings) -> &mut Extensions {
+    Arc::make_mut(queue.extensions.get_or_insert_default())
+}
+
+/// The first argument of a job queue that cannot work with the rest of these settings, and the reason.
+#[must_use]
+pub fn conflict_in(settings: &QueueSettings) -> Option<(&'static str, &'static str)> {
+    let limits = settings.declared_limits();
+    let per_key = limits.delivery.as_ref().and_then(|delivery| delivery.max_unacked_per_key);
+    let has = |name: &str| settings.arguments.iter().any(|argument| argument.name == name);
+    let is_fair = settings.fair_key().is_some();
+    let reorders = limits.requeue_at_tail == Some(true) || has("x-delayed-retry-min");
+    let conflicts = [
+        (settings.fair_key() == Some(""), "x-fair-key", "expected the name of a header"),
+        (
+            is_fair && (settings.order != Order::Fifo || settings.group_header.is_some()),
+            "x-fair-key",
+            "not supported together with priorities, a last-value key or message groups",
+        ),
+        (!is_fair && per_key.is_some(), "x-max-unacked-per-key", "needs x-fair-key"),
+        (!is_fair && has("x-max-fair-keys"), "x-max-fair-keys", "needs x-fair-key"),
+        (
+            per_key == Some(1) && reorders,
+            "x-max-unacked-per-key",
+            "1 keeps each key in order, so it is not supported together with delayed retries or requeuing at the tail",
+        ),
+        (
+            has("x-deduplication-window")
+                && (has("x-message-deduplication") || has("x-cache-ttl") || has("x-cache-size")),
+            "x-deduplication-window",
+            "not supported together with x-message-deduplication, x-cache-ttl or x-cache-size",
+        ),
+    ];
+    conflicts.into_iter().find_map(|(is_so, name, reason)| is_so.then_some((name, reason)))
+}
 
 /// The numbers that a policy may set where an argument may be from `least` to `most`. As in RabbitMQ, a policy's times have no
 /// upper bound.
@@ -262,9 +355,10 @@ pub fn is_in_force(argument: &Argument, settings: &QueueSettings) -> bool {
 /// Whether a policy keeps this key as it was given, because no stored field of its limits holds it.
 #[must_use]
 pub fn is_kept_as_given(policy_key: &str) -> bool {
-    [DEAD_LETTER_STRATEGY, REQUEUE_POSITION, DISCARDS].contains(&policy_key)
+    [DEAD_LETTER_STRATEGY, REQUEUE_POSITION, DISCARDS, TIMEOUT_ACTION].contains(&policy_key)
         || delay::DELAY_KEYS.contains(&policy_key)
         || delivery_limits::DELIVERY_KEYS.contains(&policy_key)
+        || deduplication::DEDUPLICATION_KEYS.contains(&policy_key)
 }
 
 /// The argument of that name, if the broker knows its meaning.

@@ -7,7 +7,7 @@
 
 use crate::ids::{QueueId, Sequence, Time};
 use crate::message::{Message, MessageView};
-use crate::queue::OriginChange;
+use crate::queue::{IdChange, OriginChange};
 use crate::settings::Limits;
 use std::sync::Arc;
 
@@ -181,6 +181,8 @@ pub enum Command<'a> {
     },
     /// Change the generations of a bridge's source, or the origin ids that its target knows.
     Origins(&'a OriginChange),
+    /// Change the ids by which the queue recognises repeated publishes.
+    Ids(&'a IdChange),
     /// Delete the queue.
     Delete,
     /// Keep a transaction's part in this queue until the transaction ends.
@@ -344,6 +346,8 @@ pub enum RecordedCommand {
     Configure { limits: Box<Limits> },
     /// See [`Command::Origins`].
     Origins(OriginChange),
+    /// See [`Command::Ids`].
+    Ids(IdChange),
     /// See [`Command::Delete`].
     Delete,
     /// See [`Command::TxPart`].
@@ -378,6 +382,7 @@ impl From<&Command<'_>> for RecordedCommand {
             }
             Command::Unschedule { ids } => RecordedCommand::Unschedule { ids: ids.to_vec() },
             Command::Origins(change) => RecordedCommand::Origins(change.clone()),
+            Command::Ids(change) => RecordedCommand::Ids(change.clone()),
             Command::Annotate { sequence, entry } => {
                 RecordedCommand::Annotate { sequence, entry: entry.into() }
             }
@@ -411,6 +416,7 @@ impl RecordedCommand {
             }
             RecordedCommand::Unschedule { ids } => f(&Command::Unschedule { ids }),
             RecordedCommand::Origins(change) => f(&Command::Origins(change)),
+            RecordedCommand::Ids(change) => f(&Command::Ids(change)),
             RecordedCommand::Annotate { sequence, entry } => {
                 f(&Command::Annotate { sequence: *sequence, entry: &entry.view() })
             }

@@ -104,9 +104,7 @@ pub struct DelaySettings {
 impl DelaySettings {
     /// Adds a policy key. Of two values for [`MAX_DELAYED`] the lower one applies, and otherwise the first one.
     pub(crate) fn add_key(&mut self, key: &str, value: &Value) {
-        // AMQP 0-10 clients may give a number as a string.
-        let parsed = || str::from_utf8(value.as_bytes()?).ok()?.trim().parse().ok();
-        let number = value.as_integer().and_then(|number| u64::try_from(number).ok()).or_else(parsed);
+        let number = value.as_count();
         match key {
             MAX_DELAYED => self.max_delayed = self.max_delayed.into_iter().chain(number).min(),
             RETRY_MIN => self.retry_min = self.retry_min.or(number),

@@ -10,8 +10,11 @@ pub const MAX_DELIVERY_RATE: &str = "max-delivery-rate";
 pub const MAX_DELIVERY_BURST: &str = "max-delivery-burst";
 /// The policy key for [`DeliveryLimits::max_unacked`].
 pub const MAX_UNACKED: &str = "max-unacked";
+/// The policy key for [`DeliveryLimits::max_unacked_per_key`].
+pub const MAX_UNACKED_PER_KEY: &str = "max-unacked-per-key";
 /// All policy keys of [`DeliveryLimits`].
-pub const DELIVERY_KEYS: [&str; 3] = [MAX_DELIVERY_RATE, MAX_DELIVERY_BURST, MAX_UNACKED];
+pub const DELIVERY_KEYS: [&str; 4] =
+    [MAX_DELIVERY_RATE, MAX_DELIVERY_BURST, MAX_UNACKED, MAX_UNACKED_PER_KEY];
 
 /// The largest burst. With the lowest rate, the time to refill it still fits into 64 bits of nanoseconds.
 pub const LARGEST_BURST: u32 = 1_000_000;
@@ -33,7 +36,7 @@ impl Rate {
             Value::Float32(rate) => rate.into(),
             Value::Float64(rate) => rate,
             Value::Decimal { scale, mantissa } => f64::from(mantissa) / 10_f64.powi(scale.into()),
-            _ => value.as_integer().map(|rate| rate as f64).or_else(|| parse(value))?,
+            _ => value.as_integer().map(|rate| rate as f64).or_else(|| value.parse())?,
         };
         let millionths = (rate * MILLION as f64).round();
         (100.0..=1e12).contains(&millionths).then_some(Rate(millionths as u64))
@@ -55,16 +58,6 @@ impl Rate {
     pub(crate) fn interval(self) -> u64 {
         (1_000_000_000 * MILLION).div_ceil(self.0)
     }
-
-    /// A tenth of a second's deliveries, and at least one.
-    #[must_use]
-    pub fn default_burst(self) -> u64 {
-        (self.0 / (10 * MILLION)).max(1)
-    }
-}
-
-fn parse<T: std::str::FromStr>(value: &Value) -> Option<T> {
-    str::from_utf8(value.as_bytes()?).ok()?.trim().parse().ok()
 }
 
 /// What limits the deliveries of a queue, for all its consumers together. `None` is not set.
@@ -78,6 +71,8 @@ pub struct DeliveryLimits {
     pub burst: Option<u64>,
     /// The most messages that are delivered and not settled.
     pub max_unacked: Option<u64>,
+    /// The same for each key of a fair queue. It has no effect on other queues.
+    pub max_unacked_per_key: Option<u64>,
 }
 
 impl DeliveryLimits {
@@ -86,16 +81,22 @@ impl DeliveryLimits {
         fn lower<T: Ord>(first: Option<T>, second: Option<T>) -> Option<T> {
             first.into_iter().chain(second).min()
         }
-        let number = value.as_integer().and_then(|it| u64::try_from(it).ok()).or_else(|| parse(value));
-        let count = number.filter(|it| *it > 0);
+        let count = value.as_count().filter(|it| *it > 0);
         match key {
             MAX_DELIVERY_RATE => self.rate = lower(self.rate, Rate::of(value)),
             MAX_DELIVERY_BURST => {
                 self.burst = lower(self.burst, count.map(|it| it.min(LARGEST_BURST.into())))
             }
             MAX_UNACKED => self.max_unacked = lower(self.max_unacked, count),
+            MAX_UNACKED_PER_KEY => self.max_unacked_per_key = lower(self.max_unacked_per_key, count),
             _ => {}
         }
+    }
+
+    /// The burst in force, if there is a rate. The default is a tenth of a second's deliveries, and at least one.
+    #[must_use]
+    pub fn effective_burst(&self) -> Option<u64> {
+        self.rate.map(|rate| self.burst.unwrap_or((rate.0 / (10 * MILLION)).max(1)))
     }
 }
 

@@ -39,7 +39,18 @@ pub struct Extensions {
     pub filter: Option<String>,
     /// An auto-delete queue is deleted only when it is empty.
     pub spares_messages: bool,
+    /// The values of this header take turns. Cluster format 13.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fair_key: Option<String>,
+    /// The most keys of a fair queue that have a turn of their own, instead of [`DEFAULT_FAIR_KEYS`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_fair_keys: Option<u64>,
 }
+
+/// The default of [`Extensions::max_fair_keys`].
+pub const DEFAULT_FAIR_KEYS: u64 = 100_000;
+/// The highest value of [`Extensions::max_fair_keys`].
+pub const MOST_FAIR_KEYS: u64 = 1_000_000;
 
 /// The header that says which way a message has come: names with commas between them.
 pub const TRACE_HEADER: &str = "x-qpid.trace";

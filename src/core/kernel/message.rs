@@ -335,6 +335,10 @@ pub trait HeadReader: Send + Sync {
     fn header(&self, head: &[u8], name: &str) -> Option<Value>;
     /// All headers in the order in which they came.
     fn headers(&self, head: &[u8]) -> Vec<(String, Value)>;
+    /// The publisher's id for the message.
+    fn message_id(&self, head: &[u8]) -> Option<Value> {
+        self.common(head).message_id.map(Value::Bytes)
+    }
     /// The time to live that the publisher gave, in milliseconds.
     fn time_to_live(&self, head: &[u8]) -> Option<u64>;
     /// Extra routing keys: those of the CC header in 0-9-1, and if `hidden` also those of BCC.

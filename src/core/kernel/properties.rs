@@ -24,6 +24,8 @@ pub const LONG_CORRELATION_ID: &str = "x-correlation-id";
 /// The prefix with which [`HeadReader::header`](crate::HeadReader::header) reads the property `message_id`,
 /// `correlation_id` or `timestamp` instead of a header.
 pub const PROPERTY_PREFIX: &str = "\0property ";
+/// The message id under [`PROPERTY_PREFIX`].
+pub const MESSAGE_ID: &str = "\0property message_id";
 /// The [`CommonProperties::kind`] of a message whose body is [`BodyKind::Sections`].
 pub const SECTIONS_KIND: &str = "amqp-1.0";
 /// The size in bytes of the largest map or list body that is converted for another protocol. A decoded value can

@@ -207,7 +207,7 @@ pub enum Unavailable {
     #[error("the queue has no leader: a majority of its replicas is down or cannot be reached")]
     Leader,
     /// A transaction accepts a delivery that its queue has taken back.
-    #[error("the transaction acknowledges a message that was requeued during a failover")]
+    #[error("the transaction acknowledges a message that was requeued after a timeout or during a failover")]
     Requeued,
     /// An operator has taken this node out of service.
     #[error("this node is drained; connect to another node")]

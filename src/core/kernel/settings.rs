@@ -1,6 +1,7 @@
 //! Declarations of exchanges, queues, bindings and consumers. The adapter has already translated its
 //! protocol's arguments.
 
+use crate::deduplication::{DEDUPLICATION_KEYS, DeduplicationSettings};
 use crate::delay::{DELAY_KEYS, DelaySettings};
 use crate::delivery_limits::{DELIVERY_KEYS, DeliveryLimits};
 use crate::extensions::{ExchangeExtensions, Extensions};
@@ -116,6 +117,28 @@ pub enum Overflow {
     SelfDestruct,
 }
 
+/// What happens when a delivery is not acknowledged in time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum TimeoutAction {
+    /// The consumer's session ends.
+    #[default]
+    Close,
+    /// The consumer is cancelled, and its messages are requeued.
+    Cancel,
+    /// The late message is requeued as a failed delivery.
+    Requeue,
+}
+
+impl TimeoutAction {
+    /// Every action, in the order of [`TIMEOUT_ACTIONS`].
+    pub const ALL: [TimeoutAction; 3] = [TimeoutAction::Close, TimeoutAction::Cancel, TimeoutAction::Requeue];
+}
+
+/// The policy key for [`Limits::timeout_action`].
+pub const TIMEOUT_ACTION: &str = "consumer-timeout-action";
+/// The values of [`TIMEOUT_ACTION`].
+pub const TIMEOUT_ACTIONS: [&str; 3] = ["close", "cancel", "requeue"];
+
 /// The type of a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum QueueKind {
@@ -150,7 +173,7 @@ pub struct Limits {
     pub dead_letter_key: Option<String>,
     /// A message is dead-lettered when more deliveries than this have failed.
     pub delivery_limit: Option<u32>,
-    /// A session ends when a delivery waits longer than this to be settled, in milliseconds; 0 is no limit.
+    /// A delivery is overdue when it waits longer than this to be settled, in milliseconds; 0 is no limit.
     /// This replaces the broker's own limit.
     #[serde(default)]
     pub consumer_timeout: Option<u64>,
@@ -160,12 +183,21 @@ pub struct Limits {
     /// Whether a failed delivery goes to the tail of the queue. See [`Limits::with_keys`].
     #[serde(skip)]
     pub requeue_at_tail: Option<bool>,
+    /// What happens after [`Limits::consumer_timeout`]. See [`Limits::with_keys`].
+    #[serde(skip)]
+    pub timeout_action: Option<TimeoutAction>,
     /// The settings for delayed messages and retries. See [`Limits::with_keys`].
     #[serde(skip)]
     pub delays: Option<Box<DelaySettings>>,
     /// The pause and the limits on deliveries. See [`Limits::with_keys`].
     #[serde(skip)]
     pub delivery: Option<Box<DeliveryLimits>>,
+    /// The settings for deduplication. See [`Limits::with_keys`].
+    #[serde(skip)]
+    pub deduplication: Option<Box<DeduplicationSettings>>,
+    /// The limits on messages and bytes of a fair queue's operator policy, which no key may exceed.
+    #[serde(skip)]
+    pub ceiling: Option<Box<(Option<u64>, Option<u64>)>>,
 }
 
 /// The policy key for [`Limits::dead_letters_at_least_once`].
@@ -192,6 +224,13 @@ impl Limits {
             if DELIVERY_KEYS.contains(&key) {
                 self.delivery.get_or_insert_default().add_key(key, value);
             }
+            if DEDUPLICATION_KEYS.contains(&key) {
+                self.deduplication.get_or_insert_default().add_key(key, value);
+            }
+            if key == TIMEOUT_ACTION {
+                let word = TIMEOUT_ACTIONS.iter().position(|word| value.as_bytes() == Some(word.as_bytes()));
+                self.timeout_action = self.timeout_action.or(word.map(|index| TimeoutAction::ALL[index]));
+            }
             let (limit, words) = match key {
                 DEAD_LETTER_STRATEGY => (&mut self.dead_letters_at_least_once, DEAD_LETTER_STRATEGIES),
                 REQUEUE_POSITION => (&mut self.requeue_at_tail, REQUEUE_POSITIONS),
@@ -205,6 +244,12 @@ impl Limits {
 }
 
 impl QueueSettings {
+    /// The header that names the keys, if this is a fair queue.
+    #[must_use]
+    pub fn fair_key(&self) -> Option<&str> {
+        self.extensions.as_ref()?.fair_key.as_deref()
+    }
+
     /// The limits that the declaration asks for, including those that only its arguments hold, and the pause.
     #[must_use]
     pub fn declared_limits(&self) -> Limits {
@@ -250,6 +295,62 @@ pub struct QueueSettings {
     /// Whether an operator has paused the deliveries. Declarations neither set nor compare it. Cluster format 12.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_paused: bool,
+    /// The arguments before the last change in place. A declaration may still give these. Cluster format 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earlier_arguments: Option<Arc<[Argument]>>,
+}
+
+/// The parts of [`QueueSettings`] that a change in place replaces.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "field for field the same as QueueSettings")]
+pub struct QueueUpdate {
+    pub limits: Limits,
+    pub arguments: Vec<Argument>,
+    pub earlier_arguments: Option<Arc<[Argument]>>,
+}
+
+impl QueueUpdate {
+    /// The update that gives a queue these settings.
+    #[must_use]
+    pub fn to(settings: &QueueSettings) -> QueueUpdate {
+        let QueueSettings { limits, arguments, earlier_arguments, .. } = settings.clone();
+        QueueUpdate { limits, arguments, earlier_arguments }
+    }
+
+    /// The update that takes the arguments with these names from `wanted`, and removes those that it lacks.
+    #[must_use]
+    pub fn of_arguments(current: &QueueSettings, wanted: &QueueSettings, names: &[String]) -> QueueUpdate {
+        let (mut limits, mut arguments, new) =
+            (current.limits.clone(), current.arguments.clone(), &wanted.limits);
+        for name in names {
+            let argument = wanted.arguments.iter().find(|argument| argument.name == *name);
+            let place =
+                arguments.iter().position(|argument| argument.name == *name).unwrap_or(arguments.len());
+            arguments.retain(|argument| argument.name != *name);
+            arguments.splice(place..place, argument.cloned());
+            match name.as_str() {
+                "x-max-length" => limits.max_messages = new.max_messages,
+                "x-max-length-bytes" => limits.max_bytes = new.max_bytes,
+                "x-overflow" => limits.overflow = new.overflow,
+                "x-message-ttl" => limits.message_ttl = new.message_ttl,
+                "x-expires" => limits.expires = new.expires,
+                "x-dead-letter-exchange" => limits.dead_letter_exchange.clone_from(&new.dead_letter_exchange),
+                "x-dead-letter-routing-key" => limits.dead_letter_key.clone_from(&new.dead_letter_key),
+                "x-delivery-limit" => limits.delivery_limit = new.delivery_limit,
+                "x-consumer-timeout" => limits.consumer_timeout = new.consumer_timeout,
+                // `Limits::with_keys` reads the others from the arguments.
+                _ => {}
+            }
+        }
+        QueueUpdate { limits, arguments, earlier_arguments: Some(current.arguments.as_slice().into()) }
+    }
+
+    /// The settings with this update.
+    #[must_use]
+    pub fn applied_to(&self, settings: &QueueSettings) -> QueueSettings {
+        let QueueUpdate { limits, arguments, earlier_arguments } = self.clone();
+        QueueSettings { limits, arguments, earlier_arguments, ..settings.clone() }
+    }
 }
 
 /// Where a binding leads.

@@ -90,6 +90,16 @@ impl Value {
         }
     }
 
+    /// The number that a text holds. Some clients, such as those of AMQP 0-10, give settings as strings.
+    pub(crate) fn parse<T: std::str::FromStr>(&self) -> Option<T> {
+        str::from_utf8(self.as_bytes()?).ok()?.trim().parse().ok()
+    }
+
+    /// The whole number of a setting, given as an integer or as a text.
+    pub(crate) fn as_count(&self) -> Option<u64> {
+        self.as_integer().and_then(|number| u64::try_from(number).ok()).or_else(|| self.parse())
+    }
+
     /// Whether two values mean the same. Integers are compared by value whatever their width, text and bytes
     /// by their bytes, everything else by type and value.
     #[must_use]

@@ -20,6 +20,8 @@ pub struct Timers {
     last_sent: Time,
     settlement_check: Option<Time>,
     unread_until: Time,
+    /// The shortest timeout that any consumer of this connection has asked for, in milliseconds.
+    shortest_of_consumers: Option<u64>,
 }
 
 impl Timers {
@@ -37,6 +39,7 @@ impl Timers {
             last_received: now,
             last_sent: now,
             settlement_check: None,
+            shortest_of_consumers: None,
             unread_until: Time(0),
         }
     }
@@ -128,11 +131,25 @@ impl Timers {
     }
 
     /// Schedules or cancels the check. It comes earlier if the `shortest` timeout of any queue, in
-    /// milliseconds, requires that.
+    /// milliseconds, or that of a consumer requires it.
     #[inline]
     pub fn set_settlement_check(&mut self, at: Option<Time>, shortest: Option<u64>) {
-        self.settlement_check =
-            at.map(|at| shortest.map_or(at, |shortest| at.min(self.now.after(look_every(shortest)))));
+        self.settlement_check = at.map(|at| {
+            self.shortest_timeout(shortest)
+                .map_or(at, |shortest| at.min(self.now.after(look_every(shortest))))
+        });
+    }
+
+    /// Notes a consumer's own timeout in milliseconds; 0 is no limit.
+    pub fn note_consumer_timeout(&mut self, timeout: Option<u64>) {
+        self.shortest_of_consumers = self.shortest_timeout(timeout.filter(|timeout| *timeout > 0));
+    }
+
+    /// The shorter one of this timeout and those of the connection's consumers.
+    #[inline]
+    #[must_use]
+    pub fn shortest_timeout(&self, of_queues: Option<u64>) -> Option<u64> {
+        self.shortest_of_consumers.into_iter().chain(of_queues).min()
     }
 
     /// Records that the peer was not read until now.

@@ -125,6 +125,7 @@ pub fn of_request(request: &Request) -> Vec<Need<'_>> {
         Request::DeclareExchange { name, settings: Some(settings) }
         | Request::EnsureExchange { name, settings } => to_declare_exchange(name, settings),
         Request::DeclareQueue { name, settings: Some(settings) }
+        | Request::UpdateQueue { name, settings, .. }
         | Request::EnsureQueue { name, settings } => to_declare_queue(name, settings),
         Request::DeleteExchange { name, .. } => vec![Right::Configure.exchange(name)],
         Request::DeleteQueue { name, .. } | Request::PauseQueue { name, .. } => {

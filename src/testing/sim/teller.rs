@@ -239,6 +239,7 @@ impl Teller {
             extra_keys: false,
             due: None,
             independent: false,
+            is_transfer: false,
             user_id: None,
             confirm: None,
         };

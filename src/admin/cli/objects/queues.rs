@@ -29,6 +29,31 @@ pub enum Queues {
         #[arg(long = "type", value_name = "TYPE", value_parser = ["classic", "quorum"])]
         kind: Option<String>,
     },
+    /// Change arguments of a queue, which keeps its messages and consumers
+    Update {
+        #[command(flatten)]
+        queue: Named,
+        /// The arguments to set; null removes one, and those that are not named stay
+        #[arg(long, value_name = "JSON", value_parser = super::object)]
+        arguments: serde_json::Value,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// List the keys of a fair queue that have the most ready messages
+    Keys {
+        #[command(flatten)]
+        queue: Named,
+        /// How many keys to list, up to 100
+        #[arg(long, default_value_t = 20)]
+        count: u32,
+    },
+    /// Drop the ready messages of one key of a fair queue
+    PurgeKey {
+        #[command(flatten)]
+        queue: Named,
+        /// The key; the empty text stands for messages without the header
+        key: String,
+    },
     /// Delete a queue with its messages
     Delete {
         #[command(flatten)]
@@ -130,6 +155,31 @@ impl Queues {
                 let path = format!("{}?if-empty={if_empty}&if-unused={if_unused}", queue.path(Kind::Queues));
                 confirmation.delete(call, &path, &queue.words("queue"))
             }
+            Queues::Update { queue, arguments, confirmation } => {
+                match call.api.patch(
+                    &confirmation.path(&queue.path(Kind::Queues)),
+                    &json!({ "arguments": arguments }),
+                )? {
+                    Some(preview) => call.preview(&preview),
+                    None => {
+                        Ok(call
+                            .done(&json!({ "updated": true }), &format!("updated {}", queue.words("queue"))))
+                    }
+                }
+            }
+            Queues::Keys { queue, count } => list_keys(call, queue, *count),
+            Queues::PurgeKey { queue, key } => {
+                let answer =
+                    call.api.delete(&format!("{}/keys?key={}", queue.path(Kind::Queues), segment(key)))?;
+                Ok(call.done(
+                    &answer,
+                    &format!(
+                        "purged {} messages of key {key:?} from {}",
+                        answer["messages"],
+                        queue.words("queue")
+                    ),
+                ))
+            }
             Queues::Pause(queue) => set_paused(call, queue, true),
             Queues::Resume(queue) => set_paused(call, queue, false),
             Queues::Purge(it) => call.purge(&it.named.vhost, &it.named.name, &it.confirmation),
@@ -153,6 +203,14 @@ impl Queues {
             Queues::Deliver(selection) => selection.deliver(call),
         }
     }
+}
+
+fn list_keys(call: &Call<'_>, queue: &Named, count: u32) -> Result<String, CtlError> {
+    let answer = call.api.get(&format!("{}/keys?count={count}", queue.path(Kind::Queues)))?;
+    Ok(call.table(
+        &["key", "messages_ready", "message_bytes_ready", "messages_unacknowledged", "oldest_seconds"],
+        &answer["keys"],
+    ))
 }
 
 fn set_paused(call: &Call<'_>, queue: &Named, is_paused: bool) -> Result<String, CtlError> {

@@ -223,6 +223,7 @@ impl Subject {
             }
             Command::DeclareQueue { vhost, name, .. }
             | Command::DeleteQueue { vhost, name, .. }
+            | Command::UpdateQueue { vhost, name, .. }
             | Command::PauseQueue { vhost, name, .. } => subject(Thing::Queue, Some(vhost), name),
             Command::Bind { vhost, binding } | Command::Unbind { vhost, binding } => {
                 let (Destination::Queue(to) | Destination::Exchange(to)) = &binding.destination;

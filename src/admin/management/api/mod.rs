@@ -10,6 +10,7 @@ pub(crate) mod branches;
 pub(crate) mod changes;
 pub(crate) mod connections;
 pub(crate) mod exchanges;
+pub(crate) mod fair_keys;
 pub(crate) mod fields;
 pub(crate) mod nodes;
 pub(crate) mod owners;

@@ -22,7 +22,7 @@ use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind};
 use schemars::JsonSchema;
 
 /// The keys of operator policies: numbers, of which the lower one wins.
-const OPERATOR_KEYS: [&str; 9] = [
+const OPERATOR_KEYS: [&str; 11] = [
     "max-length",
     "max-length-bytes",
     "message-ttl",
@@ -32,6 +32,8 @@ const OPERATOR_KEYS: [&str; 9] = [
     "max-delivery-rate",
     "max-delivery-burst",
     "max-unacked",
+    "max-unacked-per-key",
+    "max-deduplication-ids",
 ];
 
 /// A policy for the queues and exchanges whose names contain a match of `pattern`.

@@ -1,4 +1,4 @@
-//! `/api/queues`: shows, declares, pauses, purges and deletes queues, and lists their bindings.
+//! `/api/queues`: shows, declares, changes, pauses, purges and deletes queues, and lists their bindings.
 
 use super::changes::{self, IfEmpty, IfUnused, Stored};
 use super::fields::{Arguments, Body, Fields, FromFields};
@@ -22,6 +22,7 @@ use axum::extract::{Path, Query, State};
 use axum::response::NoContent;
 use fairlead_amqp_0_9_1::translate::{Declared, declared_queue};
 use fairlead_api::objects::Binding;
+use fairlead_arguments::declare::changed_queue_settings;
 use fairlead_engine::administration::Command;
 use fairlead_engine::operations::Operation;
 use fairlead_engine::report::{MAX_PUBLISHERS, QueueIndex, QueueReport};
@@ -167,6 +168,64 @@ pub(crate) async fn put(
     changes::put(&state, command, by).await
 }
 
+/// A change of a queue's arguments.
+#[derive(JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub(crate) struct QueueChange {
+    /// The arguments to set. `null` removes an argument, and those that are not named stay.
+    #[schemars(with = "Table")]
+    arguments: Arguments,
+}
+
+impl FromFields for QueueChange {
+    fn read(fields: &Fields) -> Result<Self, Fault> {
+        if let Some(other) = fields.names().find(|key| *key != "arguments") {
+            return Err(Fault::Body(format!(
+                "the field '{other:.100}' cannot be changed in place, expected only arguments"
+            )));
+        }
+        if fields.json("arguments").is_null() {
+            return Err(Fault::Body(
+                "arguments is missing, expected an object with the arguments to change".to_owned(),
+            ));
+        }
+        Ok(QueueChange { arguments: fields.arguments()? })
+    }
+}
+
+/// Changes arguments of a queue, which keeps its messages and consumers. Only arguments that also have a policy key can
+/// be changed.
+pub(crate) async fn patch(
+    State(state): State<AppState>,
+    manager: Manager,
+    Path((vhost, name)): Path<(String, String)>,
+    mode: Mode,
+    body: Body<QueueChange>,
+) -> Answer<OrPreview<NoContent>> {
+    check_vhost(&state, &vhost)?;
+    let changes = body.parse()?.arguments;
+    let arguments = changes.iter().map(|(name, _)| name.clone()).collect();
+    let mut command = Command::UpdateQueue {
+        vhost: vhost.clone(),
+        name: name.clone(),
+        settings: Box::default(),
+        arguments,
+    };
+    // The errors below would show the queue's arguments to a user who may not configure it.
+    manager.permit(&state, &command)?;
+    let index = state.source.queue_index(&vhost);
+    let current = index
+        .as_ref()
+        .and_then(|index| index.topology().queue(&name))
+        .ok_or_else(|| Fault::NoQueue { vhost: vhost.clone(), name: name.clone() })?;
+    if let Command::UpdateQueue { settings, .. } = &mut command {
+        **settings =
+            changed_queue_settings((&vhost, &name), current.settings(), &changes).map_err(Fault::Body)?;
+    }
+    let by = manager.permit(&state, &command)?;
+    mode.apply(&state, command, by).await
+}
+
 /// Deletes a queue with its messages.
 pub(crate) async fn delete(
     State(state): State<AppState>,
@@ -214,10 +273,10 @@ async fn set_paused(
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Purged {
     /// The number of messages that were deleted.
-    messages: u64,
+    pub(super) messages: u64,
     /// Only in a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
-    preview: Option<Preview>,
+    pub(super) preview: Option<Preview>,
 }
 
 /// Deletes the ready messages of a queue.

@@ -190,6 +190,7 @@ impl Existing {
             | Command::DeleteExchange { .. }
             | Command::DeleteQueue { .. }
             | Command::PauseQueue { .. }
+            | Command::UpdateQueue { .. }
             | Command::Annotate(_)
             | Command::Unbind { .. } => Difference::None,
         }

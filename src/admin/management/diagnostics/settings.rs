@@ -1,10 +1,12 @@
 //! The settings in effect for a queue. The values come from the kernel, and are traced back to their sources here.
 
 use crate::model::policies::limit_keys;
+use crate::to_json;
 use fairlead_kernel::delay;
 use fairlead_kernel::delivery_limits::{self, Rate};
 use fairlead_kernel::settings::{
     DEAD_LETTER_STRATEGIES, DEAD_LETTER_STRATEGY, Limits, Overflow, REQUEUE_POSITION, REQUEUE_POSITIONS,
+    TIMEOUT_ACTION, TIMEOUT_ACTIONS,
 };
 use fairlead_kernel::topology::{PolicyKind, QueueRecord, Topology};
 use schemars::JsonSchema;
@@ -50,6 +52,8 @@ pub(crate) fn keys(limits: &Limits) -> Vec<(&'static str, Value)> {
         (delivery_limits::MAX_DELIVERY_RATE, json!(delivery.rate.map(Rate::per_second))),
         (delivery_limits::MAX_DELIVERY_BURST, json!(delivery.burst)),
         (delivery_limits::MAX_UNACKED, json!(delivery.max_unacked)),
+        (delivery_limits::MAX_UNACKED_PER_KEY, json!(delivery.max_unacked_per_key)),
+        (TIMEOUT_ACTION, json!(limits.timeout_action.map(|it| TIMEOUT_ACTIONS[it as usize]))),
         (delay::MAX_DELAYED, json!(delays.max_delayed)),
         (delay::RETRY_MIN, json!(delays.retry_min)),
         (delay::RETRY_MAX, json!(delays.retry_max)),
@@ -57,7 +61,17 @@ pub(crate) fn keys(limits: &Limits) -> Vec<(&'static str, Value)> {
         (delay::RETRY_JITTER, json!(delays.retry_jitter)),
         (delay::RETRY_TYPE, json!(delays.retry_type.map(|it| delay::RETRY_TYPES[it as usize]))),
     ];
-    limit_keys(limits).into_iter().chain(others).filter(|(_, value)| !value.is_null()).collect()
+    let deduplication = limits
+        .deduplication
+        .iter()
+        .flat_map(|it| it.keys())
+        .map(|(key, value)| (key, to_json::value(&value)));
+    limit_keys(limits)
+        .into_iter()
+        .chain(others)
+        .chain(deduplication)
+        .filter(|(_, value)| !value.is_null())
+        .collect()
 }
 
 /// Lists what is set, and the defaults that have an effect on this queue.
@@ -85,7 +99,8 @@ pub(crate) fn effective(topology: &Topology, queue: &QueueRecord) -> Vec<Effecti
     }
     limits.requeue_at_tail.get_or_insert_default();
     if let Some(delivery) = &mut limits.delivery {
-        delivery.burst = delivery.rate.map(|rate| delivery.burst.unwrap_or(rate.default_burst()));
+        delivery.burst = delivery.effective_burst();
+        delivery.max_unacked_per_key.take_if(|_| queue.settings().fair_key().is_none());
     }
     let with_source = |key: (&'static str, Value)| {
         let source = sources.iter().find(|(_, keys)| keys.contains(&key)).map_or(Source::Default, |it| it.0);

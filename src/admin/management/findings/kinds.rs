@@ -29,6 +29,7 @@ pub(crate) enum Code {
     Redeliveries,
     BridgeStopped,
     LimitRefuses,
+    IdsForgotten,
     LimitDrops,
     Discards,
     Unroutable,
@@ -73,9 +74,12 @@ impl Code {
     pub(super) fn timing(self) -> Timing {
         match self {
             Code::MessagesUnreadable | Code::DeadLettersLost => Timing::Event(HOUR),
-            Code::LimitRefuses | Code::LimitDrops | Code::Discards | Code::Unroutable | Code::DeadLetters => {
-                Timing::Event(MINUTE)
-            }
+            Code::LimitRefuses
+            | Code::IdsForgotten
+            | Code::LimitDrops
+            | Code::Discards
+            | Code::Unroutable
+            | Code::DeadLetters => Timing::Event(MINUTE),
             Code::QueuePaused
             | Code::NoConsumers
             | Code::ConsumersStalled
@@ -129,6 +133,7 @@ impl Code {
                 "Remove the cause, after which the bridge continues by itself, or pause the bridge."
             }
             Code::LimitRefuses | Code::LimitDrops => "Add consumers, or raise the queue's limit.",
+            Code::IdsForgotten => "Raise max-deduplication-ids, or shorten the window.",
             Code::Unroutable => "Check the publishers' routing keys. Add a binding or an alternate exchange.",
             Code::DeadLetterExchange => "Declare the dead-letter target, and bind a queue to it.",
             Code::DeadLetters => {

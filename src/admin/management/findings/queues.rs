@@ -17,6 +17,7 @@ pub(super) struct Counts {
     /// Messages that have expired, were rejected, or have reached the delivery limit.
     pub(super) failed: u64,
     pub(super) dead_lettered: u64,
+    pub(super) forgotten_ids: u64,
 }
 
 /// The figures of a queue in one round.
@@ -55,6 +56,7 @@ impl Figures {
                 displaced: report.displaced,
                 failed: report.expired + report.exhausted + rejected,
                 dead_lettered: report.dead_lettered,
+                forgotten_ids: report.forgotten_ids,
             },
         }
     }
@@ -153,7 +155,7 @@ impl Round<'_> {
         Symptom::new(code, (self.object)(), summary, evidence)
     }
 
-    fn events(&self) -> [Option<Symptom>; 4] {
+    fn events(&self) -> [Option<Symptom>; 5] {
         let Purpose { is_part_of_retry, has_dead_letter_exchange, expects_discards, .. } = self.purpose;
         let unless =
             |is_normal: bool, count: fn(&Counts) -> u64| if is_normal { 0 } else { self.growth(count) };
@@ -173,6 +175,11 @@ impl Round<'_> {
                 Code::DeadLetters,
                 "Messages of the queue are being dead-lettered.",
                 unless(is_part_of_retry, |it| it.dead_lettered),
+            ),
+            (
+                Code::IdsForgotten,
+                "The queue forgets deduplication ids early, so repeated publishes may be stored twice.",
+                self.growth(|it| it.forgotten_ids),
             ),
         ]
         .map(|(code, summary, count)| Symptom::event(code, self.object, summary, count))

@@ -381,6 +381,7 @@ fn as_publish<'a>(session: &Session, received: &'a Received) -> Publish<'a> {
         extra_keys: false,
         due: None,
         independent: false,
+        is_transfer: true,
         user_id: None,
         confirm: None,
     }

@@ -346,6 +346,7 @@ mod tests {
             expired: 4,
             displaced: 5,
             exhausted: 6,
+            forgotten_ids: 0,
             dead_lettered: 7,
             traffic: fairlead_engine::report::Traffic::default(),
             exclusive: false,

@@ -75,6 +75,10 @@ pub(crate) fn limit_keys(limits: &Limits) -> [(&'static str, Value); 9] {
         requeue_at_tail: _,
         delays: _,
         delivery: _,
+        deduplication: _,
+        timeout_action: _,
+        // This follows from the other limits.
+        ceiling: _,
     } = limits;
     [
         ("max-length", json!(max_messages)),

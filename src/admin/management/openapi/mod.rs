@@ -85,7 +85,7 @@ macro_rules! methods {
 }
 
 impl Routes {
-    methods!(get, put, post, delete);
+    methods!(get, put, patch, post, delete);
 
     fn add(&mut self, route: Route, handler: &MethodRouter<AppState>) -> &mut Route {
         for path in route.paths {

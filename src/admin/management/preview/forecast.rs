@@ -109,6 +109,7 @@ impl Forecast {
             | Command::PutOperatorPolicy { vhost, .. }
             | Command::DeletePolicy { vhost, .. }
             | Command::DeleteOperatorPolicy { vhost, .. }
+            | Command::UpdateQueue { vhost, .. }
             | Command::DeleteExchange { vhost, .. } => {
                 if let Some((host, after)) = self.host(vhost).zip(trial.topology(vhost)) {
                     host.advance(after);

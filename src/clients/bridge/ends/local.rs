@@ -235,6 +235,7 @@ impl LocalEnd {
             extra_keys: !self.has_target_queue && !reader.extra_keys(view.head, false).is_empty(),
             due: None,
             independent: false,
+            is_transfer: false,
             user_id: None,
             confirm: Some(number),
         }

@@ -3,9 +3,13 @@
 use super::wording::type_name;
 use super::{Declared, as_string};
 use fairlead_kernel::Value;
+use fairlead_kernel::deduplication::DEDUPLICATION_HINT;
 use fairlead_kernel::properties::PROPERTY_PREFIX;
 use fairlead_kernel::router::FEDERATION_MARK;
 use fairlead_kernel::settings::{Argument, ExchangeKind, ExchangeSettings};
+
+/// The exchange type of RabbitMQ's deduplication plugin.
+const DEDUPLICATION: &str = "x-message-deduplication";
 
 const ALTERNATE: &str = "alternate-exchange";
 const HASH_HEADER: &str = "hash-header";
@@ -46,7 +50,8 @@ pub fn exchange_settings(
     let is_federation = type_ == FEDERATION_TYPE;
     let type_ = if is_federation { "fanout" } else { type_ };
     let Some(&(_, kind)) = EXCHANGE_TYPES.iter().find(|(name, _)| *name == type_) else {
-        return Err(format!("unknown exchange type '{type_}'"));
+        let hint = if type_ == DEDUPLICATION { format!(": {DEDUPLICATION_HINT}") } else { String::new() };
+        return Err(format!("unknown exchange type '{type_}'{hint}"));
     };
     let mut arguments =
         declared.stored_arguments(|name| [ALTERNATE, HASH_HEADER, HASH_PROPERTY].contains(&name));

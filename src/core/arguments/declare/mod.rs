@@ -7,7 +7,7 @@ mod queue;
 mod wording;
 
 pub use exchange::{EXCHANGE_TYPES, exchange_settings, exchange_type_of};
-pub use queue::queue_settings;
+pub use queue::{changed_queue_settings, queue_settings};
 pub use wording::{inequivalent, locked};
 
 use fairlead_kernel::Value;

@@ -2,11 +2,12 @@
 
 use super::wording::type_name;
 use super::{Declared, as_string};
-use crate::{PRIORITY_MAX, QUEUE_ARGUMENTS, QueueArgument, Values, is_compared};
+use crate::{PRIORITY_MAX, QUEUE_ARGUMENTS, QueueArgument, Values, conflict_in, is_compared, queue_argument};
 use fairlead_kernel::Value;
-use fairlead_kernel::delivery_limits::Rate;
+use fairlead_kernel::deduplication::DEDUPLICATION_KEYS;
+use fairlead_kernel::delivery_limits::{DELIVERY_KEYS, Rate};
 use fairlead_kernel::ids::ConnectionId;
-use fairlead_kernel::settings::{QueueKind, QueueSettings};
+use fairlead_kernel::settings::{QueueKind, QueueSettings, QueueUpdate, TIMEOUT_ACTION};
 
 /// The longest exchange name or routing key, in octets. Both are short strings in every delivery.
 const SHORT_STRING_MAX: usize = 255;
@@ -32,7 +33,56 @@ pub fn queue_settings(declared: &Declared<'_>, exclusive: bool) -> Result<QueueS
     for argument in &QUEUE_ARGUMENTS {
         arguments.store(argument, &mut settings)?;
     }
-    Ok(settings)
+    arguments.without_conflict(settings)
+}
+
+/// Returns the settings of an existing queue with some arguments changed. [`Value::Void`] removes an argument.
+///
+/// # Errors
+/// An argument is invalid, cannot be changed, or conflicts with another one.
+pub fn changed_queue_settings(
+    (vhost, name): (&str, &str),
+    current: &QueueSettings,
+    changes: &[(String, Value)],
+) -> Result<QueueSettings, String> {
+    let names: Vec<String> = changes.iter().map(|(name, _)| name.clone()).collect();
+    let kept = current
+        .arguments
+        .iter()
+        .filter(|it| !names.contains(&it.name))
+        .map(|it| (it.name.clone(), it.value.clone()));
+    let all: Vec<_> =
+        kept.chain(changes.iter().filter(|(_, value)| *value != Value::Void).cloned()).collect();
+    let declared =
+        Declared { name, vhost, durable: current.durable, auto_delete: current.auto_delete, arguments: &all };
+    let arguments = Arguments(&declared);
+    let mut wanted =
+        QueueSettings { arguments: declared.stored_arguments(is_compared), ..QueueSettings::default() };
+    for name in &names {
+        let Some(argument) = queue_argument(name).filter(|argument| argument.policy_key.is_some()) else {
+            let why = "\"cannot be changed in place, expected an argument that also has a policy key\"";
+            return Err(arguments.invalid(name, why));
+        };
+        let is_limit = ["x-max-length", "x-max-length-bytes", "x-overflow"].contains(&argument.name);
+        if let Some(other) = QPID_LIMITS.iter().find(|other| is_limit && declared.argument(other).is_some()) {
+            return Err(arguments
+                .invalid(name, &format!("\"cannot be changed in place, because the queue has {other}\"")));
+        }
+        arguments.store(argument, &mut wanted)?;
+    }
+    arguments.check_combinations(current.kind)?;
+    arguments.without_conflict(QueueUpdate::of_arguments(current, &wanted, &names).applied_to(current))
+}
+
+/// The arguments of AMQP 0-10 that set the same limits as `x-max-length`, `x-max-length-bytes` and `x-overflow`.
+const QPID_LIMITS: [&str; 3] = ["qpid.max_count", "qpid.max_size", "qpid.policy_type"];
+
+/// RabbitMQ does not have these arguments, so their errors need not have its terse wording.
+fn is_for_jobs(name: &str) -> bool {
+    let key = name.trim_start_matches("x-");
+    DELIVERY_KEYS.contains(&key)
+        || DEDUPLICATION_KEYS.contains(&key)
+        || [TIMEOUT_ACTION, "max-fair-keys"].contains(&key)
 }
 
 struct Arguments<'a>(&'a Declared<'a>);
@@ -41,6 +91,13 @@ impl Arguments<'_> {
     #[cold]
     fn invalid(&self, argument: &str, what: &str) -> String {
         format!("invalid arg '{argument}' for queue '{}' in vhost '{}': {what}", self.0.name, self.0.vhost)
+    }
+
+    fn without_conflict(&self, settings: QueueSettings) -> Result<QueueSettings, String> {
+        match conflict_in(&settings) {
+            Some((name, reason)) => Err(self.invalid(name, &format!("\"{reason}\""))),
+            None => Ok(settings),
+        }
     }
 
     fn kind(&self) -> Result<QueueKind, String> {
@@ -134,7 +191,10 @@ impl Arguments<'_> {
                 if let Some(text) = self.text(name)? {
                     let word = words.iter().position(|word| *word == text);
                     // RabbitMQ calls a wrong x-overflow invalid_overflow.
-                    let wrong = || format!("invalid_{}", name.trim_start_matches("x-").replace('-', "_"));
+                    let wrong = || match is_for_jobs(name) {
+                        true => format!("\"expected one of {}\"", words.join(", ")),
+                        false => format!("invalid_{}", name.trim_start_matches("x-").replace('-', "_")),
+                    };
                     set(settings, word.ok_or_else(|| self.invalid(name, &wrong()))?);
                 }
             }
@@ -149,6 +209,14 @@ impl Arguments<'_> {
         };
         if number == -1 && minimum == -1 {
             return Ok(None);
+        }
+        if is_for_jobs(name) && !(minimum..=maximum).contains(&number) {
+            let range = if maximum == i64::MAX {
+                format!("of at least {minimum}")
+            } else {
+                format!("from {minimum} to {maximum}")
+            };
+            return Err(self.invalid(name, &format!("\"expected an integer {range}, got {number}\"")));
         }
         if number < 0 {
             return Err(self.invalid(name, &format!("{{value_negative,{number}}}")));

@@ -154,6 +154,17 @@ pub enum Command {
         /// False resumes the queue.
         is_paused: bool,
     },
+    /// Change some arguments of a queue.
+    UpdateQueue {
+        /// The virtual host.
+        vhost: String,
+        /// The queue's name.
+        name: String,
+        /// The queue's settings with the new arguments.
+        settings: Box<QueueSettings>,
+        /// The names of the arguments that are set or removed.
+        arguments: Vec<String>,
+    },
     /// Create a binding, or find that it exists.
     Bind {
         /// The virtual host.
@@ -179,7 +190,8 @@ impl Command {
             Command::DeclareExchange { vhost, name, settings } => {
                 (vhost, needs::to_declare_exchange(name, settings))
             }
-            Command::DeclareQueue { vhost, name, settings } => {
+            Command::DeclareQueue { vhost, name, settings }
+            | Command::UpdateQueue { vhost, name, settings, .. } => {
                 (vhost, needs::to_declare_queue(name, settings))
             }
             Command::DeleteExchange { vhost, name, .. } => (vhost, vec![Right::Configure.exchange(name)]),

@@ -76,6 +76,14 @@ impl TopologyRequest {
                 name.clone(),
                 Request::PauseQueue { name: name.clone(), is_paused: *is_paused },
             ),
+            Command::UpdateQueue { vhost, name, settings, arguments } => {
+                let request = Request::UpdateQueue {
+                    name: name.clone(),
+                    settings: settings.clone(),
+                    arguments: arguments.clone(),
+                };
+                (vhost, Thing::Queue, name.clone(), request)
+            }
             Command::Bind { vhost, binding } => {
                 (vhost, Thing::Binding, binding_name(binding), Request::Bind(binding.clone()))
             }
@@ -139,7 +147,11 @@ impl TopologyRequest {
         match (deletes, has_changed) {
             (true, true) => Ok(Outcome::Deleted { messages: 0 }),
             (true, false) => Err(Subject(self.thing, &self.name).not_found()),
-            (false, true) if matches!(self.request, Request::PauseQueue { .. }) => Ok(Outcome::Changed),
+            (false, true)
+                if matches!(self.request, Request::PauseQueue { .. } | Request::UpdateQueue { .. }) =>
+            {
+                Ok(Outcome::Changed)
+            }
             (false, true) => Ok(Outcome::Made),
             (false, false) => Ok(Outcome::Unchanged),
         }

@@ -19,6 +19,7 @@ use fairlead_auth::token::TokenVerifier;
 use fairlead_journal::{CheckpointError, ReadError};
 use fairlead_kernel::message::{HeadReaders, Message};
 use fairlead_kernel::session::{SettlementBounds, Transport};
+use fairlead_kernel::settings::TimeoutAction;
 use fairlead_kernel::{QueueId, Refusal, Time};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -341,5 +342,10 @@ impl SettlementBounds for Broker {
 
     fn of_queue(&self, queue: QueueId) -> Option<u64> {
         self.services.queues().acknowledgement_timeouts().of_queue(queue)
+    }
+
+    fn action(&self, queue: QueueId) -> TimeoutAction {
+        let own = self.services.queues().acknowledgement_timeouts().own_action(queue);
+        own.unwrap_or_else(|| self.services.settings().timeout_action)
     }
 }

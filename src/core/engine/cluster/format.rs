@@ -4,11 +4,12 @@
 use crate::administration::{BRIDGE_TOPICS, Command};
 use crate::model::AdministeredChange;
 use fairlead_auth::HashAlgorithm;
+use fairlead_kernel::deduplication::DEDUPLICATION_KEYS;
 use fairlead_kernel::delay::{DELAY_KEYS, LIMIT_COUNTS};
-use fairlead_kernel::delivery_limits::DELIVERY_KEYS;
+use fairlead_kernel::delivery_limits::{DELIVERY_KEYS, MAX_UNACKED_PER_KEY};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Outcome, Request};
-use fairlead_kernel::settings::{Destination, ExchangeKind, Limits};
+use fairlead_kernel::settings::{Destination, ExchangeKind, Limits, TIMEOUT_ACTION};
 use fairlead_kernel::topology::{OBSERVE_ARGUMENT, PolicyDefinition, TopologyCommand};
 use std::collections::BTreeSet;
 
@@ -21,6 +22,8 @@ pub(crate) const TENTH_FORMAT: u32 = 10;
 pub(crate) const ELEVENTH_FORMAT: u32 = 11;
 /// The format that adds pausing queues, and the limits on delivery.
 const TWELFTH_FORMAT: u32 = 12;
+/// The format that adds deduplication, fair queues, timeout actions and changing a queue's arguments.
+pub(crate) const THIRTEENTH_FORMAT: u32 = 13;
 
 fn is_new_exchange(command: &TopologyCommand) -> bool {
     matches!(command, TopologyCommand::DeclareExchange { settings, .. }
@@ -101,6 +104,11 @@ impl Format {
     ) -> Result<(), Unavailable> {
         let format = self.0;
         let is_too_new = |key: &str| {
+            if DEDUPLICATION_KEYS.contains(&key)
+                || [MAX_UNACKED_PER_KEY, TIMEOUT_ACTION, "fair-key", "max-fair-keys"].contains(&key)
+            {
+                return format < THIRTEENTH_FORMAT;
+            }
             if DELIVERY_KEYS.contains(&key) {
                 return format < TWELFTH_FORMAT;
             }
@@ -138,6 +146,9 @@ impl Format {
             }
             if let TopologyCommand::PauseQueue { .. } = command {
                 self.require(TWELFTH_FORMAT, "pausing a queue")?;
+            }
+            if let TopologyCommand::UpdateQueue { .. } = command {
+                self.require(THIRTEENTH_FORMAT, "changing the arguments of a queue")?;
             }
             if let TopologyCommand::DeclareQueue { settings, .. } = command {
                 self.check_settings("x-", settings.arguments.iter().map(|argument| &argument.name))?;
@@ -177,6 +188,8 @@ impl Format {
                     || limits.requeue_at_tail == Some(true)
                     || limits.delays.is_some()
                     || limits.delivery.is_some()
+                    || limits.deduplication.is_some()
+                    || limits.timeout_action.is_some()
             });
         }
         command

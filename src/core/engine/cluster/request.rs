@@ -31,6 +31,7 @@ macro_rules! local_request {
             | Request::ReleaseName { .. }
             | Request::LocateQueue { .. }
             | Request::PauseQueue { .. }
+            | Request::UpdateQueue { .. }
     };
 }
 

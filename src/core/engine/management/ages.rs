@@ -60,6 +60,10 @@ impl Ages {
                 }
                 None => self.0.remove(&cell.id()).and(None),
             };
+            if let Some(marks) = self.0.get(&cell.id()).filter(|_| queue.is_fair()) {
+                *cell.figures.rare_for_update().arrivals.lock() =
+                    marks.0.iter().map(|it| (it.next, it.seconds)).collect();
+            }
             cell.figures.publish_oldest_ready(since.unwrap_or(0));
         });
     }

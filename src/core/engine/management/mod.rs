@@ -2,6 +2,7 @@
 //!
 //! - `report`, `published`: the statistics for the HTTP API, the metrics and the command line, and their
 //!   collection
+//! - `fair_keys`: the keys of fair queues
 //! - `samples`: statistics over time, and their rates
 //! - `ages`: the age of the oldest ready message of each queue
 //! - `discards`: the account of discarded messages
@@ -15,6 +16,7 @@ mod ages;
 pub mod clients;
 pub mod details;
 mod discards;
+pub mod fair_keys;
 mod index;
 pub mod operations;
 mod published;

@@ -3,6 +3,7 @@
 
 use crate::management::clients::{ClientQuery, Clients};
 use crate::management::details::GroupDetails;
+use crate::management::fair_keys::{self, KeyReports};
 use crate::management::search::{Discard, Found, Search};
 use crate::management::selection::LocalOperations;
 use crate::queue::{Owner, Placement, QueueCell};
@@ -47,6 +48,20 @@ pub(crate) trait RemoteOperations: Send + Sync {
     ) -> BoxFuture<'a, Result<u64, Refusal>>;
 
     fn groups<'a>(&'a self, owner: Owner, queue: &'a QueueCell) -> BoxFuture<'a, Option<GroupDetails>>;
+
+    fn fair_keys<'a>(
+        &'a self,
+        owner: Owner,
+        queue: &'a QueueCell,
+        count: usize,
+    ) -> BoxFuture<'a, Result<KeyReports, Refusal>>;
+
+    fn discard_key<'a>(
+        &'a self,
+        owner: Owner,
+        queue: &'a QueueCell,
+        key: &'a str,
+    ) -> BoxFuture<'a, Result<u64, Refusal>>;
 
     fn search(&self, owner: Owner, search: Search) -> BoxFuture<'_, Result<Found, Refusal>>;
 
@@ -156,6 +171,33 @@ impl Operations {
             Placement::Local => local.groups(vhost, queue),
             Placement::Remote(owner) => self.remote.as_ref()?.groups(owner, &cell).await,
         }
+    }
+
+    /// The `count` keys of a fair queue that have the most ready messages.
+    ///
+    /// # Errors
+    /// The queue does not exist, or is unavailable.
+    pub async fn fair_keys(&self, vhost: &str, queue: &str, count: usize) -> Result<KeyReports, Refusal> {
+        let cell = LocalOperations(&self.services).find_queue(vhost, queue)?;
+        match cell.placement() {
+            Placement::Local => fair_keys::list(&self.services, vhost, queue, count),
+            Placement::Remote(owner) => self.remote()?.fair_keys(owner, &cell, count).await,
+        }
+    }
+
+    /// Drops the ready messages of one key of a fair queue. Returns their number when the result is on disk.
+    ///
+    /// # Errors
+    /// The queue does not exist, or is unavailable.
+    pub async fn discard_key(&self, vhost: &str, queue: &str, key: &str) -> Result<u64, Refusal> {
+        let cell = LocalOperations(&self.services).find_queue(vhost, queue)?;
+        if let Placement::Remote(owner) = cell.placement() {
+            return self.remote()?.discard_key(owner, &cell, key).await;
+        }
+        let mut operated = fair_keys::discard(&self.services, vhost, queue, key)?;
+        std::future::poll_fn(|context| operated.poll_on_disk(context))
+            .await
+            .map_err(|_| Refusal::ShuttingDown)
     }
 
     /// The prepared branches of this broker, and those that the groups of its cluster keep, by virtual host

@@ -111,6 +111,7 @@ impl Reports {
             refused: read(&figures.rare().unconsumed.refused),
             expired: read(&figures.rare().unconsumed.expired),
             displaced: read(&figures.rare().unconsumed.displaced),
+            forgotten_ids: read(&figures.rare().forgotten_ids),
             exhausted: read(&figures.rare().unconsumed.exhausted),
             dead_lettered: read(&figures.rare().unconsumed.dead_lettered),
             traffic: figures.traffic(),

@@ -148,6 +148,8 @@ pub struct QueueReport {
     pub displaced: u64,
     /// Messages ever dropped after too many deliveries.
     pub exhausted: u64,
+    /// Deduplication ids that were forgotten early, because the queue had as many as it may keep.
+    pub forgotten_ids: u64,
     /// Messages ever sent to the dead-letter exchange, for whatever reason.
     pub dead_lettered: u64,
     /// The queue's traffic, as AMQP 0-10's management counts it.

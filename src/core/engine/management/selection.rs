@@ -23,6 +23,8 @@ use std::sync::Arc;
 
 /// Most messages that one step picks.
 const STEP: u64 = 256;
+/// About the most bytes that one step reads from disk.
+const STEP_BYTES: u64 = 4 << 20;
 /// A move ends early when this many bytes of it wait for other nodes.
 const LEAVING_MOST: u64 = 64 << 20;
 
@@ -74,23 +76,35 @@ impl<'a> Walk<'a> {
         let from = self.from.filter(|_| self.left > 0)?;
         let Walk { cell, selection, mark, now, .. } = self;
         let mut budget = self.left.min(STEP);
-        let (taken, next, read_request) = services.queues().step(cell, *now, |q| {
+        // The messages of a group or a key lie among others that stay, so loading the first ones is not enough.
+        let (stored, unread) =
+            cell.with_log(|queue, _| match queue.group_header().is_some() || queue.is_fair() {
+                true => queue.skipped_by_select(from, STEP_BYTES),
+                false => (Vec::new(), None),
+            });
+        let step = |q: &mut LockedQueue<'_>| {
             let mark = *mark.get_or_insert(q.queue.next_sequence());
             let (mut picked, mut next) = q.queue.select(from, |message| {
                 let wanted = budget > 0 && (selection.picks)(message);
                 budget -= u64::from(wanted);
                 wanted
             });
-            picked.retain(|sequence| *sequence < mark);
+            picked.retain(|sequence| *sequence < unread.unwrap_or(mark).min(mark));
+            next = unread.or(next);
             if budget == 0 {
                 // Messages after the last picked one were looked at, but not taken.
-                next = picked.last().map(|last| Sequence(last.0 + 1));
+                next = picked.last().map(|last| Sequence(last.0 + 1)).or(unread);
             }
             let taken = take(q, &picked);
+            q.queue.unload(&stored);
             let read_request = q.queue.next_fetch().map(|fetch| ReadRequest::Messages(vec![fetch]));
             let read_request = read_request.or_else(|| q.queue.next_page().map(ReadRequest::Page));
             (taken, next.filter(|next| *next < mark), read_request.filter(|_| picked.is_empty()))
-        });
+        };
+        let (taken, next, read_request) = match services.queues().pager().filter(|_| !stored.is_empty()) {
+            Some(pager) => pager.with_loaded(cell, &stored, *now, step),
+            None => services.queues().step(cell, *now, step),
+        };
 
         let (result, count) = taken;
         self.left -= count.min(self.left);
@@ -159,7 +173,7 @@ impl LocalOperations<'_> {
     }
 
     /// Like [`Self::find_queue`], with the queue itself in place of its proxy if this node leads its group.
-    fn find_source(&self, vhost: &str, queue: &str) -> Result<Arc<QueueCell>, Refusal> {
+    pub(super) fn find_source(&self, vhost: &str, queue: &str) -> Result<Arc<QueueCell>, Refusal> {
         let cell = self.find_queue(vhost, queue)?;
         Ok(self.0.queues().serving(cell.id()).unwrap_or(cell))
     }
@@ -315,6 +329,7 @@ impl LocalOperations<'_> {
         let mut look: Option<GroupDetails> = None;
         let mut from = Some(Sequence(0));
         while let Some(next) = from {
+            let mut stored = Vec::new();
             // Other tasks can use the queue between two steps.
             from = self.0.queues().step(&cell, now, |q| {
                 let header = q.queue.group_header()?;
@@ -322,8 +337,18 @@ impl LocalOperations<'_> {
                     header: header.to_owned(),
                     ..GroupDetails::default()
                 });
-                q.queue.count_groups(next, &mut look.groups)
+                q.queue.count_groups(next, &mut look.groups, &mut stored)
             });
+            if let (Some(look), Some(store), false) = (&mut look, self.0.store(), stored.is_empty()) {
+                // A message that cannot be read has left the queue meanwhile.
+                run_blocking(|| {
+                    store.read_messages((vhost, queue), &stored, |messages| {
+                        cell.with_log(|queue, _| {
+                            messages.iter().for_each(|(_, it)| queue.count_in_group(it, &mut look.groups))
+                        });
+                    })
+                });
+            }
         }
         look
     }

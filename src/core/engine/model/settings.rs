@@ -2,6 +2,7 @@
 
 use crate::model::access::DeclaredAccess;
 use fairlead_auth::Authentication;
+use fairlead_kernel::settings::TimeoutAction;
 use fairlead_kernel::settings::{Binding, ExchangeSettings, QueueSettings};
 use fairlead_kernel::topology::{PolicyDefinition, PolicyKind, TopologyBounds};
 
@@ -20,6 +21,8 @@ pub struct Settings {
     pub topology: TopologyBounds,
     /// Most bytes of publishes in an uncommitted transaction.
     pub transaction_bytes: u64,
+    /// The response to an acknowledgement timeout, unless the queue has its own.
+    pub timeout_action: TimeoutAction,
     /// Most branches of distributed transactions in a virtual host.
     pub branches: u64,
     /// Most bytes in all branches of a virtual host, prepared or not.
@@ -52,6 +55,7 @@ impl Default for Settings {
             connections_per_user: 65_536,
             topology: TopologyBounds { queues: 1_000_000, exchanges: 100_000, bindings: 10_000_000 },
             transaction_bytes: 256 << 20,
+            timeout_action: TimeoutAction::default(),
             branches: 10_000,
             branch_bytes: 256 << 20,
             arriving_bytes: 1 << 30,

@@ -45,6 +45,7 @@ pub(crate) fn update_queues(
         match command {
             TopologyCommand::Bind(binding) => drop(sources.insert(&binding.source)),
             TopologyCommand::PauseQueue { .. }
+            | TopologyCommand::UpdateQueue { .. }
             | TopologyCommand::SetPolicies(_)
             | TopologyCommand::PutPolicy(_)
             | TopologyCommand::DeletePolicy { .. } => may_change_limits = true,

@@ -60,7 +60,7 @@ use arc_swap::Guard;
 use deletion::EmptyingQueues;
 use fairlead_journal::Position;
 use fairlead_kernel::command::{CommandLog, NewEntry};
-use fairlead_kernel::queue::Queue;
+use fairlead_kernel::queue::{Queue, QueueGone};
 use fairlead_kernel::session::Event;
 use fairlead_kernel::settings::{Limits, QueueSettings};
 use fairlead_kernel::topology::Topology;
@@ -208,6 +208,28 @@ impl Queues {
         })
     }
 
+    /// Whether this queue checks the ids of publishes. Earlier releases stored the arguments for that without acting on
+    /// them, and their nodes can neither replicate ids nor mark their dead letters.
+    #[inline]
+    pub(crate) fn checks_ids(&self, queue: &Queue) -> bool {
+        queue.deduplicates() && self.remote.has_deduplication()
+    }
+
+    /// Publishes what clients have sent, without duplicates. Nothing is checked if the batch `has_transfers`.
+    #[inline]
+    pub(crate) fn publish(
+        &self,
+        q: &mut LockedQueue<'_>,
+        entries: &mut [NewEntry<'_>],
+        has_transfers: impl FnOnce() -> bool,
+    ) -> Result<(), QueueGone> {
+        if self.checks_ids(q.queue) && !has_transfers() {
+            q.queue.without_duplicates(&mut q.turn, |queue, turn| queue.publish(entries, turn))
+        } else {
+            q.queue.publish(entries, &mut q.turn)
+        }
+    }
+
     /// A snapshot of all queues by id.
     #[inline]
     pub(crate) fn load(&self) -> Guard<Arc<QueueMap>> {
@@ -304,7 +326,7 @@ impl Queues {
         now: Time,
     ) -> Arc<QueueCell> {
         let expires = queue.limits().expires;
-        self.acknowledgement_timeouts.set(queue.id(), queue.limits().consumer_timeout);
+        self.acknowledgement_timeouts.set(queue.id(), Some(queue.limits()));
         let cell = Arc::new(QueueCell::new(queue, log, Arc::clone(host)));
         if let Some(expires) = expires {
             self.runtime.janitor().schedule(cell.id(), &cell.deadline, now.after_milliseconds(expires));
@@ -347,14 +369,14 @@ impl Queues {
         let Some(cell) = self.serving(queue) else { return };
         if !cell.is_local() {
             // A proxy does not know its consumers. They see the new timeout in their next turn.
-            self.acknowledgement_timeouts.set(queue, limits.consumer_timeout);
+            self.acknowledgement_timeouts.set(queue, Some(limits));
             return;
         }
         let outboxes: Vec<Arc<Outbox>> = Scratch::with(|scratch| {
             let outboxes = cell.enter(self, scratch, now, |q| {
                 // A deletion of the queue comes after this, and removes the timeout.
                 if self.take_limits(q, limits, &cell.host)
-                    && self.acknowledgement_timeouts.set(queue, limits.consumer_timeout)
+                    && self.acknowledgement_timeouts.set(queue, Some(limits))
                 {
                     q.outboxes()
                 } else {

@@ -50,6 +50,7 @@ pub(crate) fn concerns_durable_state(request: &Request) -> bool {
         | Request::Unbind(_)
         | Request::UnbindKey { .. }
         | Request::PauseQueue { .. }
+        | Request::UpdateQueue { .. }
         | Request::PurgeQueue { .. } => true,
         Request::Authenticate { .. }
         | Request::BeginScram { .. }
@@ -313,6 +314,7 @@ impl Connection {
             | Request::BindAlone(_)
             | Request::Unbind(_)
             | Request::PauseQueue { .. }
+            | Request::UpdateQueue { .. }
             | Request::UnbindKey { .. } => self.declarations().execute(session, &request, now),
             Request::DeleteQueue { name, if_unused: unused, if_empty: empty, if_drained: drained } => {
                 self.declarations().delete_queue(session, &name, DeleteIf { unused, empty, drained }, now)

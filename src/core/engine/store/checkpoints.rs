@@ -12,7 +12,7 @@ use crate::model::group_of;
 use crate::model::{DEFAULT_HOST, encode_named};
 use crate::store::live_state::LiveState;
 use crate::store::records::catalogue::CatalogueItem;
-use crate::store::records::{entries, origins};
+use crate::store::records::{entries, ids};
 use fairlead_journal::{Checkpoint, CheckpointError, LiveCounts, Position, ReadError, Space, StreamId};
 use fairlead_kernel::QueueId;
 use fairlead_kernel::Time;
@@ -73,10 +73,10 @@ fn snapshot(store: &Store, queue: &Queue, log: &mut Log) -> QueueSnapshot {
             number,
             part,
             &journaled.parts,
-            |message| u32::try_from(queue.size_of(message)).unwrap_or(u32::MAX),
+            |message| (u32::try_from(queue.size_of(message)).unwrap_or(u32::MAX), queue.key_of(message)),
         ));
     }
-    parts.extend(queue.saved_origins().as_ref().map(origins::encode));
+    parts.extend(ids::encode(queue));
     let (pages, messages) =
         (std::mem::take(&mut journaled.old_pages), std::mem::take(&mut journaled.old_messages));
     QueueSnapshot::Taken(from, live, parts, ReleasedPages { pages, messages, ..ReleasedPages::default() })

@@ -141,6 +141,8 @@ mod kind {
     pub(super) const UNSCHEDULE: Kind = Kind(19);
     /// In a queue's stream: a change of its generations or origin ids, as MessagePack.
     pub(super) const ORIGINS: Kind = Kind(21);
+    /// In a queue's stream: a change of its deduplication ids, as MessagePack.
+    pub(super) const IDS: Kind = Kind(22);
 }
 
 /// The positions of a message's records: its own, and those of its body if that is stored apart.

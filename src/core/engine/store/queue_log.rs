@@ -276,8 +276,7 @@ impl QueueLog {
                 } else {
                     kind::COMMIT_FOUND
                 };
-                let first = SequenceRange::one(first);
-                self.write(kind, &transaction.to_le_bytes(), &[first]);
+                self.write(kind, &transaction.to_le_bytes(), &[SequenceRange::one(first)]);
             }
             Command::TxRollback { transaction } => {
                 self.open_entries.remove(&transaction);
@@ -293,6 +292,7 @@ impl QueueLog {
                 self.write(kind::RETURNED, &[], ids);
             }
             Command::Origins(change) => self.write(kind::ORIGINS, &encode_named(change), &[]),
+            Command::Ids(change) if change.is_durable() => self.write(kind::IDS, &encode_named(change), &[]),
             Command::Annotate { sequence, entry } if entry.message.persistent || self.records_all => {
                 let position = self.whole_entry(kind::ANNOTATED, sequence, 0, entry);
                 self.journaled.messages += u64::from(position != 0);
@@ -325,6 +325,7 @@ impl QueueLog {
             | Command::Retry { .. }
             | Command::Activate { .. }
             | Command::Unschedule { .. }
+            | Command::Ids(_)
             | Command::Configure { .. } => {}
         }
         self.positions.shrink_to(KEEP);

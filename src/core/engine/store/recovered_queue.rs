@@ -9,7 +9,7 @@ use crate::store::records::fields::Fields;
 use crate::store::records::fields::word;
 use crate::store::records::message::StoredMessage;
 use crate::store::records::transaction_parts::SavedPart;
-use crate::store::records::{entries, origins, transaction_parts};
+use crate::store::records::{entries, ids, transaction_parts};
 use crate::store::{Store, kind};
 use bytes::Bytes;
 use fairlead_journal::{Error, Journal, LiveCounts, Position, ReadError, Rejected, Stored};
@@ -120,8 +120,9 @@ impl RecoveredQueue {
 
     /// Restore a part of a checkpoint. Returns `None` if the part is not understood.
     pub(crate) fn restore(&mut self, part: &[u8]) -> Option<()> {
-        if let Some(payload) = origins::payload_of(part) {
-            return self.apply_origins(payload);
+        if ids::is_one(part) {
+            return ids::command_of(part)
+                .map(|command| command.with(|command| self.queue.apply(command, &[])));
         }
         if transaction_parts::is_one(part) {
             return self.restore_part(part);
@@ -138,11 +139,6 @@ impl RecoveredQueue {
             }
         })?;
         queue.restore_next(next);
-        Some(())
-    }
-
-    fn apply_origins(&mut self, payload: &[u8]) -> Option<()> {
-        self.queue.apply(&Command::Origins(&decode(payload).ok()?), &[]);
         Some(())
     }
 
@@ -216,6 +212,7 @@ impl RecoveredQueue {
                         delivery_count: 0,
                         redelivered: false,
                         position,
+                        key: self.queue.key_of(&entry.message),
                         message: SavedMessage::Stored { length },
                     };
                     part.entries.push(PartEntry { place, position, saved: Some(saved), message: None });
@@ -308,7 +305,8 @@ impl RecoveredQueue {
                 // This cannot fail: the queue is not deleted, or needs no copies.
                 let _ = self.queue.relocated(&[(stored.sequence, stored.transaction, position)]);
             }
-            kind::ORIGINS => self.apply_origins(record.payload)?,
+            kind::ORIGINS => self.queue.apply(&Command::Origins(&decode(record.payload).ok()?), &[]),
+            kind::IDS => self.queue.apply(&Command::Ids(&decode(record.payload).ok()?), &[]),
             kind::ANNOTATED => {
                 let stored = StoredMessage::decode(record.payload)?;
                 let body = self.take_body(&stored, record.position.0, live)?;
@@ -396,6 +394,7 @@ impl RecoveredQueue {
             delivery_count: 0,
             redelivered: false,
             position,
+            key: self.queue.key_of(&stored.entry(&[]).message),
             message: SavedMessage::Stored { length: u32::try_from(size).unwrap_or(u32::MAX) },
         }
     }

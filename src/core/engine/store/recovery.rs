@@ -324,7 +324,7 @@ impl Replay for Recovery {
 
     fn finished(&mut self, live: &mut LiveCounts) {
         for part in self.early.drain().flat_map(|(_, parts)| parts) {
-            if super::records::origins::payload_of(&part).is_some() {
+            if super::records::ids::is_one(&part) {
                 continue;
             }
             // These queues were declared, but their declarations have not reached the disk.
@@ -377,6 +377,7 @@ impl Recovery {
                     | CatalogueItem::NoExchange(_)
                     | CatalogueItem::Binding(_)
                     | CatalogueItem::Paused(..)
+                    | CatalogueItem::Updated(..)
                     | CatalogueItem::NoBinding(_) => {}
                     CatalogueItem::Prepared(..) | CatalogueItem::Undone(_) => {
                         self.note_branch(&host, &item);
@@ -441,6 +442,7 @@ impl Recovery {
             | CatalogueItem::Binding(_)
             | CatalogueItem::NoBinding(_)
             | CatalogueItem::Paused(..)
+            | CatalogueItem::Updated(..)
             | CatalogueItem::EmptyingQueue(..)
             | CatalogueItem::Backlog(..)
             | CatalogueItem::Node(_) => {}

@@ -135,6 +135,7 @@ pub(super) fn publish<'a>(exchange: &'a str, key: &'a str, body: &'a str) -> Pub
         extra_keys: false,
         due: None,
         independent: false,
+        is_transfer: false,
         user_id: None,
         confirm: None,
     }

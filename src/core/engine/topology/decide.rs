@@ -50,6 +50,7 @@ pub(crate) fn is_declaration(request: &Request) -> bool {
             | Request::Unbind(_)
             | Request::UnbindKey { .. }
             | Request::PauseQueue { .. }
+            | Request::UpdateQueue { .. }
     )
 }
 
@@ -93,6 +94,9 @@ impl Decider<'_> {
             }
             Request::PauseQueue { name, is_paused } => {
                 Vec::from_iter(topology.decide_pause_queue(name, *is_paused, connection)?)
+            }
+            Request::UpdateQueue { name, settings, arguments } => {
+                Vec::from_iter(topology.decide_update_queue(name, settings, arguments, connection)?)
             }
             Request::Bind(binding) => Vec::from_iter(topology.decide_bind(binding, connection)?),
             Request::BindKey(binding) => Vec::from_iter(self.bind_key(binding)?),

@@ -79,7 +79,12 @@ impl Coordinator {
         now: Time,
     ) -> Result<bool, Refusal> {
         match cell.enter(&self.queues, scratch, now, |q| {
-            q.queue.prepare_transaction(parts.number, entries, settlements, &mut q.turn)
+            if !self.queues.checks_ids(q.queue) {
+                return q.queue.prepare_transaction(parts.number, entries, settlements, &mut q.turn);
+            }
+            q.queue.without_duplicates(&mut q.turn, |queue, turn| {
+                queue.prepare_transaction(parts.number, entries, settlements, turn)
+            })
         }) {
             Ok(()) => {
                 parts.enqueued += entries.len() as u64;
@@ -253,6 +258,7 @@ impl WaitingPublish {
             extra_keys: self.extra_keys,
             due: self.due,
             independent: false,
+            is_transfer: false,
             user_id: None,
             confirm: None,
         }

@@ -5,13 +5,11 @@
 
 use super::entries::entry::Entry;
 use super::entries::priority_level::PriorityLevel;
-use super::features::extensions::ExtensionState;
 use super::snapshot::{SavedEntry, SavedMessage, saved};
 use super::state::earlier;
 use super::{Queue, QueueGone, Turn};
 use crate::command::{Command, CommandLog, DropReason, RecordedCommand, SequenceRange, push_sequence};
 use crate::ids::{Sequence, Time};
-use crate::settings::QueueSettings;
 
 /// The most entries that one call reads.
 const ENTRIES_PER_STEP: usize = 4096;
@@ -42,7 +40,7 @@ pub enum Uncopied {
 impl Queue {
     /// Begins or ends to collect commands for [`Queue::take_changes`].
     pub fn collect_changes(&mut self, collects: bool) {
-        let extended = self.extended.get_or_insert_with(|| ExtensionState::with(&QueueSettings::default()));
+        let extended = self.extension_state();
         extended.changes = collects.then(Vec::new);
     }
 
@@ -78,6 +76,7 @@ impl Queue {
             Command::Enqueue { .. }
             | Command::Configure { .. }
             | Command::Origins(_)
+            | Command::Ids(_)
             | Command::Delete
             | Command::TxPart { .. }
             | Command::TxRollback { .. } => return,

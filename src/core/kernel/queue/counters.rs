@@ -52,6 +52,8 @@ pub struct SeldomCounters {
     pub browsed_no_ack: u64,
     /// Messages that a browser acquired after it had seen them.
     pub acquired: u64,
+    /// Deduplication ids that were forgotten early, because the queue had as many as it may keep.
+    pub forgotten_ids: u64,
     /// Messages that transactions enqueued.
     pub transacted_in: Volume,
     /// Messages that transactions settled as accepted.

@@ -59,6 +59,8 @@ reasons! {
     Bridge = "bridge",
     /// A queue whose bindings only observe dropped it, for any of the other reasons.
     ObserverCopy = "observer_copy",
+    /// Its queue had already stored a message with the same id.
+    Duplicate = "duplicate",
 }
 
 impl Queue {

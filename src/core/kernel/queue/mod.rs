@@ -12,6 +12,7 @@
 //! - `steps`: the operations on a queue. `steps/finish.rs` ends every step.
 //! - `features`: optional features, such as message groups and selectors.
 //! - `origins`: the ids by which a message from a bridge is stored once.
+//! - `deduplication`: the ids by which a repeated publish is stored once.
 //! - `discards`: the reasons for which messages are discarded.
 //! - `copying`: copies a queue to another one while it serves.
 //!
@@ -24,6 +25,7 @@
 
 mod copying;
 mod counters;
+mod deduplication;
 mod discards;
 mod dispatch;
 mod entries;
@@ -42,12 +44,14 @@ mod tests;
 
 pub use copying::Uncopied;
 pub use counters::{Counters, SeldomCounters};
+pub use deduplication::IdChange;
 pub use discards::DiscardReason;
 pub use dispatch::delivery_batch::{DeliveryBatch, DeliveryCursor, Run, Slot};
 pub use entries::cursor::{Ahead, Cursor, EntryState, Seen};
 pub use entries::stored_pages::{ReleasedPages, StoredPage};
 pub use entries::volume::Volume;
 pub use features::delays::{DelayAdmission, DelayEnd};
+pub use features::fair::{FairKey, FairKeys};
 pub use features::group_state::{GROUPS_TOLD, GroupState};
 pub use origins::{Generation, OriginChange, OriginId};
 pub use snapshot::{SavedEntry, SavedMessage, Snapshot};
@@ -68,6 +72,7 @@ use crate::ids::{QueueId, Sequence, Time};
 use crate::message::HeadReaders;
 use crate::settings::{Limits, Order, QueueKind, QueueSettings};
 use dispatch::consumers::Consumers;
+use entries::key_index::KeyIndex;
 use features::extensions::ExtensionState;
 use features::groups::Groups;
 use features::last_value::Keys;
@@ -167,6 +172,8 @@ impl Queue {
         let extensions = settings.extensions.as_deref();
         let centred = levels > 1 && extensions.is_some_and(|extensions| extensions.centred_levels);
         let whole = extensions.is_some_and(|extensions| extensions.whole_sizes);
+        let mut state = State::new(limits, whole.then(|| Box::new(readers)));
+        state.contents.key_index = extensions.and_then(|extensions| KeyIndex::new(extensions, readers));
         Queue {
             id,
             name,
@@ -180,7 +187,7 @@ impl Queue {
                 auto_delete: settings.auto_delete,
             },
             readers,
-            state: State::new(limits, whole.then(|| Box::new(readers))),
+            state,
             proposed: Sequence(1),
             proposals: None,
             offer_at: Time(0),
@@ -375,8 +382,14 @@ impl Queue {
     }
 
     fn apply_to_state(&mut self, command: &Command<'_>, positions: &[u64]) {
-        if self.extended.as_ref().is_some_and(|extended| extended.changes.is_some()) {
-            self.note_change(command);
+        if let Some(extended) = &self.extended {
+            let has_ids = extended.deduplication.is_some();
+            if extended.changes.is_some() {
+                self.note_change(command);
+            }
+            if has_ids {
+                self.update_ids(command);
+            }
         }
         let before = self.state.next;
         match command {
@@ -399,6 +412,7 @@ impl Queue {
                 self.kept_letters = None;
             }
             Command::Origins(change) => self.apply_origins(change),
+            Command::Ids(change) => self.apply_ids(change),
             Command::Enqueue { first, entries } if self.origins().is_some() => {
                 self.remember_origins(*first, entries.len())
             }
@@ -434,6 +448,9 @@ impl Queue {
     fn commit<L: CommandLog, W>(&mut self, command: &Command<'_>, turn: &mut Turn<'_, L, W>) {
         let adds_entries =
             matches!(command, Command::Enqueue { .. } | Command::TxCommit { .. } | Command::Activate { .. });
+        if adds_entries && self.deduplication().is_some() {
+            self.withdraw_stale_ids(turn);
+        }
         if adds_entries && self.origins().is_some() {
             self.commit_with_origins(command, turn)
         } else {

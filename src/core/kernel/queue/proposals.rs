@@ -4,6 +4,7 @@
 //! them.
 
 use super::entries::contents::Contents;
+use super::features::fair::KeyVolumes;
 use super::{Queue, Volume};
 use crate::command::{Command, DropReason, SequenceRange, count_of, sequences_of};
 use crate::ids::{Sequence, Time};
@@ -29,6 +30,8 @@ pub(super) struct Proposals {
     /// The new sequences of the entries of each `Activate`.
     activations: VecDeque<SequenceRange>,
     parts: BTreeMap<u64, ProposedPart>,
+    /// The end of each proposed enqueue with its messages by key, in a fair queue that refuses messages when it is full.
+    keys: VecDeque<(Sequence, KeyVolumes)>,
     /// The limits that were proposed last.
     limits: Option<Limits>,
     /// The first sequence and the time of each command that adds a message with a time to live of 0.
@@ -58,6 +61,7 @@ fn transaction_of(command: &Command<'_>) -> Option<u64> {
         | Command::Drop { .. }
         | Command::Configure { .. }
         | Command::Origins(_)
+        | Command::Ids(_)
         | Command::Suspect { .. }
         | Command::Redeliver { .. }
         | Command::Annotate { .. }
@@ -72,6 +76,23 @@ impl Queue {
     /// The messages that are proposed, including those of transactions.
     pub(super) fn proposed_volume(&self) -> Volume {
         self.proposals.as_ref().map_or_else(Volume::default, |proposals| proposals.volume)
+    }
+
+    /// The proposed messages of a fair queue's key.
+    pub(super) fn proposed_of_key(&self, hash: u64) -> Volume {
+        let enqueues = self.proposals.iter().flat_map(|proposals| &proposals.keys);
+        enqueues.filter_map(|(_, volumes)| volumes.get(&hash)).fold(Volume::default(), |sum, it| sum + *it)
+    }
+
+    /// Notes the keys of a proposed enqueue, if the queue's limit needs them.
+    fn note_proposed_keys(&mut self, command: &Command<'_>) {
+        if let Command::Enqueue { entries, .. } = command
+            && self.is_fair()
+            && self.refuses_when_full()
+        {
+            let volumes = self.key_volumes(entries);
+            self.proposals.get_or_insert_default().keys.push_back((self.proposed, volumes));
+        }
     }
 
     /// How many messages the proposed commands will delay.
@@ -171,7 +192,9 @@ impl Queue {
     /// Note a command that the log will apply later.
     #[inline(never)]
     pub(super) fn note_proposed(&mut self, command: &Command<'_>, now: Time) {
-        let (volume, delayed) = self.volume_of(command);
+        self.note_proposed_keys(command);
+        let ((volume, delayed), has_groups) =
+            (self.volume_of(command), self.groups.is_some() || self.orders_keys());
         let proposals = self.proposals.get_or_insert_default();
         proposals.commands += 1;
         proposals.volume += volume;
@@ -188,7 +211,7 @@ impl Queue {
                 | Command::TxCommit { .. }
                 | Command::Drop { reason: DropReason::Rejected, .. }
         );
-        if matches!(command, Command::Requeue { .. }) || (frees_group && self.groups.is_some()) {
+        if matches!(command, Command::Requeue { .. }) || (frees_group && has_groups) {
             proposals.before_delivery = proposals.commands;
         }
         if let Command::Drop { ids: [range], reason: DropReason::Unreadable } = command
@@ -284,6 +307,7 @@ impl Queue {
         if matches!(command, Command::Retry { .. }) {
             proposals.retries -= delayed;
         }
+        proposals.keys.pop_front_if(|(end, _)| *end <= self.state.next);
         proposals.activations.pop_front_if(|range| range.first < self.state.next);
         if let Some(transaction) = transaction_of(command)
             && let Some(part) = proposals.parts.get_mut(&transaction)

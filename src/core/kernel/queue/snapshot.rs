@@ -1,8 +1,9 @@
 //! The logged state of a queue as plain data.
 
-use super::{OriginChange, Part, Queue};
+use super::{IdChange, OriginChange, Part, Queue};
 use crate::ids::{QueueId, Sequence, Time};
 use crate::message::{HeadReaders, Message};
+use crate::queue::entries::contents::Contents;
 use crate::queue::entries::entry::{Entry, REDELIVERED};
 use crate::queue::entries::message_memory::view;
 use crate::settings::{Limits, QueueSettings};
@@ -37,6 +38,8 @@ pub struct SavedEntry {
     pub redelivered: bool,
     /// Where the store has the message; 0 if it has not.
     pub position: u64,
+    /// See [`Queue::key_of`].
+    pub key: u64,
     /// Where the message is.
     pub message: SavedMessage,
 }
@@ -57,6 +60,8 @@ pub struct Snapshot {
     pub parts: Vec<(u64, Part)>,
     /// See [`Queue::saved_origins`].
     pub origins: Option<OriginChange>,
+    /// See [`Queue::saved_ids`].
+    pub ids: Vec<IdChange>,
 }
 
 impl Queue {
@@ -65,14 +70,17 @@ impl Queue {
     pub fn snapshot(&self) -> Snapshot {
         let contents = &self.state.contents;
         let entries = contents.in_order().into_iter().map(|entry| match view(&contents.chunks, entry) {
-            Some(message) => SavedEntry { message: SavedMessage::Here(message.to_shared()), ..saved(entry) },
-            None => saved(entry),
+            Some(message) => {
+                SavedEntry { message: SavedMessage::Here(message.to_shared()), ..contents.saved(entry) }
+            }
+            None => contents.saved(entry),
         });
         Snapshot {
             next: self.state.next,
             limits: Limits::clone(&self.state.limits),
             deleted: self.state.deleted,
             origins: self.saved_origins(),
+            ids: self.saved_ids().collect(),
             entries: merge_by_sequence(entries, contents.delayed_in(..).cloned()).collect(),
             parts: self.state.parts.iter().map(|(id, part)| (*id, part.clone())).collect(),
         }
@@ -95,6 +103,7 @@ impl Queue {
             queue.state.add_part(*transaction, part.clone());
         }
         snapshot.origins.iter().for_each(|saved| queue.apply_origins(saved));
+        snapshot.ids.iter().for_each(|saved| queue.apply_ids(saved));
         queue.restore_next(snapshot.next);
         queue
     }
@@ -104,6 +113,7 @@ impl Queue {
         if self.origins().is_some() {
             self.remember_origins(saved.sequence, 1);
         }
+        self.remember_id(saved.sequence);
         if saved.due.0 != 0 {
             return self.state.contents.add_delayed(saved.clone());
         }
@@ -125,12 +135,22 @@ impl Queue {
             message: SavedMessage::Stored { length: contents.size_of_saved(entry) },
             ..*entry
         });
-        merge_by_sequence(contents.in_order().into_iter().map(saved), delayed)
+        merge_by_sequence(contents.in_order().into_iter().map(|entry| contents.saved(entry)), delayed)
             .filter(|entry| entry.position != 0)
     }
 }
 
-/// Save an entry whose message is in the store.
+impl Contents {
+    /// Like [`saved`], with the entry's key.
+    pub(super) fn saved(&self, entry: &Entry) -> SavedEntry {
+        SavedEntry {
+            key: self.key_index.as_ref().map_or(0, |index| index.hash_of(entry.sequence)),
+            ..saved(entry)
+        }
+    }
+}
+
+/// Save an entry whose message is in the store, without its key.
 pub(super) fn saved(entry: &Entry) -> SavedEntry {
     SavedEntry {
         sequence: entry.sequence,
@@ -140,6 +160,7 @@ pub(super) fn saved(entry: &Entry) -> SavedEntry {
         delivery_count: entry.delivery_count,
         redelivered: entry.has(REDELIVERED),
         position: entry.position,
+        key: 0,
         message: SavedMessage::Stored { length: entry.size },
     }
 }

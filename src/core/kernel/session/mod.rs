@@ -15,7 +15,10 @@ mod transport;
 mod unsettled;
 
 pub use event::{CloseReason, Event, Verdict};
-pub use overdue::{NoBounds, Overstepped, SettlementBounds, look_every, overstepped};
+pub use overdue::{
+    CONSUMER_TIMEOUT, NoBounds, Overdue, Overstepped, SetBy, SettlementBounds, Timeouts, consumer_timeout,
+    look_every,
+};
 pub use publish::{OwnedPublish, Publish};
 pub use reply::{BindingFound, QueueDescribed, QueueLocation, Reply};
 pub use request::{ClaimMode, Mechanism, Request, ScramHash};

@@ -1,9 +1,12 @@
 //! Finds deliveries that have waited too long to be settled.
 //!
-//! An adapter remembers when each delivery left. It calls [`overstepped`] once per [`look_every`] interval,
-//! not per message. This compares the oldest deliveries with the limits of their queues.
+//! An adapter remembers when each delivery left. It calls [`Timeouts::overdue`] once per [`look_every`] interval,
+//! not per message. This compares the oldest deliveries with the limits of their consumers and queues.
 
-use crate::ids::{QueueId, Time};
+use super::Unsettled;
+use crate::ids::{ConsumerId, QueueId, Time};
+use crate::settings::{EXPIRY_MAX, TimeoutAction};
+use crate::value::Value;
 use std::time::Duration;
 
 /// The most deliveries that one check reads. Those behind them are checked when some before them are settled.
@@ -15,6 +18,10 @@ pub trait SettlementBounds {
     fn shortest(&self) -> Option<u64>;
     /// The limit of that queue, in milliseconds; 0 is no limit. `None` if it has none of its own.
     fn of_queue(&self, queue: QueueId) -> Option<u64>;
+    /// What happens to an overdue delivery of that queue.
+    fn action(&self, _queue: QueueId) -> TimeoutAction {
+        TimeoutAction::Close
+    }
 }
 
 /// For brokers where no queue has a limit of its own.
@@ -31,56 +38,107 @@ impl SettlementBounds for NoBounds {
     }
 }
 
+/// The argument with which a consumer sets its own limit.
+pub const CONSUMER_TIMEOUT: &str = "x-consumer-timeout";
+
+/// Reads the value of a consumer's [`CONSUMER_TIMEOUT`], in milliseconds.
+///
+/// # Errors
+/// What was expected instead.
+pub fn consumer_timeout(value: &Value) -> Result<u64, String> {
+    let milliseconds = value.as_count().filter(|it| *it <= EXPIRY_MAX.unsigned_abs());
+    milliseconds.ok_or_else(|| format!("expected a number of milliseconds from 0 to {EXPIRY_MAX}"))
+}
+
+/// Who has set a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SetBy {
+    /// The configuration.
+    Broker,
+    /// The queue's argument or policy.
+    Queue,
+    /// The consumer's argument.
+    Consumer,
+}
+
 /// A limit that a delivery has exceeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Overstepped {
     /// The limit.
     pub milliseconds: u64,
-    /// Whether the limit is the queue's own. Otherwise it is the broker's.
-    pub of_queue: bool,
+    /// Who has set it.
+    pub set_by: SetBy,
 }
 
-/// How often to check if the shortest limit is this many milliseconds: after a quarter of it, but at least
-/// after a second and at most after a minute. So a delivery may exceed its limit by that time.
+/// A delivery that has exceeded its limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Overdue {
+    /// The adapter's number of the delivery.
+    pub tag: u64,
+    /// The delivery.
+    pub delivery: Unsettled,
+    /// Its limit.
+    pub limit: Overstepped,
+    /// What happens to it.
+    pub action: TimeoutAction,
+}
+
+/// How often to check if the shortest limit is this many milliseconds: after a tenth of it, but at least after 100 ms
+/// and at most after a minute. So a delivery may exceed its limit by that time.
 #[must_use]
 pub fn look_every(shortest: u64) -> Duration {
-    Duration::from_millis((shortest / 4).clamp(1_000, 60_000))
+    Duration::from_millis((shortest / 10).clamp(100, 60_000))
 }
 
-/// The first limit that one of the deliveries has exceeded at `now`. Each delivery comes with the time when
-/// it left, the oldest first. `default` is the broker's own limit; zero is none.
-#[must_use]
-pub fn overstepped(
-    deliveries: impl Iterator<Item = (QueueId, Time)>,
-    default: Duration,
-    bounds: &dyn SettlementBounds,
-    now: Time,
-) -> Option<Overstepped> {
-    let milliseconds = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    let default =
-        (!default.is_zero()).then(|| Overstepped { milliseconds: milliseconds(default), of_queue: false });
-    let shortest = default.map(|bound| bound.milliseconds).into_iter().chain(bounds.shortest()).min()?;
-    // Often many deliveries in a row are from one queue.
-    let mut last: Option<(QueueId, Option<Overstepped>)> = None;
-    for (queue, left) in deliveries.take(CHECKED_AT_ONCE) {
-        let waited = milliseconds(now.since(left));
-        if waited < shortest {
-            return None;
-        }
-        let bound = match last.filter(|(of, _)| *of == queue) {
-            Some((_, bound)) => bound,
-            None => match bounds.of_queue(queue) {
-                Some(0) => None,
-                Some(milliseconds) => Some(Overstepped { milliseconds, of_queue: true }),
-                None => default,
-            },
+/// The limits that apply to a connection.
+#[derive(Clone, Copy)]
+pub struct Timeouts<'a> {
+    /// The broker's own limit; zero is none.
+    pub default: Duration,
+    /// The limits of the queues.
+    pub bounds: &'a dyn SettlementBounds,
+    /// No queue and no consumer of the connection has a shorter limit, in milliseconds. `None` if none has a limit.
+    pub shortest: Option<u64>,
+}
+
+impl Timeouts<'_> {
+    /// The deliveries that have exceeded their limits at `now`. Each delivery comes with its tag and the time when it
+    /// left, the oldest first. `of_consumer` gives a consumer's own limit; 0 is none.
+    #[must_use]
+    pub fn overdue(
+        &self,
+        deliveries: impl Iterator<Item = (u64, Unsettled, Time)>,
+        of_consumer: impl Fn(ConsumerId) -> Option<u64>,
+        now: Time,
+    ) -> Vec<Overdue> {
+        let milliseconds = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let default = Some(milliseconds(self.default)).filter(|limit| *limit > 0);
+        let Some(shortest) = default.into_iter().chain(self.shortest).min() else { return Vec::new() };
+        let limit_of = |delivery: &Unsettled| {
+            let own = delivery.consumer.and_then(&of_consumer).map(|limit| (limit, SetBy::Consumer));
+            let own = own.or_else(|| Some((self.bounds.of_queue(delivery.queue)?, SetBy::Queue)));
+            let (milliseconds, set_by) =
+                own.or(default.map(|limit| (limit, SetBy::Broker))).filter(|it| it.0 > 0)?;
+            Some((Overstepped { milliseconds, set_by }, self.bounds.action(delivery.queue)))
         };
-        if bound.is_some_and(|bound| waited >= bound.milliseconds) {
-            return bound;
+        let (mut overdue, mut last) = (Vec::new(), None);
+        let waiting = deliveries.take_while(|(.., left)| milliseconds(now.since(*left)) >= shortest);
+        for (tag, delivery, left) in
+            waiting.filter(|(_, delivery, _)| !delivery.is_revoked()).take(CHECKED_AT_ONCE)
+        {
+            // Often many deliveries in a row are from one queue.
+            let source = (delivery.queue, delivery.consumer);
+            let found =
+                last.filter(|(of, _)| *of == source).map_or_else(|| limit_of(&delivery), |(_, found)| found);
+            if let Some((limit, action)) =
+                found.filter(|(it, _)| milliseconds(now.since(left)) >= it.milliseconds)
+            {
+                overdue.push(Overdue { tag, delivery, limit, action });
+            }
+            last = Some((source, found));
         }
-        last = Some((queue, bound));
+        overdue
     }
-    None
 }
 
 #[cfg(test)]
@@ -102,9 +160,20 @@ mod tests {
 
     fn found(deliveries: &[(u64, u64)], default: u64, now: u64) -> Option<(u64, bool)> {
         let at = |milliseconds| Time(0).after_milliseconds(milliseconds);
-        let deliveries = deliveries.iter().map(|(queue, left)| (QueueId(*queue), at(*left)));
-        let bound = overstepped(deliveries, Duration::from_millis(default), &Some123, at(now))?;
-        Some((bound.milliseconds, bound.of_queue))
+        // Only the consumer of queue 5 has a limit, of two seconds.
+        let delivery = |queue| Unsettled {
+            queue: QueueId(queue),
+            sequence: crate::Sequence(1),
+            consumer: Some(ConsumerId(queue as u32)),
+        };
+        let deliveries = deliveries.iter().map(|(queue, left)| (1, delivery(*queue), at(*left)));
+        let timeouts = Timeouts {
+            default: Duration::from_millis(default),
+            bounds: &Some123,
+            shortest: Some123.shortest(),
+        };
+        let limit = timeouts.overdue(deliveries, |id| (id.0 == 5).then_some(2_000), at(now)).first()?.limit;
+        Some((limit.milliseconds, limit.set_by != SetBy::Broker))
     }
 
     #[test]
@@ -116,6 +185,8 @@ mod tests {
         assert_eq!(found(&[(3, 0)], 60_000, u64::MAX / 1_000_000), None, "or without end");
         assert_eq!(found(&[(4, 0)], 60_000, 60_000), Some((60_000, false)));
         assert_eq!(found(&[(4, 0)], 0, 3_600_000), None, "the broker has none");
+        assert_eq!(found(&[(5, 0)], 500, 1_999), None);
+        assert_eq!(found(&[(5, 0)], 500, 2_000), Some((2_000, true)), "a consumer's limit comes first");
     }
 
     #[test]
@@ -133,8 +204,8 @@ mod tests {
     }
 
     #[test]
-    fn checks_are_at_least_a_second_apart() {
-        let seconds = [1, 8_000, 3_600_000].map(|shortest| look_every(shortest).as_secs());
-        assert_eq!(seconds, [1, 2, 60]);
+    fn checks_are_a_tenth_of_the_limit_apart() {
+        let intervals = [1, 8_000, 3_600_000].map(|shortest| look_every(shortest).as_millis());
+        assert_eq!(intervals, [100, 800, 60_000]);
     }
 }

@@ -27,6 +27,9 @@ pub struct Publish<'a> {
     /// Whether a refusal affects only this message, and not its session. Such a publish has a `confirm` number and
     /// is not `mandatory`. It is always confirmed, after its [`Event::Verdict`](super::Event::Verdict) if it has one.
     pub independent: bool,
+    /// Whether the message comes from another queue, as a dead letter or by an operator's move. It is then never dropped
+    /// as a duplicate.
+    pub is_transfer: bool,
     /// The user that the head names. It must be the connection's user.
     pub user_id: Option<&'a str>,
     /// The number under which the message must be confirmed, if at all.
@@ -86,6 +89,7 @@ impl OwnedPublish {
             extra_keys: self.extra_keys,
             due: self.due,
             independent: self.independent,
+            is_transfer: false,
             user_id: self.user_id.as_deref(),
             confirm: self.confirm,
         }

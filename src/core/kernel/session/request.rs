@@ -97,6 +97,15 @@ pub enum Request {
         /// False resumes the queue.
         is_paused: bool,
     },
+    /// Change some arguments of a queue.
+    UpdateQueue {
+        /// The queue's name.
+        name: String,
+        /// The queue's settings with the new arguments.
+        settings: Box<QueueSettings>,
+        /// The names of the arguments that are set or removed.
+        arguments: Vec<String>,
+    },
     /// Create a queue, or check that it exists.
     DeclareQueue {
         /// The queue's name. The adapter has chosen one if the client left that to the server.

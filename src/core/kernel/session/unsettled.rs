@@ -20,6 +20,24 @@ pub struct Unsettled {
     pub consumer: Option<ConsumerId>,
 }
 
+impl Unsettled {
+    /// The sequence of a delivery whose message was requeued after a timeout. It has the mark of a browser's delivery, so
+    /// settling it only returns credit.
+    pub const REVOKED: Sequence = Sequence(1 << 63);
+
+    /// Whether the message was requeued after a timeout.
+    #[must_use]
+    pub fn is_revoked(&self) -> bool {
+        self.sequence == Unsettled::REVOKED
+    }
+
+    /// The message of this delivery without its consumer. Settling that returns no credit.
+    #[must_use]
+    pub fn without_credit(self) -> Unsettled {
+        Unsettled { consumer: None, ..self }
+    }
+}
+
 /// This many holes may stay, however few deliveries are unsettled.
 const MAX_HOLES: usize = 64;
 
@@ -120,6 +138,18 @@ impl UnsettledDeliveries {
         Some(taken)
     }
 
+    /// Marks a delivery as [revoked](Unsettled::REVOKED), so that the client can still settle its tag. Unless it
+    /// `holds_credit`, that has no effect.
+    pub fn revoke(&mut self, tag: u64, holds_credit: bool) {
+        let index = self.index_behind(tag).checked_sub(1);
+        let tagged =
+            index.and_then(|index| self.deliveries.get_mut(index)).filter(|tagged| tagged.tag == tag);
+        if let Some(delivery) = tagged.and_then(|tagged| tagged.delivery.as_mut()) {
+            delivery.sequence = Unsettled::REVOKED;
+            delivery.consumer = delivery.consumer.filter(|_| holds_credit);
+        }
+    }
+
     /// The tags of unsettled deliveries up to `tag`, in order.
     pub fn tags_up_to(&self, tag: u64) -> impl Iterator<Item = u64> {
         let waiting =
@@ -157,15 +187,10 @@ impl UnsettledDeliveries {
         all
     }
 
-    /// When the oldest unsettled delivery left.
+    /// When the oldest unsettled delivery left that is not revoked.
     #[must_use]
     pub fn oldest(&self) -> Option<Time> {
-        self.deliveries.front().map(|tagged| tagged.time)
-    }
-
-    /// All unsettled deliveries, the oldest first, each with its queue and the time when it left.
-    pub fn waiting(&self) -> impl Iterator<Item = (QueueId, Time)> {
-        self.deliveries.iter().filter_map(|tagged| Some((tagged.delivery.as_ref()?.queue, tagged.time)))
+        self.tagged().find(|(_, delivery, _)| !delivery.is_revoked()).map(|(.., time)| time)
     }
 
     /// All unsettled deliveries, the oldest first, each with its tag and the time when it left.

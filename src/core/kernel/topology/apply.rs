@@ -54,7 +54,12 @@ impl Topology {
             }
             TopologyCommand::DeclareQueue { id, name, settings } => self.declare_queue(*id, name, settings),
             TopologyCommand::DeleteQueue { id, name } => self.delete_queue(*id, name),
-            TopologyCommand::PauseQueue { id, name, is_paused } => self.pause_queue(*id, name, *is_paused),
+            TopologyCommand::PauseQueue { id, name, is_paused } => self.change_queue(*id, name, |settings| {
+                QueueSettings { is_paused: *is_paused, ..settings.clone() }
+            }),
+            TopologyCommand::UpdateQueue { id, name, update } => {
+                self.change_queue(*id, name, |it| update.applied_to(it))
+            }
             TopologyCommand::Bind(binding) => self.bind(binding),
             TopologyCommand::Unbind(binding) => self.unbind(binding),
             TopologyCommand::SetPolicies(policies) => self.set_policies(policies.iter().cloned()),
@@ -144,9 +149,14 @@ impl Topology {
         previous.into_iter().chain(next).map(|(_, queue)| &queue.settings).find(|it| ***it == *settings)
     }
 
-    fn pause_queue(&mut self, id: QueueId, name: &Arc<str>, is_paused: bool) {
+    fn change_queue(
+        &mut self,
+        id: QueueId,
+        name: &Arc<str>,
+        change: impl FnOnce(&QueueSettings) -> QueueSettings,
+    ) {
         let Some(queue) = self.queues.get(name).filter(|queue| queue.id == id) else { return };
-        let settings = Arc::new(QueueSettings { is_paused, ..(*queue.settings).clone() });
+        let settings = Arc::new(change(&queue.settings));
         let (policies, merged) = self.queue_policy(name, &settings);
         let record = QueueRecord { settings, policies, merged, ..(**queue).clone() };
         self.queues.insert_mut(Arc::clone(name), Arc::new(record));
@@ -322,7 +332,12 @@ impl Topology {
             policy::merge(&limits, &it.limits)
                 .with_keys(it.other_keys.iter().map(|(key, value)| (key.as_str(), value)))
         });
-        let merged = policy::protect_parked(name, settings, merged);
+        let mut merged = policy::protect_parked(name, settings, merged);
+        if let [_, Some(operator)] = found
+            && settings.fair_key().is_some()
+        {
+            merged.ceiling = Some(Box::new((operator.limits.max_messages, operator.limits.max_bytes)));
+        }
         let merged = (merged != settings.limits).then(|| Arc::new(merged));
         let [regular, operator] = found.map(|policy| policy.map(|it| it.name.as_str().into()));
         let has_policy = regular.is_some() || operator.is_some();

@@ -123,6 +123,9 @@ pub(crate) fn limits(out: &mut Vec<u8>, limits: &Limits) {
         requeue_at_tail: _,
         delays: _,
         delivery: _,
+        timeout_action: _,
+        deduplication: _,
+        ceiling: _,
     } = limits;
     for limit in [*max_messages, *max_bytes, *message_ttl, *expires, delivery_limit.map(u64::from)] {
         option(out, limit, number);
@@ -158,6 +161,8 @@ pub(crate) fn extensions(out: &mut Vec<u8>, extensions: &Extensions) {
         trace_exclude,
         filter,
         spares_messages,
+        fair_key,
+        max_fair_keys,
     } = extensions;
     [*centred_levels, *no_local, *whole_sizes, *limits_count_held].iter().for_each(|set| flag(out, *set));
     number(out, fairshare.len() as u64);
@@ -182,4 +187,6 @@ pub(crate) fn extensions(out: &mut Vec<u8>, extensions: &Extensions) {
     if *spares_messages {
         flag(out, true);
     }
+    fair_key.iter().for_each(|header| text(out, header));
+    max_fair_keys.iter().for_each(|most| number(out, *most));
 }

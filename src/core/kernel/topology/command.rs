@@ -2,7 +2,7 @@
 
 use super::Policy;
 use crate::ids::QueueId;
-use crate::settings::{Binding, ExchangeSettings, QueueSettings};
+use crate::settings::{Binding, ExchangeSettings, QueueSettings, QueueUpdate};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -61,5 +61,14 @@ pub enum TopologyCommand {
         name: Arc<str>,
         /// False resumes the queue.
         is_paused: bool,
+    },
+    /// Change the arguments of a queue. Cluster format 13.
+    UpdateQueue {
+        /// The queue's id. A new queue with the same name is not affected.
+        id: QueueId,
+        /// The queue's name.
+        name: Arc<str>,
+        /// The new arguments.
+        update: Arc<QueueUpdate>,
     },
 }

@@ -5,10 +5,11 @@
 
 use super::apply::units;
 use super::{BindingRecord, PREDECLARED, Topology, TopologyCommand};
+use crate::deduplication::{DEDUPLICATION_HINT, DEDUPLICATION_KEYS};
 use crate::delivery_limits::DELIVERY_KEYS;
 use crate::ids::{ConnectionId, QueueId};
 use crate::refusal::{BadBinding, Bound, Difference, Refusal, Resource};
-use crate::settings::{Argument, Binding, Destination, ExchangeSettings, Limits, QueueSettings};
+use crate::settings::{Argument, Binding, Destination, ExchangeSettings, Limits, QueueSettings, QueueUpdate};
 use crate::value::Value;
 use std::sync::Arc;
 
@@ -47,6 +48,13 @@ impl Topology {
             },
             (None, None) => Err(Refusal::NotFound(Resource::Exchange, name.to_owned())),
             (None, Some(wanted)) => {
+                let deduplicates =
+                    |it: &Argument| it.name == "x-message-deduplication" && it.value != Value::Boolean(false);
+                if wanted.arguments.iter().any(deduplicates) {
+                    return Err(Refusal::Forbidden(format!(
+                        "the exchange argument x-message-deduplication ({DEDUPLICATION_HINT})"
+                    )));
+                }
                 let declared = self.exchange_count() - PREDECLARED.len();
                 check_bound(Bound::Exchanges, declared as u64, 1, self.bounds.exchanges)?;
                 let settings = Arc::new(wanted.clone());
@@ -213,6 +221,34 @@ impl Topology {
         Ok((queue.settings.is_paused != is_paused).then_some(command))
     }
 
+    /// Give a queue the arguments with these names as `wanted` has them. `None` if it has them already.
+    ///
+    /// # Errors
+    /// `NotFound` if there is no such queue, and `Locked` if it is exclusive to another connection.
+    pub fn decide_update_queue(
+        &self,
+        name: &str,
+        wanted: &QueueSettings,
+        names: &[String],
+        connection: ConnectionId,
+    ) -> Result<Option<TopologyCommand>, Refusal> {
+        let queue = self.queue_for(name, connection)?;
+        let (current, update) = (&queue.settings, QueueUpdate::of_arguments(&queue.settings, wanted, names));
+        // A repeated request must not replace the earlier arguments, which applications may still declare.
+        let is_same = |(new, old): (&Argument, &Argument)| {
+            new.name == old.name && (new == old || new.value.means_same(&old.value))
+        };
+        let is_unchanged = update.limits == current.limits
+            && update.arguments.len() == current.arguments.len()
+            && update.arguments.iter().zip(&current.arguments).all(is_same);
+        let command = TopologyCommand::UpdateQueue {
+            id: queue.id,
+            name: Arc::clone(&queue.name),
+            update: Arc::new(update),
+        };
+        Ok((!is_unchanged).then_some(command))
+    }
+
     /// Create a binding. `None` if it exists.
     ///
     /// # Errors
@@ -312,15 +348,24 @@ fn exchange_difference(wanted: &ExchangeSettings, current: &ExchangeSettings) ->
 fn queue_difference(wanted: &QueueSettings, current: &QueueSettings) -> Option<Difference> {
     flag_difference("durable", wanted.durable, current.durable)
         .or_else(|| flag_difference("auto_delete", wanted.auto_delete, current.auto_delete))
-        .or_else(|| argument_difference(&wanted.arguments, &current.arguments))
-        .or_else(|| strategy_difference(&wanted.arguments, &current.arguments))
-        .or_else(|| delivery_difference(&wanted.arguments, &current.arguments))
+        .or_else(|| {
+            let from = |current: &[Argument]| {
+                argument_difference(&wanted.arguments, current)
+                    .or_else(|| strategy_difference(&wanted.arguments, current))
+                    .or_else(|| protection_difference(&wanted.arguments, current))
+            };
+            from(&current.arguments)
+                .filter(|_| current.earlier_arguments.as_deref().is_none_or(|it| from(it).is_some()))
+        })
 }
 
-/// A client that asks for a limit on delivery must get it. One that names none may use a queue that has one.
-fn delivery_difference(wanted: &[Argument], current: &[Argument]) -> Option<Difference> {
+/// A client that asks for a limit on delivery or for deduplication must get it. One that names neither may use a queue
+/// that has them.
+fn protection_difference(wanted: &[Argument], current: &[Argument]) -> Option<Difference> {
     wanted.iter().find_map(|Argument { name, value, .. }| {
-        let key = name.strip_prefix("x-").filter(|key| DELIVERY_KEYS.contains(key))?;
+        let key = name
+            .strip_prefix("x-")
+            .filter(|key| DELIVERY_KEYS.contains(key) || DEDUPLICATION_KEYS.contains(key))?;
         let current = current.iter().find(|it| it.name == *name).map(|it| &it.value);
         // The same rate can be written in several ways.
         let meaning = |value: Option<&Value>| Limits::default().with_keys(value.map(|value| (key, value)));

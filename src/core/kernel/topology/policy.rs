@@ -244,6 +244,9 @@ pub(super) fn merge(declared: &Limits, policy: &Limits) -> Limits {
         requeue_at_tail: declared.requeue_at_tail,
         delays: declared.delays.clone(),
         delivery: declared.delivery.clone(),
+        deduplication: declared.deduplication.clone(),
+        ceiling: None,
+        timeout_action: declared.timeout_action,
         consumer_timeout: [declared.consumer_timeout, policy.consumer_timeout]
             .into_iter()
             .flatten()

@@ -146,6 +146,7 @@ fn queue(out: &mut Vec<u8>, id: QueueId, name: &str, settings: &QueueSettings) {
         extensions,
         arguments,
         is_paused,
+        earlier_arguments,
     } = settings;
     c::number(out, id.0);
     c::text(out, name);
@@ -179,6 +180,7 @@ fn queue(out: &mut Vec<u8>, id: QueueId, name: &str, settings: &QueueSettings) {
     }
     c::arguments(out, arguments);
     out.extend(is_paused.then_some(1));
+    earlier_arguments.iter().for_each(|earlier| c::arguments(out, earlier));
 }
 
 fn binding(out: &mut Vec<u8>, binding: &super::BindingRecord) {

@@ -2,10 +2,12 @@
 //! transfers.
 
 use super::{Connection, Phase};
+use crate::session::Session;
 use crate::spec::connection::Heartbeat;
 use fairlead_adapter::{Adapter, Timers};
 use fairlead_kernel::ids::Time;
-use fairlead_kernel::session::{SettlementBounds, overstepped};
+use fairlead_kernel::session::{Outcome, Overdue, SettlementBounds, Timeouts, Unsettled};
+use fairlead_kernel::settings::TimeoutAction;
 use std::time::Duration;
 
 impl Connection {
@@ -22,13 +24,13 @@ impl Connection {
         if self.timers.take_heartbeat() {
             self.send_control(0, &Heartbeat);
         }
-        match bounds.shortest() {
+        match self.timers.shortest_timeout(bounds.shortest()) {
             None => self.timers.set_settlement_check(None, None),
             Some(shortest) => self.watch_settlements(now, shortest, bounds),
         }
     }
 
-    /// Ends sessions with a transfer that stayed unsettled for too long, and schedules the next check if
+    /// Responds to transfers that stayed unsettled for too long, and schedules the next check if
     /// others wait.
     fn watch_settlements(&mut self, now: Time, shortest: u64, bounds: &dyn SettlementBounds) {
         let check = self.timers.settlement_check();
@@ -42,17 +44,28 @@ impl Connection {
             return;
         }
         let unread_until = self.timers.unread_until();
-        let late: Vec<(u16, u64)> = self
-            .sessions
-            .values()
-            .filter_map(|session| {
-                let waiting = session.outgoing.waiting().map(|(queue, sent)| (queue, sent.max(unread_until)));
-                let bound = overstepped(waiting, Duration::ZERO, bounds, now)?;
-                Some((session.channel, bound.milliseconds))
-            })
-            .collect();
-        for (channel, milliseconds) in late {
-            self.settlement_timed_out(channel, milliseconds, now);
+        let timeouts = Timeouts { default: Duration::ZERO, bounds, shortest: Some(shortest) };
+        let overdue_in = |session: &Session| {
+            let waiting =
+                session.outgoing.waiting().map(|(number, it, sent)| (number, it, sent.max(unread_until)));
+            let overdue = timeouts.overdue(waiting, |id| session.subscriptions.timeout_of(id), now);
+            (!overdue.is_empty()).then_some((session.channel, overdue))
+        };
+        for (channel, overdue) in self.sessions.values().filter_map(overdue_in).collect::<Vec<_>>() {
+            self.handle_overdue(channel, &overdue, now);
         }
+    }
+
+    fn handle_overdue(&mut self, channel: u16, overdue: &[Overdue], now: Time) {
+        // The protocol cannot tell a client that its subscription was cancelled, so the session ends instead.
+        if let Some(late) = overdue.iter().find(|late| late.action != TimeoutAction::Requeue) {
+            return self.settlement_timed_out(channel, late.limit.milliseconds, now);
+        }
+        let Some(session) = self.sessions.get_mut(&channel) else { return };
+        for late in overdue {
+            session.outgoing.visit_number(late.tag, |_, transfer| transfer.sequence = Unsettled::REVOKED);
+        }
+        let deliveries = overdue.iter().map(|late| late.delivery.without_credit()).collect();
+        self.settle(channel, Outcome::Released { delivered: true }, deliveries);
     }
 }

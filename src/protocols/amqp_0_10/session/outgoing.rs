@@ -91,12 +91,13 @@ impl Outgoing {
         self.unsettled
     }
 
-    /// The unsettled transfers that keep a message from other consumers, each with its queue and the time
-    /// when it was sent, oldest first.
-    pub(crate) fn waiting(&self) -> impl Iterator<Item = (QueueId, Time)> {
-        let transfers = self.places.iter().filter_map(|(_, place)| place.as_ref());
-        let waits = |transfer: &&Transfer| transfer.settles && !transfer.browsed && !transfer.in_transaction;
-        transfers.filter(waits).map(|transfer| (transfer.queue, transfer.sent))
+    /// The unsettled transfers that keep a message from other consumers, each with its number and the time when it was
+    /// sent, oldest first.
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = (u64, Unsettled, Time)> {
+        let transfers = self.places.iter().filter_map(|(number, place)| Some((*number, place.as_ref()?)));
+        transfers
+            .filter(|(_, transfer)| transfer.settles && !transfer.browsed && !transfer.in_transaction)
+            .map(|(number, transfer)| (number, transfer.unsettled(), transfer.sent))
     }
 
     /// Whether the peer names the same transfers again and again.

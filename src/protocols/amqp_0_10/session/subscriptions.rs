@@ -21,6 +21,8 @@ pub(crate) struct Subscription {
     pub(crate) consumer: ConsumerId,
     pub(crate) destination: Box<str>,
     pub(crate) queue: Box<str>,
+    /// The subscription's own acknowledgement timeout, in milliseconds.
+    pub(crate) timeout: Option<u64>,
     /// Whether transfers have to be accepted.
     pub(crate) explicit: bool,
     /// Whether transfers are acquired when they are delivered.
@@ -106,6 +108,11 @@ impl Subscriptions {
 
     pub(crate) fn of(&mut self, consumer: ConsumerId) -> Option<&mut Subscription> {
         self.by_consumer.get_mut(&consumer)
+    }
+
+    /// The subscription's own acknowledgement timeout, in milliseconds.
+    pub(crate) fn timeout_of(&self, consumer: ConsumerId) -> Option<u64> {
+        self.by_consumer.get(&consumer)?.timeout
     }
 
     pub(crate) fn remove(&mut self, consumer: ConsumerId) -> Option<Subscription> {

@@ -61,6 +61,7 @@ pub(crate) fn queue_settings(command: &queue::Declare<'_>) -> Result<QueueSettin
         trace_exclude: names(&given, "qpid.trace.exclude"),
         filter: filter(&given)?,
         spares_messages: lifetime == Some(Lifetime::WhileUsedOrFilled),
+        ..Extensions::default()
     };
     let mut settings = QueueSettings {
         durable: command.durable,
@@ -78,7 +79,10 @@ pub(crate) fn queue_settings(command: &queue::Declare<'_>) -> Result<QueueSettin
     };
     given.store_common(&mut settings)?;
     settings.arguments = kept(given.0);
-    Ok(settings)
+    match fairlead_arguments::conflict_in(&settings) {
+        Some((name, reason)) => Err(Fault::invalid(format!("{name} is invalid: {reason}"))),
+        None => Ok(settings),
+    }
 }
 
 /// How long a queue lives, if its arguments say so. Then its flag auto-delete does not count.

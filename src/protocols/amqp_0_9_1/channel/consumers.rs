@@ -7,6 +7,8 @@ use fairlead_kernel::ids::ConsumerId;
 pub(crate) struct Consumer {
     pub(crate) id: ConsumerId,
     pub(crate) tag: Box<str>,
+    /// The consumer's own acknowledgement timeout, in milliseconds.
+    pub(crate) timeout: Option<u64>,
 }
 
 /// The consumers of a channel. Ids only rise, so the list is sorted.
@@ -26,9 +28,9 @@ impl Consumers {
         self.list.iter().map(|consumer| consumer.id)
     }
 
-    pub(crate) fn add(&mut self, id: ConsumerId, tag: &str) {
+    pub(crate) fn add(&mut self, id: ConsumerId, tag: &str, timeout: Option<u64>) {
         debug_assert!(self.list.last().is_none_or(|last| last.id < id));
-        self.list.push(Consumer { id, tag: tag.into() });
+        self.list.push(Consumer { id, tag: tag.into(), timeout });
     }
 
     #[inline]
@@ -37,6 +39,10 @@ impl Consumers {
             self.last = self.list.binary_search_by_key(&id, |consumer| consumer.id).ok()?;
         }
         self.list.get(self.last).map(|consumer| &*consumer.tag)
+    }
+
+    pub(crate) fn get(&self, id: ConsumerId) -> Option<&Consumer> {
+        self.list.get(self.list.binary_search_by_key(&id, |consumer| consumer.id).ok()?)
     }
 
     pub(crate) fn find(&self, tag: &str) -> Option<ConsumerId> {

@@ -25,6 +25,13 @@ impl Transaction {
         &mut self.settlements[last].1
     }
 
+    /// The tag of an acknowledged delivery whose message was requeued after a timeout.
+    pub(crate) fn late_acknowledgement(&self) -> Option<u64> {
+        let mut accepted =
+            self.settlements.iter().filter(|(outcome, _)| *outcome == Outcome::Accepted).flat_map(|it| &it.1);
+        accepted.find(|(_, delivery, _)| delivery.is_revoked()).map(|(tag, ..)| *tag)
+    }
+
     /// Takes all acknowledgements for a commit, in order.
     pub(crate) fn commit(&mut self) -> Vec<(Outcome, Vec<Unsettled>)> {
         std::mem::take(&mut self.settlements)

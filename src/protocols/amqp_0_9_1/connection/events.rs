@@ -11,7 +11,7 @@ use crate::spec::{ReplyCode, basic, connection};
 use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{ConsumerId, SessionId, Time};
 use fairlead_kernel::session::SessionEnd;
-use fairlead_kernel::session::{CloseReason, Event, Overstepped};
+use fairlead_kernel::session::{CloseReason, Event, Overstepped, SetBy};
 
 impl Connection {
     /// Handles an event of the engine.
@@ -30,7 +30,7 @@ impl Connection {
             Event::Blocked { reason } => self.block(reason),
             Event::Unblocked => self.unblock(now),
             Event::SettlementTimeout { session, milliseconds } => {
-                self.settlement_timed_out(session.0, Overstepped { milliseconds, of_queue: true }, now)
+                self.settlement_timed_out(session.0, Overstepped { milliseconds, set_by: SetBy::Queue }, now)
             }
             Event::Close { reason } => self.close_for(&reason, now),
             // Only requests and publishes of AMQP 1.0 cause these.
@@ -55,17 +55,20 @@ impl Connection {
         });
     }
 
-    fn consumer_cancelled(&mut self, session: SessionId, consumer: ConsumerId) {
+    pub(super) fn consumer_cancelled(&mut self, session: SessionId, consumer: ConsumerId) {
         let SessionId(number) = session;
         let Some(channel) = self.channels.get_mut(number) else { return };
         let Some(gone) = channel.consumers.remove(consumer) else { return };
         channel.reply_address.take_if(|address| address.consumer == consumer);
-        let told =
-            self.opened.as_deref().is_some_and(|opened| opened.client.capabilities.consumer_cancel_notify);
-        if told {
+        if self.notifies_cancels() {
             self.cancelled.push((number, gone.tag));
             self.send_cancels();
         }
+    }
+
+    /// Whether the client can be told that the broker has cancelled a consumer.
+    pub(super) fn notifies_cancels(&self) -> bool {
+        self.opened.as_deref().is_some_and(|opened| opened.client.capabilities.consumer_cancel_notify)
     }
 
     /// Tells clients which of their consumers were cancelled.
@@ -122,9 +125,10 @@ impl Connection {
 
     /// Closes a channel because a delivery stayed unacknowledged for too long.
     pub(super) fn settlement_timed_out(&mut self, number: u16, bound: Overstepped, now: Time) {
-        let set_by = match bound.of_queue {
-            true => "The queue's x-consumer-timeout or a policy's consumer-timeout",
-            false => "The broker's configuration",
+        let set_by = match bound.set_by {
+            SetBy::Consumer => "The consumer's x-consumer-timeout",
+            SetBy::Queue => "The queue's x-consumer-timeout or a policy's consumer-timeout",
+            SetBy::Broker => "The broker's configuration",
         };
         let fault = Fault::precondition(format!(
             "delivery acknowledgement on channel {number} timed out. Timeout value used: {} ms. {set_by} sets it.",

@@ -74,6 +74,11 @@ pub(super) enum OnReply {
         tag: Box<str>,
         no_wait: bool,
     },
+    /// The broker cancels a consumer whose deliveries with these tags are overdue.
+    TimedOut {
+        consumer: ConsumerId,
+        overdue: Vec<u64>,
+    },
     Got,
     Committed,
     RolledBack,
@@ -187,6 +192,7 @@ impl Connection {
             OnReply::Unsubscribed { consumer, tag, no_wait } => {
                 self.unsubscribed(number, consumer, &tag, no_wait)
             }
+            OnReply::TimedOut { consumer, overdue } => self.cancel_late_consumer(number, consumer, &overdue),
             OnReply::Got => self.send(number, &basic::GetEmpty),
             OnReply::Committed => self.send(number, &tx::CommitOk),
             OnReply::RolledBack => self.rolled_back(number),

@@ -1,15 +1,21 @@
 //! The deadlines of a connection: handshake and close, heartbeats in both directions, and late
 //! acknowledgements.
 
+use super::replies::OnReply;
 use super::{Connection, Phase};
 use crate::codec::frame::encode_heartbeat;
 use fairlead_adapter::{Adapter, Timers};
-use fairlead_kernel::ids::Time;
-use fairlead_kernel::session::{Overstepped, SettlementBounds, overstepped};
+use fairlead_kernel::ids::{ConsumerId, SessionId, Time};
+use fairlead_kernel::session::{Outcome, Overdue, Request, SettlementBounds, Timeouts, look_every};
+use fairlead_kernel::settings::TimeoutAction;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How soon to check again if a queue's own timeout replaces the broker's.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The outcome of an overdue delivery.
+const FAILED: Outcome = Outcome::Released { delivered: true };
 
 /// When something sent at `left` has waited for `timeout`; zero is no limit.
 fn due(left: Time, timeout: Duration) -> Time {
@@ -56,7 +62,7 @@ impl Connection {
         !self.flow.stalled
     }
 
-    /// Closes channels with a delivery that stayed unacknowledged for too long, and schedules the next check.
+    /// Responds to deliveries that stayed unacknowledged for too long, and schedules the next check.
     fn check_acknowledgements(&mut self, now: Time, bounds: &dyn SettlementBounds) {
         let timeout = self.config.acknowledgement_timeout;
         if self.flow.stalled {
@@ -64,21 +70,83 @@ impl Connection {
             return self.timers.set_settlement_check(Some(due(now, timeout)), bounds.shortest());
         }
         let unread_until = self.timers.unread_until();
-        let (mut late, mut next): (Vec<(u16, Overstepped)>, Option<Time>) = (Vec::new(), None);
+        let timeouts =
+            Timeouts { default: timeout, bounds, shortest: self.timers.shortest_timeout(bounds.shortest()) };
+        let mut late = Vec::new();
         for channel in self.channels.iter() {
-            let waiting = channel.unsettled.waiting().map(|(queue, left)| (queue, left.max(unread_until)));
-            if let Some(bound) = overstepped(waiting, timeout, bounds, now) {
-                late.push((channel.number, bound));
-            } else if let Some(left) = channel.unsettled.oldest() {
-                let at = due(left.max(unread_until), timeout);
-                // The queue lets this delivery wait longer, so it is checked again after a while.
-                let at = if at > now { at } else { now.after(RECHECK_INTERVAL) };
-                next = Some(next.map_or(at, |next| next.min(at)));
+            let waiting = channel
+                .unsettled
+                .tagged()
+                .map(|(tag, delivery, left)| (tag, delivery, left.max(unread_until)));
+            let overdue = timeouts.overdue(waiting, |id| channel.consumers.get(id)?.timeout, now);
+            late.extend((!overdue.is_empty()).then_some((channel.number, overdue)));
+        }
+        // Some overdue deliveries may be left for the next check.
+        let soon = (!late.is_empty()).then(|| now.after(look_every(0)));
+        for (number, overdue) in late {
+            self.handle_overdue(number, &overdue, now);
+        }
+        let oldest = self.channels.iter().filter_map(|channel| channel.unsettled.oldest());
+        let due_times = oldest.map(|left| due(left.max(unread_until), timeout));
+        // A queue may let a delivery wait longer, so that is checked again after a while.
+        let next = due_times.map(|at| if at > now { at } else { now.after(RECHECK_INTERVAL) }).min();
+        self.timers.set_settlement_check(
+            next.map(|next| soon.map_or(next, |soon| soon.min(next))),
+            bounds.shortest(),
+        );
+    }
+
+    fn handle_overdue(&mut self, number: u16, overdue: &[Overdue], now: Time) {
+        let (session, can_cancel) = (SessionId(number), self.notifies_cancels());
+        let Some(channel) = self.channels.get_mut(number) else { return };
+        // The tags of revoked deliveries are kept until the client settles them, so their number needs a bound.
+        let is_hoarding = channel.unsettled.len() > self.config.unsettled_max as usize;
+        let closes = |late: &&Overdue| match late.action {
+            TimeoutAction::Close => true,
+            TimeoutAction::Cancel => is_hoarding || !can_cancel,
+            TimeoutAction::Requeue => is_hoarding,
+        };
+        if let Some(late) = overdue.iter().find(closes) {
+            return self.settlement_timed_out(number, late.limit, now);
+        }
+        let (mut deliveries, mut cancelled) = (Vec::new(), BTreeMap::<ConsumerId, Vec<u64>>::new());
+        for late in overdue {
+            match late.delivery.consumer.filter(|id| channel.consumers.get(*id).is_some()) {
+                Some(consumer) if late.action == TimeoutAction::Cancel => {
+                    cancelled.entry(consumer).or_default().push(late.tag)
+                }
+                _ => {
+                    channel.unsettled.revoke(late.tag, true);
+                    deliveries.push(late.delivery.without_credit());
+                }
             }
         }
-        self.timers.set_settlement_check(next, bounds.shortest());
-        for (number, bound) in late {
-            self.settlement_timed_out(number, bound, now);
+        if !deliveries.is_empty() {
+            self.request(session, Request::Settle { outcome: FAILED, deliveries });
         }
+        // Replies are matched by their order, and this one could overtake that of an earlier request.
+        if !self.pending_replies.iter().any(|pending| pending.session == session)
+            && let Some((consumer, overdue)) = cancelled.pop_first()
+        {
+            self.ask(session, Request::Unsubscribe { consumer }, 0, OnReply::TimedOut { consumer, overdue });
+        }
+    }
+
+    /// Requeues the messages of a consumer that was unsubscribed after a timeout, and tells the client. Only the
+    /// deliveries with the `overdue` tags count as failed.
+    pub(super) fn cancel_late_consumer(&mut self, number: u16, consumer: ConsumerId, overdue: &[u64]) {
+        let Some(channel) = self.channels.get_mut(number) else { return };
+        let held = channel.unsettled.tagged().filter(|(_, delivery, _)| delivery.consumer == Some(consumer));
+        let (mut failed, mut returned) = (Vec::new(), Vec::new());
+        for (tag, delivery, _) in held.collect::<Vec<_>>() {
+            channel.unsettled.revoke(tag, false);
+            if overdue.binary_search(&tag).is_ok() { &mut failed } else { &mut returned }.push(delivery);
+        }
+        for (outcome, deliveries) in [(FAILED, failed), (Outcome::Returned, returned)] {
+            if !deliveries.is_empty() {
+                self.request(SessionId(number), Request::Settle { outcome, deliveries });
+            }
+        }
+        self.consumer_cancelled(SessionId(number), consumer);
     }
 }

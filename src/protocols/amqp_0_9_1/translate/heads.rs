@@ -56,6 +56,10 @@ impl HeadReader for Heads {
         headers_of(head).map(super::values::to_map).unwrap_or_default()
     }
 
+    fn message_id(&self, head: &[u8]) -> Option<Value> {
+        property_of(head, "message_id")
+    }
+
     fn time_to_live(&self, head: &[u8]) -> Option<u64> {
         let found = scan(head).ok()?;
         parse_expiration(found.expiration?.of(head)).ok()

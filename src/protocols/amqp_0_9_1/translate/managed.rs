@@ -30,6 +30,7 @@ pub fn checked_publish(
         extra_keys: facts.extra_keys,
         due: facts.due,
         independent: false,
+        is_transfer: false,
         user_id: facts.user_id,
         confirm: None,
     })

@@ -170,7 +170,7 @@ impl Connection {
         let mut has_unsettled = false;
         for session in self.sessions.by_channel.values_mut() {
             has_unsettled |= !session.unsettled().is_empty();
-            if bounds.shortest().is_some() {
+            if self.cx.timers.shortest_timeout(bounds.shortest()).is_some() {
                 session.check_settlements(unread_until, bounds, &mut self.cx);
             }
         }

@@ -11,8 +11,8 @@ use crate::codec::{Encoded, Reader, Value as Field, code};
 use crate::spec::Properties;
 use fairlead_kernel::message::{HeadEdit, History};
 use fairlead_kernel::properties::{
-    BodyKind, CommonProperties, GROUP_ID, GROUP_SEQUENCE, MAX_STRUCTURED_BODY, PROPERTY_PREFIX, SUBJECT,
-    UUID_PREFIX, hyphenated,
+    BodyKind, CommonProperties, GROUP_ID, GROUP_SEQUENCE, MAX_STRUCTURED_BODY, MESSAGE_ID, PROPERTY_PREFIX,
+    SUBJECT, UUID_PREFIX, hyphenated,
 };
 use fairlead_kernel::{HeadReader, MessageView, Overlay, Value};
 use std::collections::BTreeSet;
@@ -55,6 +55,10 @@ impl HeadReader for Heads {
             .filter(|(name, _)| seen.insert(*name))
             .map(|(name, value)| (name.to_owned(), value))
             .collect()
+    }
+
+    fn message_id(&self, head: &[u8]) -> Option<Value> {
+        self.header(head, MESSAGE_ID)
     }
 
     fn time_to_live(&self, head: &[u8]) -> Option<u64> {

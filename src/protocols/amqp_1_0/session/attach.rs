@@ -12,6 +12,8 @@ use crate::spec::{
     Attach, Coordinator, Source, Target, descriptor, role, terminus_durability, txn_capability,
 };
 use fairlead_kernel::ConsumerId;
+use fairlead_kernel::Value;
+use fairlead_kernel::session::{CONSUMER_TIMEOUT, consumer_timeout};
 use fairlead_kernel::session::{ClaimMode, Request};
 use std::sync::Arc;
 
@@ -142,8 +144,15 @@ impl Opener {
             let (sink, node) = self.open_target(&attach).await?;
             return Ok((Endpoint::Incoming(IncomingLink::new(self.id, &attach, source, sink)), node));
         }
+        let timeout = attach.properties.and_then(|properties| properties.entries().get(CONSUMER_TIMEOUT));
+        let timeout = timeout.map(|it| it.value().as_integer().map_or(Value::Void, Value::Int64));
+        let timeout = timeout.as_ref().map(consumer_timeout).transpose();
+        let timeout =
+            timeout.map_err(|expected| Fault::invalid(format_args!("{CONSUMER_TIMEOUT}: {expected}")))?;
         let (supply, node) = self.open_source(&attach, source).await?;
-        Ok((Endpoint::Outgoing(OutgoingLink::new(self.id, &attach, source, supply)), node))
+        let mut link = OutgoingLink::new(self.id, &attach, source, supply);
+        link.timeout = timeout;
+        Ok((Endpoint::Outgoing(link), node))
     }
 
     async fn open_source(

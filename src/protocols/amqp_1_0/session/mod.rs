@@ -279,7 +279,10 @@ impl Session {
         self.handles.insert(handle, Handle::new(self.channel, &attached, cx));
         match attached.result {
             Ok((Endpoint::Incoming(link), _)) => self.incoming.insert(link, &mut self.window, cx),
-            Ok((Endpoint::Outgoing(link), _)) => self.outgoing.insert(link),
+            Ok((Endpoint::Outgoing(link), _)) => {
+                cx.timers.note_consumer_timeout(link.timeout);
+                self.outgoing.insert(link)
+            }
             Err(fault) => self.fail_link(handle, fault, cx),
         }
     }

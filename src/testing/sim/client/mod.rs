@@ -165,6 +165,7 @@ pub(crate) fn send_batch(
             extra_keys: false,
             due: None,
             independent: false,
+            is_transfer: false,
             user_id: None,
             confirm: confirms[at],
         });

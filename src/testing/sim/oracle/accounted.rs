@@ -24,6 +24,7 @@ fn ends_a_stay_in_a_queue(reason: DiscardReason) -> bool {
         | DiscardReason::Refused
         | DiscardReason::Unavailable
         | DiscardReason::DeadLetterRefused
+        | DiscardReason::Duplicate
         | DiscardReason::Bridge => false,
     }
 }

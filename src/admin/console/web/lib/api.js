@@ -40,6 +40,8 @@ export const path = (parts, ...names) => String.raw(parts, ...names.map((name) =
 export const post = (url, body = {}) => ({ method: 'POST', url, body });
 /** @param {string} url @param {unknown} body @returns {Request} */
 export const put = (url, body) => ({ method: 'PUT', url, body });
+/** @param {string} url @param {unknown} body @returns {Request} */
+export const patch = (url, body) => ({ method: 'PATCH', url, body });
 /** @param {string} url @returns {Request} */
 export const get = (url) => ({ method: 'GET', url });
 /** @param {string} url @returns {Request} */

@@ -53,6 +53,8 @@ const UNITS = new Map([
   ['max-delivery-rate', 'Messages per second'],
   ['max-delivery-burst', 'Messages'],
   ['max-unacked', 'Messages'],
+  ['max-unacked-per-key', 'Messages'],
+  ['deduplication-window', 'Milliseconds'],
   ['message-ttl', 'Milliseconds'],
   ['expires', 'Milliseconds'],
   ['consumer-timeout', 'Milliseconds'],
@@ -186,4 +188,9 @@ export const QUEUE_SETTINGS = {
   'max-delivery-rate': 'number',
   'max-delivery-burst': 'number',
   'max-unacked': 'number',
+  'max-unacked-per-key': 'number',
+  'consumer-timeout-action': 'string',
+  'deduplication-window': 'number',
+  'deduplication-header': 'string',
+  'message-deduplication': 'boolean',
 };

@@ -98,6 +98,7 @@ impl View<'_> {
             | Command::DeclareQueue { .. }
             | Command::DeleteQueue { .. }
             | Command::PauseQueue { .. }
+            | Command::UpdateQueue { .. }
             | Command::Bind { .. }
             | Command::Unbind { .. } => Ok((Outcome::Unchanged, Vec::new())),
         }

@@ -133,6 +133,7 @@ fn add_parts(host: &str, command: &TopologyCommand, reads: &mut BTreeSet<Part>, 
         }
         TopologyCommand::DeclareQueue { name, .. }
         | TopologyCommand::DeleteQueue { name, .. }
+        | TopologyCommand::UpdateQueue { name, .. }
         | TopologyCommand::PauseQueue { name, .. } => part(&[host, "queue", name]),
         TopologyCommand::Bind(binding) | TopologyCommand::Unbind(binding) => {
             let (kind, name) = match &binding.destination {

@@ -41,6 +41,8 @@ pub(super) struct QueueCopy {
     pub(super) copied: u64,
     /// All entries with lower sequences were sent.
     next: Sequence,
+    /// The deduplication ids of all lower sequences were sent.
+    next_id: Sequence,
     /// Whether all entries so far are marked as redelivered, as they are after a crash. One command marks them in the
     /// copy, because commands that name them would load all the copy's pages.
     are_all_flagged: bool,
@@ -56,7 +58,15 @@ impl Drop for QueueCopy {
 impl QueueCopy {
     pub(super) fn begin(source: Arc<QueueCell>, target: QueueId) -> QueueCopy {
         source.with_log(|queue, _| queue.collect_changes(true));
-        QueueCopy { source, target, copied: 0, next: Sequence(1), are_all_flagged: true, failed_reads: 0 }
+        QueueCopy {
+            source,
+            target,
+            copied: 0,
+            next: Sequence(1),
+            next_id: Sequence(0),
+            are_all_flagged: true,
+            failed_reads: 0,
+        }
     }
 
     /// Takes the changes since the last call, and about `max_bytes` of further entries. With `is_last`, a complete
@@ -70,15 +80,21 @@ impl QueueCopy {
         max_bytes: u64,
         is_last: bool,
     ) -> Result<Shipment, String> {
-        let (mut changes, uncopied, backlog, end, busy, origins) = self.source.with_log(|queue, _| {
+        let (mut changes, uncopied, backlog, end, busy, origins, ids) = self.source.with_log(|queue, _| {
             let busy = if is_last { queue.busy_entries() } else { Vec::new() };
+            let uncopied = queue.uncopied(self.next, max_bytes);
+            // The ids follow the entries, one portion in each shipment.
+            let is_end = matches!(uncopied, Ok(Uncopied::Entries { is_end: true, .. }));
+            let ids = is_end.then(|| queue.saved_ids_from(self.next_id)).flatten();
+            let ids = ids.map(|(ids, next)| (ids, next, queue.saved_ids_from(next).is_some()));
             (
                 queue.take_changes(),
-                queue.uncopied(self.next, max_bytes),
+                uncopied,
                 queue.backlog(),
                 queue.next_sequence(),
                 busy,
                 is_last.then(|| queue.saved_origins()).flatten(),
+                ids,
             )
         });
         let uncopied = uncopied.map_err(|_| "the queue was deleted")?;
@@ -92,7 +108,7 @@ impl QueueCopy {
             _ => None,
         });
         let mut shipment = Shipment { step, entries: annotated.collect(), is_complete: false };
-        let Some((entries, is_end)) = self.read(store, uncopied, max_bytes) else {
+        let Some((entries, mut is_end)) = self.read(store, uncopied, max_bytes) else {
             self.failed_reads += 1;
             let may_retry = self.failed_reads < READ_ATTEMPTS;
             return may_retry
@@ -101,6 +117,10 @@ impl QueueCopy {
         };
         self.failed_reads = 0;
         self.add_entries(&mut shipment, entries, backlog)?;
+        if let Some((ids, next, has_more)) = ids {
+            shipment.add(&Command::Ids(&ids));
+            (self.next_id, is_end) = (next, !has_more);
+        }
         shipment.is_complete = is_end;
         if is_end && is_last {
             self.end_flagged_entries(&mut shipment);

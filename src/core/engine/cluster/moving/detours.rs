@@ -51,6 +51,7 @@ enum Detour {
 pub(crate) struct HeldPublish {
     pub(crate) entry: RecordedEntry,
     pub(crate) mandatory: bool,
+    pub(crate) is_transfer: bool,
     pub(crate) confirm: Option<Unconfirmed>,
 }
 
@@ -165,11 +166,17 @@ fn pass_on(node: &Node, destination: Option<QueueId>, mut publishes: Vec<HeldPub
     count_silent(node, queue, &oversized, DiscardReason::Refused);
     let mut unsent = confirms_of(oversized);
     if let Some(peer) = nodes.peers.get(&place) {
-        for some in publishes.chunks_mut(PUBLISHES_PER_RECORD) {
+        // A batch with a transfer is not checked for duplicates.
+        let runs = publishes.chunk_by_mut(|left, right| left.is_transfer == right.is_transfer);
+        for some in runs.flat_map(|run| run.chunks_mut(PUBLISHES_PER_RECORD)) {
             let record = Record::Publish(vec![(queue, std::iter::once(0..some.len() as u32).collect())]);
-            let publishes = some.iter_mut().map(|HeldPublish { entry, mandatory, confirm }| {
+            let publishes = some.iter_mut().map(|HeldPublish { entry, mandatory, is_transfer, confirm }| {
                 (
-                    Publish { mandatory: *mandatory, ..as_publish(&RecordedEntry::view(entry), now) },
+                    Publish {
+                        mandatory: *mandatory,
+                        is_transfer: *is_transfer,
+                        ..as_publish(&RecordedEntry::view(entry), now)
+                    },
                     confirm.take(),
                 )
             });
@@ -189,8 +196,9 @@ fn enqueue_held(node: &Node, queue: QueueId, mut publishes: Vec<HeldPublish>) {
     if let Some(cell) = services.queues().get(queue) {
         let mut entries: Vec<_> = publishes.iter().map(|publish| publish.entry.view()).collect();
         // A queue that is gone counts as deleted after it has received the messages.
-        let _ =
-            cell.enter(services.queues(), &mut scratch, now, |q| q.queue.publish(&mut entries, &mut q.turn));
+        let _ = cell.enter(services.queues(), &mut scratch, now, |q| {
+            services.queues().publish(q, &mut entries, || publishes.iter().any(|it| it.is_transfer))
+        });
         cell.count_refused(services.runtime(), &scratch.effects, |at| publishes[at].confirm.is_none());
     }
     let refused =

@@ -19,6 +19,7 @@ use crate::store::group::QueueHead;
 use crate::store::outlives_restart;
 use crate::topology::{TopologyPair, VirtualHost};
 use fairlead_kernel::QueueId;
+use fairlead_kernel::settings::QueueUpdate;
 use fairlead_kernel::topology::{QueueRecord, Topology, TopologyCommand, TopologySnapshot};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -28,15 +29,25 @@ fn only_in<'a>(first: &'a Topology, second: &Topology, name: &str) -> Option<&'a
     first.queue(name).filter(|queue| second.queue(name).is_none_or(|other| other.id() != queue.id()))
 }
 
-/// The command that has paused or resumed a queue since an earlier topology, if there was one.
-fn pause_since(before: &Topology, queue: &QueueRecord) -> Option<TopologyCommand> {
-    let (id, name, is_paused) = (queue.id(), queue.name(), queue.settings().is_paused);
-    let earlier = before.queue(name).filter(|earlier| earlier.id() == id)?;
-    (earlier.settings().is_paused != is_paused).then(|| TopologyCommand::PauseQueue {
+/// The commands that have paused, resumed or updated a queue since an earlier topology.
+fn changes_since(before: &Topology, queue: &QueueRecord) -> Vec<TopologyCommand> {
+    let (id, name, settings) = (queue.id(), queue.name(), queue.settings());
+    let Some(earlier) = before.queue(name).filter(|it| it.id() == id && it.settings() != settings) else {
+        return Vec::new();
+    };
+    let (is_paused, update) = (settings.is_paused, QueueUpdate::to(settings));
+    let pause = (earlier.settings().is_paused != is_paused).then(|| TopologyCommand::PauseQueue {
         id,
         name: Arc::clone(name),
         is_paused,
-    })
+    });
+    let is_updated = update.earlier_arguments.is_some() && update != QueueUpdate::to(earlier.settings());
+    let update = is_updated.then(|| TopologyCommand::UpdateQueue {
+        id,
+        name: Arc::clone(name),
+        update: Arc::new(update),
+    });
+    pause.into_iter().chain(update).collect()
 }
 
 pub(super) struct Follower {
@@ -128,6 +139,7 @@ impl Follower {
         let names = commands.iter().filter_map(|command| match command {
             TopologyCommand::DeclareQueue { name, .. }
             | TopologyCommand::DeleteQueue { name, .. }
+            | TopologyCommand::UpdateQueue { name, .. }
             | TopologyCommand::PauseQueue { name, .. } => Some(Arc::clone(name)),
             _ => None,
         });
@@ -136,7 +148,7 @@ impl Follower {
         pair
     }
 
-    /// Publish the next topology, in which queues of these names may have come, gone or been paused. New queues of this node get
+    /// Publish the next topology, in which queues of these names may have come, gone or changed. New queues of this node get
     /// a cell with `create`, or if they are durable and its journal has never had them. Other nodes answer
     /// declarations of such a queue while this node is unavailable, so it must not vanish.
     pub(crate) fn publish(
@@ -165,10 +177,7 @@ impl Follower {
                     }),
                 );
                 let home = Owner { place, durable: outlives_restart(&settings) };
-                services
-                    .queues()
-                    .acknowledgement_timeouts()
-                    .set(id, queue.effective_limits().consumer_timeout);
+                services.queues().acknowledgement_timeouts().set(id, Some(queue.effective_limits()));
                 services.queues().registry().insert(QueueCell::proxy(
                     services.queues(),
                     (id, name),
@@ -189,7 +198,7 @@ impl Follower {
         }
         let own =
             names.iter().filter_map(|name| after.queue(name)).filter(|it| self.cluster.is_local(it.id()));
-        recorded.extend(own.filter_map(|queue| pause_since(&before, queue)));
+        recorded.extend(own.flat_map(|queue| changes_since(&before, queue)));
         // Deletions were recorded when they happened.
         change.replace(Arc::clone(&after), recorded);
         change.publish();

@@ -2,11 +2,13 @@
 
 use super::handle::NodeHandle;
 use crate::cluster::context::Node;
+use crate::cluster::format::THIRTEENTH_FORMAT;
 use crate::cluster::format::{ELEVENTH_FORMAT, NINTH_FORMAT, TENTH_FORMAT};
 use crate::cluster::transaction::branches::{end_prepared, prepared_branches};
 use crate::cluster::wire::calls::{Call, Returned};
 use crate::management::clients::{ClientQuery, Clients};
 use crate::management::details::GroupDetails;
+use crate::management::fair_keys::KeyReports;
 use crate::management::operations::{Operation, RemoteOperations};
 use crate::management::search::{Discard, Discarded, Found, Search};
 use crate::queue::{Owner, QueueCell};
@@ -38,6 +40,32 @@ impl RemoteOperations for NodeHandle {
     fn groups<'a>(&'a self, owner: Owner, queue: &'a QueueCell) -> BoxFuture<'a, Option<GroupDetails>> {
         let call = Call::Groups(queue.host.name().to_string(), queue.name.to_string());
         Box::pin(async move { call_owner(&self.node, owner, call).await.ok()?.groups })
+    }
+
+    fn fair_keys<'a>(
+        &'a self,
+        owner: Owner,
+        queue: &'a QueueCell,
+        count: usize,
+    ) -> BoxFuture<'a, Result<KeyReports, Refusal>> {
+        let call = Call::FairKeys(queue.host.name().to_string(), queue.name.to_string(), count);
+        Box::pin(async move {
+            self.node.cluster.format().require(THIRTEENTH_FORMAT, "a fair queue")?;
+            Ok(*call_owner(&self.node, owner, call).await?.keys.ok_or(Unavailable::Leader)?)
+        })
+    }
+
+    fn discard_key<'a>(
+        &'a self,
+        owner: Owner,
+        queue: &'a QueueCell,
+        key: &'a str,
+    ) -> BoxFuture<'a, Result<u64, Refusal>> {
+        let call = Call::DiscardKey(queue.host.name().to_string(), queue.name.to_string(), key.to_owned());
+        Box::pin(async move {
+            self.node.cluster.format().require(THIRTEENTH_FORMAT, "a fair queue")?;
+            Ok(call_owner(&self.node, owner, call).await?.messages)
+        })
     }
 
     fn search(&self, owner: Owner, search: Search) -> BoxFuture<'_, Result<Found, Refusal>> {

@@ -4,6 +4,7 @@ use crate::cluster::link::peer::Peer;
 use crate::cluster::wire::Record;
 use crate::cluster::wire::calls::{Call, Returned};
 use crate::management::LocalOperations;
+use crate::management::fair_keys;
 use crate::management::operations::Operated;
 use crate::management::search::Found;
 use crate::runtime::BoxFuture;
@@ -42,6 +43,12 @@ impl PendingReturns {
                 return;
             }
             Call::Discard(discard) => match discard.run(services) {
+                Ok(operated) => return self.add(peer, number, operated),
+                Err(refusal) => Err(refusal),
+            },
+            Call::FairKeys(host, queue, count) => fair_keys::list(services, &host, &queue, count)
+                .map(|keys| Returned { keys: Some(keys.into()), ..Returned::default() }),
+            Call::DiscardKey(host, queue, key) => match fair_keys::discard(services, &host, &queue, &key) {
                 Ok(operated) => return self.add(peer, number, operated),
                 Err(refusal) => Err(refusal),
             },

@@ -3,6 +3,7 @@
 use super::step::{Step, StepAnswer};
 use crate::management::clients::{ClientQuery, Clients};
 use crate::management::details::GroupDetails;
+use crate::management::fair_keys::KeyReports;
 use crate::management::operations::Operation;
 use crate::management::search::{Discard, Found, Search};
 use crate::store::group::QueueCommand;
@@ -31,6 +32,10 @@ pub(crate) enum Call {
     Search(Box<Search>),
     /// Cluster format 9.
     Discard(Box<Discard>),
+    /// Lists this many keys of a fair queue. Cluster format 13.
+    FairKeys(String, String, usize),
+    /// Drops the ready messages of one key. Cluster format 13.
+    DiscardKey(String, String, String),
 }
 
 /// The result of a call.
@@ -46,6 +51,8 @@ pub(crate) struct Returned {
     pub(crate) backup: Option<Box<Result<BackupProgress, String>>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) found: Option<Box<Found>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) keys: Option<Box<KeyReports>>,
 }
 
 impl Returned {

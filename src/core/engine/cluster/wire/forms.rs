@@ -197,6 +197,12 @@ pub(crate) enum RequestForm {
         is_paused: bool,
     },
     #[serde(skip)]
+    UpdateQueue {
+        name: String,
+        settings: Box<QueueSettings>,
+        arguments: Vec<String>,
+    },
+    #[serde(skip)]
     CheckPublish {
         exchange: String,
         key: Option<String>,

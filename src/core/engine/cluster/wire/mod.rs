@@ -173,6 +173,8 @@ const NONE: u64 = u64::MAX;
 const EXTRA_KEYS: u8 = 1;
 /// The flag of a publish whose due time follows. Cluster format 9.
 const DELAYED: u8 = 2;
+/// Cluster format 13. Earlier formats ignore this flag.
+const TRANSFER: u8 = 4;
 
 /// Writes the messages of a record.
 pub(crate) struct Writer<'o, 'm> {
@@ -186,7 +188,9 @@ impl<'m> Writer<'_, 'm> {
     pub(crate) fn publish(&mut self, publish: &Publish<'m>) {
         self.out.put_u64_le(publish.time_to_live.unwrap_or(NONE));
         self.out.put_u64_le(publish.confirm.unwrap_or(NONE));
-        let flags = if publish.extra_keys { EXTRA_KEYS } else { 0 } | publish.due.map_or(0, |_| DELAYED);
+        let flags = if publish.extra_keys { EXTRA_KEYS } else { 0 }
+            | publish.due.map_or(0, |_| DELAYED)
+            | if publish.is_transfer { TRANSFER } else { 0 };
         self.out.put_slice(&[publish.priority, publish.mandatory.into(), flags]);
         if let Some(due) = publish.due {
             self.out.put_u64_le(due.0);
@@ -299,6 +303,7 @@ impl<'a> Reader<'a> {
                 extra_keys,
                 due,
                 independent: false,
+                is_transfer: flags & TRANSFER != 0,
                 user_id,
                 confirm,
             });

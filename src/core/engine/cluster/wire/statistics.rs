@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The position of `Figures::oldest_ready`, which follows the [`fields`]. Cluster format 9.
 const OLDEST_READY: usize = 34;
-/// The position of the [`delay_fields`]. Cluster format 9.
-const DELAYS: usize = 35;
+/// The position of the [`later_fields`]. Cluster format 9.
+const LATER: usize = 35;
 
 /// The values in the order of [`fields`]. A reader ignores values that it does not know, and keeps those that
 /// the sender does not have.
@@ -22,7 +22,7 @@ impl Statistics {
             fields(figures, figures.rare())
                 .map(|field| field.load(Ordering::Relaxed))
                 .chain([oldest_ready])
-                .chain(delay_fields(figures.rare()).map(|field| field.load(Ordering::Relaxed)))
+                .chain(later_fields(figures.rare()).map(|field| field.load(Ordering::Relaxed)))
                 .collect(),
         )
     }
@@ -32,7 +32,7 @@ impl Statistics {
         let store = |rare: &RareCounters| {
             fields(figures, rare)
                 .zip(&self.0)
-                .chain(delay_fields(rare).into_iter().zip(self.0.iter().skip(DELAYS)))
+                .chain(later_fields(rare).into_iter().zip(self.0.iter().skip(LATER)))
                 .for_each(|(field, value)| field.store(*value, Ordering::Relaxed));
         };
         // A proxy also allocates its rare counters only when it needs them.
@@ -45,11 +45,11 @@ impl Statistics {
     }
 }
 
-fn delay_fields(rare: &RareCounters) -> [&AtomicU64; 2] {
-    [&rare.delayed, &rare.next_due]
+fn later_fields(rare: &RareCounters) -> [&AtomicU64; 3] {
+    [&rare.delayed, &rare.next_due, &rare.forgotten_ids]
 }
 
-/// The statistics that other nodes receive. Add new ones after the [`delay_fields`].
+/// The statistics that other nodes receive. Add new ones to the [`later_fields`].
 fn fields<'a>(all: &'a Figures, rare: &'a RareCounters) -> impl Iterator<Item = &'a AtomicU64> {
     let left = &rare.unconsumed;
     let held = [&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers];
@@ -102,6 +102,6 @@ mod tests {
         assert_eq!(found, Vec::from_iter(1..=33));
         assert_eq!(Statistics::of(&all).0[..33], found);
         assert_eq!(all.unstored_bytes.load(Ordering::Relaxed), 34, "added by format 2");
-        assert_eq!(Statistics::of(&all).0[34..], [35, 36, 37], "added by formats 8 and 9");
+        assert_eq!(Statistics::of(&all).0[34..], [35, 36, 37, 38], "added by formats 8, 9 and 13");
     }
 }

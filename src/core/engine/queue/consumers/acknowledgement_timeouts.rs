@@ -5,6 +5,7 @@
 
 use fairlead_kernel::QueueId;
 use fairlead_kernel::session::SettlementBounds;
+use fairlead_kernel::settings::{Limits, TimeoutAction};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,6 +25,7 @@ pub(crate) struct AcknowledgementTimeouts {
 #[derive(Debug, Default)]
 struct QueueTimeouts {
     by_queue: BTreeMap<QueueId, u64>,
+    actions: BTreeMap<QueueId, TimeoutAction>,
     /// The finite timeouts, the shortest first.
     in_order: BTreeSet<(u64, QueueId)>,
 }
@@ -35,10 +37,20 @@ impl Default for AcknowledgementTimeouts {
 }
 
 impl AcknowledgementTimeouts {
-    /// Set or remove a queue's timeout, in milliseconds. Returns whether that changes anything.
-    pub(crate) fn set(&self, queue: QueueId, bound: Option<u64>) -> bool {
+    /// The queue's own response to a timeout.
+    pub(crate) fn own_action(&self, queue: QueueId) -> Option<TimeoutAction> {
+        self.queues.lock().actions.get(&queue).copied()
+    }
+
+    /// Takes a queue's timeout from its limits, or removes it. Returns whether the timeout has changed.
+    pub(crate) fn set(&self, queue: QueueId, limits: Option<&Limits>) -> bool {
         let mut queues = self.queues.lock();
-        let QueueTimeouts { by_queue, in_order } = &mut *queues;
+        let QueueTimeouts { by_queue, actions, in_order } = &mut *queues;
+        match limits.and_then(|limits| limits.timeout_action) {
+            Some(action) => actions.insert(queue, action),
+            None => actions.remove(&queue),
+        };
+        let bound = limits.and_then(|limits| limits.consumer_timeout);
         let before = match bound {
             Some(bound) => by_queue.insert(queue, bound),
             None => by_queue.remove(&queue),
@@ -76,14 +88,15 @@ mod tests {
     #[test]
     fn the_shortest_timeout_is_that_of_existing_queues() {
         let bounds = AcknowledgementTimeouts::default();
+        let timeout = |milliseconds| Limits { consumer_timeout: Some(milliseconds), ..Limits::default() };
         let shortest = || bounds.shortest.load(Ordering::Relaxed);
         assert!(!bounds.set(QueueId(1), None));
         assert_eq!(shortest(), NONE);
-        assert!(bounds.set(QueueId(1), Some(50)) && bounds.set(QueueId(2), Some(20)));
-        assert!(bounds.set(QueueId(3), Some(0)), "one without end is not the shortest");
+        assert!(bounds.set(QueueId(1), Some(&timeout(50))) && bounds.set(QueueId(2), Some(&timeout(20))));
+        assert!(bounds.set(QueueId(3), Some(&timeout(0))), "one without end is not the shortest");
         assert_eq!(shortest(), 20);
-        assert!(!bounds.set(QueueId(2), Some(20)));
-        assert!(bounds.set(QueueId(2), Some(70)));
+        assert!(!bounds.set(QueueId(2), Some(&timeout(20))));
+        assert!(bounds.set(QueueId(2), Some(&timeout(70))));
         assert_eq!(shortest(), 50);
         assert!(bounds.set(QueueId(1), None) && bounds.set(QueueId(2), None));
         assert_eq!(shortest(), NONE);

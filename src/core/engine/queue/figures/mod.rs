@@ -87,6 +87,9 @@ pub(crate) struct RareCounters {
     pub(crate) next_due: AtomicU64,
     /// The bytes that the node's delay budget has counted for this queue. Other nodes do not receive this value.
     pub(crate) delayed_memory: AtomicU64,
+    pub(crate) forgotten_ids: AtomicU64,
+    /// For a fair queue: sequences in ascending order, each with a time in seconds at which all lower ones existed. Rank: leaf.
+    pub(crate) arrivals: parking_lot::Mutex<Vec<(fairlead_kernel::Sequence, u32)>>,
 }
 
 impl RareCounters {
@@ -102,6 +105,8 @@ impl RareCounters {
             delayed,
             next_due,
             delayed_memory: _,
+            forgotten_ids,
+            arrivals: _,
         } = self;
         let UnconsumedCounters { rejected, purged, refused, expired, displaced, exhausted, dead_lettered } =
             unconsumed;
@@ -119,6 +124,7 @@ impl RareCounters {
             acquired,
             delayed,
             next_due,
+            forgotten_ids,
         ]
         .iter()
         .all(|counter| counter.load(Ordering::Relaxed) == 0)
@@ -128,6 +134,7 @@ impl RareCounters {
     #[cold]
     fn publish(&self, counters: &SeldomCounters) {
         self.replaced.store(counters.replaced, Ordering::Relaxed);
+        self.forgotten_ids.store(counters.forgotten_ids, Ordering::Relaxed);
         self.moved.store(counters.moved, Ordering::Relaxed);
         self.browsed.store(counters.browsed, Ordering::Relaxed);
         self.acquired.store(counters.acquired, Ordering::Relaxed);

@@ -42,7 +42,7 @@ impl TopologyEvents<'_> {
         self.emit(|actor, vhost| BrokerEvent::ExchangeDeclared { actor, vhost, name, settings, disposition });
     }
 
-    /// Reports the change that a binding request, a pause or an exchange deletion has made.
+    /// Reports the change that a binding request, a change of a queue or an exchange deletion has made.
     pub(super) fn changed(&self, request: &Request, (before, after): &TopologyPair) {
         let hosts = self.caller.services.hosts();
         match request {
@@ -59,6 +59,11 @@ impl TopologyEvents<'_> {
                     let what = if *is_paused { "queue paused" } else { "queue resumed" };
                     crate::runtime::audit::change(&by, self.host.name(), name, what);
                 }
+            }
+            Request::UpdateQueue { name, .. } => {
+                self.caller.actor().inspect(|by| {
+                    crate::runtime::audit::change(by, self.host.name(), name, "queue arguments changed")
+                });
             }
             Request::Bind(binding) | Request::BindKey(binding) => self.bound(binding, after),
             Request::BindAlone(binding) => {

@@ -19,8 +19,9 @@ pub(super) fn enqueue_groups(batch: &Batch<'_, '_>, scratch: &mut Scratch, route
             continue;
         }
         let (cell, to, mut entries) = batch.group_entries(&mut scratch.batch, at, from);
-        let taken = cell.enter(batch.caller.services.queues(), scratch, batch.now, |q| {
-            q.queue.publish(&mut entries, &mut q.turn)
+        let queues = batch.caller.services.queues();
+        let taken = cell.enter(queues, scratch, batch.now, |q| {
+            queues.publish(q, &mut entries, || batch.publishes.iter().any(|it| it.is_transfer))
         });
         outpaces |= cell.is_behind();
         let Scratch { batch: lists, effects, .. } = scratch;
@@ -66,7 +67,11 @@ pub(super) fn route_missed(batch: &mut Batch<'_, '_>, scratch: &mut Scratch) {
             }
             let mut entries = [batch.entry(index)];
             let taken = cell.enter(batch.caller.services.queues(), scratch, batch.now, |q| {
-                q.queue.publish(&mut entries, &mut q.turn)
+                batch
+                    .caller
+                    .services
+                    .queues()
+                    .publish(q, &mut entries, || batch.publishes[index as usize].is_transfer)
             });
             reached |= taken.is_ok();
             if taken.is_ok() && !scratch.effects.refused.is_empty() {

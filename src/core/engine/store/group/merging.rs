@@ -235,12 +235,14 @@ impl Target<'_> {
                 delivery_count: 0,
                 redelivered: false,
                 position: 0,
+                key: self.queue.key_of(&entry.message),
                 message: SavedMessage::Stored { length },
             };
             self.add(saved, &entry)?;
             next = Sequence(next.0 + 1);
         }
         self.queue.restore_next(next);
+        capture.ids.iter().for_each(|ids| self.queue.apply(&Command::Ids(ids), &[]));
         Ok(())
     }
 

@@ -16,7 +16,7 @@ use crate::store::{Log, Store, message_records};
 use bytes::Bytes;
 use fairlead_journal::{KeptSegments, Position, ReadError, Space};
 use fairlead_kernel::command::Command;
-use fairlead_kernel::queue::{OriginChange, Queue, SavedEntry, SavedMessage};
+use fairlead_kernel::queue::{IdChange, OriginChange, Queue, SavedEntry, SavedMessage};
 use fairlead_kernel::{QueueId, Sequence};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -42,6 +42,8 @@ pub(super) enum Step {
     End,
     /// The queue's origin ids. Cluster format 9.
     Origins(OriginChange),
+    /// Some of the queue's deduplication ids. Cluster format 13.
+    Ids(IdChange),
 }
 
 /// Why a transfer has ended early.
@@ -113,7 +115,9 @@ impl SnapshotWriter {
         self.state.take().into_iter().for_each(|state| put(&mut out, &Step::State(state.into())));
         while out.len() < CHUNK_BYTES && !self.has_ended {
             if let Some(mut queue) = self.current.take() {
-                let has_more = self.put_entries(&mut out, &mut queue)? || put_part(&mut out, &mut queue);
+                let has_more = self.put_entries(&mut out, &mut queue)?
+                    || put_part(&mut out, &mut queue)
+                    || queue.ids.pop_front().map(|ids| put(&mut out, &Step::Ids(ids))).is_some();
                 if let Some(saved) = queue.origins.take_if(|_| !has_more) {
                     put(&mut out, &Step::Origins(saved));
                 }
@@ -243,6 +247,9 @@ impl SnapshotReader {
                 }
                 Step::Origins(saved) => {
                     self.queues.last_mut().ok_or(MALFORMED)?.0.apply(&Command::Origins(&saved), &[])
+                }
+                Step::Ids(saved) => {
+                    self.queues.last_mut().ok_or(MALFORMED)?.0.apply(&Command::Ids(&saved), &[])
                 }
                 Step::End => self.has_ended = true,
             }

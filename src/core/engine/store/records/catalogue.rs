@@ -7,6 +7,7 @@ use crate::model::encode_compact;
 use fairlead_kernel::QueueId;
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::queue::Backlog;
+use fairlead_kernel::settings::QueueUpdate;
 use fairlead_kernel::settings::{Binding, Destination, ExchangeSettings, QueueSettings};
 use fairlead_kernel::topology::{BindingRecord, Topology, TopologyCommand, TopologySnapshot};
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,8 @@ pub(crate) enum CatalogueItem {
     Node(fairlead_cluster_api::NodeId),
     /// A queue was paused, or with false resumed. Journal format 7.
     Paused(QueueId, Arc<str>, bool),
+    /// A queue's arguments were changed. Journal format 8.
+    Updated(QueueId, Arc<str>, Arc<QueueUpdate>),
 }
 
 /// The effects on durable things of `commands`, which changed the topology from `before` to `after`.
@@ -87,6 +90,8 @@ fn change(before: &Topology, after: &Topology, command: &TopologyCommand) -> Opt
             outlives_restart(after.queue(name)?.settings())
                 .then(|| CatalogueItem::Paused(*id, Arc::clone(name), *is_paused))
         }
+        TopologyCommand::UpdateQueue { id, name, update } => outlives_restart(after.queue(name)?.settings())
+            .then(|| CatalogueItem::Updated(*id, Arc::clone(name), Arc::clone(update))),
         TopologyCommand::Bind(binding) => {
             joins_durable(after, binding).then(|| CatalogueItem::Binding(binding.clone()))
         }
@@ -174,6 +179,11 @@ impl HostCatalogue {
             CatalogueItem::Paused(id, name, is_paused) => {
                 if let Some((_, settings)) = self.queues.get_mut(&name).filter(|(found, _)| *found == id) {
                     Arc::make_mut(settings).is_paused = is_paused;
+                }
+            }
+            CatalogueItem::Updated(id, name, update) => {
+                if let Some((_, settings)) = self.queues.get_mut(&name).filter(|(found, _)| *found == id) {
+                    *settings = Arc::new(update.applied_to(settings));
                 }
             }
             CatalogueItem::Binding(binding) => self.bind(binding),

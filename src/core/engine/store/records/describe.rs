@@ -141,6 +141,7 @@ fn describe_item(item: &CatalogueItem) -> (&'static str, Details) {
         CatalogueItem::EmptyingQueue(id, name, _) => {
             ("queue bequeathed", vec![("name", text(name)), ("number", Detail::Number(id.0))])
         }
+        CatalogueItem::Updated(_, name, _) => ("queue updated", vec![("name", text(name))]),
         CatalogueItem::Paused(_, name, true) => ("queue paused", vec![("name", text(name))]),
         CatalogueItem::Paused(_, name, false) => ("queue resumed", vec![("name", text(name))]),
         CatalogueItem::Binding(binding) => ("bound", binding_details(binding)),
@@ -236,6 +237,7 @@ fn queue_record_details(record: &Stored<'_>) -> Option<(&'static str, Details)> 
         kind::REMOVE => ("removed", ranges(fields)?),
         kind::REQUEUE => ("requeued", ranges(fields)?),
         kind::ORIGINS => ("origin ids", Vec::new()),
+        kind::IDS => ("deduplication ids", Vec::new()),
         kind::RETURNED => ("returned", ranges(fields)?),
         kind::REDELIVER => {
             let mut details = vec![("failures", Detail::Number(fields.long()?))];

@@ -8,8 +8,9 @@
 //!
 //! ```text
 //! sequence delta | position delta, zigzag | body length
-//! flags: 1 redelivered, 2 expires, 4 delivery count, 8 priority, 16 parts, 32 due; the optional fields follow:
-//! expires | delivery count | priority | due | number of parts, each part's position minus the entry's, zigzag
+//! flags: 1 redelivered, 2 expires, 4 delivery count, 8 priority, 16 parts, 32 due, 64 key; the optional fields follow:
+//! expires | delivery count | priority | due | key XOR the previous key | number of parts,
+//!   each part's position minus the entry's, zigzag
 //! ```
 
 use super::fields::Fields;
@@ -26,11 +27,20 @@ const COUNT: u64 = 4;
 const PRIORITY: u64 = 8;
 const PARTS: u64 = 16;
 const DUE: u64 = 32;
+const KEY: u64 = 64;
+
+/// The fields of the previous entry, from which an entry records its differences.
+#[derive(Default)]
+pub(crate) struct Previous {
+    sequence: u64,
+    position: u64,
+    key: u64,
+}
 
 /// Encode a page, which has only entries.
 pub(crate) fn encode_page(entries: &[SavedEntry], parts_of: &HashMap<u64, Box<[u64]>>) -> Vec<u8> {
     let mut page = Vec::new();
-    let mut before = (0, 0);
+    let mut before = Previous::default();
     for entry in entries {
         put_entry(&mut page, entry, &mut before, parts_of.get(&entry.position).map(|parts| &**parts));
     }
@@ -69,12 +79,12 @@ pub(crate) fn encode<'s>(
     let mut parts = Vec::new();
     let mut part = begin();
     put_stored_pages(&mut part, stored_pages);
-    let mut before = (0, 0);
+    let mut before = Previous::default();
     for entry in entries {
         if part.len() >= PART {
             parts.push(std::mem::replace(&mut part, begin()));
             put(&mut part, 0);
-            before = (0, 0);
+            before = Previous::default();
         }
         put_entry(&mut part, &entry, &mut before, parts_of.get(&entry.position).map(|parts| &**parts));
     }
@@ -112,12 +122,13 @@ fn get_stored_pages(fields: &mut Fields<'_>, mut each: impl FnMut(StoredPage)) -
 pub(crate) fn put_entry(
     part: &mut Vec<u8>,
     entry: &SavedEntry,
-    (sequence, position): &mut (u64, u64),
+    previous: &mut Previous,
     parts: Option<&[u64]>,
 ) {
-    put(part, entry.sequence.0 - *sequence);
-    put_difference(part, entry.position, *position);
-    (*sequence, *position) = (entry.sequence.0, entry.position);
+    put(part, entry.sequence.0 - previous.sequence);
+    put_difference(part, entry.position, previous.position);
+    let key_change = entry.key ^ previous.key;
+    *previous = Previous { sequence: entry.sequence.0, position: entry.position, key: entry.key };
     let length = match entry.message {
         SavedMessage::Stored { length } => length,
         SavedMessage::Here(_) => 0,
@@ -128,6 +139,7 @@ pub(crate) fn put_entry(
         | flag(COUNT, entry.delivery_count > 0)
         | flag(PRIORITY, entry.priority > 0)
         | flag(DUE, entry.due.0 != 0)
+        | flag(KEY, key_change != 0)
         | flag(PARTS, parts.is_some());
     put(part, flags);
     for (wanted, number) in [
@@ -135,6 +147,7 @@ pub(crate) fn put_entry(
         (COUNT, entry.delivery_count.into()),
         (PRIORITY, entry.priority.into()),
         (DUE, entry.due.0),
+        (KEY, key_change),
     ] {
         if flags & wanted != 0 {
             put(part, number);
@@ -168,7 +181,7 @@ pub(crate) fn decode_entries(
     mut fields: Fields<'_>,
     mut each: impl FnMut(SavedEntry, Vec<u64>),
 ) -> Option<()> {
-    let (mut sequence, mut position) = (0_u64, 0);
+    let (mut sequence, mut position, mut key) = (0_u64, 0, 0);
     while !fields.0.is_empty() {
         sequence = sequence.checked_add(get(&mut fields)?)?;
         position = get_difference(&mut fields, position)?;
@@ -177,6 +190,7 @@ pub(crate) fn decode_entries(
         let mut announced = |flag| if flags & flag == 0 { Some(0) } else { get(&mut fields) };
         let [expires, count, priority] = [announced(EXPIRES)?, announced(COUNT)?, announced(PRIORITY)?];
         let due = Time(announced(DUE)?);
+        key ^= announced(KEY)?;
         let mut parts = Vec::new();
         for _ in 0..announced(PARTS)? {
             parts.push(get_difference(&mut fields, position)?);
@@ -189,6 +203,7 @@ pub(crate) fn decode_entries(
             delivery_count: u16::try_from(count).ok()?,
             redelivered: flags & REDELIVERED != 0,
             position,
+            key,
             message: SavedMessage::Stored { length },
         };
         each(entry, parts);
@@ -237,6 +252,7 @@ mod tests {
 
     fn entry(number: u64) -> SavedEntry {
         SavedEntry {
+            key: (number / 2 % 3).wrapping_mul(0x9e37_79b9_7f4a_7c15),
             sequence: Sequence(number * 3 + 1),
             expires: Time(if number.is_multiple_of(3) { u64::MAX - number } else { 0 }),
             due: Time(if number.is_multiple_of(13) { (1 << 60) + number } else { 0 }),

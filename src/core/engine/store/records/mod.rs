@@ -13,7 +13,7 @@ pub(crate) mod catalogue;
 pub(crate) mod describe;
 pub(crate) mod entries;
 pub(crate) mod fields;
+pub(crate) mod ids;
 pub(crate) mod message;
-pub(crate) mod origins;
 pub(crate) mod prepared_branches;
 pub(crate) mod transaction_parts;

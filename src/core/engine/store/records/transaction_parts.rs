@@ -5,7 +5,7 @@
 //! of each. Then come the entries, with their place in the part instead of a sequence. Entries that are not
 //! persistent are left out.
 
-use super::entries::{decode_entries, get, put, put_entry};
+use super::entries::{Previous, decode_entries, get, put, put_entry};
 use super::fields::Fields;
 use fairlead_kernel::Sequence;
 use fairlead_kernel::command::SequenceRange;
@@ -31,7 +31,7 @@ pub(crate) fn encode(
     transaction: u64,
     part: &Part,
     parts_of: &HashMap<u64, Box<[u64]>>,
-    size_of: impl Fn(&MessageView<'_>) -> u32,
+    size_and_key: impl Fn(&MessageView<'_>) -> (u32, u64),
 ) -> Vec<u8> {
     let mut out = MARK.to_le_bytes().to_vec();
     put(&mut out, transaction);
@@ -40,12 +40,14 @@ pub(crate) fn encode(
         put(&mut out, range.first.0);
         put(&mut out, range.last.0);
     }
-    let mut before = (0, 0);
+    let mut before = Previous::default();
     for ((entry, position), place) in part.entries.iter().zip(&part.positions).zip(0..) {
         if *position == 0 {
             continue;
         }
+        let (length, key) = size_and_key(&Message::view(&entry.message));
         let saved = SavedEntry {
+            key,
             sequence: Sequence(place),
             expires: entry.expires,
             due: entry.due,
@@ -53,7 +55,7 @@ pub(crate) fn encode(
             delivery_count: 0,
             redelivered: false,
             position: *position,
-            message: SavedMessage::Stored { length: size_of(&Message::view(&entry.message)) },
+            message: SavedMessage::Stored { length },
         };
         put_entry(&mut out, &saved, &mut before, parts_of.get(position).map(|parts| &**parts));
     }
@@ -100,9 +102,10 @@ mod tests {
             accepted: vec![range(1, 1), range(5, u64::MAX - 1)],
         };
         let parts_of = HashMap::from([(900, [100, 800].into())]);
-        let bytes = encode(77, &part, &parts_of, |_| 5);
+        let bytes = encode(77, &part, &parts_of, |_| (5, 0));
         assert!(is_one(&bytes));
         let saved = |place, position| SavedEntry {
+            key: 0,
             sequence: Sequence(place),
             expires: Time(7),
             due: Time(6),

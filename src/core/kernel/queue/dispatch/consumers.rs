@@ -29,6 +29,8 @@ pub(crate) struct Consumer {
     pub(crate) limit: CreditLimit,
     /// The consumer gets credit back when it settles.
     pub(crate) windowed: bool,
+    /// The most credit that settlements can give. A new leader does not know the deliveries that have timed out.
+    pub(crate) window: u32,
     /// Bytes that the outbox still has room for. The last message may exceed it.
     pub(crate) outbox_room: i64,
     /// Bytes that the client gave as credit and that are not used; `u64::MAX` is no limit.
@@ -247,6 +249,7 @@ impl Consumers {
             priority: new.priority,
             credit: if new.explicit_credit { 0 } else { new.window.unwrap_or(u32::MAX) },
             limit: CreditLimit::new(new.window),
+            window: new.window.unwrap_or(u32::MAX).min(u32::MAX - 1),
             windowed: new.window.is_some() && !new.explicit_credit,
             outbox_room: new.outbox_room.into(),
             byte_credit: if new.explicit_credit { 0 } else { u64::MAX },

@@ -109,6 +109,7 @@ impl Queue {
                 search_budget.begin();
                 self.next_to_browse(slot.index, turn.now, search_budget) != NextToBrowse::Nothing
             }
+            false if self.is_fair() => self.next_fetch().is_some() || !self.may_expire(1),
             // Messages in memory would have been delivered, and the consumer does not wait for parked ones.
             false => {
                 self.state.contents.waits_for_store() || !self.may_expire(1) || self.is_behind(slot.index)

@@ -55,6 +55,10 @@ impl Queue {
 
     /// The ready entry to be delivered next.
     pub(crate) fn next_in_turn(&mut self) -> Option<EntryIndex> {
+        if self.is_fair() {
+            self.state.contents.key_index.iter_mut().for_each(|index| index.end_skipping());
+            return self.next_fair();
+        }
         if !self.extended.as_ref().is_some_and(|extended| extended.has_fairshare()) {
             return self.state.contents.next_ready();
         }

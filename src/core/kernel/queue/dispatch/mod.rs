@@ -18,7 +18,7 @@ pub(crate) mod credit;
 mod credit_limit;
 pub(crate) mod delivery_batch;
 pub(crate) mod fairshare;
-mod read_ahead;
+pub(crate) mod read_ahead;
 pub(crate) mod selective;
 
 use super::{Queue, STEP_LIMIT, SharedWindows, StepSettings, Turn};
@@ -186,6 +186,7 @@ impl Queue {
             || self.settings.levels > 1
             || self.keys.is_some()
             || self.origins().is_some()
+            || turn.effects.scratch.duplicates.is_some()
             || entries.is_empty()
         {
             return 0;

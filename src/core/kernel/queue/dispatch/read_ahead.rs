@@ -11,9 +11,9 @@ use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::{Entry, FETCHING, MessageLocation};
 
 /// Bytes to ask the store for at a time: enough for one read, and little beside a queue's memory budget.
-const READ_AHEAD: usize = 1 << 20;
+pub(crate) const READ_AHEAD: usize = 1 << 20;
 /// Bytes that a stored message has besides its body, roughly.
-const FETCH_COST: usize = 256;
+pub(crate) const FETCH_COST: usize = 256;
 
 impl Queue {
     /// Ask the store for a message, and for some of those behind it, which will be needed next. Each is asked
@@ -22,7 +22,23 @@ impl Queue {
         self.fetch_from(entry_index, usize::MAX, effects);
     }
 
-    /// The same, up to the first message that has more than `size_max` bytes.
+    /// Asks the store for a message that is next to be delivered.
+    pub(crate) fn fetch_next(&mut self, entry_index: EntryIndex, effects: &mut Effects) {
+        if self.is_fair() {
+            return self.fetch_in_turn(entry_index, effects);
+        }
+        let contents = &self.state.contents;
+        let sequence = contents.at(entry_index).sequence;
+        // Parked entries wait for the owners of their groups, so their messages would stay in memory for a long time.
+        let parked_follow = contents.levels[entry_index.level_index].parked.last() > Some(&sequence);
+        if self.groups.is_some() && parked_follow && contents.is_over_budget() {
+            self.fetch_one(entry_index, effects);
+        } else {
+            self.fetch_message(entry_index, effects);
+        }
+    }
+
+    /// Like [`Queue::fetch_message`], up to the first message that has more than `size_max` bytes.
     fn fetch_from(&mut self, entry_index: EntryIndex, size_max: usize, effects: &mut Effects) {
         let mut bytes = 0;
         let mut next = Some(entry_index.place);
@@ -46,7 +62,17 @@ impl Queue {
         }
     }
 
-    /// The same, and note when to ask for more.
+    /// Asks the store for the message of this entry alone, unless that was done already.
+    pub(crate) fn fetch_one(&mut self, entry_index: EntryIndex, effects: &mut Effects) {
+        let entry = self.state.contents.at_mut(entry_index);
+        if !entry.has(FETCHING) {
+            entry.flags |= FETCHING;
+            let Entry { sequence, position, size: length, .. } = *entry;
+            effects.fetches.push(Fetch { sequence, position, length });
+        }
+    }
+
+    /// Like [`Queue::fetch_from`], and note when to ask for more.
     pub(super) fn fetch_for_dispatch(
         &mut self,
         entry_index: EntryIndex,

@@ -1,6 +1,6 @@
 //! Dispatch for queues where a consumer does not simply take the next entry.
 //!
-//! This path is used for message groups, fairshare, limits on delivery and headers that the queue adds, and for
+//! This path is used for message groups, fair queues, fairshare, limits on delivery and headers that the queue adds, and for
 //! consumers with a selector, limited byte credit, origin ids or no-local.
 //!
 //! Ready entries are tried in order, each with the consumers in round-robin order. An entry that no consumer
@@ -17,7 +17,6 @@ use crate::queue::entries::priority_level::PriorityLevel;
 use crate::queue::features::groups::ParkedEntry;
 use crate::queue::features::throttle::Hold;
 use crate::queue::{Queue, STEP_LIMIT, SharedWindows, Slot, Turn};
-use std::cmp::Reverse;
 
 /// Groups may list this many entries that are gone.
 const STALE: usize = 64;
@@ -41,6 +40,9 @@ impl Queue {
             self.raise_floor(turn.log);
         }
         turn.effects.scratch.search_budget.begin();
+        if self.is_fair() {
+            return self.dispatch_fair(turn);
+        }
         self.wake(turn.effects);
         turn.effects.scratch.search_budget.begin();
         let mut examined = 0;
@@ -129,16 +131,16 @@ impl Queue {
 
     /// Wake the first entry that `next` names and that is still parked.
     fn wake_first(&mut self, mut next: impl FnMut(&mut crate::queue::Groups) -> Option<ParkedEntry>) {
-        while let Some((Reverse(number), sequence)) = self.groups.as_mut().and_then(|groups| next(groups)) {
-            let level = self.state.contents.levels.iter_mut().find(|level| level.number == number);
-            if level.is_some_and(|level| level.wake(sequence)) {
+        while let Some(parked) = self.groups.as_mut().and_then(|groups| next(groups)) {
+            let level = self.state.contents.levels.iter_mut().find(|level| level.number == parked.level());
+            if level.is_some_and(|level| level.wake(parked.sequence())) {
                 return;
             }
         }
     }
 
     /// Deliver an entry to the first consumer in turn that may have it. If there is none, park the entry.
-    fn try_deliver<L: CommandLog, W: SharedWindows>(
+    pub(crate) fn try_deliver<L: CommandLog, W: SharedWindows>(
         &mut self,
         entry_index: EntryIndex,
         turn: &mut Turn<'_, L, W>,
@@ -149,7 +151,7 @@ impl Queue {
         }
         let sequence = entry.sequence;
         let Some(message) = self.state.contents.message(entry_index) else {
-            self.fetch_message(entry_index, turn.effects);
+            self.fetch_next(entry_index, turn.effects);
             return TryResult::Wait;
         };
         let publisher = message.publisher;
@@ -204,22 +206,32 @@ impl Queue {
             // No consumer was asked, so the next one with credit may take the entry.
             return TryResult::Wait;
         }
+        self.park(entry_index, group.filter(|_| owner.is_some()).as_deref(), turn.effects);
+        TryResult::Parked
+    }
+
+    /// Parks an entry that no consumer may have now. `group` is given if the entry waits for that group's owner.
+    fn park(&mut self, entry_index: EntryIndex, group: Option<&[u8]>, effects: &mut Effects) {
+        if let Some(index) = &mut self.state.contents.key_index {
+            // The later messages of the key must not overtake this one.
+            return index.skip_turn();
+        }
         let mistaken =
-            self.searches_parked() && self.note_parked(entry_index, &mut turn.effects.scratch.search_budget);
+            self.searches_parked() && self.note_parked(entry_index, &mut effects.scratch.search_budget);
         let level = &mut self.state.contents.levels[entry_index.level_index];
         level.park(entry_index.place);
-        if let (Some(groups), Some(group), Some(_)) = (&mut self.groups, group, owner) {
-            groups.park(&group, (Reverse(level.number), sequence));
+        if let (Some(groups), Some(group)) = (&mut self.groups, group) {
+            groups.park(group, ParkedEntry::new(level.number, level.at(entry_index.place).sequence));
+            self.state.contents.unload(entry_index);
         }
         if mistaken {
-            self.wake_wanted(None, turn.effects);
+            self.wake_wanted(None, effects);
         }
-        TryResult::Parked
     }
 }
 
 /// The result of trying to deliver an entry.
-enum TryResult {
+pub(crate) enum TryResult {
     /// A consumer got it.
     Delivered,
     /// The entry had expired.

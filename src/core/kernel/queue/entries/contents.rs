@@ -6,6 +6,7 @@ use super::chunk::Chunks;
 use super::entry::{
     ACQUIRED, Entry, ExpiryCheck, FETCHING, LEAVING, MessageLocation, REDELIVERED, SET_ASIDE,
 };
+use super::key_index::{KeyIndex, Status};
 use super::message_memory::{keep_message, shared_size, view};
 use super::page_list::PageList;
 use super::priority_level::{Place, PriorityLevel};
@@ -80,6 +81,8 @@ pub(crate) struct Contents {
     pub(crate) fetch_more_at: Option<Box<SequenceRange>>,
     /// The delayed entries, which are in no level.
     pub(crate) schedule: Option<Box<Schedule>>,
+    /// Only in a fair queue.
+    pub(crate) key_index: Option<Box<KeyIndex>>,
     /// When messages in memory take this many bytes, new ones are left to the store if it has them. `None` is
     /// no limit.
     pub(crate) budget: Option<NonZeroUsize>,
@@ -148,7 +151,32 @@ impl Contents {
         }
         self.ready += Volume { messages, bytes };
         self.entered_bytes += bytes;
+        if self.key_index.is_some() {
+            self.index_entries(first, entries);
+        }
         sequence
+    }
+
+    #[inline(never)]
+    fn index_entries(&mut self, first: Sequence, entries: &[NewEntry<'_>]) {
+        for (sequence, entry) in (first.0..).zip(entries).filter(|(_, entry)| !entry.is_delayed()) {
+            let size = u32::try_from(self.size_of(&entry.message)).unwrap_or(u32::MAX);
+            if let Some(index) = &mut self.key_index {
+                index.add(Sequence(sequence), index.hash_in(&entry.message), size);
+            }
+        }
+    }
+
+    /// The hash of a message's key in a fair queue, and otherwise 0.
+    pub(crate) fn key_of(&self, message: &MessageView<'_>) -> u64 {
+        self.key_index.as_ref().map_or(0, |index| index.hash_in(message))
+    }
+
+    #[inline]
+    fn note_status(&mut self, entry_index: EntryIndex, status: Status) {
+        if let Some(index) = &mut self.key_index {
+            index.set_status(self.levels[entry_index.level_index].at(entry_index.place).sequence, status);
+        }
     }
 
     /// Add a saved entry to a level, ready. Its message is in the store. With `suspect`, it counts as redelivered.
@@ -188,6 +216,7 @@ impl Contents {
         self.expiring += u64::from(entry.expires.0 != 0);
         self.unstored_bytes += if entry.position == 0 { u64::from(entry.size) } else { 0 };
         self.ready.add_one(entry.size);
+        self.key_index.iter_mut().for_each(|index| index.add(saved.sequence, saved.key, entry.size));
         // The tail stays when all pages have been read, and new entries go to it.
         let behind = self.stored_pages.back().is_none_or(|stored_page| stored_page.last < entry.sequence);
         let level_index = match self.split {
@@ -278,6 +307,7 @@ impl Contents {
         self.levels[entry_index.level_index].mark_not_ready(entry_index.place, ACQUIRED);
         self.ready.remove_one(size);
         self.unsettled.add_one(size);
+        self.note_status(entry_index, Status::Acquired);
     }
 
     /// Note that an entry is about to be removed. It may be ready, or held by a consumer.
@@ -296,6 +326,7 @@ impl Contents {
             self.levels[entry_index.level_index].mark_not_ready(entry_index.place, LEAVING);
         }
         self.leaving.add_one(size);
+        self.note_status(entry_index, Status::Leaving);
     }
 
     /// Make an entry ready again that was not for that reason: `ACQUIRED` or `LEAVING`.
@@ -311,6 +342,7 @@ impl Contents {
             }
             self.ready.add_one(size);
             self.levels[entry_index.level_index].mark_ready(entry_index.place, reason);
+            self.note_status(entry_index, Status::Ready);
         }
     }
 
@@ -422,6 +454,9 @@ impl Contents {
             }
         }
         chunks.release(dead.chunk, dead.messages);
+        if let Some(index) = &mut self.key_index {
+            index.remove(ids, wanted == ACQUIRED);
+        }
         if wanted == 0 && !self.stored_pages.is_empty() {
             removed += self.remove_stored_pages(ids);
         }
@@ -446,6 +481,7 @@ impl Contents {
     pub(crate) fn trim(&mut self) {
         if self.is_empty() {
             self.chunks.trim();
+            self.key_index.iter_mut().for_each(|index| index.trim());
             self.levels = Vec::new();
             self.split = false;
             self.fetch_more_at = None;
@@ -460,6 +496,7 @@ impl Contents {
             + self.chunks.memory()
             + self.released.capacity() * size_of::<u64>()
             + self.stored_pages.memory()
+            + self.key_index.as_deref().map_or(0, KeyIndex::memory)
             + self.shared_bytes
     }
 

@@ -7,6 +7,7 @@
 //! - `stored_pages.rs`: the middle of a long queue, which leaves memory page by page.
 //! - `page_list.rs`: the list of those pages.
 //! - `schedule.rs`: entries that wait for their due time.
+//! - `key_index.rs`: the keys of a fair queue's entries.
 //! - `volume.rs`: a number of messages and their bytes.
 
 pub(crate) mod block;
@@ -14,6 +15,7 @@ pub(crate) mod chunk;
 pub(crate) mod contents;
 pub(crate) mod cursor;
 pub(crate) mod entry;
+pub(crate) mod key_index;
 pub(crate) mod labels;
 pub(crate) mod message_memory;
 pub(crate) mod packed;

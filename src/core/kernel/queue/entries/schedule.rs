@@ -10,7 +10,7 @@ use super::volume::Volume;
 use crate::command::{Activation, NewEntry, SequenceRange, sequences_of};
 use crate::ids::{Sequence, Time};
 use crate::message::{Message, MessageView};
-use crate::queue::snapshot::{SavedEntry, SavedMessage, saved};
+use crate::queue::snapshot::{SavedEntry, SavedMessage};
 use crate::queue::state::earlier;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
@@ -159,6 +159,7 @@ impl Contents {
             delivery_count: 0,
             redelivered: false,
             position,
+            key: self.key_of(&entry.message),
             message,
         });
     }
@@ -180,7 +181,7 @@ impl Contents {
     pub(crate) fn retry(&mut self, ids: &[SequenceRange], due: Time) {
         for sequence in sequences_of(ids) {
             let Some(index) = self.find(sequence) else { continue };
-            let mut entry = SavedEntry { due, redelivered: true, ..saved(self.at(index)) };
+            let mut entry = SavedEntry { due, redelivered: true, ..self.saved(self.at(index)) };
             entry.delivery_count = entry.delivery_count.saturating_add(1);
             if let Some(message) = self.message(index).filter(|_| !self.leaves_to_store(entry.position)) {
                 entry.message = SavedMessage::Here(message.to_shared());

@@ -349,6 +349,7 @@ impl Queue {
             Command::Enqueue { .. }
             | Command::Configure { .. }
             | Command::Origins(_)
+            | Command::Ids(_)
             | Command::Delete
             | Command::Activate { .. }
             | Command::Unschedule { .. }

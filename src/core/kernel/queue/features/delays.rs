@@ -107,6 +107,7 @@ impl Queue {
         let mut admitted = select(&admitted);
         self.lower_expiry_and_priority(&mut admitted, turn.now);
         self.enqueue(&admitted, turn);
+        refused.retain(|at| !self.drop_if_duplicate(&entries[*at], turn));
         self.counters.refused += refused.len() as u64;
         self.publish_wanted(&mut select(&immediate), turn);
 
@@ -136,7 +137,7 @@ impl Queue {
     }
 
     /// Delays a failed or requeued delivery until `due`, or else as the queue is configured, and returns whether it
-    /// waits. Nothing waits in message groups and last-value queues, whose order a delay would break.
+    /// waits. Nothing waits in a queue that [keeps its order](Queue::keeps_order).
     /// [`Queue::flush_retries`] records the decision.
     pub(crate) fn retry_later<L, W>(
         &mut self,
@@ -146,7 +147,7 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> bool {
         let is_retry = outcome.is_failure() || outcome == Outcome::Requeued;
-        if !is_retry || self.needs_messages() || self.delay_admission == DelayAdmission::Nothing {
+        if !is_retry || self.keeps_order() || self.delay_admission == DelayAdmission::Nothing {
             return false;
         }
         let Some(due) = due.or_else(|| self.retry_time(entry_index, outcome, turn.now)) else { return false };

@@ -3,13 +3,14 @@
 //! This decides which messages the queue filters out, which headers it adds to deliveries, and when an unused
 //! queue is deleted. Fairshare is in `dispatch/fairshare.rs`, and thresholds are in `thresholds.rs`.
 //!
-//! Only `origins` is logged. The rest takes effect before commands are created. The settings are part of the
+//! Only `origins` and `deduplication` are logged. The rest takes effect before commands are created. The settings are part of the
 //! declaration, which the catalogue keeps.
 
 use crate::command::{CommandLog, NewEntry, RecordedCommand};
 use crate::extensions::{Extensions, TRACE_HEADER};
 use crate::ids::{ConnectionId, Sequence, Time};
 use crate::message::{HeaderValue, Message, MessageView};
+use crate::queue::deduplication::Deduplication;
 use crate::queue::dispatch::fairshare::Fairshare;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::features::thresholds::Fullness;
@@ -43,6 +44,8 @@ pub(crate) struct ExtensionState {
     pub(crate) changes: Option<Vec<RecordedCommand>>,
     /// Only after a bridge has used the queue.
     pub(crate) origins: Option<Box<Origins>>,
+    /// Only after the queue has checked the id of a publish.
+    pub(crate) deduplication: Option<Box<Deduplication>>,
     /// The queue wants only messages that this selects.
     filter: Option<Selector>,
     /// The queue is deleted as soon as it is empty, unless it is used again.
@@ -80,16 +83,20 @@ impl ExtensionState {
             backlog: None,
             changes: None,
             origins: None,
+            deduplication: None,
         })
     }
 
     pub(crate) fn memory(&self) -> usize {
-        size_of::<ExtensionState>() + self.origins.as_deref().map_or(0, Origins::memory)
+        size_of::<ExtensionState>()
+            + self.origins.as_deref().map_or(0, Origins::memory)
+            + self.deduplication.as_deref().map_or(0, Deduplication::memory)
     }
 
     /// Forget what only a leader knows. Sequences from `next` on may be given again.
     pub(crate) fn resign(&mut self, next: Sequence) {
         self.origins.iter_mut().for_each(|origins| origins.resign());
+        self.deduplication.iter_mut().for_each(|state| state.resign());
         self.owner = None;
         self.delete_at = Time(0);
         self.delete_when_empty = false;
@@ -102,11 +109,19 @@ impl ExtensionState {
 
     /// Whether deliveries are not simply the next messages, unchanged.
     pub(crate) fn is_selective(&self) -> bool {
-        self.settings.sequence_header.is_some() || self.settings.trace_id.is_some() || self.has_fairshare()
+        self.settings.sequence_header.is_some()
+            || self.settings.trace_id.is_some()
+            || self.has_fairshare()
+            || self.settings.fair_key.is_some()
     }
 }
 
 impl Queue {
+    /// The extension state, which is created if the queue's settings have not needed it.
+    pub(crate) fn extension_state(&mut self) -> &mut ExtensionState {
+        self.extended.get_or_insert_with(|| ExtensionState::with(&QueueSettings::default()))
+    }
+
     #[inline]
     fn extensions(&self) -> Option<&Extensions> {
         self.extended.as_ref().map(|extended| &*extended.settings)

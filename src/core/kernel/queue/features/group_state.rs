@@ -1,5 +1,6 @@
 //! The message groups of a queue as an operator sees them. They are counted in steps of limited size.
 
+use crate::effect::Fetch;
 use crate::ids::Sequence;
 use crate::message::MessageView;
 use crate::queue::features::last_value::identity;
@@ -13,7 +14,7 @@ pub const GROUPS_TOLD: usize = 10_000;
 /// A group that has messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupState {
-    /// The messages in memory, including those that a consumer holds.
+    /// The messages, including those that a consumer holds.
     pub messages: u64,
     /// The place of the consumer that has the group now, if any.
     pub owner: Option<usize>,
@@ -34,27 +35,37 @@ impl Queue {
         named.or_else(|| self.default_group().map(|group| group.as_bytes().to_vec()))
     }
 
-    /// Add the messages from `from` on to `groups`, in the order of their sequences. At most 1,024 are read.
-    /// Returns where to continue, if there are more. Messages that only the store has are skipped.
+    /// Adds the messages from `from` on to `groups`, in the order of their sequences. At most 1,024 are read. Returns
+    /// where to continue, if there are more. Messages that only the store has are added to `stored` instead.
     pub fn count_groups(
         &self,
         from: Sequence,
         groups: &mut BTreeMap<Vec<u8>, GroupState>,
+        stored: &mut Vec<Fetch>,
     ) -> Option<Sequence> {
         let contents = &self.state.contents;
         let mut next = from;
         for _ in 0..STEP_LIMIT {
             let (sequence, entry_index) = contents.first_from(next)?;
-            if let Some(group) = contents.message(entry_index).and_then(|message| self.group_of(&message))
-                && (groups.len() < GROUPS_TOLD || groups.contains_key(&group))
-            {
-                let owner = self.groups.as_ref().and_then(|groups| groups.owner(&group));
-                let state = groups.entry(group).or_default();
-                state.messages += 1;
-                state.owner = owner.map(|slot| slot.index());
+            let entry = contents.at(entry_index);
+            match contents.message(entry_index) {
+                Some(message) => self.count_in_group(&message, groups),
+                None => stored.push(Fetch { sequence, position: entry.position, length: entry.size }),
             }
             next = Sequence(sequence.0 + 1);
         }
         Some(next)
+    }
+
+    /// Adds a message of this queue to `groups`.
+    pub fn count_in_group(&self, message: &MessageView<'_>, groups: &mut BTreeMap<Vec<u8>, GroupState>) {
+        if let Some(group) = self.group_of(message)
+            && (groups.len() < GROUPS_TOLD || groups.contains_key(&group))
+        {
+            let owner = self.groups.as_ref().and_then(|groups| groups.owner(&group));
+            let state = groups.entry(group).or_default();
+            state.messages += 1;
+            state.owner = owner.map(|slot| slot.index());
+        }
     }
 }

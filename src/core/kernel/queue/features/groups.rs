@@ -8,13 +8,27 @@
 use crate::command::SequenceRange;
 use crate::ids::Sequence;
 use crate::queue::dispatch::delivery_batch::Slot;
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 type Group = Box<[u8]>;
 
-/// A parked entry: its level and its sequence. Higher levels come first.
-pub(crate) type ParkedEntry = (Reverse<u8>, Sequence);
+/// A parked entry: its level in the highest byte, and its sequence. Higher levels come first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ParkedEntry(u64);
+
+impl ParkedEntry {
+    pub(crate) fn new(level: u8, sequence: Sequence) -> ParkedEntry {
+        ParkedEntry(u64::from(!level) << 56 | sequence.0)
+    }
+
+    pub(crate) fn level(self) -> u8 {
+        !((self.0 >> 56) as u8)
+    }
+
+    pub(crate) fn sequence(self) -> Sequence {
+        Sequence(self.0 & (u64::MAX >> 8))
+    }
+}
 
 #[derive(Debug)]
 struct Owner {

@@ -129,7 +129,7 @@ impl Contents {
 impl Queue {
     /// Whether consumers search through parked entries.
     pub(crate) fn searches_parked(&self) -> bool {
-        self.consumers.selecting > 0 && self.groups.is_none()
+        self.consumers.selecting > 0 && self.groups.is_none() && !self.is_fair()
     }
 
     /// Whether a consumer wants an entry. Its message is in memory.

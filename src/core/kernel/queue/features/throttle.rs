@@ -6,8 +6,6 @@
 use crate::delivery_limits::DeliveryLimits;
 use crate::ids::Time;
 use crate::queue::Queue;
-use crate::queue::features::extensions::ExtensionState;
-use crate::settings::QueueSettings;
 
 /// The token bucket of a queue's delivery rate.
 #[derive(Clone, Copy, Debug, Default)]
@@ -29,7 +27,7 @@ pub(crate) enum Hold {
 /// The nanoseconds that the bucket takes to gain one token, and to fill up.
 fn refill_times(limits: &DeliveryLimits) -> Option<(u64, u64)> {
     let rate = limits.rate?;
-    Some((rate.interval(), rate.interval() * limits.burst.unwrap_or(rate.default_burst())))
+    Some((rate.interval(), rate.interval() * limits.effective_burst()?))
 }
 
 impl Queue {
@@ -40,7 +38,7 @@ impl Queue {
     }
 
     fn bucket(&mut self) -> &mut Bucket {
-        &mut self.extended.get_or_insert_with(|| ExtensionState::with(&QueueSettings::default())).bucket
+        &mut self.extension_state().bucket
     }
 
     /// What prevents a delivery at this time, if anything.

@@ -13,9 +13,7 @@ mod target;
 
 use crate::command::{Command, CommandLog};
 use crate::ids::Sequence;
-use crate::queue::features::extensions::ExtensionState;
 use crate::queue::{Queue, Turn};
-use crate::settings::QueueSettings;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, VecDeque};
 use stored_ids::StoredIds;
@@ -102,10 +100,7 @@ impl Queue {
     }
 
     fn origins_mut(&mut self) -> &mut Origins {
-        self.extended
-            .get_or_insert_with(|| ExtensionState::with(&QueueSettings::default()))
-            .origins
-            .get_or_insert_default()
+        self.extension_state().origins.get_or_insert_default()
     }
 
     /// The change that gives another queue the applied origin state of this one. It must follow that queue's entries.

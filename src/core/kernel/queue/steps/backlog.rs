@@ -7,9 +7,8 @@
 use crate::command::{Command, CommandLog, DropReason, SequenceRange};
 use crate::ids::{Sequence, Time};
 use crate::queue::entries::entry::ExpiryCheck;
-use crate::queue::features::extensions::ExtensionState;
 use crate::queue::{DiscardReason, Queue, STEP_LIMIT, Turn};
-use crate::settings::{Limits, QueueSettings};
+use crate::settings::Limits;
 use serde::{Deserialize, Serialize};
 
 /// The messages that were in a queue before it got its time to live.
@@ -42,13 +41,13 @@ impl Queue {
             self.empty_bucket(now);
         }
         match noted.filter(|noted| Some(noted.time_to_live) == time_to_live) {
-            // All messages got their expiry when they came in.
-            _ if as_declared => {}
             Some(noted) => {
                 // New messages must not get the sequences of lost ones that were not persistent.
                 self.restore_next(noted.before);
                 self.set_backlog(Some(noted));
             }
+            // All messages got their expiry when they came in.
+            None if as_declared => {}
             None => self.begin_time_to_live(time_to_live, now),
         }
     }
@@ -63,8 +62,7 @@ impl Queue {
 
     fn set_backlog(&mut self, backlog: Option<Backlog>) {
         if backlog.is_some() || self.extended.is_some() {
-            self.extended.get_or_insert_with(|| ExtensionState::with(&QueueSettings::default())).backlog =
-                backlog;
+            self.extension_state().backlog = backlog;
         }
     }
 

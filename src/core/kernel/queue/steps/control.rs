@@ -14,7 +14,8 @@ impl Queue {
     /// Attach a consumer, and serve it.
     ///
     /// # Errors
-    /// [`Refusal::InExclusiveUse`] if this or another consumer is exclusive; [`QueueGone`] if the queue is deleted.
+    /// [`Refusal::InExclusiveUse`] if this or another consumer is exclusive; [`Refusal::Forbidden`] for a selector on a
+    /// fair queue; [`QueueGone`] if the queue is deleted.
     pub fn attach<L: CommandLog, W: SharedWindows>(
         &mut self,
         attachment: &Attachment<'_>,
@@ -28,6 +29,13 @@ impl Queue {
             || (settings.exclusive && self.settings.single_active)
         {
             return Err(Refusal::InExclusiveUse(self.name.to_string()).into());
+        }
+        if self.is_fair() && settings.selector.is_some() && !settings.browse {
+            return Err(Refusal::Forbidden(format!(
+                "a consumer with a selector on the fair queue '{}'",
+                self.name
+            ))
+            .into());
         }
         let slot = self.consumers.insert(&NewConsumer {
             connection: attachment.connection,
@@ -94,6 +102,7 @@ impl Queue {
         self.check_usable()?;
         let Some(consumer) = self.consumers.get_mut(slot) else { return Ok(()) };
         if consumer.credit != u32::MAX {
+            consumer.window = consumer.window.saturating_add(messages).min(u32::MAX - 1);
             consumer.credit = consumer.credit.saturating_add(messages).min(u32::MAX - 1);
         }
         consumer.outbox_room = consumer.outbox_room.saturating_add(i64::try_from(bytes).unwrap_or(i64::MAX));
@@ -284,9 +293,12 @@ impl Queue {
             if self.proposed_limits().message_ttl != limits.message_ttl {
                 self.begin_time_to_live(limits.message_ttl, turn.now);
             }
-            let earlier = self.delivery_limits().copied();
+            let (earlier, deduplicated) = (self.delivery_limits().copied(), self.deduplicates());
             self.commit(&Command::Configure { limits }, turn);
             self.fit_bucket(earlier, turn.now);
+            if deduplicated && !self.deduplicates() {
+                self.clear_ids(turn);
+            }
         }
         self.dispatch(turn);
         self.finish(turn);

@@ -37,6 +37,9 @@ impl Queue {
         }
         self.activate_due(turn);
         self.retry_kept_letters(turn);
+        if self.ids_expire_at().is_some_and(|time| time <= turn.now) {
+            self.clear_ids(turn);
+        }
         if self.trim_at.0 != 0 && self.trim_at <= turn.now {
             self.trim_at = Time(0);
             self.state.contents.trim();

@@ -75,6 +75,7 @@ impl Queue {
         if let Some(extended) = &self.extended {
             next = earlier(earlier(next, extended.succession), self.delete_time());
             next = earlier(next, extended.bucket.continue_at);
+            next = earlier(next, self.ids_expire_at().unwrap_or_default());
         }
         (next.0 != 0).then_some(next)
     }

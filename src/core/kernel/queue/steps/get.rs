@@ -77,7 +77,7 @@ impl Queue {
             redelivered: entry.has(REDELIVERED),
         };
         if matches!(entry.location, MessageLocation::Stored) {
-            self.fetch_message(entry_index, turn.effects);
+            self.fetch_next(entry_index, turn.effects);
             return Got::Waiting;
         }
         turn.effects.got.begin(Run {

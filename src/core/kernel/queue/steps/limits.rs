@@ -3,7 +3,9 @@
 use crate::command::{CommandLog, NewEntry, push_sequence};
 use crate::message::DeathReason;
 use crate::queue::entries::entry::MessageLocation;
+use crate::queue::entries::key_index::Measure;
 use crate::queue::entries::volume::Volume;
+use crate::queue::features::fair::KeyVolumes;
 use crate::queue::{Queue, STEP_LIMIT, Turn};
 use crate::settings::Overflow;
 
@@ -35,15 +37,22 @@ impl Queue {
         let mut messages = counted.messages + reserved.messages;
         let mut bytes = counted.bytes + reserved.bytes;
         let most = (limits.max_messages.unwrap_or(u64::MAX), limits.max_bytes.unwrap_or(u64::MAX));
+        let mut admitted = KeyVolumes::new();
         entries
             .iter()
-            .take_while(|entry| {
-                if entry.is_delayed() {
-                    return messages < most.0 && bytes + self.size_of(&entry.message) <= most.1;
+            .enumerate()
+            .take_while(|(at, entry)| {
+                let total = Volume { messages: messages + 1, bytes: bytes + self.size_of(&entry.message) };
+                if !entry.is_delayed() {
+                    (messages, bytes) = (total.messages, total.bytes);
                 }
-                messages += 1;
-                bytes += self.size_of(&entry.message);
-                messages <= most.0 && bytes <= most.1
+                if total.messages <= most.0 && total.bytes <= most.1 {
+                    return true;
+                }
+                if self.is_fair() && admitted.is_empty() {
+                    admitted = self.key_volumes(&entries[..*at]);
+                }
+                self.is_within_share(entry, total, &mut admitted)
             })
             .count()
     }
@@ -88,7 +97,15 @@ impl Queue {
         let mut displaced = 0;
         while self.state.contents.ready.messages > most.0 || self.state.contents.ready.bytes > most.1 {
             let contents = &mut self.state.contents;
-            let entry_index = if lowest { contents.lowest_ready() } else { contents.next_ready() };
+            let entry_index = if contents.key_index.is_some() {
+                let measure =
+                    if contents.ready.messages > most.0 { Measure::Messages } else { Measure::Bytes };
+                self.first_of_longest_key(measure)
+            } else if lowest {
+                contents.lowest_ready()
+            } else {
+                contents.next_ready()
+            };
             let Some(entry_index) = entry_index else { break };
             if displaced == STEP_LIMIT {
                 turn.effects.more = true;
@@ -97,7 +114,12 @@ impl Queue {
             displaced += 1;
             if dead_letter {
                 if matches!(self.state.contents.at(entry_index).location, MessageLocation::Stored) {
-                    self.fetch_message(entry_index, turn.effects);
+                    // The messages behind it in a fair queue may have other keys, and stay.
+                    if self.is_fair() {
+                        self.fetch_one(entry_index, turn.effects)
+                    } else {
+                        self.fetch_message(entry_index, turn.effects)
+                    }
                     break;
                 }
                 self.dead_letter(entry_index, DeathReason::Displaced, turn);

@@ -74,7 +74,7 @@ impl Queue {
     ) {
         let stopped = self.is_stopped();
         self.publish_all(entries, turn);
-        // The refused entries are the last ones.
+        // The refused entries are the last ones. With fair keys or duplicates, this only shifts which confirms wait.
         let let_in = &entries[..entries.len() - turn.effects.refused.len()];
         turn.effects.withheld =
             self.first_withheld(let_in, stopped).map(|at| u32::try_from(at).unwrap_or(u32::MAX));
@@ -116,9 +116,21 @@ impl Queue {
         }
     }
 
-    /// Propose to enqueue entries.
+    /// Propose to enqueue entries, except duplicates if the step checks ids.
     #[inline]
     pub(crate) fn enqueue<L: CommandLog, W>(&mut self, entries: &[NewEntry<'_>], turn: &mut Turn<'_, L, W>) {
+        match turn.effects.scratch.duplicates {
+            None => self.enqueue_all(entries, turn),
+            Some(_) => self.enqueue_new(entries, turn),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn enqueue_all<L: CommandLog, W>(
+        &mut self,
+        entries: &[NewEntry<'_>],
+        turn: &mut Turn<'_, L, W>,
+    ) {
         if entries.is_empty() {
             return;
         }
@@ -139,31 +151,39 @@ impl Queue {
         let mut done = self.deliver_directly(&entries[..fitting], turn);
         while done < entries.len() {
             let room = self.room(&entries[done..]);
-            if room == 0 {
-                break;
+            if room > 0 {
+                self.enqueue(&entries[done..done + room], turn);
+                self.dispatch(turn);
+                done += room;
+                continue;
             }
-            self.enqueue(&entries[done..done + room], turn);
-            self.dispatch(turn);
-            done += room;
+            // In a fair queue, the next entry may have a key that is below its share.
+            let end = if self.is_fair() { done + 1 } else { entries.len() };
+            (done..end).for_each(|index| self.refuse(index, &entries[index], turn));
+            done = end;
         }
-        self.counters.refused += (entries.len() - done) as u64;
-        for (index, entry) in entries.iter().enumerate().skip(done) {
-            turn.effects.refused.push(u32::try_from(index).unwrap_or(u32::MAX));
-            if self.state.limits.overflow == Some(Overflow::RejectDeadLetter)
-                && self.state.limits.dead_letter_exchange.is_some()
-            {
-                let message = self.dead_message(&entry.message, DeathReason::Displaced, turn.now);
-                self.counters.dead_lettered += 1;
-                turn.effects.dead_letters.push(DeadLetter {
-                    queue: self.id,
-                    sequence: None,
-                    reason: DeathReason::Displaced,
-                    alternate: None,
-                    message,
-                    expires: Time(0),
-                    taken_by: None,
-                });
-            }
+    }
+
+    fn refuse<L: CommandLog, W>(&mut self, index: usize, entry: &NewEntry<'_>, turn: &mut Turn<'_, L, W>) {
+        if self.drop_if_duplicate(entry, turn) {
+            return;
+        }
+        self.counters.refused += 1;
+        turn.effects.refused.push(u32::try_from(index).unwrap_or(u32::MAX));
+        if self.state.limits.overflow == Some(Overflow::RejectDeadLetter)
+            && self.state.limits.dead_letter_exchange.is_some()
+        {
+            let message = self.dead_message(&entry.message, DeathReason::Displaced, turn.now);
+            self.counters.dead_lettered += 1;
+            turn.effects.dead_letters.push(DeadLetter {
+                queue: self.id,
+                sequence: None,
+                reason: DeathReason::Displaced,
+                alternate: None,
+                message,
+                expires: Time(0),
+                taken_by: None,
+            });
         }
     }
 }

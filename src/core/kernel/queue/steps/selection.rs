@@ -44,6 +44,34 @@ impl Queue {
         (picked, Some(next))
     }
 
+    /// The ready entries from `from` on whose messages [`Queue::select`] would skip, up to about this many bytes, and the
+    /// first such entry beyond them.
+    #[must_use]
+    pub fn skipped_by_select(&self, from: Sequence, max_bytes: u64) -> (Vec<Sequence>, Option<Sequence>) {
+        let contents = &self.state.contents;
+        let entries = std::iter::successors(contents.first_from(from), |(it, _)| {
+            contents.first_from(Sequence(it.0 + 1))
+        });
+        let entries = entries.take(STEP_LIMIT).map(|(_, entry_index)| contents.at(entry_index));
+        let (mut skipped, mut bytes) = (Vec::new(), 0);
+        for entry in entries.filter(|it| it.is_ready() && matches!(it.location, MessageLocation::Stored)) {
+            if bytes >= max_bytes {
+                return (skipped, Some(entry.sequence));
+            }
+            bytes += u64::from(entry.size);
+            skipped.push(entry.sequence);
+        }
+        (skipped, None)
+    }
+
+    /// Frees the memory of those of these messages that are ready, if memory is short.
+    pub fn unload(&mut self, sequences: &[Sequence]) {
+        let contents = &mut self.state.contents;
+        sequences
+            .iter()
+            .for_each(|it| contents.find(*it).into_iter().for_each(|found| contents.unload(found)));
+    }
+
     /// Drop those of these messages that are ready. Returns how many.
     ///
     /// # Errors

@@ -89,7 +89,7 @@ impl Queue {
         for &(sequence, _) in deliveries.iter().filter(|(sequence, _)| sequence.0 & BROWSED == 0) {
             push_sequence(&mut turn.effects.scratch.accepted, sequence);
         }
-        if !turn.log.records() && self.keys.is_none() {
+        if !turn.log.records() && self.keys.is_none() && self.deduplication().is_none() {
             // The log does not need the sequences, so one pass removes the entries.
             let ids = &mut turn.effects.scratch.accepted;
             self.counters.accepted += self.state.contents.remove(ids, ACQUIRED);
@@ -163,17 +163,23 @@ impl Queue {
         }
     }
 
+    /// Whether a returned message must keep its place: in last-value queues, in message groups, and in a fair queue that
+    /// processes each key in order.
+    pub(crate) fn keeps_order(&self) -> bool {
+        self.keys.is_some() || self.groups.is_some() || self.orders_keys()
+    }
+
     /// Replaces a failed delivery by a copy at the tail, if the queue is configured so. Returns false if the entry has to
-    /// keep its place, as it must in message groups and last-value queues.
+    /// keep its place, as it must in a queue that [keeps its order](Queue::keeps_order).
     fn requeue_at_tail<L: CommandLog, W>(
         &mut self,
         entry_index: EntryIndex,
         turn: &mut Turn<'_, L, W>,
     ) -> bool {
-        let contents = &mut self.state.contents;
-        if self.state.limits.requeue_at_tail != Some(true) || self.keys.is_some() || self.groups.is_some() {
+        if self.state.limits.requeue_at_tail != Some(true) || self.keeps_order() {
             return false;
         }
+        let contents = &mut self.state.contents;
         let Some(message) = contents.message(entry_index).map(|message| message.to_shared()) else {
             return false;
         };
@@ -183,6 +189,7 @@ impl Queue {
         let copy =
             NewEntry { message: Message::view(&message), expires: entry.expires, due: Time(0), priority };
         contents.mark_leaving(entry_index);
+        self.hand_on_id(old.first, turn);
         let sequence = self.proposed;
         self.proposed = Sequence(sequence.0 + 1);
         // The copy is recorded first, so a crash in between duplicates the message and does not lose it.
@@ -205,7 +212,8 @@ impl Queue {
         if let Some(consumer) = self.consumers.get_mut(slot)
             && consumer.windowed
         {
-            consumer.credit = consumer.credit.saturating_add(messages).min(u32::MAX - 1);
+            consumer.credit =
+                consumer.credit.saturating_add(messages).min(consumer.window.max(consumer.credit));
             self.consumers.join_ring(slot.index);
         } else {
             self.consumers.adjust_window(slot, i32::try_from(messages).unwrap_or(i32::MAX));

@@ -51,7 +51,7 @@ impl Queue {
     }
 
     /// Limit the bytes of messages in memory. Above the limit, new messages are left to the store if it has
-    /// them. Does nothing for last-value queues and queues with groups, which need the heads of all messages.
+    /// them. Does nothing for last-value queues, which need the heads of all messages.
     pub fn set_memory_budget(&mut self, bytes: usize) {
         if !self.needs_messages() {
             self.state.contents.budget = NonZeroUsize::new(bytes.max(1));
@@ -94,7 +94,7 @@ impl Queue {
 
     /// The stored message that a Get waits for, whether it was asked for or not.
     pub fn next_fetch(&mut self) -> Option<Fetch> {
-        let entry_index = self.state.contents.next_ready()?;
+        let entry_index = if self.is_fair() { self.next_fair() } else { self.state.contents.next_ready() }?;
         let entry = self.state.contents.at(entry_index);
         let Entry { sequence, position, size: length, .. } = *entry;
         matches!(entry.location, MessageLocation::Stored).then_some(Fetch { sequence, position, length })
@@ -103,7 +103,7 @@ impl Queue {
     /// Whether the queue works only with all its messages in memory.
     #[must_use]
     pub fn needs_messages(&self) -> bool {
-        self.keys.is_some() || self.groups.is_some()
+        self.keys.is_some()
     }
 
     /// Where the store has an entry's message. `None` if it has not, or there is no such entry.

@@ -11,8 +11,8 @@ use crate::queue::features::delays::clear_past_due_times;
 use crate::queue::{
     BROWSED, Delivered, DiscardReason, Part, Queue, QueueError, QueueGone, SharedWindows, Turn, Volume,
 };
-use crate::refusal::Refusal;
-use crate::session::Outcome;
+use crate::refusal::{Refusal, Unavailable};
+use crate::session::{Outcome, Unsettled};
 use std::collections::BTreeMap;
 
 /// The settlements of prepared transactions, by transaction.
@@ -25,7 +25,8 @@ impl Queue {
     ///
     /// # Errors
     /// [`Refusal::QueueFull`] if the limit refuses one of the entries: nothing is held then, and those without
-    /// room are named in [`crate::effect::Effects::refused`]. [`QueueGone`] if the queue is deleted.
+    /// room are named in [`crate::effect::Effects::refused`]. [`Unavailable::Requeued`] if it
+    /// accepts a delivery that has timed out. [`QueueGone`] if the queue is deleted.
     pub fn prepare_transaction<L: CommandLog, W: SharedWindows>(
         &mut self,
         transaction: u64,
@@ -35,6 +36,11 @@ impl Queue {
     ) -> Result<(), QueueError> {
         self.check_usable()?;
         turn.effects.refused.clear();
+        let mut accepted =
+            settlements.iter().filter(|(outcome, _)| *outcome == Outcome::Accepted).flat_map(|it| &it.1);
+        if accepted.any(|(sequence, _)| *sequence == Unsettled::REVOKED) {
+            return Err(Refusal::from(Unavailable::Requeued).into());
+        }
         let offered = entries.len();
         let mut some: Vec<_>;
         let entries = match self.wanted_entries(entries) {
@@ -42,6 +48,15 @@ impl Queue {
             Some(wanted) => {
                 some = wanted.into_iter().map(|at| entries[at]).collect();
                 &mut some[..]
+            }
+        };
+        let filtered = offered - entries.len();
+        let mut new: Vec<_>;
+        let entries = match turn.effects.scratch.duplicates {
+            None => entries,
+            Some(_) => {
+                new = self.new_transacted_entries(transaction, entries, turn);
+                &mut new[..]
             }
         };
         clear_past_due_times(entries, turn.now);
@@ -55,7 +70,8 @@ impl Queue {
             turn.effects.refused.extend(without.map(|at| u32::try_from(at).unwrap_or(u32::MAX)));
             return Err(Refusal::QueueFull(self.name.to_string()).into());
         }
-        turn.effects.discard(DiscardReason::Filtered, (offered - entries.len()) as u64);
+        turn.effects.discard(DiscardReason::Filtered, filtered as u64);
+        self.note_prepared_ids(transaction, entries, turn);
         let mut accepted = Vec::new();
         for (outcome, deliveries) in &settlements {
             if *outcome != Outcome::Accepted {
@@ -109,6 +125,7 @@ impl Queue {
         let first = self.proposed;
         let (entries, accepted) = self.proposed_part(transaction);
         let accepted = count_of(accepted);
+        self.announce_transaction(transaction, entries, turn);
         self.proposed = Sequence(first.0 + entries);
         self.counters.published += entries;
         self.counters.accepted += accepted;
@@ -211,6 +228,7 @@ impl Queue {
 
     /// Remove the settlements of a transaction that has ended.
     fn take_prepared(&mut self, transaction: u64) -> Vec<(Outcome, Vec<Delivered>)> {
+        self.forget_prepared_ids(transaction);
         let settlements = self.prepared.as_mut().and_then(|held| held.remove(&transaction));
         self.prepared = self.prepared.take().filter(|held| !held.is_empty());
         settlements.unwrap_or_default()

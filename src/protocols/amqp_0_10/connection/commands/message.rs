@@ -13,6 +13,7 @@ use fairlead_kernel::Value;
 use fairlead_kernel::ids::ConsumerId;
 use fairlead_kernel::selector::{self, Selector};
 use fairlead_kernel::session::Request;
+use fairlead_kernel::session::{CONSUMER_TIMEOUT, consumer_timeout};
 use fairlead_kernel::settings::ConsumerSettings;
 
 /// The value for unlimited credit. Spec: message.flow, field `value`.
@@ -50,6 +51,11 @@ impl Connection {
         }
         let arguments = to_map(command.arguments.unwrap_or_default())?;
         let selector = selector(&arguments)?;
+        let timeout = arguments.iter().find(|(name, _)| name == CONSUMER_TIMEOUT);
+        let timeout = timeout.map(|(_, value)| consumer_timeout(value)).transpose();
+        let timeout = timeout
+            .map_err(|expected| Fault::invalid(format!("{CONSUMER_TIMEOUT} is invalid, {expected}")))?;
+        self.timers.note_consumer_timeout(timeout);
         self.last_consumer += 1;
         let consumer = ConsumerId(self.last_consumer);
         // If it is missing, it means `explicit` here.
@@ -69,6 +75,7 @@ impl Connection {
             consumer,
             destination: destination.into(),
             queue: queue.into(),
+            timeout,
             explicit,
             acquires,
             flow: FlowMode::default(),

@@ -24,6 +24,16 @@ impl Connection {
     pub(super) fn tx_commit(&mut self, context: CommandContext) -> CommandResult {
         let Some(session) = self.sessions.get_mut(&context.channel) else { return Ok(Progress::Complete) };
         let accepted = session.transaction.as_mut().map(std::mem::take).ok_or_else(not_selected)?;
+        let mut is_late = false;
+        for number in &accepted {
+            session
+                .outgoing
+                .visit_number(*number, |_, it| is_late |= it.in_transaction && it.unsettled().is_revoked());
+        }
+        if is_late {
+            let text = "the transaction accepts a message that was requeued after its timeout";
+            return Err(Fault::new(ErrorCode::PRECONDITION_FAILED, text));
+        }
         let mut deliveries = Vec::with_capacity(accepted.len());
         for number in &accepted {
             session.outgoing.visit_number(*number, |_, transfer| {

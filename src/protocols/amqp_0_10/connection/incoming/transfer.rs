@@ -67,6 +67,7 @@ impl Connection {
             extra_keys: false,
             due: received.due,
             independent: false,
+            is_transfer: false,
             user_id: received.user_id,
             confirm: received.confirm,
         });

@@ -145,6 +145,7 @@ impl<'a> PublishPrefix<'a> {
             extra_keys: false,
             due: None,
             independent: false,
+            is_transfer: false,
             user_id: None,
             confirm: None,
         }

@@ -172,6 +172,7 @@ impl Connection {
             extra_keys: head.facts.extra_keys,
             due: head.facts.due,
             independent: false,
+            is_transfer: false,
             user_id: head.facts.user_id,
             confirm,
         });

@@ -107,6 +107,7 @@ impl Connection {
             extra_keys: facts.extra_keys,
             due: facts.due,
             independent: false,
+            is_transfer: false,
             user_id: facts.user_id,
             confirm,
         })

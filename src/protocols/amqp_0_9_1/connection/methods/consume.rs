@@ -10,7 +10,7 @@ use crate::spec::{ReplyCode, basic};
 use crate::translate::names::REPLY_TO;
 use crate::translate::{consumer_priority, consumer_selector, table_fields};
 use fairlead_kernel::refusal::{Bound, Refusal};
-use fairlead_kernel::session::Request;
+use fairlead_kernel::session::{CONSUMER_TIMEOUT, Request, consumer_timeout};
 use fairlead_kernel::settings::ConsumerSettings;
 
 impl Connection {
@@ -59,9 +59,17 @@ impl Connection {
         }
         let queue = self.queue_or_last(context.channel, method.queue)?;
         let settings = self.consumer_settings(context.channel, method, &queue, &tag)?;
+        let timeout = settings.arguments.iter().find(|(name, _)| name == CONSUMER_TIMEOUT);
+        let timeout = timeout.map(|(_, value)| consumer_timeout(value)).transpose().map_err(|expected| {
+            let vhost = self.virtual_host();
+            Fault::precondition(format!(
+                "invalid arg '{CONSUMER_TIMEOUT}' for queue '{queue}' in vhost '{vhost}': \"{expected}\""
+            ))
+        })?;
+        self.timers.note_consumer_timeout(timeout);
         let consumer = self.next_consumer();
         if let Some(channel) = self.channels.get_mut(context.channel) {
-            channel.consumers.add(consumer, &tag);
+            channel.consumers.add(consumer, &tag, timeout);
         }
         let request = Request::Subscribe { consumer, queue, settings: Box::new(settings) };
         self.ask_for(context, request, OnReply::Subscribed { consumer, no_wait: method.no_wait });
@@ -117,7 +125,7 @@ impl Connection {
             return Err(Fault::precondition("reply consumer cannot acknowledge"));
         }
         channel.reply_address = Some(ReplyAddress { consumer, token: token.as_str().into() });
-        channel.consumers.add(consumer, &tag);
+        channel.consumers.add(consumer, &tag, None);
         let request = Request::SubscribeReplies { consumer, token, tag };
         self.ask_for(context, request, OnReply::Subscribed { consumer, no_wait: method.no_wait });
         Ok(())

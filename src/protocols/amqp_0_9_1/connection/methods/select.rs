@@ -23,7 +23,14 @@ impl Connection {
 
     /// Commits the transaction. Spec: tx.commit, rule "transacted".
     pub(super) fn tx_commit(&mut self, context: MethodContext) -> Result<(), Fault> {
-        let settlements = self.transaction(context.channel)?.commit();
+        let transaction = self.transaction(context.channel)?;
+        if let Some(tag) = transaction.late_acknowledgement() {
+            let text = format!(
+                "the transaction acknowledges delivery tag {tag}, whose message was requeued after its timeout"
+            );
+            return Err(Fault::precondition(text));
+        }
+        let settlements = transaction.commit();
         self.ask_for(context, Request::Commit { settlements }, OnReply::Committed);
         Ok(())
     }

@@ -57,6 +57,7 @@ fn usual_answer(request: &Request) -> Option<Reply> {
         | Request::EnsureQueue { .. }
         | Request::UnbindKey { .. }
         | Request::PauseQueue { .. }
+        | Request::UpdateQueue { .. }
         | Request::TakeCredit { .. }
         | Request::Flush { .. }
         | Request::Acquire { .. }

@@ -229,6 +229,7 @@ fn to_publish<'a>(
         confirm: Some(number),
         due: message.due,
         independent: true,
+        is_transfer: false,
     }
 }
 
@@ -243,6 +244,7 @@ fn to_owned(publish: &Publish<'_>, route: &Route, body: Bytes) -> OwnedPublish {
         confirm,
         due,
         independent,
+        is_transfer: _,
         ..
     } = *publish;
     let routing_key = route.key.as_deref().unwrap_or(publish.message.routing_key);

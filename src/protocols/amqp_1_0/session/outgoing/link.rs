@@ -56,6 +56,8 @@ pub(in crate::session) struct OutgoingLink {
     pub(super) oldest: (u64, Time),
     /// The tag of the delivery whose timeout ends the link.
     pub(super) overdue: Option<u64>,
+    /// The link's own acknowledgement timeout, in milliseconds.
+    pub(in crate::session) timeout: Option<u64>,
     /// Whether the link is ending, and sends nothing more.
     pub(super) is_stopped: bool,
     /// Whether the link is in its session's list of links that wait for the window.
@@ -90,6 +92,7 @@ impl OutgoingLink {
             last_rolled_back: 0,
             oldest: (0, Time(0)),
             overdue: None,
+            timeout: None,
             is_stopped: false,
             is_waiting: false,
             consumer: Consumer::default(),

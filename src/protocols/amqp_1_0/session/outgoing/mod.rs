@@ -258,7 +258,7 @@ impl Outgoing {
             cx.transactions.mark_settled(channel, tags.clone());
         }
         let problem = if missing.iter().any(|gap| self.revoked.overlaps(gap)) {
-            "a delivery was settled after the broker had taken it back; expected the settlement before the end of its link"
+            "a delivery was settled after the broker had taken it back; expected the settlement before its timeout and before the end of its link"
         } else if !missing.is_empty()
             && cx.transactions.retired_by_others(id, channel).any(|tag| tags.contains(&tag))
         {

@@ -1,15 +1,19 @@
 //! The acknowledgement timeout of a queue.
 //!
-//! Clients prefetch many messages, so a delivery's time starts when it is the oldest unsettled one of its link. The
-//! periodic check notices that, which keeps all work out of the path of a message.
+//! Clients prefetch many messages, so a link is detached only when a delivery has been its oldest unsettled one for too
+//! long. The periodic check notices that, which keeps all work out of the path of a message. With the action `requeue`,
+//! the time starts when the delivery is sent, as in the other protocols.
 
-use super::Outgoing;
+use super::{FAILED, Outgoing};
 use crate::context::Context;
 use crate::error::Fault;
 use crate::session::Action;
+use crate::session::session_of;
 use fairlead_kernel::Time;
-use fairlead_kernel::session::SettlementBounds;
+use fairlead_kernel::session::{Outcome, SettlementBounds, Timeouts};
+use fairlead_kernel::settings::TimeoutAction;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 impl Outgoing {
     /// Detaches the links that have an overdue delivery. The client's settlements were not read before `unread_until`.
@@ -20,6 +24,7 @@ impl Outgoing {
         bounds: &dyn SettlementBounds,
         cx: &mut Context,
     ) {
+        self.requeue_overdue(channel, unread_until, bounds, cx);
         let (now, mut seen) = (cx.timers.now(), BTreeSet::new());
         let holders = self.links.values().filter(|link| link.unsettled > 0).count();
         let oldest = self.unsettled.tagged().filter(|(_, delivery, _)| seen.insert(delivery.consumer));
@@ -29,14 +34,50 @@ impl Outgoing {
                 link.oldest = (tag, now);
             }
             let start = link.oldest.1.max(sent).max(unread_until);
-            if let Some(timeout) = bounds.of_queue(delivery.queue).filter(|timeout| *timeout > 0)
+            if let Some(timeout) =
+                link.timeout.or_else(|| bounds.of_queue(delivery.queue)).filter(|timeout| *timeout > 0)
                 && start.after_milliseconds(timeout) <= now
                 && !link.is_stopped
+                && bounds.action(delivery.queue) != TimeoutAction::Requeue
             {
                 // A default outcome of `accepted` or `rejected` would remove messages that were never processed.
                 (link.overdue, link.default_outcome) = (Some(tag), None);
                 cx.schedule(channel, Action::FailLink(link.handle, Fault::settlement_timeout(timeout)));
             }
+        }
+    }
+
+    fn requeue_overdue(
+        &mut self,
+        channel: u16,
+        unread_until: Time,
+        bounds: &dyn SettlementBounds,
+        cx: &mut Context,
+    ) {
+        let timeouts = Timeouts {
+            default: Duration::ZERO,
+            bounds,
+            shortest: cx.timers.shortest_timeout(bounds.shortest()),
+        };
+        let waiting =
+            self.unsettled.tagged().map(|(tag, delivery, sent)| (tag, delivery, sent.max(unread_until)));
+        let overdue = timeouts.overdue(waiting, |id| self.links.get(&id)?.timeout, cx.timers.now());
+        let mut requeued = Vec::new();
+        for late in overdue.into_iter().filter(|late| late.action == TimeoutAction::Requeue) {
+            let Some(link) = late.delivery.consumer.and_then(|id| self.links.get_mut(&id)) else { continue };
+            self.unsettled.take(late.tag);
+            self.revoked.insert(late.tag);
+            link.unsettled -= 1;
+            // A failed delivery can get a new sequence, and with it another origin id.
+            let outcome = if link.has_origin_ids { Outcome::Returned } else { FAILED };
+            requeued.push((outcome, late.delivery));
+        }
+        for batch in requeued.chunk_by(|left, right| left.0 == right.0) {
+            cx.requests.settle(
+                session_of(channel),
+                batch[0].0,
+                batch.iter().map(|(_, delivery)| *delivery).collect(),
+            );
         }
     }
 }

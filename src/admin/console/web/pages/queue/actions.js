@@ -1,6 +1,6 @@
-// The dialogs that create, pause and delete queues.
+// The dialogs that create, change, pause and delete queues.
 
-import { put, remove } from '../../lib/api.js';
+import { patch, put, remove } from '../../lib/api.js';
 import { h } from '../../lib/dom.js';
 import { plural } from '../../lib/format.js';
 import { go } from '../../lib/router.js';
@@ -13,19 +13,20 @@ import { openWithPreview } from '../../ui/preview.js';
 import { defaultVhost, objectHref, queueUrl } from '../../ui/objects.js';
 import { code, commaList } from '../../ui/parts.js';
 
+/** @param {Record<string, string>} settings */
+const asArguments = (settings) => Object.fromEntries(Object.entries(settings).map(([name, type]) => [`x-${name}`, type]));
+
 export function addQueue() {
   const form = new Form({ name: '', vhost: defaultVhost(), durable: 'on', auto_delete: '' });
   const { values } = form;
   const known = {
     ...QUEUE_SETTINGS,
+    'fair-key': 'string',
     'max-priority': 'number',
     'queue-type': 'string',
     'single-active-consumer': 'boolean',
   };
-  const entries = Entries.ofJson(
-    'argument',
-    Object.fromEntries(Object.entries(known).map(([name, type]) => [`x-${name}`, type])),
-  );
+  const entries = Entries.ofJson('argument', asArguments(known));
   openAction({
     title: 'Add queue',
     createsOnly: true,
@@ -78,5 +79,24 @@ export function togglePause(queue) {
     success: `${verb}d the queue.`,
     content: () => h('p', {}, consequence),
     requests: () => [put(`${queueUrl(queue)}/${verb.toLowerCase()}`, {})],
+  });
+}
+
+/** Changes the arguments of a queue in place. @param {Api.Queue} queue */
+export function editArguments(queue) {
+  const before = new Map(Object.entries(queue.arguments));
+  const entries = Entries.ofJson('argument', asArguments(QUEUE_SETTINGS), queue.arguments);
+  const changes = () => {
+    const after = new Map(Object.entries(entries.value()));
+    const names = [...new Set([...before.keys(), ...after.keys()])];
+    const changed = names.filter((name) => JSON.stringify(before.get(name)) !== JSON.stringify(after.get(name)));
+    return Object.fromEntries(changed.map((name) => [name, after.get(name) ?? null]));
+  };
+  openWithPreview({
+    title: 'Edit arguments',
+    content: () => [h('p', {}, 'The queue keeps its messages and consumers.'), entries.view()],
+    submit: 'Save arguments',
+    requests: () => [patch(queueUrl(queue), { arguments: changes() })],
+    success: 'Changed the arguments.',
   });
 }

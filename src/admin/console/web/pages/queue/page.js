@@ -37,9 +37,10 @@ import { bindingsTab } from '../exchange/bindings.js';
 import { publishToQueue } from '../exchange/draft.js';
 import { messageBrowser } from '../messages/browser.js';
 import { openTransfer } from '../messages/transfer.js';
-import { deleteQueues, togglePause } from './actions.js';
+import { deleteQueues, editArguments, togglePause } from './actions.js';
 import { consumerLayout } from './consumers.js';
 import { diagnose, isHeldUp } from './diagnosis.js';
+import { keysTab } from './keys.js';
 
 /** @param {Api.Queue} queue */
 const publishers = (queue) =>
@@ -192,6 +193,8 @@ export function page({ lifetime, object, findings }) {
     lifetime,
     () => !param('tab') && path`discards/${object.vhost}` + queryString({ queue: object.name }),
   );
+  /** @type {Poll<Api.FairKeys>} */
+  const keys = new Poll(lifetime, () => param('tab') === 'keys' && `${queueUrl(object)}/keys`);
   const clients = clientNames(
     lifetime,
     () => !!poll.data?.consumers && (!param('tab') || showsHolders()) && object.vhost,
@@ -207,6 +210,8 @@ export function page({ lifetime, object, findings }) {
     button(queue.state === 'paused' ? 'Resume queue' : 'Pause queue', () => togglePause(queue), {
       denied: locked() || forbids('configure', object),
     }),
+    param('tab') === 'settings' &&
+      button('Edit arguments', () => editArguments(queue), { denied: locked() || forbids('configure', object) }),
     // The Messages tab has its own button, which respects the filter and the selection.
     param('tab') !== 'messages' &&
       button('Purge', () => openTransfer('discard', [object], {}, browser.reload, 'Purge queue'), {
@@ -236,6 +241,7 @@ export function page({ lifetime, object, findings }) {
         tabs({
           summary: () => [summary(queue, topology, clients), discardsCard(discards)],
           messages: browser.view,
+          ...('x-fair-key' in queue.arguments && { keys: () => keysTab(queue, keys) }),
           consumers: () => card('', slicedTable(queue.consumer_details ?? [], consumerLayout('queue'))),
           bindings,
           settings: () => settings(queue),

@@ -119,6 +119,7 @@ pub(crate) fn as_publish<'m>(entry: &NewEntry<'m>, now: Time) -> Publish<'m> {
         extra_keys: false,
         due: (entry.due.0 != 0).then_some(entry.due),
         independent: false,
+        is_transfer: true,
         user_id: None,
         confirm: None,
     }

@@ -45,7 +45,13 @@ impl DeferredRequests {
                 queue_of(request).is_some()
                     || matches!(request, Request::Flush { .. } | Request::SetCredit { drain: true, .. })
             }
-            other => matches!(other, Record::Call(_, Call::Operate(..) | Call::Search(_) | Call::Discard(_))),
+            other => matches!(
+                other,
+                Record::Call(
+                    _,
+                    Call::Operate(..) | Call::DiscardKey(..) | Call::Search(_) | Call::Discard(_)
+                )
+            ),
         };
         if !waits {
             return Some(record);

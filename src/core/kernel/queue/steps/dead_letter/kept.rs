@@ -126,7 +126,7 @@ impl Queue {
         let Some(entry_index) = self.state.contents.find(sequence) else { return };
         let Some(message) = self.state.contents.message(entry_index) else {
             // The letter was set aside before it was refused.
-            self.fetch_leaving(entry_index, turn);
+            self.fetch_one(entry_index, turn.effects);
             return self.kept_letters.get_or_insert_default().letters.push_back(KeptLetter {
                 sequence,
                 reason,

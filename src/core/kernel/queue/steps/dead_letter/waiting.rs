@@ -5,10 +5,9 @@
 //! leaves memory, and the letter is built again when the target is back.
 
 use super::to_alternate;
-use crate::effect::Fetch;
 use crate::message::{DeathReason, Message};
 use crate::queue::entries::contents::{Contents, EntryIndex};
-use crate::queue::entries::entry::{Entry, FETCHING, LEAVING, MessageLocation, SET_ASIDE, TO_ALTERNATE};
+use crate::queue::entries::entry::{LEAVING, MessageLocation, SET_ASIDE, TO_ALTERNATE};
 use crate::queue::entries::message_memory::release_message;
 use crate::queue::{Queue, Turn};
 use crate::{Sequence, Time};
@@ -82,19 +81,9 @@ impl Queue {
             }
             Some(message) => RebuiltLetter::Ready(self.dead_message(&message, reason, died)),
             None => {
-                self.fetch_leaving(entry_index, turn);
+                self.fetch_one(entry_index, turn.effects);
                 RebuiltLetter::Loading(self.state.contents.at(entry_index).size)
             }
-        }
-    }
-
-    /// Asks the store for the message of a leaving entry, unless that was done already.
-    pub(super) fn fetch_leaving<L, W>(&mut self, entry_index: EntryIndex, turn: &mut Turn<'_, L, W>) {
-        let entry = self.state.contents.at_mut(entry_index);
-        if !entry.has(FETCHING) {
-            entry.flags |= FETCHING;
-            let Entry { sequence, position, size: length, .. } = *entry;
-            turn.effects.fetches.push(Fetch { sequence, position, length });
         }
     }
 }

@@ -6,7 +6,8 @@ use crate::session::Outcome;
 use crate::settings::{ConsumerSettings, Limits, QueueSettings};
 use crate::value::Value;
 
-const PAUSED: DeliveryLimits = DeliveryLimits { is_paused: true, rate: None, burst: None, max_unacked: None };
+const PAUSED: DeliveryLimits =
+    DeliveryLimits { is_paused: true, rate: None, burst: None, max_unacked: None, max_unacked_per_key: None };
 
 fn limits(delivery: DeliveryLimits) -> Limits {
     Limits { delivery: Some(Box::new(delivery)), ..Limits::default() }

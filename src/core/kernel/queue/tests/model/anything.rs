@@ -74,7 +74,7 @@ pub(super) fn settings() -> impl Strategy<Value = QueueSettings> {
         })
     }));
     let flags = (any::<bool>(), prop::bool::weighted(0.2), prop::bool::weighted(0.1));
-    (order, limits, flags, extensions).prop_map(
+    let any_queue = (order, limits, flags, extensions).prop_map(
         |(order, limits, (groups, single, browse_only), extensions)| QueueSettings {
             order,
             limits,
@@ -84,7 +84,21 @@ pub(super) fn settings() -> impl Strategy<Value = QueueSettings> {
             extensions,
             ..QueueSettings::default()
         },
-    )
+    );
+    (any_queue, prop::option::weighted(0.25, 2u64..5)).prop_map(|(settings, max_fair_keys)| {
+        if max_fair_keys.is_none() {
+            return settings;
+        }
+        let others = settings.extensions.as_deref().cloned().unwrap_or_default();
+        let extensions =
+            Extensions { fair_key: Some("key".to_owned()), max_fair_keys, fairshare: Vec::new(), ..others };
+        QueueSettings {
+            order: Order::Fifo,
+            group_header: None,
+            extensions: Some(Arc::new(extensions)),
+            ..settings
+        }
+    })
 }
 
 pub(super) fn op() -> impl Strategy<Value = Op> {
@@ -141,14 +155,32 @@ pub(super) fn op() -> impl Strategy<Value = Op> {
 
 fn delivery_limits() -> impl Strategy<Value = DeliveryLimits> {
     let count = || prop::option::of(1u64..5);
-    (prop::bool::weighted(0.3), any::<bool>(), count(), count()).prop_map(
-        |(is_paused, has_rate, burst, max_unacked)| DeliveryLimits {
+    (prop::bool::weighted(0.3), any::<bool>(), count(), count(), count()).prop_map(
+        |(is_paused, has_rate, burst, max_unacked, max_unacked_per_key)| DeliveryLimits {
             is_paused,
             rate: Rate::of(&Value::Int64(100)).filter(|_| has_rate),
             burst,
             max_unacked,
+            max_unacked_per_key,
         },
     )
+}
+
+/// Checks that the index of a fair queue has the same entries as the queue.
+pub(super) fn check_keys(queue: &Queue) {
+    let Some(index) = &queue.state.contents.key_index else { return };
+    let listed = index.keys().flat_map(|(number, _)| index.ready_of(number, Sequence(0)));
+    let ready = queue.state.contents.in_order().into_iter().filter(|entry| entry.is_ready());
+    assert_eq!(BTreeSet::from_iter(listed), ready.map(|entry| entry.sequence).collect());
+    assert_eq!(index.keys().map(|(_, key)| key.ready.bytes).sum::<u64>(), queue.ready().bytes);
+    assert_eq!(
+        index.keys().map(|(_, key)| u64::from(key.unsettled)).sum::<u64>(),
+        queue.unsettled().messages
+    );
+    assert_eq!(index.keys().filter(|(_, key)| key.ready.messages > 0).count(), index.waiting_keys());
+    assert!(
+        index.keys().all(|(number, _)| index.first_of(number) == index.ready_of(number, Sequence(0)).next())
+    );
 }
 
 /// A queue, and what its users know.
@@ -281,10 +313,7 @@ impl World {
             limits.max_unacked.is_none_or(|most| self.bench.queue.unsettled().messages <= most),
             "after {op:?}"
         );
-        assert!(
-            limits.rate.is_none_or(|rate| taken <= limits.burst.unwrap_or(rate.default_burst())),
-            "after {op:?}"
-        );
+        assert!(limits.effective_burst().is_none_or(|burst| taken <= burst), "after {op:?}");
     }
 
     fn publish(&mut self, messages: &[(u8, u8, bool)], publisher: u64) {
@@ -311,6 +340,8 @@ impl World {
         self.next_consumer += 1;
         let consumer = self.next_consumer;
         let shared = consumer.is_multiple_of(3);
+        let selector = settings.selector.clone().filter(|_| settings.browse || !self.bench.queue.is_fair());
+        let settings = &ConsumerSettings { selector, ..settings.clone() };
         let slot = self.bench.attach_with(consumer, settings, bytes, shared).expect("nobody is alone");
         let window = settings.window.filter(|_| settings.acknowledge);
         self.consumers.insert(consumer, (slot, settings.acknowledge, window));
@@ -473,6 +504,7 @@ impl World {
             let held = self.held.iter().chain(reserved).filter(|(_, by)| *by == Some(*consumer)).count();
             assert!(window.is_none_or(|window| held <= window as usize), "window after {op:?}");
         }
+        check_keys(queue);
         if self.settings.browse_only {
             assert_eq!(queue.unsettled().messages, 0);
         }

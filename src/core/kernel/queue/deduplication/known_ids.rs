@@ -1,0 +1,158 @@
+//! The ids of the messages that a queue has stored. Forgetting an id can cause a duplicate, but never a loss.
+
+use super::Id;
+use crate::command::SequenceRange;
+use crate::ids::{Sequence, Time};
+use hashbrown::HashTable;
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// The flags of an id are in the highest bits of its sequence, so that it takes 32 bytes.
+const DURABLE: u64 = 1 << 63;
+const FORGOTTEN: u64 = 1 << 62;
+/// The list is rebuilt when it has this many more forgotten ids than remembered ones.
+const MAX_EXCESS: usize = 1024;
+
+/// The two halves of a digest, the time of the publish, and the entry's sequence with the flags.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct KnownId(u64, u64, Time, u64);
+
+impl KnownId {
+    pub(super) fn new(Id(high, low, is_durable): Id, published: Time, sequence: Sequence) -> KnownId {
+        KnownId(high, low, published, sequence.0 | if is_durable { DURABLE } else { 0 })
+    }
+
+    pub(super) fn id(&self) -> Id {
+        Id(self.0, self.1, self.3 & DURABLE != 0)
+    }
+
+    pub(super) fn published(&self) -> Time {
+        self.2
+    }
+
+    pub(super) fn sequence(&self) -> Sequence {
+        Sequence(self.3 & !(DURABLE | FORGOTTEN))
+    }
+
+    fn is_forgotten(&self) -> bool {
+        self.3 & FORGOTTEN != 0
+    }
+}
+
+/// Ids in the order of their sequences, with an index by digest.
+#[derive(Debug, Default)]
+pub(super) struct KnownIds {
+    /// The first id is never a forgotten one.
+    list: VecDeque<KnownId>,
+    /// The number of the first id in the list. Numbers wrap around.
+    first: u32,
+    /// The numbers of the ids that are not forgotten.
+    index: HashTable<u32>,
+    /// The time of the first publish. Without it, a publisher could choose ids that collide in the index.
+    seed: u64,
+}
+
+fn hash(id: Id, seed: u64) -> u64 {
+    xxh3_64_with_seed(&id.digest().to_le_bytes(), seed)
+}
+
+impl KnownIds {
+    pub(super) fn len(&self) -> usize {
+        self.index.len()
+    }
+
+    pub(super) fn oldest(&self) -> Option<&KnownId> {
+        self.list.front()
+    }
+
+    pub(super) fn newest(&self) -> Option<&KnownId> {
+        self.list.back()
+    }
+
+    fn place_of(&self, id: Id) -> Option<usize> {
+        let place = |number: &u32| number.wrapping_sub(self.first) as usize;
+        self.index
+            .find(hash(id, self.seed), |it| self.list[place(it)].id().digest() == id.digest())
+            .map(place)
+    }
+
+    pub(super) fn get(&self, id: Id) -> Option<&KnownId> {
+        self.list.get(self.place_of(id)?)
+    }
+
+    /// Adds the id of the newest entry. It replaces an earlier id with the same digest.
+    pub(super) fn push(&mut self, known: KnownId) {
+        if let Some(place) = self.place_of(known.id()) {
+            self.forget_at(place);
+            self.drop_forgotten();
+        }
+        if self.list.is_empty() {
+            self.seed = known.published().0;
+        }
+        let KnownIds { list, first, index, seed } = self;
+        index.insert_unique(hash(known.id(), *seed), first.wrapping_add(list.len() as u32), |number| {
+            hash(list[number.wrapping_sub(*first) as usize].id(), *seed)
+        });
+        list.push_back(known);
+    }
+
+    pub(super) fn forget_oldest(&mut self) {
+        if !self.list.is_empty() {
+            self.forget_at(0);
+            self.drop_forgotten();
+        }
+    }
+
+    fn place_from(&self, sequence: Sequence) -> usize {
+        self.list.partition_point(|known| known.sequence() < sequence)
+    }
+
+    /// The ids of the entries from this sequence on.
+    pub(super) fn starting_at(&self, sequence: Sequence) -> impl Iterator<Item = &KnownId> {
+        self.list.range(self.place_from(sequence)..).filter(|known| !known.is_forgotten())
+    }
+
+    pub(super) fn of_entry(&self, sequence: Sequence) -> Option<&KnownId> {
+        self.list.get(self.place_from(sequence)).filter(|it| it.sequence() == sequence && !it.is_forgotten())
+    }
+
+    /// Forgets the ids of those entries in the ranges that `is_removed` selects.
+    pub(super) fn forget_entries(&mut self, ids: &[SequenceRange], is_removed: impl Fn(Sequence) -> bool) {
+        for range in ids {
+            for place in self.place_from(range.first)..self.list.len() {
+                let known = &self.list[place];
+                if known.sequence() > range.last {
+                    break;
+                }
+                if !known.is_forgotten() && is_removed(known.sequence()) {
+                    self.forget_at(place);
+                }
+            }
+        }
+        self.drop_forgotten();
+    }
+
+    fn forget_at(&mut self, place: usize) {
+        let (known, number) = (&mut self.list[place], self.first.wrapping_add(place as u32));
+        known.3 |= FORGOTTEN;
+        if let Ok(entry) = self.index.find_entry(hash(known.id(), self.seed), |it| *it == number) {
+            entry.remove();
+        }
+    }
+
+    fn drop_forgotten(&mut self) {
+        while self.list.pop_front_if(|known| known.is_forgotten()).is_some() {
+            self.first = self.first.wrapping_add(1);
+        }
+        let is_oversized = self.list.is_empty() && self.list.capacity() > MAX_EXCESS;
+        if is_oversized || self.list.len() > 2 * self.index.len() + MAX_EXCESS {
+            let list = std::mem::take(self).list;
+            list.into_iter().filter(|known| !known.is_forgotten()).for_each(|known| self.push(known));
+        }
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.list.capacity() * size_of::<KnownId>() + self.index.allocation_size()
+    }
+}

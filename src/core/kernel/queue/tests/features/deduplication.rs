@@ -1,0 +1,260 @@
+//! Deduplication, and a model of it with failovers at any point of the log.
+
+use crate::command::{NewEntry, RecordedCommand};
+use crate::ids::{QueueId, Time};
+use crate::message::MessageView;
+use crate::queue::tests::model::harness::*;
+use crate::queue::{Queue, SavedMessage};
+use crate::session::Outcome;
+use crate::settings::{Limits, Overflow, QueueSettings};
+use crate::value::Value;
+use proptest::prelude::*;
+use std::collections::{BTreeMap, BTreeSet};
+
+fn limits(keys: &[(&str, i64)]) -> Limits {
+    let keys: Vec<_> = keys.iter().map(|(key, number)| (*key, Value::Int64(*number))).collect();
+    Limits::default().with_keys(keys.iter().map(|(key, value)| (*key, value)))
+}
+
+fn window(milliseconds: i64) -> Limits {
+    limits(&[("deduplication-window", milliseconds)])
+}
+
+fn while_queued() -> Limits {
+    limits(&[("message-deduplication", 1)])
+}
+
+/// Calls `step` with a persistent entry for each id, whose body is the id.
+fn with_entries<R>(ids: &str, due: Time, step: impl FnOnce(&mut [NewEntry<'_>]) -> R) -> R {
+    let heads: Vec<_> = ids.split(' ').map(|id| (format!("x-deduplication-header={id}"), id)).collect();
+    let messages = heads.iter().map(|(head, id)| MessageView { persistent: true, ..message(head, id) });
+    step(&mut messages.map(|message| NewEntry { message, due, ..entry("") }).collect::<Vec<_>>())
+}
+
+/// Returns the number of duplicates.
+fn publish_at(bench: &mut Bench, ids: &str, due: Time) -> u32 {
+    bench.effects.ignored = 0;
+    with_entries(ids, due, |entries| {
+        bench
+            .step(|queue, turn| queue.without_duplicates(turn, |queue, turn| queue.publish(entries, turn)))
+            .unwrap()
+    });
+    bench.effects.ignored
+}
+
+fn publish(bench: &mut Bench, ids: &str) -> u32 {
+    publish_at(bench, ids, Time(0))
+}
+
+fn prepare(bench: &mut Bench, transaction: u64, ids: &str) {
+    with_entries(ids, Time(0), |entries| {
+        bench.step(|queue, turn| {
+            queue.without_duplicates(turn, |queue, turn| {
+                queue.prepare_transaction(transaction, entries, Vec::new(), turn)
+            })
+        })
+    })
+    .unwrap();
+}
+
+fn wait(bench: &mut Bench, milliseconds: u64) {
+    bench.now = bench.now.after_milliseconds(milliseconds);
+    bench.tick();
+}
+
+#[test]
+fn a_window_outlasts_the_message_and_then_frees_its_memory() {
+    let mut bench = Bench::limited(window(100));
+    assert_eq!(publish(&mut bench, "a b a"), 1);
+    assert_eq!(bench.get(false).unwrap().1, "a");
+    wait(&mut bench, 99);
+    assert_eq!(publish(&mut bench, "a b"), 2);
+    assert_eq!(
+        bench.queue.deadline(),
+        Some(START.after_milliseconds(100)),
+        "a duplicate does not extend the window"
+    );
+    wait(&mut bench, 1);
+    assert_eq!((bench.queue.known_ids(), publish(&mut bench, "a")), (0, 0));
+}
+
+#[test]
+fn a_changed_window_applies_to_the_stored_ids() {
+    let mut bench = Bench::limited(window(100));
+    publish(&mut bench, "a");
+    for (limits, duplicates) in [(window(500), 1), (window(200), 0), (while_queued(), 0), (while_queued(), 1)]
+    {
+        bench.step(|queue, turn| queue.reconfigure(&limits, turn)).unwrap();
+        bench.now = bench.now.after_milliseconds(150);
+        assert_eq!(publish(&mut bench, "a"), duplicates);
+    }
+    bench.step(|queue, turn| queue.reconfigure(&Limits::default(), turn)).unwrap();
+    assert_eq!((bench.queue.known_ids(), publish(&mut bench, "a")), (0, 0));
+}
+
+#[test]
+fn a_refused_message_leaves_no_id_and_a_duplicate_needs_no_room() {
+    let mut bench =
+        Bench::limited(Limits { max_messages: Some(1), overflow: Some(Overflow::Reject), ..window(100) });
+    assert_eq!((publish(&mut bench, "a b a b"), &bench.effects.refused[..]), (1, &[1, 3][..]));
+    bench.get(false);
+    assert_eq!((publish(&mut bench, "b"), bench.queue.ready().messages), (0, 1));
+}
+
+#[test]
+fn only_a_commit_makes_the_ids_of_a_transaction_known() {
+    let mut bench = Bench::limited(window(100));
+    prepare(&mut bench, 1, "a");
+    bench.step(|queue, turn| queue.roll_back_transaction(1, turn)).unwrap();
+    prepare(&mut bench, 2, "a a");
+    prepare(&mut bench, 2, "a b");
+    bench.step(|queue, turn| queue.commit_transaction(2, turn)).unwrap();
+    assert_eq!((bench.queue.ready().messages, publish(&mut bench, "a b")), (2, 2));
+}
+
+#[test]
+fn a_transient_message_neither_replaces_a_persistent_one_nor_saves_its_id() {
+    let mut bench = Bench::limited(window(100));
+    let mut transient = [NewEntry { message: message("x-deduplication-header=a", "a"), ..entry("") }; 2];
+    bench
+        .step(|queue, turn| queue.without_duplicates(turn, |queue, turn| queue.publish(&mut transient, turn)))
+        .unwrap();
+    assert_eq!((bench.queue.ready().messages, bench.queue.saved_ids().count()), (1, 0));
+    assert_eq!((publish(&mut bench, "a"), publish(&mut bench, "a")), (0, 1));
+}
+
+#[test]
+fn a_duplicate_logs_a_command_for_its_confirm_to_wait_for() {
+    let mut bench = Bench::limited(window(100));
+    publish(&mut bench, "a");
+    bench.log.commands.clear();
+    publish(&mut bench, "a");
+    assert!(matches!(&bench.log.commands[..], [RecordedCommand::Ids(change)] if change.is_durable()));
+}
+
+#[test]
+fn the_oldest_ids_are_forgotten_at_the_bound_and_a_million_take_at_most_64_megabytes() {
+    let mut bench =
+        Bench::limited(limits(&[("deduplication-window", 1000), ("max-deduplication-ids", 62_500)]));
+    for batch in 0..200 {
+        publish(&mut bench, &(0..1000).map(|at| format!("{batch}.{at}")).collect::<Vec<_>>().join(" "));
+        let end = bench.queue.next_sequence();
+        bench.step(|queue, turn| queue.purge(end, turn)).unwrap();
+        bench.log.commands.clear();
+    }
+    assert_eq!(bench.queue.seldom_counters().unwrap().forgotten_ids, 200_000 - 62_500);
+    assert!(bench.queue.memory() < 64_000_000 / 16, "{}", bench.queue.memory());
+    assert_eq!((publish(&mut bench, "137.500"), publish(&mut bench, "137.499")), (1, 0));
+}
+
+#[derive(Clone, Debug)]
+enum Op {
+    Publish(Vec<u8>, bool),
+    Transact(Vec<u8>),
+    Consume(Outcome),
+    Wait,
+    Apply(usize),
+    FailOver(usize),
+}
+
+fn op() -> impl Strategy<Value = Op> {
+    let ids = || prop::collection::vec(0u8..12, 1..5);
+    prop_oneof![
+        6 => (ids(), prop::bool::weighted(0.2)).prop_map(|(ids, is_delayed)| Op::Publish(ids, is_delayed)),
+        1 => ids().prop_map(Op::Transact),
+        4 => prop_oneof![Just(Outcome::Accepted), Just(Outcome::Nacked)].prop_map(Op::Consume),
+        1 => Just(Op::Wait),
+        3 => (1usize..6).prop_map(Op::Apply),
+        2 => (0usize..4).prop_map(Op::FailOver),
+    ]
+}
+
+fn run(bench: &mut Bench, op: &Op) {
+    let text = |ids: &[u8]| ids.iter().map(u8::to_string).collect::<Vec<_>>().join(" ");
+    match op {
+        Op::Publish(ids, is_delayed) => {
+            let due = if *is_delayed { bench.now.after_milliseconds(5) } else { Time(0) };
+            publish_at(bench, &text(ids), due);
+        }
+        Op::Transact(ids) => {
+            let transaction = bench.log.commands.len() as u64 + bench.now.0;
+            prepare(bench, transaction, &text(ids));
+            bench.step(|queue, turn| queue.commit_transaction(transaction, turn)).unwrap();
+        }
+        Op::Consume(outcome) => {
+            if let Some((sequence, ..)) = bench.get(true) {
+                bench.step(|queue, turn| queue.settle(&[(sequence, None)], *outcome, turn)).unwrap();
+            }
+        }
+        Op::Wait => wait(bench, 10),
+        Op::Apply(commands) => bench.apply(*commands),
+        Op::FailOver(surviving) => bench.lead_again(*surviving),
+    }
+}
+
+/// The bodies of the queue's entries.
+fn queued(queue: &Queue) -> Vec<String> {
+    let body = |message| match message {
+        SavedMessage::Here(message) => text_of(&crate::Message::view(&message)),
+        SavedMessage::Stored { .. } => unreachable!("nothing is stored"),
+    };
+    queue.snapshot().entries.into_iter().map(|entry| body(entry.message)).collect()
+}
+
+/// Replaces the queue by a replica that was restored from a snapshot at this point of the log, and has applied the rest.
+fn restore_at(bench: &mut Bench, settings: &QueueSettings, point: usize) {
+    let (early, late) = bench.log.commands.split_at(point % (bench.log.commands.len() + 1));
+    let mut replica = Queue::new(QueueId(7), "q".into(), settings, &settings.limits, READERS, START);
+    early.iter().for_each(|command| command.with(|command| replica.apply(command, &[])));
+    let mut replica = Queue::restore(QueueId(7), "q".into(), settings, READERS, &replica.snapshot(), START);
+    late.iter().for_each(|command| command.with(|command| replica.apply(command, &[])));
+    bench.queue = replica;
+}
+
+const ALL: &str = "0 1 2 3 4 5 6 7 8 9 10 11";
+
+proptest! {
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn with_a_window_each_repeated_message_is_stored_exactly_once(ops in prop::collection::vec(op(), 1..40), point: usize) {
+        let settings = QueueSettings { limits: window(1_000_000), ..QueueSettings::default() };
+        let mut bench = Bench::late(&settings);
+        ops.iter().for_each(|op| run(&mut bench, op));
+        bench.apply_all();
+        restore_at(&mut bench, &settings, point);
+        publish(&mut bench, ALL);
+        let (mut parts, mut stored) = (BTreeMap::new(), Vec::new());
+        for command in &bench.log.commands {
+            match command {
+                RecordedCommand::Enqueue { entries, .. } => stored.extend(entries),
+                RecordedCommand::TxPart { transaction, entries, .. } => _ = parts.insert(transaction, entries),
+                RecordedCommand::TxCommit { transaction, .. } => stored.extend(parts[transaction]),
+                _ => {}
+            }
+        }
+        let mut ids: Vec<u8> = stored.iter().map(|entry| text_of(&entry.view().message).parse().unwrap()).collect();
+        ids.sort_unstable();
+        prop_assert_eq!(ids, Vec::from_iter(0..12));
+    }
+
+    #[test]
+    fn without_a_window_the_known_ids_are_those_in_the_queue(ops in prop::collection::vec(op(), 1..40), point: usize, at_tail: bool) {
+        let retries = if at_tail { Limits { requeue_at_tail: Some(true), ..while_queued() } } else { limits(&[("message-deduplication", 1), ("delayed-retry-min", 5)]) };
+        let settings = QueueSettings { limits: retries, ..QueueSettings::default() };
+        let mut bench = Bench::late(&settings);
+        for op in &ops {
+            run(&mut bench, op);
+            // A message whose return is not applied yet counts as gone, which can only cause a duplicate.
+            if matches!(op, Op::Consume(Outcome::Nacked)) {
+                bench.apply(usize::MAX);
+            }
+        }
+        bench.apply_all();
+        restore_at(&mut bench, &settings, point);
+        let before = queued(&bench.queue);
+        prop_assert_eq!(BTreeSet::from_iter(&before).len(), before.len());
+        prop_assert_eq!(bench.queue.known_ids(), before.len() as u64);
+        prop_assert_eq!(publish(&mut bench, ALL) as usize, before.len());
+    }
+}
