@@ -8,6 +8,7 @@ import pytest
 
 from console import shop
 from console.browser import encoded, expect
+from support.jobs import declare, submit, take_all
 from support.waiting import pump_until, until
 
 
@@ -185,3 +186,21 @@ def test_a_queue_is_paused_and_resumed(api, console):
     console.click("Resume queue")
     console.submit("Resume queue", "Resumed the queue.")
     assert api.get("queues/%2F/jobs")["state"] == "running"
+
+
+def test_arguments_are_changed_and_a_key_is_purged(node, api, console):
+    submit(declare(node, "jobs", fair_key="tenant", max_length=5), "<1 <2 b1", queue="jobs")
+    console.follow("Queues")
+    console.follow("jobs")
+    console.follow("Keys")
+    expect(console.rows("Keys").filter(has_text="<")).to_contain_text("2")
+    console.audit()
+    console.rows("Keys").filter(has_text="<").get_by_role("button").click()
+    console.submit("Purge key", "Purged the key.")
+    console.role("navigation", "Sections").get_by_role("link", name="Settings").click()
+    console.click("Edit arguments")
+    console.fill({"Value of argument 2": "9"})
+    console.click("Preview")
+    console.submit("Save arguments", "Changed the arguments.")
+    assert api.get("queues/%2F/jobs")["arguments"] == {"x-fair-key": "tenant", "x-max-length": 9}
+    assert take_all(node.channel(), "jobs") == "b1"

@@ -3,7 +3,8 @@
 import pika
 import pytest
 
-from support.waiting import seconds_until, until
+from support.steps import Inbox
+from support.waiting import pump_until, seconds_until, until
 
 
 def declare_queue(broker, name, **spec):
@@ -54,6 +55,31 @@ def test_a_queue_is_paused_by_its_field_and_left_alone_without_it(broker, namesp
     namespace.patch("queue.fairlead.dev", "held", {"spec": {"bindings": [{"source": "stocks", "routingKey": "later"}]}})
     until(lambda: any(it["routing_key"] == "later" for it in broker.http("GET", "queues", "/", "held", "bindings")[1]), "the new binding")
     assert state() == "paused"
+
+
+def test_arguments_change_in_place_unless_messages_would_be_lost(broker, namespace):
+    def set_limit(limit):
+        namespace.patch("queue.fairlead.dev", "jobs", {"spec": {"arguments": {"x-max-length": limit}}})
+
+    def limit():
+        return broker.http("GET", "queues", "/", "jobs")[1]["arguments"]["x-max-length"]
+
+    declare_queue(broker, "jobs", updatePolicy="InPlace", arguments={"x-max-length": 3})
+    with broker.connect("app") as connection:
+        channel = connection.channel()
+        channel.basic_qos(prefetch_count=1)
+        inbox = Inbox(channel, "jobs")
+        publish(broker, "jobs", 4)
+        # The second value is the previous one, which the broker still accepts in a declaration.
+        for wanted in (9, 3):
+            set_limit(wanted)
+            pump_until(connection, lambda wanted=wanted: limit() == wanted, "the new limit")
+        set_limit(1)
+        assert "would lose up to 2 messages" in namespace.until_condition("queue.fairlead.dev", "jobs", "Degraded")["message"]
+        for count in range(1, 5):
+            inbox.wait(count)
+            channel.basic_ack(count)
+        assert not inbox.cancelled
 
 
 def test_a_queue_with_messages_is_not_deleted_until_it_is_empty(broker, namespace):

@@ -31,6 +31,7 @@ QUEUES = {
     "prices": (["shop"], "price.*", {"x-max-length": PRICE_LIMIT}),
     "offers": (["shop"], "offer.*", {"x-message-ttl": 100}),
     "carts": (["shop"], "cart.*", {}),
+    "reports": (["shop"], "report.*", {"x-queue-type": "quorum", "x-fair-key": "seller", "x-deduplication-window": 3_600_000}),
 }
 ROUTES = [
     ("orders", ["order.placed", "order.paid", "order.cancelled"], 2),

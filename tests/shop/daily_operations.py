@@ -214,6 +214,24 @@ def pause_and_throttle(shop):
     shop.deployment.api.delete("operator-policies/%2F/gentle")
 
 
+def share_report_workers(shop):
+    """A large seller submits its reports twice. A small seller's report comes second, and a hanging worker loses its job."""
+    jobs = [(seller, shop.ledger.new("reports", "report.requested")) for seller in ["large"] * 5 + ["small"]]
+    with shop.client() as client:
+        for seller, message in jobs + jobs[:5]:
+            client.publish("shop", message, headers={"seller": seller, "x-deduplication-header": message.id})
+            shop.ledger.confirm(message)
+        shop.ledger.discards["duplicate"] += 5
+        await_depth(shop, "reports", 6)
+        limits = {"x-consumer-timeout": 200, "x-consumer-timeout-action": "requeue"}
+        shop.deployment.shell(f"fairlead ctl queues update reports --arguments '{json.dumps(limits)}'")
+        taken = [client.channel.basic_get("reports")[1].correlation_id for _ in range(2)]
+        assert jobs[5][1].id in taken, "the small seller waits behind the large one"
+        until(lambda: client.channel.queue_declare("reports", passive=True).method.message_count == 6, "the requeued reports", pause=0.05)
+        shop.deployment.shell(f"fairlead ctl queues update reports --arguments '{json.dumps(dict.fromkeys(limits))}'")
+    shop.drain("reports")
+
+
 def scale_order_workers(shop):
     worker = shop.launch(Consumer(shop.ledger, shop.deployment, Pika, "orders"))
     shop.ledger.await_traffic(["orders"], 3)
@@ -237,5 +255,6 @@ ALL = [
     import_own_definitions,
     reload_configuration,
     pause_and_throttle,
+    share_report_workers,
     scale_order_workers,
 ]

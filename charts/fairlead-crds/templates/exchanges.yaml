@@ -158,6 +158,7 @@ spec:
                 - Fail
                 - Recreate
                 - RecreateIfEmpty
+                - InPlace
                 type: string
               vhost:
                 default: /
@@ -175,6 +176,8 @@ spec:
               rule: "(has(self.name) ? self.name : '') == (has(oldSelf.name) ? oldSelf.name : '')"
             - message: vhost cannot be changed
               rule: self.vhost == oldSelf.vhost
+            - message: updatePolicy InPlace is only for queues
+              rule: self.updatePolicy != 'InPlace'
           status:
             description: The observed state of the object in the broker.
             nullable: true

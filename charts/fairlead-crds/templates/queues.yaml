@@ -148,11 +148,14 @@ spec:
                   What to do if the queue exists with different properties. `Fail` leaves it unchanged and marks this
                   resource as Degraded. `Recreate` deletes and recreates the queue, and its messages are lost.
                   `RecreateIfEmpty` recreates the queue only when it is empty. The operator recreates only a queue that
-                  it created.
+                  it created. `InPlace` changes the arguments that also have a policy key, and keeps messages and
+                  consumers. If that would remove messages, it needs `deletionPolicy: Delete` and a queue that the
+                  operator created.
                 enum:
                 - Fail
                 - Recreate
                 - RecreateIfEmpty
+                - InPlace
                 type: string
               vhost:
                 default: /

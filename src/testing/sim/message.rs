@@ -115,7 +115,11 @@ pub struct Heads;
 
 impl HeadReader for Heads {
     fn header(&self, head: &[u8], name: &str) -> Option<Value> {
-        id_of(head).filter(|_| name == KEY_HEADER).map(|id| Value::Int32(key_of(id)))
+        match name {
+            KEY_HEADER => id_of(head).map(|id| Value::Int32(key_of(id))),
+            fairlead_kernel::deduplication::DEFAULT_HEADER => id_of(head).map(Value::UInt64),
+            _ => None,
+        }
     }
 
     fn headers(&self, _head: &[u8]) -> Vec<(String, Value)> {

@@ -1,7 +1,9 @@
 """Libraries that applications are built on, over AMQP 0-9-1 and with their defaults: what they serve goes on when the
 broker has been stopped, or killed, and started again."""
 
+import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -52,3 +54,19 @@ def test_calls_are_answered_before_and_after_a_restart(node, service, how):
     node.restart(how)
     await_consumer(node)
     assert service("bob") == "hello bob"
+
+
+def test_the_celery_example_of_the_manual_is_fair_and_drops_the_repeated_job(node, tmp_path):
+    page = (FOLDER.parents[2] / "docs/clients/job-queues.md").read_text()
+    (tmp_path / "reports.py").write_text(re.search(r"```python\n(.*?)```", page, re.DOTALL)[1])
+    where = {"cwd": tmp_path, "env": {**os.environ, "PYTHONPATH": os.environ["LIBRARIES"], "BROKER_URL": f"amqp://127.0.0.1:{node.port}"}}
+    subprocess.run([sys.executable, "reports.py"], check=True, timeout=TIMEOUT, **where)
+    node.put("/api/policies/%2F/gentle", {"pattern": "^celery$", "definition": json.loads(re.search(r"'(\{.*\})'", page)[1])})
+    log = tmp_path / "worker.log"
+    command = [sys.executable, "-m", "celery", "-A", "reports", "worker", "--concurrency", "1", "--logfile", log]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, **where) as worker:
+        try:
+            until(lambda: log.exists() and log.read_text().count("built") >= 4 and node.queue("celery")["messages"] == 0, pause=0.1)
+        finally:
+            worker.terminate()
+    assert re.findall(r"built (\w+ \d)", log.read_text()) == ["large 1", "small 1", "large 2", "large 3"]

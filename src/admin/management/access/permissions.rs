@@ -57,13 +57,16 @@ impl Caller {
         self.restricted(SEE_ALL).map_or(Ok(()), |_| self.tagged(SEE_ALL).map(drop))
     }
 
+    /// Checks that the caller may see the contents of this queue's messages, which always needs a login.
+    pub(crate) fn permit_reading(&self, state: &AppState, vhost: &str, queue: &str) -> Result<Actor, Fault> {
+        self.permit(state, vhost, &[Right::Read.queue(queue)])
+    }
+
     /// Checks that the caller may purge this queue.
     pub(crate) fn permit_purge(&self, state: &AppState, vhost: &str, queue: &str) -> Result<Actor, Fault> {
         match self.requester {
             Requester::LocalMachine => Ok(self.actor("")),
-            Requester::User(..) | Requester::AnonymousReader(_) => {
-                self.permit(state, vhost, &[Right::Read.queue(queue)])
-            }
+            Requester::User(..) | Requester::AnonymousReader(_) => self.permit_reading(state, vhost, queue),
         }
     }
 }

@@ -87,7 +87,7 @@ pub(crate) async fn list(
     Path((vhost, name)): Path<(String, String)>,
     Query(KeyCount { count }): Query<KeyCount>,
 ) -> Answer<Json<FairKeys>> {
-    caller.permit_purge(&state, &vhost, &name)?;
+    caller.permit_reading(&state, &vhost, &name)?;
     let count =
         count.map_or(Some(DEFAULT_COUNT), |text| text.parse().ok().filter(|it| (1..=MAX_COUNT).contains(it)));
     let count = count.ok_or_else(|| {
@@ -109,7 +109,7 @@ pub(crate) async fn discard(
     Path((vhost, name)): Path<(String, String)>,
     Query(KeyName { key }): Query<KeyName>,
 ) -> Answer<Json<Purged>> {
-    let by = caller.permit_purge(&state, &vhost, &name)?;
+    let by = caller.permit_reading(&state, &vhost, &name)?;
     let key = key.ok_or_else(|| {
         Fault::Address("key is missing, expected the key whose messages are discarded".to_owned())
     })?;

@@ -231,7 +231,12 @@ impl Connection {
 }
 
 /// Whether a request cannot wait for the publishes that were read with it. Settlements and grants of credit
-/// can.
+/// can, except the requeue after a timeout, which names no consumer and follows no read.
 fn is_urgent(request: &Request) -> bool {
-    !matches!(request, Request::Settle { .. } | Request::Grant { .. })
+    match request {
+        Request::Settle { deliveries, .. } => {
+            deliveries.first().is_some_and(|first| first.consumer.is_none())
+        }
+        other => !matches!(other, Request::Grant { .. }),
+    }
 }

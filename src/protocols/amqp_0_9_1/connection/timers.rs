@@ -6,7 +6,9 @@ use super::{Connection, Phase};
 use crate::codec::frame::encode_heartbeat;
 use fairlead_adapter::{Adapter, Timers};
 use fairlead_kernel::ids::{ConsumerId, SessionId, Time};
-use fairlead_kernel::session::{Outcome, Overdue, Request, SettlementBounds, Timeouts, look_every};
+use fairlead_kernel::session::{
+    Outcome, Overdue, Request, SettlementBounds, Timeouts, Unsettled, look_every,
+};
 use fairlead_kernel::settings::TimeoutAction;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -121,9 +123,7 @@ impl Connection {
                 }
             }
         }
-        if !deliveries.is_empty() {
-            self.request(session, Request::Settle { outcome: FAILED, deliveries });
-        }
+        self.requeue(session, FAILED, deliveries);
         // Replies are matched by their order, and this one could overtake that of an earlier request.
         if !self.pending_replies.iter().any(|pending| pending.session == session)
             && let Some((consumer, overdue)) = cancelled.pop_first()
@@ -142,11 +142,16 @@ impl Connection {
             channel.unsettled.revoke(tag, false);
             if overdue.binary_search(&tag).is_ok() { &mut failed } else { &mut returned }.push(delivery);
         }
-        for (outcome, deliveries) in [(FAILED, failed), (Outcome::Returned, returned)] {
-            if !deliveries.is_empty() {
-                self.request(SessionId(number), Request::Settle { outcome, deliveries });
-            }
-        }
+        self.requeue(SessionId(number), FAILED, failed);
+        self.requeue(SessionId(number), Outcome::Returned, returned);
         self.consumer_cancelled(SessionId(number), consumer);
+    }
+
+    fn requeue(&mut self, session: SessionId, outcome: Outcome, deliveries: Vec<Unsettled>) {
+        if !deliveries.is_empty() {
+            self.request(session, Request::Settle { outcome, deliveries });
+            // A settlement usually waits for the end of a read, but a late client may send nothing more.
+            self.urgent += 1;
+        }
     }
 }

@@ -93,17 +93,17 @@ fn only_the_overdue_delivery_fails_and_the_default_outcome_is_ignored() {
     let mut client = TestClient::open();
     client.queue_timeout = Some(2000);
     client.attach_receiver(Attach::default(), Some(Encoded(&Accepted {}.to_bytes()))).receive(2);
-    // The time starts at the first check, which comes after one second.
-    client.at(2999).expect(&[], &[]);
-    client.at(3000).expect(&["detach precondition-failed"], &["unsubscribe", "Failed [0]", "Returned [1]"]);
+    // The time starts at the first check, which comes after 100 ms.
+    client.at(2099).expect(&[], &[]);
+    client.at(2100).expect(&["detach precondition-failed"], &["unsubscribe", "Failed [0]", "Returned [1]"]);
 }
 
 #[test]
 fn the_timeout_of_a_prefetched_delivery_starts_when_it_is_the_oldest() {
     let mut client = TestClient::receiving(2);
     client.queue_timeout = Some(2000);
-    client.at(2500).accept(0, 0).at(4999).expect(&[], &["Accepted [0]"]);
-    client.at(5000).expect(&["detach precondition-failed"], &["unsubscribe", "Failed [1]"]);
+    client.at(1950).accept(0, 0).at(4099).expect(&[], &["Accepted [0]"]);
+    client.at(4100).expect(&["detach precondition-failed"], &["unsubscribe", "Failed [1]"]);
 }
 
 #[test]

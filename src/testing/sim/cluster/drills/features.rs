@@ -7,6 +7,7 @@ use crate::cluster::world::{World, pick};
 use crate::message::{KEY_HEADER, key_of};
 use crate::oracle::Checked;
 use crate::oracle::cluster::demand;
+use fairlead_kernel::extensions::Extensions;
 use fairlead_kernel::selector::Selector;
 use fairlead_kernel::session::{Request, Unsettled};
 use fairlead_kernel::settings::{Argument, ConsumerSettings, Order, QueueSettings};
@@ -14,7 +15,7 @@ use fairlead_kernel::{ConsumerId, Value};
 use std::collections::BTreeSet;
 
 const FAILURES: usize = 3;
-const STEPS_BETWEEN: usize = 56;
+const STEPS_BETWEEN: usize = 80;
 const MAX_UNACKED: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +28,12 @@ enum Feature {
     MaxUnacked,
     /// The queue is paused from the start, and resumed after the last failure.
     Paused,
+    /// A fair queue with one message in progress for each key.
+    Fair,
+    /// Each publish is followed by the repetition of an earlier one.
+    Deduplicated,
+    /// The queue gets its limit on messages in progress by a change in place.
+    Updated,
 }
 
 /// What the client knows about one queue. Its consumers have consecutive ids, beginning with an even one.
@@ -38,6 +45,7 @@ struct Queue {
     /// The highest priority among the confirmed messages when the last delivery was settled.
     least_priority: u8,
     is_paused: bool,
+    published: Vec<u64>,
 }
 
 impl Feature {
@@ -48,13 +56,21 @@ impl Feature {
             _ => Order::Fifo,
         };
         let group_header = (self == Feature::Groups).then(|| KEY_HEADER.to_owned());
-        let limit = Argument {
-            name: "x-max-unacked".into(),
-            value: Value::Int64(MAX_UNACKED as i64),
-            compared: false,
+        let argument = match self {
+            Feature::MaxUnacked => Some(("x-max-unacked", MAX_UNACKED as i64)),
+            Feature::Fair => Some(("x-max-unacked-per-key", 1)),
+            Feature::Deduplicated => Some(("x-deduplication-window", 3_600_000)),
+            _ => None,
         };
+        let argument = argument.map(|(name, number)| Argument {
+            name: name.into(),
+            value: Value::Int64(number),
+            compared: false,
+        });
+        let fair = Extensions { fair_key: Some(KEY_HEADER.to_owned()), ..Extensions::default() };
         QueueSettings {
-            arguments: Vec::from_iter((self == Feature::MaxUnacked).then_some(limit)),
+            arguments: Vec::from_iter(argument),
+            extensions: (self == Feature::Fair).then(|| fair.into()),
             order,
             group_header,
             single_active_consumer: self == Feature::SingleActive,
@@ -77,6 +93,11 @@ impl Queue {
             feature.settings()
         };
         probe.declare(world, name.clone(), leader, settings)?;
+        if feature == Feature::Updated {
+            let (settings, arguments) =
+                (Box::new(Feature::MaxUnacked.settings()), vec!["x-max-unacked".to_owned()]);
+            probe.ask(world, Request::UpdateQueue { name: name.clone(), settings, arguments })?;
+        }
         for side in 0..feature.width() {
             let selector = Selector::parse(&format!("{KEY_HEADER} / 2 = {side}")).ok().flatten();
             let settings = Box::new(ConsumerSettings {
@@ -94,6 +115,7 @@ impl Queue {
             held: Vec::new(),
             least_priority: 0,
             is_paused: false,
+            published: Vec::new(),
         };
         queue.set_paused(world, probe, feature == Feature::Paused)?;
         Ok(queue)
@@ -117,12 +139,15 @@ impl Queue {
             }
             // A value that is older than a delivered one no longer counts as waiting.
             Feature::LastValues => true,
+            // A second copy is no longer waiting.
+            Feature::Deduplicated => true,
             Feature::Groups => !older.any(has_same_key) && !others.iter().any(|it| has_same_key(&it.0)),
             Feature::Selectors => {
                 delivery.consumer.is_some_and(|it| it.0 % 2 == key_of(id).cast_unsigned() / 2)
             }
             Feature::SingleActive => older.next().is_none() && others.is_empty(),
-            Feature::MaxUnacked => self.held.len() < MAX_UNACKED,
+            Feature::Fair => !older.any(has_same_key) && !self.held.iter().any(|it| has_same_key(&it.0)),
+            Feature::MaxUnacked | Feature::Updated => self.held.len() < MAX_UNACKED,
             Feature::Paused => !self.is_paused,
         };
         demand(
@@ -162,7 +187,14 @@ fn work(world: &mut World, probe: &mut Probe, queues: &mut [Queue]) -> Checked {
     for _ in 0..STEPS_BETWEEN {
         let queue = &mut queues[world.random.below(queues.len() as u64) as usize];
         if world.random.below(5) < 3 {
-            queue.waiting.insert(probe.publish(world, &format!("{:?}", queue.feature))?);
+            let name = format!("{:?}", queue.feature);
+            let id = probe.publish(world, &name)?;
+            queue.waiting.insert(id);
+            if queue.feature == Feature::Deduplicated {
+                queue.published.push(id);
+                let earlier = queue.published[world.random.below(queue.published.len() as u64) as usize];
+                probe.send(world, &name, earlier, None)?;
+            }
         } else {
             queue.settle_one(world, probe);
         }
@@ -174,9 +206,24 @@ fn work(world: &mut World, probe: &mut Probe, queues: &mut [Queue]) -> Checked {
 }
 
 pub(super) fn run(world: &mut World) -> Checked {
-    use Feature::{Groups, LastValues, MaxUnacked, Paused, Priorities, Selectors, SingleActive};
+    use Feature::{
+        Deduplicated, Fair, Groups, LastValues, MaxUnacked, Paused, Priorities, Selectors, SingleActive,
+        Updated,
+    };
     let mut probe = Probe::connect(world, 0)?;
-    let features = [Priorities, LastValues, Groups, Selectors, SingleActive, MaxUnacked, Paused].into_iter();
+    let features = [
+        Priorities,
+        LastValues,
+        Groups,
+        Selectors,
+        SingleActive,
+        MaxUnacked,
+        Paused,
+        Fair,
+        Deduplicated,
+        Updated,
+    ]
+    .into_iter();
     let mut queues = features.map(|it| Queue::open(world, &mut probe, it)).collect::<Checked<Vec<_>>>()?;
     for _ in 0..FAILURES {
         work(world, &mut probe, &mut queues)?;

@@ -78,7 +78,14 @@ impl Probe {
     /// Returns the number of the message.
     pub fn publish(&mut self, world: &mut World, queue: &str) -> Checked<u64> {
         self.published += 1;
-        let (id, now) = (FIRST_MESSAGE + self.published, self.now(world));
+        let id = FIRST_MESSAGE + self.published;
+        self.unconfirmed.insert(id, queue.to_owned());
+        self.send(world, queue, id, Some(self.published)).map(|()| id)
+    }
+
+    /// Sends the message with this number, which may have been published before.
+    pub fn send(&mut self, world: &mut World, queue: &str, id: u64, confirm: Option<u64>) -> Checked {
+        let now = self.now(world);
         let message = Message {
             id,
             producer: 0,
@@ -89,10 +96,9 @@ impl Probe {
             priority: priority_of(id),
             length: 10,
         };
-        self.unconfirmed.insert(id, queue.to_owned());
-        let mut events = send_batch(&mut self.connection, &[message], &[Some(self.published)], now, |_| ());
+        let mut events = send_batch(&mut self.connection, &[message], &[confirm], now, |_| ());
         self.connection.tell_confirms(&mut events);
-        events.into_iter().try_for_each(|event| self.on_event(event)).map(|()| id)
+        events.into_iter().try_for_each(|event| self.on_event(event))
     }
 
     pub fn accept(&mut self, world: &mut World, delivery: Unsettled) {

@@ -1,0 +1,198 @@
+"""Deduplication, fair queues, timeout actions and changes in place in a cluster."""
+
+import contextlib
+import itertools
+import random
+import socket
+import threading
+from collections import Counter
+
+import pika
+import pytest
+
+from cluster.members import start, together
+from cluster.replicas import are_current, leader_of
+from cluster.test_backup import as_single_broker
+from cluster.test_delivery_limits import leader_first
+from support.delays import send
+from support.jobs import arguments, declare, submit, take_all
+from support.messages import transfer
+from support.steps import Inbox, depth, get_one, wait_depth
+from support.waiting import pump_until, until
+
+HOUR = 3_600_000
+PATH = "queues/%2F/q"
+
+
+@pytest.fixture
+def nodes(members):
+    """Three nodes whose classic queues are local."""
+    nodes = members.planned(3, replicate="quorum")
+    together(*start(*nodes))
+    until(lambda: are_current(nodes), pause=0.05)
+    return nodes
+
+
+def fail_over(nodes):
+    """Kills the queue's leader, and returns the other nodes."""
+    leader, *others = leader_first(nodes)
+    leader.kill()
+    until(lambda: leader_of(others[0], "q") not in (None, leader.name), pause=0.05)
+    return others
+
+
+def test_ids_keys_and_changed_arguments_survive_a_move_a_backup_and_the_leader(members, nodes):
+    channel = declare(nodes[0], fair_key="tenant", max_length=2)
+    nodes[1].api.accepted("PATCH", PATH, {"arguments": arguments(max_length=9, deduplication_window=HOUR)})
+    submit(channel, "a0")
+    assert take_all(channel) == "a0"
+    submit(nodes[2].channel(), "a0 a1 a2 a3 a1 b1")
+    nodes[0].ctl("replicate", "q")
+    submit(channel, "a0 a1 c1 d1")
+    assert nodes[2].api.accepted("DELETE", f"{PATH}/keys?key=d")["messages"] == 1
+    nodes[0].ctl("backup", members.folder / "backup")
+    survivor = fail_over(nodes)[0]
+    assert [it["key"] for it in survivor.api.get(f"{PATH}/keys")["keys"]] == ["a", "b", "c"]
+    for node in (survivor, as_single_broker(members, members.folder / "backup")):
+        channel = declare(node, fair_key="tenant", max_length=2)
+        submit(channel, "a0 a1 c1 d1")
+        assert take_all(channel) == "a1 b1 c1 a2 a3"
+
+
+def test_a_queue_is_changed_while_its_owner_is_down(nodes):
+    owner, other, _ = nodes
+    submit(declare(owner, max_length=1), "a")
+    owner.kill()
+    other.api.accepted("PATCH", PATH, {"arguments": arguments(max_length=2)})
+    start(owner)
+    together(*nodes)
+    submit(owner.channel(), "b")
+    assert take_all(owner.channel()) == "a b"
+
+
+@pytest.mark.parametrize("kind", ["classic", "quorum"])
+def test_dead_letters_and_moves_from_another_node_are_not_duplicates(nodes, kind):
+    channel = declare(nodes[0], queue_type=kind, deduplication_window=HOUR, dead_letter_exchange="", dead_letter_routing_key="wait")
+    declare(nodes[1], "wait", message_ttl=0, dead_letter_exchange="", dead_letter_routing_key="q")
+    declare(nodes[1], "parked")
+    submit(channel, "job")
+    channel.basic_reject(get_one(channel, "q", auto_ack=False)[0].delivery_tag, requeue=False)
+    wait_depth(channel, "q", 1)
+    assert transfer(nodes[2].api, f"{PATH}/move", destination="parked") == 1
+    assert transfer(nodes[2].api, "queues/%2F/parked/move", destination="q") == 1
+    assert take_all(channel) == "job"
+
+
+def test_a_timeout_requeues_and_cancels_through_another_node(nodes):
+    declare(nodes[0], queue_type="quorum", consumer_timeout=300, consumer_timeout_action="requeue")
+    channel = leader_first(nodes)[1].channel()
+    submit(channel, "late next")
+    channel.basic_qos(prefetch_count=1)
+    inbox = Inbox(channel, "q")
+    pump_until(channel.connection, lambda: inbox.bodies and depth(channel, "q") == 2)
+    assert inbox.settled() == [b"late"]
+    nodes[0].api.accepted("PATCH", PATH, {"arguments": arguments(consumer_timeout_action="cancel")})
+    channel.basic_ack(1)
+    pump_until(channel.connection, lambda: inbox.cancelled)
+    wait_depth(channel, "q", 2)
+    assert (inbox.bodies, take_all(channel)) == ([b"late", b"late"], "late next")
+
+
+@pytest.mark.long
+def test_a_replica_gets_the_ids_and_keys_with_a_snapshot(nodes):
+    channel = declare(nodes[0], queue_type="quorum", fair_key="tenant", deduplication_window=HOUR)
+    leader, absent, other = leader_first(nodes)
+    absent.kill()
+    channel = leader.channel()
+    for number in range(400):
+        send(channel, "q", "x" * (1 << 20), message_id=f"z{number}")
+        channel.queue_purge("q")
+    submit(channel, "a1 a2 b1")
+    start(absent)
+    absent.logs("caught up from a snapshot")
+    # Only the restored replica has the last entry, so it becomes the leader.
+    other.kill()
+    submit(channel, "c1")
+    leader.kill()
+    start(other)
+    until(lambda: leader_of(absent, "q") == absent.name, pause=0.05)
+    channel = absent.channel()
+    submit(channel, "z0 z399 a1 c1")
+    assert take_all(channel) == "a1 b1 c1 a2"
+
+
+class Repeater(threading.Thread):
+    """Keeps 50 publishes in flight, and repeats the unconfirmed ones on a new connection."""
+
+    def __init__(self, name, nodes):
+        super().__init__(daemon=True)
+        self.nodes, self.ids = nodes, (f"{name}-{number}" for number in itertools.count())
+        self.unconfirmed, self.confirmed, self.repeated = {}, [], 0
+        self.is_ending = self.must_drop = False
+
+    def run(self):
+        while self.unconfirmed or not self.is_ending:
+            parameters = pika.ConnectionParameters("127.0.0.1", random.choice(self.nodes).port, socket_timeout=2, stack_timeout=3)
+            connection = pika.SelectConnection(
+                parameters, lambda it: it.channel(on_open_callback=self.begin), lambda it, _: it.ioloop.stop(), lambda it, _: it.ioloop.stop()
+            )
+            with contextlib.suppress(pika.exceptions.AMQPError, OSError):
+                connection.ioloop.start()
+            connection.ioloop.close()
+
+    def begin(self, channel):
+        self.channel, self.tags = channel, itertools.count(1)
+        channel.add_on_close_callback(lambda *_: self.drop())
+        channel.confirm_delivery(self.on_confirm, lambda _: self.repeat())
+
+    def drop(self):
+        """Ends the TCP connection without a word to the broker."""
+        if self.channel.connection.is_open:
+            self.channel.connection._transport._sock.shutdown(socket.SHUT_RDWR)
+
+    def repeat(self):
+        pending, self.unconfirmed = list(self.unconfirmed.values()), {}
+        self.repeated += len(pending)
+        self.publish(pending)
+
+    def publish(self, pending):
+        fresh = itertools.islice(self.ids, 0 if self.is_ending else max(0, 50 - len(self.unconfirmed) - len(pending)))
+        for job in [*pending, *fresh]:
+            self.unconfirmed[next(self.tags)] = job
+            send(self.channel, "q", job, message_id=job)
+        if self.must_drop or not self.unconfirmed:
+            self.channel.connection.ioloop.call_later(0.001, self.drop)
+            self.must_drop = False
+
+    def on_confirm(self, frame):
+        tag = frame.method.delivery_tag
+        jobs = [self.unconfirmed.pop(it) for it in list(self.unconfirmed) if it == tag or (frame.method.multiple and it < tag)]
+        is_nack = isinstance(frame.method, pika.spec.Basic.Nack)
+        self.confirmed += [] if is_nack else jobs
+        self.publish(jobs if is_nack else [])
+
+
+@pytest.mark.parametrize("kills", [6, pytest.param(200, marks=[pytest.mark.long, pytest.mark.timeout(1800)])])
+def test_repeated_publishes_are_stored_exactly_once(nodes, kills):
+    declare(nodes[0], queue_type="quorum", deduplication_window=HOUR, max_deduplication_ids=10_000_000)
+    publishers = [Repeater(name, nodes) for name in "ab"]
+    for publisher in publishers:
+        publisher.start()
+    for kill in range(kills):
+        before = [len(it.confirmed) for it in publishers]
+        until(lambda before=before: all(len(it.confirmed) > count + 100 for it, count in zip(publishers, before, strict=True)), pause=0.01)
+        victims = [leader_first(nodes)[:1], [], nodes, [random.choice(nodes)], []][kill % 5]
+        for publisher in publishers:
+            publisher.must_drop = not victims
+        for node in victims:
+            node.kill()
+        start(*victims)
+    for publisher in publishers:
+        publisher.is_ending = True
+    until(lambda: not any(it.is_alive() for it in publishers), pause=0.05)
+    confirmed, channel = Counter(job.encode() for it in publishers for job in it.confirmed), nodes[0].channel()
+    assert depth(channel, "q") == len(confirmed)
+    stored = Counter(body for _, _, body in itertools.islice(channel.consume("q", auto_ack=True), len(confirmed)))
+    repeated = sum(it.repeated for it in publishers)
+    print(f"{kills} kills: {len(confirmed)} messages stored once, {repeated} repeated")
+    assert stored == confirmed and repeated > 0

@@ -1,0 +1,27 @@
+"""Deduplication, fair keys and the timeout action `requeue`."""
+
+import uuid
+
+from proton import Endpoint, Message, symbol, ulong
+
+from protocols.amqp_1_0.peer import Transaction
+
+
+def test_message_ids_of_every_type_are_stored_once_and_tenants_take_turns(peer, declare, name):
+    queue = declare(name, deduplication_window=60_000, fair_key="tenant")
+    jobs = [("a", "text"), ("a", ulong(7)), ("a", uuid.uuid4()), ("b", b"\xff")]
+    peer.publish(queue, *[Message(body=tenant, id=identifier, properties={"tenant": tenant}) for tenant, identifier in jobs * 2])
+    assert [it.message.body for it in peer.receiver(queue).drain()] == ["a", "b", "a", "a"]
+
+
+def test_a_late_message_is_requeued_and_its_link_stays_open(peer, declare, name):
+    queue = declare(name, consumer_timeout_action="requeue")
+    peer.publish(queue, "job")
+    slow = peer.receiver(queue, link={"properties": {symbol("x-consumer-timeout"): 100}})
+    [late] = slow.drain()
+    again = peer.receiver(queue, credit=1).receive()
+    assert (again.message.body, again.message.delivery_count) == ("job", 1)
+    transaction = Transaction(peer.coordinator())
+    transaction.settle(late)
+    assert transaction.discharge(False) == "amqp:transaction:rollback"
+    assert slow.link.state & Endpoint.REMOTE_ACTIVE
