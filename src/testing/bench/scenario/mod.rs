@@ -107,6 +107,8 @@ scenarios! {
     "typical-persistent", MessagesPerSecond, Work::Typical(Variant::Persistent), "the same with persistent messages";
     "typical-replicated", MessagesPerSecond, Work::Typical(Variant::Replicated), "the same with replicated queues (--nodes 3 only)";
     "typical-direct", MessagesPerSecond, Work::Typical(Variant::Direct), "typical through the default exchange (only when named)";
+    "typical-deduplicated", MessagesPerSecond, Work::Typical(Variant::Deduplicated), "typical with a deduplication window (only when named)";
+    "typical-fair", MessagesPerSecond, Work::Typical(Variant::Fair), "typical with queues that are fair between tenants (only when named)";
     "typical-1024b", MessagesPerSecond, Work::Typical(Variant::BodySize(1024)), "typical with bodies of 1,024 B (only when named)";
     "typical-1025b", MessagesPerSecond, Work::Typical(Variant::BodySize(1025)), "the same with 1,025 B";
     "typical-4095b", MessagesPerSecond, Work::Typical(Variant::BodySize(4095)), "the same with 4,095 B, the largest body that a queue packs";
@@ -197,7 +199,9 @@ impl Scenario {
         match self.work {
             Work::Persistent(shape) => !shape.quorum,
             Work::Flow(shape) => shape.usual(),
-            Work::Typical(variant) => !matches!(variant, Variant::Direct | Variant::BodySize(_)),
+            Work::Typical(variant) => {
+                matches!(variant, Variant::Plain | Variant::Persistent | Variant::Replicated)
+            }
             Work::Idle(idle::What::FirstMessages { scale }) => scale == 1,
             Work::Queue(_)
             | Work::Crowd(_)

@@ -71,6 +71,16 @@ impl Objects {
         if quorum {
             arguments.put_str("x-queue-type", "quorum");
         }
+        self.durable_queues_with(connection, count, &arguments).await
+    }
+
+    /// Declares durable queues with these arguments.
+    pub async fn durable_queues_with(
+        &mut self,
+        connection: &mut Connection,
+        count: usize,
+        arguments: &TableWriter,
+    ) -> Result<Vec<String>, fairlead_client::Error> {
         let names = self.name_queues(count);
         for name in &names {
             let queue = Queue { name, durable: true, arguments: arguments.as_table(), ..Queue::default() };

@@ -12,6 +12,7 @@ use crate::measure::Sample;
 use crate::settings::Settings;
 use crate::target::Target;
 use crate::wire::{Credit, Wire};
+use fairlead_amqp_0_9_1::codec::TableWriter;
 use fairlead_bench::typical::{CONFIRM_WINDOW, KEYS, Message, PREFETCH, PUBLISHERS, TOPICS, binding_key};
 use fairlead_client::Connection;
 use std::rc::Rc;
@@ -27,6 +28,10 @@ pub enum Variant {
     Replicated,
     /// The messages go through the default exchange.
     Direct,
+    /// The queues remember the message ids.
+    Deduplicated,
+    /// The queues serve the values of the header `tenant` in turn.
+    Fair,
     /// All bodies have this size.
     BodySize(usize),
 }
@@ -81,7 +86,14 @@ async fn declare(
     control: &mut Connection,
     objects: &mut Objects,
 ) -> Result<(String, Vec<String>), fairlead_client::Error> {
-    let queues = objects.durable_queues(control, TOPICS.len(), variant == Variant::Replicated).await?;
+    let mut arguments = TableWriter::new();
+    match variant {
+        Variant::Replicated => _ = arguments.put_str("x-queue-type", "quorum"),
+        Variant::Deduplicated => _ = arguments.put_i32("x-deduplication-window", 600_000),
+        Variant::Fair => _ = arguments.put_str("x-fair-key", "tenant"),
+        Variant::Plain | Variant::Persistent | Variant::Direct | Variant::BodySize(_) => {}
+    }
+    let queues = objects.durable_queues_with(control, TOPICS.len(), &arguments).await?;
     if variant == Variant::Direct {
         return Ok((String::new(), queues));
     }
@@ -103,7 +115,11 @@ fn prepare(
         match variant {
             Variant::Direct => message.key.clone_from(&queues[message.topic]),
             Variant::BodySize(size) => message.body_size = size,
-            Variant::Plain | Variant::Persistent | Variant::Replicated => {}
+            Variant::Plain
+            | Variant::Persistent
+            | Variant::Replicated
+            | Variant::Deduplicated
+            | Variant::Fair => {}
         }
         PreparedMessage::new(&message, wire.typical_template(exchange, &message, persistent)).ok_or_else(
             || Error::Usage("the broker's frames are too small for a message's properties".to_owned()),
