@@ -354,6 +354,11 @@ management:
 #     dead-letter-routing-key  The routing key for dead letters. It requires dead-letter-exchange.
 #     delivery-limit           How many times a message may be requeued before it is dead-lettered.
 #     consumer-timeout         How long a delivery may stay unacknowledged, in milliseconds. 0 means no limit.
+#     consumer-timeout-action  The response to that timeout. One of close, cancel and requeue.
+#     max-delivery-rate        The maximum number of deliveries per second.
+#     max-unacked              The maximum number of unacknowledged messages of the whole queue.
+#     max-unacked-per-key      The same limit for each key of a fair queue.
+#     deduplication-window     How long a repeated message id is dropped, in milliseconds.
 #     alternate-exchange       The name of the exchange that receives an exchange's unroutable messages.
 #     federation-upstream      The name of a federation upstream that the objects take messages from.
 #     federation-upstream-set  The name of a set of such upstreams, or all.

@@ -15,7 +15,7 @@ from cluster.replicas import are_current, leader_of
 from cluster.test_backup import as_single_broker
 from cluster.test_delivery_limits import leader_first
 from support.delays import send
-from support.jobs import arguments, declare, submit, take_all
+from support.jobs import SETTLEMENTS, arguments, declare, replace_job_by_successor, submit, take_all
 from support.messages import transfer
 from support.steps import Inbox, depth, get_one, wait_depth
 from support.waiting import pump_until, until
@@ -39,6 +39,14 @@ def fail_over(nodes):
     leader.kill()
     until(lambda: leader_of(others[0], "q") not in (None, leader.name), pause=0.05)
     return others
+
+
+@pytest.mark.parametrize("queue_type", ["classic", "quorum"])
+def test_a_settled_job_does_not_suppress_its_successor_on_any_node(nodes, queue_type):
+    declare(nodes[0], queue_type=queue_type)
+    nodes[1].api.accepted("PATCH", PATH, {"arguments": arguments(message_deduplication=True)})
+    for node, settlement in itertools.product(nodes, SETTLEMENTS):
+        assert replace_job_by_successor(node, settlement) == "successor", (node.name, settlement)
 
 
 def test_ids_keys_and_changed_arguments_survive_a_move_a_backup_and_the_leader(members, nodes):

@@ -21,7 +21,7 @@ from support.steps import depth
 from support.waiting import until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
-BACKLOG = int(os.environ.get("FAIRLEAD_TENANT_MESSAGES", 50_000))
+BACKLOG = int(os.environ.get("FAIRLEAD_TENANT_MESSAGES", "50000"))
 
 
 def fill(node):

@@ -9,10 +9,10 @@ pub mod compatibility;
 pub mod declare;
 
 use fairlead_kernel::Value;
-use fairlead_kernel::deduplication::{self, LONGEST_WINDOW, MOST_IDS};
 use fairlead_kernel::delay;
 use fairlead_kernel::delivery_limits::{self, Rate};
 use fairlead_kernel::extensions::{Extensions, MOST_FAIR_KEYS};
+use fairlead_kernel::settings::deduplication::{self, LONGEST_WINDOW, MOST_IDS};
 use fairlead_kernel::settings::{
     Argument, DEAD_LETTER_STRATEGIES, DEAD_LETTER_STRATEGY, EXPIRY_MAX, Order, Overflow, QueueKind,
     QueueSettings, REQUEUE_POSITION, REQUEUE_POSITIONS, TIMEOUT_ACTION, TIMEOUT_ACTIONS,

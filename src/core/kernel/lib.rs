@@ -14,7 +14,6 @@
 //! - `router`: which bindings of an exchange match a message.
 //! - `session`: the messages between adapters and the engine.
 //! - `selector`: the filter language of consumers.
-//! - `deduplication`: the settings that drop repeated publishes.
 //! - `delay`: the headers and settings that delay messages.
 //! - `delivery_limits`: the settings that pause or limit deliveries.
 //! - `hops`: the headers that end loops between brokers.
@@ -22,7 +21,6 @@
 
 pub mod branch;
 pub mod command;
-pub mod deduplication;
 pub mod delay;
 pub mod delivery_limits;
 pub mod effect;

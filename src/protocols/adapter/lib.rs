@@ -14,6 +14,7 @@ use fairlead_kernel::session::{
     Delivery, Event, OwnedPublish, Properties, Publish, Request, SessionEnd, Unsettled,
 };
 use fairlead_kernel::{SessionId, Time};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The server side of one connection, from the end of its protocol header to its close.
@@ -50,8 +51,11 @@ pub trait Adapter: Send + 'static {
     }
     /// Sets the timestamp that the next messages get, in seconds since 1970, if the protocol has one.
     fn set_timestamp(&mut self, _seconds: Option<u64>) {}
-    /// The fast path: decodes up to `max` complete publishes at the start of `bytes`, and optionally the settlements before
-    /// them. Returns the bytes consumed.
+    /// The fast path for settlements at the start of `bytes`, if the protocol has one. Returns the bytes consumed.
+    fn decode_settlements(&mut self, _bytes: &[u8], _now: Time, _batch: &Self::Batch<'_>) -> usize {
+        0
+    }
+    /// The fast path: decodes up to `max` complete publishes at the start of `bytes`. Returns the bytes consumed.
     fn decode_publishes<'a>(
         &mut self,
         bytes: &'a [u8],
@@ -96,6 +100,8 @@ pub trait Adapter: Send + 'static {
 
     /// Whether the adapter has work for the engine that must be done before the next frame is decoded.
     fn has_request(&self) -> bool;
+    /// The requests that [`Self::poll_request`] will return. Settlements wait here, and grow, until the next flush.
+    fn requests(&self) -> &VecDeque<(SessionId, Request)>;
     /// Whether frames may be decoded now. This is false while a reply is outstanding, unless it is deferred.
     fn wants_input(&self) -> bool;
     /// Whether input waits for replies that concern only their own sessions.

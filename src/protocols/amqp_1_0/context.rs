@@ -162,7 +162,7 @@ impl Frames {
 /// The requests that wait for the driver.
 #[derive(Default)]
 pub(crate) struct Requests {
-    queue: VecDeque<(SessionId, Request)>,
+    pub(crate) queue: VecDeque<(SessionId, Request)>,
     /// Whether a request has to be executed before the next frame is decoded.
     pub(crate) is_urgent: bool,
 }

@@ -7,6 +7,7 @@ use crate::deferral::Deferral;
 use crate::publish_budget::PublishBudget;
 use crate::publish_memory;
 use crate::sessions::{Sessions, SharedSessions};
+use crate::settlement_order::CheckedSettlements;
 use crate::status::ConnectionStatus;
 use fairlead_adapter::{Adapter, Decoded};
 use fairlead_engine::{Broker, Connection, Description, SessionDescription, Transactions};
@@ -30,6 +31,7 @@ pub struct Driver<A, S = SharedSessions> {
     /// `None` if tracing is off.
     pub traces: Option<Box<ConnectionTraces>>,
     budget: PublishBudget,
+    checked: CheckedSettlements,
     /// The topology before the current iteration's first binding. Keeping it until the reply is written means that the
     /// client does not wait while the replaced parts are freed.
     pub(crate) replaced_topology: Option<Arc<Topology>>,
@@ -46,6 +48,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             status: ConnectionStatus::new(Arc::clone(broker), Arc::clone(engine.entry())),
             traces: ConnectionTraces::if_on(A::NAME.trim_start_matches("AMQP "), *broker.readers()),
             budget: PublishBudget::default(),
+            checked: CheckedSettlements::default(),
             replaced_topology: None,
             deferral: broker.is_node().then(Box::default),
         }
@@ -73,11 +76,18 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         self.adapter.set_timestamp(self.status.stamp(now));
         self.budget.begin_turn();
         let (mut consumed, mut frames) = (0, 0);
+        let checks_settlements = self.status.bounds().settling_may_free_ids();
         while self.adapter.wants_input()
             && !self.adapter.is_closed()
             && !self.budget.is_spent()
             && frames < A::MAX_FRAMES_PER_READ
         {
+            consumed += self.adapter.decode_settlements(&bytes[consumed..], now, &batch);
+            if checks_settlements && self.checked.finds_urgent(self.adapter.requests(), self.status.bounds())
+            {
+                self.flush(&mut batch, engine, now);
+                continue;
+            }
             let capacity = self.capacity(&mut batch);
             consumed += self.adapter.decode_publishes(&bytes[consumed..], now, &mut batch, capacity);
             if self.capacity(&mut batch) > 0 {
@@ -158,6 +168,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
 
     /// Executes all requests that the adapter has.
     pub fn execute_requests(&mut self, engine: &mut Connection, now: Time) {
+        self.checked = CheckedSettlements::default();
         loop {
             while let Some((session, request)) = self.adapter.poll_request() {
                 self.execute(engine, session, request, now);

@@ -20,6 +20,7 @@ mod publish_budget;
 mod publish_memory;
 mod pump;
 pub mod sessions;
+mod settlement_order;
 mod socket;
 mod status;
 mod timer;

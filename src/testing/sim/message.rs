@@ -117,7 +117,7 @@ impl HeadReader for Heads {
     fn header(&self, head: &[u8], name: &str) -> Option<Value> {
         match name {
             KEY_HEADER => id_of(head).map(|id| Value::Int32(key_of(id))),
-            fairlead_kernel::deduplication::DEFAULT_HEADER => id_of(head).map(Value::UInt64),
+            fairlead_kernel::settings::deduplication::DEFAULT_HEADER => id_of(head).map(Value::UInt64),
             _ => None,
         }
     }

@@ -26,8 +26,9 @@ def test_a_change_keeps_messages_and_consumers_and_survives_a_restart(node, how)
     assert inbox.wait(2) == [b"a", b"b"] and not inbox.cancelled
     assert node.log().count("queue arguments changed") == 1
     submit(channel, "f")
+    change(node, max_unacked=9)
     node.restart(how)
-    assert node.queue("q")["arguments"] == arguments(max_length=4, overflow="reject-publish", deduplication_window=60_000)
+    assert node.queue("q")["arguments"] == arguments(max_length=4, overflow="reject-publish", deduplication_window=60_000, max_unacked=9)
     declare(node, max_length=2, overflow="reject-publish", message_ttl=3_600_000)
     channel = declare(node, max_length=4, overflow="reject-publish")
     assert node.queue("q")["arguments"]["x-max-length"] == 4

@@ -6,7 +6,7 @@ import pytest
 
 from support.client import Client
 from support.delays import send
-from support.jobs import declare, submit, take_all
+from support.jobs import SETTLEMENTS, declare, replace_job_by_successor, submit, take_all
 from support.messages import transfer
 from support.steps import channel_refused, depth, get_one, wait_depth
 from support.waiting import until
@@ -54,6 +54,12 @@ def test_the_plugins_argument_drops_a_message_only_while_its_twin_is_in_the_queu
     for identifier in ("job", "later"):
         send(channel, "q", identifier, headers={ID: identifier})
     assert take_all(channel) == "job later"
+
+
+@pytest.mark.parametrize("settlement", SETTLEMENTS)
+def test_a_settled_job_does_not_suppress_its_successor(node, settlement):
+    declare(node, message_deduplication=True)
+    assert replace_job_by_successor(node, settlement) == "successor"
 
 
 def test_lavinmqs_cache_size_is_a_window_by_number(node):

@@ -14,7 +14,8 @@ KEYS = "queues/%2F/q/keys"
 
 
 def ctl(node, *words):
-    return subprocess.run([binary(), "ctl", "--url", node.http, "--user", "guest:guest", "queues", *words], capture_output=True, text=True, check=True).stdout
+    command = [binary(), "ctl", "--url", node.http, "--user", "guest:guest", "queues", *words]
+    return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
 
 def test_an_operator_lists_the_keys_and_purges_one(node, how):

@@ -206,7 +206,15 @@ impl Queues {
 }
 
 fn list_keys(call: &Call<'_>, queue: &Named, count: u32) -> Result<String, CtlError> {
-    let answer = call.api.get(&format!("{}/keys?count={count}", queue.path(Kind::Queues)))?;
+    let mut answer = call.api.get(&format!("{}/keys?count={count}", queue.path(Kind::Queues)))?;
+    for row in answer["keys"].as_array_mut().into_iter().flatten().filter(|_| !call.json) {
+        row["key"] = match row["key"].as_str() {
+            None => "(other keys)".into(),
+            Some("") => "(no key)".into(),
+            Some(key) if key.chars().count() > 60 => format!("{key:.60}...").into(),
+            Some(key) => key.into(),
+        };
+    }
     Ok(call.table(
         &["key", "messages_ready", "message_bytes_ready", "messages_unacknowledged", "oldest_seconds"],
         &answer["keys"],

@@ -58,11 +58,12 @@ fn compared<T>(before: Option<&T>, same: impl FnOnce(&T) -> bool, other: Differe
     }
 }
 
-/// Whether two queues behave alike, apart from a pause. The same arguments may have been given by other types of numbers.
+/// Whether two queues behave alike, apart from a pause and their earlier arguments. The same arguments may have been given by other types of numbers.
 pub(super) fn alike(left: &QueueSettings, right: &QueueSettings) -> bool {
     let bare = |settings: &QueueSettings| {
-        let running = QueueSettings { is_paused: false, ..settings.clone() };
-        (running.declared_limits().delivery, QueueSettings { arguments: Vec::new(), ..running })
+        let running = QueueSettings { is_paused: false, earlier_arguments: None, ..settings.clone() };
+        let limits = running.declared_limits();
+        (limits.delivery, limits.deduplication, QueueSettings { arguments: Vec::new(), ..running })
     };
     bare(left) == bare(right)
 }

@@ -3,9 +3,9 @@
 use super::wording::type_name;
 use super::{Declared, as_string};
 use fairlead_kernel::Value;
-use fairlead_kernel::deduplication::DEDUPLICATION_HINT;
 use fairlead_kernel::properties::PROPERTY_PREFIX;
 use fairlead_kernel::router::FEDERATION_MARK;
+use fairlead_kernel::settings::deduplication::DEDUPLICATION_HINT;
 use fairlead_kernel::settings::{Argument, ExchangeKind, ExchangeSettings};
 
 /// The exchange type of RabbitMQ's deduplication plugin.

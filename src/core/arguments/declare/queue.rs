@@ -2,11 +2,12 @@
 
 use super::wording::type_name;
 use super::{Declared, as_string};
+use crate::compatibility::Place;
 use crate::{PRIORITY_MAX, QUEUE_ARGUMENTS, QueueArgument, Values, conflict_in, is_compared, queue_argument};
 use fairlead_kernel::Value;
-use fairlead_kernel::deduplication::DEDUPLICATION_KEYS;
 use fairlead_kernel::delivery_limits::{DELIVERY_KEYS, Rate};
 use fairlead_kernel::ids::ConnectionId;
+use fairlead_kernel::settings::deduplication::DEDUPLICATION_KEYS;
 use fairlead_kernel::settings::{QueueKind, QueueSettings, QueueUpdate, TIMEOUT_ACTION};
 
 /// The longest exchange name or routing key, in octets. Both are short strings in every delivery.
@@ -60,8 +61,14 @@ pub fn changed_queue_settings(
         QueueSettings { arguments: declared.stored_arguments(is_compared), ..QueueSettings::default() };
     for name in &names {
         let Some(argument) = queue_argument(name).filter(|argument| argument.policy_key.is_some()) else {
-            let why = "\"cannot be changed in place, expected an argument that also has a policy key\"";
-            return Err(arguments.invalid(name, why));
+            let why = match Place::QueueArgument.nearest(name).filter(|known| known != name) {
+                Some(known) if queue_argument(name).is_none() => {
+                    format!("\"unknown; did you mean {known}?\"")
+                }
+                _ => "\"cannot be changed in place, expected an argument that also has a policy key\""
+                    .to_owned(),
+            };
+            return Err(arguments.invalid(name, &why));
         };
         let is_limit = ["x-max-length", "x-max-length-bytes", "x-overflow"].contains(&argument.name);
         if let Some(other) = QPID_LIMITS.iter().find(|other| is_limit && declared.argument(other).is_some()) {

@@ -332,6 +332,19 @@ impl Broker {
     pub fn cancel_export(&self, number: u64) {
         self.node().inspect(|node| node.backup().cancel(number));
     }
+
+    /// Whether [`Broker::settling_frees_ids`] is true for any queue.
+    #[must_use]
+    #[inline]
+    pub fn settling_may_free_ids(&self) -> bool {
+        self.services.queues().acknowledgement_timeouts().any_frees_ids()
+    }
+
+    /// Whether this queue forgets a message's deduplication id when it is settled.
+    #[must_use]
+    pub fn settling_frees_ids(&self, queue: QueueId) -> bool {
+        self.services.queues().acknowledgement_timeouts().frees_ids(queue)
+    }
 }
 
 impl SettlementBounds for Broker {

@@ -4,11 +4,11 @@
 use crate::administration::{BRIDGE_TOPICS, Command};
 use crate::model::AdministeredChange;
 use fairlead_auth::HashAlgorithm;
-use fairlead_kernel::deduplication::DEDUPLICATION_KEYS;
 use fairlead_kernel::delay::{DELAY_KEYS, LIMIT_COUNTS};
 use fairlead_kernel::delivery_limits::{DELIVERY_KEYS, MAX_UNACKED_PER_KEY};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Outcome, Request};
+use fairlead_kernel::settings::deduplication::DEDUPLICATION_KEYS;
 use fairlead_kernel::settings::{Destination, ExchangeKind, Limits, TIMEOUT_ACTION};
 use fairlead_kernel::topology::{OBSERVE_ARGUMENT, PolicyDefinition, TopologyCommand};
 use std::collections::BTreeSet;

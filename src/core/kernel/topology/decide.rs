@@ -5,10 +5,10 @@
 
 use super::apply::units;
 use super::{BindingRecord, PREDECLARED, Topology, TopologyCommand};
-use crate::deduplication::{DEDUPLICATION_HINT, DEDUPLICATION_KEYS};
 use crate::delivery_limits::DELIVERY_KEYS;
 use crate::ids::{ConnectionId, QueueId};
 use crate::refusal::{BadBinding, Bound, Difference, Refusal, Resource};
+use crate::settings::deduplication::{DEDUPLICATION_HINT, DEDUPLICATION_KEYS};
 use crate::settings::{Argument, Binding, Destination, ExchangeSettings, Limits, QueueSettings, QueueUpdate};
 use crate::value::Value;
 use std::sync::Arc;
@@ -233,7 +233,14 @@ impl Topology {
         connection: ConnectionId,
     ) -> Result<Option<TopologyCommand>, Refusal> {
         let queue = self.queue_for(name, connection)?;
-        let (current, update) = (&queue.settings, QueueUpdate::of_arguments(&queue.settings, wanted, names));
+        let current = &queue.settings;
+        let mut update = QueueUpdate::of_arguments(current, wanted, names);
+        if current.earlier_arguments.is_some()
+            && arguments_difference(&current.arguments, &update.arguments).is_none()
+        {
+            // The present arguments can still be declared, so they need not displace the earlier ones.
+            update.earlier_arguments.clone_from(&current.earlier_arguments);
+        }
         // A repeated request must not replace the earlier arguments, which applications may still declare.
         let is_same = |(new, old): (&Argument, &Argument)| {
             new.name == old.name && (new == old || new.value.means_same(&old.value))
@@ -349,14 +356,17 @@ fn queue_difference(wanted: &QueueSettings, current: &QueueSettings) -> Option<D
     flag_difference("durable", wanted.durable, current.durable)
         .or_else(|| flag_difference("auto_delete", wanted.auto_delete, current.auto_delete))
         .or_else(|| {
-            let from = |current: &[Argument]| {
-                argument_difference(&wanted.arguments, current)
-                    .or_else(|| strategy_difference(&wanted.arguments, current))
-                    .or_else(|| protection_difference(&wanted.arguments, current))
-            };
+            let from = |current| arguments_difference(&wanted.arguments, current);
             from(&current.arguments)
                 .filter(|_| current.earlier_arguments.as_deref().is_none_or(|it| from(it).is_some()))
         })
+}
+
+/// Why a declaration with the `wanted` arguments does not fit a queue.
+fn arguments_difference(wanted: &[Argument], current: &[Argument]) -> Option<Difference> {
+    argument_difference(wanted, current)
+        .or_else(|| strategy_difference(wanted, current))
+        .or_else(|| protection_difference(wanted, current))
 }
 
 /// A client that asks for a limit on delivery or for deduplication must get it. One that names neither may use a queue
@@ -367,8 +377,11 @@ fn protection_difference(wanted: &[Argument], current: &[Argument]) -> Option<Di
             .strip_prefix("x-")
             .filter(|key| DELIVERY_KEYS.contains(key) || DEDUPLICATION_KEYS.contains(key))?;
         let current = current.iter().find(|it| it.name == *name).map(|it| &it.value);
-        // The same rate can be written in several ways.
-        let meaning = |value: Option<&Value>| Limits::default().with_keys(value.map(|value| (key, value)));
+        // The same rate can be written in several ways, and false is the same as no flag.
+        let meaning = |value: Option<&Value>| {
+            Limits::default()
+                .with_keys(value.filter(|it| **it != Value::Boolean(false)).map(|value| (key, value)))
+        };
         (meaning(Some(value)) != meaning(current)).then(|| Difference::Argument {
             name: name.clone(),
             received: Some(value.clone()),

@@ -9,6 +9,7 @@ use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::session::{Delivery, Event, OwnedPublish, Publish, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{SessionId, Time};
+use std::collections::VecDeque;
 
 impl Adapter for Connection {
     const NAME: &'static str = "AMQP 0-10";
@@ -100,6 +101,10 @@ impl Adapter for Connection {
             self.published.shrink_to(0);
         }
         Some(publish)
+    }
+
+    fn requests(&self) -> &VecDeque<(SessionId, Request)> {
+        &self.requests
     }
 
     fn poll_request(&mut self) -> Option<(SessionId, Request)> {

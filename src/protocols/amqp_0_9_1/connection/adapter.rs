@@ -8,6 +8,7 @@ use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::session::{Delivery, Event, OwnedPublish, Publish, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{SessionId, Time};
+use std::collections::VecDeque;
 
 impl Adapter for Connection {
     const NAME: &'static str = "AMQP 0-9-1";
@@ -23,6 +24,11 @@ impl Adapter for Connection {
     }
 
     #[inline]
+    fn decode_settlements(&mut self, bytes: &[u8], now: Time, batch: &Batch<'_>) -> usize {
+        self.handle_single_acks(bytes, now, batch)
+    }
+
+    #[inline]
     fn decode_publishes<'a>(
         &mut self,
         bytes: &'a [u8],
@@ -30,8 +36,7 @@ impl Adapter for Connection {
         batch: &mut Self::Batch<'a>,
         max: usize,
     ) -> usize {
-        let acks = self.handle_single_acks(bytes, now, batch);
-        acks + self.handle_whole_publishes(&bytes[acks..], now, batch, max)
+        self.handle_whole_publishes(bytes, now, batch, max)
     }
 
     #[inline]
@@ -103,6 +108,10 @@ impl Adapter for Connection {
             self.published.shrink_to(0);
         }
         Some(publish)
+    }
+
+    fn requests(&self) -> &VecDeque<(SessionId, Request)> {
+        &self.requests
     }
 
     fn poll_request(&mut self) -> Option<(SessionId, Request)> {

@@ -24,6 +24,7 @@ use fairlead_kernel::{SessionId, Time};
 use handshake::{Conclusion, Handshake};
 use sessions::Sessions;
 use shutdown::Shutdown;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -337,6 +338,10 @@ impl Adapter for Connection {
 
     fn poll_published(&mut self) -> Option<OwnedPublish> {
         self.cx.published.pop_front()
+    }
+
+    fn requests(&self) -> &VecDeque<(SessionId, Request)> {
+        &self.cx.requests.queue
     }
 
     fn poll_request(&mut self) -> Option<(SessionId, Request)> {

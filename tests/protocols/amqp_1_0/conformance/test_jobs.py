@@ -1,5 +1,6 @@
 """Deduplication, fair keys and the timeout action `requeue`."""
 
+import socket
 import uuid
 
 from proton import Endpoint, Message, symbol, ulong
@@ -12,6 +13,17 @@ def test_message_ids_of_every_type_are_stored_once_and_tenants_take_turns(peer, 
     jobs = [("a", "text"), ("a", ulong(7)), ("a", uuid.uuid4()), ("b", b"\xff")]
     peer.publish(queue, *[Message(body=tenant, id=identifier, properties={"tenant": tenant}) for tenant, identifier in jobs * 2])
     assert [it.message.body for it in peer.receiver(queue).drain()] == ["a", "b", "a", "a"]
+
+
+def test_an_accepted_job_does_not_suppress_a_successor_in_the_same_packet(peer, declare, name):
+    queue, properties = declare(name, message_deduplication=True), {"x-deduplication-header": "job"}
+    sender, receiver = peer.sender(queue), peer.receiver(queue)
+    sender.send(Message(body="first", properties=properties))
+    [first] = receiver.drain()
+    peer.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+    first.accept()
+    sender.send(Message(body="successor", properties=properties))
+    assert [it.message.body for it in receiver.drain()] == ["successor"]
 
 
 def test_a_late_message_is_requeued_and_its_link_stays_open(peer, declare, name):

@@ -1,4 +1,4 @@
-//! Per-queue acknowledgement timeouts.
+//! Per-queue acknowledgement timeouts, and the queues whose acknowledgements must not wait.
 //!
 //! They are updated whenever a queue is created, changed or deleted. Adapters read them when they check for
 //! overdue deliveries. If no queue has a timeout, the check costs an adapter one load per iteration.
@@ -8,7 +8,7 @@ use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::settings::{Limits, TimeoutAction};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Stored when no queue has a timeout.
 const NONE: u64 = u64::MAX;
@@ -20,6 +20,8 @@ pub(crate) struct AcknowledgementTimeouts {
     queues: Mutex<QueueTimeouts>,
     /// The shortest timeout in milliseconds, or [`NONE`].
     shortest: AtomicU64,
+    /// Whether [`QueueTimeouts::freeing_ids`] has a queue.
+    any_frees_ids: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -28,11 +30,17 @@ struct QueueTimeouts {
     actions: BTreeMap<QueueId, TimeoutAction>,
     /// The finite timeouts, the shortest first.
     in_order: BTreeSet<(u64, QueueId)>,
+    /// The queues that forget a message's deduplication id when it is settled.
+    freeing_ids: BTreeSet<QueueId>,
 }
 
 impl Default for AcknowledgementTimeouts {
     fn default() -> Self {
-        AcknowledgementTimeouts { queues: Mutex::default(), shortest: AtomicU64::new(NONE) }
+        AcknowledgementTimeouts {
+            queues: Mutex::default(),
+            shortest: AtomicU64::new(NONE),
+            any_frees_ids: AtomicBool::new(false),
+        }
     }
 }
 
@@ -42,10 +50,24 @@ impl AcknowledgementTimeouts {
         self.queues.lock().actions.get(&queue).copied()
     }
 
+    #[inline]
+    pub(crate) fn any_frees_ids(&self) -> bool {
+        self.any_frees_ids.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn frees_ids(&self, queue: QueueId) -> bool {
+        self.queues.lock().freeing_ids.contains(&queue)
+    }
+
     /// Takes a queue's timeout from its limits, or removes it. Returns whether the timeout has changed.
     pub(crate) fn set(&self, queue: QueueId, limits: Option<&Limits>) -> bool {
         let mut queues = self.queues.lock();
-        let QueueTimeouts { by_queue, actions, in_order } = &mut *queues;
+        let QueueTimeouts { by_queue, actions, in_order, freeing_ids } = &mut *queues;
+        match limits.and_then(|limits| limits.deduplication.as_ref()?.retention()) {
+            Some(retention) if retention.while_queued => freeing_ids.insert(queue),
+            _ => freeing_ids.remove(&queue),
+        };
+        self.any_frees_ids.store(!freeing_ids.is_empty(), Ordering::Relaxed);
         match limits.and_then(|limits| limits.timeout_action) {
             Some(action) => actions.insert(queue, action),
             None => actions.remove(&queue),

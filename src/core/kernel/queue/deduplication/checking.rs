@@ -3,16 +3,18 @@
 use super::known_ids::KnownId;
 use super::{Announcement, Change, Id, IdChange};
 use crate::command::{Command, CommandLog, NewEntry};
-use crate::deduplication::{DeduplicationSettings, Retention};
 use crate::ids::{Sequence, Time};
 use crate::message::{Message, MessageView};
-use crate::queue::entries::entry::LEAVING;
-use crate::queue::{DiscardReason, Queue, Turn};
+use crate::queue::entries::entry::{ACQUIRED, LEAVING};
+use crate::queue::{Delivered, DiscardReason, Queue, Turn};
+use crate::session::Outcome;
 use crate::settings::QueueKind;
+use crate::settings::deduplication::{DeduplicationSettings, Retention};
 use crate::value::Value;
 use hashbrown::HashTable;
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// A set of ids that are not known yet. It is small and short-lived, so a part of the digest serves as the hash.
 #[derive(Debug, Default)]
@@ -28,13 +30,21 @@ impl PendingIds {
     }
 }
 
+/// What a transaction has prepared. Its part may not be applied before its commit.
+#[derive(Debug, Default)]
+struct Prepared {
+    /// The ids of its last entries.
+    ids: Vec<Option<Id>>,
+    /// The entries that it removes. They do not suppress its own publishes, which may be their successors.
+    removed: BTreeSet<Sequence>,
+}
+
 /// The state that is not logged.
 #[derive(Debug, Default)]
 pub(super) struct Leading {
     /// The ids of the entries that are proposed and not applied.
     proposed: PendingIds,
-    /// The ids of the last entries of each prepared transaction, whose part may not be applied before its commit.
-    prepared: BTreeMap<u64, Vec<Option<Id>>>,
+    prepared: BTreeMap<u64, Prepared>,
     /// Whether the last change that this leader has logged forgets all ids.
     has_cleared: bool,
 }
@@ -69,6 +79,11 @@ impl Id {
     fn covers(self, later: Id) -> bool {
         self.digest() == later.digest() && (self.is_durable() || !later.is_durable())
     }
+}
+
+fn removed_by(settlements: &[(Outcome, Vec<Delivered>)]) -> impl Iterator<Item = Sequence> {
+    let removing = settlements.iter().filter(|it| matches!(it.0, Outcome::Accepted | Outcome::Rejected));
+    removing.flat_map(|(_, deliveries)| deliveries).map(|(sequence, _)| *sequence)
 }
 
 impl Queue {
@@ -114,27 +129,45 @@ impl Queue {
         Id::of(&value?, log.records() && (message.persistent || stores_all))
     }
 
-    /// Whether an entry is ready, delayed or unacknowledged, and no proposed command removes it.
-    fn is_queued(&mut self, sequence: Sequence) -> bool {
+    /// Whether the first message with an id can still reach a consumer, or has reached one that has not settled it.
+    fn is_queued(&mut self, first: KnownId, later: &NewEntry<'_>, now: Time) -> bool {
+        let (sequence, expiry) = (first.sequence(), self.expiry_check(now));
         let contents = &mut self.state.contents;
         if let Some(entry_index) = contents.find(sequence) {
-            return !contents.at(entry_index).has(LEAVING);
+            let entry = contents.at(entry_index);
+            return !entry.has(LEAVING) && (entry.has(ACQUIRED) || !entry.expired_at(expiry));
         }
         let page =
             contents.stored_pages.get(contents.stored_pages.partition_point(|page| page.last < sequence));
         let is_paged = page.is_some_and(|page| page.first <= sequence);
-        self.is_delayed(sequence) || (is_paged && !self.page_is_purged(sequence))
+        if self.is_delayed(sequence) {
+            return true;
+        }
+        // The expiry of a paged entry is on disk, so the later message's time to live stands in for its own.
+        let own = (later.expires.0 != 0).then(|| later.expires.since(now.max(later.due)));
+        let of_queue = self.state.limits.message_ttl.map(Duration::from_millis);
+        let has_expired = |time_to_live| first.published().after(time_to_live) <= now;
+        is_paged
+            && !self.page_is_purged(sequence)
+            && sequence >= expiry.expired_below
+            && !own.into_iter().chain(of_queue).any(has_expired)
     }
 
-    fn knows(&mut self, id: Id, retention: Retention, now: Time) -> bool {
+    fn knows(
+        &mut self,
+        (id, entry): (Id, &NewEntry<'_>),
+        (retention, removed): (Retention, &BTreeSet<Sequence>),
+        now: Time,
+    ) -> bool {
         let Some(state) = self.deduplication() else { return false };
         if state.leading.as_ref().is_some_and(|leading| leading.proposed.covers(id)) {
             return true;
         }
         let is_valid = |known: &&KnownId| known.id().covers(id) && !retention.has_expired(known, now);
-        match state.known.get(id).filter(is_valid).map(KnownId::sequence) {
-            Some(sequence) if state.retention.while_queued == retention.while_queued => {
-                !retention.while_queued || self.is_queued(sequence)
+        match state.known.get(id).filter(is_valid).copied() {
+            Some(first) if state.retention.while_queued == retention.while_queued => {
+                !retention.while_queued
+                    || (!removed.contains(&first.sequence()) && self.is_queued(first, entry, now))
             }
             _ => false,
         }
@@ -186,11 +219,12 @@ impl Queue {
         }
     }
 
-    /// Returns the entries that are not duplicates, with their ids. `earlier` are ids that count as stored.
+    /// Returns the entries that are not duplicates, with their ids. `earlier` are ids that count as stored, and
+    /// `removed` are entries that count as gone.
     fn new_entries<'e, L: CommandLog, W>(
         &mut self,
         entries: &[NewEntry<'e>],
-        mut earlier: PendingIds,
+        (mut earlier, removed): (PendingIds, BTreeSet<Sequence>),
         turn: &mut Turn<'_, L, W>,
     ) -> (Vec<NewEntry<'e>>, Vec<Option<Id>>) {
         let retention = self.retention().unwrap_or_default();
@@ -200,9 +234,12 @@ impl Queue {
             (Vec::with_capacity(entries.len()), entries.iter(), false);
         earlier.0.reserve(entries.len(), |id| id.0);
         ids.retain(|id| {
-            let duplicate = id.filter(|id| earlier.covers(*id) || self.knows(*id, retention, turn.now));
+            let Some(entry) = unchecked.next() else { return false };
+            let duplicate = id.filter(|id| {
+                earlier.covers(*id) || self.knows((*id, entry), (retention, &removed), turn.now)
+            });
             are_durable |= duplicate.is_some_and(Id::is_durable);
-            new.extend(unchecked.next().filter(|_| duplicate.is_none()));
+            new.extend(duplicate.is_none().then_some(*entry));
             id.filter(|_| duplicate.is_none()).into_iter().for_each(|id| earlier.insert(id));
             duplicate.is_none()
         });
@@ -217,7 +254,7 @@ impl Queue {
         entries: &[NewEntry<'_>],
         turn: &mut Turn<'_, L, W>,
     ) {
-        let (new, ids) = self.new_entries(entries, PendingIds::default(), turn);
+        let (new, ids) = self.new_entries(entries, Default::default(), turn);
         self.announce(ids, turn);
         self.enqueue_all(&new, turn);
     }
@@ -229,7 +266,7 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> bool {
         turn.effects.scratch.duplicates.is_some()
-            && self.new_entries(std::slice::from_ref(entry), PendingIds::default(), turn).0.is_empty()
+            && self.new_entries(std::slice::from_ref(entry), Default::default(), turn).0.is_empty()
     }
 
     /// Returns the entries of a transaction's part that are not duplicates. Their ids become known at the commit, so that
@@ -238,31 +275,38 @@ impl Queue {
         &mut self,
         transaction: u64,
         entries: &[NewEntry<'e>],
+        settlements: &[(Outcome, Vec<Delivered>)],
         turn: &mut Turn<'_, L, W>,
     ) -> Vec<NewEntry<'e>> {
-        let mut earlier = PendingIds::default();
-        let prepared = self.lead_ids(turn).prepared.get(&transaction);
-        prepared.into_iter().flatten().flatten().for_each(|id| earlier.insert(*id));
-        self.new_entries(entries, earlier, turn).0
+        let (mut earlier, mut removed) =
+            (PendingIds::default(), BTreeSet::from_iter(removed_by(settlements)));
+        if let Some(prepared) = self.lead_ids(turn).prepared.get(&transaction) {
+            prepared.ids.iter().flatten().for_each(|id| earlier.insert(*id));
+            removed.extend(&prepared.removed);
+        }
+        self.new_entries(entries, (earlier, removed), turn).0
     }
 
-    /// Notes the ids of entries that a transaction has prepared.
+    /// Notes the ids of the entries that a transaction has prepared, and the entries that it removes.
     pub(crate) fn note_prepared_ids<L: CommandLog, W>(
         &mut self,
         transaction: u64,
         entries: &[NewEntry<'_>],
+        settlements: &[(Outcome, Vec<Delivered>)],
         turn: &mut Turn<'_, L, W>,
     ) {
         if self.deduplication().is_some() {
             let ids: Vec<_> = entries.iter().map(|entry| self.id_of(&entry.message, turn.log)).collect();
-            self.lead_ids(turn).prepared.entry(transaction).or_default().extend(ids);
+            let prepared = self.lead_ids(turn).prepared.entry(transaction).or_default();
+            prepared.ids.extend(ids);
+            prepared.removed.extend(removed_by(settlements));
         }
     }
 
     /// Removes the ids of a transaction that ends.
     fn take_prepared_ids(&mut self, transaction: u64) -> Vec<Option<Id>> {
         let state = self.extended.as_mut().and_then(|extended| extended.deduplication.as_mut());
-        state.and_then(|state| state.leading.as_mut()?.prepared.remove(&transaction)).unwrap_or_default()
+        state.and_then(|state| state.leading.as_mut()?.prepared.remove(&transaction)).unwrap_or_default().ids
     }
 
     pub(crate) fn forget_prepared_ids(&mut self, transaction: u64) {

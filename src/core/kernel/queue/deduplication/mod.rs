@@ -10,10 +10,10 @@ mod checking;
 mod known_ids;
 
 use crate::command::{Command, sequences_of};
-use crate::deduplication::Retention;
 use crate::ids::{Sequence, Time};
 use crate::queue::Queue;
 use crate::queue::entries::contents::Contents;
+use crate::settings::deduplication::Retention;
 use checking::Leading;
 use known_ids::{KnownId, KnownIds};
 use serde::{Deserialize, Serialize};

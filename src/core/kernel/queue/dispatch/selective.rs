@@ -222,7 +222,10 @@ impl Queue {
         level.park(entry_index.place);
         if let (Some(groups), Some(group)) = (&mut self.groups, group) {
             groups.park(group, ParkedEntry::new(level.number, level.at(entry_index.place).sequence));
-            self.state.contents.unload(entry_index);
+            // Consumers that refuse messages make the queue try all parked entries again and again.
+            if self.consumers.no_local + self.consumers.selecting == 0 {
+                self.state.contents.unload(entry_index);
+            }
         }
         if mistaken {
             self.wake_wanted(None, effects);

@@ -55,7 +55,7 @@ impl Queue {
         let entries = match turn.effects.scratch.duplicates {
             None => entries,
             Some(_) => {
-                new = self.new_transacted_entries(transaction, entries, turn);
+                new = self.new_transacted_entries(transaction, entries, &settlements, turn);
                 &mut new[..]
             }
         };
@@ -71,7 +71,7 @@ impl Queue {
             return Err(Refusal::QueueFull(self.name.to_string()).into());
         }
         turn.effects.discard(DiscardReason::Filtered, filtered as u64);
-        self.note_prepared_ids(transaction, entries, turn);
+        self.note_prepared_ids(transaction, entries, &settlements, turn);
         let mut accepted = Vec::new();
         for (outcome, deliveries) in &settlements {
             if *outcome != Outcome::Accepted {

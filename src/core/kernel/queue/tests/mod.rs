@@ -10,5 +10,5 @@ mod limits;
 mod memory;
 mod model;
 mod random_steps;
-mod steps;
+pub(crate) mod steps;
 mod stored_messages;

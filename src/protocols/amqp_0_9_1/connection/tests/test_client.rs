@@ -158,6 +158,7 @@ impl TestClient {
         let mut at = 0;
         while self.connection.wants_input() && !self.connection.is_closed() {
             if self.short_way {
+                at += self.connection.decode_settlements(&bytes[at..], self.now, &batch);
                 // An odd limit, so that it is reached inside a read.
                 at += self.connection.decode_publishes(&bytes[at..], self.now, &mut batch, 3);
             }

@@ -14,7 +14,8 @@ import { defaultVhost, objectHref, queueUrl } from '../../ui/objects.js';
 import { code, commaList } from '../../ui/parts.js';
 
 /** @param {Record<string, string>} settings */
-const asArguments = (settings) => Object.fromEntries(Object.entries(settings).map(([name, type]) => [`x-${name}`, type]));
+const asArguments = (settings) =>
+  Object.fromEntries(Object.entries(settings).map(([name, type]) => [`x-${name}`, type]));
 
 export function addQueue() {
   const form = new Form({ name: '', vhost: defaultVhost(), durable: 'on', auto_delete: '' });

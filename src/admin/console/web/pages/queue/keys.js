@@ -22,7 +22,13 @@ function purgeKey(queue, item) {
     title: 'Purge key',
     isDestructive: true,
     content: () =>
-      h('p', {}, `This permanently drops the ready messages of `, nameOf(item), `, now ${number(item.messages_ready)}.`),
+      h(
+        'p',
+        {},
+        `This permanently drops the ready messages of `,
+        nameOf(item),
+        `, now ${number(item.messages_ready)}.`,
+      ),
     submit: 'Purge key',
     requests: () => [remove(`${queueUrl(queue)}/keys?key=${encodeURIComponent(item.key ?? '')}`)],
     success: 'Purged the key.',

@@ -1,9 +1,10 @@
 //! Deduplication, and a model of it with failovers at any point of the log.
 
 use crate::command::{NewEntry, RecordedCommand};
-use crate::ids::{QueueId, Time};
+use crate::ids::{QueueId, Sequence, Time};
 use crate::message::MessageView;
 use crate::queue::tests::model::harness::*;
+use crate::queue::tests::steps::backlog::Store;
 use crate::queue::{Queue, SavedMessage};
 use crate::session::Outcome;
 use crate::settings::{Limits, Overflow, QueueSettings};
@@ -110,6 +111,44 @@ fn only_a_commit_makes_the_ids_of_a_transaction_known() {
     prepare(&mut bench, 2, "a b");
     bench.step(|queue, turn| queue.commit_transaction(2, turn)).unwrap();
     assert_eq!((bench.queue.ready().messages, publish(&mut bench, "a b")), (2, 2));
+}
+
+#[test]
+fn an_expired_message_that_is_still_in_the_queue_does_not_suppress_its_replacement() {
+    for is_paged in [false, true] {
+        let mut bench = Bench::limited(while_queued());
+        bench.log.stores = true;
+        bench.queue.set_memory_budget(1);
+        let mut store = Store::default();
+        let mut fill = |bench: &mut Bench| {
+            for _ in 0..100 {
+                bench.publish_bodies(&["other"]);
+                if is_paged {
+                    store.make_pages(&mut bench.queue);
+                }
+            }
+        };
+        fill(&mut bench);
+        let publish_expiring = |bench: &mut Bench| {
+            let expires = bench.now.after_milliseconds(100);
+            bench.effects.ignored = 0;
+            with_entries("a", Time(0), |entries| {
+                entries[0].expires = expires;
+                bench.step(|queue, turn| {
+                    queue.without_duplicates(turn, |queue, turn| queue.publish(entries, turn))
+                })
+            })
+            .unwrap();
+            bench.effects.ignored
+        };
+        publish_expiring(&mut bench);
+        fill(&mut bench);
+        assert_eq!(bench.queue.state.contents.find(Sequence(101)).is_none(), is_paged);
+        bench.now = bench.now.after_milliseconds(99);
+        assert_eq!(publish_expiring(&mut bench), 1);
+        bench.now = bench.now.after_milliseconds(1);
+        assert_eq!(publish_expiring(&mut bench), 0);
+    }
 }
 
 #[test]

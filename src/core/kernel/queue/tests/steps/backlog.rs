@@ -126,14 +126,14 @@ fn a_start_keeps_the_noted_time_unless_the_time_to_live_has_changed() {
 
 /// A store for the messages and pages of a long queue.
 #[derive(Default)]
-struct Store {
+pub(crate) struct Store {
     pages: BTreeMap<u64, Vec<SavedEntry>>,
     /// Messages and pages that were read.
     read: usize,
 }
 
 impl Store {
-    fn make_pages(&mut self, queue: &mut Queue) {
+    pub(crate) fn make_pages(&mut self, queue: &mut Queue) {
         if let Some(entries) = queue.page_to_make() {
             let page = 1_000_000 + self.pages.len() as u64;
             queue.page_made(&entries, page, Vec::new());

@@ -1,13 +1,18 @@
 //! Declarations of exchanges, queues, bindings and consumers. The adapter has already translated its
 //! protocol's arguments.
 
-use crate::deduplication::{DEDUPLICATION_KEYS, DeduplicationSettings};
+pub mod deduplication;
+mod update;
+
+pub use update::QueueUpdate;
+
 use crate::delay::{DELAY_KEYS, DelaySettings};
 use crate::delivery_limits::{DELIVERY_KEYS, DeliveryLimits};
 use crate::extensions::{ExchangeExtensions, Extensions};
 use crate::ids::ConnectionId;
 use crate::selector::Selector;
 use crate::value::Value;
+use deduplication::{DEDUPLICATION_KEYS, DeduplicationSettings};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -298,59 +303,6 @@ pub struct QueueSettings {
     /// The arguments before the last change in place. A declaration may still give these. Cluster format 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier_arguments: Option<Arc<[Argument]>>,
-}
-
-/// The parts of [`QueueSettings`] that a change in place replaces.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "field for field the same as QueueSettings")]
-pub struct QueueUpdate {
-    pub limits: Limits,
-    pub arguments: Vec<Argument>,
-    pub earlier_arguments: Option<Arc<[Argument]>>,
-}
-
-impl QueueUpdate {
-    /// The update that gives a queue these settings.
-    #[must_use]
-    pub fn to(settings: &QueueSettings) -> QueueUpdate {
-        let QueueSettings { limits, arguments, earlier_arguments, .. } = settings.clone();
-        QueueUpdate { limits, arguments, earlier_arguments }
-    }
-
-    /// The update that takes the arguments with these names from `wanted`, and removes those that it lacks.
-    #[must_use]
-    pub fn of_arguments(current: &QueueSettings, wanted: &QueueSettings, names: &[String]) -> QueueUpdate {
-        let (mut limits, mut arguments, new) =
-            (current.limits.clone(), current.arguments.clone(), &wanted.limits);
-        for name in names {
-            let argument = wanted.arguments.iter().find(|argument| argument.name == *name);
-            let place =
-                arguments.iter().position(|argument| argument.name == *name).unwrap_or(arguments.len());
-            arguments.retain(|argument| argument.name != *name);
-            arguments.splice(place..place, argument.cloned());
-            match name.as_str() {
-                "x-max-length" => limits.max_messages = new.max_messages,
-                "x-max-length-bytes" => limits.max_bytes = new.max_bytes,
-                "x-overflow" => limits.overflow = new.overflow,
-                "x-message-ttl" => limits.message_ttl = new.message_ttl,
-                "x-expires" => limits.expires = new.expires,
-                "x-dead-letter-exchange" => limits.dead_letter_exchange.clone_from(&new.dead_letter_exchange),
-                "x-dead-letter-routing-key" => limits.dead_letter_key.clone_from(&new.dead_letter_key),
-                "x-delivery-limit" => limits.delivery_limit = new.delivery_limit,
-                "x-consumer-timeout" => limits.consumer_timeout = new.consumer_timeout,
-                // `Limits::with_keys` reads the others from the arguments.
-                _ => {}
-            }
-        }
-        QueueUpdate { limits, arguments, earlier_arguments: Some(current.arguments.as_slice().into()) }
-    }
-
-    /// The settings with this update.
-    #[must_use]
-    pub fn applied_to(&self, settings: &QueueSettings) -> QueueSettings {
-        let QueueUpdate { limits, arguments, earlier_arguments } = self.clone();
-        QueueSettings { limits, arguments, earlier_arguments, ..settings.clone() }
-    }
 }
 
 /// Where a binding leads.
