@@ -541,6 +541,21 @@ export interface ExportedVirtualHost {
   tags: string[];
 }
 
+export interface FairKey {
+  exact: boolean;
+  key: string | null;
+  message_bytes_ready: number;
+  messages_ready: number;
+  messages_unacknowledged: number;
+  oldest_seconds: number;
+}
+
+export interface FairKeys {
+  header: string;
+  keys: FairKey[];
+  total: number;
+}
+
 export interface FeatureFlag {
   desc: string;
   doc_url: string;
@@ -572,7 +587,7 @@ export interface File {
 
 export interface Finding {
   action: string;
-  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "limit_drops" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
+  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
   evidence: Record<string, number>;
   object: FindingObject;
   related: FindingObject[];
@@ -660,6 +675,14 @@ export interface Imported {
 
 export interface InHost {
   vhost?: string;
+}
+
+export interface KeyCount {
+  count?: string;
+}
+
+export interface KeyName {
+  key?: string;
 }
 
 export interface Limits {
@@ -1057,10 +1080,15 @@ export interface Policy {
 
 export interface PolicyDefinition {
   "alternate-exchange"?: string;
+  "cache-size"?: number;
+  "cache-ttl"?: number;
   "consumer-timeout"?: number;
+  "consumer-timeout-action"?: string;
   "dead-letter-exchange"?: string;
   "dead-letter-routing-key"?: string;
   "dead-letter-strategy"?: string;
+  "deduplication-header"?: string;
+  "deduplication-window"?: number;
   "delayed-retry-jitter"?: number;
   "delayed-retry-max"?: number;
   "delayed-retry-min"?: number;
@@ -1070,12 +1098,15 @@ export interface PolicyDefinition {
   "delivery-limit-counts"?: string;
   discards?: string;
   expires?: number;
+  "max-deduplication-ids"?: number;
   "max-delayed"?: number;
   "max-delivery-burst"?: number;
   "max-delivery-rate"?: number;
   "max-length"?: number;
   "max-length-bytes"?: number;
   "max-unacked"?: number;
+  "max-unacked-per-key"?: number;
+  "message-deduplication"?: boolean;
   "message-ttl"?: number;
   overflow?: string;
   "requeue-position"?: string;
@@ -1214,6 +1245,10 @@ export interface Queue {
   vhost: string;
 }
 
+export interface QueueChange {
+  arguments: Record<string, unknown>;
+}
+
 export interface QueueFilter {
   dead_letters?: boolean;
   finding?: string;
@@ -1221,7 +1256,7 @@ export interface QueueFilter {
 }
 
 export interface QueueFinding {
-  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "limit_drops" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
+  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
   severity: "critical" | "warning";
   summary: string;
 }

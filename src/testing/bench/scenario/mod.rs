@@ -75,7 +75,11 @@ const fn quorum(publishers: usize, window: usize) -> Work {
 }
 
 const fn work_queue(prefetch: u16, durable: bool) -> Work {
-    Work::Queue(work_queue::Shape { prefetch, durable })
+    Work::Queue(work_queue::Shape { prefetch, durable, keys: None })
+}
+
+const fn fair_queue(keys: usize) -> Work {
+    Work::Queue(work_queue::Shape { prefetch: 100, durable: true, keys: Some(keys) })
 }
 
 macro_rules! scenarios {
@@ -143,6 +147,8 @@ scenarios! {
     "work-queue-1-durable", MessagesPerSecond, work_queue(1, true), "work-queue-1 with persistent messages in a durable queue (only when named)";
     "work-queue-10-durable", MessagesPerSecond, work_queue(10, true), "the same with prefetch 10";
     "work-queue-100-durable", MessagesPerSecond, work_queue(100, true), "the same with prefetch 100";
+    "fair-10-keys", MessagesPerSecond, fair_queue(10), "work-queue-100-durable with typical properties and a fair queue that has 10 keys (only when named)";
+    "fair-100000-keys", MessagesPerSecond, fair_queue(100_000), "the same with 100,000 keys";
     "crowd", BrokerCpuPerMessage, Work::Crowd(crowd::Shape::Shared), "50 publishers, 1 queue, 50 consumers, 10,000 messages/s in total: broker CPU time per message (only when named)";
     "crowd-durable", BrokerCpuPerMessage, Work::Crowd(crowd::Shape::Durable), "the same, persistent messages with confirms in a durable queue";
     "crowd-queues", BrokerCpuPerMessage, Work::Crowd(crowd::Shape::Queues), "the same with 1,000 connections, each with its own queue";

@@ -12,11 +12,13 @@ use super::objects::with_objects;
 use super::persistent::Storage;
 use super::watch::within;
 use crate::error::Error;
-use crate::flow::{ConfirmedPublisher, Deliveries};
+use crate::flow::{ConfirmedPublisher, Deliveries, PreparedMessage, TypicalMessages};
 use crate::measure::{Sample, Stopwatch};
 use crate::settings::Settings;
 use crate::target::Target;
 use crate::wire::Wire;
+use fairlead_amqp_0_9_1::codec::TableWriter;
+use fairlead_bench::typical::Message;
 use fairlead_client::{Connection, Error as ClientError};
 use std::time::{Duration, Instant};
 
@@ -48,6 +50,8 @@ pub struct Shape {
     pub prefetch: u16,
     /// The queue is durable and its messages are persistent.
     pub durable: bool,
+    /// The queue is fair, and its messages have this many different keys.
+    pub keys: Option<usize>,
 }
 
 /// Runs one round.
@@ -61,7 +65,13 @@ pub async fn run(
     with_objects(target, async |objects| {
         report("setting up");
         let mut control = target.connect(0).await?;
-        let queue = objects.queue(&mut control, shape.durable).await;
+        let queue = if shape.keys.is_some() {
+            let mut arguments = TableWriter::new();
+            arguments.put_str("x-fair-key", "tenant");
+            objects.durable_queues_with(&mut control, 1, &arguments).await.map(|mut names| names.remove(0))
+        } else {
+            objects.queue(&mut control, shape.durable).await
+        };
         let queue = queue.map_err(|source| target.failed(source))?;
         let backlog = Backlog::new(shape, &queue, target).await?;
         within(patience, &target.name, measure(backlog, shape, target, settings, report)).await
@@ -99,6 +109,24 @@ async fn measure(
     Ok(sample)
 }
 
+/// A publisher of persistent messages whose header `tenant` takes this many values in turn.
+async fn publisher_of_tenants(
+    mut wire: Wire,
+    queue: &str,
+    keys: usize,
+) -> Result<ConfirmedPublisher, ClientError> {
+    wire.start_publishing(None, true).await?;
+    let cycle = (0..keys).filter_map(|key| {
+        let mut message = Message { key: queue.to_owned(), body_size: BODY_SIZE, ..Message::new(key) };
+        for (_, value) in message.headers.iter_mut().filter(|(name, _)| *name == "tenant") {
+            *value = format!("tenant-{key:06}");
+        }
+        PreparedMessage::new(&message, wire.typical_template("", &message, true))
+    });
+    let messages = Box::new(TypicalMessages::new(cycle.collect(), 0));
+    Ok(ConfirmedPublisher::with_messages(wire, messages, WINDOW))
+}
+
 /// A queue with messages, who stores them and who consumes them.
 struct Backlog {
     publisher: ConfirmedPublisher,
@@ -111,7 +139,10 @@ struct Backlog {
 impl Backlog {
     async fn new(shape: Shape, queue: &str, target: &Target) -> Result<Self, Error> {
         let wire = Wire::Amqp091(target.connect(0).await?);
-        let publisher = ConfirmedPublisher::new(wire, queue, WINDOW, BODY_SIZE, shape.durable).await;
+        let publisher = match shape.keys {
+            Some(keys) => publisher_of_tenants(wire, queue, keys).await,
+            None => ConfirmedPublisher::new(wire, queue, WINDOW, BODY_SIZE, shape.durable).await,
+        };
         Ok(Self {
             publisher: publisher.map_err(|source| target.failed(source))?,
             consumer: target.consumer(queue, shape.prefetch).await?,

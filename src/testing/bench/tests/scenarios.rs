@@ -57,6 +57,7 @@ fn typical_traffic_flows_over_every_protocol_and_through_replicas() {
 fn a_backlog_is_worked_off_message_by_message() {
     check("work-queue-1", &[], &["messages_per_second", "broker_cpu_seconds_per_million"]);
     check("work-queue-100", &[], &["messages_per_second"]);
+    check("fair-10-keys", &[], &["messages_per_second"]);
     check("work-queue-10-durable", &[], &["messages_per_second", "syncs_per_second"]);
 }
 

@@ -41,7 +41,11 @@ DEFINITIONS = {
     "fairlead_bridges": [{**IT, "component": "bridge", "value": BRIDGE}],
     "global_parameters": [{**IT, "value": 1}],
     "exchanges": [{**IT, "durable": False}],
-    "queues": [{**IT, "durable": False}, {**IT, "name": "other", "durable": True, "arguments": {"x-queue-type": "quorum"}}],
+    "queues": [
+        {**IT, "durable": False},
+        {**IT, "name": "other", "durable": True, "arguments": {"x-queue-type": "quorum"}},
+        {**IT, "name": "fair", "durable": False, "arguments": {"x-fair-key": "n"}},
+    ],
     "bindings": [{**IT, "source": "it", "destination": "it", "destination_type": "queue", "routing_key": "it"}],
 }
 BODIES = {
@@ -57,6 +61,7 @@ BODIES = {
     "Definitions": {"queues": [IT]},
     "Publish": {"routing_key": "it", "payload": "text", "properties": {"headers": {"n": 1}, "priority": 1}},
     "Get": {"ackmode": "ack_requeue_true"},
+    "QueueChange": {"arguments": {"x-max-length": 9}},
     "NewMark": {"owner": "it"},
     "Move": {"destination": "other"},
     "SessionLogin": {"username": "guest", "password": "guest"},
@@ -101,6 +106,7 @@ def existing_segments(operation, channel):
     names = {"nodes": channel["node"], "healthchecks": channel["node"], "channels": channel["name"]}
     names |= {"connections": channel["connection_details"]["name"], "feature-flags": "quorum_queue", "shovels": "shovel"}
     known = {**SEGMENTS, "port": URL.rsplit(":", 1)[1], "name": names.get(operation.tags[0], "it")}
+    known |= {"name": "fair"} if operation.path.endswith("/keys") else {}
     return {one.name: quote(str(known.get(one.name, "it")), safe="") for one in operation.path_parameters}
 
 
@@ -114,7 +120,7 @@ def check(case, login=LOGIN):
 def ask_what_must_succeed(operation, segments):
     parts = {"query": {one.name: 5 for one in operation.query if one.name.endswith(("_age", "_incr"))}}
     parts["query"] |= {one.name: 0 for one in operation.query if one.name in ("file", "offset") and "{export}" in operation.path}
-    parts["query"] |= {one.name: "it" for one in operation.query if one.name == "q"}
+    parts["query"] |= {one.name: "it" for one in operation.query if one.name in ("q", "key")}
     if body := operation.definition.raw.get("requestBody"):
         kind = body["content"]["application/json"]["schema"]["$ref"].rsplit("/", 1)[1]
         parts |= {"body": BODIES.get(kind, {}), "media_type": "application/json"}
@@ -161,6 +167,7 @@ def main():
             SESSION.delete(f"{URL}/api/vhosts/it", headers=LOGIN, timeout=30)
             ask("definitions", DEFINITIONS)
             ask("exchanges/it/it/publish", BODIES["Publish"])
+            ask("exchanges/it/amq.default/publish", BODIES["Publish"] | {"routing_key": "fair"})
         changed, segments = operation.method != "get", existing_segments(operation, channel)
         with open_export() if "export" in segments else nullcontext():
             ask_what_must_succeed(operation, segments)
