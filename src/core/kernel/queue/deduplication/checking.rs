@@ -228,8 +228,8 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> (Vec<NewEntry<'e>>, Vec<Option<Id>>) {
         let retention = self.retention().unwrap_or_default();
-        // Hashing comes first, so that the cache misses of the lookups overlap.
         let mut ids: Vec<_> = entries.iter().map(|entry| self.id_of(&entry.message, turn.log)).collect();
+        self.deduplication().into_iter().for_each(|state| state.known.prepare(&ids));
         let (mut new, mut unchecked, mut are_durable) =
             (Vec::with_capacity(entries.len()), entries.iter(), false);
         earlier.0.reserve(entries.len(), |id| id.0);

@@ -1,11 +1,12 @@
 //! The ids of the messages that a queue has stored. Forgetting an id can cause a duplicate, but never a loss.
 
 use super::Id;
+use super::id_index::IdIndex;
 use crate::command::SequenceRange;
 use crate::ids::{Sequence, Time};
-use hashbrown::HashTable;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
+use std::num::NonZeroU32;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The flags of an id are in the highest bits of its sequence, so that it takes 32 bytes.
@@ -48,13 +49,13 @@ pub(super) struct KnownIds {
     /// The number of the first id in the list. Numbers wrap around.
     first: u32,
     /// The numbers of the ids that are not forgotten.
-    index: HashTable<u32>,
+    index: IdIndex,
     /// The time of the first publish. Without it, a publisher could choose ids that collide in the index.
     seed: u64,
 }
 
-fn hash(id: Id, seed: u64) -> u64 {
-    xxh3_64_with_seed(&id.digest().to_le_bytes(), seed)
+fn hash(id: Id, seed: u64) -> NonZeroU32 {
+    NonZeroU32::new(xxh3_64_with_seed(&id.digest().to_le_bytes(), seed) as u32).unwrap_or(NonZeroU32::MIN)
 }
 
 impl KnownIds {
@@ -71,10 +72,17 @@ impl KnownIds {
     }
 
     fn place_of(&self, id: Id) -> Option<usize> {
-        let place = |number: &u32| number.wrapping_sub(self.first) as usize;
-        self.index
-            .find(hash(id, self.seed), |it| self.list[place(it)].id().digest() == id.digest())
-            .map(place)
+        let mut places =
+            self.index.find(hash(id, self.seed)).map(|number| number.wrapping_sub(self.first) as usize);
+        places.find(|place| self.list[*place].id().digest() == id.digest())
+    }
+
+    /// Brings the index's slots into the CPU's cache: those of these ids, and those of the ids that they will displace.
+    pub(super) fn prepare(&self, ids: &[Option<Id>]) {
+        let oldest = self.list.iter().take(ids.len()).map(KnownId::id);
+        let hashes: Vec<_> =
+            ids.iter().flatten().copied().chain(oldest).map(|id| hash(id, self.seed)).collect();
+        self.index.load(&hashes);
     }
 
     pub(super) fn get(&self, id: Id) -> Option<&KnownId> {
@@ -90,11 +98,8 @@ impl KnownIds {
         if self.list.is_empty() {
             self.seed = known.published().0;
         }
-        let KnownIds { list, first, index, seed } = self;
-        index.insert_unique(hash(known.id(), *seed), first.wrapping_add(list.len() as u32), |number| {
-            hash(list[number.wrapping_sub(*first) as usize].id(), *seed)
-        });
-        list.push_back(known);
+        self.index.insert(hash(known.id(), self.seed), self.first.wrapping_add(self.list.len() as u32));
+        self.list.push_back(known);
     }
 
     pub(super) fn forget_oldest(&mut self) {
@@ -136,9 +141,7 @@ impl KnownIds {
     fn forget_at(&mut self, place: usize) {
         let (known, number) = (&mut self.list[place], self.first.wrapping_add(place as u32));
         known.3 |= FORGOTTEN;
-        if let Ok(entry) = self.index.find_entry(hash(known.id(), self.seed), |it| *it == number) {
-            entry.remove();
-        }
+        self.index.remove(hash(known.id(), self.seed), number);
     }
 
     fn drop_forgotten(&mut self) {
@@ -153,6 +156,6 @@ impl KnownIds {
     }
 
     pub(super) fn memory(&self) -> usize {
-        self.list.capacity() * size_of::<KnownId>() + self.index.allocation_size()
+        self.list.capacity() * size_of::<KnownId>() + self.index.memory()
     }
 }

@@ -1,12 +1,13 @@
 //! Drops publishes whose ids a queue has already stored. docs/internals/deduplication.md has the safety argument.
 //!
 //! - `checking`: the leader's decisions.
-//! - `known_ids`: the ids that a queue remembers.
+//! - `known_ids`: the ids that a queue remembers, with their `id_index`.
 //!
 //! This file has the logged state. A queue has it only after it has checked a publish. The names of the serialised
 //! variants and fields are part of the formats.
 
 mod checking;
+mod id_index;
 mod known_ids;
 
 use crate::command::{Command, sequences_of};
