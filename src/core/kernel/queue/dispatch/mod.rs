@@ -10,6 +10,7 @@
 //! - `browse.rs`: consumers that read messages without removing them.
 //! - `fairshare.rs`: priority levels that take turns.
 //! - `read_ahead.rs`: asks the store for messages before they are needed.
+//! - `sequence_set.rs`: the compact set of entries that dispatch skips.
 //! - `delivery_batch.rs`: deliveries in transit to a connection.
 
 pub(crate) mod browse;
@@ -20,6 +21,7 @@ pub(crate) mod delivery_batch;
 pub(crate) mod fairshare;
 pub(crate) mod read_ahead;
 pub(crate) mod selective;
+pub(crate) mod sequence_set;
 
 use super::{Queue, STEP_LIMIT, SharedWindows, StepSettings, Turn};
 use crate::command::{Command, CommandLog, NewEntry, Settled, push_sequence};

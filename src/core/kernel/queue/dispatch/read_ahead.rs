@@ -30,7 +30,7 @@ impl Queue {
         let contents = &self.state.contents;
         let sequence = contents.at(entry_index).sequence;
         // Parked entries wait for the owners of their groups, so their messages would stay in memory for a long time.
-        let parked_follow = contents.levels[entry_index.level_index].parked.last() > Some(&sequence);
+        let parked_follow = contents.levels[entry_index.level_index].parked.last() > Some(sequence);
         if self.groups.is_some() && parked_follow && contents.is_over_budget() {
             self.fetch_one(entry_index, effects);
         } else {

@@ -9,6 +9,7 @@ use super::block::{BLOCK_CAPACITY, Block};
 use super::entry::{Entry, MessageLocation};
 use crate::command::SequenceRange;
 use crate::ids::Sequence;
+use crate::queue::dispatch::sequence_set::SequenceSet;
 use std::collections::{BTreeSet, VecDeque};
 
 /// The place of an entry within its level. It is valid until the next entry is pushed or removed.
@@ -28,7 +29,7 @@ pub(crate) struct PriorityLevel {
     /// Ready entries before the cursor that dispatch tries next.
     pub(crate) passed: BTreeSet<Sequence>,
     /// Ready entries that dispatch does not try until they are woken.
-    pub(crate) parked: BTreeSet<Sequence>,
+    pub(crate) parked: SequenceSet,
     blocks: VecDeque<Block>,
     /// The number of the front block.
     first_block: u64,
@@ -143,8 +144,8 @@ impl PriorityLevel {
         if self.ready == 0 {
             return None;
         }
-        let [passed, parked] = [&self.passed, &self.parked].map(|set| set.range(sequence..).next().copied());
-        let passed = passed.into_iter().chain(parked).min();
+        let passed = self.passed.range(sequence..).next().copied();
+        let passed = passed.into_iter().chain(self.parked.starting_at(sequence).next()).min();
         let mut beyond = self.ready_at_cursor();
         if beyond.is_some_and(|place| self.at(place).sequence < sequence) {
             beyond = self.find_from(sequence);
@@ -166,10 +167,10 @@ impl PriorityLevel {
             return None;
         }
         if let Some(first) = self.passed.first().copied() {
-            let parked = self.parked.first().copied().unwrap_or(first);
+            let parked = self.parked.first().unwrap_or(first);
             return self.find(first.min(parked));
         }
-        if let Some(first) = self.parked.first().copied() {
+        if let Some(first) = self.parked.first() {
             return self.find(first);
         }
         self.ready_at_cursor()
@@ -190,19 +191,19 @@ impl PriorityLevel {
 
     /// Have dispatch try a parked entry again. False if the entry is not parked.
     pub(crate) fn wake(&mut self, sequence: Sequence) -> bool {
-        self.parked.remove(&sequence) && self.passed.insert(sequence)
+        self.parked.remove(sequence) && self.passed.insert(sequence)
     }
 
     /// Have dispatch try all parked entries again.
     pub(crate) fn wake_all(&mut self) {
-        self.passed.append(&mut self.parked);
+        self.passed.append(&mut std::mem::take(&mut self.parked).starting_at(Sequence(0)).collect());
     }
 
     /// Remove an entry from `passed` or `parked`.
     #[inline]
     fn unlist(&mut self, sequence: Sequence) {
         if !self.passed.remove(&sequence) {
-            self.parked.remove(&sequence);
+            self.parked.remove(sequence);
         }
     }
 
@@ -323,7 +324,7 @@ impl PriorityLevel {
                 if entry.is_ready() {
                     self.ready -= 1;
                     if !self.passed.remove(&entry.sequence) {
-                        self.parked.remove(&entry.sequence);
+                        self.parked.remove(entry.sequence);
                     }
                 }
                 found.live -= 1;
@@ -370,7 +371,8 @@ impl PriorityLevel {
     pub(crate) fn memory(&self) -> usize {
         self.allocated
             + self.blocks.capacity() * size_of::<Block>()
-            + (self.passed.len() + self.parked.len()) * 2 * size_of::<Sequence>()
+            + self.passed.len() * 2 * size_of::<Sequence>()
+            + self.parked.memory()
     }
 
     /// Grow the last block, or add a block, for an entry with that sequence.

@@ -8,6 +8,7 @@
 use crate::command::SequenceRange;
 use crate::ids::Sequence;
 use crate::queue::dispatch::delivery_batch::Slot;
+use crate::queue::dispatch::sequence_set::SequenceSet;
 use std::collections::{BTreeMap, BTreeSet};
 
 type Group = Box<[u8]>;
@@ -47,8 +48,8 @@ pub(crate) struct Groups {
     held: BTreeMap<Sequence, Group>,
     /// Bytes of the group names in `held`.
     bytes: usize,
-    /// The parked entries of each group.
-    parked: BTreeMap<Group, BTreeSet<ParkedEntry>>,
+    /// The parked entries of each group, as the numbers of [`ParkedEntry`].
+    parked: BTreeMap<Group, SequenceSet>,
     /// The number of entries in `parked`.
     parked_count: usize,
     /// For each owner: the first parked entry of each of its groups.
@@ -112,9 +113,9 @@ impl Groups {
     pub(crate) fn park(&mut self, group: &[u8], entry: ParkedEntry) {
         self.unlist_first(group);
         if !self.parked.contains_key(group) {
-            self.parked.insert(group.into(), BTreeSet::new());
+            self.parked.insert(group.into(), SequenceSet::default());
         }
-        if self.parked.get_mut(group).is_some_and(|of_group| of_group.insert(entry)) {
+        if self.parked.get_mut(group).is_some_and(|of_group| of_group.insert(Sequence(entry.0))) {
             self.parked_count += 1;
         }
         self.list_first(group);
@@ -141,7 +142,8 @@ impl Groups {
     pub(crate) fn take_first_of(&mut self, group: &[u8]) -> Option<ParkedEntry> {
         self.unlist_first(group);
         let of_group = self.parked.get_mut(group)?;
-        let first = of_group.pop_first();
+        let first =
+            of_group.first().filter(|first| of_group.remove(*first)).map(|first| ParkedEntry(first.0));
         self.parked_count -= usize::from(first.is_some());
         if of_group.is_empty() {
             self.parked.remove(group);
@@ -165,7 +167,7 @@ impl Groups {
     }
 
     fn first_of(&self, group: &[u8]) -> Option<(Slot, ParkedEntry)> {
-        Some((self.owner(group)?, *self.parked.get(group)?.first()?))
+        Some((self.owner(group)?, ParkedEntry(self.parked.get(group)?.first()?.0)))
     }
 
     /// Note the first parked entry of the group for its owner.

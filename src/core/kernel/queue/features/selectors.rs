@@ -106,7 +106,7 @@ impl Consumers {
 impl PriorityLevel {
     /// The first parked entry with that sequence or a higher one.
     fn next_parked_from(&mut self, sequence: Sequence) -> Option<Place> {
-        let parked = self.parked.range(sequence..).next().copied()?;
+        let parked = self.parked.starting_at(sequence).next()?;
         self.find(parked)
     }
 }
@@ -283,7 +283,7 @@ impl Queue {
         for consumer in consumers.each_mut().filter(|consumer| !consumer.browse) {
             let from = consumer.first_unseen(level);
             if consumer.queued && (consumer.searching.is_none() || consumer.is_to_be_asked(level, sequence)) {
-                if from <= sequence && parked.range(from..sequence).next().is_none() {
+                if from <= sequence && parked.starting_at(from).next().is_none_or(|next| next >= sequence) {
                     mistaken |= consumer.is_next_wanted(level, sequence);
                     consumer.mark_seen(level, sequence);
                 }
@@ -305,7 +305,9 @@ impl Queue {
         self.searches_parked()
             && self.consumers.at(index).is_some_and(|consumer| {
                 let mut levels = contents.levels.iter().take(contents.open_levels());
-                levels.any(|level| level.parked.range(consumer.first_unseen(level.number)..).next().is_some())
+                levels.any(|level| {
+                    level.parked.starting_at(consumer.first_unseen(level.number)).next().is_some()
+                })
             })
     }
 }
