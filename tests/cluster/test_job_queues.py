@@ -195,6 +195,8 @@ def test_repeated_publishes_are_stored_exactly_once(nodes, kills):
         for node in victims:
             node.kill()
         start(*victims)
+        # Until it has joined, a node may not know the newest queues.
+        until(nodes[0].is_ready, pause=0.01)
     for publisher in publishers:
         publisher.is_ending = True
     until(lambda: not any(it.is_alive() for it in publishers), pause=0.05)
