@@ -17,6 +17,10 @@ use std::collections::BTreeSet;
 const FAILURES: usize = 3;
 const STEPS_BETWEEN: usize = 80;
 const MAX_UNACKED: usize = 3;
+/// Deliveries per second, with a burst of one.
+const RATE: u64 = 5;
+/// This many deliveries can arrive together whatever the rate is: the prefetch of both consumers, and the burst.
+const BUNCHED: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Feature {
@@ -34,6 +38,7 @@ enum Feature {
     Deduplicated,
     /// The queue gets its limit on messages in progress by a change in place.
     Updated,
+    Rate,
 }
 
 /// What the client knows about one queue. Its consumers have consecutive ids, beginning with an even one.
@@ -46,6 +51,7 @@ struct Queue {
     least_priority: u8,
     is_paused: bool,
     published: Vec<u64>,
+    arrivals: Vec<u64>,
 }
 
 impl Feature {
@@ -60,6 +66,7 @@ impl Feature {
             Feature::MaxUnacked => Some(("x-max-unacked", MAX_UNACKED as i64)),
             Feature::Fair => Some(("x-max-unacked-per-key", 1)),
             Feature::Deduplicated => Some(("x-deduplication-window", 3_600_000)),
+            Feature::Rate => Some(("x-max-delivery-rate", RATE.cast_signed())),
             _ => None,
         };
         let argument = argument.map(|(name, number)| Argument {
@@ -116,6 +123,7 @@ impl Queue {
             least_priority: 0,
             is_paused: false,
             published: Vec::new(),
+            arrivals: Vec::new(),
         };
         queue.set_paused(world, probe, feature == Feature::Paused)?;
         Ok(queue)
@@ -128,7 +136,7 @@ impl Queue {
         probe.ask(world, Request::PauseQueue { name: format!("{:?}", self.feature), is_paused })
     }
 
-    fn deliver(&mut self, id: u64, delivery: Unsettled) -> Checked {
+    fn deliver(&mut self, id: u64, delivery: Unsettled, now: u64) -> Checked {
         let has_same_key = |other: &u64| key_of(*other) == key_of(id);
         let (own, others): (Vec<&(u64, Unsettled)>, Vec<_>) =
             self.held.iter().partition(|it| it.1.consumer == delivery.consumer);
@@ -149,6 +157,10 @@ impl Queue {
             Feature::Fair => !older.any(has_same_key) && !self.held.iter().any(|it| has_same_key(&it.0)),
             Feature::MaxUnacked | Feature::Updated => self.held.len() < MAX_UNACKED,
             Feature::Paused => !self.is_paused,
+            Feature::Rate => {
+                let earlier = self.arrivals.iter().rev().skip(BUNCHED);
+                earlier.zip(1..).all(|(time, intervals)| time + intervals * 1000 / RATE <= now)
+            }
         };
         demand(
             "features",
@@ -162,6 +174,7 @@ impl Queue {
             |other: &u64| self.feature == Feature::LastValues && *other < id && has_same_key(other);
         self.waiting.retain(|other| *other != id && !is_replaced(other));
         self.held.push((id, delivery));
+        self.arrivals.push(now);
         Ok(())
     }
 
@@ -178,8 +191,17 @@ fn receive(world: &mut World, probe: &mut Probe, queues: &mut [Queue]) -> Checke
     probe.receive(world)?;
     probe.received.drain(..).try_for_each(|(id, delivery)| {
         world.witness.note("feature delivery", format_args!("message {id}, {delivery:?}"));
-        queues[delivery.consumer.map_or(0, |it| it.0 as usize / 2 - 1)].deliver(id, delivery)
-    })
+        queues[delivery.consumer.map_or(0, |it| it.0 as usize / 2 - 1)].deliver(
+            id,
+            delivery,
+            world.witness.time.now(),
+        )
+    })?;
+    // Its consumers must be faster than the rate, or their prefetch would be the limit.
+    for queue in queues.iter_mut().filter(|queue| queue.feature == Feature::Rate) {
+        (0..queue.held.len()).for_each(|_| queue.settle_one(world, probe));
+    }
+    Ok(())
 }
 
 /// Publishes a little more than it settles.
@@ -207,8 +229,8 @@ fn work(world: &mut World, probe: &mut Probe, queues: &mut [Queue]) -> Checked {
 
 pub(super) fn run(world: &mut World) -> Checked {
     use Feature::{
-        Deduplicated, Fair, Groups, LastValues, MaxUnacked, Paused, Priorities, Selectors, SingleActive,
-        Updated,
+        Deduplicated, Fair, Groups, LastValues, MaxUnacked, Paused, Priorities, Rate, Selectors,
+        SingleActive, Updated,
     };
     let mut probe = Probe::connect(world, 0)?;
     let features = [
@@ -222,6 +244,7 @@ pub(super) fn run(world: &mut World) -> Checked {
         Fair,
         Deduplicated,
         Updated,
+        Rate,
     ]
     .into_iter();
     let mut queues = features.map(|it| Queue::open(world, &mut probe, it)).collect::<Checked<Vec<_>>>()?;

@@ -1,7 +1,7 @@
 //! Scenarios that follow the random actions of some seeds. Their faults are narrower, so that their invariants can
 //! be exact.
 //!
-//! - `features`: priorities, last values, message groups, selectors and single active consumers, while leaders fail.
+//! - `features`: priorities, groups, fair keys, limits and the other features of queues, while leaders fail.
 //! - `readiness`: lasting partial and one-way partitions.
 //! - `probe`: the client of both.
 
