@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from shop import daily_operations, outages
-from shop.application import Shop
+from shop.application import QUEUES, Shop
 from shop.deployments import Cluster, Single
 from shop.driver import drive
 from shop.migration import migrate
@@ -85,4 +85,10 @@ def test_rolling_upgrade(members):
             daily_operations.pick_items(shop)
             shop.check_service()
         until(lambda: all(node.status()["cluster_format"] > previous_format for node in cluster.nodes), "the new format", pause=0.1)
+        # The previous release has ignored x-fair-key, so the changelog asks to recreate such a queue.
+        with shop.client() as client:
+            (exchange,), key, arguments = QUEUES["reports"]
+            client.channel.queue_delete("reports", if_empty=True)
+            client.channel.queue_declare("reports", durable=True, arguments=arguments)
+            client.channel.queue_bind("reports", exchange, key)
         drive(shop, daily_operations.ALL)
