@@ -475,5 +475,6 @@ bridges:
   #   skip_bridged_queues  If true, copies stay out of the queues that other bridges fill from the same broker.
   #   keep_routing_key     If true, messages enter the local target queue with their own exchange and routing key.
   #   wait_for_room        If true, messages wait until they fit under the length limits of the local target queue.
+  #   copy_stream          If true, the source queue is a stream that is copied, with its offsets, into the local target stream.
   routes: []
   #  - {name: orders, from: {remote: old, queue: orders}, to: {queue: orders}}

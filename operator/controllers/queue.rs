@@ -104,7 +104,11 @@ impl Declared for Queue {
             return destination(self).bind(&broker.client, &[], status).await.map(drop);
         }
         let query = if if_empty { IF_EMPTY } else { "" };
+        let is_stream = self.spec.arguments.get("x-queue-type").is_some_and(|it| it == "stream");
         match declared_object(self).delete(&broker.client, query).await {
+            Err(Error::Refused(reason)) if if_empty && is_stream => Err(Error::NotEmpty(format!(
+                "{reason}; consumers never empty a stream, so set spec.deletionPolicy to Delete or Retain"
+            ))),
             Err(Error::Refused(reason)) if if_empty => Err(Error::NotEmpty(format!(
                 "{reason}; spec.deletionPolicy is DeleteIfEmpty, so the queue is kept until it is empty"
             ))),

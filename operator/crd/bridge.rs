@@ -93,6 +93,9 @@ pub struct BridgeSpec {
     /// If true, messages wait until they fit under the length limits of the local target queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_for_room: Option<bool>,
+    /// If true, the source queue is a stream that is copied, with its offsets, into the local target stream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy_stream: Option<bool>,
     /// If true, the bridge keeps its definition but transfers no messages. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,

@@ -33,6 +33,9 @@ pub enum ExchangeType {
     /// To one queue by the hash of the key, modulo the number of queues.
     #[serde(rename = "x-modulus-hash")]
     ModulusHash,
+    /// After the delay in the header `x-delay`, by the type in the argument `x-delayed-type`.
+    #[serde(rename = "x-delayed-message")]
+    Delayed,
     /// By the selectors of RabbitMQ's JMS client.
     #[serde(rename = "x-jms-topic")]
     JmsTopic,

@@ -23,6 +23,8 @@ pub enum AppliesTo {
     ClassicQueues,
     /// Quorum queues.
     QuorumQueues,
+    /// Streams.
+    Streams,
 }
 
 /// The desired state of a policy, which applies settings to new and existing queues or exchanges whose names

@@ -51,9 +51,15 @@ def use_across(home, other, name):
 
 def check_format(node, older, before):
     """What an old node cannot read is refused until the last one is upgraded."""
-    expected = before if older else 13
+    expected = before if older else 14
     until(lambda: (node.status()["cluster_format"], sorted(node.status()["format_waits_for"])) == (expected, older), "the format")
     assert all(name in node.ctl("status").splitlines()[-1] for name in older)
+    for path, body in {
+        "queues/%2F/log": {"durable": True, "arguments": {"x-queue-type": "stream"}},
+        "exchanges/%2F/later": {"type": "x-delayed-message", "arguments": {"x-delayed-type": "direct"}},
+    }.items():
+        status, answer = node.api.request("PUT", path, body)
+        assert "needs a newer cluster format" in answer["reason"] if older else status == 201, path
     if before > 1:
         return
     requests = {

@@ -162,6 +162,7 @@ fn without_secrets(spec: &BridgeSpec) -> Value {
         "skip_bridged_queues": spec.skip_bridged_queues,
         "keep_routing_key": spec.keep_routing_key,
         "wait_for_room": spec.wait_for_room,
+        "copy_stream": spec.copy_stream,
     }))
 }
 

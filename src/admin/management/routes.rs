@@ -1,11 +1,11 @@
 //! The routes of the HTTP port. Each entry defines both the route and its operation in the OpenAPI document.
 
 use crate::access::explain;
-use crate::api::fair_keys;
 use crate::api::{
     self, bindings, branches, connections, exchanges, nodes, owners, policies, queues, restrictions, users,
     vhosts,
 };
+use crate::api::{fair_keys, offsets};
 use crate::cluster::duties;
 use crate::health::{self, checks};
 use crate::model::access::limit_names;
@@ -264,6 +264,14 @@ fn queue_routes(routes: &mut Routes) {
     let keys = &["/api/queues/{vhost}/{name}/keys"];
     routes.get(keys, fair_keys::list, "List the longest keys of a fair queue");
     routes.delete(keys, fair_keys::discard, "Purge the ready messages of one key");
+    routes.get(
+        &["/api/queues/{vhost}/{name}/offsets"],
+        offsets::list,
+        "List the positions of a stream's consumers",
+    );
+    let offset = &["/api/queues/{vhost}/{name}/offsets/{consumer}"];
+    routes.put(offset, offsets::put, "Set a stored offset");
+    routes.delete(offset, offsets::delete, "Delete a stored offset");
     routes.get(&["/api/queues/{vhost}/{name}/bindings"], queues::bindings, "List the bindings to a queue");
 }
 

@@ -163,6 +163,7 @@ fn read_route(item: &Section, remotes: &Remotes) -> Option<ConfiguredBridge> {
         skip_bridged_queues: item.optional("skip_bridged_queues", boolean),
         keep_routing_key: item.optional("keep_routing_key", boolean),
         wait_for_room: item.optional("wait_for_room", boolean),
+        copy_stream: item.optional("copy_stream", boolean),
         // The broker cannot delete a route from its configuration file.
         delete_with_source: None,
     };

@@ -80,7 +80,7 @@ pub fn open(
         milliseconds = found.took.as_millis() as u64,
         "journal read"
     );
-    let (upkeep, reader) = (Arc::clone(&broker), Arc::clone(&broker));
+    let [upkeep, reader, streams] = [&broker; 3].map(Arc::clone);
     let threads = vec![
         spawn("journal-writer", move || {
             if let Err(error) = time_slice::shorten() {
@@ -94,6 +94,7 @@ pub fn open(
         spawn("journal-keeper", move || keeper.run())?,
         spawn("journal-upkeep", move || upkeep.serve_upkeep())?,
         spawn("journal-reader", move || reader.serve_fetches())?,
+        spawn("stream-reader", move || streams.serve_stream_reads())?,
     ];
     Ok((broker, JournalThreads { threads }))
 }

@@ -51,6 +51,8 @@ pub struct Route {
     pub wait_for_room: bool,
     /// Whether the bridge is deleted when its source queue does not exist.
     pub delete_with_source: bool,
+    /// Whether a stream is copied with its offsets into the local target stream.
+    pub copy_stream: bool,
     /// RabbitMQ's shovels do not detect loops, so a shovel may move a message repeatedly, and parks a looping copy.
     pub is_shovel: bool,
     /// What is added to each message.
@@ -187,6 +189,7 @@ impl Route {
             keep_routing_key: false,
             wait_for_room: false,
             delete_with_source: false,
+            copy_stream: false,
             is_shovel: false,
             marks: Marks::default(),
         }
@@ -252,12 +255,28 @@ impl Route {
             "AMQP 0-10 cannot set a buffer's message_ttl_ms or queue_type, expected neither"
         } else if over_0_10 && !self.consumer_arguments.is_empty() {
             "AMQP 0-10 has no consumer priorities, expected none"
-        } else if let Some(problem) = self.problem_with_amqp_1_0() {
+        } else if let Some(problem) = self.problem_with_amqp_1_0().or_else(|| self.problem_with_copy()) {
             problem
         } else {
             return Ok(self);
         };
         Err(problem.to_owned())
+    }
+
+    fn problem_with_copy(&self) -> Option<&'static str> {
+        if !self.copy_stream {
+            None
+        } else if !matches!(self.source, Source::Queue(_)) || self.local_target_queue().is_none() {
+            Some("copy_stream is set, expected a source queue and a local target queue")
+        } else if self.from.protocol() == Some(Origin::Amqp010) {
+            Some("copy_stream is set, expected a source with the protocol 0-9-1 or 1.0")
+        } else if self.when != When::Always || self.wait_for_room || !self.consumer_arguments.is_empty() {
+            Some(
+                "a stream is copied continuously, expected none of when, wait_for_room and consumer_priority",
+            )
+        } else {
+            None
+        }
     }
 
     fn problem_with_amqp_1_0(&self) -> Option<&'static str> {

@@ -17,11 +17,21 @@ use fairlead_kernel::settings::{
     Argument, DEAD_LETTER_STRATEGIES, DEAD_LETTER_STRATEGY, EXPIRY_MAX, Order, Overflow, QueueKind,
     QueueSettings, REQUEUE_POSITION, REQUEUE_POSITIONS, TIMEOUT_ACTION, TIMEOUT_ACTIONS,
 };
+use fairlead_kernel::stream;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// The highest `x-max-priority`: levels are 0 to this one.
 pub const PRIORITY_MAX: i64 = 255;
+
+/// The highest `x-stream-max-segment-size-bytes` that RabbitMQ accepts.
+const MAX_SEGMENT_BYTES: i64 = 3_000_000_000;
+
+/// Whether only streams check this argument, and act on it.
+#[must_use]
+pub fn is_only_for_streams(name: &str) -> bool {
+    name.strip_prefix("x-").is_some_and(|key| [stream::MAX_AGE, stream::SEGMENT_BYTES].contains(&key))
+}
 
 /// The words of `x-overflow`.
 pub const OVERFLOWS: [(&str, Overflow); 3] = [
@@ -57,6 +67,8 @@ pub enum Values {
     Number(i64, i64, fn(&mut QueueSettings, u64)),
     /// A [`Rate`], which the kernel reads from the argument itself.
     Rate,
+    /// An age for [`stream::parse_age`], which the kernel reads from the argument itself.
+    Age,
     /// Any text.
     Text(fn(&mut QueueSettings, String)),
     /// The name of an exchange or a routing key: at most 255 bytes.
@@ -79,13 +91,13 @@ impl QueueArgument {
 }
 
 /// Every argument whose meaning the broker knows.
-pub static QUEUE_ARGUMENTS: [QueueArgument; 39] = [
+pub static QUEUE_ARGUMENTS: [QueueArgument; 41] = [
     QueueArgument::new(
         "x-queue-type",
         None,
         // RabbitMQ exports `undefined` for some classic queues.
-        Values::Word(&["classic", "quorum", "undefined"], |queue, word| {
-            queue.kind = if word == 1 { QueueKind::Quorum } else { QueueKind::Classic };
+        Values::Word(&["classic", "quorum", "stream", "undefined"], |queue, word| {
+            queue.kind = [QueueKind::Classic, QueueKind::Quorum, QueueKind::Stream, QueueKind::Classic][word];
         }),
     ),
     QueueArgument::new(
@@ -268,6 +280,16 @@ pub static QUEUE_ARGUMENTS: [QueueArgument; 39] = [
         deduplication::MAX_IDS,
         Values::Number(1, MOST_IDS as i64, |_, _| {}),
     ),
+    // These two are checked and compared only for streams, because earlier releases accept any value.
+    QueueArgument { compared: false, ..QueueArgument::new("x-max-age", Some(stream::MAX_AGE), Values::Age) },
+    QueueArgument {
+        compared: false,
+        ..QueueArgument::new(
+            "x-stream-max-segment-size-bytes",
+            Some(stream::SEGMENT_BYTES),
+            Values::Number(0, MAX_SEGMENT_BYTES, |_, _| {}),
+        )
+    },
     // Only the findings of the management API read this.
     QueueArgument {
         compared: false,
@@ -309,7 +331,12 @@ pub fn conflict_in(settings: &QueueSettings) -> Option<(&'static str, &'static s
         ),
         (
             has("x-deduplication-window")
-                && (has("x-message-deduplication") || has("x-cache-ttl") || has("x-cache-size")),
+                && (settings
+                    .arguments
+                    .iter()
+                    .any(|it| it.name == "x-message-deduplication" && it.value != Value::Boolean(false))
+                    || has("x-cache-ttl")
+                    || has("x-cache-size")),
             "x-deduplication-window",
             "not supported together with x-message-deduplication, x-cache-ttl or x-cache-size",
         ),
@@ -327,7 +354,8 @@ pub const fn policy_range(least: i64, most: i64) -> RangeInclusive<i64> {
 /// Whether a stored argument says what the queue does. That is not so for a known argument that came over AMQP 0-10.
 #[must_use]
 pub fn is_in_force(argument: &Argument, settings: &QueueSettings) -> bool {
-    let Some(known) = queue_argument(&argument.name) else { return true };
+    let is_unchecked = is_only_for_streams(&argument.name) && settings.kind != QueueKind::Stream;
+    let Some(known) = queue_argument(&argument.name).filter(|_| !is_unchecked) else { return true };
     let text = argument.value.as_bytes().and_then(|bytes| str::from_utf8(bytes).ok());
     let mut applied = settings.clone();
     match (known.values, &argument.value, text) {
@@ -339,6 +367,7 @@ pub fn is_in_force(argument: &Argument, settings: &QueueSettings) -> bool {
             None => return false,
         },
         (Values::Rate, value, _) => return Rate::of(value).is_some(),
+        (Values::Age, value, _) => return stream::parse_age(value).is_some(),
         (Values::Flag(set), Value::Boolean(flag), _) => set(&mut applied, *flag),
         (Values::Text(set) | Values::Name(set), _, Some(text)) => set(&mut applied, text.to_owned()),
         (Values::Word(words, set), _, Some(text)) => match words.iter().position(|word| *word == text) {
@@ -355,7 +384,8 @@ pub fn is_in_force(argument: &Argument, settings: &QueueSettings) -> bool {
 /// Whether a policy keeps this key as it was given, because no stored field of its limits holds it.
 #[must_use]
 pub fn is_kept_as_given(policy_key: &str) -> bool {
-    [DEAD_LETTER_STRATEGY, REQUEUE_POSITION, DISCARDS, TIMEOUT_ACTION].contains(&policy_key)
+    [DEAD_LETTER_STRATEGY, REQUEUE_POSITION, DISCARDS, TIMEOUT_ACTION, stream::MAX_AGE, stream::SEGMENT_BYTES]
+        .contains(&policy_key)
         || delay::DELAY_KEYS.contains(&policy_key)
         || delivery_limits::DELIVERY_KEYS.contains(&policy_key)
         || deduplication::DEDUPLICATION_KEYS.contains(&policy_key)

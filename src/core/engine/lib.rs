@@ -36,7 +36,7 @@ pub use broker::Broker;
 pub use broker::{Bridging, OpenError, Opened, QueueDemand, RestoreError, Storage};
 pub use connections::{ConsumerDescription, Description, Endpoints, Entry, SessionDescription, Transactions};
 pub use fairlead_auth as auth;
-pub use management::{clients, details, fair_keys, operations, report, samples, search};
+pub use management::{clients, details, fair_keys, operations, report, samples, search, streams};
 pub use model::explain;
 pub use model::{DeclaredHost, Settings};
 pub use queue::Addressed;

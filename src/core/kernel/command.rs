@@ -7,7 +7,7 @@
 
 use crate::ids::{QueueId, Sequence, Time};
 use crate::message::{Message, MessageView};
-use crate::queue::{IdChange, OriginChange};
+use crate::queue::{IdChange, OriginChange, StreamChange};
 use crate::settings::Limits;
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ pub struct NewEntry<'a> {
     /// same slices, so that the queue need not compare them.
     pub message: MessageView<'a>,
     /// When the message expires; `Time(0)` is never. This is the publisher's time to live, counted from now
-    /// or from the due time. The queue may lower it.
+    /// or from the due time. The queue may lower it. A stream replaces it by the time of arrival.
     pub expires: Time,
     /// The earliest time of delivery. `Time(0)` is no delay.
     pub due: Time,
@@ -183,6 +183,8 @@ pub enum Command<'a> {
     Origins(&'a OriginChange),
     /// Change the ids by which the queue recognises repeated publishes.
     Ids(&'a IdChange),
+    /// Change the stored offsets or the clock of a stream.
+    Stream(&'a StreamChange),
     /// Delete the queue.
     Delete,
     /// Keep a transaction's part in this queue until the transaction ends.
@@ -348,6 +350,8 @@ pub enum RecordedCommand {
     Origins(OriginChange),
     /// See [`Command::Ids`].
     Ids(IdChange),
+    /// See [`Command::Stream`].
+    Stream(StreamChange),
     /// See [`Command::Delete`].
     Delete,
     /// See [`Command::TxPart`].
@@ -383,6 +387,7 @@ impl From<&Command<'_>> for RecordedCommand {
             Command::Unschedule { ids } => RecordedCommand::Unschedule { ids: ids.to_vec() },
             Command::Origins(change) => RecordedCommand::Origins(change.clone()),
             Command::Ids(change) => RecordedCommand::Ids(change.clone()),
+            Command::Stream(change) => RecordedCommand::Stream(change.clone()),
             Command::Annotate { sequence, entry } => {
                 RecordedCommand::Annotate { sequence, entry: entry.into() }
             }
@@ -417,6 +422,7 @@ impl RecordedCommand {
             RecordedCommand::Unschedule { ids } => f(&Command::Unschedule { ids }),
             RecordedCommand::Origins(change) => f(&Command::Origins(change)),
             RecordedCommand::Ids(change) => f(&Command::Ids(change)),
+            RecordedCommand::Stream(change) => f(&Command::Stream(change)),
             RecordedCommand::Annotate { sequence, entry } => {
                 f(&Command::Annotate { sequence: *sequence, entry: &entry.view() })
             }

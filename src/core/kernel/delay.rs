@@ -1,4 +1,4 @@
-//! How clients ask for delayed delivery: two message headers, and the retry settings of a queue.
+//! How clients ask for delayed delivery: message headers, and the retry settings of a queue.
 
 use crate::ids::Time;
 use crate::session::Outcome;
@@ -9,6 +9,11 @@ use crate::value::Value;
 pub const DELIVERY_TIME: &str = "x-opt-delivery-time";
 /// The header with the delay before delivery, in milliseconds.
 pub const DELIVERY_DELAY: &str = "x-opt-delivery-delay";
+
+/// The type of a delayed exchange.
+pub const DELAYED_TYPE: &str = "x-delayed-message";
+/// The header with the milliseconds for which a delayed exchange holds a message.
+pub const EXCHANGE_DELAY: &str = "x-delay";
 
 /// The policy key for [`DelaySettings::max_delayed`].
 pub const MAX_DELAYED: &str = "max-delayed";
@@ -66,6 +71,24 @@ pub fn due_time(header: impl Fn(&str) -> Option<Value>, now: Time) -> Result<Opt
         return Err(InvalidDelay::TooFar(name));
     }
     Ok((due > now).then_some(due))
+}
+
+/// The milliseconds that the header [`EXCHANGE_DELAY`] asks for. `None` if it is absent, zero or negative.
+///
+/// # Errors
+/// The header is not a number, or asks for more than ten years.
+pub fn exchange_delay(header: Option<Value>) -> Result<Option<u64>, InvalidDelay> {
+    let milliseconds = match header {
+        None | Some(Value::Void) => return Ok(None),
+        Some(Value::Float32(number)) => Some(number.into()),
+        Some(Value::Float64(number)) => Some(number),
+        Some(Value::UInt64(number)) => Some(number as f64),
+        Some(other) => other.as_integer().map(|number| number as f64).or_else(|| other.parse()),
+    };
+    match milliseconds.filter(|number| !number.is_nan()).ok_or(InvalidDelay::Type(EXCHANGE_DELAY))? {
+        number if number > MAX_DELAY as f64 => Err(InvalidDelay::TooFar(EXCHANGE_DELAY)),
+        number => Ok((number > 0.0).then(|| number.ceil() as u64)),
+    }
 }
 
 /// Which deliveries wait before the next attempt.

@@ -8,7 +8,7 @@ pub use crate::queue::{DeliveryBatch, DeliveryCursor, Run, Slot};
 
 use crate::ids::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
 use crate::message::{DeathReason, Message};
-use crate::queue::{DiscardReason, Volume};
+use crate::queue::{DiscardReason, StreamRead, Volume};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -113,6 +113,10 @@ pub struct Effects {
     pub fetches: Vec<Fetch>,
     /// The page that the store should read: see [`crate::queue::Queue::page_loaded`].
     pub page: Option<u64>,
+    /// What the store should read for the readers of a stream.
+    pub stream_reads: Vec<StreamRead>,
+    /// Call [`crate::queue::Queue::tick`] when the log has synced everything before this position.
+    pub synced_to: Option<u64>,
     /// The queue should be deleted, because its last consumer is gone or nobody has used it for too long.
     pub delete_me: bool,
     /// A deleted queue has handed on all its messages, and nothing is left of it.
@@ -180,6 +184,8 @@ impl Effects {
         self.drained.clear();
         self.fetches.clear();
         self.page = None;
+        self.stream_reads.clear();
+        self.synced_to = None;
         self.delete_me = false;
         self.destroy = false;
         self.withheld = None;

@@ -2,6 +2,7 @@
 //! 0-10. Clients of every protocol can use them.
 
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// Settings that few queues have. The default is none of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -45,6 +46,9 @@ pub struct Extensions {
     /// The most keys of a fair queue that have a turn of their own, instead of [`DEFAULT_FAIR_KEYS`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_fair_keys: Option<u64>,
+    /// The queue holds the messages of this delayed exchange. Cluster format 14.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delayed_exchange: Option<Arc<str>>,
 }
 
 /// The default of [`Extensions::max_fair_keys`].
@@ -55,7 +59,7 @@ pub const MOST_FAIR_KEYS: u64 = 1_000_000;
 /// The header that says which way a message has come: names with commas between them.
 pub const TRACE_HEADER: &str = "x-qpid.trace";
 
-/// What an exchange remembers of the messages that clients publish to it. The default is nothing.
+/// Settings that few exchanges have. The default is none of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ExchangeExtensions {
@@ -63,6 +67,9 @@ pub struct ExchangeExtensions {
     pub sequence_header: Option<String>,
     /// The exchange keeps its last message. A queue gets it when a new binding would have brought it there.
     pub keeps_last: bool,
+    /// A message with the header `x-delay` waits in a holding queue before it is routed. Cluster format 14.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_delayed: bool,
 }
 
 impl ExchangeExtensions {

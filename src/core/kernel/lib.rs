@@ -37,6 +37,7 @@ pub mod router;
 pub mod selector;
 pub mod session;
 pub mod settings;
+pub mod stream;
 pub mod topology;
 pub mod value;
 

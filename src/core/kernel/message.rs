@@ -4,7 +4,7 @@
 //! into its chunks, and keeps larger ones as a shared [`Message`]. Both are read as a [`MessageView`] again.
 
 use crate::ids::{ConnectionId, Origin, Time};
-use crate::properties::{BodyKind, CommonProperties};
+use crate::properties::{BodyKind, CommonProperties, Field};
 use crate::queue::OriginId;
 use crate::value::Value;
 use bytes::Bytes;
@@ -374,6 +374,18 @@ pub trait HeadReader: Send + Sync {
             ..CommonProperties::default()
         }
     }
+    /// A field for the filters of AMQP 1.0. A time is a number of milliseconds.
+    fn field(&self, head: &[u8], field: Field<'_>) -> Option<Value> {
+        match field {
+            Field::Priority => self.common(head).priority.map(Value::UInt8),
+            Field::Property(name) => self.common(head).into_field(name),
+            Field::Application(name) => self.header(head, name).map(|value| match value {
+                Value::Timestamp(seconds) => Value::UInt64(seconds.saturating_mul(1000)),
+                other => other,
+            }),
+        }
+    }
+
     /// Whether the head may contain a signature of the message, which a changed header would invalidate.
     fn may_be_signed(&self, _head: &[u8]) -> bool {
         false

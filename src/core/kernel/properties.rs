@@ -32,6 +32,34 @@ pub const SECTIONS_KIND: &str = "amqp-1.0";
 /// take 32 times as much memory as its encoding.
 pub const MAX_STRUCTURED_BODY: usize = 1 << 20;
 
+/// The fields of AMQP 1.0's properties section, as SQL filters name them.
+pub const PROPERTY_FIELDS: [&str; 13] = [
+    "message_id",
+    "user_id",
+    "to",
+    "subject",
+    "reply_to",
+    "correlation_id",
+    "content_type",
+    "content_encoding",
+    "absolute_expiry_time",
+    "creation_time",
+    "group_id",
+    "group_sequence",
+    "reply_to_group_id",
+];
+
+/// A field of a message that AMQP 1.0's filters can read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Field<'a> {
+    /// The priority.
+    Priority,
+    /// One of [`PROPERTY_FIELDS`].
+    Property(&'a str),
+    /// An application property, which the other protocols call a header.
+    Application(&'a str),
+}
+
 /// What the bytes of a stored body are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BodyKind {
@@ -74,6 +102,31 @@ pub struct CommonProperties {
     pub time_to_live: Option<u64>,
     /// The application's headers in order.
     pub headers: Vec<(String, Value)>,
+}
+
+impl CommonProperties {
+    /// The value that one of [`PROPERTY_FIELDS`] has when the message is delivered over AMQP 1.0.
+    #[must_use]
+    pub fn into_field(self, name: &str) -> Option<Value> {
+        let header =
+            |name: &str| self.headers.iter().find(|(other, _)| other == name).map(|(_, it)| it.clone());
+        match name {
+            "message_id" => self.message_id.map(Value::text_or_bytes),
+            "user_id" => self.user_id.map(Value::Bytes),
+            "subject" => header(SUBJECT),
+            "reply_to" => self.reply_to.map(|(_, key)| Value::Text(key)),
+            "correlation_id" => self.correlation_id.map(Value::text_or_bytes),
+            "content_type" => self.content_type.map(Value::Text),
+            "content_encoding" => self.content_encoding.map(Value::Text),
+            "creation_time" => self
+                .timestamp_milliseconds
+                .or(self.timestamp.map(|it| it.saturating_mul(1000)))
+                .map(Value::UInt64),
+            "group_id" => header(GROUP_ID),
+            "group_sequence" => header(GROUP_SEQUENCE),
+            _ => None,
+        }
+    }
 }
 
 /// Formats a UUID. RFC 9562, clause 4.

@@ -178,6 +178,12 @@ pub enum Refusal {
     /// A declaration names a node that the cluster does not have. The text has the value and the members.
     #[error("{0}")]
     UnknownNode(String),
+    /// An argument or a header is invalid. The text ends with the name of the queue or exchange. Cluster format 14.
+    #[error("{0}")]
+    Invalid(String),
+    /// This kind of queue does not have the operation. The text ends with the queue's name. Cluster format 14.
+    #[error("{0}")]
+    Unsupported(String),
 }
 
 impl Refusal {
@@ -227,7 +233,8 @@ fn known_word<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Word, D::Erro
     let word = String::deserialize(from)?;
     let kinds = [Direct, Topic, Fanout, Headers, ConsistentHash, Random, ModulusHash, JmsTopic]
         .map(|kind| kind.name());
-    let mut known = kinds.into_iter().chain(["durable", "auto_delete", "internal"]);
+    let mut known =
+        kinds.into_iter().chain([crate::delay::DELAYED_TYPE, "durable", "auto_delete", "internal"]);
     Ok(known.find(|known| *known == word).unwrap_or("unknown"))
 }
 

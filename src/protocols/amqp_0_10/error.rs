@@ -103,9 +103,11 @@ pub(crate) fn of_refusal(refusal: &Refusal) -> Fault {
             }
         },
         Refusal::Locked(_) | Refusal::InExclusiveUse(_) => Code::RESOURCE_LOCKED,
-        Refusal::InUse(..) | Refusal::NotEmpty(_) | Refusal::NoReplyConsumer | Refusal::UnknownNode(_) => {
-            Code::PRECONDITION_FAILED
-        }
+        Refusal::InUse(..)
+        | Refusal::NotEmpty(_)
+        | Refusal::NoReplyConsumer
+        | Refusal::UnknownNode(_)
+        | Refusal::Invalid(_) => Code::PRECONDITION_FAILED,
         Refusal::QueueFull(_) | Refusal::TooMany { .. } => Code::RESOURCE_LIMIT_EXCEEDED,
         Refusal::SystemExchange(_) | Refusal::Internal(_) => Code::NOT_ALLOWED,
         Refusal::DefaultExchange
@@ -117,7 +119,7 @@ pub(crate) fn of_refusal(refusal: &Refusal) -> Fault {
         | Refusal::Forbidden(_)
         | Refusal::ForbiddenHost(_)
         | Refusal::UserId { .. } => Code::UNAUTHORIZED_ACCESS,
-        Refusal::SessionWindow(_) => Code::NOT_IMPLEMENTED,
+        Refusal::SessionWindow(_) | Refusal::Unsupported(_) => Code::NOT_IMPLEMENTED,
         Refusal::Branch(fault) => match fault {
             BranchFault::Unknown => Code::NOT_FOUND,
             BranchFault::Known => Code::NOT_ALLOWED,

@@ -97,6 +97,8 @@ impl From<DecodeError> for Fault {
     }
 }
 
+const ON_DEFAULT_EXCHANGE: &str = "operation not permitted on the default exchange";
+
 /// The error for a refusal of the engine. `vhost` is the connection's virtual host, `user` its user.
 pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
     use ReplyCode as Code;
@@ -125,9 +127,7 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
             Code::AccessRefused,
             format!("deletion of system exchange '{name}' in vhost '{vhost}' not allowed"),
         ),
-        Refusal::DefaultExchange => {
-            (Code::AccessRefused, "operation not permitted on the default exchange".to_owned())
-        }
+        Refusal::DefaultExchange => (Code::AccessRefused, ON_DEFAULT_EXCHANGE.to_owned()),
         Refusal::Internal(name) => {
             (Code::AccessRefused, format!("cannot publish to internal exchange '{name}' in vhost '{vhost}'"))
         }
@@ -163,6 +163,8 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
         Refusal::Unavailable(
             Unavailable::Majority | Unavailable::NotJoined | Unavailable::Leader | Unavailable::Requeued,
         ) => (Code::ResourceError, refusal.to_string()),
+        Refusal::Invalid(text) => (Code::PreconditionFailed, format!("{text} in vhost '{vhost}'")),
+        Refusal::Unsupported(text) => (Code::NotImplemented, format!("{text} in vhost '{vhost}'")),
         Refusal::SeveralNodes | Refusal::UnknownNode(_) => (Code::PreconditionFailed, refusal.to_string()),
         Refusal::Unavailable(Unavailable::Drained) => (Code::ConnectionForced, forced_closure("drained")),
         Refusal::Unavailable(Unavailable::Moving) => (Code::ConnectionForced, forced_closure("queue moved")),

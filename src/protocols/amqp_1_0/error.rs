@@ -63,6 +63,7 @@ impl From<Refusal> for Fault {
             | Refusal::ForbiddenHost(_)
             | Refusal::DefaultExchange
             | Refusal::Internal(_) => amqp_error::UNAUTHORIZED_ACCESS,
+            Refusal::Invalid(_) => amqp_error::INVALID_FIELD,
             Refusal::ShuttingDown | Refusal::Unavailable(_) => amqp_error::INTERNAL_ERROR,
             _ => amqp_error::PRECONDITION_FAILED,
         };

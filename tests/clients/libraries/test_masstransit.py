@@ -6,10 +6,13 @@ endpoint's own from RabbitMqReceiveEndpointBuilder.cs, its error queue from Rabb
 consumer wants from RabbitMqDeadLetterSettings.cs."""
 
 import signal
+import time
 
 import pika
 import pytest
 from pika.compat import long
+
+from support.steps import get_one
 
 PERSISTENT = pika.BasicProperties(delivery_mode=2, content_type="application/vnd.masstransit+json")
 # A message's exchange is named after its type; the interface that the type implements has one, too.
@@ -75,3 +78,20 @@ def test_messages_go_where_masstransit_expects_them(node, arguments):
         "audit": [b"rice"],
         "audit_skipped": [b"tea"],
     }
+
+
+def test_delayed_redelivery(node):
+    """RabbitMqEndpointAddress.cs names the delayed exchange, and RabbitMqSendTransportContext.cs sets the header."""
+    channel = node.channel()
+    declare(channel, {})
+    channel.exchange_declare("ship-order_delay", "x-delayed-message", durable=True, arguments={"x-delayed-type": "fanout"})
+    channel.exchange_bind(destination="ship-order", source="ship-order_delay", routing_key="")
+    channel.basic_publish(PLACED, "", b"tea", PERSISTENT)
+    for attempt in (1, 2):
+        method, properties, body = get_one(channel, "ship-order", auto_ack=False)
+        properties.headers = (properties.headers or {}) | {"MT-Redelivery-Count": attempt, "x-delay": long(300)}
+        sent = time.time()
+        channel.basic_publish("ship-order_delay", "", body, properties)
+        channel.basic_ack(method.delivery_tag)
+    assert get_one(channel, "ship-order").properties.headers["MT-Redelivery-Count"] == 2
+    assert time.time() >= sent + 0.3

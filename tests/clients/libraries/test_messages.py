@@ -30,6 +30,7 @@ def watermill(kind):
 # What is published, and the lines that it leads to.
 SPRING = {
     "{}": ["confirmed {}", "taken {}"],
+    "later {}": ["confirmed later {}", "taken later {} after 300 ms"],
     # Tried three times, then a dead letter.
     "bad {}": ["confirmed bad {}", *["taken bad {}"] * 3, "dead bad {}: rejected from orders"],
 }

@@ -65,6 +65,15 @@ class Client(object):
         session.auto_sync = True
         return [message.body for message in messages]
 
+    def read(self, stream, offset, count):
+        """The body and the offset of so many messages of a stream."""
+        session = self.session("reader")
+        session.message_subscribe(destination="d", queue=str(stream), arguments={"x-stream-offset": offset})
+        session.message_flow(destination="d", unit=session.credit_unit.message, value=count)
+        session.message_flow(destination="d", unit=session.credit_unit.byte, value=0xFFFFFFFF)
+        messages = [session.incoming("d").get(timeout=TIMEOUT) for _ in range(count)]
+        return [(it.body, it.get("message_properties").application_headers["x-stream-offset"]) for it in messages]
+
     def hold(self, queue):
         """Takes a message and does not settle it; whether it is flagged as redelivered."""
         session = self.session("worker")

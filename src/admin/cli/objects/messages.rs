@@ -15,6 +15,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 const COLUMNS: [&str; 6] =
     ["exchange", "routing_key", "redelivered", "properties", "payload_encoding", "payload"];
+const STREAM_COLUMNS: [&str; 6] =
+    ["offset", "arrived", "exchange", "routing_key", "payload_encoding", "payload"];
 const DELAYED_COLUMNS: [&str; 6] = ["id", "due", "failures", "routing_key", "payload_encoding", "payload"];
 
 /// The state of a message in its queue.
@@ -169,8 +171,11 @@ impl Shown {
         call: &Call<'_>,
         conditions: &Conditions,
         state: Option<State>,
+        start: &super::offsets::Start,
     ) -> Result<String, CtlError> {
         let whole = conditions.with([
+            ("offset", json!(start.offset)),
+            ("time", json!(start.time)),
             ("count", json!(self.count)),
             ("truncate", json!(self.truncate)),
             ("state", json!(state)),
@@ -206,7 +211,12 @@ impl Shown {
             (body["after"], body["until"]) = (page["next"].clone(), page["until"].clone());
             body["count"] = json!(self.count - messages.len());
         }
-        self.print(call, messages, if state == Some(State::Delayed) { &DELAYED_COLUMNS } else { &COLUMNS })
+        let columns = match (state, messages.first().and_then(|it| it.get("offset"))) {
+            (Some(State::Delayed), _) => &DELAYED_COLUMNS,
+            (_, Some(_)) => &STREAM_COLUMNS,
+            _ => &COLUMNS,
+        };
+        self.print(call, messages, columns)
     }
 
     fn print(&self, call: &Call<'_>, mut messages: Vec<Value>, columns: &[&str]) -> Result<String, CtlError> {
@@ -236,9 +246,12 @@ fn prepare_row(message: &mut Value) {
         message["payload"] = json!(escaped(&message["payload"].to_string(), is_invisible));
         message["payload_encoding"] = json!("json");
     }
-    if let Some(due) = message["due_at"].as_u64() {
-        message["due"] =
-            json!(humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(due)).to_string());
+    for (field, column) in [("due_at", "due"), ("arrived_at", "arrived")] {
+        if let Some(time) = message[field].as_u64() {
+            message[column] = json!(
+                humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(time)).to_string()
+            );
+        }
     }
 }
 

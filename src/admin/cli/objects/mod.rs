@@ -16,6 +16,7 @@ mod health;
 mod lists;
 mod messages;
 mod migrate;
+mod offsets;
 mod preview;
 mod queues;
 mod topology;

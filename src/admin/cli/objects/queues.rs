@@ -26,7 +26,7 @@ pub enum Queues {
         #[command(flatten)]
         declaration: Declaration,
         /// The queue type [default: that of the virtual host]
-        #[arg(long = "type", value_name = "TYPE", value_parser = ["classic", "quorum"])]
+        #[arg(long = "type", value_name = "TYPE", value_parser = ["classic", "quorum", "stream"])]
         kind: Option<String>,
     },
     /// Change arguments of a queue, which keeps its messages and consumers
@@ -54,6 +54,8 @@ pub enum Queues {
         /// The key; the empty text stands for messages without the header
         key: String,
     },
+    #[command(flatten)]
+    Offsets(super::offsets::Offsets),
     /// Delete a queue with its messages
     Delete {
         #[command(flatten)]
@@ -100,6 +102,8 @@ pub enum Queues {
         /// The state of the messages [default: ready]
         #[arg(long)]
         state: Option<State>,
+        #[command(flatten)]
+        start: Box<super::offsets::Start>,
     },
     /// Move messages to another queue; the exit code is 3 if the move stops early or skips every message
     Move {
@@ -195,7 +199,10 @@ impl Queues {
                 };
                 shown.get(call, mode)
             }
-            Queues::Browse { shown, conditions, state } => shown.browse(call, conditions, *state),
+            Queues::Browse { shown, conditions, state, start } => {
+                shown.browse(call, conditions, *state, start)
+            }
+            Queues::Offsets(command) => command.run(call),
             Queues::Move { from, destination } => from.run(call, Some(destination)),
             Queues::Retry(from) => from.run(call, None),
             Queues::Summary { queue, conditions, state } => conditions.summarise(call, queue, *state),

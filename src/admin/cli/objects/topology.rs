@@ -156,7 +156,7 @@ pub enum Exchanges {
     Declare {
         #[command(flatten)]
         declaration: Declaration,
-        /// direct, topic, fanout, headers, x-consistent-hash or x-random
+        /// direct, topic, fanout, headers, x-consistent-hash, x-random or x-delayed-message
         #[arg(long = "type", value_name = "TYPE", default_value = "direct")]
         kind: String,
     },

@@ -15,11 +15,11 @@ use crate::preview::{Mode, OrPreview};
 use crate::{AppState, to_json};
 use axum::extract::{Path, Query, State};
 use axum::response::NoContent;
-use fairlead_amqp_0_9_1::translate::{Declared, EXCHANGE_TYPES, declared_exchange, exchange_type_of};
+use fairlead_amqp_0_9_1::translate::{Declared, declared_exchange, exchange_type_names, exchange_type_of};
 use fairlead_api::objects::Binding;
 use fairlead_engine::administration::Command;
 use fairlead_engine::report::{BindingReport, ExchangeReport};
-use fairlead_kernel::settings::{Destination, ExchangeKind};
+use fairlead_kernel::settings::Destination;
 use schemars::JsonSchema;
 
 /// The name of the exchange that this segment of an address means.
@@ -71,7 +71,7 @@ fn build(state: &AppState, report: &ExchangeReport, sampling: &Sampling) -> Exch
     Exchange {
         name: report.name.clone(),
         vhost: report.vhost.clone(),
-        kind: exchange_type_of(settings.kind.name()),
+        kind: exchange_type_of(settings.type_name()),
         durable: settings.durable,
         auto_delete: settings.auto_delete,
         internal: settings.internal,
@@ -88,7 +88,7 @@ pub(crate) struct NewExchange {
     durable: Option<bool>,
     /// One of the overview's `exchange_types`. The default is `direct`.
     #[schemars(rename = "type", with = "Option<String>")]
-    kind: ExchangeKind,
+    kind: &'static str,
     #[schemars(with = "Option<Table>")]
     arguments: Arguments,
     #[serde(default)]
@@ -101,7 +101,7 @@ impl FromFields for NewExchange {
     fn read(fields: &Fields) -> Result<Self, Fault> {
         Ok(NewExchange {
             durable: fields.optional_flag("durable")?,
-            kind: fields.choice("type", &EXCHANGE_TYPES)?.unwrap_or(ExchangeKind::Direct),
+            kind: fields.choice("type", &exchange_type_names().map(|name| (name, name)))?.unwrap_or("direct"),
             arguments: fields.arguments()?,
             auto_delete: fields.flag("auto_delete")?,
             internal: fields.flag("internal")?,

@@ -13,6 +13,7 @@ pub(crate) mod exchanges;
 pub(crate) mod fair_keys;
 pub(crate) mod fields;
 pub(crate) mod nodes;
+pub(crate) mod offsets;
 pub(crate) mod owners;
 pub(crate) mod pages;
 pub(crate) mod policies;
@@ -35,7 +36,7 @@ use crate::model::statistics::{Churn, MessageStats, QueueTotals};
 use crate::parameters::global::cluster_name;
 use axum::extract::State;
 use axum::http::{Method, Uri};
-use fairlead_amqp_0_9_1::translate::EXCHANGE_TYPES;
+use fairlead_amqp_0_9_1::translate::exchange_type_names;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::report::Overview;
 use fairlead_engine::samples::RETENTION;
@@ -123,7 +124,7 @@ fn build_overview(
         listeners: nodes::listeners(state),
         contexts: Vec::new(),
         cluster_name: cluster_name(state),
-        exchange_types: EXCHANGE_TYPES.map(|(name, _)| ExchangeType { name, enabled: true }).into(),
+        exchange_types: exchange_type_names().map(|name| ExchangeType { name, enabled: true }).into(),
         rates_mode: "basic",
         sample_retention_policies: Retention {
             global: ages.into(),

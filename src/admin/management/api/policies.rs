@@ -18,6 +18,7 @@ use fairlead_bridge::definition::federation::POLICY_KEYS;
 use fairlead_engine::administration::{Command, PolicyReport};
 use fairlead_kernel::delivery_limits::Rate;
 use fairlead_kernel::settings::{Limits, QueueSettings};
+use fairlead_kernel::stream::{EXPECTED_AGE, parse_age};
 use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind};
 use schemars::JsonSchema;
 
@@ -215,6 +216,12 @@ fn limit(given: &Fields, key: &str, values: Values, queue: &mut QueueSettings) -
             let json = given.json(key);
             if !json.is_null() && Rate::of(&given.value(key)?).is_none() {
                 return Err(wrong(key, json, Rate::EXPECTED));
+            }
+        }
+        Values::Age => {
+            let json = given.json(key);
+            if !json.is_null() && parse_age(&given.value(key)?).is_none() {
+                return Err(wrong(key, json, EXPECTED_AGE));
             }
         }
         Values::Text(set) | Values::Name(set) => {

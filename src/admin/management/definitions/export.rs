@@ -150,7 +150,7 @@ fn exchange(report: &ExchangeReport, incomplete: &mut Vec<String>) -> ExportedEx
         auto_delete: settings.auto_delete,
         arguments: &arguments,
     };
-    if !declared_exchange(&declared, settings.kind, settings.internal)
+    if !declared_exchange(&declared, exchange_type_of(settings.type_name()), settings.internal)
         .is_ok_and(|copy| alike_exchanges(&copy, settings))
     {
         incomplete.push(format!("some settings of exchange '{name}' in virtual host '{vhost}'"));
@@ -158,7 +158,7 @@ fn exchange(report: &ExchangeReport, incomplete: &mut Vec<String>) -> ExportedEx
     ExportedExchange {
         vhost: None,
         name: Arc::clone(name),
-        kind: exchange_type_of(settings.kind.name()),
+        kind: exchange_type_of(settings.type_name()),
         durable: settings.durable,
         auto_delete: settings.auto_delete,
         internal: settings.internal,

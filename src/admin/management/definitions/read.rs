@@ -11,7 +11,7 @@ use crate::api::restrictions::NewTopicPermission;
 use crate::api::users::{Credentials, NewPermission};
 use crate::api::{Fields, policies, restrictions, users, vhosts};
 use crate::parameters::{HOST_LIMITS, OPERATOR_POLICY, global};
-use fairlead_amqp_0_9_1::translate::{EXCHANGE_TYPES, declared_binding};
+use fairlead_amqp_0_9_1::translate::{declared_binding, exchange_type_names};
 use fairlead_arguments::compatibility;
 use fairlead_bridge::definition::Component;
 use fairlead_bridge::pump::Key;
@@ -310,7 +310,7 @@ impl Reader {
         }
         let (kind, vhost) = (object.fields.text("type")?.unwrap_or_default(), object.vhost()?);
         // The types of plugins begin so. Any other unknown type is a mistake.
-        if kind.starts_with("x-") && EXCHANGE_TYPES.iter().all(|(known, _)| *known != kind) {
+        if kind.starts_with("x-") && !exchange_type_names().contains(&&*kind) {
             return self.leave_out_with_bindings(
                 &format!("exchange '{name}' of type {kind}"),
                 vhost,
@@ -324,7 +324,9 @@ impl Reader {
                 Destination::Exchange(name),
             );
         }
-        if kind == "x-consistent-hash" {
+        if kind == "x-consistent-hash"
+            || object.fields.json("arguments")["x-delayed-type"] == "x-consistent-hash"
+        {
             self.weighted.insert((vhost.clone(), name.clone()));
         }
         self.commands.push(NewExchange::read(object.fields)?.command(vhost, name, DURABLE_BY_DEFAULT)?);
@@ -337,9 +339,7 @@ impl Reader {
             return self.leave_out(format!("queue '{name}'"));
         }
         let vhost = object.vhost()?;
-        let what = if object.fields.json("arguments")["x-queue-type"] == "stream" {
-            format!("stream '{name}'")
-        } else if object.fields.flag("exclusive")? {
+        let what = if object.fields.flag("exclusive")? {
             format!("exclusive queue '{name}'")
         } else if name.starts_with("bridge.")
             && name.contains(".migrate.exchange.")
@@ -398,9 +398,7 @@ impl Reader {
 
         let thing = if kind == PolicyKind::Operator { Thing::OperatorPolicy } else { Thing::Policy };
         let of = format!("{thing} '{name}' in virtual host '{vhost}'");
-        if fields.text("apply-to")?.as_deref() == Some("streams") {
-            return self.leave_out(format!("{of}, which applies to streams"));
-        }
+
         self.left_out.extend(unknown.iter().map(|key| format!("{key} of {of}")));
         let mut policy = NewPolicy::read(fields)?.with_known_keys(kind, name)?;
         if let Some(keys) = remove_idle_keys(&mut policy) {

@@ -117,7 +117,7 @@ pub(crate) fn describe(steps: &[topology::RouteStep]) -> Answer<Vec<RouteStep>> 
         };
         described.push(RouteStep {
             exchange: Arc::clone(step.exchange.name()),
-            kind: exchange_type_of(step.exchange.settings().kind.name()),
+            kind: exchange_type_of(step.exchange.settings().type_name()),
             via,
             from,
             note: note(step),

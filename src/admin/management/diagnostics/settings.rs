@@ -2,13 +2,13 @@
 
 use crate::model::policies::limit_keys;
 use crate::to_json;
-use fairlead_kernel::delay;
 use fairlead_kernel::delivery_limits::{self, Rate};
 use fairlead_kernel::settings::{
     DEAD_LETTER_STRATEGIES, DEAD_LETTER_STRATEGY, Limits, Overflow, REQUEUE_POSITION, REQUEUE_POSITIONS,
     TIMEOUT_ACTION, TIMEOUT_ACTIONS,
 };
-use fairlead_kernel::topology::{PolicyKind, QueueRecord, Topology};
+use fairlead_kernel::topology::{PolicyKind, QueueRecord, QueueUse, Topology};
+use fairlead_kernel::{delay, stream};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -44,7 +44,10 @@ pub(crate) fn keys(limits: &Limits) -> Vec<(&'static str, Value)> {
     };
     let delays = limits.delays.as_deref().cloned().unwrap_or_default();
     let delivery = limits.delivery.as_deref().copied().unwrap_or_default();
+    let retention = limits.retention.as_deref().copied().unwrap_or_default();
     let others = [
+        (stream::MAX_AGE, json!(retention.max_age.map(stream::format_age))),
+        (stream::SEGMENT_BYTES, json!(retention.segment_bytes)),
         ("overflow", json!(overflow)),
         (DEAD_LETTER_STRATEGY, word(DEAD_LETTER_STRATEGIES, limits.dead_letters_at_least_once)),
         (REQUEUE_POSITION, word(REQUEUE_POSITIONS, limits.requeue_at_tail)),
@@ -91,13 +94,19 @@ pub(crate) fn effective(topology: &Topology, queue: &QueueRecord) -> Vec<Effecti
         ),
     ];
     let mut limits = queue.effective_limits().clone();
-    if limits.max_messages.or(limits.max_bytes).is_some() {
+    let is_ordinary = queue.check_use(QueueUse::Get).is_ok();
+    if !is_ordinary {
+        // The broker sets these for itself.
+        (limits.consumer_timeout, limits.dead_letters_at_least_once) = (None, None);
+    } else if limits.max_messages.or(limits.max_bytes).is_some() {
         limits.overflow.get_or_insert_default();
     }
     if limits.dead_letter_exchange.is_some() {
         limits.dead_letters_at_least_once.get_or_insert_default();
     }
-    limits.requeue_at_tail.get_or_insert_default();
+    if is_ordinary {
+        limits.requeue_at_tail.get_or_insert_default();
+    }
     if let Some(delivery) = &mut limits.delivery {
         delivery.burst = delivery.effective_burst();
         delivery.max_unacked_per_key.take_if(|_| queue.settings().fair_key().is_none());

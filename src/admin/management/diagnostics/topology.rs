@@ -11,7 +11,7 @@ use axum::Json;
 use axum::extract::{Path, Query, State};
 use fairlead_amqp_0_9_1::translate::exchange_type_of;
 use fairlead_engine::report::QueueIndex;
-use fairlead_kernel::settings::QueueKind;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -127,11 +127,10 @@ impl<'a> Graph<'a> {
         };
         match (object, self.index.queue(name), self.index.topology().exchange(name)) {
             (Object::Exchange(_), _, Some(exchange)) => {
-                node.object_type = Some(exchange_type_of(exchange.settings().kind.name()));
+                node.object_type = Some(exchange_type_of(exchange.settings().type_name()));
             }
             (Object::Queue(_), Some(queue), _) => {
-                let is_quorum = queue.record().settings().kind == QueueKind::Quorum;
-                node.object_type = Some(if is_quorum { "quorum" } else { "classic" });
+                node.object_type = Some(queue.record().settings().kind.name());
                 node.messages = Some(queue.ready() + queue.unacknowledged());
             }
             (Object::Consumers(_), Some(queue), _) => {

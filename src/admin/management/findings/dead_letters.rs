@@ -82,8 +82,11 @@ impl<'a> DeadLetterRoutes<'a> {
         let is_waiting = self.waiting.contains(&**queue.name());
         let route = route_of(self.topology, queue.effective_limits());
         Purpose {
-            needs_no_consumers: is_waiting || self.graves.contains(&**queue.name()),
+            needs_no_consumers: is_waiting
+                || queue.settings().delayed_exchange().is_some()
+                || self.graves.contains(&**queue.name()),
             is_part_of_retry: is_waiting
+                || queue.settings().delayed_exchange().is_some()
                 || route.is_some_and(|route| self.is_retry.get(&route) == Some(&true)),
             has_dead_letter_exchange: route.is_some(),
             expects_discards: self.discards_setting(queue) == Some(DISCARDS_EXPECTED.as_bytes()),

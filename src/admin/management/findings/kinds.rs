@@ -31,6 +31,8 @@ pub(crate) enum Code {
     LimitRefuses,
     IdsForgotten,
     LimitDrops,
+    ReaderOvertaken,
+    StreamUnlimited,
     Discards,
     Unroutable,
     DeadLetterExchange,
@@ -73,7 +75,7 @@ impl Code {
 
     pub(super) fn timing(self) -> Timing {
         match self {
-            Code::MessagesUnreadable | Code::DeadLettersLost => Timing::Event(HOUR),
+            Code::ReaderOvertaken | Code::MessagesUnreadable | Code::DeadLettersLost => Timing::Event(HOUR),
             Code::LimitRefuses
             | Code::IdsForgotten
             | Code::LimitDrops
@@ -133,6 +135,12 @@ impl Code {
                 "Remove the cause, after which the bridge continues by itself, or pause the bridge."
             }
             Code::LimitRefuses | Code::LimitDrops => "Add consumers, or raise the queue's limit.",
+            Code::ReaderOvertaken => {
+                "Let the stream keep more, or make its consumers faster. `fairlead ctl queues offsets` names them."
+            }
+            Code::StreamUnlimited => {
+                "Set max-age or max-length-bytes in a policy, before the disk alarm stops all publishers."
+            }
             Code::IdsForgotten => "Raise max-deduplication-ids, or shorten the window.",
             Code::Unroutable => "Check the publishers' routing keys. Add a binding or an alternate exchange.",
             Code::DeadLetterExchange => "Declare the dead-letter target, and bind a queue to it.",

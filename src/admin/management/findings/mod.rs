@@ -95,7 +95,11 @@ impl Rounds {
         symptoms.extend(bridges.iter().filter_map(nodes::of_bridge));
         let acknowledged =
             |it: &ConsumerReport| state.source.queue(&it.vhost, &it.queue).map_or(0, |it| it.acknowledged);
-        symptoms.extend(self.consumers.symptoms(now, full.iter().map(|it| (it, acknowledged(it)))));
+        // The readers of a stream do not share its messages, so each may have its own pace.
+        let of_queues = full
+            .iter()
+            .filter(|it| state.source.queue(&it.vhost, &it.queue).is_some_and(|it| it.stream.is_none()));
+        symptoms.extend(self.consumers.symptoms(now, of_queues.map(|it| (it, acknowledged(it)))));
         let tracker = state.findings.current().tracker.next(now, symptoms);
         let observed = now.saturating_sub(*self.first.get_or_insert(now)) / 1000;
         let needs_history = tracker.has_undecided() || self.scan.has_work;

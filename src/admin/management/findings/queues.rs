@@ -5,6 +5,10 @@ use super::tracker::{Object, Symptom};
 use super::window::Window;
 use fairlead_engine::report::QueueReport;
 use fairlead_kernel::delivery_limits::{DeliveryLimits, MAX_DELIVERY_RATE, MAX_UNACKED};
+use fairlead_kernel::settings::Limits;
+
+/// The bytes above which a stream should have a retention.
+const LARGE_STREAM: u64 = 1 << 30;
 
 /// The counters that are compared between two rounds. They only rise, except that they restart with a new leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -18,6 +22,8 @@ pub(super) struct Counts {
     pub(super) failed: u64,
     pub(super) dead_lettered: u64,
     pub(super) forgotten_ids: u64,
+    /// Offsets that the readers of a stream have missed.
+    pub(super) skipped: u64,
 }
 
 /// The figures of a queue in one round.
@@ -42,7 +48,8 @@ impl Figures {
         // AMQP 0-10 sends rejected messages to the queue's alternate exchange.
         let rejected = if report.settings.alternate.is_some() { 0 } else { report.traffic.rejected };
         Figures {
-            ready: report.ready,
+            // The messages of a stream are no backlog.
+            ready: if report.stream.is_some() { 0 } else { report.ready },
             unacknowledged: report.unacknowledged,
             delayed: report.delayed,
             consumers: report.consumers,
@@ -53,10 +60,11 @@ impl Figures {
                 acknowledged: report.acknowledged,
                 redelivered: report.redelivered,
                 refused: report.refused,
-                displaced: report.displaced,
+                displaced: if report.stream.is_some() { 0 } else { report.displaced },
                 failed: report.expired + report.exhausted + rejected,
                 dead_lettered: report.dead_lettered,
                 forgotten_ids: report.forgotten_ids,
+                skipped: report.stream.map_or(0, |it| it.skipped),
             },
         }
     }
@@ -73,6 +81,20 @@ impl Figures {
     fn held(&self) -> u64 {
         self.unacknowledged + self.delayed
     }
+}
+
+/// The symptom of a large stream that never removes anything.
+pub(super) fn unlimited(
+    report: &QueueReport,
+    limits: &Limits,
+    object: &dyn Fn() -> Object,
+) -> Option<Symptom> {
+    let has_retention =
+        limits.max_bytes.is_some() || limits.retention.as_ref().is_some_and(|it| it.max_age.is_some());
+    (report.stream.is_some() && report.bytes > LARGE_STREAM && !has_retention).then(|| {
+        let summary = format!("The stream has {} MiB and no retention.", report.bytes >> 20);
+        Symptom::new(Code::StreamUnlimited, object(), summary, &[("message_bytes", report.bytes)])
+    })
 }
 
 /// What the topology says about the purpose of a queue.
@@ -155,7 +177,7 @@ impl Round<'_> {
         Symptom::new(code, (self.object)(), summary, evidence)
     }
 
-    fn events(&self) -> [Option<Symptom>; 5] {
+    fn events(&self) -> [Option<Symptom>; 6] {
         let Purpose { is_part_of_retry, has_dead_letter_exchange, expects_discards, .. } = self.purpose;
         let unless =
             |is_normal: bool, count: fn(&Counts) -> u64| if is_normal { 0 } else { self.growth(count) };
@@ -180,6 +202,11 @@ impl Round<'_> {
                 Code::IdsForgotten,
                 "The queue forgets deduplication ids early, so repeated publishes may be stored twice.",
                 self.growth(|it| it.forgotten_ids),
+            ),
+            (
+                Code::ReaderOvertaken,
+                "The stream has removed messages before a consumer got to them.",
+                self.growth(|it| it.skipped),
             ),
         ]
         .map(|(code, summary, count)| Symptom::event(code, self.object, summary, count))

@@ -2,7 +2,7 @@
 
 use super::dead_letters::DeadLetterRoutes;
 use super::kinds::Code;
-use super::queues::{Figures, History};
+use super::queues::{Figures, History, unlimited};
 use super::tracker::{Object, Symptom};
 use crate::AppState;
 use crate::cluster::{self, full_name};
@@ -145,6 +145,7 @@ impl Scan {
             symptoms.extend(
                 routes.defect(record).map(|text| Symptom::new(Code::DeadLetterExchange, object(), text, &[])),
             );
+            symptoms.extend(unlimited(&report, record.effective_limits(), &object));
             if report.runs_here && report.bytes > 0 {
                 for (largest, size) in self.largest.iter_mut().zip([report.memory, report.bytes]) {
                     largest.insert(largest.partition_point(|(other, _)| *other >= size), (size, object()));

@@ -99,7 +99,10 @@ impl<'a> QueueBuilder<'a> {
             }
             Statistics::All => {
                 self.add_statistics(&mut queue, report, sampling);
-                queue.oldest_ready_since = Some(row.queue.oldest_ready_since());
+                queue.oldest_ready_since = Some(report.stream.map_or_else(
+                    || row.queue.oldest_ready_since(),
+                    |it| it.oldest.map(|time| time.0 / 1_000_000),
+                ));
             }
         }
         queue
@@ -114,8 +117,8 @@ impl<'a> QueueBuilder<'a> {
             .as_deref()
             .map_or_else(|| Arc::clone(&self.state.options.node), |it| cluster::full_name(it).into());
         let is_up = report.node.is_none() || self.others.get(&*node) == Some(&true);
-        // A quorum queue that is not replicated has its owner node as the only member.
-        let only = (report.settings.kind == QueueKind::Quorum).then(|| Arc::clone(&node));
+        // A quorum queue or a stream that is not replicated has its owner node as the only member.
+        let only = (report.settings.kind != QueueKind::Classic).then(|| Arc::clone(&node));
         Location {
             node,
             is_up,
@@ -163,6 +166,9 @@ impl<'a> QueueBuilder<'a> {
             messages_dlx: None,
             messages_delayed: None,
             next_delivery_at: None,
+            first_offset: None,
+            next_offset: None,
+            delayed_exchange: settings.delayed_exchange().map(str::to_owned),
             memory: None,
             consumers: None,
             exclusive_consumer_tag: None,
@@ -210,6 +216,8 @@ impl<'a> QueueBuilder<'a> {
         queue.messages_dlx = Some(report.leaving);
         queue.messages_delayed = Some(report.delayed);
         queue.next_delivery_at = Some(report.next_due);
+        (queue.first_offset, queue.next_offset) =
+            report.stream.map(|it| (it.first_offset, it.next_offset)).unzip();
         queue.memory = Some(report.memory);
         queue.consumers = Some(report.consumers);
         let active = self.sole_consumer(report).map(|one| &one.settings);

@@ -18,9 +18,10 @@ use std::sync::Arc;
 
 type Predicate = fn(&IndexedQueue) -> bool;
 
-const TYPES: [(&str, Predicate); 4] = [
+const TYPES: [(&str, Predicate); 5] = [
     ("classic", |queue| queue.record().settings().kind == QueueKind::Classic),
     ("quorum", |queue| queue.record().settings().kind == QueueKind::Quorum),
+    ("stream", |queue| queue.record().settings().kind == QueueKind::Stream),
     ("replicated", IndexedQueue::is_replicated),
     ("local", |queue| !queue.is_replicated()),
 ];

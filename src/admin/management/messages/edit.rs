@@ -15,10 +15,12 @@ use crate::openapi::{Input, Operation};
 use axum::Json;
 use axum::extract::{Path, State};
 use fairlead_engine::auth::needs::Right;
+use fairlead_engine::operations::Operations;
 use fairlead_kernel::Time;
 use fairlead_kernel::Value;
 use fairlead_kernel::message::{HeadEdit, HeadReaders, Message};
 use fairlead_kernel::queue::EntryState;
+use fairlead_kernel::topology::QueueUse;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::sync::Arc;
@@ -158,6 +160,7 @@ pub(crate) async fn edit(
     let work = async move {
         let wanted = (Filters::for_id(edit.id), EntryState::Ready);
         let mut finder = Finder::open(&session, &queue, wanted, WHOLE_MESSAGES, PAGE_TIME)?;
+        Operations::check_use(&session.connection, &queue, QueueUse::Move)?;
         let mut found = finder.only_message(&mut session).await?;
         let readers = *session.broker.readers();
         let died_in = || Some(Message::view(&found.message).latest_death(&readers)?.0.into());

@@ -7,9 +7,9 @@ use crate::answers::Fault;
 use fairlead_engine::auth::needs::Right;
 use fairlead_engine::operations::Operations;
 use fairlead_engine::search::{Collect, Filter, Found, Search};
-use fairlead_kernel::Refusal;
 use fairlead_kernel::queue::{Cursor, EntryState};
 use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::{Refusal, Sequence, Time};
 use std::time::{Duration, Instant};
 
 /// How long a request for one page works, and how long one search takes at most.
@@ -57,6 +57,24 @@ impl Finder {
             scanned: 0,
             browsing: None,
         })
+    }
+
+    /// Skips the messages of a stream below an offset, and those that arrived before a time in milliseconds.
+    pub(super) fn seek(
+        &mut self,
+        session: &Session,
+        offset: Option<i64>,
+        time: Option<i64>,
+    ) -> Result<(), Failure> {
+        if offset.or(time).is_some() && !session.is_stream(&self.queue) {
+            return Err(Fault::Body("offset and time require a stream".to_owned()).into());
+        }
+        if let Some(offset) = offset {
+            self.search.from =
+                self.search.from.max(Cursor { level: 0, sequence: Sequence(offset.unsigned_abs() + 1) });
+        }
+        self.search.filter.arrived_from = time.map(|time| Time(0).after_milliseconds(time.unsigned_abs()));
+        Ok(())
     }
 
     /// Excludes the messages that consumers held at the time of the request's `until`, because they were not counted.

@@ -110,14 +110,23 @@ pub(crate) struct Browse {
     /// Return a page after searching for at most one second.
     #[serde(default)]
     paged: bool,
+    /// Only for a stream: begin at this offset.
+    offset: Option<i64>,
+    /// Only for a stream: begin at the first message that arrived at this time or later, in milliseconds since 1970.
+    time: Option<i64>,
 }
 
 impl FromFields for Browse {
     fn read(fields: &Fields) -> Result<Self, Fault> {
         Ok(Browse {
-            filters: Filters::read_among(fields, &["count", "encoding", "truncate", "typed", "paged"])?,
+            filters: Filters::read_among(
+                fields,
+                &["count", "encoding", "truncate", "typed", "paged", "offset", "time"],
+            )?,
             options: ListingOptions::read(fields)?,
             paged: fields.flag("paged")?,
+            offset: fields.integer("offset", 0, i64::MAX)?,
+            time: fields.integer("time", 0, i64::MAX)?,
         })
     }
 }
@@ -138,6 +147,12 @@ pub(crate) struct ShownMessage {
     /// The failed deliveries of a delayed message.
     #[serde(skip_serializing_if = "Option::is_none")]
     failures: Option<u16>,
+    /// The offset of a stream's message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    offset: Option<u64>,
+    /// When a stream has received the message, in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    arrived_at: Option<u64>,
     /// The number of ready messages in the queue. `get` counts those after this message.
     message_count: u64,
     properties: Properties,
@@ -227,6 +242,8 @@ impl Listing {
             id,
             due_at: received.delay.map(|(due, _)| due.0 / 1_000_000),
             failures: received.delay.map(|(_, failures)| failures),
+            offset: received.arrived.map(|_| received.delivery.sequence.0 - 1),
+            arrived_at: received.arrived.map(|time| time.0 / 1_000_000),
             message_count: received.remaining,
             properties: if self.options.typed {
                 Properties::decode_typed(&head, &message, broker.readers())
@@ -269,10 +286,11 @@ pub(crate) async fn browse(request: QueueRequest<Browse>) -> Result<Json<Browsed
 }
 
 async fn list(mut session: Session, queue: String, request: Browse) -> Result<Browsed, Failure> {
-    let Browse { options, filters, paged: is_paged } = request;
+    let Browse { options, filters, paged: is_paged, offset, time: arrived_from } = request;
     let collect = Collect::Messages { offset: 0, length: options.truncate.min(ANSWER_BYTES) };
     let time = if is_paged { PAGE_TIME } else { SCAN_TIME };
     let mut finder = Finder::open(&session, &queue, filters.with_any_state()?, collect, time)?;
+    finder.seek(&session, offset, arrived_from)?;
     finder.begin(&mut session, is_paged).await?;
     let mut listing = Listing::new(options);
     while listing.room() > 0 && !finder.has_ended {

@@ -48,11 +48,14 @@ pub(super) struct Received {
     pub(super) body_bytes: usize,
     /// The due time and the failed deliveries of a delayed message.
     pub(super) delay: Option<(Time, u16)>,
+    /// When a stream has received the message.
+    pub(super) arrived: Option<Time>,
 }
 
 impl Received {
     pub(super) fn from_search(found: FoundMessage, queue: QueueId, ready: u64) -> Received {
-        let FoundMessage { position, message, body_bytes, redelivered, delivery_count, delay } = found;
+        let FoundMessage { position, message, body_bytes, redelivered, delivery_count, delay, arrived } =
+            found;
         let delivery = Unsettled { queue, sequence: position.sequence, consumer: None };
         Received {
             message,
@@ -63,6 +66,7 @@ impl Received {
             position: Some(position),
             body_bytes,
             delay,
+            arrived,
         }
     }
 }
@@ -108,6 +112,10 @@ impl Session {
         self.broker.clock().now()
     }
 
+    pub(super) fn is_stream(&self, queue: &str) -> bool {
+        self.broker.reports().queue(&self.vhost, queue).is_some_and(|it| it.stream.is_some())
+    }
+
     /// Writes to the audit trail what was done with messages of this queue or exchange.
     pub(super) fn audit(&self, done: &str, name: &str, destination: Option<&str>, messages: u64) {
         let (peer, user, vhost) = (self.by.peer, &*self.by.user, &*self.vhost);
@@ -145,6 +153,7 @@ impl Session {
                 remaining: it.remaining,
                 position: None,
                 delay: None,
+                arrived: None,
                 body_bytes: it.message.body.len(),
             });
             ControlFlow::Continue(())

@@ -11,11 +11,13 @@ use crate::answers::Fault;
 use crate::api::fields::{Fields, FromFields};
 use axum::Json;
 use fairlead_engine::auth::needs::Right;
+use fairlead_engine::operations::Operations;
 use fairlead_engine::search::{self, Collect, Discarded, Found, Search};
 use fairlead_kernel::MessageView;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::{Cursor, DelayEnd, EntryState, Volume};
 use fairlead_kernel::session::{Outcome, Publish};
+use fairlead_kernel::topology::QueueUse;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -188,6 +190,8 @@ async fn run(
     })?;
     let time = if is_paged { PAGE_TIME } else { TIME };
     let mut finder = Finder::open(&session, &source, filters, collect, time)?;
+    let wanted = if let Action::Discard = action { QueueUse::Purge } else { QueueUse::Move };
+    Operations::check_use(&session.connection, &source, wanted)?;
     finder.spare_held();
     if let Action::Discard = action {
         finder.verify(&mut session).await?;

@@ -6,6 +6,7 @@
 pub(crate) mod journal;
 pub(crate) mod process;
 pub(crate) mod rabbitmq;
+mod streams;
 
 use crate::openapi::{Operation, Output};
 use crate::{AppState, Listeners};
@@ -59,6 +60,10 @@ pub(crate) async fn metrics(
     }
     let mut queues = source.queues();
     queues.retain(|queue| queue.runs_here);
+    match streams::families(&state, &queues) {
+        Ok(of_streams) => families.extend(of_streams),
+        Err(error) => return Scrape(Err(error)),
+    }
     Scrape(render(&source.own_overview(), families, queues, state.options.queue_metrics))
 }
 
@@ -332,6 +337,7 @@ mod tests {
             leaving: 0,
             delayed: 0,
             next_due: None,
+            stream: None,
             ready_bytes: 0,
             memory: 0,
             consumers: 0,

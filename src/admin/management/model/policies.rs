@@ -76,6 +76,7 @@ pub(crate) fn limit_keys(limits: &Limits) -> [(&'static str, Value); 9] {
         delays: _,
         delivery: _,
         deduplication: _,
+        retention: _,
         timeout_action: _,
         // This follows from the other limits.
         ceiling: _,
@@ -136,7 +137,9 @@ impl JsonSchema for PolicyDefinition {
                 Values::Number(..) => generator.subschema_for::<i64>(),
                 Values::Rate => generator.subschema_for::<f64>(),
                 Values::Flag(_) => generator.subschema_for::<bool>(),
-                Values::Text(_) | Values::Name(_) | Values::Word(..) => generator.subschema_for::<String>(),
+                Values::Age | Values::Text(_) | Values::Name(_) | Values::Word(..) => {
+                    generator.subschema_for::<String>()
+                }
             }
             .to_value();
         }

@@ -56,6 +56,7 @@ pub(crate) struct Metadata {
 pub(crate) enum QueueType {
     Classic,
     Quorum,
+    Stream,
 }
 
 impl From<QueueKind> for QueueType {
@@ -63,6 +64,7 @@ impl From<QueueKind> for QueueType {
         match kind {
             QueueKind::Classic => QueueType::Classic,
             QueueKind::Quorum => QueueType::Quorum,
+            QueueKind::Stream => QueueType::Stream,
         }
     }
 }
@@ -131,6 +133,15 @@ pub(crate) struct Queue {
     #[schemars(extend("nullable" = true))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) next_delivery_at: Option<Option<u64>>,
+    /// Only for streams: the offset of the oldest message. It equals `next_offset` if the stream is empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) first_offset: Option<u64>,
+    /// Only for streams: the offset that the next message gets.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) next_offset: Option<u64>,
+    /// Only for the holding queue of a delayed exchange: the name of that exchange.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) delayed_exchange: Option<String>,
     /// Bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) memory: Option<u64>,
@@ -151,7 +162,8 @@ pub(crate) struct Queue {
     pub(crate) finding: Option<QueueFinding>,
     /// At most 20 of the queues whose dead letters can reach this queue.
     pub(crate) dead_letter_sources: Vec<Arc<str>>,
-    /// The time by which the oldest ready message had arrived, in milliseconds since 1970. It is updated every 5 s.
+    /// The time by which the oldest ready message had arrived, in milliseconds since 1970. It is updated every 5 s,
+    /// except for a stream.
     #[schemars(extend("nullable" = true))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) oldest_ready_since: Option<Option<u64>>,

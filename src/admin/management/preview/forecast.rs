@@ -13,7 +13,7 @@ use fairlead_api::preview::{Preview, PreviewedQueue, SettingChange};
 use fairlead_engine::administration::{Command, Trial};
 use fairlead_engine::report::QueueIndex;
 use fairlead_kernel::queue::Volume;
-use fairlead_kernel::settings::{Limits, Overflow};
+use fairlead_kernel::settings::{Limits, Overflow, QueueKind};
 use fairlead_kernel::topology::{PolicyKind, QueueRecord, Topology, TopologyCommand};
 use serde_json::Value;
 use std::borrow::Cow;
@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 const UNUSED: &str = "It has no consumers, so `expires` deletes it with its messages, possibly at once.";
 const SIZES: &str = "The number depends on the sizes of the messages, so all ready messages are counted.";
+const AGES: &str = "The number depends on the ages of the messages, so all of them are counted.";
 const WHEN_DUE: &str = "The count includes what may not fit when its delayed messages are due.";
 const NO_ROUTE: &str = "Its dead letters reach no other queue.";
 const UNKNOWN_ROUTE: &str =
@@ -56,12 +57,18 @@ struct Tally {
     delayed: u64,
     /// The dead letters that wait for a target.
     leaving: u64,
+    /// The age of a stream's oldest message in milliseconds, and 0 for an empty stream.
+    oldest_age: Option<u64>,
     is_stale: bool,
     shown: PreviewedQueue,
 }
 
 fn is_lower(new: Option<u64>, old: Option<u64>) -> bool {
     new.unwrap_or(u64::MAX) < old.unwrap_or(u64::MAX)
+}
+
+fn max_age(limits: &Limits) -> Option<u64> {
+    limits.retention.as_ref()?.max_age
 }
 
 impl Forecast {
@@ -130,6 +137,11 @@ impl Forecast {
         tally.shown.uncounted = total.is_none();
         let all = Volume { messages: tally.shown.would_drop, ..known };
         host.send(queue, all, alternate_route(queue), &host.routing(&after));
+        // An auto-delete exchange goes with its last binding.
+        Arc::clone(&host.before)
+            .topology()
+            .lost_holding_queues(&after)
+            .for_each(|queue| host.lose_all(queue));
         host.after = Some(after);
     }
 
@@ -203,6 +215,11 @@ impl Host {
                 },
                 delayed: report.delayed,
                 leaving: report.leaving,
+                oldest_age: report.stream.map(|it| {
+                    it.oldest.map_or(0, |time| {
+                        self.state.broker.clock().now().0.saturating_sub(time.0) / 1_000_000
+                    })
+                }),
                 is_stale: !report.runs_here
                     && report.node.is_none_or(|node| !self.current_nodes.contains(&node)),
                 shown: PreviewedQueue {
@@ -217,16 +234,23 @@ impl Host {
 
     fn delete_all(&mut self) {
         for queue in Arc::clone(&self.before).topology().queues() {
-            let tally = self.tally(queue);
-            tally.shown.would_lose = tally.take_all().messages;
-            tally.shown.uncounted = tally.is_stale;
+            self.lose_all(queue);
         }
+    }
+
+    fn lose_all(&mut self, queue: &QueueRecord) {
+        let tally = self.tally(queue);
+        tally.shown.would_lose += tally.take_all().messages;
+        tally.shown.uncounted = tally.is_stale;
     }
 
     /// Applies the limits of the next topology.
     fn advance(&mut self, next: Arc<Topology>) {
         let (before, last) = (Arc::clone(&self.before), self.after.replace(Arc::clone(&next)));
         let last = last.as_deref().unwrap_or(before.topology());
+        for queue in last.lost_holding_queues(&next) {
+            self.lose_all(queue);
+        }
         let mut departures = Vec::new();
         for queue in last.changed_limits(&next) {
             let Some(old) = last.queue(queue.name()) else { continue };
@@ -266,6 +290,9 @@ impl Host {
 
     /// Adds dead letters to their target. Returns how many of them it keeps without dropping anything.
     fn receive(&mut self, target: &QueueRecord, arriving: Volume) -> u64 {
+        if target.settings().kind == QueueKind::Stream {
+            return arriving.messages;
+        }
         let (limits, tally) = (target.effective_limits(), self.tally(target));
         let used = tally.counted(target);
         let is_limited = limits.max_messages.or(limits.max_bytes).is_some();
@@ -318,7 +345,9 @@ impl Host {
                 // These would have been dead-lettered when they expire, as in a retry loop.
                 shown.would_lose += ready.messages;
                 shown.uncounted |= *is_stale;
-            } else if is_lower(new_limits.message_ttl, old_limits.message_ttl) {
+            } else if is_lower(new_limits.message_ttl, old_limits.message_ttl)
+                || is_lower(max_age(new_limits), max_age(old_limits))
+            {
                 shown.would_expire = ready.messages;
             }
         }
@@ -360,6 +389,9 @@ impl Tally {
 
     /// Applies the new limits of a queue. Returns the most that leaves it, and the route that this takes.
     fn enforce<'q>(&mut self, old: &Limits, queue: &'q QueueRecord) -> (Volume, Option<Route<'q>>) {
+        if queue.settings().kind == QueueKind::Stream {
+            return (self.retain(old, queue.effective_limits()), None);
+        }
         let (new, counted) = (queue.effective_limits(), self.counted(queue));
         let overflow = new.overflow.unwrap_or_default();
         let bounds = |it: &Limits| {
@@ -400,6 +432,19 @@ impl Tally {
             excess += self.take_excess_when_due(new.max_messages.unwrap_or(u64::MAX));
         }
         (excess, queue.dead_letter_route())
+    }
+
+    /// Applies the new retention of a stream. Returns the most that it removes at once.
+    fn retain(&mut self, old: &Limits, new: &Limits) -> Volume {
+        let (is_smaller, is_shorter) =
+            (is_lower(new.kept_bytes(), old.kept_bytes()), is_lower(max_age(new), max_age(old)));
+        self.shown.uncounted |= self.is_stale && (is_smaller || is_shorter);
+        if is_shorter && is_lower(max_age(new), self.oldest_age) {
+            self.shown.notes.insert(AGES.into());
+            self.shown.would_drop += self.ready.messages;
+            return std::mem::take(&mut self.ready);
+        }
+        self.take_excess(&Limits { max_bytes: new.kept_bytes().filter(|_| is_smaller), ..Limits::default() })
     }
 
     /// Takes the messages that leave when the delayed ones are due, if only `room` messages are certain to fit.

@@ -17,6 +17,7 @@ use fairlead_engine::report::IndexedQueue;
 use fairlead_engine::search::{Census, Collect, Discard, Discarded, Epoch, Filter, Found, Search};
 use fairlead_kernel::queue::Cursor;
 use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::topology::QueueUse;
 use fairlead_kernel::{QueueId, Refusal};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -51,6 +52,7 @@ async fn discard(state: &AppState, epoch: Epoch, messages: Discarded) -> Result<
 /// Counts the messages that a purge would remove.
 pub(crate) async fn preview_purge(state: &AppState, vhost: &str, name: &str) -> Result<Preview, Fault> {
     let queue = find(state, vhost, name)?;
+    queue.record().check_use(QueueUse::Purge)?;
     let Found { epoch, until, ready, census, .. } = search(state, counting(queue.record().id())).await?;
     let census =
         census.ok_or_else(|| Refusal::from(Unavailable::Format("the preview of a purge".to_owned())))?;
@@ -135,6 +137,7 @@ pub(super) async fn delete(
     if queue.record().settings().exclusive.is_some() {
         return Err(Refusal::Locked(name).into());
     }
+    queue.record().check_use(QueueUse::Ordinary)?;
     let (id, host) = (queue.record().id(), vhost.clone());
     let counted =
         search(state, counting(id)).await.ok().and_then(|found| Some((found.epoch, found.census?.total)));

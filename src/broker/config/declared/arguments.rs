@@ -4,9 +4,10 @@
 use crate::config::yaml::node::{Node, Value as Yaml};
 use crate::config::yaml::section::Section;
 use crate::config::yaml::values::{Parsed, boolean, choice, integer, key, text, unexpected, word};
-use fairlead_arguments::{Values, queue_argument};
+use fairlead_arguments::{Values, is_only_for_streams, queue_argument};
 use fairlead_kernel::Value;
 use fairlead_kernel::delivery_limits::Rate;
+use fairlead_kernel::stream::{EXPECTED_AGE, parse_age};
 
 /// How deep mappings and sequences may be nested in arguments. The limit for AMQP clients is the same.
 const DEPTH: usize = 16;
@@ -60,6 +61,9 @@ pub(crate) fn read(item: &Section, of: ItemKind) -> Option<Vec<(String, Value)>>
 
 fn check_queue(name: &str, value: &Yaml) -> Parsed<()> {
     match queue_argument(name).map(|argument| argument.values) {
+        // The declaration checks these if the queue is a stream.
+        _ if is_only_for_streams(name) => Ok(()),
+        Some(Values::Age) => age(value).map(drop),
         Some(Values::Number(least, most, _)) => integer(least..=most)(value).map(drop),
         Some(Values::Rate) => rate(value).map(drop),
         Some(Values::Text(_)) => text(value).map(drop),
@@ -73,6 +77,11 @@ fn check_queue(name: &str, value: &Yaml) -> Parsed<()> {
 /// A valid delivery rate, as it was given.
 pub(super) fn rate(value: &Yaml) -> Parsed<Value> {
     any_value(value).ok().filter(|it| Rate::of(it).is_some()).ok_or_else(|| unexpected(value, Rate::EXPECTED))
+}
+
+/// A valid age, as it was given.
+pub(super) fn age(value: &Yaml) -> Parsed<Value> {
+    any_value(value).ok().filter(|it| parse_age(it).is_some()).ok_or_else(|| unexpected(value, EXPECTED_AGE))
 }
 
 fn check_exchange(name: &str, value: &Yaml) -> Parsed<()> {

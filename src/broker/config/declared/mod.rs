@@ -19,7 +19,7 @@ use crate::config::yaml::problem::Place;
 use crate::config::yaml::section::Section;
 use crate::config::yaml::values::{boolean, choice, key, name};
 use fairlead_amqp_0_9_1::translate::{
-    self, EXCHANGE_TYPES, declared_binding, declared_exchange, declared_queue,
+    self, declared_binding, declared_exchange, declared_queue, exchange_type_names,
 };
 use fairlead_engine::access::Holder;
 use fairlead_kernel::settings::{Binding, Destination, ExchangeSettings, QueueSettings};
@@ -153,7 +153,7 @@ fn read_exchange(
 ) -> Option<Declared<ExchangeSettings>> {
     let (vhost, name) = (vhost(item, vhosts), unreserved_name(item));
     // This is in `Some` only because the type has no default.
-    let kind = item.required("type", choice(&EXCHANGE_TYPES.map(|(name, kind)| (name, Some(kind)))));
+    let kind = item.required("type", choice(&exchange_type_names().map(|name| (name, Some(name)))));
     let durable = item.optional("durable", boolean).unwrap_or(true);
     let auto_delete = item.optional("auto_delete", boolean).unwrap_or(false);
     let internal = item.optional("internal", boolean).unwrap_or(false);

@@ -83,6 +83,7 @@ fn read_limit(
             }
         }
         Values::Rate => return definition.optional(name, super::arguments::rate),
+        Values::Age => return definition.optional(name, super::arguments::age),
         Values::Text(set) => set(queue, definition.optional(name, text)?),
         Values::Name(set) => set(queue, definition.optional(name, key)?),
         Values::Flag(set) => set(queue, definition.optional(name, boolean)?),

@@ -48,6 +48,9 @@ pub struct Definition {
     /// Whether the bridge is deleted when its source queue does not exist.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delete_with_source: Option<bool>,
+    /// Whether the source queue is a stream that is copied, with its offsets, into the local target stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copy_stream: Option<bool>,
 }
 
 /// The source of a bridge: a queue, an exchange or an address.
@@ -376,6 +379,7 @@ impl Definition {
             keep_routing_key: self.keep_routing_key == Some(true),
             wait_for_room: self.wait_for_room == Some(true),
             delete_with_source: self.delete_with_source == Some(true),
+            copy_stream: self.copy_stream == Some(true),
             ..route
         }
         .checked()

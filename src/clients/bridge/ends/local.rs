@@ -2,15 +2,20 @@
 
 use crate::pump::end::{Cause, Depth, End, Event, Failure, Peer, Product, Request, Room};
 use crate::route::{Arguments, PRIORITY};
-use fairlead_amqp_0_9_1::translate::{Declared, declared_binding, declared_exchange, declared_queue};
+use fairlead_amqp_0_9_1::translate::{
+    Declared, declared_binding, declared_exchange, declared_queue, exchange_type_of,
+};
 use fairlead_engine::access::Principal;
 use fairlead_engine::auth::needs::Right;
 use fairlead_engine::events::Actor;
 use fairlead_engine::{Broker, Connection, RouteFilter, explain};
+use fairlead_kernel::message::HeaderValue;
 use fairlead_kernel::refusal::{Bound, Resource};
 use fairlead_kernel::session::{self as engine, CloseReason, Outcome, Publish, Reply, SessionEnd, Unsettled};
 use fairlead_kernel::settings::{ConsumerSettings, Destination};
-use fairlead_kernel::{Body, ConsumerId, Message, MessageView, Origin, Refusal, SessionId, Time};
+use fairlead_kernel::{
+    Body, ConsumerId, Message, MessageView, Origin, Refusal, SessionId, Time, Value, stream,
+};
 use std::collections::VecDeque;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::ops::{ControlFlow, Range};
@@ -147,7 +152,7 @@ impl LocalEnd {
                 let declared =
                     Declared { name: &name, vhost, durable: true, auto_delete: false, arguments: &[] };
                 engine::Request::DeclareExchange {
-                    settings: Some(declared_exchange(&declared, kind, false)?),
+                    settings: Some(declared_exchange(&declared, exchange_type_of(kind.name()), false)?),
                     name,
                 }
             }
@@ -156,7 +161,14 @@ impl LocalEnd {
             }
             Request::Bind(queue, it) => engine::Request::Bind(binding(queue, it)?),
             Request::Unbind(queue, it) => engine::Request::Unbind(binding(queue, it)?),
-            Request::Consume { queue, tag, window, arguments, origin_ids } => {
+            Request::Consume { queue, tag, window, mut arguments, origin_ids } => {
+                let is_stream =
+                    self.broker.reports().queue(vhost, &queue).is_some_and(|it| it.stream.is_some());
+                if is_stream && arguments.is_empty() {
+                    // Without a stored offset, the bridge would miss what arrives while it is stopped.
+                    let text = |name: &str, text: &str| (name.to_owned(), Value::Text(text.to_owned()));
+                    arguments = vec![text(stream::OFFSET, "first"), text(stream::CONSUMER_NAME, &tag)];
+                }
                 let settings = ConsumerSettings {
                     tag,
                     acknowledge: true,
@@ -305,7 +317,10 @@ impl LocalEnd {
                 break;
             }
             self.connection.walk_deliveries(|it| {
-                let message = it.message.to_shared();
+                let message = match it.sequence.stream_offset() {
+                    Some(offset) => it.message.with_header(stream::OFFSET, HeaderValue::Number(offset)),
+                    None => it.message.to_shared(),
+                };
                 room.take(&message);
                 self.unsettled.push_back(Unsettled {
                     queue: it.queue,
@@ -323,12 +338,14 @@ impl LocalEnd {
 
 fn priority(arguments: &Arguments) -> Result<i32, String> {
     match &arguments[..] {
-        [] => Ok(0),
+        _ if arguments.iter().all(|(name, _)| name.starts_with("x-stream-")) => Ok(0),
         [(name, value)] if name == PRIORITY => value
             .as_integer()
             .and_then(|it| it.try_into().ok())
             .ok_or(format!("{PRIORITY} is not a whole number")),
-        _ => Err(format!("a local source takes no consumer arguments other than {PRIORITY}")),
+        _ => Err(format!(
+            "a local source takes no consumer arguments other than {PRIORITY}, or those of a stream"
+        )),
     }
 }
 

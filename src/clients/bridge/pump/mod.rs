@@ -10,11 +10,13 @@
 //!
 //! - `end`: the interface of a connection. `link`: its retries. `setup`: its declarations.
 //! - `intake`, `mirror`, `demand`: the consumer, the bindings of a buffer queue, and the pace of `when: consumers`.
+//! - `copy`: the source of a bridge that copies a stream.
 //! - `stamp`, `fingerprint`: changes to messages, and loop prevention.
 //! - `outlet`: publishes and confirms. `lanes`: retries for single queues. `ledger`: the messages in flight.
 //! - `capacity`, `oversize`: whether a message fits into a local or a remote target queue.
 
 mod capacity;
+mod copy;
 mod demand;
 pub mod end;
 mod fingerprint;
@@ -155,6 +157,8 @@ pub struct Pump {
     demand: Option<Demand>,
     once: Option<Once>,
     phase: Phase,
+    /// Why the copy of a stream cannot pass a message.
+    obstacle: Option<String>,
     /// Only the counters are kept current.
     counts: Status,
 }
@@ -177,6 +181,9 @@ fn open_link(broker: &Arc<Broker>, job: &Arc<Job>, connector: &Arc<dyn Connector
                 Role::Target => setup::target(&mut *end, broker.clock(), &job).await?,
                 Role::Parking => setup::parking(&mut *end, broker.clock(), &job).await?,
             }
+            if role == Role::Source && job.route.copy_stream {
+                return copy::StreamSource::open(end, &broker, &job).await;
+            }
             Ok(end)
         })
     };
@@ -198,6 +205,7 @@ impl Pump {
             demand: (route.when == When::Consumers).then(|| Demand::new(route.window)),
             once: (route.when == When::Once).then(|| Once { total: route.count, ..Once::default() }),
             phase: Phase::Running,
+            obstacle: None,
             counts: Status::default(),
             broker,
             job,
@@ -380,6 +388,11 @@ impl Pump {
     }
 
     fn park(&mut self, number: u64, reason: &str) {
+        if self.job.route.copy_stream {
+            // The message stays in the ledger, and the target refuses those behind it.
+            self.obstacle.get_or_insert_with(|| format!("target: the copy stops at a message: {reason}"));
+            return;
+        }
         let (Some(stamper), Some(message)) = (&self.stamper, self.ledger.message(number)) else { return };
         let parking = self.parking.get_or_insert_with(|| {
             let (vhost, bridge, queue) = (&*self.job.key.0, &*self.job.key.1, self.job.parking_queue());
@@ -428,7 +441,7 @@ impl Pump {
             links().filter_map(|link| link.error.clone()).reduce(|first, next| format!("{first}; {next}"));
         let alarm = self.target.link.blocked();
         let age = self.ledger.oldest().map_or(Duration::ZERO, |oldest| now.since(oldest));
-        let state = if alarm.is_some() || age >= BLOCKED_AFTER {
+        let state = if alarm.is_some() || self.obstacle.is_some() || age >= BLOCKED_AFTER {
             State::Blocked
         } else if failure.is_some() {
             State::Retrying
@@ -457,6 +470,7 @@ impl Pump {
             state,
             error: failure
                 .or(alarm)
+                .or_else(|| self.obstacle.clone())
                 .or(full)
                 .or_else(|| self.lanes.problem())
                 .or(delay.map(str::to_owned))
@@ -465,7 +479,8 @@ impl Pump {
             failures: links().map(|link| link.failures).sum(),
             unconfirmed: self.ledger.len() as u64,
             oldest_unconfirmed_seconds: age.as_secs_f64(),
-            backlog: self.intake.depth.map(|depth| depth.messages),
+            // The length of a stream includes what is copied.
+            backlog: self.intake.depth.filter(|_| !self.job.route.copy_stream).map(|depth| depth.messages),
             source_consumers: self.intake.depth.map(|depth| depth.consumers),
             other_consumers: self.intake.depth.map(|_| self.intake.other_consumers),
             ..self.counts.clone()

@@ -131,8 +131,10 @@ impl Stamper {
         let (key, properties) = (key.unwrap_or(&message.routing_key), route.marks.properties.as_deref());
         headers.push(print.with_key(key).to_header());
         let edit = Edit { origin, exchange, key, headers, removed_headers, properties };
-        let overlay =
-            Message::view(message).origin_id().filter(|_| self.keeps_origin_ids()).map(Overlay::of_origin);
+        let overlay = Message::view(message)
+            .origin_id()
+            .filter(|_| route.copy_stream || self.keeps_origin_ids())
+            .map(Overlay::of_origin);
         Verdict::Forward(Arc::new(Message { overlay, ..self.edited(message, &head, body, edit) }))
     }
 

@@ -8,7 +8,10 @@ const REPLICATION: &str =
 const PLACEMENT: &str =
     "The node that declares a queue, or the one in `x-queue-node`, owns it or usually leads it.";
 const BACKLOG_ON_DISK: &str = "Every durable queue keeps a long backlog on disk.";
-const FOR_STREAMS: &str = "It applies to streams, which are refused.";
+const RETENTION: &str = "A stream removes older messages. Other queues ignore it.";
+const SEGMENT: &str =
+    "Below 4 MiB, it lowers the bytes that a stream keeps in spite of its limit. Other queues ignore it.";
+const EXACT_FILTERS: &str = "The filters of streams are exact.";
 
 /// A treatment, the names that get it (separated by spaces), and one sentence about them.
 pub(super) type Row = (Treatment, &'static str, &'static str);
@@ -16,7 +19,7 @@ pub(super) type Row = (Treatment, &'static str, &'static str);
 #[rustfmt::skip]
 pub(super) static TABLE: &[(Place, &[Row])] = &[
     (Place::QueueArgument, &[
-        (Works, "x-queue-type", "`classic` or `quorum`. `undefined` means classic, and `stream` is refused. `cluster.replicate` decides which types are replicated."),
+        (Works, "x-queue-type", "`classic`, `quorum` or `stream`. `undefined` means classic. `cluster.replicate` decides which types are replicated."),
         (Works, "x-max-priority", "The highest priority level."),
         (Works, "x-single-active-consumer", "Serves one consumer at a time."),
         (Works, "x-last-value-key", "A message replaces the one with the same value of this header. Fairlead only."),
@@ -50,7 +53,10 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
         (Harmless, "x-queue-mode x-max-in-memory-length x-max-in-memory-bytes", BACKLOG_ON_DISK),
         (Harmless, "x-internal-purpose", "RabbitMQ's federation marks its queues with it."),
         (Harmless, "x-queue-version", "There is one storage format."),
-        (Harmless, "x-max-age x-stream-max-segment-size-bytes x-stream-filter-size-bytes x-initial-cluster-size", FOR_STREAMS),
+        (Works, "x-max-age", RETENTION),
+        (Works, "x-stream-max-segment-size-bytes", SEGMENT),
+        (Works, "x-initial-cluster-size", "1 keeps a stream on one node. With any other value, a replicated stream has three replicas."),
+        (Harmless, "x-stream-filter-size-bytes", EXACT_FILTERS),
         (Planned, "x-queue-leader-locator x-queue-master-locator", PLACEMENT),
         (Planned, "x-quorum-target-group-size", REPLICATION),
         (Harmless, "x-ha-policy x-ha-policy-params", "RabbitMQ ignores it too, since 3.0."),
@@ -59,7 +65,8 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
         (Works, "direct topic fanout headers", "As in RabbitMQ."),
         (Works, "x-consistent-hash x-random x-modulus-hash x-jms-topic", "Built in; RabbitMQ needs a plugin."),
         (Works, "x-federation-upstream", "RabbitMQ's exchange federation declares it. It is shown as a fanout exchange."),
-        (Refused, "x-delayed-message x-recent-history x-local-random", "Not implemented."),
+        (Works, "x-delayed-message", "Holds a message for the milliseconds in its header `x-delay`. RabbitMQ needs a plugin."),
+        (Refused, "x-recent-history x-local-random", "Not implemented."),
         (Refused, "x-message-deduplication", "Queues deduplicate instead."),
     ]),
     (Place::ExchangeArgument, &[
@@ -67,7 +74,8 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
         (Works, "hash-header hash-property", "What a consistent-hash exchange hashes."),
         (Works, "x-max-hops x-downstream-name x-downstream-vhost x-internal-purpose", "They stop loops in RabbitMQ's exchange federation."),
         (Refused, "x-message-deduplication", "Queues deduplicate instead. An exchange that has this argument already stays usable."),
-        (Harmless, "x-delayed-type x-recent-history-length", "It applies to an exchange type that is refused."),
+        (Works, "x-delayed-type", "The type by which a delayed exchange routes."),
+        (Harmless, "x-recent-history-length", "It applies to an exchange type that is refused."),
         (Harmless, "rjms_version", "The version of RabbitMQ's JMS client."),
     ]),
     (Place::BindingArgument, &[
@@ -78,7 +86,7 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
         (Works, "rjms_erlang_selector", "The selector at an `x-jms-topic` exchange."),
         (Harmless, "rjms_version", "The version of RabbitMQ's JMS client."),
         (Harmless, "x-filter-jms-selector", "Qpid's JMS client also gives the selector to its consumer."),
-        (Harmless, "x-stream-partition-order", FOR_STREAMS),
+        (Harmless, "x-stream-partition-order", "It orders the partitions of a super stream, which only RabbitMQ's stream protocol reads."),
     ]),
     (Place::ConsumerArgument, &[
         (Works, "x-priority", "Consumers with a higher priority are served first."),
@@ -86,7 +94,9 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
         (Works, "x-consumer-timeout", "The consumer's own acknowledgement timeout."),
         (Harmless, "x-cancel-on-ha-failover", "A consumer is always told when its queue goes away."),
         (Harmless, "x-credit", "Only RabbitMQ's AMQP 1.0 plugin sends it."),
-        (Harmless, "x-stream-offset x-stream-filter x-stream-match-unfiltered", FOR_STREAMS),
+        (Works, "x-stream-offset x-stream-filter x-stream-match-unfiltered", "Where a consumer of a stream starts, and what it gets. Other queues ignore them."),
+        (Works, "x-stream-timestamp", "Starts at a time in milliseconds. Fairlead only."),
+        (Works, "x-stream-consumer-name x-stream-automatic-offset-tracking", "The stream stores the consumer's offset. Not in RabbitMQ."),
     ]),
     (Place::PolicyKey, &[
         (Works, "alternate-exchange", "The exchange that gets unroutable messages."),
@@ -114,7 +124,10 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
         (Works, "consumer-timeout", "The acknowledgement timeout."),
         (Harmless, "queue-mode max-in-memory-length max-in-memory-bytes", BACKLOG_ON_DISK),
         (Harmless, "queue-version", "There is one storage format."),
-        (Harmless, "max-age stream-max-segment-size-bytes stream-filter-size-bytes initial-cluster-size", FOR_STREAMS),
+        (Works, "max-age", RETENTION),
+        (Works, "stream-max-segment-size-bytes", SEGMENT),
+        (Harmless, "stream-filter-size-bytes", EXACT_FILTERS),
+        (Planned, "initial-cluster-size", REPLICATION),
         (Planned, "queue-leader-locator queue-master-locator", PLACEMENT),
         (Planned, "ha-mode ha-params ha-sync-mode ha-sync-batch-size ha-promote-on-shutdown ha-promote-on-failure target-group-size", REPLICATION),
         (Works, "federation-upstream federation-upstream-set", "Each matching exchange or queue gets a bridge from the upstream."),

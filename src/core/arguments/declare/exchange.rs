@@ -3,6 +3,8 @@
 use super::wording::type_name;
 use super::{Declared, as_string};
 use fairlead_kernel::Value;
+use fairlead_kernel::delay::DELAYED_TYPE;
+use fairlead_kernel::extensions::ExchangeExtensions;
 use fairlead_kernel::properties::PROPERTY_PREFIX;
 use fairlead_kernel::router::FEDERATION_MARK;
 use fairlead_kernel::settings::deduplication::DEDUPLICATION_HINT;
@@ -12,6 +14,7 @@ use fairlead_kernel::settings::{Argument, ExchangeKind, ExchangeSettings};
 const DEDUPLICATION: &str = "x-message-deduplication";
 
 const ALTERNATE: &str = "alternate-exchange";
+const INNER_TYPE: &str = "x-delayed-type";
 const HASH_HEADER: &str = "hash-header";
 const HASH_PROPERTY: &str = "hash-property";
 /// This type is stored as a fanout exchange with [`FEDERATION_MARK`], so it needs no new format.
@@ -32,6 +35,12 @@ pub const EXCHANGE_TYPES: [(&str, ExchangeKind); 8] = [
     ("x-jms-topic", ExchangeKind::JmsTopic),
 ];
 
+/// The names of all types that an operator can declare.
+#[must_use]
+pub fn exchange_type_names() -> [&'static str; EXCHANGE_TYPES.len() + 1] {
+    std::array::from_fn(|index| EXCHANGE_TYPES.get(index).map_or(DELAYED_TYPE, |(name, _)| name))
+}
+
 /// RabbitMQ's name for the kernel's exchange type `kernel_name`.
 #[must_use]
 pub fn exchange_type_of(kernel_name: &str) -> &str {
@@ -48,13 +57,19 @@ pub fn exchange_settings(
     internal: bool,
 ) -> Result<ExchangeSettings, String> {
     let is_federation = type_ == FEDERATION_TYPE;
-    let type_ = if is_federation { "fanout" } else { type_ };
+    let is_delayed = type_ == DELAYED_TYPE;
+    let type_ = match type_ {
+        FEDERATION_TYPE => "fanout",
+        DELAYED_TYPE => inner_type(declared)?,
+        other => other,
+    };
     let Some(&(_, kind)) = EXCHANGE_TYPES.iter().find(|(name, _)| *name == type_) else {
         let hint = if type_ == DEDUPLICATION { format!(": {DEDUPLICATION_HINT}") } else { String::new() };
         return Err(format!("unknown exchange type '{type_}'{hint}"));
     };
-    let mut arguments =
-        declared.stored_arguments(|name| [ALTERNATE, HASH_HEADER, HASH_PROPERTY].contains(&name));
+    let mut arguments = declared.stored_arguments(|name| {
+        [ALTERNATE, HASH_HEADER, HASH_PROPERTY].contains(&name) || (is_delayed && name == INNER_TYPE)
+    });
     if is_federation {
         let (name, value) = FEDERATION_MARK;
         arguments.retain(|it| it.name != name);
@@ -67,9 +82,19 @@ pub fn exchange_settings(
         internal,
         alternate: text(declared, ALTERNATE)?,
         hash_header: hash_header(declared)?,
-        extensions: Default::default(),
+        extensions: ExchangeExtensions { is_delayed, ..ExchangeExtensions::default() },
         arguments,
     })
+}
+
+/// The type by which a delayed exchange routes.
+fn inner_type(declared: &Declared<'_>) -> Result<&'static str, String> {
+    let given = text(declared, INNER_TYPE)?;
+    let mut names = EXCHANGE_TYPES.iter().map(|(name, _)| *name);
+    let unknown = || {
+        format!("Invalid argument, '{INNER_TYPE}' must be an existing exchange type, such as direct or topic")
+    };
+    names.find(|name| given.as_deref() == Some(name)).ok_or_else(unknown)
 }
 
 /// The header or property that a consistent-hash exchange hashes in place of the routing key.

@@ -6,7 +6,7 @@ mod exchange;
 mod queue;
 mod wording;
 
-pub use exchange::{EXCHANGE_TYPES, exchange_settings, exchange_type_of};
+pub use exchange::{EXCHANGE_TYPES, exchange_settings, exchange_type_names, exchange_type_of};
 pub use queue::{changed_queue_settings, queue_settings};
 pub use wording::{inequivalent, locked};
 

@@ -3,12 +3,16 @@
 use super::wording::type_name;
 use super::{Declared, as_string};
 use crate::compatibility::Place;
-use crate::{PRIORITY_MAX, QUEUE_ARGUMENTS, QueueArgument, Values, conflict_in, is_compared, queue_argument};
+use crate::{
+    PRIORITY_MAX, QUEUE_ARGUMENTS, QueueArgument, Values, conflict_in, is_compared, is_only_for_streams,
+    queue_argument,
+};
 use fairlead_kernel::Value;
 use fairlead_kernel::delivery_limits::{DELIVERY_KEYS, Rate};
 use fairlead_kernel::ids::ConnectionId;
 use fairlead_kernel::settings::deduplication::DEDUPLICATION_KEYS;
 use fairlead_kernel::settings::{QueueKind, QueueSettings, QueueUpdate, TIMEOUT_ACTION};
+use fairlead_kernel::stream::{EXPECTED_AGE, STREAM_KEYS, parse_age};
 
 /// The longest exchange name or routing key, in octets. Both are short strings in every delivery.
 const SHORT_STRING_MAX: usize = 255;
@@ -20,18 +24,20 @@ const SHORT_STRING_MAX: usize = 255;
 pub fn queue_settings(declared: &Declared<'_>, exclusive: bool) -> Result<QueueSettings, String> {
     let arguments = Arguments(declared);
     let kind = arguments.kind()?;
-    if kind == QueueKind::Quorum {
-        arguments.check_quorum(exclusive)?;
+    if kind != QueueKind::Classic {
+        arguments.check_stored(kind, exclusive)?;
     }
     arguments.check_combinations(kind)?;
     let mut settings = QueueSettings {
         durable: declared.durable,
         auto_delete: declared.auto_delete,
         exclusive: exclusive.then_some(ConnectionId(0)),
-        arguments: declared.stored_arguments(is_compared),
+        arguments: declared.stored_arguments(|name| is_compared_in(kind, name)),
         ..QueueSettings::default()
     };
-    for argument in &QUEUE_ARGUMENTS {
+    for argument in
+        QUEUE_ARGUMENTS.iter().filter(|it| kind == QueueKind::Stream || !is_only_for_streams(it.name))
+    {
         arguments.store(argument, &mut settings)?;
     }
     arguments.without_conflict(settings)
@@ -57,8 +63,10 @@ pub fn changed_queue_settings(
     let declared =
         Declared { name, vhost, durable: current.durable, auto_delete: current.auto_delete, arguments: &all };
     let arguments = Arguments(&declared);
-    let mut wanted =
-        QueueSettings { arguments: declared.stored_arguments(is_compared), ..QueueSettings::default() };
+    let mut wanted = QueueSettings {
+        arguments: declared.stored_arguments(|name| is_compared_in(current.kind, name)),
+        ..QueueSettings::default()
+    };
     for name in &names {
         let Some(argument) = queue_argument(name).filter(|argument| argument.policy_key.is_some()) else {
             let why = match Place::QueueArgument.nearest(name).filter(|known| known != name) {
@@ -79,6 +87,16 @@ pub fn changed_queue_settings(
     }
     arguments.check_combinations(current.kind)?;
     arguments.without_conflict(QueueUpdate::of_arguments(current, &wanted, &names).applied_to(current))
+}
+
+fn is_compared_in(kind: QueueKind, name: &str) -> bool {
+    is_compared(name) || (kind == QueueKind::Stream && is_only_for_streams(name))
+}
+
+/// Whether a stream takes one of the arguments that the broker knows.
+fn fits_stream(name: &str) -> bool {
+    let key = name.trim_start_matches("x-");
+    STREAM_KEYS.contains(&key) || ["queue-type", "max-length-bytes", "consumer-timeout"].contains(&key)
 }
 
 /// The arguments of AMQP 0-10 that set the same limits as `x-max-length`, `x-max-length-bytes` and `x-overflow`.
@@ -111,14 +129,15 @@ impl Arguments<'_> {
         match self.text("x-queue-type")?.as_deref() {
             None | Some("classic" | "undefined") => Ok(QueueKind::Classic),
             Some("quorum") => Ok(QueueKind::Quorum),
+            Some("stream") => Ok(QueueKind::Stream),
             Some(other) => {
                 Err(self.invalid("x-queue-type", &format!("\"unsupported queue type '{other}'\"")))
             }
         }
     }
 
-    /// Refuses the flags and arguments that RabbitMQ refuses for quorum queues.
-    fn check_quorum(&self, exclusive: bool) -> Result<(), String> {
+    /// Refuses the flags that RabbitMQ refuses for quorum queues and streams, and the arguments that it refuses for the former.
+    fn check_stored(&self, kind: QueueKind, exclusive: bool) -> Result<(), String> {
         let (queue, vhost) = (self.0.name, self.0.vhost);
         let properties = [
             ("auto-delete", self.0.auto_delete),
@@ -129,6 +148,9 @@ impl Arguments<'_> {
             let text = format!("invalid property '{property}' for queue '{queue}' in vhost '{vhost}'");
             return Err(text);
         }
+        if kind == QueueKind::Stream {
+            return Ok(());
+        }
         match ["x-max-priority", "x-queue-mode"].into_iter().find(|name| self.0.argument(name).is_some()) {
             Some(name) => Err(format!(
                 "invalid arg '{name}' for queue '{queue}' in vhost '{vhost}' of queue type rabbit_quorum_queue"
@@ -137,8 +159,23 @@ impl Arguments<'_> {
         }
     }
 
+    fn check_stream(&self) -> Result<(), String> {
+        let mut known = QUEUE_ARGUMENTS.iter().map(|argument| argument.name);
+        if let Some(name) = known.find(|name| !fits_stream(name) && self.0.argument(name).is_some()) {
+            let Declared { name: queue, vhost, .. } = self.0;
+            return Err(format!(
+                "invalid arg '{name}' for queue '{queue}' in vhost '{vhost}' of queue type rabbit_stream_queue"
+            ));
+        }
+        self.number("x-stream-filter-size-bytes", 16, 255)?;
+        self.number("x-initial-cluster-size", 1, i64::MAX).map(drop)
+    }
+
     /// Checks arguments that need another one, or exclude it.
     fn check_combinations(&self, kind: QueueKind) -> Result<(), String> {
+        if kind == QueueKind::Stream {
+            return self.check_stream();
+        }
         let has = |name: &str| self.0.argument(name).is_some();
         if has("x-dead-letter-routing-key") && !has("x-dead-letter-exchange") {
             return Err(self.invalid("x-dead-letter-routing-key", "routing_key_but_no_dlx_defined"));
@@ -181,6 +218,11 @@ impl Arguments<'_> {
             Values::Rate => {
                 if self.0.argument(name).is_some_and(|value| Rate::of(value).is_none()) {
                     return Err(self.invalid(name, &format!("\"expected {}\"", Rate::EXPECTED)));
+                }
+            }
+            Values::Age => {
+                if self.text(name)?.is_some() && self.0.argument(name).and_then(parse_age).is_none() {
+                    return Err(self.invalid(name, &format!("invalid_max_age, expected {EXPECTED_AGE}")));
                 }
             }
             Values::Text(set) => {
@@ -229,7 +271,8 @@ impl Arguments<'_> {
             return Err(self.invalid(name, &format!("{{value_negative,{number}}}")));
         }
         if number < minimum {
-            return Err(self.invalid(name, &format!("{{value_zero,{number}}}")));
+            let problem = if number == 0 { "value_zero" } else { "value_too_small" };
+            return Err(self.invalid(name, &format!("{{{problem},{number}}}")));
         }
         if number > maximum {
             let problem = if maximum == PRIORITY_MAX { "max_value_exceeded" } else { "value_too_large" };

@@ -31,12 +31,15 @@ pub enum Thing {
     Parameter,
     /// An annotation.
     Annotation,
+    /// The offset that a stream stores for a consumer.
+    StoredOffset,
 }
 
 impl fmt::Display for Thing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Thing::VirtualHost => "virtual host",
+            Thing::StoredOffset => "stored offset",
             Thing::User => "user",
             Thing::Permission => "permission of user",
             Thing::Policy => "policy",

@@ -163,6 +163,15 @@ impl Configuration<'_> {
             let decided = plan.topology.decide_declare_exchange(name, Some(settings));
             let followers = decided.iter().flatten().flat_map(|it| plan.topology.decide_followers(it));
             let followers: Vec<_> = followers.collect();
+            if decided.is_ok() {
+                let holding = plan
+                    .topology
+                    .decide_holding_queue(name, settings, || self.0.queues().registry().next_id());
+                plan.take(
+                    holding.map(|it| it.and_then(QueueDecision::into_command)),
+                    refused("exchange", name),
+                );
+            }
             plan.take(decided, refused("exchange", name));
             for follower in followers {
                 match follower {
@@ -184,11 +193,7 @@ impl Configuration<'_> {
             };
             let (queue, id) = (decider.with_default_type(name, queue), self.0.queues().registry().next_id());
             let decided = plan.topology.decide_declare_queue(name, Some(&queue), SETTINGS_OWNER, id);
-            let decided = decided.map(|decision| match decision {
-                QueueDecision::Create(command) => Some(command),
-                QueueDecision::Existing(_) => None,
-            });
-            plan.take(decided, refused("queue", name));
+            plan.take(decided.map(QueueDecision::into_command), refused("queue", name));
         }
         for binding in &declared.bindings {
             let decided = plan.topology.decide_bind(binding, SETTINGS_OWNER);

@@ -196,6 +196,11 @@ impl Broker {
         self.services.queues().pager().inspect(Pager::serve_fetches);
     }
 
+    /// Reads old messages of streams for their consumers, until the storage is closed. This blocks its thread.
+    pub fn serve_stream_reads(&self) {
+        self.services.queues().stream_pager().inspect(|pager| pager.serve());
+    }
+
     /// Lets connections that are ready at the same time share a sync, until the future is dropped. Without this task, each
     /// connection asks for its sync immediately.
     pub async fn run_group_commit(self: Arc<Self>) {
@@ -207,6 +212,7 @@ impl Broker {
     /// Serves one pending read, for tests and the simulation. Returns false if there is none.
     pub fn fetch_next(&self, now: Time) -> bool {
         self.services.queues().pager().is_some_and(|pager| pager.fetch_next(now))
+            || self.services.queues().stream_pager().is_some_and(|pager| pager.serve_next(now))
     }
 
     /// Writes checkpoints and compacts segments, until the storage is closed. This blocks its thread.

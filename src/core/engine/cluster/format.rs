@@ -9,8 +9,10 @@ use fairlead_kernel::delivery_limits::{DELIVERY_KEYS, MAX_UNACKED_PER_KEY};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Outcome, Request};
 use fairlead_kernel::settings::deduplication::DEDUPLICATION_KEYS;
-use fairlead_kernel::settings::{Destination, ExchangeKind, Limits, TIMEOUT_ACTION};
-use fairlead_kernel::topology::{OBSERVE_ARGUMENT, PolicyDefinition, TopologyCommand};
+use fairlead_kernel::settings::{
+    ConsumerSettings, Destination, ExchangeKind, Limits, QueueKind, TIMEOUT_ACTION,
+};
+use fairlead_kernel::topology::{AppliesTo, OBSERVE_ARGUMENT, PolicyDefinition, TopologyCommand};
 use std::collections::BTreeSet;
 
 /// The successor of format 1: replicated queues, backups, delays, and the calls about other nodes' clients. The formats
@@ -24,10 +26,27 @@ pub(crate) const ELEVENTH_FORMAT: u32 = 11;
 const TWELFTH_FORMAT: u32 = 12;
 /// The format that adds deduplication, fair queues, timeout actions and changing a queue's arguments.
 pub(crate) const THIRTEENTH_FORMAT: u32 = 13;
+/// The format that adds streams, delayed exchanges and the SQL filters of AMQP 1.0.
+const FOURTEENTH_FORMAT: u32 = 14;
 
-fn is_new_exchange(command: &TopologyCommand) -> bool {
-    matches!(command, TopologyCommand::DeclareExchange { settings, .. }
-        if matches!(settings.kind, ExchangeKind::ModulusHash | ExchangeKind::JmsTopic))
+/// The format that the type of a new exchange or queue needs, and the name of that feature.
+fn format_of_type(command: &TopologyCommand) -> Option<(u32, &'static str)> {
+    match command {
+        TopologyCommand::DeclareExchange { settings, .. } if settings.extensions.is_delayed => {
+            Some((FOURTEENTH_FORMAT, "a delayed exchange"))
+        }
+        TopologyCommand::DeclareExchange { settings, .. } => {
+            matches!(settings.kind, ExchangeKind::ModulusHash | ExchangeKind::JmsTopic)
+                .then_some((NINTH_FORMAT, "this exchange type"))
+        }
+        TopologyCommand::DeclareQueue { settings, .. } if settings.kind == QueueKind::Stream => {
+            Some((FOURTEENTH_FORMAT, "a stream"))
+        }
+        TopologyCommand::DeclareQueue { settings, .. } => {
+            settings.delayed_exchange().map(|_| (FOURTEENTH_FORMAT, "a delayed exchange"))
+        }
+        _ => None,
+    }
 }
 
 /// The feature of a change that format 1 cannot hold.
@@ -65,10 +84,18 @@ fn new_feature_of(change: &AdministeredChange) -> Option<String> {
     }
 }
 
-/// The field of a bridge's definition that a node of format 9 cannot read. The definition is stored as compact JSON.
-fn new_bridge_field(change: &AdministeredChange) -> Option<&'static str> {
+/// The fields of a bridge's definition that older nodes cannot read, with the format that adds each.
+const BRIDGE_FIELDS: [(&str, u32); 4] = [
+    ("keep_routing_key", TENTH_FORMAT),
+    ("wait_for_room", TENTH_FORMAT),
+    ("delete_with_source", TENTH_FORMAT),
+    ("copy_stream", FOURTEENTH_FORMAT),
+];
+
+/// A field of a bridge's definition that a node of this format cannot read. The definition is stored as compact JSON.
+fn new_bridge_field(change: &AdministeredChange, format: u32) -> Option<&'static str> {
     let AdministeredChange::Annotation(key, Some(json)) = change else { return None };
-    let mut fields = ["keep_routing_key", "wait_for_room", "delete_with_source"].into_iter();
+    let mut fields = BRIDGE_FIELDS.into_iter().filter(|(_, since)| format < *since).map(|(field, _)| field);
     fields.find(|field| key.topic.starts_with(BRIDGE_TOPICS) && json.contains(&format!("\"{field}\":")))
 }
 
@@ -154,11 +181,16 @@ impl Format {
                 self.check_settings("x-", settings.arguments.iter().map(|argument| &argument.name))?;
             }
         }
-        self.check_exchange_types(commands)
+        commands.iter().try_for_each(|command| self.check_type(command))
     }
 
-    fn check_exchange_types(&self, commands: &[TopologyCommand]) -> Result<(), Unavailable> {
-        self.check_feature(commands.iter().any(is_new_exchange).then(|| "this exchange type".to_owned()))
+    fn check_type(self, command: &TopologyCommand) -> Result<(), Unavailable> {
+        format_of_type(command).map_or(Ok(()), |(format, feature)| self.require(format, feature))
+    }
+
+    pub(crate) fn check_consumer(self, settings: &ConsumerSettings) -> Result<(), Unavailable> {
+        let has_filters = settings.selector.as_ref().is_some_and(|selector| selector.has_filters());
+        if has_filters { self.require(FOURTEENTH_FORMAT, "this filter") } else { Ok(()) }
     }
 
     pub(crate) fn check_changes(&self, changes: &[AdministeredChange]) -> Result<(), Unavailable> {
@@ -167,11 +199,12 @@ impl Format {
             | AdministeredChange::OperatorPolicy(_, _, Some(policy)) = change
             {
                 self.check_settings("", policy.other_keys.iter().map(|(key, _)| key))?;
+                if policy.applies_to == AppliesTo::Streams {
+                    self.require(FOURTEENTH_FORMAT, "a policy for streams")?;
+                }
             }
         }
-        if self.0 < TENTH_FORMAT
-            && let Some(field) = changes.iter().find_map(new_bridge_field)
-        {
+        if let Some(field) = changes.iter().find_map(|change| new_bridge_field(change, self.0)) {
             return Err(Unavailable::Format(format!("the bridge field '{field}'")));
         }
         self.check_feature(changes.iter().find_map(new_feature_of))
@@ -195,7 +228,7 @@ impl Format {
         command
     }
 
-    /// Removes the configured exchanges and bindings that need a newer format. They are declared when the format rises.
+    /// Removes the configured objects that need a newer format. They are declared when the format rises.
     pub(crate) fn fit_declarations(&self, commands: &mut Vec<TopologyCommand>) {
         if self.0 < TENTH_FORMAT {
             // Older nodes would route by these bindings.
@@ -211,18 +244,21 @@ impl Format {
                 _ => true,
             });
         }
-        let Err(reason) = self.check_exchange_types(commands) else { return };
         let mut postponed = BTreeSet::new();
-        commands.retain(|command| match command {
-            TopologyCommand::DeclareExchange { name, .. } if is_new_exchange(command) => {
+        commands.retain(|command| match (command, self.check_type(command)) {
+            (TopologyCommand::DeclareExchange { name, .. }, Err(reason)) => {
                 tracing::warn!(exchange = &**name, "a configured exchange is not declared yet: {reason}");
-                postponed.insert(name.to_string());
+                postponed.insert(Destination::Exchange(name.to_string()));
                 false
             }
-            TopologyCommand::Bind(binding) => {
-                let leads_there =
-                    matches!(&binding.destination, Destination::Exchange(name) if postponed.contains(name));
-                !leads_there && !postponed.contains(&binding.source)
+            (TopologyCommand::DeclareQueue { name, .. }, Err(reason)) => {
+                tracing::warn!(queue = &**name, "a configured queue is not declared yet: {reason}");
+                postponed.insert(Destination::Queue(name.to_string()));
+                false
+            }
+            (TopologyCommand::Bind(binding), _) => {
+                !postponed.contains(&binding.destination)
+                    && !postponed.contains(&Destination::Exchange(binding.source.clone()))
             }
             _ => true,
         });

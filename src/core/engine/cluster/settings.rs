@@ -49,7 +49,7 @@ pub enum Replicate {
     /// All durable queues that are not exclusive.
     #[default]
     Durable,
-    /// Only quorum queues.
+    /// Only quorum queues, streams and the holding queues of delayed exchanges.
     Quorum,
     /// No queues.
     None,
@@ -57,14 +57,17 @@ pub enum Replicate {
 
 impl Replicate {
     pub(crate) fn applies_to(self, settings: &QueueSettings) -> bool {
-        let asks_for_one = settings
-            .arguments
-            .iter()
-            .any(|it| it.name == "x-quorum-initial-group-size" && it.value.means_same(&Value::Int32(1)));
+        let size = if settings.kind == QueueKind::Stream {
+            "x-initial-cluster-size"
+        } else {
+            "x-quorum-initial-group-size"
+        };
+        let asks_for_one =
+            settings.arguments.iter().any(|it| it.name == size && it.value.means_same(&Value::Int32(1)));
         let is_chosen = match self {
             Replicate::Shared => settings.exclusive.is_none(),
             Replicate::Durable => outlives_restart(settings),
-            Replicate::Quorum => outlives_restart(settings) && settings.kind == QueueKind::Quorum,
+            Replicate::Quorum => outlives_restart(settings) && settings.kind != QueueKind::Classic,
             Replicate::None => false,
         };
         is_chosen && !asks_for_one

@@ -41,6 +41,6 @@ pub(crate) fn close_storage(services: &Services) {
     let has_exact_flags =
         |cell: &Arc<QueueCell>| cell.with_log(|queue, log| !log.records() || queue.is_at_rest());
     let is_clean = services.connections().len() == 0 && queues.load().values().all(has_exact_flags);
-    queues.read_requests().close();
+    queues.stop_reading();
     store.close(is_clean);
 }

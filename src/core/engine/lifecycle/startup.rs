@@ -76,6 +76,13 @@ impl Startup<'_> {
         for (cell, settings, unreadable) in found_queues {
             pager.continue_without(&cell, &unreadable, now);
             self.begin_auto_delete_delay(&settings, &cell, now);
+            let lacks = |name| {
+                cell.host.topology().exchange(name).is_none_or(|it| !it.settings().extensions.is_delayed)
+            };
+            if settings.delayed_exchange().is_some_and(lacks) {
+                // The exchange was transient, or a crash has interrupted its deletion. This cannot be refused.
+                let _ = self.0.queues().delete_cell(&cell, DeleteIf::ALWAYS, None, now);
+            }
         }
         left.iter().for_each(|cell| self.0.queues().resume_emptying(cell, now));
         for cell in deleted {

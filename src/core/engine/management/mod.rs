@@ -24,6 +24,7 @@ pub mod report;
 pub mod samples;
 pub mod search;
 mod selection;
+pub mod streams;
 
 pub(crate) use published::Reports;
 pub(crate) use selection::LocalOperations;

@@ -6,6 +6,7 @@ use crate::management::details::GroupDetails;
 use crate::management::fair_keys::{self, KeyReports};
 use crate::management::search::{Discard, Found, Search};
 use crate::management::selection::LocalOperations;
+use crate::management::streams::{self, StreamRequest};
 use crate::queue::{Owner, Placement, QueueCell};
 use crate::runtime::BoxFuture;
 use crate::runtime::counters::Counter;
@@ -15,7 +16,9 @@ use crate::store::{PendingWrite, Snapshot, SnapshotError};
 use crate::transaction::BranchReport;
 use fairlead_kernel::branch::BranchFault;
 use fairlead_kernel::branch::Xid;
+use fairlead_kernel::queue::StreamReport;
 use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::topology::QueueUse;
 use std::time::Duration;
 
 use fairlead_kernel::settings::Destination;
@@ -62,6 +65,15 @@ pub(crate) trait RemoteOperations: Send + Sync {
         queue: &'a QueueCell,
         key: &'a str,
     ) -> BoxFuture<'a, Result<u64, Refusal>>;
+
+    fn stream_report(&self, owner: Owner, queue: QueueId) -> BoxFuture<'_, Result<StreamReport, Refusal>>;
+
+    fn ask_stream(
+        &self,
+        owner: Owner,
+        queue: QueueId,
+        request: StreamRequest,
+    ) -> BoxFuture<'_, Result<u64, Refusal>>;
 
     fn search(&self, owner: Owner, search: Search) -> BoxFuture<'_, Result<Found, Refusal>>;
 
@@ -126,6 +138,14 @@ impl Operations {
         Ok(connection.caller().queue(queue)?.id())
     }
 
+    /// Checks that a queue allows an operation.
+    ///
+    /// # Errors
+    /// The queue does not exist, is a stream, or holds the messages of a delayed exchange.
+    pub fn check_use(connection: &Connection, queue: &str, wanted: QueueUse) -> Result<(), Refusal> {
+        connection.caller().queue(queue)?.check_use(wanted)
+    }
+
     /// Executes a search on the node that owns or leads its queue.
     ///
     /// # Errors
@@ -154,6 +174,46 @@ impl Operations {
         std::future::poll_fn(|context| operated.poll_on_disk(context))
             .await
             .map_err(|_| Refusal::ShuttingDown)
+    }
+
+    /// The stored offsets and the consumers of a stream.
+    ///
+    /// # Errors
+    /// The queue does not exist, is no stream, or is unavailable.
+    pub async fn stream_report(&self, vhost: &str, queue: &str) -> Result<StreamReport, Refusal> {
+        let cell = self.find_stream(vhost, queue)?;
+        match cell.placement() {
+            Placement::Local => streams::report(&self.services, cell.id()),
+            Placement::Remote(owner) => self.remote()?.stream_report(owner, cell.id()).await,
+        }
+    }
+
+    /// Like [`Operations::stream_report`], but `None` unless this node runs the stream.
+    #[must_use]
+    pub fn local_stream_report(&self, vhost: &str, queue: &str) -> Option<StreamReport> {
+        streams::report(&self.services, self.find_stream(vhost, queue).ok()?.id()).ok()
+    }
+
+    /// Executes a request on the node that runs a stream, and returns its result when that is on disk.
+    ///
+    /// # Errors
+    /// The queue does not exist, is no stream, is unavailable, or refuses the request.
+    pub async fn ask_stream(&self, vhost: &str, queue: &str, request: StreamRequest) -> Result<u64, Refusal> {
+        let cell = self.find_stream(vhost, queue)?;
+        if let Placement::Remote(owner) = cell.placement() {
+            return self.remote()?.ask_stream(owner, cell.id(), request).await;
+        }
+        request.run(&self.services, cell.id())?.on_disk().await.map_err(|_| Refusal::ShuttingDown)
+    }
+
+    /// A stream exists only in a cluster whose nodes all understand the calls about it.
+    fn find_stream(&self, vhost: &str, queue: &str) -> Result<Arc<QueueCell>, Refusal> {
+        let cell = LocalOperations(&self.services).find_queue(vhost, queue)?;
+        if cell.is_stream() {
+            Ok(cell)
+        } else {
+            Err(Refusal::Invalid(format!("expected a stream, but found the queue '{queue}'")))
+        }
     }
 
     fn owner_of(&self, queue: QueueId) -> Option<Owner> {

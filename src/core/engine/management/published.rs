@@ -99,6 +99,8 @@ impl Reports {
             ),
             delayed: read(&figures.rare().delayed),
             next_due: Some(read(&figures.rare().next_due)).filter(|due| *due != 0),
+            stream: (record.settings().kind == fairlead_kernel::settings::QueueKind::Stream)
+                .then(|| figures.rare().stream.get()),
             memory: read(&figures.memory),
             consumers: read(&figures.consumers),
             published: read(&figures.published),

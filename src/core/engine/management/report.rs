@@ -6,6 +6,7 @@ use crate::runtime::QueueHistory;
 use crate::runtime::counters::Counter;
 use crate::topology::ExchangeTraffic;
 use fairlead_kernel::ConnectionId;
+use fairlead_kernel::queue::StreamExtent;
 use fairlead_kernel::settings::{Binding, ConsumerSettings, ExchangeSettings, QueueSettings};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -122,6 +123,8 @@ pub struct QueueReport {
     pub delayed: u64,
     /// The earliest due time, in milliseconds since 1970.
     pub next_due: Option<u64>,
+    /// The offsets that a stream has.
+    pub stream: Option<StreamExtent>,
     /// Bytes of memory that the queue takes.
     pub memory: u64,
     /// Consumers.

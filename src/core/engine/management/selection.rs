@@ -18,6 +18,7 @@ use fairlead_kernel::queue::DiscardReason;
 use fairlead_kernel::queue::Moving;
 use fairlead_kernel::refusal::{Resource, Unavailable};
 use fairlead_kernel::settings::Destination;
+use fairlead_kernel::topology::QueueUse;
 use fairlead_kernel::{MessageView, Refusal, Sequence, Time};
 use std::sync::Arc;
 
@@ -139,6 +140,11 @@ impl LocalOperations<'_> {
         if !closing.is_empty() && (to.is_some() || closing.contains(&self.find_queue(vhost, queue)?.id())) {
             return Err(Unavailable::Moving.into());
         }
+        self.find_queue(vhost, queue)?.check_use(if to.is_some() {
+            QueueUse::Move
+        } else {
+            QueueUse::Purge
+        })?;
         let picks = |message: &MessageView<'_>| {
             header.as_ref().is_none_or(|(name, value)| {
                 self.0
@@ -218,7 +224,7 @@ impl LocalOperations<'_> {
     ) -> Result<Operated, Refusal> {
         let source = self.find_source(vhost, queue)?;
         match to {
-            MoveTo::Queue(name) => drop(self.find_queue(vhost, name)?),
+            MoveTo::Queue(name) => self.find_queue(vhost, name)?.check_use(QueueUse::Ordinary)?,
             MoveTo::Exchange(name) => {
                 if source.host.topology().exchange(name).is_none() {
                     return Err(Refusal::NotFound(Resource::Exchange, name.to_owned()));

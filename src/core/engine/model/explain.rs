@@ -32,6 +32,8 @@ pub fn explain(refusal: &Refusal) -> String {
         | Refusal::Unavailable(_)
         | Refusal::SeveralNodes
         | Refusal::UnknownNode(_)
+        | Refusal::Invalid(_)
+        | Refusal::Unsupported(_)
         | Refusal::ShuttingDown => refusal.to_string(),
     }
 }

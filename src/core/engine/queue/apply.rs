@@ -27,6 +27,7 @@ pub(crate) fn apply_commands(
     let commands = change.publish();
     let pair = (before, Arc::clone(&change.current));
     drop(change);
+    queues.delete_holding_queues(&pair.0, &pair.1);
     update_queues(queues, host, &commands, &pair, now);
     pair
 }

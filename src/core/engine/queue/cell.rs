@@ -19,13 +19,15 @@ use crate::runtime::counters::Counter;
 use crate::runtime::outbox::Outbox;
 use crate::store::Log;
 use crate::topology::VirtualHost;
+use fairlead_journal::Position;
 use fairlead_kernel::command::Command;
 use fairlead_kernel::effect::{Attached, DeadLetter, DeliveryBatch, DeliveryCursor, Effects, Flow, Slot};
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::queue::{Queue, Turn};
 use fairlead_kernel::session::{Event, Outcome, Reply};
-use fairlead_kernel::settings::QueueSettings;
-use fairlead_kernel::{ConnectionId, QueueId, Sequence, SessionId, Time};
+use fairlead_kernel::settings::{QueueKind, QueueSettings};
+use fairlead_kernel::topology::QueueUse;
+use fairlead_kernel::{ConnectionId, QueueId, Refusal, Sequence, SessionId, Time};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -41,6 +43,8 @@ pub(crate) struct QueueCell {
     pub(crate) name: Arc<str>,
     pub(crate) host: Arc<VirtualHost>,
     placement: Placement,
+    /// Whether this holds the messages of a delayed exchange. It is false for a proxy.
+    is_holding: bool,
     /// Rank: queue. Leaves may be locked under this lock. Only proxies share it; see [`ProxyQueue`].
     inner: Arc<Mutex<Inner>>,
     pub(crate) figures: Figures,
@@ -126,6 +130,7 @@ impl QueueCell {
             id,
             host,
             placement: Placement::Local,
+            is_holding: queue.delayed_exchange().is_some(),
             inner: Arc::new(Mutex::new(Inner::new(queue, log))),
             name,
             figures,
@@ -146,6 +151,7 @@ impl QueueCell {
             name,
             host: Arc::clone(host),
             placement: Placement::Remote(owner),
+            is_holding: false,
             inner: Arc::clone(&queues.proxy_queue.0),
             figures: Figures::of_empty_queue(),
             deadline: Deadline::default(),
@@ -165,6 +171,19 @@ impl QueueCell {
     #[inline]
     pub(crate) fn is_local(&self) -> bool {
         matches!(self.placement, Placement::Local)
+    }
+
+    pub(crate) fn is_holding(&self) -> bool {
+        self.is_holding
+    }
+
+    pub(crate) fn is_stream(&self) -> bool {
+        self.host.topology().queue(&self.name).is_some_and(|it| it.settings().kind == QueueKind::Stream)
+    }
+
+    /// See [`QueueRecord::check_use`](fairlead_kernel::topology::QueueRecord::check_use).
+    pub(crate) fn check_use(&self, wanted: QueueUse) -> Result<(), Refusal> {
+        self.host.topology().queue(&self.name).map_or(Ok(()), |record| record.check_use(wanted))
     }
 
     /// Takes the queue and its log out of the cell. Whoever still has the cell finds a deleted queue.
@@ -332,6 +351,19 @@ impl QueueCell {
         }
     }
 
+    /// Passes the reads of a stream on, and has it ticked when its newest messages are durable.
+    #[cold]
+    fn serve_stream(self: &Arc<Self>, queues: &Queues, effects: &mut Effects) {
+        effects.stream_reads.drain(..).for_each(|read| queues.stream_reads.add(Arc::clone(self), read));
+        let (Some(store), Some(end)) = (&queues.store, effects.synced_to) else { return };
+        // The cell refers to the store, which must not keep it alive.
+        let (cell, runtime) = (Arc::downgrade(self), Arc::clone(&queues.runtime));
+        let tick = move || {
+            cell.upgrade().iter().for_each(|it| runtime.janitor().schedule(it.id, &it.deadline, Time(0)))
+        };
+        store.call_when_durable(Position(end - 1), Box::new(tick));
+    }
+
     /// Note what the step has asked for.
     fn note_effects(self: &Arc<Self>, queues: &Queues, scratch: &mut Scratch) {
         let effects = &mut scratch.effects;
@@ -363,6 +395,9 @@ impl QueueCell {
             }
             if let Some(page) = effects.page {
                 queues.read_requests.add(Arc::clone(self), ReadRequest::Page(page));
+            }
+            if effects.synced_to.is_some() || !effects.stream_reads.is_empty() {
+                self.serve_stream(queues, effects);
             }
         }
         // A queue that a session owns is deleted only after the session's end.

@@ -13,6 +13,7 @@ use super::Queues;
 use crate::queue::cell::QueueCell;
 use crate::queue::leaving::{Cause, Leaving, Progress, conclude};
 use crate::queue::scratch::Scratch;
+use crate::runtime::DiscardSite;
 use crate::runtime::counters::Counter;
 use crate::store::with_shared_bodies;
 use fairlead_kernel::command::NewEntry;
@@ -151,6 +152,9 @@ impl Queues {
         }
         let taken_by = letter.taken_by.clone();
         let has_no_target = targets.is_empty() && taken_by.as_ref().is_none_or(Vec::is_empty);
+        if has_no_target && source.is_holding() {
+            return self.drop_released(source, letter, is_routed, scratch, now);
+        }
         if has_no_target {
             self.report_unrouted(source, letter, is_routed, now);
         }
@@ -173,6 +177,23 @@ impl Queues {
         }
         targets.retain(|cell| taken_by.as_ref().is_none_or(|taken_by| !taken_by.contains(&cell.id())));
         Attempt { targets, progress: Progress { incomplete: has_no_target, taken_by } }
+    }
+
+    /// Ends a message that a delayed exchange routes to no queue when it is due.
+    fn drop_released(
+        &self,
+        source: &QueueCell,
+        letter: &DeadLetter,
+        is_cycle: bool,
+        scratch: &mut Scratch,
+        now: Time,
+    ) -> Attempt {
+        let reason = if is_cycle { DiscardReason::DeadLetterCycle } else { DiscardReason::Unroutable };
+        let exchange = (DiscardSite::Exchange, letter.alternate.as_deref().unwrap_or_default());
+        source.host.count_discarded(&self.runtime, exchange, reason, 1);
+        let observers = scratch.targets.observers().to_vec();
+        self.copy_to_observers(&observers, &self.dead_letter_entry(letter), scratch, now);
+        Attempt { targets: Vec::new(), progress: Progress { incomplete: false, taken_by: Some(Vec::new()) } }
     }
 
     /// Gives a queue of this node the dead letters with these indexes.
@@ -267,11 +288,13 @@ impl Queues {
         let message = &dead_letter.message;
         // It is routed with all the keys of its publish, as RabbitMQ does. Its history shows only keys that
         // are not secret.
-        let extra = match &message.overlay {
-            Some(overlay) if !overlay.deaths.is_empty() && !overlay.extra_keys_removed => {
-                self.runtime.readers().of(message.origin).extra_keys(&message.head, true)
-            }
-            _ => Vec::new(),
+        let overlay = message.overlay.as_deref();
+        let keeps_keys = (source.is_holding() || overlay.is_some_and(|it| !it.deaths.is_empty()))
+            && overlay.is_none_or(|it| !it.extra_keys_removed);
+        let extra = if keeps_keys {
+            self.runtime.readers().of(message.origin).extra_keys(&message.head, true)
+        } else {
+            Vec::new()
         };
         let exchange = dead_letter.alternate.as_deref().unwrap_or(&message.exchange);
         self.queues_reached_internally(&source.host.topology(), exchange, message, &extra, scratch)

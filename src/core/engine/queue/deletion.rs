@@ -16,7 +16,7 @@ use crate::store::group::Item;
 use crate::topology::VirtualHost;
 use fairlead_kernel::queue::QueueError;
 use fairlead_kernel::settings::QueueSettings;
-use fairlead_kernel::topology::TopologyCommand;
+use fairlead_kernel::topology::{Topology, TopologyCommand};
 use fairlead_kernel::{QueueId, Refusal, Time};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -162,6 +162,14 @@ impl Queues {
         let after = Arc::clone(&change.current);
         drop(change);
         self.hosts.emit_exchanges_gone(host, &before, &after);
+        self.delete_holding_queues(&before, &after);
+    }
+
+    /// Deletes the holding queues of the exchanges that a change has removed. A cluster follows its metadata instead.
+    pub(super) fn delete_holding_queues(&self, before: &Topology, after: &Topology) {
+        for cell in before.lost_holding_queues(after).filter_map(|queue| self.registry.get(queue.id())) {
+            self.delete_outright(&cell, None, self.runtime.clock().now());
+        }
     }
 
     /// Deletes local queues that have left the topology and have no alternate exchange.
@@ -248,6 +256,7 @@ impl Queues {
                     name: Arc::clone(&cell.name),
                 });
                 self.hosts.emit_exchanges_gone(&cell.host, &before, &after);
+                self.delete_holding_queues(&before, &after);
                 Ok(messages)
             }
             Err(QueueError::Refused(refusal)) => Err(refusal),

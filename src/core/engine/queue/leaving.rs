@@ -67,7 +67,10 @@ pub(crate) fn conclude(
                 kept.push(KeptLetter { sequence, reason, taken_by })
             }
             (_, _, taken_by) => {
-                queues.runtime.counters().add(Counter::DeadLettered, u64::from(taken_by.is_some()));
+                queues
+                    .runtime
+                    .counters()
+                    .add(Counter::DeadLettered, u64::from(taken_by.is_some() && !source.is_holding()));
                 departed.entry(cause).or_default().push(sequence);
             }
         }

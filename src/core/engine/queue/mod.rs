@@ -7,7 +7,7 @@
 //! - `dead_letters`, `leaving`: messages on their way to other queues
 //! - `deletion`: deletes queues
 //! - `closing`: the queues in the last phase of a move
-//! - `paging`: loads messages that are only on disk
+//! - `paging`, `stream_reads`: load messages that are only on disk
 //! - `delayed_confirms`: producer flow control
 //! - `consumers`: timeouts, session windows, and the queues outside the topology
 //! - `figures`: statistics that are read without a lock
@@ -26,6 +26,7 @@ mod paging;
 mod placement;
 mod registry;
 mod scratch;
+mod stream_reads;
 
 pub(crate) use apply::{apply_commands, send_last_message, update_limits, update_queues};
 pub(crate) use cell::{LockedQueue, QueueCell};
@@ -60,7 +61,7 @@ use arc_swap::Guard;
 use deletion::EmptyingQueues;
 use fairlead_journal::Position;
 use fairlead_kernel::command::{CommandLog, NewEntry};
-use fairlead_kernel::queue::{Queue, QueueGone};
+use fairlead_kernel::queue::{Queue, QueueGone, StreamRead};
 use fairlead_kernel::session::Event;
 use fairlead_kernel::settings::{Limits, QueueSettings};
 use fairlead_kernel::topology::Topology;
@@ -69,6 +70,7 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use stream_reads::StreamPager;
 
 /// The most queues that the timer task handles in one iteration.
 pub(crate) const TURN: usize = 256;
@@ -102,6 +104,7 @@ pub(crate) struct Queues {
     replies: ReplyAddresses,
     internal: OnceLock<InternalQueue>,
     read_requests: ReadRequests,
+    stream_reads: ReadRequests<StreamRead>,
     /// Recovered queues that must not act until all their settings are applied. Rank: leaf.
     paused: Mutex<Vec<Arc<QueueCell>>>,
 }
@@ -131,7 +134,8 @@ impl Queues {
             transactions: AtomicU64::new(1),
             replies: ReplyAddresses::default(),
             internal: OnceLock::new(),
-            read_requests: ReadRequests::default(),
+            read_requests: ReadRequests::new(),
+            stream_reads: ReadRequests::new(),
             paused: Mutex::default(),
         }
     }
@@ -192,6 +196,17 @@ impl Queues {
     /// `None` for a broker without a journal.
     pub(crate) fn pager(&self) -> Option<Pager<'_>> {
         Some(Pager { store: self.store.as_deref()?, queues: self })
+    }
+
+    /// `None` for a broker without a journal.
+    pub(crate) fn stream_pager(&self) -> Option<StreamPager<'_>> {
+        Some(StreamPager { store: self.store.as_deref()?, queues: self })
+    }
+
+    /// Ends the threads that read for queues and streams.
+    pub(crate) fn stop_reading(&self) {
+        self.read_requests.close();
+        self.stream_reads.close();
     }
 
     /// Runs one step on a queue, and then the work that follows from it. No lock may be held.

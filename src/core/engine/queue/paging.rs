@@ -20,17 +20,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Requests of queues for messages on disk.
-#[derive(Debug, Default)]
-pub(crate) struct ReadRequests {
+#[derive(Debug)]
+pub(crate) struct ReadRequests<R = ReadRequest> {
     /// Rank: leaf.
-    waiting: Mutex<WaitingReads>,
+    waiting: Mutex<WaitingReads<R>>,
     added: Condvar,
     closing: Condvar,
 }
 
-#[derive(Debug, Default)]
-struct WaitingReads {
-    requests: VecDeque<(Arc<QueueCell>, ReadRequest)>,
+#[derive(Debug)]
+struct WaitingReads<R> {
+    requests: VecDeque<(Arc<QueueCell>, R)>,
     closed: bool,
 }
 
@@ -43,9 +43,14 @@ pub(crate) enum ReadRequest {
     Page(u64),
 }
 
-impl ReadRequests {
+impl<R> ReadRequests<R> {
+    pub(super) fn new() -> Self {
+        let waiting = Mutex::new(WaitingReads { requests: VecDeque::new(), closed: false });
+        ReadRequests { waiting, added: Condvar::new(), closing: Condvar::new() }
+    }
+
     /// Add a request. This has no effect once the store is closed, because nobody reads any more.
-    pub(crate) fn add(&self, cell: Arc<QueueCell>, read_request: ReadRequest) {
+    pub(crate) fn add(&self, cell: Arc<QueueCell>, read_request: R) {
         let mut waiting = self.waiting.lock();
         if !waiting.closed {
             waiting.requests.push_back((cell, read_request));
@@ -77,12 +82,12 @@ impl ReadRequests {
         waiting.closed
     }
 
-    fn next(&self) -> Option<(Arc<QueueCell>, ReadRequest)> {
+    pub(super) fn next(&self) -> Option<(Arc<QueueCell>, R)> {
         self.waiting.lock().requests.pop_front()
     }
 
     /// Wait for the next request. Returns `None` once reading is closed.
-    fn wait(&self) -> Option<(Arc<QueueCell>, ReadRequest)> {
+    pub(super) fn wait(&self) -> Option<(Arc<QueueCell>, R)> {
         let mut waiting = self.waiting.lock();
         loop {
             if waiting.closed {

@@ -185,6 +185,11 @@ impl Queries<'_> {
             .queue(queue)
             .and_then(|record| Some((record, self.caller.services.queues().serving(record.id())?)));
         let (record, cell) = found.ok_or_else(|| Refusal::NotFound(Resource::Queue, queue.to_owned()))?;
+        record.check_use(fairlead_kernel::topology::QueueUse::Ordinary)?;
+        if record.settings().kind == fairlead_kernel::settings::QueueKind::Stream {
+            // Its limit is a retention, which removes old messages whether or not new ones arrive.
+            return Ok(Some(Volume { messages: u64::MAX, bytes: u64::MAX }));
+        }
         let (limits, extensions) =
             (record.effective_limits(), record.settings().extensions.clone().unwrap_or_default());
         if extensions.filter.is_some()

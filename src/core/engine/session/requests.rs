@@ -33,13 +33,15 @@ pub(crate) fn concerns_durable_state(request: &Request) -> bool {
     match request {
         // A passive declaration may find a durable exchange.
         Request::DeclareExchange { settings, .. } => {
-            settings.as_ref().is_none_or(|settings| settings.durable)
+            settings.as_ref().is_none_or(|settings| settings.durable || settings.extensions.is_delayed)
         }
         Request::DeclareQueue { settings, .. } => {
             settings.as_deref().is_none_or(|settings| settings.durable && settings.exclusive.is_none())
         }
-        // A crash must not change the ids of the deliveries.
-        Request::Subscribe { settings, .. } => settings.origin_ids,
+        // A crash must not change the ids of the deliveries, or where a named reader of a stream has started.
+        Request::Subscribe { settings, .. } => {
+            settings.origin_ids || fairlead_kernel::stream::stores_offset(settings)
+        }
         Request::EnsureExchange { .. }
         | Request::EnsureQueue { .. }
         | Request::DeleteExchange { .. }

@@ -143,6 +143,8 @@ mod kind {
     pub(super) const ORIGINS: Kind = Kind(21);
     /// In a queue's stream: a change of its deduplication ids, as MessagePack.
     pub(super) const IDS: Kind = Kind(22);
+    /// In the records of a stream queue: a change of its stored offsets or its clock, as MessagePack.
+    pub(super) const STREAM: Kind = Kind(23);
 }
 
 /// The positions of a message's records: its own, and those of its body if that is stored apart.
@@ -428,7 +430,7 @@ impl Store {
 
     /// Calls a function when the record at that position is on disk. Functions are called in the order of
     /// these calls if their positions do not decrease.
-    fn call_when_durable(&self, position: Position, on_disk: OnDisk) {
+    pub(crate) fn call_when_durable(&self, position: Position, on_disk: OnDisk) {
         self.durability_waits.call_when_durable(position, on_disk);
         self.hurry(position);
     }

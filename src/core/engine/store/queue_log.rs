@@ -1,9 +1,8 @@
 //! The log of a durable queue: its commands as records of the queue's stream in the journal.
 //!
-//! A classic queue records persistent messages, and a quorum queue records all. A message's record is live
-//! until the queue
-//! releases it. Commands that concern no recorded message are not recorded, nor are limits, which come from
-//! the topology.
+//! A classic queue records persistent messages, and a quorum queue or a stream records all. A message's record is
+//! live until the queue releases it. Commands that concern no recorded message are not recorded, nor are limits, which
+//! come from the topology.
 
 use super::group::OpenEntry;
 use super::shared_bodies::SHARE_FROM;
@@ -19,13 +18,15 @@ use fairlead_kernel::command::{Activation, Apply, Attempt, Command, CommandLog, 
 use fairlead_kernel::message::Body;
 use fairlead_kernel::queue::Queue;
 use fairlead_kernel::queue::{ReleasedPages, SavedEntry};
-use fairlead_kernel::settings::QueueKind;
+
 use fairlead_kernel::{QueueId, Sequence};
 use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Bytes that each buffer may keep between commands.
 const KEEP: usize = 16 * 1024;
+/// The most pages that a stream writes after the first one of a step.
+const MORE_PAGES: usize = 8;
 
 /// Where a queue's commands are recorded.
 #[derive(Debug)]
@@ -153,7 +154,10 @@ impl Log {
     pub(crate) fn after_step(&mut self, queue: &mut Queue) {
         if let Log::Journal(log) = self {
             log.release(queue);
-            log.make_page(queue);
+            // A large transaction, or a recovery, can leave a stream with many pages to write.
+            if log.make_page(queue) && queue.kind() == fairlead_kernel::settings::QueueKind::Stream {
+                (0..MORE_PAGES).all(|_| log.make_page(queue));
+            }
         }
     }
 
@@ -246,7 +250,7 @@ impl QueueLog {
         QueueLog {
             store,
             stream: StreamId(queue.id().0),
-            records_all: queue.kind() == QueueKind::Quorum,
+            records_all: queue.kind().stores_all(),
             positions: Vec::new(),
             buffer: Vec::new(),
             open_entries: HashMap::new(),
@@ -260,14 +264,7 @@ impl QueueLog {
         match *command {
             Command::Enqueue { first, entries } => self.entries(first, 0, entries),
             Command::TxPart { transaction, entries, accepted } => {
-                // The commit gives the entries their sequences. Until then they are numbered from the first
-                // of the part.
-                let open_entries = self.open_entries.entry(transaction).or_default();
-                let first = Sequence(std::mem::replace(open_entries, *open_entries + entries.len() as u64));
-                self.entries(first, transaction, entries);
-                if !accepted.is_empty() {
-                    self.write(kind::PART_ACCEPTED, &transaction.to_le_bytes(), accepted);
-                }
+                self.transaction_part(transaction, entries, accepted)
             }
             Command::TxCommit { transaction, first } => {
                 // A transaction that a start has found has only its persistent entries.
@@ -293,6 +290,7 @@ impl QueueLog {
             }
             Command::Origins(change) => self.write(kind::ORIGINS, &encode_named(change), &[]),
             Command::Ids(change) if change.is_durable() => self.write(kind::IDS, &encode_named(change), &[]),
+            Command::Stream(change) => self.write(kind::STREAM, &encode_named(change), &[]),
             Command::Annotate { sequence, entry } if entry.message.persistent || self.records_all => {
                 let position = self.whole_entry(kind::ANNOTATED, sequence, 0, entry);
                 self.journaled.messages += u64::from(position != 0);
@@ -330,6 +328,16 @@ impl QueueLog {
         }
         self.positions.shrink_to(KEEP);
         self.buffer.shrink_to(KEEP);
+    }
+
+    fn transaction_part(&mut self, transaction: u64, entries: &[NewEntry<'_>], accepted: &[SequenceRange]) {
+        // The commit gives the entries their sequences. Until then they are numbered from the first of the part.
+        let open_entries = self.open_entries.entry(transaction).or_default();
+        let first = Sequence(std::mem::replace(open_entries, *open_entries + entries.len() as u64));
+        self.entries(first, transaction, entries);
+        if !accepted.is_empty() {
+            self.write(kind::PART_ACCEPTED, &transaction.to_le_bytes(), accepted);
+        }
     }
 
     fn entries(&mut self, first: Sequence, transaction: u64, entries: &[NewEntry<'_>]) {
@@ -439,18 +447,19 @@ impl QueueLog {
         self.store.append(self.stream, kind, &self.buffer);
     }
 
-    /// Write the oldest entries of a long queue's tail to disk as a page.
-    fn make_page(&mut self, queue: &mut Queue) {
-        let Some(entries) = queue.page_to_make() else { return };
+    /// Write the oldest entries of a long queue's tail to disk as a page. Returns whether it has.
+    fn make_page(&mut self, queue: &mut Queue) -> bool {
+        let Some(entries) = queue.page_to_make() else { return false };
         let (page, stored) = self.store.append_page(self.stream, &entries, &self.journaled.parts);
         if page == 0 {
-            return;
+            return false;
         }
         self.journaled.changed = true;
         queue.page_made(&entries, page, stored);
         if !self.journaled.parts.is_empty() {
             entries.iter().for_each(|entry| drop(self.journaled.parts.remove(&entry.position)));
         }
+        true
     }
 
     fn release(&mut self, queue: &mut Queue) {

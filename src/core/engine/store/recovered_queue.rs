@@ -307,6 +307,7 @@ impl RecoveredQueue {
             }
             kind::ORIGINS => self.queue.apply(&Command::Origins(&decode(record.payload).ok()?), &[]),
             kind::IDS => self.queue.apply(&Command::Ids(&decode(record.payload).ok()?), &[]),
+            kind::STREAM => self.queue.apply(&Command::Stream(&decode(record.payload).ok()?), &[]),
             kind::ANNOTATED => {
                 let stored = StoredMessage::decode(record.payload)?;
                 let body = self.take_body(&stored, record.position.0, live)?;

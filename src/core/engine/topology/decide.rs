@@ -84,7 +84,15 @@ impl Decider<'_> {
                 )?);
             }
             Request::DeclareExchange { name, settings } => {
-                self.with_followers(topology.decide_declare_exchange(name, settings.as_ref())?)?
+                let declaration = topology.decide_declare_exchange(name, settings.as_ref())?;
+                let holding = settings
+                    .as_ref()
+                    .map(|it| topology.decide_holding_queue(name, it, new_id))
+                    .transpose()?;
+                let holding =
+                    holding.flatten().map(|it| self.within_limit(it)).transpose()?.unwrap_or_default();
+                // The queue comes first, so that a crash cannot leave the exchange without it.
+                [holding.commands, self.with_followers(declaration)?].concat()
             }
             Request::EnsureExchange { name, settings } => {
                 self.with_followers(topology.decide_ensure_exchange(name, settings)?)?

@@ -72,6 +72,15 @@ impl Sequence {
     /// reach only after decades. The highest bit stays free for browsers.
     pub const MAX_TAG: u16 = 0x3ff;
     const TAG_SHIFT: u32 = 53;
+    /// The bit that marks the sequence of a delivery from a stream.
+    pub(crate) const STREAMED: u64 = 1 << 52;
+
+    /// The offset of a delivery from a stream, and `None` for any other delivery.
+    #[must_use]
+    #[inline]
+    pub fn stream_offset(self) -> Option<u64> {
+        (self.0 & Sequence::STREAMED != 0).then(|| (self.0 & (Sequence::STREAMED - 1)).saturating_sub(1))
+    }
 
     /// This untagged sequence with a tag of at most [`Sequence::MAX_TAG`]. The tag 0 changes nothing.
     #[must_use]

@@ -8,7 +8,9 @@ use super::entries::priority_level::PriorityLevel;
 use super::snapshot::{SavedEntry, SavedMessage, saved};
 use super::state::earlier;
 use super::{Queue, QueueGone, Turn};
-use crate::command::{Command, CommandLog, DropReason, RecordedCommand, SequenceRange, push_sequence};
+use crate::command::{
+    Command, CommandLog, DropReason, NewEntry, RecordedCommand, SequenceRange, push_sequence,
+};
 use crate::ids::{Sequence, Time};
 
 /// The most entries that one call reads.
@@ -77,6 +79,7 @@ impl Queue {
             | Command::Configure { .. }
             | Command::Origins(_)
             | Command::Ids(_)
+            | Command::Stream(_)
             | Command::Delete
             | Command::TxPart { .. }
             | Command::TxRollback { .. } => return,
@@ -158,7 +161,14 @@ impl Queue {
         if let Command::Enqueue { first, entries } = command {
             self.proposed = Sequence(self.proposed.max(*first).0.saturating_add(entries.len() as u64));
         }
-        self.commit(command, turn);
+        match *command {
+            // The arrival of a stream's message travels as its due time, because publishes have no absolute expiry.
+            Command::Enqueue { first, entries } if self.stream.is_some() => {
+                let arrived = entries.iter().map(|it| NewEntry { expires: it.due, due: Time(0), ..*it });
+                self.record(&Command::Enqueue { first, entries: &arrived.collect::<Vec<_>>() }, turn);
+            }
+            _ => self.commit(command, turn),
+        }
         Ok(())
     }
 }

@@ -61,6 +61,8 @@ reasons! {
     ObserverCopy = "observer_copy",
     /// Its queue had already stored a message with the same id.
     Duplicate = "duplicate",
+    /// A stream removed it because of its age, or of the limit on bytes.
+    Retention = "retention",
 }
 
 impl Queue {

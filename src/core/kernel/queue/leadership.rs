@@ -35,6 +35,7 @@ impl Queue {
             contents.at_mut(entry_index).flags &= !FETCHING;
         });
         self.wake_all();
+        self.stream.iter_mut().for_each(|stream| stream.resign());
         if let Some(groups) = &mut self.groups {
             **groups = Groups::new(&groups.header);
         }
@@ -89,6 +90,7 @@ impl Queue {
     /// messages must be in memory. Returns the deliveries that somebody else holds, which the claimant must
     /// not settle.
     pub fn reclaim(&mut self, holder: Option<Slot>, deliveries: &[Sequence]) -> Vec<Sequence> {
+        self.reclaim_for_reader(holder, deliveries);
         let mut refused = Vec::new();
         for &sequence in deliveries.iter().filter(|sequence| sequence.0 & BROWSED == 0) {
             let Some(entry_index) = self.state.contents.find(sequence) else { continue };
@@ -138,6 +140,9 @@ impl Queue {
     /// Lets a browser continue after the last message that an earlier leader has shown it. A browser of a
     /// priority queue starts again, because one sequence does not say what it has seen.
     pub fn resume_browsing(&mut self, slot: Slot, seen: Sequence) {
+        if self.stream.is_some() {
+            return self.resume_reader(slot, seen);
+        }
         if let Some(consumer) =
             self.consumers.get_mut(slot).filter(|consumer| consumer.browse && self.settings.levels <= 1)
         {
@@ -148,6 +153,6 @@ impl Queue {
     /// Like [`Queue::state_hash`], without the limits, which only the leader of a replicated queue has.
     #[must_use]
     pub fn replica_hash(&self) -> u64 {
-        self.state.hash_with(&Limits::default())
+        self.state.hash_with(&Limits::default()) ^ self.stream.as_ref().map_or(0, |stream| stream.hash())
     }
 }

@@ -13,6 +13,7 @@
 //! - `features`: optional features, such as message groups and selectors.
 //! - `origins`: the ids by which a message from a bridge is stored once.
 //! - `deduplication`: the ids by which a repeated publish is stored once.
+//! - `stream`: queues whose consumers read without removing anything.
 //! - `discards`: the reasons for which messages are discarded.
 //! - `copying`: copies a queue to another one while it serves.
 //!
@@ -37,6 +38,7 @@ mod proposals;
 mod snapshot;
 mod state;
 mod steps;
+mod stream;
 mod turn;
 
 #[cfg(test)]
@@ -62,6 +64,10 @@ pub use steps::dead_letter::waiting::RebuiltLetter;
 pub use steps::dead_letter::would_cycle;
 pub use steps::modify::{MAX_ANNOTATION_BYTES, Modification};
 pub use steps::selection::Moving;
+pub use stream::{
+    MAX_STORED_OFFSETS, ReadAhead, ReadSource, ReaderReport, StreamChange, StreamExtent, StreamRead,
+    StreamReport, copy_id,
+};
 pub use turn::{Attachment, Delivered, Got, NoWindows, QueueError, QueueGone, SharedWindows, Turn};
 
 pub(crate) use turn::{Scratch, SearchBudget};
@@ -123,6 +129,8 @@ pub struct Queue {
     keys: Option<Box<Keys>>,
     /// Only for queues that need more than the common settings.
     extended: Option<Box<ExtensionState>>,
+    /// Only for streams.
+    stream: Option<Box<stream::Stream>>,
     /// Something has changed, so parked entries may find a consumer now.
     retry_parked: bool,
     /// Settlements of prepared transactions, if there are any.
@@ -182,7 +190,7 @@ impl Queue {
                 lowest: if centred { lowest_priority(levels) } else { 0 },
                 kind: settings.kind,
                 tell_delivery_count: settings.kind == QueueKind::Quorum,
-                browse_only: settings.browse_only,
+                browse_only: settings.browse_only || settings.kind == QueueKind::Stream,
                 single_active: settings.single_active_consumer,
                 auto_delete: settings.auto_delete,
             },
@@ -198,6 +206,7 @@ impl Queue {
                 Order::Fifo | Order::Priority { .. } => None,
             },
             extended: ExtensionState::new(settings),
+            stream: (settings.kind == QueueKind::Stream).then(Box::default),
             retry_parked: false,
             prepared: None,
             kept_letters: None,
@@ -356,7 +365,10 @@ impl Queue {
             + self.consumers.memory()
             + self.groups.as_ref().map_or(0, |groups| groups.memory())
             + self.keys.as_ref().map_or(0, |keys| keys.memory())
-            + self.extended.as_ref().map_or(0, |extended| extended.memory())
+            + self
+                .extended
+                .as_ref()
+                .map_or(0, |extended| extended.memory() + self.stream.as_ref().map_or(0, |it| it.memory()))
     }
 
     /// A digest of everything that the log has made: the same log gives the same digest. Consumers and what
@@ -364,7 +376,7 @@ impl Queue {
     /// not be in memory. Sizes of whole messages are left out, because two versions may count them differently.
     #[must_use]
     pub fn state_hash(&self) -> u64 {
-        self.state.hash()
+        self.state.hash() ^ self.stream.as_ref().map_or(0, |stream| stream.hash())
     }
 
     /// Apply a command of the log. This always succeeds and is deterministic: entries that the command names
@@ -383,6 +395,10 @@ impl Queue {
 
     fn apply_to_state(&mut self, command: &Command<'_>, positions: &[u64]) {
         if let Some(extended) = &self.extended {
+            // A stream never redelivers.
+            if self.stream.is_some() && matches!(command, Command::Suspect { .. }) {
+                return;
+            }
             let has_ids = extended.deduplication.is_some();
             if extended.changes.is_some() {
                 self.note_change(command);
@@ -417,6 +433,7 @@ impl Queue {
                 self.remember_origins(*first, entries.len())
             }
             Command::Enqueue { .. }
+            | Command::Stream(_)
             | Command::Configure { .. }
             | Command::Suspect { .. }
             | Command::Redeliver { .. }
@@ -429,6 +446,9 @@ impl Queue {
         }
         self.state.apply(command, positions);
         self.proposed = self.proposed.max(self.state.next);
+        if self.stream.is_some() {
+            return self.apply_to_stream(Some(command), before);
+        }
         self.index_keys((before.0..self.state.next.0).map(Sequence));
     }
 

@@ -62,6 +62,7 @@ fn transaction_of(command: &Command<'_>) -> Option<u64> {
         | Command::Configure { .. }
         | Command::Origins(_)
         | Command::Ids(_)
+        | Command::Stream(_)
         | Command::Suspect { .. }
         | Command::Redeliver { .. }
         | Command::Annotate { .. }

@@ -1,6 +1,7 @@
 //! The logged state of a queue as plain data.
 
-use super::{IdChange, OriginChange, Part, Queue};
+use super::{IdChange, OriginChange, Part, Queue, StreamChange};
+use crate::command::Command;
 use crate::ids::{QueueId, Sequence, Time};
 use crate::message::{HeadReaders, Message};
 use crate::queue::entries::contents::Contents;
@@ -26,7 +27,7 @@ pub enum SavedMessage {
 pub struct SavedEntry {
     /// The sequence of the entry.
     pub sequence: Sequence,
-    /// When the message expires; `Time(0)` is never.
+    /// When the message expires; `Time(0)` is never. In a stream, this is the time of its arrival.
     pub expires: Time,
     /// The due time of a delayed entry, and otherwise `Time(0)`.
     pub due: Time,
@@ -62,6 +63,8 @@ pub struct Snapshot {
     pub origins: Option<OriginChange>,
     /// See [`Queue::saved_ids`].
     pub ids: Vec<IdChange>,
+    /// See [`Queue::saved_stream`].
+    pub stream: Option<StreamChange>,
 }
 
 impl Queue {
@@ -81,6 +84,7 @@ impl Queue {
             deleted: self.state.deleted,
             origins: self.saved_origins(),
             ids: self.saved_ids().collect(),
+            stream: self.saved_stream(),
             entries: merge_by_sequence(entries, contents.delayed_in(..).cloned()).collect(),
             parts: self.state.parts.iter().map(|(id, part)| (*id, part.clone())).collect(),
         }
@@ -104,6 +108,7 @@ impl Queue {
         }
         snapshot.origins.iter().for_each(|saved| queue.apply_origins(saved));
         snapshot.ids.iter().for_each(|saved| queue.apply_ids(saved));
+        snapshot.stream.iter().for_each(|saved| queue.apply(&Command::Stream(saved), &[]));
         queue.restore_next(snapshot.next);
         queue
     }
@@ -118,6 +123,7 @@ impl Queue {
             return self.state.contents.add_delayed(saved.clone());
         }
         self.state.contents.add_ready(saved);
+        self.apply_to_stream(None, saved.sequence);
         self.index_keys(std::iter::once(saved.sequence));
     }
 

@@ -175,7 +175,7 @@ impl State {
             }
             Command::Unschedule { ids } => self.contents.unschedule(ids),
             // Few queues have this state, so it is among their extensions.
-            Command::Origins(_) | Command::Ids(_) => {}
+            Command::Origins(_) | Command::Ids(_) | Command::Stream(_) => {}
             Command::Delete => self.delete(),
             Command::TxPart { transaction, entries, accepted } => {
                 let entries: Vec<_> = entries.iter().map(RecordedEntry::from).collect();

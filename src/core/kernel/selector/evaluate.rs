@@ -2,9 +2,13 @@
 //! 3.8.1.2.
 //!
 //! `None` always means unknown. Values of different types are neither equal nor unequal: a comparison of them
-//! is false. Each comparison reduces a budget. When the budget is spent, the rest is unknown.
+//! is false in JMS, and unknown in an SQL filter. Each comparison reduces a budget. When the budget is spent, the rest is unknown.
 
 use super::parser::{Comparison, Expression, Operation};
+use super::sql::{Dialect, Fields};
+use crate::ids::Time;
+use crate::properties::Field;
+use crate::value::Value;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
@@ -15,6 +19,7 @@ pub(super) enum Literal {
     Exact(i64),
     Approximate(f64),
     Text(Box<str>),
+    Binary(Box<[u8]>),
 }
 
 /// The value of a message's property.
@@ -28,6 +33,8 @@ pub enum Operand<'a> {
     Approximate(f64),
     /// A text.
     Text(Cow<'a, str>),
+    /// Bytes, which only SQL filters have.
+    Binary(Cow<'a, [u8]>),
 }
 
 /// The properties of a message, as selectors see them.
@@ -37,6 +44,21 @@ pub trait Properties {
 
     /// What it costs to look up a property, in comparisons of characters.
     fn effort(&self) -> usize;
+
+    /// The field that an SQL filter names.
+    fn field(&self, _field: Field<'_>) -> Option<Value> {
+        None
+    }
+
+    /// The value of `UTC()`.
+    fn now(&self) -> Option<Time> {
+        None
+    }
+
+    /// The dialect whose rules apply to comparisons.
+    fn dialect(&self) -> Dialect {
+        Dialect::Jms
+    }
 }
 
 /// Take comparisons from the budget. False if it is spent now.
@@ -50,7 +72,11 @@ pub(super) fn condition(tree: &Expression, message: &dyn Properties, budget: &mu
     if !take(budget, 1) {
         return None;
     }
+    let compare = |left: &Operand<'_>, comparison, right: &Operand<'_>| {
+        compare(left, comparison, right, message.dialect())
+    };
     match tree {
+        Expression::Sql(inner) => condition(inner, &Fields(message), budget),
         Expression::Or(some) => any(some.iter().map(|each| condition(each, message, budget))),
         Expression::And(some) => {
             any(some.iter().map(|each| not(condition(each, message, budget)))).map(|any| !any)
@@ -58,31 +84,32 @@ pub(super) fn condition(tree: &Expression, message: &dyn Properties, budget: &mu
         Expression::Not(inner) => not(condition(inner, message, budget)),
         Expression::Compare(left, comparison, right) => {
             let (left, right) = (value(left, message, budget)?, value(right, message, budget)?);
-            Some(compare(&left, *comparison, &right))
+            compare(&left, *comparison, &right)
         }
         Expression::IsNull(inner) => Some(value(inner, message, budget).is_none()),
         Expression::Between(inner, low, high) => {
             let (inner, low, high) =
                 (value(inner, message, budget)?, value(low, message, budget)?, value(high, message, budget)?);
-            let within = compare(&low, Comparison::LessOrEqual, &inner);
-            Some(within && compare(&inner, Comparison::LessOrEqual, &high))
+            let within = compare(&low, Comparison::LessOrEqual, &inner)?;
+            Some(within && compare(&inner, Comparison::LessOrEqual, &high)?)
         }
         Expression::In(inner, list) => {
             let inner = value(inner, message, budget)?;
-            any(list
-                .iter()
-                .map(|each| Some(compare(&inner, Comparison::Equal, &value(each, message, budget)?))))
+            any(list.iter().map(|each| {
+                Some(compare(&inner, Comparison::Equal, &value(each, message, budget)?) == Some(true))
+            }))
         }
         Expression::Like(inner, pattern) => match value(inner, message, budget)? {
             Operand::Text(text) => Some(pattern.matches(&text, budget)),
-            Operand::Boolean(_) | Operand::Exact(_) | Operand::Approximate(_) => None,
+            _ if message.dialect() == Dialect::Sql => Some(false),
+            Operand::Boolean(_) | Operand::Exact(_) | Operand::Approximate(_) | Operand::Binary(_) => None,
         },
         Expression::Calculate(..)
         | Expression::Negate(_)
         | Expression::Property(_)
         | Expression::Value(_) => match value(tree, message, budget)? {
             Operand::Boolean(boolean) => Some(boolean),
-            Operand::Exact(_) | Operand::Approximate(_) | Operand::Text(_) => None,
+            Operand::Exact(_) | Operand::Approximate(_) | Operand::Text(_) | Operand::Binary(_) => None,
         },
     }
 }
@@ -115,11 +142,12 @@ fn value<'v>(tree: &'v Expression, message: &'v dyn Properties, budget: &mut usi
             Literal::Exact(number) => Operand::Exact(*number),
             Literal::Approximate(number) => Operand::Approximate(*number),
             Literal::Text(text) => Operand::Text(Cow::Borrowed(text)),
+            Literal::Binary(bytes) => Operand::Binary(Cow::Borrowed(bytes)),
         }),
         Expression::Negate(inner) => match value(inner, message, budget)? {
             Operand::Exact(number) => number.checked_neg().map(Operand::Exact),
             Operand::Approximate(number) => Some(Operand::Approximate(-number)),
-            Operand::Boolean(_) | Operand::Text(_) => None,
+            Operand::Boolean(_) | Operand::Text(_) | Operand::Binary(_) => None,
         },
         Expression::Calculate(first, others) => {
             let mut result = value(first, message, budget)?;
@@ -128,7 +156,8 @@ fn value<'v>(tree: &'v Expression, message: &'v dyn Properties, budget: &mut usi
             }
             Some(result)
         }
-        Expression::Or(_)
+        Expression::Sql(_)
+        | Expression::Or(_)
         | Expression::And(_)
         | Expression::Not(_)
         | Expression::Compare(..)
@@ -147,6 +176,7 @@ fn calculate(left: &Operand<'_>, operation: Operation, right: &Operand<'_>) -> O
             Operation::Subtract => left.checked_sub(*right),
             Operation::Multiply => left.checked_mul(*right),
             Operation::Divide => left.checked_div(*right),
+            Operation::Remainder => left.checked_rem(*right),
         };
         return result.map(Operand::Exact);
     }
@@ -156,6 +186,7 @@ fn calculate(left: &Operand<'_>, operation: Operation, right: &Operand<'_>) -> O
         Operation::Subtract => left - right,
         Operation::Multiply => left * right,
         Operation::Divide => left / right,
+        Operation::Remainder => return None,
     }))
 }
 
@@ -163,30 +194,37 @@ fn number(operand: &Operand<'_>) -> Option<f64> {
     match operand {
         Operand::Exact(number) => Some(*number as f64),
         Operand::Approximate(number) => Some(*number),
-        Operand::Boolean(_) | Operand::Text(_) => None,
+        Operand::Boolean(_) | Operand::Text(_) | Operand::Binary(_) => None,
     }
 }
 
-fn compare(left: &Operand<'_>, comparison: Comparison, right: &Operand<'_>) -> bool {
+fn compare(
+    left: &Operand<'_>,
+    comparison: Comparison,
+    right: &Operand<'_>,
+    dialect: Dialect,
+) -> Option<bool> {
     let ordering = match (left, right) {
         (Operand::Exact(left), Operand::Exact(right)) => Some(left.cmp(right)),
-        // Texts and booleans have no order.
-        (Operand::Text(left), Operand::Text(right)) => return same(left == right, comparison),
-        (Operand::Boolean(left), Operand::Boolean(right)) => return same(left == right, comparison),
+        (Operand::Text(left), Operand::Text(right)) if dialect == Dialect::Sql => Some(left.cmp(right)),
+        (Operand::Binary(left), Operand::Binary(right)) => Some(left.cmp(right)),
+        // In JMS, texts and booleans have no order.
+        (Operand::Text(left), Operand::Text(right)) => return Some(same(left == right, comparison)),
+        (Operand::Boolean(left), Operand::Boolean(right)) => return Some(same(left == right, comparison)),
         _ => match (number(left), number(right)) {
             (Some(left), Some(right)) => left.partial_cmp(&right),
             _ => None,
         },
     };
-    let Some(ordering) = ordering else { return false };
-    match comparison {
+    let Some(ordering) = ordering else { return (dialect == Dialect::Jms).then_some(false) };
+    Some(match comparison {
         Comparison::Equal => ordering == Ordering::Equal,
         Comparison::NotEqual => ordering != Ordering::Equal,
         Comparison::Less => ordering == Ordering::Less,
         Comparison::LessOrEqual => ordering != Ordering::Greater,
         Comparison::Greater => ordering == Ordering::Greater,
         Comparison::GreaterOrEqual => ordering != Ordering::Less,
-    }
+    })
 }
 
 fn same(equal: bool, comparison: Comparison) -> bool {

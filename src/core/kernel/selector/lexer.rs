@@ -5,6 +5,7 @@
 //! written twice. Numbers are written as in Java.
 
 use super::SelectorError;
+use super::sql::{self, Dialect};
 
 /// A token of a selector.
 #[derive(Clone, Debug, PartialEq)]
@@ -17,6 +18,8 @@ pub(super) enum Token {
     Exact(u64),
     /// Any other number.
     Approximate(f64),
+    /// Bytes in hexadecimal digits, in an SQL filter.
+    Binary(Vec<u8>),
     Keyword(Keyword),
     Operator(Operator),
 }
@@ -45,6 +48,7 @@ pub(super) enum Operator {
     Minus,
     Times,
     Divide,
+    Remainder,
     Equal,
     NotEqual,
     Less,
@@ -75,9 +79,9 @@ const KEYWORDS: [(&str, Keyword); 11] = [
 ];
 
 /// All tokens of a text.
-pub(super) fn tokens(text: &str) -> Result<Vec<LocatedToken>, SelectorError> {
+pub(super) fn tokens(text: &str, dialect: Dialect) -> Result<Vec<LocatedToken>, SelectorError> {
     let characters: Vec<char> = text.chars().collect();
-    let mut lexer = Lexer { characters: &characters, at: 0 };
+    let mut lexer = Lexer { characters: &characters, at: 0, dialect };
     let mut tokens = Vec::new();
     while let Some(token) = lexer.next()? {
         tokens.push(token);
@@ -89,6 +93,7 @@ struct Lexer<'t> {
     characters: &'t [char],
     /// The index of the next character.
     at: usize,
+    dialect: Dialect,
 }
 
 impl Lexer<'_> {
@@ -102,7 +107,11 @@ impl Lexer<'_> {
         }
         let at = self.at + 1;
         let Some(first) = self.peek(0) else { return Ok(None) };
-        let token = if begins_name(first) {
+        let token = if self.dialect == Dialect::Sql
+            && let Some(token) = self.sql_token(first)?
+        {
+            token
+        } else if begins_name(first) {
             self.name()
         } else if first == '\'' {
             Token::Text(self.quoted(first)?)
@@ -115,6 +124,53 @@ impl Lexer<'_> {
             self.operator()?
         };
         Ok(Some(LocatedToken { at, token }))
+    }
+
+    /// Reads a token if it differs from that of JMS.
+    fn sql_token(&mut self, first: char) -> Result<Option<Token>, SelectorError> {
+        let at = self.at + 1;
+        let (token, length) = match (first, self.peek(1)) {
+            ('!', Some('=')) => (Token::Operator(Operator::NotEqual), 2),
+            ('%', _) => (Token::Operator(Operator::Remainder), 1),
+            ('"', _) => (Token::Text(self.quoted(first)?), 0),
+            ('[', _) => (Token::Name(format!("a.{}", self.bracketed()?)), 0),
+            ('0', Some('x' | 'X')) => (self.binary()?, 0),
+            _ if begins_name(first) => match self.name() {
+                Token::Name(name) if name.eq_ignore_ascii_case("utc") && self.peek(0) == Some('(') => {
+                    let spaces = (1..).take_while(|ahead| self.peek(*ahead) == Some(' ')).count();
+                    if self.peek(spaces + 1) != Some(')') {
+                        return Err(fault(at, "expected UTC() without arguments"));
+                    }
+                    (Token::Name(sql::NOW.to_owned()), spaces + 2)
+                }
+                Token::Name(mut name) => {
+                    if name.ends_with('.') && self.peek(0) == Some('[') {
+                        name.push_str(&self.bracketed()?);
+                    }
+                    (Token::Name(sql::qualified(&name).map_err(|expected| fault(at, expected))?), 0)
+                }
+                keyword => (keyword, 0),
+            },
+            _ => return Ok(None),
+        };
+        self.at += length;
+        Ok(Some(token))
+    }
+
+    /// Reads a name in square brackets. A bracket inside it is written twice.
+    fn bracketed(&mut self) -> Result<String, SelectorError> {
+        Ok(self.quoted(']')?.replace("[[", "["))
+    }
+
+    fn binary(&mut self) -> Result<Token, SelectorError> {
+        let at = self.at + 1;
+        let digits: Vec<u32> =
+            self.characters[self.at + 2..].iter().map_while(|it| it.to_digit(16)).collect();
+        self.at += 2 + digits.len();
+        if digits.len() % 2 == 1 || self.peek(0).is_some_and(continues_name) {
+            return Err(fault(at, "expected pairs of hexadecimal digits"));
+        }
+        Ok(Token::Binary(digits.chunks(2).map(|pair| (pair[0] << 4 | pair[1]) as u8).collect()))
     }
 
     fn name(&mut self) -> Token {
@@ -193,7 +249,7 @@ impl Lexer<'_> {
         // As in Java, a number that begins with 0 is octal.
         let (radix, digits) = match digits.as_bytes() {
             _ if hexadecimal => (16, &digits[2..]),
-            [b'0', _, ..] => (8, &digits[1..]),
+            [b'0', _, ..] if self.dialect == Dialect::Jms => (8, &digits[1..]),
             _ => (10, &digits[..]),
         };
         let most = i64::MAX.unsigned_abs() + 1;

@@ -6,7 +6,7 @@
 //!
 //! A selector is parsed once, when the consumer starts. A comparison with a missing property is unknown, and
 //! only messages for which the result is true are selected. Where JMS leaves something open, this follows
-//! Apache qpidd: `ESCAPE`, any value in `IN`, and `amqp.` names.
+//! Apache qpidd: `ESCAPE`, any value in `IN`, and `amqp.` names. The SQL filters of AMQP 1.0 are a second dialect.
 
 mod erlang_term;
 mod evaluate;
@@ -15,13 +15,17 @@ mod lexer;
 mod like;
 mod parser;
 mod properties;
+mod sql;
 
 #[cfg(test)]
 mod tests;
 
 pub use evaluate::{Operand, Properties};
 pub use properties::MessageProperties;
+pub use sql::{Dialect, condition_on};
 
+use crate::ids::Time;
+use lexer::Token;
 use parser::Expression;
 use std::sync::{Arc, LazyLock};
 
@@ -52,27 +56,57 @@ pub struct SelectorError {
 /// A parsed selector. Selectors with the same text are equal.
 #[derive(Clone, Debug)]
 pub struct Selector {
+    /// The JMS selector, which is empty if there are only SQL filters.
     text: Arc<str>,
+    /// The SQL filters that must also select a message.
+    filters: Arc<[String]>,
     tree: Arc<Expression>,
+    uses_time: bool,
 }
 
 impl PartialEq for Selector {
     fn eq(&self, other: &Selector) -> bool {
-        self.text == other.text
+        self.text == other.text && self.filters == other.filters
     }
+}
+
+/// The encoding of a selector between nodes.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(untagged)]
+enum Texts {
+    Jms(String),
+    /// Cluster format 14.
+    WithFilters(String, Vec<String>),
 }
 
 impl serde::Serialize for Selector {
     fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(self.text())
+        let text = self.text.to_string();
+        if self.has_filters() { Texts::WithFilters(text, self.filters.to_vec()) } else { Texts::Jms(text) }
+            .serialize(to)
     }
 }
 
 impl<'de> serde::Deserialize<'de> for Selector {
     fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Selector, D::Error> {
-        let parsed = Selector::parse(&String::deserialize(from)?).map_err(serde::de::Error::custom)?;
-        parsed.ok_or_else(|| serde::de::Error::custom("the selector is empty"))
+        let (text, filters) = match Texts::deserialize(from)? {
+            Texts::Jms(text) => (text, Vec::new()),
+            Texts::WithFilters(text, filters) => (text, filters),
+        };
+        let add = |selector, filter: &String| Selector::with_filter(selector, filter).map(Some);
+        let parsed = Selector::parse(&text).and_then(|selector| filters.iter().try_fold(selector, add));
+        parsed
+            .map_err(serde::de::Error::custom)?
+            .ok_or_else(|| serde::de::Error::custom("the selector is empty"))
     }
+}
+
+/// The tokens of a text, unless the text is too long.
+fn tokens(text: &str, dialect: Dialect) -> Result<Vec<lexer::LocatedToken>, SelectorError> {
+    if text.len() > TEXT_MOST {
+        return Err(lexer::fault(1, &format!("expected at most {TEXT_MOST} bytes, not {}", text.len())));
+    }
+    lexer::tokens(text, dialect)
 }
 
 impl Selector {
@@ -81,16 +115,48 @@ impl Selector {
     /// # Errors
     /// The text is not a selector, longer than [`TEXT_MOST`], or nested deeper than [`DEPTH_MOST`].
     pub fn parse(text: &str) -> Result<Option<Selector>, SelectorError> {
-        if text.len() > TEXT_MOST {
-            let fault = format!("expected at most {TEXT_MOST} bytes, not {}", text.len());
-            return Err(SelectorError { at: 1, fault });
-        }
-        let tokens = lexer::tokens(text)?;
+        let tokens = tokens(text, Dialect::Jms)?;
         if tokens.is_empty() {
             return Ok(None);
         }
         let tree = Arc::new(parser::parse(&tokens, text.chars().count() + 1)?);
-        Ok(Some(Selector { text: text.into(), tree }))
+        Ok(Some(Selector { text: text.into(), filters: Arc::default(), tree, uses_time: false }))
+    }
+
+    /// The selector for the messages that both `selector` and an SQL filter of AMQP 1.0 select.
+    ///
+    /// # Errors
+    /// The filter is empty or invalid, or exceeds the limits of [`Selector::parse`].
+    pub fn with_filter(selector: Option<Selector>, filter: &str) -> Result<Selector, SelectorError> {
+        let tokens = tokens(filter, Dialect::Sql)?;
+        let uses_time = tokens.iter().any(|it| matches!(&it.token, Token::Name(name) if name == sql::NOW));
+        let tree = Expression::Sql(Box::new(parser::parse(&tokens, filter.chars().count() + 1)?));
+        Ok(match selector {
+            None => Selector {
+                text: Arc::default(),
+                filters: [filter.to_owned()].into(),
+                tree: tree.into(),
+                uses_time,
+            },
+            Some(first) => Selector {
+                text: first.text,
+                filters: first.filters.iter().cloned().chain([filter.to_owned()]).collect(),
+                tree: Expression::And(vec![Arc::unwrap_or_clone(first.tree), tree]).into(),
+                uses_time: uses_time || first.uses_time,
+            },
+        })
+    }
+
+    /// Whether the selector includes an SQL filter.
+    #[must_use]
+    pub fn has_filters(&self) -> bool {
+        !self.filters.is_empty()
+    }
+
+    /// Whether the selector calls `UTC()`, so that its result for a message can change.
+    #[must_use]
+    pub fn uses_time(&self) -> bool {
+        self.uses_time
     }
 
     /// Parses a selector that RabbitMQ's JMS client has compiled to an Erlang term.
@@ -138,10 +204,10 @@ impl Selector {
         ))
     }
 
-    /// The text of the selector.
+    /// The text of the JMS selector, or else that of the first SQL filter.
     #[must_use]
     pub fn text(&self) -> &str {
-        &self.text
+        self.filters.first().filter(|_| self.text.is_empty()).map_or(&self.text, |filter| filter)
     }
 
     /// Whether the selector selects a message with these properties. The comparisons that this takes, at most
@@ -151,6 +217,11 @@ impl Selector {
         let selected = self.selects_within(message, &mut budget);
         *spent += COMPARISONS_MOST - budget;
         selected
+    }
+
+    /// Like [`Selector::selects`], with a value for `UTC()`.
+    pub fn selects_at(&self, message: &dyn Properties, now: Time, spent: &mut usize) -> bool {
+        self.selects(&sql::AtTime(message, now), spent)
     }
 
     /// Whether the selector selects a message within this many comparisons. `budget` is reduced by those that

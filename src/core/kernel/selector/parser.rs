@@ -22,6 +22,8 @@ use super::like::Pattern;
 /// A node of the tree.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Expression {
+    /// An SQL filter, whose names are those of `sql::qualified`.
+    Sql(Box<Expression>),
     Or(Vec<Expression>),
     And(Vec<Expression>),
     Not(Box<Expression>),
@@ -53,6 +55,7 @@ pub(super) enum Operation {
     Subtract,
     Multiply,
     Divide,
+    Remainder,
 }
 
 /// Parse all tokens. `end` is where the text ends.
@@ -225,6 +228,7 @@ impl Parser<'_> {
         self.operations(Parser::signed, |token| match token {
             Token::Operator(Operator::Times) => Some(Operation::Multiply),
             Token::Operator(Operator::Divide) => Some(Operation::Divide),
+            Token::Operator(Operator::Remainder) => Some(Operation::Remainder),
             _ => None,
         })
     }
@@ -267,6 +271,7 @@ impl Parser<'_> {
                 Ok(number) => Expression::Value(Literal::Exact(number)),
                 Err(_) => return Err(self.expected("a 64-bit integer")),
             },
+            Some(Token::Binary(bytes)) => Expression::Value(Literal::Binary(bytes.as_slice().into())),
             Some(Token::Approximate(number)) => Expression::Value(Literal::Approximate(*number)),
             Some(Token::Keyword(Keyword::True)) => Expression::Value(Literal::Boolean(true)),
             Some(Token::Keyword(Keyword::False)) => Expression::Value(Literal::Boolean(false)),

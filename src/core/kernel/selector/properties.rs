@@ -6,7 +6,7 @@
 use super::{Operand, Properties};
 use crate::ids::Time;
 use crate::message::{HeadReaders, MessageView};
-use crate::properties::{CommonProperties, GROUP_ID, GROUP_SEQUENCE, SUBJECT};
+use crate::properties::{CommonProperties, Field, GROUP_ID, GROUP_SEQUENCE, SUBJECT};
 use crate::value::Value;
 use std::borrow::Cow;
 
@@ -55,6 +55,11 @@ impl MessageProperties<'_> {
 }
 
 impl Properties for MessageProperties<'_> {
+    fn field(&self, field: Field<'_>) -> Option<Value> {
+        let value = self.readers.of(self.message.origin).field(self.message.head, field);
+        value.or_else(|| (field == Field::Priority).then_some(Value::Int64(USUAL_PRIORITY)))
+    }
+
     fn effort(&self) -> usize {
         1 + self.message.head.len() / BYTES_A_COMPARISON
     }

@@ -66,6 +66,8 @@ pub enum Reply {
     Bindings(Vec<Binding>),
     /// The nodes that store a queue; `None` if only the connection's own node does.
     QueueLocated(Option<Box<QueueLocation>>),
+    /// A consumer of a stream is attached, and gets the messages after this sequence. Cluster format 14.
+    Reading(Sequence),
 }
 
 /// The answer to [`Request::LocateQueue`](super::Request::LocateQueue).

@@ -6,11 +6,12 @@ mod update;
 
 pub use update::QueueUpdate;
 
-use crate::delay::{DELAY_KEYS, DelaySettings};
+use crate::delay::{DELAY_KEYS, DELAYED_TYPE, DelaySettings};
 use crate::delivery_limits::{DELIVERY_KEYS, DeliveryLimits};
 use crate::extensions::{ExchangeExtensions, Extensions};
 use crate::ids::ConnectionId;
 use crate::selector::Selector;
+use crate::stream::{MAX_AGE, Retention, SEGMENT_BYTES};
 use crate::value::Value;
 use deduplication::{DEDUPLICATION_KEYS, DeduplicationSettings};
 use serde::{Deserialize, Serialize};
@@ -87,6 +88,14 @@ pub struct ExchangeSettings {
     pub arguments: Vec<Argument>,
 }
 
+impl ExchangeSettings {
+    /// The name of the type, which for a delayed exchange is not that of its [`ExchangeKind`].
+    #[must_use]
+    pub fn type_name(&self) -> &'static str {
+        if self.extensions.is_delayed { DELAYED_TYPE } else { self.kind.name() }
+    }
+}
+
 /// Which message of a queue comes first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Order {
@@ -152,6 +161,26 @@ pub enum QueueKind {
     Classic,
     /// A queue that stores every message, persistent or not.
     Quorum,
+    /// A log that stores every message, and whose consumers remove none. Cluster format 14.
+    Stream,
+}
+
+impl QueueKind {
+    /// The value of `x-queue-type`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            QueueKind::Classic => "classic",
+            QueueKind::Quorum => "quorum",
+            QueueKind::Stream => "stream",
+        }
+    }
+
+    /// Whether transient messages are stored too.
+    #[must_use]
+    pub fn stores_all(self) -> bool {
+        self != QueueKind::Classic
+    }
 }
 
 /// The longest time to live for messages and unused queues that an argument may ask for, with 0-9-1 and in
@@ -200,6 +229,9 @@ pub struct Limits {
     /// The settings for deduplication. See [`Limits::with_keys`].
     #[serde(skip)]
     pub deduplication: Option<Box<DeduplicationSettings>>,
+    /// What a stream keeps. See [`Limits::with_keys`].
+    #[serde(skip)]
+    pub retention: Option<Box<Retention>>,
     /// The limits on messages and bytes of a fair queue's operator policy, which no key may exceed.
     #[serde(skip)]
     pub ceiling: Option<Box<(Option<u64>, Option<u64>)>>,
@@ -232,6 +264,9 @@ impl Limits {
             if DEDUPLICATION_KEYS.contains(&key) {
                 self.deduplication.get_or_insert_default().add_key(key, value);
             }
+            if key == MAX_AGE || key == SEGMENT_BYTES {
+                self.retention.get_or_insert_default().add_key(key, value);
+            }
             if key == TIMEOUT_ACTION {
                 let word = TIMEOUT_ACTIONS.iter().position(|word| value.as_bytes() == Some(word.as_bytes()));
                 self.timeout_action = self.timeout_action.or(word.map(|index| TimeoutAction::ALL[index]));
@@ -253,6 +288,12 @@ impl QueueSettings {
     #[must_use]
     pub fn fair_key(&self) -> Option<&str> {
         self.extensions.as_ref()?.fair_key.as_deref()
+    }
+
+    /// The delayed exchange whose messages this queue holds.
+    #[must_use]
+    pub fn delayed_exchange(&self) -> Option<&str> {
+        self.extensions.as_ref()?.delayed_exchange.as_deref()
     }
 
     /// The limits that the declaration asks for, including those that only its arguments hold, and the pause.
@@ -378,4 +419,7 @@ pub struct ConsumerSettings {
     /// Whether deliveries have an [`OriginId`](crate::queue::OriginId). Cluster format 9.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub origin_ids: bool,
+    /// Whether `window` is the broker's own limit, because the client has set no prefetch count. Cluster format 14.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_prefetch: bool,
 }

@@ -117,6 +117,9 @@ impl Topology {
             self.alternates.remove_mut(&(Arc::clone(alternate), Arc::clone(name)));
         }
         self.exchanges.remove_mut(name);
+        if exchange.settings.extensions.is_delayed {
+            self.delete_holding_queue(name);
+        }
     }
 
     /// Delete these exchanges if they still exist, and also those that become empty by this.
@@ -329,10 +332,14 @@ impl Topology {
                 .find(|policy| policy.kind() == kind && policy.applies_to_queue(name, settings.kind))
         });
         let merged = found.iter().flatten().fold(settings.declared_limits(), |limits, it| {
-            policy::merge(&limits, &it.limits)
-                .with_keys(it.other_keys.iter().map(|(key, value)| (key.as_str(), value)))
+            policy::merge(&limits, &it.limits).with_keys(
+                it.other_keys
+                    .iter()
+                    .map(|(key, value)| (key.as_str(), value))
+                    .filter(|(key, _)| policy::has_key(settings, key)),
+            )
         });
-        let mut merged = policy::protect_parked(name, settings, merged);
+        let mut merged = policy::protect_parked(name, settings, policy::restrict(settings, merged));
         if let [_, Some(operator)] = found
             && settings.fair_key().is_some()
         {

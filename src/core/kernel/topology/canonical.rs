@@ -125,6 +125,7 @@ pub(crate) fn limits(out: &mut Vec<u8>, limits: &Limits) {
         delivery: _,
         timeout_action: _,
         deduplication: _,
+        retention: _,
         ceiling: _,
     } = limits;
     for limit in [*max_messages, *max_bytes, *message_ttl, *expires, delivery_limit.map(u64::from)] {
@@ -163,6 +164,7 @@ pub(crate) fn extensions(out: &mut Vec<u8>, extensions: &Extensions) {
         spares_messages,
         fair_key,
         max_fair_keys,
+        delayed_exchange,
     } = extensions;
     [*centred_levels, *no_local, *whole_sizes, *limits_count_held].iter().for_each(|set| flag(out, *set));
     number(out, fairshare.len() as u64);
@@ -189,4 +191,5 @@ pub(crate) fn extensions(out: &mut Vec<u8>, extensions: &Extensions) {
     }
     fair_key.iter().for_each(|header| text(out, header));
     max_fair_keys.iter().for_each(|most| number(out, *most));
+    delayed_exchange.iter().for_each(|exchange| text(out, exchange));
 }

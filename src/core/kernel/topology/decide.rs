@@ -4,7 +4,7 @@
 //! Nothing changes here. The adapter has already checked names and translated arguments.
 
 use super::apply::units;
-use super::{BindingRecord, PREDECLARED, Topology, TopologyCommand};
+use super::{BindingRecord, PREDECLARED, QueueUse, Topology, TopologyCommand};
 use crate::delivery_limits::DELIVERY_KEYS;
 use crate::ids::{ConnectionId, QueueId};
 use crate::refusal::{BadBinding, Bound, Difference, Refusal, Resource};
@@ -203,6 +203,7 @@ impl Topology {
             return Ok(None);
         }
         let queue = self.queue_for(name, connection)?;
+        queue.check_use(QueueUse::Ordinary)?;
         Ok(Some(TopologyCommand::DeleteQueue { id: queue.id, name: Arc::clone(&queue.name) }))
     }
 
@@ -233,6 +234,7 @@ impl Topology {
         connection: ConnectionId,
     ) -> Result<Option<TopologyCommand>, Refusal> {
         let queue = self.queue_for(name, connection)?;
+        queue.check_use(QueueUse::Ordinary)?;
         let current = &queue.settings;
         let mut update = QueueUpdate::of_arguments(current, wanted, names);
         if current.earlier_arguments.is_some()
@@ -274,7 +276,7 @@ impl Topology {
             return Err(Refusal::NotFound(Resource::Exchange, binding.source.clone()));
         };
         match &binding.destination {
-            Destination::Queue(name) => drop(self.queue_for(name, connection)?),
+            Destination::Queue(name) => self.queue_for(name, connection)?.check_use(QueueUse::Ordinary)?,
             Destination::Exchange(name) if self.exchange(name).is_none() => {
                 return Err(Refusal::NotFound(Resource::Exchange, name.clone()));
             }
@@ -343,8 +345,8 @@ fn alternates(received: &Option<String>, current: &Option<String>) -> Difference
 }
 
 fn exchange_difference(wanted: &ExchangeSettings, current: &ExchangeSettings) -> Option<Difference> {
-    if wanted.kind != current.kind {
-        return Some(Difference::Kind { received: wanted.kind.name(), current: current.kind.name() });
+    if wanted.type_name() != current.type_name() {
+        return Some(Difference::Kind { received: wanted.type_name(), current: current.type_name() });
     }
     flag_difference("durable", wanted.durable, current.durable)
         .or_else(|| flag_difference("auto_delete", wanted.auto_delete, current.auto_delete))

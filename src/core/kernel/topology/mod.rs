@@ -13,6 +13,7 @@ mod apply;
 pub(crate) mod canonical;
 mod command;
 mod decide;
+mod delayed;
 mod explain;
 mod followers;
 mod observers;
@@ -25,12 +26,13 @@ mod tests;
 
 pub use command::TopologyCommand;
 pub use decide::QueueDecision;
+pub use delayed::holding_queue_name;
 pub use explain::{Arrival, RouteStep};
 pub use followers::{FOLLOWS_EXCHANGE, TOPICS, followed_exchange};
 pub use observers::OBSERVE_ARGUMENT;
 pub use policy::{AppliesTo, BadPattern, Policy, PolicyDefinition, PolicyKind, check_pattern};
 pub(crate) use record::Bindings;
-pub use record::{BindingRecord, ExchangeRecord, QueueRecord};
+pub use record::{BindingRecord, ExchangeRecord, QueueRecord, QueueUse};
 pub use route::{RouteMemo, Routed, Targets};
 pub use snapshot::TopologySnapshot;
 

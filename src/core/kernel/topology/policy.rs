@@ -6,9 +6,11 @@
 //! exchange. Of the operator policies, the first one that applies to a queue is also selected, and can only
 //! lower its limits.
 
+use crate::delay::MAX_DELAYED;
 use crate::hops::is_parking_queue;
 use crate::pattern::Pattern;
 use crate::settings::{Limits, Overflow, QueueKind, QueueSettings};
+use crate::stream::STREAM_KEYS;
 use serde::{Deserialize, Serialize};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -30,16 +32,19 @@ pub enum AppliesTo {
     ClassicQueues,
     /// Quorum queues.
     QuorumQueues,
+    /// Streams. Cluster format 14.
+    Streams,
 }
 
 impl AppliesTo {
     /// The name of each value.
-    pub const NAMES: [(&str, AppliesTo); 5] = [
+    pub const NAMES: [(&str, AppliesTo); 6] = [
         ("queues", AppliesTo::Queues),
         ("exchanges", AppliesTo::Exchanges),
         ("all", AppliesTo::All),
         ("classic_queues", AppliesTo::ClassicQueues),
         ("quorum_queues", AppliesTo::QuorumQueues),
+        ("streams", AppliesTo::Streams),
     ];
 
     /// Whether exchanges are meant.
@@ -56,6 +61,7 @@ impl AppliesTo {
             AppliesTo::Exchanges => false,
             AppliesTo::ClassicQueues => kind == QueueKind::Classic,
             AppliesTo::QuorumQueues => kind == QueueKind::Quorum,
+            AppliesTo::Streams => kind == QueueKind::Stream,
         }
     }
 }
@@ -208,6 +214,36 @@ pub(super) fn in_order(policies: impl IntoIterator<Item = Policy>) -> Arc<[Polic
     ordered.into()
 }
 
+/// Whether a key of [`PolicyDefinition::other_keys`] applies to this kind of queue.
+pub(super) fn has_key(settings: &QueueSettings, key: &str) -> bool {
+    match settings.kind {
+        QueueKind::Stream => STREAM_KEYS.contains(&key),
+        QueueKind::Classic | QueueKind::Quorum => settings.delayed_exchange().is_none() || key == MAX_DELAYED,
+    }
+}
+
+/// Removes the limits that do not apply to a stream or a holding queue. A policy for all queues must not make them
+/// drop messages.
+pub(super) fn restrict(settings: &QueueSettings, merged: Limits) -> Limits {
+    if settings.kind == QueueKind::Stream {
+        let Limits { max_bytes, retention, deduplication, delivery, .. } = merged;
+        // A reader holds no message back, so it has no acknowledgement timeout.
+        Limits {
+            max_bytes,
+            retention,
+            deduplication,
+            delivery,
+            consumer_timeout: Some(0),
+            ..Limits::default()
+        }
+    } else if settings.delayed_exchange().is_some() {
+        let Limits { delays, delivery, .. } = merged;
+        Limits { delays, delivery, dead_letters_at_least_once: Some(true), ..Limits::default() }
+    } else {
+        Limits { retention: None, ..merged }
+    }
+}
+
 /// A parking queue has the only copy of its messages, so an operator policy may only make it refuse more of them. The
 /// `merged` limits of other queues are returned unchanged.
 pub(super) fn protect_parked(name: &str, settings: &QueueSettings, merged: Limits) -> Limits {
@@ -245,6 +281,7 @@ pub(super) fn merge(declared: &Limits, policy: &Limits) -> Limits {
         delays: declared.delays.clone(),
         delivery: declared.delivery.clone(),
         deduplication: declared.deduplication.clone(),
+        retention: declared.retention.clone(),
         ceiling: None,
         timeout_action: declared.timeout_action,
         consumer_timeout: [declared.consumer_timeout, policy.consumer_timeout]

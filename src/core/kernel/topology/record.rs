@@ -3,9 +3,9 @@
 
 use super::observers::Observers;
 use crate::ids::{ConnectionId, QueueId};
-use crate::refusal::Resource;
+use crate::refusal::{Refusal, Resource};
 use crate::router::{Router, Target};
-use crate::settings::{Binding, Destination, ExchangeSettings, Limits, MatchMode, QueueSettings};
+use crate::settings::{Binding, Destination, ExchangeSettings, Limits, MatchMode, QueueKind, QueueSettings};
 use crate::value::Value;
 use rpds::RedBlackTreeSetSync;
 use std::cmp::Ordering;
@@ -33,7 +33,41 @@ pub(super) struct PolicyNames {
     pub(super) operator: Option<Arc<str>>,
 }
 
+/// The operations that streams or holding queues do not allow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QueueUse {
+    /// Consuming from the queue, binding it, changing it, deleting it, or naming it as the target of a move.
+    Ordinary,
+    /// Taking one message.
+    Get,
+    /// Dropping messages.
+    Purge,
+    /// Taking ready messages out of the queue.
+    Move,
+}
+
 impl QueueRecord {
+    /// Checks that this kind of queue allows an operation.
+    ///
+    /// # Errors
+    /// `Forbidden` for a holding queue, and `Unsupported` for a stream.
+    pub fn check_use(&self, wanted: QueueUse) -> Result<(), Refusal> {
+        let name = &self.name;
+        if let Some(exchange) = self.settings.delayed_exchange().filter(|_| wanted != QueueUse::Purge) {
+            return Err(Refusal::Forbidden(format!(
+                "access to queue '{name}', which holds the messages of the delayed exchange '{exchange}',"
+            )));
+        }
+        let operation = match wanted {
+            _ if self.settings.kind != QueueKind::Stream => return Ok(()),
+            QueueUse::Ordinary => return Ok(()),
+            QueueUse::Get => "basic.get",
+            QueueUse::Purge => "queue.purge",
+            QueueUse::Move => "removing messages",
+        };
+        Err(Refusal::Unsupported(format!("{operation} not supported by stream queues queue '{name}'")))
+    }
+
     /// The queue's id.
     #[must_use]
     pub fn id(&self) -> QueueId {

@@ -6,16 +6,20 @@
 
 use super::observers::Observers;
 use super::{ExchangeRecord, Topology};
+use crate::delay::{EXCHANGE_DELAY, exchange_delay};
 use crate::ids::QueueId;
 use crate::refusal::{Bound, Refusal, Resource};
 use crate::router::{Matches, Routable, STEPS_MAX};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The queues that a message goes to, sorted and each once. It is used again for the next message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Targets {
     queues: Vec<QueueId>,
     observers: Vec<QueueId>,
+    /// Why a delayed exchange has refused the last message, and the name of that exchange.
+    refused: Option<Box<(String, Arc<str>)>>,
 }
 
 impl Targets {
@@ -73,7 +77,7 @@ impl Topology {
     ///
     /// # Errors
     /// `NotFound` if the exchange does not exist, `Internal` if clients cannot publish to it, `TooMany` if routing takes too
-    /// many steps. `targets` does not change then.
+    /// many steps, `Invalid` if a delayed exchange refuses the message. `targets` does not change then.
     pub fn route(
         &self,
         exchange: &str,
@@ -95,8 +99,14 @@ impl Topology {
         targets: &mut Targets,
     ) -> Result<Routed, Refusal> {
         let found = self.check_publish(exchange)?;
-        self.route_from(found, message, avoided, targets)
-            .ok_or(Refusal::TooMany { bound: Bound::RoutingSteps, limit: STEPS_MAX })
+        self.route_from(found, message, avoided, targets).ok_or_else(|| {
+            match targets.refused.take().map(|it| *it) {
+                Some((problem, exchange)) => {
+                    Refusal::Invalid(format!("{problem}, for exchange '{exchange}'"))
+                }
+                None => Refusal::TooMany { bound: Bound::RoutingSteps, limit: STEPS_MAX },
+            }
+        })
     }
 
     /// The exchange, if clients may publish to it.
@@ -124,7 +134,7 @@ impl Topology {
     }
 
     /// Like [`Topology::route_avoiding`], for an exchange that the caller has looked up in this snapshot. Returns
-    /// `None` if routing takes too many steps.
+    /// `None` if routing takes too many steps, or a delayed exchange refuses the message.
     pub fn route_from(
         &self,
         first: &ExchangeRecord,
@@ -144,7 +154,11 @@ impl Topology {
         let mut matches = Matches::new(&mut targets.queues);
         let mut observed = Vec::new();
         if !first.name.is_empty() {
-            self.walk(first, message, avoided, &mut matches, &mut observed);
+            targets.refused = self.walk(first, message, avoided, &mut matches, &mut observed).err();
+            if targets.refused.is_some() {
+                targets.queues.truncate(before);
+                return None;
+            }
         }
         if matches.is_exhausted() {
             targets.queues.truncate(before);
@@ -174,17 +188,20 @@ impl Topology {
         avoided: Option<&BTreeSet<String>>,
         matches: &mut Matches<'t, '_>,
         observed: &mut Vec<&'t Observers>,
-    ) {
+    ) -> Result<(), Box<(String, Arc<str>)>> {
         let mut seen = BTreeSet::new();
         let mut exchange = first;
         loop {
-            if let Some(observers) = &exchange.observers {
-                observed.push(observers);
+            matches.matched =
+                exchange.settings.extensions.is_delayed && self.hold(exchange, message, matches)?;
+            if !matches.matched {
+                if let Some(observers) = &exchange.observers {
+                    observed.push(observers);
+                }
+                exchange.router.route(&exchange.name, &exchange.bindings, message, matches);
             }
-            matches.matched = false;
-            exchange.router.route(&exchange.name, &exchange.bindings, message, matches);
             if matches.is_exhausted() {
-                return;
+                return Ok(());
             }
             if let Some(avoided) = avoided {
                 matches.exchanges.retain(|name| !avoided.contains(*name));
@@ -193,11 +210,11 @@ impl Topology {
                 matches.exchanges.extend(exchange.alternate());
             }
             if matches.exchanges.is_empty() {
-                return;
+                return Ok(());
             }
             seen.insert(&*exchange.name);
             loop {
-                let Some(name) = matches.exchanges.pop() else { return };
+                let Some(name) = matches.exchanges.pop() else { return Ok(()) };
                 match self.exchanges.get(name) {
                     Some(_) if name.is_empty() => {
                         matches.volatile = true;
@@ -213,9 +230,32 @@ impl Topology {
         }
     }
 
+    /// Sends a message that asks for a delay to the holding queue of a delayed exchange. Returns whether it does.
+    #[cold]
+    fn hold(
+        &self,
+        exchange: &ExchangeRecord,
+        message: &Routable<'_>,
+        matches: &mut Matches<'_, '_>,
+    ) -> Result<bool, Box<(String, Arc<str>)>> {
+        matches.volatile = true;
+        let refuse = |problem: String| Box::new((problem, Arc::clone(&exchange.name)));
+        let delay = exchange_delay(message.reader.header(message.head, EXCHANGE_DELAY));
+        if delay.map_err(|invalid| refuse(invalid.to_string()))?.is_none() {
+            return Ok(false);
+        }
+        let lost =
+            || refuse("the holding queue was lost, and the next declaration creates a new one".to_owned());
+        matches.queues.push(self.holding_queue(&exchange.name).ok_or_else(lost)?.id);
+        Ok(true)
+    }
+
     /// Route by the default exchange: to the queue whose name is the key.
     fn default_route(&self, message: &Routable<'_>, queues: &mut Vec<QueueId>) {
-        queues.extend(message.keys.iter().filter_map(|key| self.queues.get(*key)).map(|queue| queue.id));
+        let named = message.keys.iter().filter_map(|key| self.queues.get(*key));
+        // A holding queue would pass the message to its exchange, to which the publisher may have no access.
+        queues
+            .extend(named.filter(|queue| queue.settings.delayed_exchange().is_none()).map(|queue| queue.id));
     }
 
     /// The version of an exchange. It changes whenever an answer of the exchange, or of one that it leads to,

@@ -128,6 +128,9 @@ fn exchange(out: &mut Vec<u8>, name: &str, settings: &ExchangeSettings) {
         c::option(out, extensions.sequence_header.as_deref(), c::text);
         c::flag(out, extensions.keeps_last);
     }
+    if extensions.is_delayed {
+        c::flag(out, true);
+    }
     c::arguments(out, arguments);
 }
 
@@ -153,6 +156,7 @@ fn queue(out: &mut Vec<u8>, id: QueueId, name: &str, settings: &QueueSettings) {
     out.push(match kind {
         QueueKind::Classic => 0,
         QueueKind::Quorum => 1,
+        QueueKind::Stream => 2,
     });
     [*durable, *auto_delete, *browse_only, *single_active_consumer]
         .iter()

@@ -69,6 +69,7 @@ pub(crate) fn exchange_settings(command: &exchange::Declare<'_>) -> Result<Excha
     let has = |argument: &str| arguments.iter().any(|(name, _)| name == argument);
     // As with qpidd, these arguments count whatever their value is.
     let extensions = ExchangeExtensions {
+        is_delayed: false,
         sequence_header: has(SEQUENCE).then(|| SEQUENCE.to_owned()),
         keeps_last: has(INITIAL_VALUE),
     };
@@ -158,7 +159,11 @@ mod tests {
             exchange_settings(&command).expect("they are right").extensions
         };
         assert_eq!(declared(&["other"]), ExchangeExtensions::default());
-        let both = ExchangeExtensions { sequence_header: Some(SEQUENCE.to_owned()), keeps_last: true };
+        let both = ExchangeExtensions {
+            sequence_header: Some(SEQUENCE.to_owned()),
+            keeps_last: true,
+            is_delayed: false,
+        };
         assert_eq!(declared(&["qpid.ive", "qpid.msg_sequence"]), both);
     }
 

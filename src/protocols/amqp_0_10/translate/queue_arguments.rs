@@ -47,6 +47,8 @@ impl Arguments {
                 Values::Text(set) | Values::Name(set) => {
                     text().into_iter().for_each(|text| set(settings, text))
                 }
+                // No such argument has a name in this protocol.
+                Values::Age => {}
                 Values::Flag(set) => set(settings, self.flag(name)?),
                 Values::Word(words, set) => {
                     let Some(text) = text() else { continue };

@@ -12,7 +12,7 @@ use crate::connection::replies::OnReply;
 use crate::connection::timers::watch_acknowledgements;
 use crate::spec::{CLASS_BASIC, FRAME_END, FRAME_METHOD, ReplyCode, basic};
 use crate::translate::{
-    fitting_head, is_annotated, needs_rewriting, translated_head, without_largest_headers,
+    fitting_head, is_annotated, needs_rewriting, translated_head, with_stream_offset, without_largest_headers,
 };
 use bytes::Bytes;
 use fairlead_adapter::Adapter;
@@ -20,6 +20,7 @@ use fairlead_kernel::ids::{ConsumerId, Origin, SessionId, Time};
 use fairlead_kernel::message::{Body, Message, MessageView};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Delivery, Outcome, Request, Unsettled, UnsettledDeliveries};
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// The most bytes in the three frames of a small message that are neither names nor content.
@@ -31,19 +32,31 @@ impl Connection {
     /// See [`Adapter::deliver`].
     #[inline]
     pub(crate) fn encode_delivery(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
-        if delivery.message.origin != Origin::Amqp091 || is_annotated(&delivery.message) {
+        if delivery.message.origin != Origin::Amqp091
+            || is_annotated(&delivery.message)
+            || delivery.sequence.stream_offset().is_some()
+        {
             return self.deliver_foreign(delivery, now, output);
         }
         self.deliver_native(delivery, now, output);
     }
 
-    /// Encodes a message that another protocol has published or annotated, with its properties translated.
+    /// Encodes a message whose stored properties do not suffice: it comes from a stream, or another protocol has published or
+    /// annotated it.
     #[cold]
     fn deliver_foreign(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
-        let mut head = translated_head(&delivery.message, &self.config.readers);
+        let is_native = delivery.message.origin == Origin::Amqp091 && !is_annotated(&delivery.message);
+        let mut head = if is_native {
+            Cow::Borrowed(delivery.message.head)
+        } else {
+            translated_head(&delivery.message, &self.config.readers).into()
+        };
         let max_bytes = payload_max(self.frame_max) - CONTENT_HEAD_SIZE - ADDED_HEADER_BYTES;
         if head.len() > max_bytes && delivery.message.origin == Origin::Amqp100 {
-            head = without_largest_headers(&head, max_bytes);
+            head = without_largest_headers(&head, max_bytes).into();
+        }
+        if let Some(offset) = delivery.sequence.stream_offset() {
+            head = with_stream_offset(&head, offset).into();
         }
         let message = MessageView { origin: Origin::Amqp091, head: &head, ..delivery.message };
         self.deliver_native(&Delivery { message, ..*delivery }, now, output);

@@ -298,6 +298,7 @@ fn removed(reply: &Reply) -> u32 {
         | Reply::Branches(_)
         | Reply::Bindings(_)
         | Reply::QueueLocated(_)
+        | Reply::Reading(_)
         | Reply::Empty => 0,
     }
 }

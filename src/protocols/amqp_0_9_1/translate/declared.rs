@@ -2,10 +2,10 @@
 //! and the same checks as those of a client.
 
 use super::values::table_of;
-use super::{ExchangeOrQueue, binding, exchange_settings, exchange_type_of, queue_settings};
+use super::{ExchangeOrQueue, binding, exchange_settings, queue_settings};
 use crate::spec::{exchange, queue};
 use fairlead_kernel::Value;
-use fairlead_kernel::settings::{Binding, Destination, ExchangeKind, ExchangeSettings, QueueSettings};
+use fairlead_kernel::settings::{Binding, Destination, ExchangeSettings, QueueSettings};
 
 pub use fairlead_arguments::declare::Declared;
 
@@ -33,13 +33,13 @@ pub fn declared_queue(declared: &Declared<'_>) -> Result<QueueSettings, String> 
 /// An argument is wrong. The text is the one that a client would get.
 pub fn declared_exchange(
     declared: &Declared<'_>,
-    kind: ExchangeKind,
+    type_: &str,
     internal: bool,
 ) -> Result<ExchangeSettings, String> {
     let arguments = table_of(declared.arguments);
     let method = exchange::Declare {
         exchange: declared.name,
-        type_: exchange_type_of(kind.name()),
+        type_,
         passive: false,
         durable: declared.durable,
         auto_delete: declared.auto_delete,
@@ -83,8 +83,11 @@ mod tests {
         let queue = declared_queue(&declared(&arguments)).unwrap();
         assert_eq!((queue.limits.max_messages, queue.durable, queue.exclusive), (Some(7), true, None));
         let arguments = [("alternate-exchange".to_owned(), Value::Text("other".to_owned()))];
-        let exchange = declared_exchange(&declared(&arguments), ExchangeKind::Topic, true).unwrap();
-        assert_eq!((exchange.kind, exchange.internal), (ExchangeKind::Topic, true));
+        let exchange = declared_exchange(&declared(&arguments), "topic", true).unwrap();
+        assert_eq!(
+            (exchange.kind, exchange.internal),
+            (fairlead_kernel::settings::ExchangeKind::Topic, true)
+        );
         assert_eq!(exchange.alternate.as_deref(), Some("other"));
         let arguments = [("x-match".to_owned(), Value::Text("any".to_owned()))];
         let destination = Destination::Queue("q".to_owned());

@@ -6,7 +6,7 @@ use crate::spec::exchange;
 use fairlead_arguments::declare::{self, Declared};
 use fairlead_kernel::settings::ExchangeSettings;
 
-pub use declare::{EXCHANGE_TYPES, exchange_type_of};
+pub use declare::{EXCHANGE_TYPES, exchange_type_names, exchange_type_of};
 
 /// Returns the settings that exchange.declare asks for.
 pub(crate) fn exchange_settings(

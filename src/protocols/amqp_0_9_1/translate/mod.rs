@@ -26,7 +26,7 @@ mod text_headers;
 mod values;
 
 pub use declared::{Declared, declared_binding, declared_exchange, declared_queue};
-pub use exchanges::{EXCHANGE_TYPES, exchange_type_of};
+pub use exchanges::{EXCHANGE_TYPES, exchange_type_names, exchange_type_of};
 pub use fairlead_arguments::OVERFLOWS;
 pub use heads::{HEAD_READER, Heads};
 pub use managed::{checked_publish, shown_head};
@@ -41,5 +41,5 @@ pub(crate) use exchanges::exchange_settings;
 pub(crate) use fitting::{fitting_head, without_largest_headers};
 pub(crate) use foreign::{is_annotated, translated_head};
 pub(crate) use heads::{Inspected, inspect};
-pub(crate) use overlay::needs_rewriting;
+pub(crate) use overlay::{needs_rewriting, with_stream_offset};
 pub(crate) use queues::queue_settings;

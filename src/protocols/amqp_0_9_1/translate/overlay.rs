@@ -8,6 +8,7 @@ use crate::codec::{Table, TableWriter};
 use crate::spec::BasicProperties;
 use crate::spec::basic_properties::HEADERS;
 use fairlead_kernel::message::{Death, DeathReason, HeaderValue, Overlay};
+use fairlead_kernel::stream::OFFSET;
 
 /// The header with routing keys that consumers must not see.
 const BCC: &str = "BCC";
@@ -51,6 +52,18 @@ pub(crate) fn delivered_head(head: &[u8], overlay: Option<&Overlay>, delivery_co
     }
     let mut out = Vec::with_capacity(head.len() + headers.as_table().as_bytes().len());
     properties.encode(&mut out);
+    out
+}
+
+/// The properties with the offset of a delivery from a stream, which replaces the publisher's header of that name.
+pub(crate) fn with_stream_offset(head: &[u8], offset: u64) -> Vec<u8> {
+    let (properties, mut headers) = (BasicProperties::decode(head).unwrap_or_default(), TableWriter::new());
+    for (name, value) in properties.headers.unwrap_or_default().iter().filter(|(name, _)| *name != OFFSET) {
+        headers.put(name, value);
+    }
+    headers.put_i64(OFFSET, offset.cast_signed());
+    let mut out = Vec::with_capacity(head.len() + 32);
+    BasicProperties { headers: Some(headers.as_table()), ..properties }.encode(&mut out);
     out
 }
 

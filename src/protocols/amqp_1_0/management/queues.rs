@@ -111,6 +111,7 @@ fn write_queue(map: &mut Writer<'_>, queue: QueueDescribed) {
     entry(map, "type").string(match settings.kind {
         QueueKind::Classic => "classic",
         QueueKind::Quorum => "quorum",
+        QueueKind::Stream => "stream",
     });
     entry(map, "durable").boolean(settings.durable);
     entry(map, "auto_delete").boolean(settings.auto_delete);

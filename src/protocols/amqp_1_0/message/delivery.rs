@@ -8,6 +8,7 @@ use crate::spec::{Header, descriptor};
 use bytes::Bytes;
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::session::Delivery;
+use fairlead_kernel::stream::OFFSET;
 use fairlead_kernel::{Body, MessageView, Origin, Overlay, Time, Value};
 
 /// Appends the start of a delivered message to `prefix`. The returned body and footer follow it, in this order.
@@ -80,9 +81,13 @@ fn with_overlay(head: &[u8], overlay: &Overlay) -> Vec<u8> {
 fn put_prefix(sections: &Sections<'_>, delivery: &Delivery<'_>, now: Time, out: &mut Vec<u8>) {
     put_header(sections.read_header().priority, delivery, now, out);
     out.extend_from_slice(&[code::DESCRIBED, code::SMALL_ULONG, descriptor::MESSAGE_ANNOTATIONS as u8]);
+    let offset = delivery.sequence.stream_offset();
     Writer::new(out).map(|map| {
         for (key, value) in entries(sections.annotations) {
-            if !matches!(key.value().as_text(), Some(names::EXCHANGE | names::ROUTING_KEY)) {
+            let name = key.value().as_text();
+            if !matches!(name, Some(names::EXCHANGE | names::ROUTING_KEY))
+                && (offset.is_none() || name != Some(OFFSET))
+            {
                 map.encoded(key);
                 map.encoded(value);
             }
@@ -91,6 +96,10 @@ fn put_prefix(sections: &Sections<'_>, delivery: &Delivery<'_>, now: Time, out: 
         map.string(delivery.message.exchange);
         map.symbol(names::ROUTING_KEY);
         map.string(delivery.message.routing_key);
+        if let Some(offset) = offset {
+            map.symbol(OFFSET);
+            map.long(offset.cast_signed());
+        }
     });
     sections.put_bare(out);
 }

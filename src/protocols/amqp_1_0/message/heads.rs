@@ -5,14 +5,14 @@ use super::changes::Changes;
 use super::names::{self, header_name};
 use super::parse::time_to_live;
 use super::sections::{Sections, entries};
-use super::values::{Converter, elements, short_text, to_value};
+use super::values::{Converter, elements, filter_value, short_text, to_value};
 use super::{DEFAULT_PRIORITY, deaths};
 use crate::codec::{Encoded, Reader, Value as Field, code};
 use crate::spec::Properties;
 use fairlead_kernel::message::{HeadEdit, History};
 use fairlead_kernel::properties::{
-    BodyKind, CommonProperties, GROUP_ID, GROUP_SEQUENCE, MAX_STRUCTURED_BODY, MESSAGE_ID, PROPERTY_PREFIX,
-    SUBJECT, UUID_PREFIX, hyphenated,
+    BodyKind, CommonProperties, Field as MessageField, GROUP_ID, GROUP_SEQUENCE, MAX_STRUCTURED_BODY,
+    MESSAGE_ID, PROPERTY_PREFIX, SUBJECT, UUID_PREFIX, hyphenated,
 };
 use fairlead_kernel::{HeadReader, MessageView, Overlay, Value};
 use std::collections::BTreeSet;
@@ -128,6 +128,33 @@ impl HeadReader for Heads {
             priority: header.priority,
             time_to_live: time_to_live(&header),
             headers: self.headers(head),
+        }
+    }
+
+    fn field(&self, head: &[u8], field: MessageField<'_>) -> Option<Value> {
+        let sections = Sections::split(head);
+        let name = match field {
+            MessageField::Priority => return sections.read_header().priority.map(Value::UInt8),
+            MessageField::Application(name) => return filter_value(entries(sections.application).get(name)?),
+            MessageField::Property(name) => name,
+        };
+        let (properties, text) =
+            (sections.read_properties(), |text: Option<&str>| Some(Value::Text(text?.to_owned())));
+        match name {
+            "message_id" => filter_value(properties.message_id?),
+            "user_id" => Some(Value::Bytes(properties.user_id?.to_vec())),
+            "to" => text(properties.to),
+            "subject" => text(properties.subject),
+            "reply_to" => text(properties.reply_to),
+            "correlation_id" => filter_value(properties.correlation_id?),
+            "content_type" => text(properties.content_type),
+            "content_encoding" => text(properties.content_encoding),
+            "absolute_expiry_time" => properties.absolute_expiry_time.map(Value::Int64),
+            "creation_time" => properties.creation_time.map(Value::Int64),
+            "group_id" => text(properties.group_id),
+            "group_sequence" => properties.group_sequence.map(Value::UInt32),
+            "reply_to_group_id" => text(properties.reply_to_group_id),
+            _ => None,
         }
     }
 

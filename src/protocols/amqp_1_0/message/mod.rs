@@ -30,3 +30,4 @@ pub use values::{put_value, to_value};
 const DEFAULT_PRIORITY: u8 = 4;
 /// The nanoseconds in a millisecond.
 const MILLISECOND: u64 = 1_000_000;
+pub(crate) use values::filter_value;

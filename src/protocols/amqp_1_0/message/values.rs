@@ -151,3 +151,11 @@ pub fn put_value(writer: &mut Writer<'_>, value: &Value) {
         }),
     }
 }
+
+/// Like [`to_value`], for filters, which compare times in milliseconds.
+pub(crate) fn filter_value(encoded: Encoded<'_>) -> Option<Value> {
+    match encoded.value() {
+        Field::Timestamp(milliseconds) => Some(Value::Int64(milliseconds)),
+        _ => to_value(encoded),
+    }
+}

@@ -2,6 +2,7 @@
 
 mod address;
 mod dynamic;
+mod expressions;
 mod filters;
 mod resolver;
 mod source;

@@ -7,11 +7,13 @@ use super::resolver::Resolver;
 use super::subscription::Subscription;
 use crate::codec::{Composite, Encoded};
 use crate::error::Fault;
+use crate::message::to_value;
 use crate::spec::{Attach, Source, sender_settle_mode, std_dist_mode, terminus_durability};
 use fairlead_arguments::declare::REPLY_TO_PREFIX;
-use fairlead_kernel::ConsumerId;
-use fairlead_kernel::session::Request;
-use fairlead_kernel::settings::ConsumerSettings;
+use fairlead_kernel::session::{Reply, Request};
+use fairlead_kernel::settings::{ConsumerSettings, QueueKind};
+use fairlead_kernel::stream::CONSUMER_NAME;
+use fairlead_kernel::{ConsumerId, Value};
 
 /// A client's request to receive from a node.
 pub(crate) struct SourceRequest<'a> {
@@ -57,7 +59,11 @@ impl SourceRequest<'_> {
     async fn open_address(&self, source: Source<'_>, filters: &Filters) -> Result<OpenedNode, Fault> {
         let address = source.address.unwrap_or_default();
         let route = self.resolver.resolve_source(address, self.hint(address, source).await?).await?;
-        let applied = filters.applied(route.queue().is_none());
+        let is_stream = match route.queue().filter(|_| !filters.stream_arguments.is_empty()) {
+            Some(queue) => self.is_stream(queue).await?,
+            None => false,
+        };
+        let applied = filters.applied(route.queue().is_none(), is_stream);
         let terminus = Source { filter: applied.as_deref().map(Encoded), ..source }.to_bytes();
         if let Some(queue) = route.queue() {
             let browse = source.distribution_mode == Some(std_dist_mode::COPY);
@@ -65,10 +71,16 @@ impl SourceRequest<'_> {
                 browse,
                 no_local: filters.no_local,
                 selector: filters.selector.clone(),
+                arguments: filters.stream_arguments.iter().cloned().chain(self.offset_name()).collect(),
                 ..ConsumerSettings::default()
             };
             self.resolver.engine.ask(self.subscribe(queue, settings)).await?;
             return Ok(OpenedNode { terminus, queue: Some(queue.to_owned()), ..OpenedNode::default() });
+        }
+        if filters.selector.as_ref().is_some_and(|selector| selector.has_filters()) {
+            return Err(Fault::invalid(
+                "SQL and property filters need a queue or a stream; use a selector on a topic",
+            ));
         }
         let is_durable = source.durable != terminus_durability::NONE;
         let subscription =
@@ -80,6 +92,17 @@ impl SourceRequest<'_> {
         let settings = subscription.settings(address, &binding, filters);
         subscription.join(self.resolver, &settings, &binding, &self.subscribe_to(&subscription)).await?;
         Ok(opened_subscription(subscription, terminus))
+    }
+
+    async fn is_stream(&self, queue: &str) -> Result<bool, Fault> {
+        let reply = self.resolver.engine.ask(Request::DescribeQueue { name: queue.to_owned() }).await?;
+        Ok(matches!(reply, Reply::QueueDescribed(Some(queue)) if queue.settings.kind == QueueKind::Stream))
+    }
+
+    /// The link property under whose value a stream stores the consumer's offset.
+    fn offset_name(&self) -> Option<(String, Value)> {
+        let name = self.attach.properties?.entries().get(CONSUMER_NAME)?;
+        Some((CONSUMER_NAME.to_owned(), to_value(name).unwrap_or(Value::Void)))
     }
 
     /// The kind of a source. A plain name stays a topic for a durable subscription to it, even if its exchange is deleted

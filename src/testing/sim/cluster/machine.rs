@@ -99,7 +99,11 @@ fn host_with_numbering() -> DeclaredHost {
         internal: false,
         alternate: None,
         hash_header: None,
-        extensions: ExchangeExtensions { sequence_header: Some("n".to_owned()), keeps_last: false },
+        extensions: ExchangeExtensions {
+            is_delayed: false,
+            sequence_header: Some("n".to_owned()),
+            keeps_last: false,
+        },
         arguments: Vec::new(),
     };
     DeclaredHost {

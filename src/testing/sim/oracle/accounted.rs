@@ -13,6 +13,7 @@ fn ends_a_stay_in_a_queue(reason: DiscardReason) -> bool {
         | DiscardReason::DeliveryLimit
         | DiscardReason::Rejected
         | DiscardReason::Replaced
+        | DiscardReason::Retention
         | DiscardReason::Purged
         | DiscardReason::QueueDeleted
         | DiscardReason::Unreadable

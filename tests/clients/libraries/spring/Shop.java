@@ -1,5 +1,9 @@
 import java.util.Scanner;
 import java.util.concurrent.TimeUnit;
+import org.springframework.amqp.core.Binding;
+import org.springframework.amqp.core.BindingBuilder;
+import org.springframework.amqp.core.DirectExchange;
+import org.springframework.amqp.core.ExchangeBuilder;
 import org.springframework.amqp.core.Message;
 import org.springframework.amqp.core.Queue;
 import org.springframework.amqp.core.QueueBuilder;
@@ -19,13 +23,14 @@ import org.springframework.context.annotation.Configuration;
 
 /**
  * Spring AMQP: sends each line of its input as an order, and says what became of it. An order that begins with "bad" is tried
- * again, and then goes to the dead letters.
+ * again, and then goes to the dead letters. One that begins with "later" passes a delayed exchange.
  */
 @Configuration
 @EnableRabbit
 public class Shop {
     private static final String ORDERS = "orders";
     private static final String DEAD = "orders.dead";
+    private static final String LATER = "orders.later";
 
     public static void main(String[] arguments) throws Exception {
         try (var context = new AnnotationConfigApplicationContext(Shop.class)) {
@@ -34,7 +39,11 @@ public class Shop {
             while (lines.hasNextLine()) {
                 var order = lines.nextLine();
                 var confirm = new CorrelationData();
-                template.convertAndSend("", ORDERS, (Object) order, confirm);
+                if (order.startsWith("later")) {
+                    template.convertAndSend(LATER, ORDERS, order, Shop::delayed, confirm);
+                } else {
+                    template.convertAndSend("", ORDERS, (Object) order, confirm);
+                }
                 if (confirm.getFuture().get(30, TimeUnit.SECONDS).ack()) {
                     say("confirmed " + order);
                 }
@@ -42,9 +51,15 @@ public class Shop {
         }
     }
 
+    private static Message delayed(Message message) {
+        message.getMessageProperties().setDelayLong(300L);
+        return message;
+    }
+
     @RabbitListener(queues = ORDERS)
-    public void take(String order) {
-        say("taken " + order);
+    public void take(String order, Message message) {
+        Long delay = message.getMessageProperties().getReceivedDelayLong();
+        say("taken " + order + (delay == null ? "" : " after " + Math.abs(delay) + " ms"));
         if (order.startsWith("bad")) {
             throw new IllegalArgumentException(order);
         }
@@ -63,6 +78,16 @@ public class Shop {
     @Bean
     Queue orders() {
         return QueueBuilder.durable(ORDERS).deadLetterExchange("").deadLetterRoutingKey(DEAD).build();
+    }
+
+    @Bean
+    DirectExchange later() {
+        return ExchangeBuilder.directExchange(LATER).delayed().build();
+    }
+
+    @Bean
+    Binding laterToOrders() {
+        return BindingBuilder.bind(orders()).to(later()).with(ORDERS);
     }
 
     @Bean

@@ -249,10 +249,3 @@ def test_expiration_0_is_deliver_now_or_drop(connection, queue):
     channel.basic_publish("", queue, b"somebody waits", soon)
     pump_until(connection, lambda: taken)
     assert taken == [b"somebody waits"]
-
-
-@pytest.mark.fairlead_only("there are no streams")
-def test_queue_types_to_come_are_refused_by_name(channel, names):
-    with pytest.raises(pika.exceptions.AMQPError) as caught:
-        channel.queue_declare(names.queue(), durable=True, arguments={"x-queue-type": "stream"})
-    assert "stream" in caught.value.reply_text

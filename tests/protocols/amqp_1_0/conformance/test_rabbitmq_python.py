@@ -130,3 +130,25 @@ def test_direct_reply_to(connection, peer, queue):
     connection.publisher(queue).publish(hello(reply_to=consumer.address))
     peer.publish(peer.receiver(queue).receive().accept().message.reply_to, "reply")
     assert [message.body for message in script.run(consumer)] == ["reply"]
+
+
+@pytest.mark.parametrize(
+    ("offset", "filters", "expected"),
+    [
+        (rabbitmq.OffsetSpecification.first, {}, [0, 1]),
+        (2, {}, [2, 3]),
+        (0, {"values": ["odd"]}, [1, 3]),
+        (0, {"message_properties": rabbitmq.MessageProperties(subject="even")}, [0, 2]),
+        (0, {"application_properties": {"n": 3}}, [3]),
+        (0, {"sql": "n > 1 AND properties.subject = 'odd'"}, [3]),
+    ],
+)
+def test_stream_options(connection, management, name, offset, filters, expected):
+    management.declare_queue(rabbitmq.StreamSpecification(name=name, max_age=timedelta(days=1), max_len_bytes=1 << 30))
+    address = rabbitmq.AddressHelper.queue_address(name)
+    publisher = connection.publisher(address)
+    for number, kind in enumerate(["even", "odd"] * 2):
+        publisher.publish(hello(subject=kind, application_properties={"n": number}, annotations={"x-stream-filter-value": kind}))
+    options = rabbitmq.StreamConsumerOptions(offset, rabbitmq.StreamFilterOptions(**filters))
+    received = consume(connection, address, *[("accept",)] * len(expected), consumer_options=options)
+    assert [message.annotations["x-stream-offset"] for message in received] == expected

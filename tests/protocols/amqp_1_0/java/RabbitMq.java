@@ -64,6 +64,31 @@ final class RabbitMq extends Fixture {
         equal(true, System.currentTimeMillis() >= due);
     }
 
+    void testStreamOptions() throws Exception {
+        String stream = name + "-stream";
+        management.queue(stream).stream().maxAge(Duration.ofDays(1)).queue().declare();
+        for (int number = 0; number < 4; number++) {
+            String kind = number % 2 == 0 ? "even" : "odd";
+            Message message = anonymous.message(("m" + number).getBytes()).subject(kind).property("n", number);
+            equal(Status.ACCEPTED, publish(anonymous, message.annotation("x-stream-filter-value", kind).toAddress().queue(stream).message()));
+        }
+        List<java.util.function.Consumer<ConsumerBuilder.StreamOptions>> selectingTheLast = List.of(
+                options -> options.offset(ConsumerBuilder.StreamOffsetSpecification.LAST),
+                options -> options.offset(3),
+                options -> options.offset(2).filterValues("odd").filterMatchUnfiltered(true),
+                options -> options.offset("1h").filter().subject("odd").property("n", 3),
+                options -> options.offset(java.time.Instant.EPOCH).filter().sql("n > 1 AND p.subject LIKE 'o%'"));
+        for (var configure : selectingTheLast) {
+            ConsumerBuilder builder = consumer(stream);
+            configure.accept(builder.stream());
+            try (Consumer consumer = builder.build()) {
+                Delivery delivery = receive("m3");
+                equal(3L, delivery.message.annotation("x-stream-offset"));
+                delivery.context.accept();
+            }
+        }
+    }
+
     void testWrongPassword() {
         fails(AmqpException.AmqpSecurityException.class, () -> connect("wrong"));
     }

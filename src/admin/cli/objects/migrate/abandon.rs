@@ -3,7 +3,7 @@
 //! The default exchange would replace the routing keys. Each queue's messages therefore return through a fanout
 //! exchange that is bound to only that queue, and that has the name of their bridge.
 
-use super::host::{Host, Objects, has_room, hazard, is_shared, total, withheld};
+use super::host::{Host, Objects, has_room, hazard, is_shared, is_stream, total, withheld};
 use super::imported::is_imported;
 use super::waiting::{Waiter, leaving};
 use super::{Migrate, RETURN_PREFIX, bridge_name, count, is_forward, is_return, report, source_queue};
@@ -135,6 +135,9 @@ fn obstacle(queue: &Value, old_queues: &Objects, is_returning: bool) -> Option<&
         (None, _) => "does not report its length",
         _ if count(queue, "consumers") > u64::from(is_returning) => "has consumers",
         (Some(0), _) => return None,
+        _ if is_stream(queue) => {
+            "is a stream, whose messages cannot return: add --ignore-queue if the old broker has all of them"
+        }
         _ if withheld(queue) > 0 => "has delayed messages or dead letters that cannot be moved yet",
         (_, None) => {
             "has messages and is missing on the old broker: declare it there, empty it, or add --ignore-queue"

@@ -1,6 +1,6 @@
 //! Creates a bridge for each queue and exchange of a migration, and warns about those that get none.
 
-use super::host::{Host, Objects, is_buffer, is_shared, keeps_last_values};
+use super::host::{Host, Objects, is_buffer, is_shared, is_stream, keeps_last_values};
 use super::{
     EXCHANGE_PREFIX, QUEUE_PREFIX, bridge_name, count, has_prefix, imported, is_forward, is_return, report,
     unmet,
@@ -36,6 +36,7 @@ pub(super) fn run(
         Some(old) => keep_common((new, old), &mut queues, &mut exchanges)?,
         None => skip_subscribers(&mut queues, &new.bridges(is_forward)?),
     };
+    warnings.extend(stream_warnings(&queues, &new.bridges(is_forward)?));
     // The queue bridges come first, because the exchange bridges leave out the queues that have one.
     let of_queues =
         queues.iter().map(|(name, it)| (bridge_name(QUEUE_PREFIX, name), queue_bridge(it, remote)));
@@ -64,10 +65,30 @@ pub(super) fn run(
     Ok(report(call, json!({ "queues": queues, "exchanges": exchanges }), summary, &warnings))
 }
 
+/// A copy keeps its offset only if the target has not passed it.
+fn stream_warnings(queues: &Objects, bridges: &[Value]) -> Vec<String> {
+    let warning = |(name, stream): (&String, &Value)| {
+        if count(stream, "next_offset") > 0 && bridges.iter().all(|it| super::source_queue(it) != Some(name))
+        {
+            format!("stream {name:?} has messages already, so the copies may get other offsets")
+        } else {
+            format!(
+                "stream {name:?} keeps its offsets only if its publishers move after all old messages are copied"
+            )
+        }
+    };
+    queues.iter().filter(|(_, queue)| is_stream(queue)).map(warning).collect()
+}
+
 fn is_copied(exchange: &Value, remote: &Value) -> bool {
     let is_missing_in_qpidd = remote["protocol"] == "0-10" && name_of(exchange) == "amq.headers";
     let is_own = name_of(exchange).is_empty() || has_prefix(exchange, &OWN_EXCHANGES) || is_missing_in_qpidd;
-    COPYING_TYPES.iter().any(|kind| exchange["type"] == *kind) && exchange["internal"] != true && !is_own
+    let routes_by = if exchange["type"] == "x-delayed-message" {
+        &exchange["arguments"]["x-delayed-type"]
+    } else {
+        &exchange["type"]
+    };
+    COPYING_TYPES.iter().any(|kind| routes_by == kind) && exchange["internal"] != true && !is_own
 }
 
 /// Keeps the objects that both brokers have, and returns a warning for each other queue of the old broker.
@@ -109,6 +130,13 @@ fn skip_subscribers(queues: &mut Objects, bridges: &[Value]) -> Vec<String> {
 }
 
 fn queue_bridge(queue: &Value, remote: &Value) -> Value {
+    if is_stream(queue) {
+        return json!({
+                    "from": { "remote": remote, "queue": name_of(queue) },
+                    "to": { "queue": name_of(queue) },
+                    "copy_stream": true, "trust_user_id": true, "keep_routing_key": true,
+        });
+    }
     json!({
         "from": { "remote": remote, "queue": name_of(queue) },
         "to": { "queue": name_of(queue) },

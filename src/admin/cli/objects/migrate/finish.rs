@@ -6,7 +6,7 @@
 use super::host::Host;
 use super::survey::Survey;
 use super::waiting::{Waiter, leaving};
-use super::{Migrate, count, is_forward, report, source_queue, source_vhost, unmet};
+use super::{Migrate, count, is_copy, is_forward, report, source_queue, source_vhost, unmet};
 use crate::api::CtlError;
 use crate::objects::Call;
 use crate::objects::bridges::{name_of, path_of};
@@ -92,7 +92,8 @@ impl<'a> Finish<'a> {
             let queue = source_queue(bridge).and_then(|name| queues.get(name));
             queue.is_some_and(|it| it["auto_delete"] == true) && count(bridge, "other_consumers") == 0
         };
-        let is_switched = |it: &Value| source_queue(it).is_some() && it["definition"]["when"] == "always";
+        let is_switched =
+            |it: &Value| source_queue(it).is_some() && !is_copy(it) && it["definition"]["when"] == "always";
         let switched = self.new.bridges(|it| is_forward(it) && is_switched(it) && !must_continue(it))?;
         switched.iter().try_for_each(|bridge| self.set_when(bridge, "consumers"))
     }

@@ -133,6 +133,10 @@ pub(super) fn is_shared(queue: &Value) -> bool {
     queue["exclusive"] != true && !has_prefix(queue, &["amq.", "bridge.", "federation: "])
 }
 
+pub(super) fn is_stream(queue: &Value) -> bool {
+    queue["type"] == "stream"
+}
+
 /// Whether a queue of the old broker collects the copies for an exchange bridge of a migration.
 pub(super) fn is_buffer(queue: &Value) -> bool {
     has_prefix(queue, &["bridge."]) && name_of(queue).contains(EXCHANGE_PREFIX) && !is_parking(queue)

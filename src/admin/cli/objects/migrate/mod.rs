@@ -90,6 +90,11 @@ fn source_queue(bridge: &Value) -> Option<&str> {
     bridge["definition"]["from"]["queue"].as_str()
 }
 
+/// Whether a bridge copies a stream, which therefore stays full.
+fn is_copy(bridge: &Value) -> bool {
+    bridge["definition"]["copy_stream"] == true
+}
+
 /// The URLs of a bridge's `source` or `target`, which has the form `queue 'NAME' at URL...`.
 fn urls_of<'a>(bridge: &'a Value, end: &str) -> impl Iterator<Item = &'a str> + use<'a> {
     let place = bridge[end].as_str().and_then(|text| text.rsplit_once(" at "));

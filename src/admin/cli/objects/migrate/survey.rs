@@ -4,7 +4,7 @@
 //! The *remainder* is what the bridges have yet to move.
 
 use super::host::{Host, Objects, has_room, hazard, is_buffer, is_parking, is_shared, total, withheld};
-use super::{Migrate, count, imported, is_forward, source_queue};
+use super::{Migrate, count, imported, is_copy, is_forward, source_queue};
 use crate::api::CtlError;
 use crate::objects::bridges::{name_of, trouble};
 use serde_json::Value;
@@ -92,6 +92,15 @@ impl<'a> Survey<'a> {
             )
         }));
         found.extend(self.old.iter().flat_map(|old| old.clients.iter().cloned()));
+        // RabbitMQ's plugin keeps these outside any queue.
+        let delaying = self
+            .old
+            .iter()
+            .flat_map(|old| old.exchanges.values())
+            .filter(|it| count(it, "messages_delayed") > 0);
+        found.extend(
+            delaying.map(|it| format!("exchange {:?} of the old broker has delayed messages", name_of(it))),
+        );
         found
     }
 
@@ -113,9 +122,12 @@ impl<'a> Survey<'a> {
     fn queue_obstacle(&self, bridge: &Value) -> Option<String> {
         let (name, backlog) = (source_queue(bridge)?, count(bridge, "backlog"));
         let Some(target) = self.queues.get(name) else {
-            return (backlog > 0)
+            return (backlog > 0 || is_copy(bridge))
                 .then(|| format!("queue {name:?} is missing on this broker: import it again"));
         };
+        if is_copy(bridge) {
+            return None;
+        }
         // A bridge withholds acknowledgements while its target has a backlog.
         let is_busy = backlog + count(bridge, "unconfirmed") + count(target, "messages_ready") > 0;
         let may_be_own = is_busy && count(bridge, "source_consumers") > 0;
@@ -153,10 +165,20 @@ impl<'a> Survey<'a> {
 
     pub(super) fn remainder(&self) -> Vec<String> {
         let busy = self.needed().filter(|it| count(it, "backlog") + count(it, "unconfirmed") > 0);
-        let filled = self.old_queues().filter(|it| total(it) != Some(0));
+        let copied: BTreeSet<_> = self.needed().filter(|it| is_copy(it)).filter_map(source_queue).collect();
+        let filled = self
+            .old_queues()
+            .filter(|it| total(it) != Some(0) && !(copied.contains(name_of(it)) && self.may_be_copied(it)));
         busy.map(|it| format!("bridge {:?} has messages to move", name_of(it)))
             .chain(filled.map(|it| format!("queue {:?} of the old broker is not empty", name_of(it))))
             .collect()
+    }
+
+    /// Whether the target has reached the end of an old stream. RabbitMQ does not report the end, and its number of messages
+    /// includes records of its own, so there the target only has to have some message.
+    fn may_be_copied(&self, old: &Value) -> bool {
+        let end = self.queues.get(name_of(old)).map_or(0, |target| count(target, "next_offset"));
+        end >= count(old, "next_offset").max(1)
     }
 
     /// Names the sources that have received messages since an earlier reading.
@@ -165,9 +187,10 @@ impl<'a> Survey<'a> {
         let has_received = |now: &&Value| {
             earlier.get(name_of(now)).is_some_and(|before| {
                 let has_moved = ["forwarded", "parked", "dropped"].iter().any(|it| now[*it] != before[*it]);
-                before["backlog"]
-                    .as_u64()
-                    .is_some_and(|backlog| count(now, "backlog") > backlog || (has_moved && backlog == 0))
+                (has_moved && is_copy(now))
+                    || before["backlog"]
+                        .as_u64()
+                        .is_some_and(|backlog| count(now, "backlog") > backlog || (has_moved && backlog == 0))
             })
         };
         let describe = |it| format!("messages still arrive at the source of bridge {:?}", name_of(it));
@@ -197,7 +220,7 @@ fn bridge_obstacle(bridge: &Value) -> Option<String> {
         format!("cannot read some messages: {}", bridge["error"].as_str().unwrap_or_default())
     } else if let Some(trouble) = trouble(bridge) {
         return Some(trouble);
-    } else if bridge["backlog"].is_null() || bridge["other_consumers"].is_null() {
+    } else if (bridge["backlog"].is_null() && !is_copy(bridge)) || bridge["other_consumers"].is_null() {
         "has not inspected its source yet".to_owned()
     } else {
         return None;

@@ -33,7 +33,7 @@ export function addExchange() {
     internal: '',
   });
   const { values } = form;
-  const entries = Entries.ofJson('argument', { 'alternate-exchange': 'string' });
+  const entries = Entries.ofJson('argument', { 'alternate-exchange': 'string', 'x-delayed-type': 'string' });
   openAction({
     title: 'Add exchange',
     createsOnly: true,

@@ -178,7 +178,8 @@ export class Entries {
 export const QUEUE_SETTINGS = {
   'max-length': 'number',
   'max-length-bytes': 'number',
-  overflow: 'string',
+  'max-age': 'string',
+overflow: 'string',
   'message-ttl': 'number',
   expires: 'number',
   'dead-letter-exchange': 'string',

@@ -76,10 +76,13 @@ impl Receiver {
         self.wants_origin_ids = subscription.origin_ids && self.tags.is_some();
         let (released, target) = (Released {}.to_bytes(), Target::default().to_bytes());
         let (address, default_outcome) = (Some(subscription.address), Some(Encoded(&released)));
-        let source = Source { address, default_outcome, ..Source::default() }.to_bytes();
-        // The priority is the only argument that a route allows.
-        let priority =
-            subscription.arguments.first().and_then(|(_, it)| i32::try_from(it.as_integer()?).ok());
+        let argument =
+            |wanted: &str| subscription.arguments.iter().find(|(name, _)| name == wanted)?.1.as_integer();
+        let filter = argument(fairlead_kernel::stream::OFFSET).map(offset_filter);
+        let source =
+            Source { address, default_outcome, filter: filter.as_deref().map(Encoded), ..Source::default() }
+                .to_bytes();
+        let priority = argument(crate::route::PRIORITY).and_then(|it| i32::try_from(it).ok());
         let properties = priority.map(|priority| {
             Writer::collect(|writer| {
                 writer.map(|map| {
@@ -171,4 +174,21 @@ impl Receiver {
         }
         None
     }
+}
+
+/// The filter set with which a link begins at an offset of a stream.
+fn offset_filter(offset: i64) -> Vec<u8> {
+    const NAME: &str = "rabbitmq:stream-offset-spec";
+    let value = Writer::collect(|writer| {
+        writer.symbol(NAME);
+        writer.ulong(offset.unsigned_abs());
+    });
+    // A described value begins with a zero byte.
+    let described = [&[0], &value[..]].concat();
+    Writer::collect(|writer| {
+        writer.map(|map| {
+            map.symbol(NAME);
+            map.encoded(Encoded(&described));
+        })
+    })
 }

@@ -60,7 +60,9 @@ impl Client {
             Request::EnsureQueue { settings, .. } if settings.exclusive.is_none() => {
                 self.declare_without_owner(connection, asked, &queue)
             }
-            Request::Subscribe { .. } if super::outlasts_link(connection.caller(), owner) => {
+            Request::Subscribe { .. }
+                if super::outlasts_link(connection.caller(), owner) && !queue.is_stream() =>
+            {
                 self.consumers.add(connection, &asked, (queue, owner), true);
                 asked.reply(Ok(Reply::Done))
             }

@@ -144,7 +144,8 @@ impl RemoteConsumers {
             .queue(&queue.name)
             .is_some_and(|it| outlives_restart(it.settings()) && !it.settings().auto_delete);
         // Only the owner node knows how much of the granted credit is left, unless that is a delivery count.
-        let can_suspend = stays && (!settings.granted || self.has_absolute_credit());
+        // It also is the only one that knows the position of a reader in a stream.
+        let can_suspend = stays && !queue.is_stream() && (!settings.granted || self.has_absolute_credit());
         let phase = if is_suspended { Phase::Suspended { retry_at: Time(0) } } else { Phase::Attached };
         let consumers = &mut *self.state.lock();
         if consumers.by_id.len() >= consumers.prune_at {

@@ -76,6 +76,7 @@ impl Client {
                 }
                 self.consumers.set_absolute_credit(traits.has_absolute_credit);
             }
+
             Request::CloseSession { .. } => {
                 self.consumers.remove_session(session);
             }
@@ -120,6 +121,11 @@ impl Client {
             Ok(host) => host,
             Err(refusal) => return asked.reply(Err(refusal)),
         };
+        if let Request::Subscribe { settings, .. } = &asked.request
+            && let Err(reason) = self.cluster.format().check_consumer(settings)
+        {
+            return asked.reply(Err(reason.into()));
+        }
         let queue = queue_of(&asked.request).and_then(|name| host.topology().queue(name).cloned());
         let home = queue.as_ref().and_then(|queue| nodes.home_of(queue.id()));
         let role = connection.caller().role();

@@ -147,7 +147,7 @@ impl Ledger {
                     settings: (**settings).clone(),
                     since: services.clock().now(),
                     credit: (Some(0), Some(0)),
-                    seen: Sequence(0),
+                    seen: if let Reply::Reading(start) = reply { *start } else { Sequence(0) },
                     counted: None,
                 };
                 guest.consumers.insert(*consumer, claim);
@@ -262,7 +262,7 @@ impl Ledger {
 
     /// Forgets all deliveries, because the group has requeued them.
     pub(crate) fn void_deliveries(&mut self) {
-        self.guests.values_mut().for_each(|guest| guest.held.clear());
+        self.guests.values_mut().for_each(|guest| held::void(&mut guest.held));
     }
 }
 

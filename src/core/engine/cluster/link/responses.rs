@@ -48,7 +48,9 @@ impl Responses<'_> {
             }
             Record::Return(number, result) => {
                 // The caller may have given up.
-                peer.with(|state| state.calls.remove(&number)).flatten().map(|caller| caller.send(result));
+                if let Some(caller) = peer.with(|state| state.calls.remove(&number)).flatten() {
+                    drop(caller.send(result));
+                }
             }
             _ => return Err(unreadable("expected a response")),
         }

@@ -315,7 +315,9 @@ impl Map {
         match change {
             Change::Topology(host, commands) => {
                 let topology = self.host(host);
-                *topology = topology.apply_all(commands);
+                let before = std::mem::replace(topology, topology.apply_all(commands));
+                let lost: Vec<_> = before.lost_holding_queues(topology).map(|queue| queue.id()).collect();
+                lost.into_iter().for_each(|id| self.head.moves.cancel(id));
                 for command in commands {
                     if let TopologyCommand::DeleteQueue { id, .. } = command {
                         self.head.moves.cancel(*id);

@@ -80,23 +80,24 @@ impl QueueCopy {
         max_bytes: u64,
         is_last: bool,
     ) -> Result<Shipment, String> {
-        let (mut changes, uncopied, backlog, end, busy, origins, ids) = self.source.with_log(|queue, _| {
-            let busy = if is_last { queue.busy_entries() } else { Vec::new() };
-            let uncopied = queue.uncopied(self.next, max_bytes);
-            // The ids follow the entries, one portion in each shipment.
-            let is_end = matches!(uncopied, Ok(Uncopied::Entries { is_end: true, .. }));
-            let ids = is_end.then(|| queue.saved_ids_from(self.next_id)).flatten();
-            let ids = ids.map(|(ids, next)| (ids, next, queue.saved_ids_from(next).is_some()));
-            (
-                queue.take_changes(),
-                uncopied,
-                queue.backlog(),
-                queue.next_sequence(),
-                busy,
-                is_last.then(|| queue.saved_origins()).flatten(),
-                ids,
-            )
-        });
+        let (mut changes, uncopied, backlog, end, busy, (origins, stream), ids) =
+            self.source.with_log(|queue, _| {
+                let busy = if is_last { queue.busy_entries() } else { Vec::new() };
+                let uncopied = queue.uncopied(self.next, max_bytes);
+                // The ids follow the entries, one portion in each shipment.
+                let is_end = matches!(uncopied, Ok(Uncopied::Entries { is_end: true, .. }));
+                let ids = is_end.then(|| queue.saved_ids_from(self.next_id)).flatten();
+                let ids = ids.map(|(ids, next)| (ids, next, queue.saved_ids_from(next).is_some()));
+                (
+                    queue.take_changes(),
+                    uncopied,
+                    queue.backlog(),
+                    queue.next_sequence(),
+                    busy,
+                    if is_last { (queue.saved_origins(), queue.saved_stream()) } else { (None, None) },
+                    ids,
+                )
+            });
         let uncopied = uncopied.map_err(|_| "the queue was deleted")?;
         // The changes come first, because the entries already show their effects.
         changes
@@ -129,6 +130,7 @@ impl QueueCopy {
             self.next = end;
             shipment.add(&Command::Requeue { ids: &busy, attempt: Attempt::Open });
             shipment.step.commands.extend(origins.map(QueueCommand::Origins));
+            shipment.step.commands.extend(stream.map(QueueCommand::Stream));
         }
         Ok(shipment)
     }
@@ -177,7 +179,10 @@ impl QueueCopy {
             let SavedEntry { sequence, priority, message: SavedMessage::Here(message), .. } = entry else {
                 continue;
             };
-            let recorded = RecordedEntry { message, expires, due: entry.due, priority };
+            // See `Queue::replay`.
+            let (expires, due) =
+                if self.source.is_stream() { (Time(0), expires) } else { (expires, entry.due) };
+            let recorded = RecordedEntry { message, expires, due, priority };
             if recorded.view().message.body.len() > MAX_ENTRY_BODIES {
                 return Err(format!(
                     "a message has more than the {MAX_ENTRY_BODIES} bytes that a replicated queue takes"

@@ -155,7 +155,7 @@ impl Follower {
         &self,
         services: &Services,
         host: &Arc<VirtualHost>,
-        names: std::collections::BTreeSet<Arc<str>>,
+        mut names: std::collections::BTreeSet<Arc<str>>,
         create: bool,
         next: impl FnOnce(&Topology) -> Topology,
     ) -> TopologyPair {
@@ -163,6 +163,7 @@ impl Follower {
         let mut change = host.change();
         let before = Arc::clone(&change.current);
         let after = Arc::new(next(&before));
+        names.extend(before.lost_holding_queues(&after).map(|queue| Arc::clone(queue.name())));
         let gone: Vec<_> = names.iter().filter_map(|name| only_in(&before, &after, name)).collect();
         let (mut recorded, mut ownerless) = (Vec::new(), Vec::new());
         for queue in names.iter().filter_map(|name| only_in(&after, &before, name)) {

@@ -11,13 +11,15 @@ use crate::management::details::GroupDetails;
 use crate::management::fair_keys::KeyReports;
 use crate::management::operations::{Operation, RemoteOperations};
 use crate::management::search::{Discard, Discarded, Found, Search};
+use crate::management::streams::StreamRequest;
 use crate::queue::{Owner, QueueCell};
 use crate::runtime::BoxFuture;
 use crate::store::group::{BranchRecord, Verdict};
 use crate::transaction::{Asker, BranchReport};
-use fairlead_kernel::Refusal;
 use fairlead_kernel::branch::{BranchFault, Xid};
+use fairlead_kernel::queue::StreamReport;
 use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::{QueueId, Refusal};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -66,6 +68,26 @@ impl RemoteOperations for NodeHandle {
             self.node.cluster.format().require(THIRTEENTH_FORMAT, "a fair queue")?;
             Ok(call_owner(&self.node, owner, call).await?.messages)
         })
+    }
+
+    fn stream_report(&self, owner: Owner, queue: QueueId) -> BoxFuture<'_, Result<StreamReport, Refusal>> {
+        Box::pin(async move {
+            Ok(*call_owner(&self.node, owner, Call::StreamReport(queue))
+                .await?
+                .stream
+                .ok_or(Unavailable::Leader)?)
+        })
+    }
+
+    fn ask_stream(
+        &self,
+        owner: Owner,
+        queue: QueueId,
+        request: StreamRequest,
+    ) -> BoxFuture<'_, Result<u64, Refusal>> {
+        Box::pin(
+            async move { Ok(call_owner(&self.node, owner, Call::Stream(queue, request)).await?.messages) },
+        )
     }
 
     fn search(&self, owner: Owner, search: Search) -> BoxFuture<'_, Result<Found, Refusal>> {

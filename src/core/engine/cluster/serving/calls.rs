@@ -4,9 +4,9 @@ use crate::cluster::link::peer::Peer;
 use crate::cluster::wire::Record;
 use crate::cluster::wire::calls::{Call, Returned};
 use crate::management::LocalOperations;
-use crate::management::fair_keys;
 use crate::management::operations::Operated;
 use crate::management::search::Found;
+use crate::management::{fair_keys, streams};
 use crate::runtime::BoxFuture;
 use crate::services::Services;
 use fairlead_kernel::Refusal;
@@ -49,6 +49,12 @@ impl PendingReturns {
             Call::FairKeys(host, queue, count) => fair_keys::list(services, &host, &queue, count)
                 .map(|keys| Returned { keys: Some(keys.into()), ..Returned::default() }),
             Call::DiscardKey(host, queue, key) => match fair_keys::discard(services, &host, &queue, &key) {
+                Ok(operated) => return self.add(peer, number, operated),
+                Err(refusal) => Err(refusal),
+            },
+            Call::StreamReport(queue) => streams::report(services, queue)
+                .map(|report| Returned { stream: Some(report.into()), ..Returned::default() }),
+            Call::Stream(queue, request) => match request.run(services, queue) {
                 Ok(operated) => return self.add(peer, number, operated),
                 Err(refusal) => Err(refusal),
             },

@@ -6,7 +6,9 @@ use crate::management::details::GroupDetails;
 use crate::management::fair_keys::KeyReports;
 use crate::management::operations::Operation;
 use crate::management::search::{Discard, Found, Search};
+use crate::management::streams::StreamRequest;
 use crate::store::group::QueueCommand;
+use fairlead_kernel::queue::StreamReport;
 use fairlead_kernel::{QueueId, Sequence};
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +38,10 @@ pub(crate) enum Call {
     FairKeys(String, String, usize),
     /// Drops the ready messages of one key. Cluster format 13.
     DiscardKey(String, String, String),
+    /// Cluster format 14.
+    StreamReport(QueueId),
+    /// Cluster format 14.
+    Stream(QueueId, StreamRequest),
 }
 
 /// The result of a call.
@@ -53,6 +59,8 @@ pub(crate) struct Returned {
     pub(crate) found: Option<Box<Found>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) keys: Option<Box<KeyReports>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stream: Option<Box<StreamReport>>,
 }
 
 impl Returned {

@@ -251,6 +251,8 @@ pub(crate) enum ReplyForm {
     Bindings(Vec<Binding>),
     #[serde(skip)]
     QueueLocated(Option<Box<QueueLocation>>),
+    /// Cluster format 14.
+    Reading(Sequence),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -292,6 +294,10 @@ pub(crate) enum RefusalForm {
     /// Only the node of a client refuses this, so it is not part of the cluster format.
     #[serde(skip)]
     UnknownNode(String),
+    /// Cluster format 14.
+    Invalid(String),
+    /// Cluster format 14.
+    Unsupported(String),
 }
 
 #[derive(Serialize, Deserialize)]

@@ -45,8 +45,17 @@ impl Statistics {
     }
 }
 
-fn later_fields(rare: &RareCounters) -> [&AtomicU64; 3] {
-    [&rare.delayed, &rare.next_due, &rare.forgotten_ids]
+fn later_fields(rare: &RareCounters) -> [&AtomicU64; 7] {
+    let stream = &rare.stream;
+    [
+        &rare.delayed,
+        &rare.next_due,
+        &rare.forgotten_ids,
+        &stream.first_offset,
+        &stream.next_offset,
+        &stream.oldest,
+        &stream.skipped,
+    ]
 }
 
 /// The statistics that other nodes receive. Add new ones to the [`later_fields`].

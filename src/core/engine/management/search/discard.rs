@@ -11,6 +11,7 @@ use crate::store::with_recorded_position;
 use fairlead_kernel::command::push_sequence;
 use fairlead_kernel::queue::DelayEnd;
 use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::topology::QueueUse;
 use fairlead_kernel::{Refusal, Sequence};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -61,6 +62,11 @@ impl Discard {
             return Err(Unavailable::Moving.into());
         }
         let cell = served_queue(services, self.epoch.queue)?;
+        cell.check_use(if let Discarded::Queue { .. } = self.messages {
+            QueueUse::Ordinary
+        } else {
+            QueueUse::Purge
+        })?;
         let (queues, now) = (services.queues(), services.clock().now());
         let work = || match &self.messages {
             Discarded::Queue { .. } if queues.remote().is_cut_off() => Err(Unavailable::Majority.into()),

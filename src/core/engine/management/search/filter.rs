@@ -33,6 +33,9 @@ pub struct Filter {
     /// Its due time is at least the first of these times, and before the second. Cluster format 11.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due: Option<(Time, Time)>,
+    /// It has arrived in its stream at this time or later. Cluster format 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arrived_from: Option<Time>,
 }
 
 impl Filter {

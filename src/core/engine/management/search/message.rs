@@ -26,6 +26,9 @@ pub struct FoundMessage {
     /// The due time and the failed deliveries of a delayed message. Cluster format 11.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delay: Option<(Time, u16)>,
+    /// When a stream has received the message. Cluster format 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arrived: Option<Time>,
 }
 
 impl FoundMessage {
@@ -37,6 +40,7 @@ impl FoundMessage {
             redelivered: seen.redelivered,
             delivery_count: (kind == QueueKind::Quorum).then_some(seen.delivery_count),
             delay: seen.due.map(|due| (due, seen.delivery_count)),
+            arrived: (kind == QueueKind::Stream).then_some(seen.expires),
         }
     }
 

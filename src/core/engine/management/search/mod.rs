@@ -111,7 +111,7 @@ pub struct Found {
 }
 
 /// The queue with this id, if this node owns or leads it.
-fn served_queue(services: &Services, id: QueueId) -> Result<Arc<QueueCell>, Refusal> {
+pub(super) fn served_queue(services: &Services, id: QueueId) -> Result<Arc<QueueCell>, Refusal> {
     Ok(services.queues().serving(id).filter(|cell| cell.is_local()).ok_or(Unavailable::Leader)?)
 }
 
@@ -150,7 +150,11 @@ impl Search {
         if self.count == 0 || self.epoch.is_some_and(|epoch| epoch != found.epoch) {
             return Ok(found);
         }
-        let mut scan = Scan::new(services, &cell, &self.filter, self.from, found.until);
+        let arrived = self.filter.arrived_from.filter(|_| kind == QueueKind::Stream);
+        let sought = arrived
+            .map(|time| Cursor { level: 0, sequence: cell.with_log(|queue, _| queue.seek_arrival(time)) });
+        let mut scan =
+            Scan::new(services, &cell, &self.filter, self.from.max(sought.unwrap_or(self.from)), found.until);
         let mut collector = Collector { search: self, services, kind, found, bytes: 0 };
         collector.found.next = collector.fill(&mut scan);
         // A queue that was deleted or handed over during the scan looks as if it had ended.

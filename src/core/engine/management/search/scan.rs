@@ -125,6 +125,7 @@ impl<'a> Scan<'a> {
         self.pending.retain(|(seen, _)| {
             seen.cursor.sequence < self.until
                 && self.filter.includes_due_time(seen.due)
+                && self.filter.arrived_from.is_none_or(|time| seen.expires >= time)
                 && !self.filter.spares(seen.cursor)
                 && ids.is_none_or(|ids| ids.contains(&seen.cursor))
         });

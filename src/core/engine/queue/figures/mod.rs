@@ -7,8 +7,9 @@ pub(crate) mod discards;
 pub(crate) mod traffic;
 
 use crate::runtime::QueueHistory;
+use fairlead_kernel::Time;
 use fairlead_kernel::effect::Slot;
-use fairlead_kernel::queue::{Counters, Queue, SeldomCounters, Volume};
+use fairlead_kernel::queue::{Counters, Queue, SeldomCounters, StreamExtent, Volume};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{LazyLock, OnceLock};
@@ -88,8 +89,35 @@ pub(crate) struct RareCounters {
     /// The bytes that the node's delay budget has counted for this queue. Other nodes do not receive this value.
     pub(crate) delayed_memory: AtomicU64,
     pub(crate) forgotten_ids: AtomicU64,
+    pub(crate) stream: StreamFigures,
     /// For a fair queue: sequences in ascending order, each with a time in seconds at which all lower ones existed. Rank: leaf.
     pub(crate) arrivals: parking_lot::Mutex<Vec<(fairlead_kernel::Sequence, u32)>>,
+}
+
+/// The fields of a [`StreamExtent`].
+#[derive(Debug, Default)]
+pub(crate) struct StreamFigures {
+    pub(crate) first_offset: AtomicU64,
+    pub(crate) next_offset: AtomicU64,
+    /// 0 if the stream is empty.
+    pub(crate) oldest: AtomicU64,
+    pub(crate) skipped: AtomicU64,
+}
+
+impl StreamFigures {
+    fn set(&self, extent: StreamExtent) {
+        self.first_offset.store(extent.first_offset, Ordering::Relaxed);
+        self.next_offset.store(extent.next_offset, Ordering::Relaxed);
+        self.oldest.store(extent.oldest.unwrap_or_default().0, Ordering::Relaxed);
+        self.skipped.store(extent.skipped, Ordering::Relaxed);
+    }
+
+    pub(crate) fn get(&self) -> StreamExtent {
+        let [first_offset, next_offset, oldest, skipped] =
+            [&self.first_offset, &self.next_offset, &self.oldest, &self.skipped]
+                .map(|it| it.load(Ordering::Relaxed));
+        StreamExtent { first_offset, next_offset, oldest: (oldest != 0).then_some(Time(oldest)), skipped }
+    }
 }
 
 impl RareCounters {
@@ -106,6 +134,7 @@ impl RareCounters {
             next_due,
             delayed_memory: _,
             forgotten_ids,
+            stream,
             arrivals: _,
         } = self;
         let UnconsumedCounters { rejected, purged, refused, expired, displaced, exhausted, dead_lettered } =
@@ -125,6 +154,7 @@ impl RareCounters {
             delayed,
             next_due,
             forgotten_ids,
+            &stream.next_offset,
         ]
         .iter()
         .all(|counter| counter.load(Ordering::Relaxed) == 0)
@@ -225,6 +255,9 @@ impl Figures {
         }
         if let Some(rare) = queue.seldom_counters() {
             self.rare_for_update().publish(rare);
+        }
+        if let Some(extent) = queue.stream_extent() {
+            self.rare_for_update().stream.set(extent);
         }
         let redelivered_before = self.redelivered.load(Ordering::Relaxed);
         set(&self.redelivered, counters.redelivered);

@@ -5,6 +5,7 @@ use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
 use fairlead_kernel::queue::Got;
 use fairlead_kernel::refusal::Resource;
+use fairlead_kernel::topology::QueueUse;
 use fairlead_kernel::{Refusal, SessionId, Time};
 
 /// Returns true if a message is in the outbox, and false if the queue is empty.
@@ -16,6 +17,7 @@ pub(crate) fn get_message(
     now: Time,
 ) -> Result<bool, Refusal> {
     let (cell, queues) = (caller.queue_for_session(session, name)?, caller.services.queues());
+    cell.check_use(QueueUse::Get)?;
     loop {
         let mut read_request = None;
         let got = queues.step(&cell, now, |q| {

@@ -20,6 +20,7 @@ use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::selector::Selector;
 use fairlead_kernel::session::{Event, Reply, Unsettled};
 use fairlead_kernel::settings::{ConsumerSettings, Limits};
+use fairlead_kernel::topology::QueueUse;
 use fairlead_kernel::{ConsumerId, Refusal, Sequence, SessionId, Time};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
@@ -52,6 +53,7 @@ impl Consuming<'_> {
         let caller = self.caller;
         let cell =
             if settings.browse { caller.queue(queue)? } else { caller.queue_for_session(session, queue)? };
+        cell.check_use(QueueUse::Ordinary)?;
         let (warnings, vhost) = (caller.services.hosts().setting_warnings(), cell.host.name());
         warnings.check(
             (vhost, queue),
@@ -70,7 +72,10 @@ impl Consuming<'_> {
             queue,
             settings,
         });
-        Ok(Reply::Done)
+        // The client's node has to tell a new leader where a reader of a stream has started.
+        let reader = self.subscriptions.get(id).filter(|_| caller.role.group().is_some());
+        let start = reader.and_then(|reader| cell.with_log(|queue, _| queue.reader_start(reader.slot)));
+        Ok(start.map_or(Reply::Done, Reply::Reading))
     }
 
     /// Attaches a consumer to a local queue, and returns its shared settings.

@@ -18,7 +18,7 @@ use fairlead_arguments::compatibility::Place;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::session::{Reply, Request};
 use fairlead_kernel::settings::{Destination, QueueSettings};
-use fairlead_kernel::topology::Topology;
+use fairlead_kernel::topology::{QueueUse, Topology};
 use fairlead_kernel::{QueueId, Refusal, SessionId, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -290,8 +290,9 @@ impl Declarations<'_> {
     }
 
     pub(super) fn purge_queue(&self, session: SessionId, name: &str, now: Time) -> Answer {
-        let messages =
-            self.caller.services.queues().purge_cell(&self.caller.queue_for_session(session, name)?, now);
+        let cell = self.caller.queue_for_session(session, name)?;
+        cell.check_use(QueueUse::Purge)?;
+        let messages = self.caller.services.queues().purge_cell(&cell, now);
         self.caller.audit_change(name, "queue purged");
         Ok(Reply::Removed { messages })
     }

@@ -112,7 +112,11 @@ pub(super) fn internal_queue<'c>(caller: &'c Caller, message: &MessageView<'_>) 
 #[cold]
 fn find_target_queue(name: &str, batch: &Batch<'_, '_>) -> Result<FoundQueues, Refusal> {
     batch.caller.permit(&[Right::Write.exchange("")])?;
-    let cell = batch.topology.queue(name).and_then(|queue| batch.queues.get(&queue.id()).cloned());
+    let cell = batch
+        .topology
+        .queue(name)
+        .filter(|queue| queue.settings().delayed_exchange().is_none())
+        .and_then(|queue| batch.queues.get(&queue.id()).cloned());
     Ok(FoundQueues { cells: cell.into_iter().collect(), memo: None, remembers: false })
 }
 

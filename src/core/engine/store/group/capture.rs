@@ -1,7 +1,7 @@
 //! The entries of a queue at one moment, which can be read while the queue goes on changing.
 
 use crate::store::{Log, Store};
-use fairlead_kernel::queue::{IdChange, OriginChange, Part, Queue, SavedEntry};
+use fairlead_kernel::queue::{IdChange, OriginChange, Part, Queue, SavedEntry, StreamChange};
 use fairlead_kernel::{QueueId, Sequence};
 use std::collections::{HashMap, VecDeque};
 
@@ -11,6 +11,7 @@ pub(crate) struct QueueCapture {
     pub(super) next: Sequence,
     pub(super) origins: Option<OriginChange>,
     pub(super) ids: VecDeque<IdChange>,
+    pub(super) stream: Option<StreamChange>,
     pub(super) transactions: Vec<(u64, Part)>,
     /// The records of bodies that are stored apart from their message, by the message's position.
     pub(super) parts: HashMap<u64, Box<[u64]>>,
@@ -27,6 +28,7 @@ impl QueueCapture {
         QueueCapture {
             id: queue.id(),
             origins: queue.saved_origins(),
+            stream: queue.saved_stream(),
             ids: queue.saved_ids().collect(),
             next: queue.next_applied_sequence(),
             transactions: queue.open_transactions().map(|(number, part)| (number, part.clone())).collect(),

@@ -16,7 +16,7 @@ use crate::store::records::message::{self, BodyAt};
 use fairlead_cluster_api::RunId;
 use fairlead_kernel::command::{Activation, Attempt, Command, DropReason, NewEntry, SequenceRange};
 use fairlead_kernel::message::{Body, HeadReaders};
-use fairlead_kernel::queue::{IdChange, OriginChange, Queue};
+use fairlead_kernel::queue::{IdChange, OriginChange, Queue, StreamChange};
 use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::{QueueId, Sequence, Time};
 use serde::{Deserialize, Serialize};
@@ -204,6 +204,8 @@ pub(crate) enum QueueCommand {
     Origins(OriginChange),
     /// Cluster format 13.
     Ids(IdChange),
+    /// Cluster format 14.
+    Stream(StreamChange),
 }
 
 impl QueueCommand {
@@ -221,6 +223,7 @@ impl QueueCommand {
             Command::Redeliver { sequence, failures } => QueueCommand::Redeliver(sequence, failures),
             Command::Origins(change) => QueueCommand::Origins(change.clone()),
             Command::Ids(change) => QueueCommand::Ids(change.clone()),
+            Command::Stream(change) => QueueCommand::Stream(change.clone()),
             Command::Annotate { sequence, .. } => QueueCommand::Annotate(sequence),
             Command::Delete => QueueCommand::Delete,
             Command::TxPart { transaction, entries, accepted } => {
@@ -267,6 +270,7 @@ impl QueueCommand {
             QueueCommand::Redeliver(sequence, failures) => apply(&Command::Redeliver { sequence, failures }),
             QueueCommand::Origins(ref change) => apply(&Command::Origins(change)),
             QueueCommand::Ids(ref change) => apply(&Command::Ids(change)),
+            QueueCommand::Stream(ref change) => apply(&Command::Stream(change)),
             QueueCommand::Annotate(sequence) => {
                 if let [entry] = entries {
                     apply(&Command::Annotate { sequence, entry });

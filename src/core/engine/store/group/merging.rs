@@ -224,6 +224,8 @@ impl Target<'_> {
             }
             self.copy_entries(&store, batch)?;
         }
+        // The committed messages of a stream must not arrive before its clock.
+        capture.stream.iter().for_each(|saved| self.queue.apply(&Command::Stream(saved), &[]));
         let mut next = capture.next;
         for entry in parts.iter().flat_map(|(_, part)| &part.entries).map(|entry| entry.view()) {
             let length = u32::try_from(self.queue.size_of(&entry.message)).unwrap_or(u32::MAX);

@@ -16,7 +16,7 @@ use crate::store::{Log, Store, message_records};
 use bytes::Bytes;
 use fairlead_journal::{KeptSegments, Position, ReadError, Space};
 use fairlead_kernel::command::Command;
-use fairlead_kernel::queue::{IdChange, OriginChange, Queue, SavedEntry, SavedMessage};
+use fairlead_kernel::queue::{IdChange, OriginChange, Queue, SavedEntry, SavedMessage, StreamChange};
 use fairlead_kernel::{QueueId, Sequence};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -44,6 +44,8 @@ pub(super) enum Step {
     Origins(OriginChange),
     /// Some of the queue's deduplication ids. Cluster format 13.
     Ids(IdChange),
+    /// The stored offsets of a stream. Cluster format 14.
+    Stream(StreamChange),
 }
 
 /// Why a transfer has ended early.
@@ -120,6 +122,9 @@ impl SnapshotWriter {
                     || queue.ids.pop_front().map(|ids| put(&mut out, &Step::Ids(ids))).is_some();
                 if let Some(saved) = queue.origins.take_if(|_| !has_more) {
                     put(&mut out, &Step::Origins(saved));
+                }
+                if let Some(saved) = queue.stream.take_if(|_| !has_more) {
+                    put(&mut out, &Step::Stream(saved));
                 }
                 self.current = has_more.then_some(queue);
             } else {
@@ -250,6 +255,9 @@ impl SnapshotReader {
                 }
                 Step::Ids(saved) => {
                     self.queues.last_mut().ok_or(MALFORMED)?.0.apply(&Command::Ids(&saved), &[])
+                }
+                Step::Stream(saved) => {
+                    self.queues.last_mut().ok_or(MALFORMED)?.0.apply(&Command::Stream(&saved), &[])
                 }
                 Step::End => self.has_ended = true,
             }

@@ -238,6 +238,7 @@ fn queue_record_details(record: &Stored<'_>) -> Option<(&'static str, Details)> 
         kind::REQUEUE => ("requeued", ranges(fields)?),
         kind::ORIGINS => ("origin ids", Vec::new()),
         kind::IDS => ("deduplication ids", Vec::new()),
+        kind::STREAM => ("stream state", Vec::new()),
         kind::RETURNED => ("returned", ranges(fields)?),
         kind::REDELIVER => {
             let mut details = vec![("failures", Detail::Number(fields.long()?))];

@@ -1,8 +1,9 @@
 //! The entries of a queue in its checkpoint: the metadata of messages that were recorded before it.
 //!
 //! A part begins with the queue's next sequence (8 bytes). The number of stored pages follows, and for each
-//! page these numbers: first and last sequence, messages, bytes, hash, whether they may have been delivered,
-//! the page's position, the number of segments, and for each segment a position and a number of messages.
+//! page these numbers: first and last sequence, messages, bytes, hash, flags (1 redelivered, 2 arrivals),
+//! the page's position, the number of segments, for each segment a position and a number of messages, and in a
+//! stream the arrivals of the first and the last message.
 //! The entries follow. Numbers have seven bits per byte, lowest first, with the highest bit set where more
 //! bytes follow:
 //!
@@ -28,6 +29,11 @@ const PRIORITY: u64 = 8;
 const PARTS: u64 = 16;
 const DUE: u64 = 32;
 const KEY: u64 = 64;
+/// The flag of a stored page that has times of arrival.
+const ARRIVALS: u64 = 2;
+
+/// The most stored pages in one part.
+const PAGES_PER_PART: usize = 1024;
 
 /// The fields of the previous entry, from which an entry records its differences.
 #[derive(Default)]
@@ -68,7 +74,7 @@ pub(crate) fn decode_page(page: &[u8]) -> Option<Page> {
     Some(read)
 }
 
-/// Encode the parts of a checkpoint. All stored pages are in the first part.
+/// Encode the parts of a checkpoint. The stored pages come before the entries.
 pub(crate) fn encode<'s>(
     next: Sequence,
     stored_pages: impl Iterator<Item = &'s StoredPage>,
@@ -78,7 +84,13 @@ pub(crate) fn encode<'s>(
     let begin = || next.0.to_le_bytes().to_vec();
     let mut parts = Vec::new();
     let mut part = begin();
-    put_stored_pages(&mut part, stored_pages);
+    let stored_pages: Vec<&StoredPage> = stored_pages.collect();
+    let mut chunks = stored_pages.chunks(PAGES_PER_PART);
+    put_stored_pages(&mut part, chunks.next().unwrap_or_default());
+    for chunk in chunks {
+        parts.push(std::mem::replace(&mut part, begin()));
+        put_stored_pages(&mut part, chunk);
+    }
     let mut before = Previous::default();
     for entry in entries {
         if part.len() >= PART {
@@ -92,12 +104,13 @@ pub(crate) fn encode<'s>(
     parts
 }
 
-fn put_stored_pages<'s>(part: &mut Vec<u8>, stored_pages: impl Iterator<Item = &'s StoredPage>) {
-    let stored_pages: Vec<&StoredPage> = stored_pages.collect();
+fn put_stored_pages(part: &mut Vec<u8>, stored_pages: &[&StoredPage]) {
     put(part, stored_pages.len() as u64);
     for stored_page in stored_pages {
-        let StoredPage { first, last, messages, bytes, hash, redelivered, page, stored } = stored_page;
-        for number in [first.0, last.0, *messages, *bytes, *hash, u64::from(*redelivered), *page] {
+        let StoredPage { first, last, messages, bytes, hash, redelivered, page, stored, arrivals } =
+            stored_page;
+        let flags = flag(REDELIVERED, *redelivered) | flag(ARRIVALS, arrivals.is_some());
+        for number in [first.0, last.0, *messages, *bytes, *hash, flags, *page] {
             put(part, number);
         }
         put(part, stored.len() as u64);
@@ -105,6 +118,7 @@ fn put_stored_pages<'s>(part: &mut Vec<u8>, stored_pages: impl Iterator<Item = &
             put(part, *position);
             put(part, *count);
         }
+        arrivals.iter().flat_map(|(first, last)| [first, last]).for_each(|time| put(part, time.0));
     }
 }
 
@@ -112,9 +126,12 @@ fn get_stored_pages(fields: &mut Fields<'_>, mut each: impl FnMut(StoredPage)) -
     for _ in 0..get(fields)? {
         let mut next = || get(fields);
         let (first, last) = (Sequence(next()?), Sequence(next()?));
-        let (messages, bytes, hash, redelivered, page) = (next()?, next()?, next()?, next()? != 0, next()?);
+        let (messages, bytes, hash, flags, page) = (next()?, next()?, next()?, next()?, next()?);
         let stored: Option<Vec<_>> = (0..next()?).map(|_| Some((get(fields)?, get(fields)?))).collect();
-        each(StoredPage { first, last, messages, bytes, hash, redelivered, page, stored: stored? });
+        let arrivals =
+            if flags & ARRIVALS == 0 { None } else { Some((Time(get(fields)?), Time(get(fields)?))) };
+        let redelivered = flags & REDELIVERED != 0;
+        each(StoredPage { first, last, messages, bytes, hash, redelivered, page, stored: stored?, arrivals });
     }
     Some(())
 }
@@ -269,6 +286,7 @@ mod tests {
         let entries: Vec<SavedEntry> = (0..200_000).map(entry).collect();
         let parts_of: HashMap<u64, Box<[u64]>> = [(1077, vec![5, u64::MAX, 1077].into())].into();
         let stored_page = |first: u64| StoredPage {
+            arrivals: first.is_multiple_of(2).then_some((Time(first), Time(first << 20))),
             first: Sequence(first),
             last: Sequence(first + 9),
             messages: 10,

@@ -5,7 +5,8 @@ use fairlead_kernel::extensions::ExchangeExtensions;
 use fairlead_kernel::message::HeaderValue;
 
 fn remembering(kind: ExchangeKind) -> ExchangeSettings {
-    let extensions = ExchangeExtensions { sequence_header: Some("n".to_owned()), keeps_last: true };
+    let extensions =
+        ExchangeExtensions { is_delayed: false, sequence_header: Some("n".to_owned()), keeps_last: true };
     ExchangeSettings { extensions, ..exchange(kind) }
 }
 

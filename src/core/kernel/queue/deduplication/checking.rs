@@ -8,7 +8,7 @@ use crate::message::{Message, MessageView};
 use crate::queue::entries::entry::{ACQUIRED, LEAVING};
 use crate::queue::{Delivered, DiscardReason, Queue, Turn};
 use crate::session::Outcome;
-use crate::settings::QueueKind;
+
 use crate::settings::deduplication::{DeduplicationSettings, Retention};
 use crate::value::Value;
 use hashbrown::HashTable;
@@ -125,7 +125,7 @@ impl Queue {
             None if settings.uses_message_id() => reader.message_id(message.head),
             header => header,
         };
-        let stores_all = self.settings.kind == QueueKind::Quorum || log.is_handed_over();
+        let stores_all = self.settings.kind.stores_all() || log.is_handed_over();
         Id::of(&value?, log.records() && (message.persistent || stores_all))
     }
 

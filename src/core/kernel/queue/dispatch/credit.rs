@@ -92,10 +92,12 @@ impl Queue {
 
     /// Whether there is nothing that a consumer could get with its credit.
     pub(super) fn is_flushed<L, W>(&mut self, slot: Slot, turn: &mut Turn<'_, L, W>) -> bool {
-        let Some(consumer) = self.consumers.get(slot) else { return true };
-        if !consumer.has_credit() {
-            return true;
+        let has_credit = self.consumers.get(slot).is_some_and(|consumer| consumer.has_credit());
+        if self.stream.is_some() {
+            let can_get_more = has_credit && self.hold(turn.now).is_none();
+            return self.has_reader_drained(slot, can_get_more).unwrap_or(true);
         }
+        let Some(consumer) = self.consumers.get(slot).filter(|_| has_credit) else { return true };
         let (browse, has_room) = (consumer.browse, consumer.outbox_room > 0);
         if !has_room {
             return false;

@@ -9,6 +9,7 @@
 use crate::ids::{ConsumerId, QueueId, Sequence, SessionId, Time};
 use crate::message::{Message, MessageView};
 use crate::queue::entries::chunk::Chunks;
+use crate::queue::entries::message_memory::shared_size;
 use crate::queue::entries::packed::{self, Lengths, PackedMessages};
 use crate::session::Delivery;
 use serde::{Deserialize, Serialize};
@@ -355,6 +356,20 @@ impl DeliveryBatch {
             self.chunks.push(Arc::clone(chunk));
         }
         Some(to_u32(self.chunks.len() - 1))
+    }
+
+    /// Add the first delivery of a message, which is copied if it is small. Returns its cost.
+    #[inline(always)]
+    pub(crate) fn push_view(&mut self, sequence: Sequence, message: &MessageView<'_>) -> u32 {
+        let properties = DeliveryProperties { sequence, delivery_count: 0, redelivered: false };
+        match packed::lengths(message) {
+            Some(lengths) => self.push_new(properties, message, lengths),
+            None => {
+                let shared = message.to_shared();
+                let bytes = shared_size(&shared);
+                self.push_shared(properties, shared, bytes)
+            }
+        }
     }
 
     /// Add a copy of a small message with these lengths. Returns its cost.

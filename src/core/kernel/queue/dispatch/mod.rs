@@ -34,7 +34,7 @@ use crate::queue::entries::chunk::Chunks;
 use crate::queue::entries::contents::{EntryIndex, StopReason};
 use crate::queue::entries::entry::{Entry, MessageLocation, REDELIVERED};
 use crate::queue::entries::message_memory::shared_size;
-use crate::queue::entries::packed;
+
 use std::sync::Arc;
 
 impl Queue {
@@ -51,6 +51,9 @@ impl Queue {
 
     pub(super) fn dispatch_ready<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
         if !self.consumers.browsers.is_empty() {
+            if self.stream.is_some() {
+                return self.dispatch_readers(turn);
+            }
             self.dispatch_browsers(turn);
         }
         if self.state.contents.ready.messages == 0 {
@@ -188,6 +191,7 @@ impl Queue {
             || self.settings.levels > 1
             || self.keys.is_some()
             || self.origins().is_some()
+            || self.stream.is_some()
             || turn.effects.scratch.duplicates.is_some()
             || entries.is_empty()
         {
@@ -317,21 +321,12 @@ fn append_marked(batch: &mut DeliveryBatch, message: Arc<Message>, entry: &Entry
 /// Add a message that never becomes an entry to a batch. Returns what it costs.
 #[inline]
 fn append_new(batch: &mut DeliveryBatch, sequence: Sequence, entry: &NewEntry<'_>) -> u32 {
-    let message = &entry.message;
-    let properties = DeliveryProperties { sequence, delivery_count: 0, redelivered: false };
-    let cost = match packed::lengths(message) {
-        Some(lengths) => batch.push_new(properties, message, lengths),
-        None => {
-            let shared = message.to_shared();
-            let bytes = shared_size(&shared);
-            batch.push_shared(properties, shared, bytes)
-        }
-    };
+    let cost = batch.push_view(sequence, &entry.message);
     batch.expires(entry.expires);
     cost
 }
 
-fn new_run(queue: QueueId, settings: &StepSettings, consumers: &Consumers, index: u32) -> Run {
+pub(super) fn new_run(queue: QueueId, settings: &StepSettings, consumers: &Consumers, index: u32) -> Run {
     let slot = consumers.slot(index);
     let consumer = consumers.get(slot);
     Run {

@@ -7,7 +7,7 @@ use super::entry::{
     ACQUIRED, Entry, ExpiryCheck, FETCHING, LEAVING, MessageLocation, REDELIVERED, SET_ASIDE,
 };
 use super::key_index::{KeyIndex, Status};
-use super::message_memory::{keep_message, shared_size, view};
+use super::message_memory::{keep_message, release_message, shared_size, view};
 use super::page_list::PageList;
 use super::priority_level::{Place, PriorityLevel};
 use super::schedule::Schedule;
@@ -96,7 +96,22 @@ impl Contents {
     /// Whether messages take as much memory as they may.
     #[inline]
     pub(crate) fn is_over_budget(&self) -> bool {
-        self.budget.is_some_and(|budget| self.chunks.memory() + self.shared_bytes >= budget.get())
+        self.budget.is_some_and(|budget| self.message_memory() >= budget.get())
+    }
+
+    /// The bytes of the messages in memory.
+    #[inline]
+    pub(crate) fn message_memory(&self) -> usize {
+        self.chunks.memory() + self.shared_bytes
+    }
+
+    /// Frees the memory of an entry's message, if the store has the message.
+    pub(crate) fn leave_to_store(&mut self, entry_index: EntryIndex) {
+        let entry = self.levels[entry_index.level_index].at_mut(entry_index.place);
+        if entry.position != 0 {
+            let location = std::mem::replace(&mut entry.location, MessageLocation::Stored);
+            release_message(&mut self.chunks, &mut self.shared_bytes, &location);
+        }
     }
 
     /// Add new entries at the end of their levels. `first` is the sequence of the first one, and higher than

@@ -83,7 +83,7 @@ pub struct Seen {
     pub redelivered: bool,
     /// The number of failed deliveries.
     pub delivery_count: u16,
-    /// When the message expires; `Time(0)` is never.
+    /// When the message expires; `Time(0)` is never. In a stream, this is the time of its arrival.
     pub expires: Time,
     /// The due time of a delayed entry.
     pub due: Option<Time>,
@@ -215,7 +215,9 @@ impl Queue {
     }
 
     fn entries_from(&self, first: EntryIndex, mut cursor: Cursor, state: EntryState, now: Time) -> Ahead {
-        let (contents, expiry) = (&self.state.contents, self.expiry_check(now));
+        // The entries of a stream have their arrival in place of an expiry.
+        let (contents, expiry) =
+            (&self.state.contents, self.expiry_check(if self.stream.is_some() { Time(0) } else { now }));
         let level = &contents.levels[first.level_index];
         let (mut seen, mut bytes, mut next) = (Vec::new(), 0, Some(first.place));
         for _ in 0..STEP_LIMIT {

@@ -43,7 +43,7 @@ const HELD: u8 = ACQUIRED | LEAVING;
 pub(crate) struct Entry {
     pub(crate) location: MessageLocation,
     pub(crate) sequence: Sequence,
-    /// When the message expires; `Time(0)` is never.
+    /// When the message expires; `Time(0)` is never. In a stream, this is the time of its arrival.
     pub(crate) expires: Time,
     /// Where the store has the message; 0 if it has not.
     pub(crate) position: u64,

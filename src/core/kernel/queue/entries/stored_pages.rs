@@ -16,7 +16,7 @@ use super::message_memory::release_message;
 use super::priority_level::PriorityLevel;
 use super::volume::Volume;
 use crate::command::{Command, CommandLog, DropReason, SequenceRange};
-use crate::ids::Sequence;
+use crate::ids::{Sequence, Time};
 use crate::queue::snapshot::{SavedEntry, SavedMessage};
 use crate::queue::{DiscardReason, Queue, QueueGone, SharedWindows, Turn};
 
@@ -50,6 +50,8 @@ pub struct StoredPage {
     pub page: u64,
     /// For each segment of the store that has some of the messages: a position in it, and how many it has.
     pub stored: Vec<(u64, u64)>,
+    /// Only in a stream: when the first and the last message arrived.
+    pub arrivals: Option<(Time, Time)>,
 }
 
 impl StoredPage {
@@ -150,12 +152,14 @@ impl Queue {
         self.settings.levels <= 1
             && !self.is_selective()
             && !self.needs_messages()
-            && self.consumers.browsers.is_empty()
+            && (self.consumers.browsers.is_empty() || self.stream.is_some())
     }
 
     /// The number of entries in the front, and in a page.
     fn front_and_page_size(&self) -> Option<(usize, usize)> {
-        let front = (self.state.contents.budget?.get() / BYTES_AN_ENTRY).max(FRONT_LEAST);
+        let budget = self.state.contents.budget?.get();
+        let front =
+            (self.stream.as_ref().map_or(budget, |stream| stream.budget) / BYTES_AN_ENTRY).max(FRONT_LEAST);
         Some((front, (front / 4).clamp(PAGE_LEAST, PAGE_MOST)))
     }
 
@@ -167,6 +171,11 @@ impl Queue {
         }
         let (front, page) = self.front_and_page_size()?;
         let contents = &mut self.state.contents;
+        if !contents.split && self.stream.is_some() {
+            // The front of a stream has only the rest of a page that retention has reached.
+            contents.levels.insert(0, PriorityLevel::new(0));
+            (contents.split, contents.page_from) = (true, 0);
+        }
         if !contents.split {
             if contents.levels.len() == 1 && contents.levels[0].ready > front as u64 {
                 let level = contents.levels[0].number;
@@ -202,9 +211,19 @@ impl Queue {
     /// messages where `stored` says.
     pub fn page_made(&mut self, entries: &[SavedEntry], page: u64, stored: Vec<(u64, u64)>) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
+        let arrivals = self.stream.is_some().then_some((first.expires, last.expires));
         let (first, last) = (first.sequence, last.sequence);
-        let mut stored_page =
-            StoredPage { first, last, messages: 0, bytes: 0, hash: 0, redelivered: false, page, stored };
+        let mut stored_page = StoredPage {
+            first,
+            last,
+            messages: 0,
+            bytes: 0,
+            hash: 0,
+            redelivered: false,
+            page,
+            stored,
+            arrivals,
+        };
         let contents = &mut self.state.contents;
         for entry in entries {
             if let SavedMessage::Stored { length } = entry.message {
@@ -341,6 +360,7 @@ impl Queue {
             Command::Redeliver { sequence, .. } | Command::Annotate { sequence, .. } => {
                 self.load_touched_pages(&[SequenceRange::one(sequence)], false, read)
             }
+            Command::Suspect { .. } if self.stream.is_some() => Ok(()),
             Command::Suspect { below } => {
                 // A whole page is marked as it is removed: without being read.
                 let last = Sequence(below.0.saturating_sub(1));
@@ -350,6 +370,7 @@ impl Queue {
             | Command::Configure { .. }
             | Command::Origins(_)
             | Command::Ids(_)
+            | Command::Stream(_)
             | Command::Delete
             | Command::Activate { .. }
             | Command::Unschedule { .. }

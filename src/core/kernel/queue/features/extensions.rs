@@ -19,7 +19,7 @@ use crate::queue::origins::Origins;
 use crate::queue::steps::backlog::Backlog;
 use crate::queue::{Queue, QueueGone, SharedWindows, Turn};
 use crate::selector::{MessageProperties, Selector};
-use crate::settings::QueueSettings;
+use crate::settings::{QueueKind, QueueSettings};
 use std::sync::Arc;
 
 /// What a queue needs besides the common settings.
@@ -58,7 +58,11 @@ const FILTER_COMPARISONS: usize = 10_000;
 
 impl ExtensionState {
     pub(crate) fn new(settings: &QueueSettings) -> Option<Box<ExtensionState>> {
-        if settings.extensions.is_none() && settings.alternate.is_none() && !settings.single_active_consumer {
+        if settings.extensions.is_none()
+            && settings.alternate.is_none()
+            && !settings.single_active_consumer
+            && settings.kind != QueueKind::Stream
+        {
             return None;
         }
         Some(ExtensionState::with(settings))

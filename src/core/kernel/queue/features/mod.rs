@@ -15,6 +15,7 @@ pub(crate) mod extensions;
 pub(crate) mod fair;
 pub(crate) mod group_state;
 pub(crate) mod groups;
+pub(crate) mod holding;
 pub(crate) mod last_value;
 pub(crate) mod selectors;
 pub(crate) mod thresholds;

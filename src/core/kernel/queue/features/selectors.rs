@@ -18,8 +18,8 @@ use crate::ids::Sequence;
 use crate::message::{HeadReaders, MessageView};
 use crate::queue::dispatch::consumers::{Consumer, Consumers, LevelProgress};
 use crate::queue::entries::contents::{Contents, EntryIndex};
-use crate::queue::entries::entry::{Entry, MessageLocation, REDELIVERED};
-use crate::queue::entries::message_memory::release_message;
+use crate::queue::entries::entry::{Entry, REDELIVERED};
+
 use crate::queue::entries::priority_level::{Place, PriorityLevel};
 use crate::queue::{Queue, SearchBudget};
 use crate::selector::MessageProperties;
@@ -114,14 +114,8 @@ impl PriorityLevel {
 impl Contents {
     /// Free the memory of a message that nobody wants now, if the store has it and memory is short.
     pub(crate) fn unload(&mut self, entry_index: EntryIndex) {
-        if !self.is_over_budget() {
-            return;
-        }
-        let Contents { levels, chunks, shared_bytes, .. } = self;
-        let entry = levels[entry_index.level_index].at_mut(entry_index.place);
-        if entry.position != 0 && entry.is_ready() {
-            let location = std::mem::replace(&mut entry.location, MessageLocation::Stored);
-            release_message(chunks, shared_bytes, &location);
+        if self.is_over_budget() && self.at(entry_index).is_ready() {
+            self.leave_to_store(entry_index);
         }
     }
 }

@@ -37,6 +37,7 @@ impl Queue {
             ))
             .into());
         }
+        let reader = self.reader_options(settings)?;
         let slot = self.consumers.insert(&NewConsumer {
             connection: attachment.connection,
             session: attachment.session,
@@ -48,7 +49,7 @@ impl Queue {
             acknowledge: settings.acknowledge,
             exclusive: settings.exclusive,
             no_local: settings.no_local,
-            origin_ids: settings.origin_ids,
+            origin_ids: settings.origin_ids && reader.is_none(),
             browse: settings.browse || self.settings.browse_only,
             observer,
             selector: settings.selector.clone(),
@@ -59,6 +60,9 @@ impl Queue {
                 consumer.suspended = !consumer.browse;
             }
             self.choose_active(turn.now);
+        }
+        if let Some(options) = reader {
+            self.add_reader(slot, options, turn.now);
         }
         self.consumers.join_ring(slot.index);
         self.retry_parked = true;
@@ -268,15 +272,19 @@ impl Queue {
     }
 
     fn cancel_all<L, W>(&mut self, turn: &mut Turn<'_, L, W>) {
-        for (slot, consumer) in self.consumers.iter() {
-            turn.effects.cancelled.push(consumer.attached(slot));
-            if consumer.flushing && consumer.limit.is_set() {
-                turn.effects.drained.push(consumer.attached(slot));
-            } else if consumer.flushing {
-                turn.effects.flushed.push(consumer.attached(slot));
-            }
-        }
+        self.consumers.iter().for_each(|(slot, _)| self.cancel_consumer(slot, turn));
         self.consumers = crate::queue::Consumers::default();
+    }
+
+    /// Tells a consumer that it is cancelled, and ends its drain. The caller detaches it.
+    pub(crate) fn cancel_consumer<L, W>(&self, slot: Slot, turn: &mut Turn<'_, L, W>) {
+        let Some(consumer) = self.consumers.get(slot) else { return };
+        turn.effects.cancelled.push(consumer.attached(slot));
+        if consumer.flushing && consumer.limit.is_set() {
+            turn.effects.drained.push(consumer.attached(slot));
+        } else if consumer.flushing {
+            turn.effects.flushed.push(consumer.attached(slot));
+        }
     }
 
     /// Put other limits into force, because a policy has changed or the queue is paused or resumed.

@@ -74,9 +74,13 @@ impl Queue {
         self.retry_parked |= self.consumers.choose_active().is_some();
     }
 
-    pub(crate) fn remove_consumers<L, W>(&mut self, slots: &[Slot], turn: &mut Turn<'_, L, W>) {
+    pub(crate) fn remove_consumers<L: CommandLog, W>(&mut self, slots: &[Slot], turn: &mut Turn<'_, L, W>) {
         for slot in slots {
-            let Some(gone) = self.consumers.remove(*slot).filter(|gone| !gone.observer) else { continue };
+            let Some(gone) = self.consumers.remove(*slot) else { continue };
+            self.remove_reader(*slot, !gone.suspended, turn);
+            if gone.observer {
+                continue;
+            }
             if gone.no_local || (gone.is_selecting() && self.consumers.selecting == 0) {
                 // Perhaps every consumer takes any message now.
                 self.wake_all();

@@ -17,6 +17,9 @@ impl Queue {
         if self.paused {
             return self.flush_drops(turn);
         }
+        if self.stream.is_some() {
+            return self.finish_stream(turn);
+        }
         self.expire_heads(turn);
         if self.enforce_limits(turn) > 0 {
             // An entry that is the first now may have expired already.
@@ -25,6 +28,9 @@ impl Queue {
         self.flush_drops(turn);
         if self.emptying && !self.deleting {
             self.continue_emptying(turn);
+        }
+        if self.extended.is_some() {
+            self.release_due(turn);
         }
         if self.state.contents.split {
             self.fetch_page(turn.effects);
@@ -52,7 +58,7 @@ impl Queue {
     pub fn deadline(&mut self) -> Option<Time> {
         let mut next = self.trim_at;
         // If too many dead letters are leaving, the next departure continues the expiry.
-        if self.state.contents.expiring > 0 && self.may_expire(1) {
+        if self.state.contents.expiring > 0 && self.may_expire(1) && self.stream.is_none() {
             let heads = self.state.contents.head_levels();
             for level in self.state.contents.levels.iter_mut().take(heads) {
                 // If the message is being fetched, its arrival continues the expiry.

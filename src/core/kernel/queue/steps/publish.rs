@@ -23,7 +23,13 @@ impl Queue {
         let is_plain = |entry: &NewEntry<'_>| !entry.is_delayed() && entry.message.overlay.is_none();
         if self.extended.is_none() && entries.iter().all(is_plain) {
             self.publish_all(entries, turn);
-        } else if entries.iter().any(|entry| entry.message.origin_id().is_some()) {
+            return Ok(());
+        }
+        self.set_own_times(entries, turn.now);
+        if self.append_copies(entries, turn) {
+            return Ok(());
+        }
+        if entries.iter().any(|entry| entry.message.origin_id().is_some()) {
             self.publish_once(entries, turn);
         } else {
             self.publish_new(entries, turn);

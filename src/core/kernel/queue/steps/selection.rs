@@ -163,7 +163,7 @@ impl Queue {
     pub fn acquire(&mut self, deliveries: &[Sequence]) -> Result<Vec<Sequence>, QueueGone> {
         self.check_usable()?;
         let mut acquired = Vec::new();
-        for delivery in deliveries {
+        for delivery in deliveries.iter().filter(|_| self.stream.is_none()) {
             let sequence = Sequence(delivery.0 & !BROWSED);
             if let Some(entry_index) = self.state.contents.find(sequence)
                 && self.state.contents.at(entry_index).is_ready()

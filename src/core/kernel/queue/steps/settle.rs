@@ -50,6 +50,9 @@ impl Queue {
     ) {
         self.retry_parked = true;
         self.return_credit(deliveries);
+        if self.stream.is_some() {
+            return self.settle_for_readers(deliveries, outcome);
+        }
         if outcome == Outcome::Accepted {
             self.accept(deliveries, turn);
         } else {

@@ -53,7 +53,11 @@ impl Queue {
     /// Limit the bytes of messages in memory. Above the limit, new messages are left to the store if it has
     /// them. Does nothing for last-value queues, which need the heads of all messages.
     pub fn set_memory_budget(&mut self, bytes: usize) {
-        if !self.needs_messages() {
+        if let Some(stream) = &mut self.stream {
+            stream.budget = bytes;
+            self.state.contents.budget =
+                NonZeroUsize::new(if stream.has_readers() { bytes.max(1) } else { 1 });
+        } else if !self.needs_messages() {
             self.state.contents.budget = NonZeroUsize::new(bytes.max(1));
         }
     }

@@ -59,6 +59,7 @@ impl Queue {
                 &mut new[..]
             }
         };
+        self.set_own_times(entries, turn.now);
         clear_past_due_times(entries, turn.now);
         self.lower_expiry_and_priority(entries, turn.now);
         let room = if self.refuses_when_full() { self.room(entries) } else { entries.len() };
@@ -125,6 +126,7 @@ impl Queue {
         let first = self.proposed;
         let (entries, accepted) = self.proposed_part(transaction);
         let accepted = count_of(accepted);
+        self.advance_stream_clock(turn);
         self.announce_transaction(transaction, entries, turn);
         self.proposed = Sequence(first.0 + entries);
         self.counters.published += entries;
@@ -140,6 +142,7 @@ impl Queue {
         for (outcome, deliveries) in self.take_prepared(transaction) {
             if outcome == Outcome::Accepted {
                 self.return_credit(&deliveries);
+                self.settle_for_readers(&deliveries, outcome);
             } else {
                 self.settle_without_dispatch(&deliveries, outcome, turn);
             }

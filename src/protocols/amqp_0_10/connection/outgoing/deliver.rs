@@ -17,13 +17,27 @@ use crate::translate::{DeliveryDetails, converted_body, is_without_body, put_del
 use bytes::Bytes;
 use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{Origin, SessionId, Time};
-use fairlead_kernel::message::{Body, MessageView};
+use fairlead_kernel::message::{Body, HeaderValue, Message, MessageView};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Delivery, Outcome, Request, Unsettled};
+use fairlead_kernel::stream;
 
 impl Connection {
     /// See [`Adapter::deliver`].
     pub(crate) fn encode_delivery(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
+        match delivery.sequence.stream_offset() {
+            None => self.encode_transfer(delivery, now, output),
+            Some(offset) => self.encode_with_offset(delivery, offset, now, output),
+        }
+    }
+
+    #[cold]
+    fn encode_with_offset(&mut self, delivery: &Delivery<'_>, offset: u64, now: Time, output: &mut Output) {
+        let message = delivery.message.with_header(stream::OFFSET, HeaderValue::Number(offset));
+        self.encode_transfer(&Delivery { message: Message::view(&message), ..*delivery }, now, output);
+    }
+
+    fn encode_transfer(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {
         self.timers.set_now(now);
         self.transmit(output);
         let SessionId(channel) = delivery.session;

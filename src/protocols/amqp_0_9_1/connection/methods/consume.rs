@@ -103,6 +103,7 @@ impl Connection {
             browse: false,
             observer: false,
             origin_ids: false,
+            lacks_prefetch: prefetch == 0,
             selector: consumer_selector(method.arguments)?,
             arguments: table_fields(method.arguments),
         })

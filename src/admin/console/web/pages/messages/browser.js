@@ -1,7 +1,7 @@
 // Lists and searches the messages of a queue, without affecting them.
 
 import { h } from '../../lib/dom.js';
-import { number, plural } from '../../lib/format.js';
+import { number, plural, usesUtc } from '../../lib/format.js';
 import { param, setParams } from '../../lib/router.js';
 import { forbids } from '../../lib/session.js';
 import { shorten, visibleName } from '../../lib/text.js';
@@ -22,13 +22,19 @@ const SKIMMING = { count: 2000, truncate: 160 };
 const FILTERS = ['body_contains', 'routing_key', 'selector', 'state', 'died_in', 'reason'];
 
 /** @returns {import('./scan.js').Filters} */
-const currentFilters = () => Object.fromEntries(FILTERS.filter(param).map((name) => [name, param(name)]));
+const currentFilters = () => ({ ...Object.fromEntries(FILTERS.filter(param).map((name) => [name, param(name)])), ...start() });
 const searchValues = () => ({
   body_contains: param('body_contains'),
   routing_key: param('routing_key'),
   selector: param('selector'),
-  state: param('state'),
-});
+  state: param('state'), offset: param('offset'), time: param('time'), });
+
+/** Where the list of a stream begins. The time is typed in the zone in which the console shows times. */
+function start() {
+const time = param('time') && Date.parse(param('time') + (usesUtc() ? 'Z' : ''));
+return { ...(param('offset') && { offset: Number(param('offset')) }), ...(time && { time }) };
+}
+
 /** @param {Api.MessagePage[]} pages */
 const messagesOf = (pages) => pages.flatMap((page) => page.items);
 /** @param {Api.Message} message */
@@ -59,15 +65,15 @@ function listOptions(messages) {
   );
 }
 
-/** @param {Form<keyof ReturnType<typeof searchValues>>} form @param {() => void} search */
-const searchForm = (form, search) =>
+/** @param {Form<keyof ReturnType<typeof searchValues>>} form @param {() => void} search @param {boolean} isStream */
+const searchForm = (form, search, isStream) =>
   formElement(
     search,
     fields(
       form.input('body_contains', 'Body contains'),
       form.input('routing_key', 'Routing key'),
       form.input('selector', 'Selector', { placeholder: "region = 'EU'" }),
-      form.select('state', 'State', [
+      isStream ? [form.input('offset', 'From offset', { type: 'number', min: 0 }), form.input('time', 'From time', { type: 'datetime-local', step: 1 })] : form.select('state', 'State', [
         ['', 'Ready'],
         ['unacknowledged', 'Unacknowledged'],
         ['delayed', 'Delayed'],
@@ -76,8 +82,8 @@ const searchForm = (form, search) =>
     ),
   );
 
-/** @param {AbortSignal} lifetime @param {import('../../ui/objects.js').Named} queue @param {() => void} [onReload] */
-export function messageBrowser(lifetime, queue, onReload) {
+/** @param {AbortSignal} lifetime @param {import('../../ui/objects.js').Named} queue @param {{onReload?: () => void, isStream?: () => boolean}} options */
+export function messageBrowser(lifetime, queue, { onReload, isStream = () => false } = {}) {
   const form = new Form(searchValues());
   /** @type {Set<string>} */
   const selection = new Set();
@@ -159,7 +165,7 @@ export function messageBrowser(lifetime, queue, onReload) {
     const suffix = selection.size ? `${selection.size} selected` : isFiltered ? 'matching' : 'all';
     const isApplied = JSON.stringify(form.values) === JSON.stringify(searchValues());
     const denied = isApplied || selection.size ? '' : 'Press Search to apply the filter first.';
-    const canChange = filters.state !== 'unacknowledged';
+    const canChange = filters.state !== 'unacknowledged' && !isStream();
     const chosen = selection.size ? { ids: [...selection], ...(filters.state && { state: filters.state }) } : filters;
     const list = table(messages, {
       label: 'Messages',
@@ -183,7 +189,7 @@ export function messageBrowser(lifetime, queue, onReload) {
     return [
       card(
         'Messages',
-        [searchForm(form, search), listOptions(messages), scan.view(), list, pager(messages.length)],
+        [searchForm(form, search, isStream()), listOptions(messages), scan.view(), list, pager(messages.length)],
         button('Refresh', reload, { kind: 'quiet' }),
         messages.length > 0 &&
           button(`Export ${suffix}`, () => report(exportMessages(lifetime, queue, chosen), 'Exported the messages.'), {

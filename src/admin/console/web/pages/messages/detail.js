@@ -69,7 +69,7 @@ export function messageDetail(lifetime, queue, listed, { state, close, changed }
       scan.view(),
       message
         ? row(
-            !state && [
+            !state && !message.arrived_at && [
               button(canRetry ? 'Edit and retry' : 'Edit', () => editMessage(queue, message, changed), {
                 kind: 'primary',
                 denied: forbidsMoving(queue),

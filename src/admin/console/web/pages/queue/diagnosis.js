@@ -1,7 +1,8 @@
 // Says in a sentence or two why a queue is growing, or that it is not.
 
-import { duration, plural, rate } from '../../lib/format.js';
+import { bytes, duration, plural, rate } from '../../lib/format.js';
 import { rateOf } from '../../lib/series.js';
+import { visibleName } from '../../lib/text.js';
 import { shortNodeName } from '../../ui/objects.js';
 
 /** The nodes of a queue's replicas that are offline. @param {Api.Queue} queue */
@@ -78,6 +79,13 @@ function delays({ messages_delayed: count, next_delivery_at: due }) {
   return `${plural(count, 'message')} ${count === 1 ? 'is' : 'are'} delayed${next}.`;
 }
 
+/** @param {Api.Queue} stream */
+function retention(stream) {
+const [maxAge, maxBytes] = [stream.effective_settings?.find(({ name }) => name === 'max-age')?.value, limitOf(stream, 'max-length-bytes')];
+const limits = [maxAge && `for ${maxAge}`, Number.isFinite(maxBytes) && `up to ${bytes(maxBytes)}`].filter(Boolean);
+return limits.length ? `The stream keeps its messages ${limits.join(', ')}.` : 'The stream has no retention, and keeps every message.';
+}
+
 /** @param {Api.Queue} queue */
 function traffic(queue) {
   const [incoming, outgoing] = [
@@ -89,7 +97,9 @@ function traffic(queue) {
     ? `, acknowledged ${rate(rateOf(queue.message_stats?.ack_details))}`
     : '';
   const flow = `In ${rate(incoming)}, out ${rate(outgoing)}${acknowledged}`;
-  if (queue.messages_ready) return [`${flow}; ${trend(queue)}.`, cause(queue), delays(queue)].filter(Boolean).join(' ');
+  if (queue.type === 'stream') return `${flow}. ${retention(queue)}`;
+if (queue.delayed_exchange) return `The queue holds the messages of the delayed exchange ${visibleName(queue.delayed_exchange)}. ${delays(queue)}`;
+if (queue.messages_ready) return [`${flow}; ${trend(queue)}.`, cause(queue), delays(queue)].filter(Boolean).join(' ');
   if (incoming || outgoing || queue.messages) return `${flow}; no message is ready. ${delays(queue)}`.trim();
   return delays(queue) || 'The queue is empty and idle.';
 }

@@ -41,6 +41,7 @@ import { deleteQueues, editArguments, togglePause } from './actions.js';
 import { consumerLayout } from './consumers.js';
 import { diagnose, isHeldUp } from './diagnosis.js';
 import { keysTab } from './keys.js';
+import { readersTab } from './readers.js';
 
 /** @param {Api.Queue} queue */
 const publishers = (queue) =>
@@ -113,6 +114,11 @@ function holders({ consumer_details = [] }, names) {
   return links.length > 0 && [' The unacknowledged messages are held by ', shortList(links), '.'];
 }
 
+/** @param {Api.Queue} queue @returns {Parameters<typeof totals>[0]} */
+const lengths = (queue) => queue.type === 'stream'
+? [['Messages', amount(queue.messages_ready)], ['First offset', amount(queue.first_offset)], ['Next offset', amount(queue.next_offset)]]
+: [['Ready', amount(queue.messages_ready)], ['Unacknowledged', amount(queue.messages_unacknowledged)]];
+
 /** @param {Api.Queue} queue @param {Poll<Api.Topology>} topology @param {ReturnType<typeof clientNames>} clients */
 function summary(queue, topology, clients) {
   const { vhost, next_delivery_at: due } = queue;
@@ -122,10 +128,7 @@ function summary(queue, topology, clients) {
   /** @type {Parameters<typeof totals>[0]} */
   const delayed = queue.messages_delayed ? [['Delayed', [amount(queue.messages_delayed), next]]] : [];
   return [
-    totals([
-      ['Ready', amount(queue.messages_ready)],
-      ['Unacknowledged', amount(queue.messages_unacknowledged)],
-      ...delayed,
+    totals([ ...lengths(queue), ...delayed,
       ['Oldest message', amount(queue.oldest_ready_since, age)],
       ['Consumers', amount(queue.consumers)],
     ]),
@@ -195,11 +198,13 @@ export function page({ lifetime, object, findings }) {
   );
   /** @type {Poll<Api.FairKeys>} */
   const keys = new Poll(lifetime, () => param('tab') === 'keys' && `${queueUrl(object)}/keys`);
-  const clients = clientNames(
+  /** @type {Poll<Api.StreamOffsets>} */
+const readers = new Poll(lifetime, () => param('tab') === 'readers' && `${queueUrl(object)}/offsets`, EVERY.object);
+const clients = clientNames(
     lifetime,
     () => !!poll.data?.consumers && (!param('tab') || showsHolders()) && object.vhost,
   );
-  const browser = messageBrowser(lifetime, object);
+  const browser = messageBrowser(lifetime, object, { isStream: () => poll.data?.type === 'stream' });
   const bindings = bindingsTab(lifetime, 'queue', object);
   const locked = () => poll.data?.exclusive && 'Only the connection that owns an exclusive queue can do this.';
   const actions = (/** @type {Api.Queue} */ queue) => [
@@ -213,7 +218,7 @@ export function page({ lifetime, object, findings }) {
     param('tab') === 'settings' &&
       button('Edit arguments', () => editArguments(queue), { denied: locked() || forbids('configure', object) }),
     // The Messages tab has its own button, which respects the filter and the selection.
-    param('tab') !== 'messages' &&
+    param('tab') !== 'messages' && queue.type !== 'stream' &&
       button('Purge', () => openTransfer('discard', [object], {}, browser.reload, 'Purge queue'), {
         kind: 'danger',
         denied: locked() || forbids('read', object),
@@ -242,7 +247,8 @@ export function page({ lifetime, object, findings }) {
           summary: () => [summary(queue, topology, clients), discardsCard(discards)],
           messages: browser.view,
           ...('x-fair-key' in queue.arguments && { keys: () => keysTab(queue, keys) }),
-          consumers: () => card('', slicedTable(queue.consumer_details ?? [], consumerLayout('queue'))),
+          ...(queue.type === 'stream' && { readers: () => readersTab(queue, readers) }),
+consumers: () => card('', slicedTable(queue.consumer_details ?? [], consumerLayout('queue'))),
           bindings,
           settings: () => settings(queue),
         }),

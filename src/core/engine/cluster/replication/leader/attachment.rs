@@ -132,7 +132,7 @@ impl Attachment {
             return None;
         };
         if self.continues.is_none() {
-            claims.guests.values_mut().for_each(|guest| guest.held.clear());
+            claims.guests.values_mut().for_each(|guest| crate::cluster::wire::held::void(&mut guest.held));
             self.entry.add(&Item::Attached(self.source, self.conversation));
         }
         self.hold(ToSource::Restored(self.continues.unwrap_or(self.conversation)), Bytes::new());

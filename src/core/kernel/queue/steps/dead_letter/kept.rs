@@ -61,7 +61,10 @@ impl Queue {
             return;
         }
         for letter in &letters {
-            if let Some(entry_index) = self.state.contents.find(letter.sequence) {
+            if self.delayed_exchange().is_some() {
+                // One full queue must not hold up the messages that the exchange has for other queues.
+                self.set_dead_letter_aside(letter.sequence, turn);
+            } else if let Some(entry_index) = self.state.contents.find(letter.sequence) {
                 self.state.contents.end_setting_aside(entry_index);
             }
         }
@@ -106,6 +109,7 @@ impl Queue {
 
     /// Sends the oldest waiting letters again, if their pause is over.
     pub(crate) fn retry_kept_letters<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
+        let is_holding = self.delayed_exchange().is_some();
         let Some(kept) = self.kept_letters.as_mut().filter(|kept| kept.retry_at <= turn.now) else { return };
         if kept.letters.is_empty() {
             self.kept_letters = None;
@@ -114,33 +118,43 @@ impl Queue {
         kept.pause = (kept.pause * 2).clamp(MIN_PAUSE, MAX_PAUSE);
         kept.retry_at = turn.now.after_milliseconds(kept.pause);
         // The policy with the dead-letter exchange was removed. It may be about to be replaced.
-        if self.state.limits.dead_letter_exchange.is_none() {
+        if self.state.limits.dead_letter_exchange.is_none() && !is_holding {
             return;
         }
         let due: Vec<KeptLetter> = kept.letters.drain(..kept.letters.len().min(STEP_LIMIT)).collect();
-        due.into_iter().for_each(|letter| self.send_again(letter, turn));
+        // Letters whose messages are being read come first next time, so that no further ones are read meanwhile.
+        let loading: Vec<KeptLetter> =
+            due.into_iter().filter_map(|letter| self.send_again(letter, turn)).collect();
+        let kept = self.kept_letters.get_or_insert_default();
+        loading.into_iter().rev().for_each(|letter| kept.letters.push_front(letter));
     }
 
-    fn send_again<L: CommandLog, W>(&mut self, letter: KeptLetter, turn: &mut Turn<'_, L, W>) {
-        let KeptLetter { sequence, reason, taken_by } = letter;
-        let Some(entry_index) = self.state.contents.find(sequence) else { return };
+    /// Returns the letter if its message has to be read first.
+    fn send_again<L: CommandLog, W>(
+        &mut self,
+        letter: KeptLetter,
+        turn: &mut Turn<'_, L, W>,
+    ) -> Option<KeptLetter> {
+        let entry_index = self.state.contents.find(letter.sequence)?;
         let Some(message) = self.state.contents.message(entry_index) else {
             // The letter was set aside before it was refused.
             self.fetch_one(entry_index, turn.effects);
-            return self.kept_letters.get_or_insert_default().letters.push_back(KeptLetter {
-                sequence,
-                reason,
-                taken_by,
-            });
+            return Some(letter);
         };
-        turn.effects.dead_letters.push(DeadLetter {
-            queue: self.id,
-            sequence: Some(sequence),
-            reason,
-            alternate: None,
-            message: self.dead_message(&message, reason, turn.now),
-            expires: Time(0),
-            taken_by: self.keeps_dead_letters().then_some(taken_by),
-        });
+        let KeptLetter { sequence, reason, taken_by } = letter;
+        let letter = match self.delayed_exchange() {
+            Some(_) => self.release_letter(entry_index, taken_by, turn.now)?,
+            None => DeadLetter {
+                queue: self.id,
+                sequence: Some(sequence),
+                reason,
+                alternate: None,
+                message: self.dead_message(&message, reason, turn.now),
+                expires: Time(0),
+                taken_by: self.keeps_dead_letters().then_some(taken_by),
+            },
+        };
+        turn.effects.dead_letters.push(letter);
+        None
     }
 }

@@ -9,6 +9,7 @@ use crate::message::{DeathReason, Message};
 use crate::queue::entries::contents::{Contents, EntryIndex};
 use crate::queue::entries::entry::{LEAVING, MessageLocation, SET_ASIDE, TO_ALTERNATE};
 use crate::queue::entries::message_memory::release_message;
+use crate::queue::features::holding::released;
 use crate::queue::{Queue, Turn};
 use crate::{Sequence, Time};
 use std::sync::Arc;
@@ -76,6 +77,9 @@ impl Queue {
         let Some(entry_index) = self.find_leaving(sequence) else { return RebuiltLetter::Gone };
         let contents = &self.state.contents;
         match contents.message(entry_index) {
+            Some(message) if self.delayed_exchange().is_some() => {
+                RebuiltLetter::Ready(released(&message, self.readers.of(message.origin)))
+            }
             Some(message) if contents.at(entry_index).has(TO_ALTERNATE) => {
                 RebuiltLetter::Ready(to_alternate(&message, &self.name, reason))
             }

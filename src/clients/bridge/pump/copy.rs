@@ -1,0 +1,113 @@
+//! Copies a stream: starts after the last message that the target has, and gives each delivery its offset as an id.
+//!
+//! The target stream stores that id with the message. It drops a repeat, and refuses a message whose predecessor it
+//! lacks, so the bridge needs no state of its own. See [`copy_id`].
+
+use super::Job;
+use super::end::{End, Event, Failure, Peer, Request, Room};
+use fairlead_engine::streams::StreamRequest;
+use fairlead_engine::{Broker, explain};
+use fairlead_kernel::message::{HeadReaders, HeaderValue};
+use fairlead_kernel::queue::copy_id;
+use fairlead_kernel::stream::OFFSET;
+use fairlead_kernel::{Message, Overlay, Time, Value};
+use std::ops::Range;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+/// The connection to a source stream.
+pub(super) struct StreamSource {
+    end: Box<dyn End>,
+    readers: HeadReaders,
+    /// The name under which the target knows this source.
+    name: String,
+    /// The offset after the last delivery.
+    next: u64,
+}
+
+impl StreamSource {
+    /// Asks the target stream where to continue.
+    pub(super) async fn open(end: Box<dyn End>, broker: &Broker, job: &Job) -> Result<Box<dyn End>, Failure> {
+        let (vhost, target) = job.route.local_target_queue().unwrap_or_default();
+        let name = format!("{:?}", (&job.key, job.source_queue()));
+        let next =
+            broker.operations().ask_stream(vhost, target, StreamRequest::NextToCopy(name.clone())).await;
+        let next = next.map_err(|it| Failure::other(format!("the copy cannot begin: {}", explain(&it))))?;
+        Ok(Box::new(StreamSource { end, readers: *broker.readers(), name, next }))
+    }
+
+    /// A message that cannot be copied ends the connection, because the copy must not pass it.
+    fn identify(&mut self, event: Event) -> Result<Event, Failure> {
+        let stop = |reason: &str| Failure::other(format!("the copy stops at offset {}: {reason}", self.next));
+        let message = match event {
+            Event::Delivery(message) => message,
+            Event::Malformed(_, reason) => return Err(stop(reason)),
+            Event::Held(reason) => return Err(stop(&reason)),
+            other => return Ok(other),
+        };
+        let view = Message::view(&message);
+        // A local source has the offset in the overlay.
+        let offset =
+            match view.overlay.and_then(|overlay| overlay.headers.iter().find(|(name, _)| &**name == OFFSET))
+            {
+                Some((_, HeaderValue::Number(offset))) => Some(*offset),
+                _ => self
+                    .readers
+                    .of(view.origin)
+                    .header(view.head, OFFSET)
+                    .and_then(|it| u64::try_from(it.as_integer()?).ok()),
+            };
+        let offset =
+            offset.filter(|offset| *offset >= self.next).ok_or_else(|| stop("the source is not a stream"))?;
+        let origin_id = Some(copy_id(&self.name, offset, self.next.checked_sub(1)));
+        self.next = offset.saturating_add(1);
+        let mut message = Arc::unwrap_or_clone(message);
+        message.overlay = Some(Box::new(Overlay { origin_id, ..*message.overlay.unwrap_or_default() }));
+        Ok(Event::Delivery(Arc::new(message)))
+    }
+}
+
+impl End for StreamSource {
+    fn peer(&self) -> &Peer {
+        self.end.peer()
+    }
+
+    fn request(&mut self, mut request: Request) {
+        if let Request::Consume { arguments, origin_ids, .. } = &mut request {
+            (*arguments, *origin_ids) =
+                (vec![(OFFSET.to_owned(), Value::Int64(self.next.cast_signed()))], false);
+        }
+        self.end.request(request);
+    }
+
+    fn publish(&mut self, message: &Arc<Message>) -> Result<(), String> {
+        self.end.publish(message)
+    }
+
+    fn accept(&mut self, positions: Range<usize>) {
+        self.end.accept(positions);
+    }
+
+    fn blocked(&self) -> Option<String> {
+        self.end.blocked()
+    }
+
+    fn poll(
+        &mut self,
+        context: &mut Context<'_>,
+        now: Time,
+        room: &mut Room,
+        events: &mut Vec<Event>,
+    ) -> Result<(), Failure> {
+        let mut received = Vec::new();
+        let polled = self.end.poll(context, now, room, &mut received);
+        for event in received {
+            events.push(self.identify(event)?);
+        }
+        polled
+    }
+
+    fn poll_close(&mut self, context: &mut Context<'_>, now: Time) -> Poll<()> {
+        self.end.poll_close(context, now)
+    }
+}

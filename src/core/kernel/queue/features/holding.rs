@@ -1,0 +1,92 @@
+//! The holding queue of a delayed exchange. Its messages wait in the schedule. When they are due, they return to the
+//! exchange as at-least-once dead letters do, so a crash can duplicate one but cannot lose it.
+
+use crate::command::{CommandLog, NewEntry};
+use crate::delay::{EXCHANGE_DELAY, exchange_delay};
+use crate::effect::DeadLetter;
+use crate::ids::{QueueId, Time};
+use crate::message::{DeathReason, HeadEdit, HeadReader, Message, MessageView};
+use crate::queue::entries::contents::EntryIndex;
+use crate::queue::{Queue, Turn};
+use crate::value::Value;
+use std::sync::Arc;
+
+fn delay_of(message: &MessageView<'_>, reader: &dyn HeadReader) -> Option<u64> {
+    exchange_delay(reader.header(message.head, EXCHANGE_DELAY)).ok().flatten()
+}
+
+/// The message with its delay negated, as RabbitMQ's plugin delivers it. No delayed exchange holds it again.
+pub(crate) fn released(message: &MessageView<'_>, reader: &dyn HeadReader) -> Arc<Message> {
+    let delay = -i64::try_from(delay_of(message, reader).unwrap_or(0)).unwrap_or(i64::MAX);
+    // Spring AMQP reads the header only if it has the type that it gives to the delay.
+    let delay = match (reader.header(message.head, EXCHANGE_DELAY), i32::try_from(delay)) {
+        (Some(Value::Int32(_)), Ok(delay)) => Value::Int32(delay),
+        _ => Value::Int64(delay),
+    };
+    let edit = HeadEdit { set: vec![(EXCHANGE_DELAY.to_owned(), delay)], ..HeadEdit::default() };
+    let mut message = Arc::unwrap_or_clone(message.to_shared());
+    if let Some(head) = reader.edited(&message.head, &edit) {
+        message.head = head.into();
+    }
+    Arc::new(message)
+}
+
+impl Queue {
+    /// The delayed exchange whose messages this queue holds.
+    #[must_use]
+    pub fn delayed_exchange(&self) -> Option<&Arc<str>> {
+        self.extended.as_ref()?.settings.delayed_exchange.as_ref()
+    }
+
+    /// Sets the times of new entries in the queues that do not take them from the publisher.
+    pub(crate) fn set_own_times(&self, entries: &mut [NewEntry<'_>], now: Time) {
+        if self.stream.is_some() {
+            entries.iter_mut().for_each(|entry| (entry.expires, entry.due) = (now, Time(0)));
+        } else if self.delayed_exchange().is_some() {
+            for entry in entries {
+                let delay = delay_of(&entry.message, self.readers.of(entry.message.origin));
+                // The time to live begins when the message is routed.
+                (entry.expires, entry.due) =
+                    (Time(0), entry.due.max(now.after_milliseconds(delay.unwrap_or(0))));
+            }
+        }
+    }
+
+    /// Sends the next due messages to the delayed exchange.
+    pub(crate) fn release_due<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
+        if self.delayed_exchange().is_none() || self.deleting || self.hold(turn.now).is_some() {
+            return;
+        }
+        while self.state.contents.may_send_more(1)
+            && let Some(entry_index) = self.state.contents.next_ready()
+        {
+            let Some(letter) = self.release_letter(entry_index, Vec::new(), turn.now) else {
+                return self.fetch_message(entry_index, turn.effects);
+            };
+            turn.effects.dead_letters.push(letter);
+            self.state.contents.mark_leaving(entry_index);
+        }
+    }
+
+    /// `None` if this is no holding queue, or only the store has the message.
+    pub(crate) fn release_letter(
+        &self,
+        entry_index: EntryIndex,
+        taken_by: Vec<QueueId>,
+        now: Time,
+    ) -> Option<DeadLetter> {
+        let (exchange, message) = (self.delayed_exchange()?, self.state.contents.message(entry_index)?);
+        let reader = self.readers.of(message.origin);
+        let time_to_live =
+            reader.time_to_live(message.head).filter(|_| message.overlay.is_none_or(|it| !it.expiry_removed));
+        Some(DeadLetter {
+            queue: self.id,
+            sequence: Some(self.state.contents.at(entry_index).sequence),
+            reason: DeathReason::Rejected,
+            alternate: Some(Arc::clone(exchange)),
+            message: released(&message, reader),
+            expires: time_to_live.map_or(Time(0), |milliseconds| now.after_milliseconds(milliseconds)),
+            taken_by: Some(taken_by),
+        })
+    }
+}

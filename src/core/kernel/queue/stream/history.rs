@@ -1,0 +1,177 @@
+//! The logged state of a stream besides its entries. The names of the serialised fields are part of the formats.
+
+use crate::ids::{Sequence, Time};
+use crate::queue::{Generation, OriginId};
+use crate::stream::MAX_OFFSET;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+/// The most names under which one stream stores offsets.
+pub const MAX_STORED_OFFSETS: usize = 10_000;
+/// The most streams from which one stream takes copies.
+const MAX_SOURCES: usize = 100;
+/// The first half of the generation in the origin id of a copy.
+const COPY: u64 = u64::from_be_bytes(*b"streamcp");
+
+/// The origin id of a message that a bridge copies from another stream. `previous` is the offset of the message that
+/// the bridge has copied before it.
+#[must_use]
+pub fn copy_id(source: &str, offset: u64, previous: Option<u64>) -> OriginId {
+    OriginId {
+        generation: Generation(COPY, xxh3_64(source.as_bytes())),
+        sequence: Sequence(offset.saturating_add(1)),
+        floor: Sequence(previous.map_or(0, |previous| previous.saturating_add(1))),
+    }
+}
+
+pub(super) fn is_copy(id: &OriginId) -> bool {
+    id.generation.0 == COPY
+}
+
+/// The position of a named consumer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct StoredOffset {
+    /// The first sequence that the next consumer of this name gets.
+    pub(super) next: Sequence,
+    /// The first message that the present consumer has returned. A new leader must not store a later position either.
+    pub(super) returned: Option<Sequence>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Logged {
+    /// No later message gets an earlier time of arrival.
+    clock: Time,
+    offsets: BTreeMap<Arc<str>, StoredOffset>,
+    /// For each stream that a bridge copies: the sequence that its last copied message had there.
+    copied: BTreeMap<u64, Sequence>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Change {
+    /// Advances the clock.
+    Clock(Time),
+    /// Stores an offset, or deletes it.
+    Offset(Arc<str>, Option<StoredOffset>),
+    /// Replaces the whole state.
+    Restore(Logged),
+}
+
+/// The contents of a [`Command::Stream`](crate::command::Command::Stream). A log stores it without interpreting it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct StreamChange(pub(super) Change);
+
+/// What a stream does with a copied message.
+pub(super) enum CopyVerdict {
+    /// It appends the message, at this sequence if it has not passed it.
+    Append(Sequence),
+    /// It has the message already.
+    Repeat,
+    /// It lacks the message before, or has too many sources.
+    Refuse,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct History {
+    logged: Logged,
+    /// The offsets that this leader has proposed, until they are applied.
+    proposed_offsets: BTreeMap<Arc<str>, Option<StoredOffset>>,
+    proposed_copies: BTreeMap<u64, Sequence>,
+}
+
+impl History {
+    pub(super) fn apply(&mut self, StreamChange(change): &StreamChange) {
+        match change {
+            Change::Clock(time) => _ = self.arrive(*time),
+            Change::Offset(name, offset) => {
+                if self.proposed_offsets.get(name) == Some(offset) {
+                    self.proposed_offsets.remove(name);
+                }
+                match offset {
+                    Some(offset) => self.logged.offsets.insert(Arc::clone(name), *offset),
+                    None => self.logged.offsets.remove(name),
+                };
+            }
+            Change::Restore(logged) => self.logged = logged.clone(),
+        }
+    }
+
+    pub(super) fn saved(&self) -> StreamChange {
+        StreamChange(Change::Restore(self.logged.clone()))
+    }
+
+    /// Returns the time of arrival for a new message. It never decreases, even if a new leader's clock is behind.
+    pub(super) fn arrive(&mut self, time: Time) -> Time {
+        self.logged.clock = self.logged.clock.max(time);
+        self.logged.clock
+    }
+
+    /// An offset once all proposed commands are applied.
+    pub(super) fn offset(&self, name: &str) -> Option<StoredOffset> {
+        self.proposed_offsets.get(name).copied().unwrap_or_else(|| self.logged.offsets.get(name).copied())
+    }
+
+    /// The applied offsets, by name.
+    pub(super) fn offsets(&self) -> &BTreeMap<Arc<str>, StoredOffset> {
+        &self.logged.offsets
+    }
+
+    pub(super) fn has_room_for(&self, name: &str) -> bool {
+        let new = self.proposed_offsets.keys().filter(|name| !self.logged.offsets.contains_key(*name));
+        self.offset(name).is_some() || self.logged.offsets.len() + new.count() < MAX_STORED_OFFSETS
+    }
+
+    /// Returns the change, which the caller must commit.
+    pub(super) fn propose_offset(&mut self, name: &Arc<str>, offset: Option<StoredOffset>) -> StreamChange {
+        self.proposed_offsets.insert(Arc::clone(name), offset);
+        StreamChange(Change::Offset(Arc::clone(name), offset))
+    }
+
+    /// Decides on a copied message. Each one names its predecessor, so a lost publish cannot leave a hole.
+    pub(super) fn propose_copy(&mut self, id: OriginId) -> CopyVerdict {
+        let source = id.generation.1;
+        let last = self.proposed_copies.get(&source).or(self.logged.copied.get(&source)).copied();
+        let is_full = || self.logged.copied.len().max(self.proposed_copies.len()) >= MAX_SOURCES;
+        if last.is_some_and(|last| id.sequence <= last) {
+            CopyVerdict::Repeat
+        } else if id.floor > last.unwrap_or_default()
+            || id.sequence.0 > MAX_OFFSET
+            || (last.is_none() && is_full())
+        {
+            CopyVerdict::Refuse
+        } else {
+            self.proposed_copies.insert(source, id.sequence);
+            CopyVerdict::Append(id.sequence)
+        }
+    }
+
+    /// Notes an applied copy. Its id is stored with the message, so a crash cannot separate the two.
+    pub(super) fn note_copy(&mut self, id: OriginId) {
+        self.logged.copied.insert(id.generation.1, id.sequence);
+    }
+
+    /// The offset that the last applied copy had in its source.
+    pub(super) fn last_copied(&self, source: &str) -> Option<u64> {
+        self.logged.copied.get(&copy_id(source, 0, None).generation.1).map(|sequence| sequence.0 - 1)
+    }
+
+    pub(super) fn resign(&mut self) {
+        self.proposed_offsets.clear();
+        self.proposed_copies.clear();
+    }
+
+    pub(super) fn hash(&self) -> u64 {
+        let offsets =
+            self.logged.offsets.iter().map(|(name, it)| xxh3_64_with_seed(name.as_bytes(), it.next.0));
+        let copies =
+            self.logged.copied.iter().map(|(source, it)| xxh3_64_with_seed(&source.to_le_bytes(), it.0));
+        offsets.chain(copies).fold(self.logged.clock.0, u64::wrapping_add)
+    }
+
+    /// An estimate, because this is read after every step.
+    pub(super) fn memory(&self) -> usize {
+        self.logged.offsets.len() * 128
+    }
+}
