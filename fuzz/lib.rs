@@ -10,13 +10,14 @@ mod targets {
     pub mod decode_1_0;
     pub mod open_journal;
     pub mod selector;
+    pub mod sql_filter;
 }
 
 /// Runs one input.
 pub type Target = fn(&[u8]);
 
 /// Every target, by the name of its file and of its directory in `corpus`.
-pub const TARGETS: [(&str, Target); 8] = [
+pub const TARGETS: [(&str, Target); 9] = [
     ("cluster_frames", targets::cluster_frames::run),
     ("connection_0_10", targets::connection_0_10::run),
     ("connection_0_9_1", targets::connection_0_9_1::run),
@@ -25,6 +26,7 @@ pub const TARGETS: [(&str, Target); 8] = [
     ("decode_1_0", targets::decode_1_0::run),
     ("open_journal", targets::open_journal::run),
     ("selector", targets::selector::run),
+    ("sql_filter", targets::sql_filter::run),
 ];
 
 #[cfg(test)]

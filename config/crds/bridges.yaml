@@ -82,6 +82,12 @@ spec:
                 format: int32
                 nullable: true
                 type: integer
+              copyStream:
+                description: >-
+                  If true, the source queue is a stream that is copied, with its offsets, into
+                  the local target stream.
+                nullable: true
+                type: boolean
               deletionPolicy:
                 default: Delete
                 description: |-

@@ -66,6 +66,7 @@ spec:
                 - exchanges
                 - classic_queues
                 - quorum_queues
+                - streams
                 type: string
               clusterRef:
                 description: The BrokerCluster that hosts the policy. Immutable.

@@ -62,7 +62,8 @@ groups:
           summary: "{{ or $labels.pod $labels.instance }} is losing dead letters because their target queue is full"
           runbook: docs/operating/alerts.md#fairleaddeadletterslost
       - alert: FairleadQueueNotConsumed
-        expr: fairlead_queue_messages_ready > 1000 and fairlead_queue_consumers == 0
+        # Only streams have the last series, and their messages are no backlog.
+        expr: fairlead_queue_messages_ready > 1000 and fairlead_queue_consumers == 0 unless fairlead_stream_skipped_total
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -11,8 +11,9 @@ import pytest
 from cluster.members import free_address, start, together
 from cluster.replicas import are_current, leader_of
 from cluster.test_backup import as_single_broker
+from storage.durability.test_many_delays import COUNT, SMALL_MEMORY, schedule, waiting
 from support.client import Client
-from support.delays import HOUR
+from support.delays import HOUR, now, receive
 from support.jobs import declare
 from support.messages import browse, transfer
 from support.steps import Inbox, get_one
@@ -190,3 +191,23 @@ def test_a_delayed_exchange_reaches_every_kind_of_queue_and_takes_its_holding_qu
     until(lambda: all(node.api.request("GET", f"queues/%2F/{HOLDING}")[0] == 404 for node in nodes))
     declare_delayed(nodes[1].channel(), "later", "fanout")
     assert browse(nodes[0].api, f"queues/%2F/{HOLDING}", state="delayed") == []
+
+
+def test_delayed_messages_on_disk_survive_a_move_a_backup_and_the_leader(members):
+    nodes = members.planned(3, replicate="quorum")
+    nodes[0].settings |= SMALL_MEMORY
+    nodes[1].settings |= SMALL_MEMORY | {"memory": {"queue": "200 KiB"}}
+    together(*start(*nodes))
+    until(lambda: are_current(nodes), pause=0.05)
+    declare(nodes[0])
+    due = schedule(nodes[0], now() + HOUR, HOUR)
+    nodes[0].ctl("replicate", "q")
+    assert transfer(nodes[2].api, f"{PATH}/discard", state="delayed", selector="seventh = 0") == COUNT // 7 + 1
+    nodes[0].ctl("backup", members.folder / "backup")
+    schedule(nodes[0], now() + 1500, 1000)
+    leader, survivor, _ = leader_first(nodes)
+    leader.kill()
+    until(lambda: leader_of(survivor, "q") not in (None, leader.name), pause=0.05)
+    assert sorted(int(body) for body, _ in receive(survivor.channel(), "q", COUNT)) == list(range(COUNT))
+    for node in (survivor, as_single_broker(members, members.folder / "backup")):
+        assert waiting(node) == {number: time for number, time in due.items() if number % 7}

@@ -4,9 +4,9 @@ import random
 from contextlib import closing, contextmanager
 
 from shop import services
-from shop.clients import Pika, Proton, Qpid, TransactedPika
+from shop.clients import DelayingPika, Pika, Proton, Qpid, TransactedPika
 from shop.ledger import Ledger
-from shop.services import Cashier, Consumer, Publisher, Responder
+from shop.services import Auditor, Cashier, Consumer, Publisher, Responder
 
 NEWS = "topic://news"
 PRICE_LIMIT = 10
@@ -83,6 +83,19 @@ class Shop:
         self.add_publisher(Qpid, "shop", ROUTES)
         self.add_publisher(Proton, NEWS, [(NEWS, ["news"], 0)])
         self.add_publisher(Pika, "amq.topic", [("supplies", ["supply.sent", "supply.late"], 0)], supplier)
+
+    def add_history(self):
+        """Starts the part that needs the newest cluster format: a stream of events, and a delayed exchange for reminders."""
+        with self.client() as client:
+            client.channel.queue_declare("events", durable=True, arguments={"x-queue-type": "stream", "x-max-age": "1D"})
+            client.channel.queue_bind("events", "shop", "event.*")
+            client.channel.queue_declare("reminders", durable=True)
+            client.channel.exchange_declare("shop.delayed", "x-delayed-message", durable=True, arguments={"x-delayed-type": "topic"})
+            client.channel.queue_bind("reminders", "shop.delayed", "reminder.*")
+        self.add_consumer(Auditor, Pika, "events")
+        self.add_consumer(Consumer, Proton, "reminders")
+        self.add_publisher(Proton, "shop", [("events", ["event.viewed", "event.searched"], 0)])
+        self.add_publisher(DelayingPika, "shop.delayed", [("reminders", ["reminder.cart"], 0)])
 
     def launch(self, service):
         self.all_services.append(service)

@@ -51,9 +51,9 @@ class Pika:
         )
         self.channel.basic_publish(exchange, message.key, message.body, properties)
 
-    def subscribe(self, queue):
+    def subscribe(self, queue, arguments=None):
         self.channel.basic_qos(prefetch_count=PREFETCH)
-        self.deliveries = self.channel.consume(queue, inactivity_timeout=POLL_SECONDS)
+        self.deliveries = self.channel.consume(queue, arguments=arguments, inactivity_timeout=POLL_SECONDS)
 
     def receive(self):
         delivery = next(self.deliveries, None)
@@ -82,6 +82,13 @@ class Pika:
     def close(self):
         with suppress(*CONNECTION_ERRORS):
             self.connection.close()
+
+
+class DelayingPika(Pika):
+    """Asks a delayed exchange to hold each message for a moment."""
+
+    def publish(self, exchange, message, reply_to=None, headers=None):
+        super().publish(exchange, message, reply_to, {"x-delay": 300, **(headers or {})})
 
 
 class TransactedPika(Pika):

@@ -232,6 +232,18 @@ def share_report_workers(shop):
     shop.drain("reports")
 
 
+def replay_events(shop):
+    """A new service reads the stream from its beginning. It must find every event that was confirmed so far."""
+    missing = {id for id in list(shop.ledger.confirmed) if shop.ledger.queue_of[id] == "events"}
+    with shop.client() as client:
+        client.subscribe("events", {"x-stream-offset": "first"})
+        while missing:
+            message = until(client.receive, "the next event")
+            assert message == shop.ledger.sent[message.id]
+            missing.discard(message.id)
+            client.accept()
+
+
 def scale_order_workers(shop):
     worker = shop.launch(Consumer(shop.ledger, shop.deployment, Pika, "orders"))
     shop.ledger.await_traffic(["orders"], 3)
@@ -256,5 +268,6 @@ ALL = [
     reload_configuration,
     pause_and_throttle,
     share_report_workers,
+    replay_events,
     scale_order_workers,
 ]

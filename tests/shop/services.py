@@ -80,8 +80,11 @@ class Consumer(Service):
         super().__init__(ledger, deployment, client_type, f"the consumer of {queue}")
         self.queue = queue
 
-    def serve(self, client):
+    def subscribe(self, client):
         client.subscribe(self.queue)
+
+    def serve(self, client):
+        self.subscribe(client)
         while not self.stopping.is_set():
             message = client.receive()
             self.ready.set()
@@ -119,3 +122,10 @@ class Responder(Consumer):
         client.publish("", reply)
         self.ledger.confirm(reply)
         super().process(client, message)
+
+
+class Auditor(Consumer):
+    """Reads a stream, and continues at the offset that the broker stores for it."""
+
+    def subscribe(self, client):
+        client.subscribe(self.queue, {"x-stream-offset": "first", "x-stream-consumer-name": "auditor"})

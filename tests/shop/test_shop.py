@@ -41,6 +41,7 @@ def run_shop(deployment, operations, seconds=0, migrate_from=None):
             seconds /= 2
             migrate(shop, deployment, seconds)
         shop.extend(Single(deployment.members).start())
+        shop.add_history()
         drive(shop, operations, seconds)
 
 
@@ -91,4 +92,5 @@ def test_rolling_upgrade(members):
             client.channel.queue_delete("reports", if_empty=True)
             client.channel.queue_declare("reports", durable=True, arguments=arguments)
             client.channel.queue_bind("reports", exchange, key)
+        shop.add_history()
         drive(shop, daily_operations.ALL)

@@ -112,7 +112,7 @@ pub static ALL: &[Suite] = &[
     Suite::new("rust", Runner::Cargo, &[(Core, &[TestBuild])]).in_parts(2),
     QPID_PYTHON,
     pytest("console", "console", &[(Extended, &[Python, QpidPython, Browser])]).in_parts(2),
-    pytest("differential", "protocols/differential", &[(Long, &[Python, RabbitMq])]),
+    pytest("differential", "protocols/differential", &[(Long, &[Python, Proton, RabbitMq])]),
     pytest("security", "operations/security", &[(Extended, &[Python, QpidPython, Jms, Spring, Node, Go])]),
     pytest(
         "cluster",

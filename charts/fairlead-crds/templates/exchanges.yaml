@@ -145,6 +145,7 @@ spec:
                 - x-consistent-hash
                 - x-random
                 - x-modulus-hash
+                - x-delayed-message
                 - x-jms-topic
                 type: string
               updatePolicy:

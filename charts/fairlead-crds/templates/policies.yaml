@@ -68,6 +68,7 @@ spec:
                 - exchanges
                 - classic_queues
                 - quorum_queues
+                - streams
                 type: string
               clusterRef:
                 description: The BrokerCluster that hosts the policy. Immutable.

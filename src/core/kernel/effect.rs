@@ -113,6 +113,8 @@ pub struct Effects {
     pub fetches: Vec<Fetch>,
     /// The page that the store should read: see [`crate::queue::Queue::page_loaded`].
     pub page: Option<u64>,
+    /// The store should read the page of delayed entries at this position.
+    pub delayed_page: Option<u64>,
     /// What the store should read for the readers of a stream.
     pub stream_reads: Vec<StreamRead>,
     /// Call [`crate::queue::Queue::tick`] when the log has synced everything before this position.
@@ -184,6 +186,7 @@ impl Effects {
         self.drained.clear();
         self.fetches.clear();
         self.page = None;
+        self.delayed_page = None;
         self.stream_reads.clear();
         self.synced_to = None;
         self.delete_me = false;

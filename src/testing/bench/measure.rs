@@ -80,6 +80,8 @@ pub enum Metric {
     DrainShare,
     /// The rate of a shovel as a share of that of a direct publisher.
     PublisherShare,
+    /// The rate of appending to a stream, relative to that of publishing to a quorum queue.
+    QuorumShare,
     /// The most that the data folder took on the disk, in bytes.
     DiskPeak,
     /// What it took at the end, in bytes.
@@ -137,6 +139,7 @@ impl Metric {
             Self::EmptyQueueRate => "through_empty_queue_per_second",
             Self::DrainShare => "drain_share_of_empty_queue",
             Self::PublisherShare => "share_of_direct_publisher",
+            Self::QuorumShare => "share_of_quorum_queue",
             Self::DiskPeak => "data_folder_peak_bytes",
             Self::DiskUsed => "data_folder_bytes",
             Self::BrokerCpuPerMessage => "broker_cpu_microseconds_per_message",
@@ -162,6 +165,7 @@ impl Metric {
             | Self::DrainRate
             | Self::EmptyQueueRate
             | Self::PublisherShare
+            | Self::QuorumShare
             | Self::DrainShare => Some(true),
             Self::BrokerCpuShare
             | Self::GeneratorCpuShare

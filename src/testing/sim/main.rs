@@ -1,7 +1,7 @@
 //! `fairlead-sim`: runs seeds, or one of them with its trace.
 
 use clap::Parser;
-use fairlead_sim::{Bug, Ran, Seed, Summary, bridge, cluster, run};
+use fairlead_sim::{Bug, Ran, Seed, Summary, bridge, cluster, run, streams};
 use std::cell::Cell;
 use std::fmt::Debug;
 use std::num::NonZeroUsize;
@@ -21,7 +21,10 @@ struct Arguments {
     /// Run bridges between two brokers only.
     #[arg(long, conflicts_with_all = ["cluster", "bug"])]
     bridge: bool,
-    /// Number of seeds [default: 10,000 for single brokers, 1,000 for clusters and for bridges].
+    /// Run a broker with streams and a delayed exchange only.
+    #[arg(long, conflicts_with_all = ["cluster", "bridge", "bug"])]
+    streams: bool,
+    /// Number of seeds [default: 10,000 for single brokers, 1,000 for each other kind].
     #[arg(long)]
     seeds: Option<u64>,
     /// The first seed.
@@ -156,9 +159,10 @@ fn main() -> ExitCode {
         before(panic);
     }));
     let is_unspecific = arguments.seeds.is_none() && arguments.seed.is_none() && arguments.bug.is_none();
-    let runs_all = is_unspecific && !arguments.cluster && !arguments.bridge;
+    let has_kind = arguments.cluster || arguments.bridge || arguments.streams;
+    let runs_all = is_unspecific && !has_kind;
     let mut holds = true;
-    if !arguments.cluster && !arguments.bridge {
+    if !has_kind {
         let bug = bug_of(&arguments, &Bug::ALL);
         let run = &|number, keep| run(Seed { number, bug }, keep);
         holds &= Simulation { name: "seeds", flags: "--seed", seeds: 10_000, run, add: Summary::add }
@@ -173,6 +177,11 @@ fn main() -> ExitCode {
     if arguments.bridge || (runs_all && (holds || arguments.all)) {
         let (run, add) = (&|number, keep| bridge::run(number, false, keep), bridge::Counts::add);
         holds &= Simulation { name: "seeds of bridges", flags: "--bridge --seed", seeds: 1_000, run, add }
+            .holds(&arguments);
+    }
+    if arguments.streams || (runs_all && (holds || arguments.all)) {
+        let (run, add) = (&|number, keep| streams::run(number, false, keep), streams::Counts::add);
+        holds &= Simulation { name: "seeds of streams", flags: "--streams --seed", seeds: 1_000, run, add }
             .holds(&arguments);
     }
     if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -18,9 +18,10 @@ const CONDITIONAL: [&str; 5] = [
     "fairlead_certificate_expiry_timestamp_seconds",
 ];
 
-/// The metrics of a broker that has a queue, since queues have none without one, and those of a node.
+/// The metrics of a broker that has a queue and a stream, which have their own series, and those of a node.
 fn metrics() -> String {
-    metrics_with("topology: {queues: [{name: orders}]}") + &metrics_with(crate::LONE_NODE)
+    metrics_with("topology: {queues: [{name: orders}, {name: events, arguments: {x-queue-type: stream}}]}")
+        + &metrics_with(crate::LONE_NODE)
 }
 
 fn metrics_with(configuration: &str) -> String {

@@ -273,9 +273,9 @@ mod tests {
             ("queues", json!({ "alternate-exchange": "x" }), "apply-to is queues"),
             ("exchanges", json!({ "max-length": 1 }), "apply-to is exchanges"),
             (
-                "streams",
+                "topics",
                 json!({ "max-length": 1 }),
-                "apply-to is \"streams\", expected one of queues, exchanges, all",
+                "apply-to is \"topics\", expected one of queues, exchanges, all",
             ),
             ("all", json!({ "expires": 0 }), "expires is 0, expected a whole number from 1"),
         ] {

@@ -11,7 +11,7 @@ fn declared_objects_have_their_required_keys_and_unique_names() {
             "broker.yaml:4:14: topology.queues[1].name: a second queue \"a\" in \"/\", expected each name once",
             "broker.yaml:5:7: topology.queues[2].name: nothing, expected a string",
             "broker.yaml:6:14: topology.queues[3].name: \"amq.b\" begins with the reserved \"amq.\", expected another name",
-            "broker.yaml:8:23: topology.exchanges[0].type: the string \"topical\", expected one of direct, topic, fanout, headers, x-consistent-hash, x-random, x-modulus-hash, x-jms-topic",
+            "broker.yaml:8:23: topology.exchanges[0].type: the string \"topical\", expected one of direct, topic, fanout, headers, x-consistent-hash, x-random, x-modulus-hash, x-jms-topic, x-delayed-message",
             "broker.yaml:9:38: topology.exchanges[1].vhost: \"nowhere\" is not declared, expected \"/\" or one of topology.vhosts",
         ],
     );
@@ -66,7 +66,7 @@ fn arguments_keep_their_types() {
 fn arguments_are_checked_by_their_meaning() {
     check(
         "topology:\n  queues:\n    - name: q\n      arguments: {x-max-length: many, x-max-priority: 256}\n    \
-         - {name: r, arguments: {x-queue-type: stream}}\n    \
+         - {name: r, arguments: {x-queue-type: steam}}\n    \
          - {name: s, arguments: {x-dead-letter-routing-key: k}}\n    \
          - {name: t, arguments: {x-delivery-limit: 3}}\n  \
          exchanges: [{name: e, type: direct, arguments: {alternate-exchange: 5}}]\n  \
@@ -74,7 +74,7 @@ fn arguments_are_checked_by_their_meaning() {
         &[
             "broker.yaml:4:33: topology.queues[0].arguments.x-max-length: the string \"many\", expected a whole number from 0 to 9223372036854775807",
             "broker.yaml:4:55: topology.queues[0].arguments.x-max-priority: the number 256, expected a whole number from 0 to 255",
-            "broker.yaml:5:43: topology.queues[1].arguments.x-queue-type: the string \"stream\", expected one of classic, quorum, undefined",
+            "broker.yaml:5:43: topology.queues[1].arguments.x-queue-type: the string \"steam\", expected one of classic, quorum, stream, undefined",
             "broker.yaml:6:28: topology.queues[2].arguments: x-dead-letter-routing-key is set without \
              x-dead-letter-exchange, expected both",
             "broker.yaml:7:28: topology.queues[3].arguments: x-delivery-limit requires a quorum queue: \
@@ -130,7 +130,7 @@ fn a_mistake_is_reported_once_without_what_follows_from_it() {
         ),
         (
             "topology: {exchanges: [{name: e, type: topical}], queues: [{name: q}], bindings: [{source: e, destination: q}]}",
-            "broker.yaml:1:40: topology.exchanges[0].type: the string \"topical\", expected one of direct, topic, fanout, headers, x-consistent-hash, x-random, x-modulus-hash, x-jms-topic",
+            "broker.yaml:1:40: topology.exchanges[0].type: the string \"topical\", expected one of direct, topic, fanout, headers, x-consistent-hash, x-random, x-modulus-hash, x-jms-topic, x-delayed-message",
         ),
         (
             "policies: [{name: p, pattern: a, apply_to: queues, definition: {overflow: never}}]",

@@ -183,7 +183,8 @@ An unknown `x-` argument or user tag is accepted, and logged with the nearest kn
         };
         let implemented = QUEUE_ARGUMENTS.iter().map(|it| it.name).filter(|name| *name != "x-queue-mode");
         // The cluster reads these arguments when it places a queue, so no setting represents them.
-        let implemented = implemented.chain(["x-quorum-initial-group-size", "x-queue-node"]);
+        let implemented =
+            implemented.chain(["x-quorum-initial-group-size", "x-initial-cluster-size", "x-queue-node"]);
         assert_eq!(
             sorted(Place::QueueArgument.names(Treatment::Works).collect()),
             sorted(implemented.collect())

@@ -113,7 +113,7 @@ impl<'a> Walk<'a> {
         if let (None, Some(read_request), Some(pager)) = (next, read_request, services.queues().pager()) {
             let which = match &read_request {
                 ReadRequest::Messages(fetches) => fetches.first().map(|fetch| fetch.position),
-                ReadRequest::Page(page) => Some(*page),
+                ReadRequest::Page(page) | ReadRequest::DelayedPage(page) => Some(*page),
             };
             if which != self.read {
                 // The other messages are only on disk. They are read, and looked at again.

@@ -396,6 +396,9 @@ impl QueueCell {
             if let Some(page) = effects.page {
                 queues.read_requests.add(Arc::clone(self), ReadRequest::Page(page));
             }
+            if let Some(page) = effects.delayed_page {
+                queues.read_requests.add(Arc::clone(self), ReadRequest::DelayedPage(page));
+            }
             if effects.synced_to.is_some() || !effects.stream_reads.is_empty() {
                 self.serve_stream(queues, effects);
             }

@@ -9,7 +9,7 @@ use crate::queue::cell::{LockedQueue, QueueCell};
 use crate::queue::scratch::Scratch;
 use crate::runtime::counters::Counter;
 use crate::runtime::run_blocking;
-use crate::store::Store;
+use crate::store::{Page, Store};
 use fairlead_kernel::Sequence;
 use fairlead_kernel::Time;
 use fairlead_kernel::command::push_sequence;
@@ -41,6 +41,8 @@ pub(crate) enum ReadRequest {
     Messages(Vec<Fetch>),
     /// The entries in that page.
     Page(u64),
+    /// The delayed entries in that page.
+    DelayedPage(u64),
 }
 
 impl<R> ReadRequests<R> {
@@ -120,16 +122,33 @@ impl Pager<'_> {
         match read_request {
             ReadRequest::Messages(fetches) => self.fetch(cell, fetches, now),
             ReadRequest::Page(page) => self.fetch_page(cell, *page, now),
+            ReadRequest::DelayedPage(page) => self.fetch_delayed_page(cell, *page, now),
         }
     }
 
-    fn fetch_page(&self, cell: &Arc<QueueCell>, page: u64, now: Time) {
+    fn read_page(&self, cell: &QueueCell, page: u64) -> Result<Page, String> {
         let read = self.store.read_page(page);
         if let Err(error) = &read {
             let (queue, vhost) = (&*cell.name, &**cell.host.name());
             // If somebody else was quicker, the queue knows it.
             tracing::warn!(error, queue, vhost, "cannot read a page of queue entries");
         }
+        read
+    }
+
+    fn fetch_delayed_page(&self, cell: &Arc<QueueCell>, page: u64, now: Time) {
+        let read = self.read_page(cell, page).ok();
+        self.give_to_queue(cell, now, |q| {
+            read.iter()
+                .filter(|_| q.queue.run_beginning_with(page).is_some())
+                .for_each(|read| q.turn.log.page_loaded(read));
+            // If the queue was deleted meanwhile, nobody needs the entries.
+            let _ = q.queue.delayed_page_loaded(page, read.as_ref().map(|read| &*read.entries), &mut q.turn);
+        });
+    }
+
+    fn fetch_page(&self, cell: &Arc<QueueCell>, page: u64, now: Time) {
+        let read = self.read_page(cell, page);
         self.give_to_queue(cell, now, |q| {
             let read = read.as_ref().ok();
             if let (Some(read), true) = (read, q.queue.next_page() == Some(page)) {

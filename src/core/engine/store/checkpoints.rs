@@ -56,15 +56,15 @@ fn snapshot(store: &Store, queue: &Queue, log: &mut Log) -> QueueSnapshot {
         return QueueSnapshot::Unchanged(from);
     }
     let mut live = store.journal.live_counts();
-    for stored_page in queue.stored_pages() {
+    let pages = || queue.stored_pages().chain(queue.delayed_pages());
+    for stored_page in pages() {
         live.add(Position(stored_page.page), 1);
         stored_page.stored.iter().for_each(|(position, count)| live.add(Position(*position), *count));
     }
     let entries = queue.stored_entries().inspect(|entry| {
         message_records(entry.position, &journaled.parts).for_each(|record| live.add(Position(record), 1));
     });
-    let mut parts =
-        entries::encode(queue.next_applied_sequence(), queue.stored_pages(), entries, &journaled.parts);
+    let mut parts = entries::encode(queue.next_applied_sequence(), pages(), entries, &journaled.parts);
     for (number, part) in queue.open_transactions() {
         for position in part.positions.iter().filter(|position| **position != 0) {
             message_records(*position, &journaled.parts).for_each(|record| live.add(Position(record), 1));

@@ -85,9 +85,16 @@ impl<'a, L: LiveState> Compactor<'a, L> {
                     journaled.parts.get(message).is_some_and(|parts| parts.iter().any(within))
                 };
                 let touched = |stored_page: &&StoredPage| {
-                    stored_page.stored.iter().any(|(position, _)| within(position))
+                    within(&stored_page.page)
+                        || stored_page.stored.iter().any(|(position, _)| within(position))
                 };
-                pages.extend(queue.stored_pages().filter(touched).map(|it| ((*id, cell), it.page)));
+                pages.extend(
+                    queue
+                        .stored_pages()
+                        .chain(queue.delayed_pages())
+                        .filter(touched)
+                        .map(|it| ((*id, cell), it.page)),
+                );
                 for (sequence, position) in queue.stored_within(1..u64::MAX) {
                     if within(&position) || has_part(&position) {
                         let of = Owner::Entry(sequence);

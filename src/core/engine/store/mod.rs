@@ -36,6 +36,7 @@ pub(crate) use queue_log::Log;
 pub(crate) use recorded_position::{await_with_recorded_position, recorded_so_far, with_recorded_position};
 pub(crate) use records::catalogue::{CatalogueItem, durable_items, outlives_restart};
 pub use records::describe::{Described, Describer, Detail};
+pub(crate) use records::entries::Page;
 pub(crate) use records::prepared_branches::BranchesByNumber;
 pub(crate) use recovered_queue::RecoveredQueue;
 pub(crate) use recovery::{Recovered, RecoveredQueues, TransactionOutcome, recover, recover_copy};

@@ -158,6 +158,7 @@ impl Log {
             if log.make_page(queue) && queue.kind() == fairlead_kernel::settings::QueueKind::Stream {
                 (0..MORE_PAGES).all(|_| log.make_page(queue));
             }
+            while queue.delayed_memory() > 0 && log.make_run(queue) {}
         }
     }
 
@@ -458,6 +459,25 @@ impl QueueLog {
         queue.page_made(&entries, page, stored);
         if !self.journaled.parts.is_empty() {
             entries.iter().for_each(|entry| drop(self.journaled.parts.remove(&entry.position)));
+        }
+        true
+    }
+
+    /// Writes some of the queue's delayed entries to disk as a run of pages. Returns whether it has.
+    #[cold]
+    fn make_run(&mut self, queue: &mut Queue) -> bool {
+        let Some(pages) = queue.run_to_make() else { return false };
+        let places: Vec<_> = pages
+            .iter()
+            .map(|entries| self.store.append_page(self.stream, entries, &self.journaled.parts))
+            .collect();
+        if places.iter().any(|(page, _)| *page == 0) {
+            return false;
+        }
+        self.journaled.changed = true;
+        queue.run_made(&pages, places);
+        if !self.journaled.parts.is_empty() {
+            pages.iter().flatten().for_each(|entry| drop(self.journaled.parts.remove(&entry.position)));
         }
         true
     }

@@ -6,6 +6,7 @@ use crate::store::records::message::{PlainMessages, StoredMessage};
 use bytes::Bytes;
 use fairlead_journal::{Position, ReadError};
 use fairlead_kernel::effect::Fetch;
+use fairlead_kernel::queue::StoredRun;
 use fairlead_kernel::{MessageView, Sequence};
 use std::fmt::Display;
 use std::ops::Range;
@@ -54,6 +55,19 @@ impl Store {
     pub(crate) fn read_page(&self, position: u64) -> Result<Page, String> {
         let payload = self.read_with_retries(Position(position)).map_err(|error| error.to_string())?;
         decode_page(&payload).ok_or_else(|| format!("expected a page of entries at position {position}"))
+    }
+
+    /// Reads the entries of a run, in the order of their sequences.
+    pub(crate) fn read_run(&self, run: &StoredRun) -> Result<Page, String> {
+        let mut all = Page::default();
+        for (position, suspect_until) in &run.pages {
+            let Page { mut entries, parts } = self.read_page(*position)?;
+            entries.iter_mut().for_each(|entry| entry.redelivered |= entry.due <= *suspect_until);
+            all.entries.append(&mut entries);
+            all.parts.extend(parts);
+        }
+        all.entries.sort_unstable_by_key(|entry| entry.sequence);
+        Ok(all)
     }
 
     /// Read a record, and try again if the disk refuses. Damage is not tried again.

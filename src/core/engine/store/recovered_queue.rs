@@ -157,21 +157,7 @@ impl RecoveredQueue {
 
     /// Apply a record. Returns the number of its transaction, or 0 if it belongs to none.
     pub(crate) fn replay(&mut self, record: Stored<'_>, live: &mut LiveCounts) -> Result<u64, Rejected> {
-        let named = match record.kind {
-            kind::REMOVE | kind::REQUEUE | kind::RETURNED => ranges(Fields(record.payload)),
-            kind::PART_ACCEPTED | kind::REDELIVER | kind::RETRY => {
-                record.payload.get(8..).and_then(|ids| ranges(Fields(ids)))
-            }
-            kind::MOVED | kind::ANNOTATED => {
-                StoredMessage::decode(record.payload).map(|it| vec![SequenceRange::one(it.sequence)])
-            }
-            _ => None,
-        };
-        // A delayed entry is in no page, even if its sequence is in the range of one.
-        let is_delayed = |ids: &[SequenceRange]| matches!(ids, [one] if one.first == one.last && self.queue.is_delayed(one.first));
-        if let Some(ids) = named.filter(|ids| !is_delayed(ids)) {
-            self.load_touched_pages(&ids, record.kind == kind::REMOVE, live)?;
-        }
+        self.load_pages_for(&record, live)?;
         if matches!(record.kind, kind::PAGE | kind::COPY) {
             // Their contents are known already, or are still where they were.
             release(live, record.position.0);
@@ -283,14 +269,24 @@ impl RecoveredQueue {
         entries.for_each(|entry| self.drop_message(entry.position, live));
     }
 
-    /// Load the pages that have entries which a command names.
-    fn load_touched_pages(
-        &mut self,
-        ids: &[SequenceRange],
-        removes: bool,
-        live: &mut LiveCounts,
-    ) -> Result<(), Rejected> {
-        self.queue.load_touched_pages(ids, removes, |page| read_page(page, &mut self.journaled, live))
+    /// Loads the pages that have entries which a record names.
+    fn load_pages_for(&mut self, record: &Stored<'_>, live: &LiveCounts) -> Result<(), Rejected> {
+        let (queue, read) = (&mut self.queue, |page| read_page(page, &mut self.journaled, live));
+        let ids_after =
+            |bytes| record.payload.get(bytes..).and_then(|ids| ranges(Fields(ids))).unwrap_or_default();
+        match record.kind {
+            kind::REMOVE | kind::REQUEUE | kind::RETURNED => {
+                queue.load_touched_pages(&ids_after(0), record.kind == kind::REMOVE, read)
+            }
+            kind::PART_ACCEPTED | kind::RETRY => queue.load_touched_pages(&ids_after(8), false, read),
+            kind::REDELIVER => ids_after(8).first().map_or(Ok(()), |id| queue.load_entry(id.first, read)),
+            kind::MOVED | kind::ANNOTATED => {
+                StoredMessage::decode(record.payload).map_or(Ok(()), |it| queue.load_entry(it.sequence, read))
+            }
+            kind::ACTIVATE => queue.load_delayed_pages(&ids_after(24), false, read),
+            kind::UNSCHEDULE => queue.load_delayed_pages(&ids_after(0), true, read),
+            _ => Ok(()),
+        }
     }
 
     /// Apply a record. Returns `None` if it is not understood.

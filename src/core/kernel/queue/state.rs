@@ -200,7 +200,9 @@ impl State {
     fn delete(&mut self) {
         let deleted = State { next: self.next, deleted: true, ..State::new(&self.limits, None) };
         let State { mut contents, parts, .. } = std::mem::replace(self, deleted);
-        contents.remove_stored_pages(&[SequenceRange { first: Sequence(0), last: Sequence(u64::MAX) }]);
+        let all = SequenceRange { first: Sequence(0), last: Sequence(u64::MAX) };
+        contents.remove_stored_pages(&[all]);
+        contents.remove_runs(all);
         let mut released = std::mem::take(&mut contents.released);
         let stored = contents.levels.iter().flat_map(PriorityLevel::iter).map(|entry| entry.position);
         let delayed = contents.delayed_in(..).map(|entry| entry.position);

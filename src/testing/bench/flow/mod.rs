@@ -19,7 +19,7 @@ mod worker;
 pub use confirmed::ConfirmedPublisher;
 pub use consumer::{Acknowledge, consume};
 pub use drain::drain;
-pub use messages::{NUMBER_SIZE, PreparedMessage, TypicalMessages};
+pub use messages::{Messages, NUMBER_SIZE, PreparedMessage, TypicalMessages};
 pub use publisher::{Batches, publish};
 pub use worker::Deliveries;
 

@@ -88,6 +88,7 @@ fn short_name(metric: Metric) -> &'static str {
         Metric::EmptyQueueRate => "through an empty queue",
         Metric::DrainShare => "drained/through an empty queue",
         Metric::PublisherShare => "share of a direct publisher",
+        Metric::QuorumShare => "stream/quorum queue",
         Metric::DiskPeak => "peak on disk",
         Metric::DiskUsed => "on disk at the end",
         Metric::BrokerCpuPerMessage => "broker CPU per message",

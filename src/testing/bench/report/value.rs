@@ -29,7 +29,11 @@ pub fn text(metric: Metric, value: f64) -> String {
                 format!("{:.1} ms", value / 1e3)
             }
         }
-        Metric::SlowestShare | Metric::DiskLimitShare | Metric::DrainShare | Metric::PublisherShare => {
+        Metric::SlowestShare
+        | Metric::DiskLimitShare
+        | Metric::DrainShare
+        | Metric::PublisherShare
+        | Metric::QuorumShare => {
             format!("{value:.2}")
         }
         Metric::BytesEach => format!("{value:.0} B"),

@@ -12,6 +12,7 @@ mod restart;
 mod shovel;
 mod start;
 mod stored;
+mod stream;
 mod typical;
 mod watch;
 mod work_queue;
@@ -50,6 +51,7 @@ enum Work {
     Latency,
     Logins,
     Shovel,
+    Stream,
     Idle(idle::What),
     Stored { body_size: usize, share: u32 },
     Start,
@@ -64,6 +66,8 @@ enum AfterRestart {
     Backlog,
     Large,
     Pinned,
+    Stream,
+    Delayed,
 }
 
 const fn persistent(publishers: usize, window: usize) -> Work {
@@ -162,10 +166,13 @@ scenarios! {
     "close-owner", OperationsPerSecond, Work::CloseOwner { scale: 1 }, "a connection with 10,000 exclusive queues closes: queues deleted (only when named)";
     "close-owner-10x", OperationsPerSecond, Work::CloseOwner { scale: 10 }, "the same with ten times as many queues";
     "shovel", MessagesPerSecond, Work::Shovel, "a shovel pulls 200,000 persistent messages of 1 KB from a second broker; share of a direct publisher (only when named)";
+    "stream", MessagesPerSecond, Work::Stream, "1,000,000 messages of 1 KB are appended, compared with a quorum queue, and replayed (only when named)";
     "large-message", BodyCopies, Work::Large { queues: 1 }, "a message of 1 GiB in and out (only when named: brokers' limits are lower)";
     "large-message-10", BodyCopies, Work::Large { queues: 10 }, "the same to ten queues";
     "restart", StartMilliseconds, Work::Restart(AfterRestart::Backlog), "1,000,000 persistent of 1 KB, SIGKILL, start, drain (only when named; --binary only)";
     "large-restart", StartMilliseconds, Work::Restart(AfterRestart::Large), "a persistent message of 1 GiB, SIGKILL, start, delivered unchanged (the same)";
+    "stream-restart", StartMilliseconds, Work::Restart(AfterRestart::Stream), "restart with a stream, which is then replayed (the same)";
+    "delayed-restart", StartMilliseconds, Work::Restart(AfterRestart::Delayed), "restart with a delayed exchange and random due times (the same)";
     "unacked-pin", DiskPeak, Work::Restart(AfterRestart::Pinned), "disk use while 2 GiB pass one unacknowledged message (the same)";
 }
 
@@ -215,6 +222,7 @@ impl Scenario {
             | Work::CloseOwner { .. }
             | Work::Logins
             | Work::Shovel
+            | Work::Stream
             | Work::Large { .. }
             | Work::Paged { .. }
             | Work::Restart(_) => false,
@@ -226,7 +234,10 @@ impl Scenario {
     pub fn suits(&self, source: &Source) -> bool {
         let Source { place, protocol, second, replicated } = source;
         if *replicated {
-            return matches!(self.work, Work::Persistent(_) | Work::Typical(Variant::Replicated));
+            return matches!(
+                self.work,
+                Work::Persistent(_) | Work::Stream | Work::Typical(Variant::Replicated)
+            );
         }
         if matches!(self.work, Work::Flow(shape) if shape.has_headers()) && *protocol != Protocol::Amqp091 {
             return false;
@@ -240,6 +251,7 @@ impl Scenario {
             Work::Flow(shape) => shape.relayed() || !matches!(place, Place::Relay),
             Work::Latency | Work::Typical(Variant::Plain) => true,
             Work::Typical(Variant::Replicated) => false,
+            Work::Stream => usual && !matches!(place, Place::Relay),
             Work::Shovel => usual && matches!(place, Place::Binary(_) | Place::RabbitMq(_)),
             Work::Calls(calls::What::Connections | calls::What::Bindings { .. })
             | Work::Crowd(crowd::Shape::Shared | crowd::Shape::Durable) => usual,
@@ -284,6 +296,7 @@ impl Scenario {
             | Work::CloseOwner { .. }
             | Work::Logins
             | Work::Shovel
+            | Work::Stream
             | Work::Latency => false,
         }
     }
@@ -318,6 +331,7 @@ impl Scenario {
             | Work::CloseOwner { .. }
             | Work::Logins
             | Work::Shovel
+            | Work::Stream
             | Work::Latency
             | Work::Start => settings.rounds,
         }
@@ -351,6 +365,7 @@ impl Scenario {
             }
             Work::Shovel => shovel::run(target, settings, report).await,
             Work::Start => start::run(target),
+            Work::Stream => stream::run(target, settings, report).await,
             Work::Large { queues } => large::run(queues, settings.large_size, target, report).await,
             Work::Restart(what) => {
                 let name = target.name.clone();
@@ -358,6 +373,8 @@ impl Scenario {
                     match what {
                         AfterRestart::Backlog => restart::run(target, settings, report).await,
                         AfterRestart::Large => restart::large::run(target, settings, report).await,
+                        AfterRestart::Stream => stream::restart(target, settings, report).await,
+                        AfterRestart::Delayed => restart::delayed::run(target, settings, report).await,
                         AfterRestart::Pinned => restart::unacked_pin::run(target, settings, report).await,
                     }
                 };

@@ -182,3 +182,11 @@ fn what_takes_too_long_is_ended_with_its_reason() {
     let error = result["error"].as_str().unwrap();
     assert!(error.contains("not done in"), "{error}");
 }
+
+#[test]
+fn streams_and_delayed_messages_are_stored_and_read_back() {
+    let few = ["--restart-messages", "2000"];
+    check("stream", &few, &["messages_per_second", "share_of_quorum_queue"]);
+    check("stream-restart", &few, &["drained_per_second"]);
+    check("delayed-restart", &few, &["drained_per_second"]);
+}

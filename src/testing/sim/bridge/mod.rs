@@ -2,28 +2,32 @@
 //! them to the other one, while either broker loses power and either connection is cut. In the end, the target must have
 //! every message that the source has confirmed. Odd seeds use origin ids, and then it must have no message twice.
 
-mod machine;
+mod network;
 
 use crate::Ran;
 use crate::oracle::{Checked, violated};
 use crate::plan::Plan;
 use crate::trace::Trace;
-use bytes::Bytes;
+
+use crate::machine::{Machine, number_of, numbered_body, poll};
 use fairlead_bridge::Route;
 use fairlead_bridge::ends::LocalEnd;
-use fairlead_bridge::pump::end::{End, Event, Request, Room};
+use fairlead_bridge::pump::end::{End, Event, Request};
 use fairlead_bridge::pump::{Job, Pump, RouteFilter};
 use fairlead_bridge::route::{Place, Queue, Source, Target};
-use fairlead_engine::ClockHand;
+use fairlead_engine::{ClockHand, DeclaredHost, Settings};
 use fairlead_journal::backend::simulated::Random;
-use fairlead_kernel::{Body, Message, MessageView, Origin, Time};
-use machine::{Machine, Network, QUEUE};
+use fairlead_kernel::settings::QueueSettings;
+use fairlead_kernel::{Body, MessageView, Origin, Time};
+use network::Network;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Waker};
 
 const BEGINNING: Time = Time(1_700_000_000_000_000_000);
+/// The durable queue that both brokers have.
+const QUEUE: &str = "q";
 const ACTIONS: u64 = 600;
 /// The rounds without faults within which everything must have moved. Each is a second, so they cover the longest retry.
 const ROUNDS_TO_FINISH: u64 = 400;
@@ -85,10 +89,12 @@ struct World {
     counts: Counts,
 }
 
-fn poll(end: &mut LocalEnd, now: Time) -> Checked<Vec<Event>> {
-    let (mut events, mut room) = (Vec::new(), Room { messages: usize::MAX, bytes: usize::MAX });
-    let polled = end.poll(&mut Context::from_waker(Waker::noop()), now, &mut room, &mut events);
-    polled.map(|()| events).map_err(|failure| violated("service", format!("a client has failed: {failure}")))
+fn settings() -> Settings {
+    let queues = vec![(QUEUE.to_owned(), QueueSettings { durable: true, ..QueueSettings::default() })];
+    Settings {
+        virtual_hosts: vec![DeclaredHost { name: "/".to_owned(), queues, ..DeclaredHost::default() }],
+        ..Settings::default()
+    }
 }
 
 impl World {
@@ -96,8 +102,8 @@ impl World {
         let (mut random, hand) = (Random::new(seed), ClockHand::at(BEGINNING));
         let options = Plan::of(&mut random).options;
         let machines = [
-            Machine::new("source", options.clone(), &hand, &mut random)?,
-            Machine::new("target", options, &hand, &mut random)?,
+            Machine::new("source", (options.clone(), settings), &hand, &mut random)?,
+            Machine::new("target", (options, settings), &hand, &mut random)?,
         ];
         let (place, queue) =
             (|| Place::Local("/".to_owned()), || Queue { name: QUEUE.to_owned(), declare: None });
@@ -189,7 +195,7 @@ impl World {
         let Publisher { end, numbers } = &mut self.publisher;
         for _ in 0..self.random.below(4) {
             self.published += 1;
-            let body = self.published.to_be_bytes().repeat(1 + self.random.below(100) as usize);
+            let body = numbered_body(self.published, &mut self.random);
             let view = MessageView {
                 persistent: true,
                 routing_key: QUEUE,
@@ -256,7 +262,7 @@ impl World {
             self.machines[TARGET].step(now);
             for event in poll(&mut end, now)? {
                 if let Event::Delivery(message) = event {
-                    found.push(self.number_of(&message)?);
+                    found.push(number_of(&message, self.published)?);
                 }
             }
         }
@@ -277,18 +283,6 @@ impl World {
             confirmed: self.confirmed.len() as u64,
             duplicates: (found.len() - distinct.len()) as u64,
             ..self.counts
-        })
-    }
-
-    fn number_of(&self, message: &Message) -> Checked<u64> {
-        let body: Vec<u8> = message.body.iter().flat_map(Bytes::as_ref).copied().collect();
-        let number = body
-            .first_chunk()
-            .filter(|first| body.chunks(8).all(|word| word == *first))
-            .map(|first| u64::from_be_bytes(*first));
-        let number = number.filter(|number| *number <= self.published && message.persistent);
-        number.ok_or_else(|| {
-            violated("phantom", "the target has a message that was never published".to_owned())
         })
     }
 }

@@ -45,6 +45,7 @@ DEFINITIONS = {
         {**IT, "durable": False},
         {**IT, "name": "other", "durable": True, "arguments": {"x-queue-type": "quorum"}},
         {**IT, "name": "fair", "durable": False, "arguments": {"x-fair-key": "n"}},
+        {**IT, "name": "log", "durable": True, "arguments": {"x-queue-type": "stream"}},
     ],
     "bindings": [{**IT, "source": "it", "destination": "it", "destination_type": "queue", "routing_key": "it"}],
 }
@@ -62,6 +63,7 @@ BODIES = {
     "Publish": {"routing_key": "it", "payload": "text", "properties": {"headers": {"n": 1}, "priority": 1}},
     "Get": {"ackmode": "ack_requeue_true"},
     "QueueChange": {"arguments": {"x-max-length": 9}},
+    "NewOffset": {"offset": 1},
     "NewMark": {"owner": "it"},
     "Move": {"destination": "other"},
     "SessionLogin": {"username": "guest", "password": "guest"},
@@ -107,6 +109,7 @@ def existing_segments(operation, channel):
     names |= {"connections": channel["connection_details"]["name"], "feature-flags": "quorum_queue", "shovels": "shovel"}
     known = {**SEGMENTS, "port": URL.rsplit(":", 1)[1], "name": names.get(operation.tags[0], "it")}
     known |= {"name": "fair"} if operation.path.endswith("/keys") else {}
+    known |= {"name": "log"} if "/offsets" in operation.path else {}
     return {one.name: quote(str(known.get(one.name, "it")), safe="") for one in operation.path_parameters}
 
 
@@ -168,6 +171,7 @@ def main():
             ask("definitions", DEFINITIONS)
             ask("exchanges/it/it/publish", BODIES["Publish"])
             ask("exchanges/it/amq.default/publish", BODIES["Publish"] | {"routing_key": "fair"})
+            SESSION.put(f"{URL}/api/queues/it/log/offsets/it", json=BODIES["NewOffset"], headers=LOGIN, timeout=30).raise_for_status()
         changed, segments = operation.method != "get", existing_segments(operation, channel)
         with open_export() if "export" in segments else nullcontext():
             ask_what_must_succeed(operation, segments)

@@ -14,7 +14,7 @@ use crate::store::group::QueueCommand;
 use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::command::{Attempt, Command, RecordedCommand, RecordedEntry, push_sequence};
 use fairlead_kernel::effect::Fetch;
-use fairlead_kernel::queue::{Backlog, SavedEntry, SavedMessage, Uncopied};
+use fairlead_kernel::queue::{Backlog, SavedEntry, SavedMessage, StoredRun, Uncopied};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{Message, QueueId, Refusal, Sequence, SessionId, Time};
 use std::sync::Arc;
@@ -24,6 +24,9 @@ const READ_ATTEMPTS: u32 = 10;
 
 /// The most entries in one command. A replica writes at most one page per command, and no page is shorter.
 const ENTRIES_PER_COMMAND: usize = 16;
+
+/// The most entries in a shipment that includes delayed entries from disk.
+const RUN_ENTRIES: usize = 4096;
 
 /// A step with its messages.
 pub(super) struct Shipment {
@@ -47,6 +50,8 @@ pub(super) struct QueueCopy {
     /// copy, because commands that name them would load all the copy's pages.
     are_all_flagged: bool,
     failed_reads: u32,
+    /// The last page of a run of delayed entries that has nothing left to send.
+    sent_run: Option<(u64, Time)>,
 }
 
 impl Drop for QueueCopy {
@@ -66,6 +71,7 @@ impl QueueCopy {
             next_id: Sequence(0),
             are_all_flagged: true,
             failed_reads: 0,
+            sent_run: None,
         }
     }
 
@@ -80,17 +86,23 @@ impl QueueCopy {
         max_bytes: u64,
         is_last: bool,
     ) -> Result<Shipment, String> {
-        let (mut changes, uncopied, backlog, end, busy, (origins, stream), ids) =
+        let (mut changes, (uncopied, run), backlog, end, busy, (origins, stream), ids) =
             self.source.with_log(|queue, _| {
                 let busy = if is_last { queue.busy_entries() } else { Vec::new() };
                 let uncopied = queue.uncopied(self.next, max_bytes);
+                let run = match queue.run_from(self.next) {
+                    Some(run) if run.pages.last() == self.sent_run.as_ref() => {
+                        queue.run_from(Sequence(run.last.0 + 1))
+                    }
+                    run => run,
+                };
                 // The ids follow the entries, one portion in each shipment.
-                let is_end = matches!(uncopied, Ok(Uncopied::Entries { is_end: true, .. }));
+                let is_end = matches!(uncopied, Ok(Uncopied::Entries { is_end: true, .. })) && run.is_none();
                 let ids = is_end.then(|| queue.saved_ids_from(self.next_id)).flatten();
                 let ids = ids.map(|(ids, next)| (ids, next, queue.saved_ids_from(next).is_some()));
                 (
                     queue.take_changes(),
-                    uncopied,
+                    (uncopied, run),
                     queue.backlog(),
                     queue.next_sequence(),
                     busy,
@@ -109,7 +121,7 @@ impl QueueCopy {
             _ => None,
         });
         let mut shipment = Shipment { step, entries: annotated.collect(), is_complete: false };
-        let Some((entries, mut is_end)) = self.read(store, uncopied, max_bytes) else {
+        let Some((entries, mut is_end)) = self.read(store, (uncopied, run), max_bytes) else {
             self.failed_reads += 1;
             let may_retry = self.failed_reads < READ_ATTEMPTS;
             return may_retry
@@ -136,8 +148,13 @@ impl QueueCopy {
     }
 
     /// The entries with their messages, and whether they are the last. `None` if something cannot be read.
-    fn read(&self, store: &Store, uncopied: Uncopied, max_bytes: u64) -> Option<(Vec<SavedEntry>, bool)> {
-        let (mut entries, is_end) = match uncopied {
+    fn read(
+        &mut self,
+        store: &Store,
+        (uncopied, run): (Uncopied, Option<StoredRun>),
+        max_bytes: u64,
+    ) -> Option<(Vec<SavedEntry>, bool)> {
+        let (mut entries, mut is_end) = match uncopied {
             Uncopied::Entries { entries, is_end } => (entries, is_end),
             Uncopied::Page { position, redelivered, delayed, through } => {
                 let (mut entries, mut bytes) = (run_blocking(|| store.read_page(position)).ok()?.entries, 0);
@@ -152,6 +169,10 @@ impl QueueCopy {
                 (entries, false)
             }
         };
+        if let Some(run) = run {
+            self.add_run(store, &run, (&mut entries, is_end), max_bytes)?;
+            is_end = false;
+        }
         let fetches: Vec<_> = entries.iter().filter_map(fetch_of).collect();
         if !fetches.is_empty() {
             run_blocking(|| {
@@ -165,6 +186,40 @@ impl QueueCopy {
             });
         }
         entries.iter().all(|entry| fetch_of(entry).is_none()).then_some((entries, is_end))
+    }
+
+    /// Adds the delayed entries of a run to the next `entries`, as far as both are complete. `is_end` says that the
+    /// queue has no later entries outside runs.
+    fn add_run(
+        &mut self,
+        store: &Store,
+        run: &StoredRun,
+        (entries, is_end): (&mut Vec<SavedEntry>, bool),
+        max_bytes: u64,
+    ) -> Option<()> {
+        let through = if is_end {
+            run.last
+        } else {
+            entries.last().map_or(Sequence(0), |last| last.sequence.min(run.last))
+        };
+        if through < run.first {
+            return Some(());
+        }
+        let mut stored = run_blocking(|| store.read_run(run)).ok()?.entries;
+        stored.retain(|entry| entry.sequence >= self.next);
+        if stored.is_empty() {
+            self.sent_run = run.pages.last().copied();
+        }
+        entries.append(&mut stored);
+        entries.sort_by_key(|entry| entry.sequence);
+        let mut bytes = 0;
+        let fitting = entries.iter().take(RUN_ENTRIES).take_while(|entry| {
+            let fits = entry.sequence <= through && bytes < max_bytes;
+            bytes += body_bytes(entry);
+            fits
+        });
+        entries.truncate(fitting.count());
+        Some(())
     }
 
     fn add_entries(

@@ -111,6 +111,6 @@ mod tests {
         assert_eq!(found, Vec::from_iter(1..=33));
         assert_eq!(Statistics::of(&all).0[..33], found);
         assert_eq!(all.unstored_bytes.load(Ordering::Relaxed), 34, "added by format 2");
-        assert_eq!(Statistics::of(&all).0[34..], [35, 36, 37, 38], "added by formats 8, 9 and 13");
+        assert_eq!(Statistics::of(&all).0[34..], Vec::from_iter(35..=42), "added by formats 8, 9, 13 and 14");
     }
 }

@@ -74,9 +74,7 @@ impl Discard {
             Discarded::Queue { at_most, by } => queues.delete_counted(&cell, *at_most, by.clone(), now),
             _ if self.epoch != Epoch::current(services, cell.id()) => Ok(0),
             Discarded::Listed(sequences) => Ok(queues.step(&cell, now, |q| drop_listed(q, sequences))),
-            Discarded::Delayed(sequences, end) => {
-                Ok(queues.step(&cell, now, |q| q.queue.end_delays(sequences, *end, &mut q.turn).unwrap_or(0)))
-            }
+            Discarded::Delayed(sequences, end) => Ok(end_delays(services, &cell, sequences, *end)),
             Discarded::Below(until) => Ok(drop_below(services, &cell, *until)),
             Discarded::Waiting { delayed, leaving, arrivals } => {
                 queues.step(&cell, now, |q| drop_waiting(q, *delayed, *leaving, *arrivals))
@@ -101,6 +99,26 @@ fn drop_waiting(q: &mut LockedQueue<'_>, delayed: u64, leaving: u64, arrivals: u
         q.queue.purge_selected(&[], &mut q.turn)
     };
     Ok(dropped + letters.unwrap_or(0))
+}
+
+/// Each step loads at most one run, which leaves memory again before the next step.
+fn end_delays(services: &Services, cell: &Arc<QueueCell>, sequences: &[Sequence], end: DelayEnd) -> u64 {
+    let (mut rest, mut total) = (sequences, 0);
+    while let Some(first) = rest.first().copied() {
+        total += services.queues().step(cell, services.clock().now(), |q| {
+            let last = q.queue.run_from(first).map_or(Sequence(u64::MAX), |run| run.last);
+            let (batch, mut ids) = (
+                rest.split_off(..rest.iter().take_while(|it| (first..=last).contains(it)).count())
+                    .unwrap_or_default(),
+                Vec::new(),
+            );
+            batch.iter().for_each(|sequence| push_sequence(&mut ids, *sequence));
+            // The queue meets an unreadable page again when its entries are due.
+            let _ = q.queue.load_delayed_pages(&ids, false, |page| q.turn.log.read_page(page));
+            q.queue.end_delays(batch, end, &mut q.turn).unwrap_or(0)
+        });
+    }
+    total
 }
 
 fn drop_listed(q: &mut LockedQueue<'_>, sequences: &[Sequence]) -> u64 {

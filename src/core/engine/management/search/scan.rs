@@ -6,7 +6,7 @@ use crate::queue::QueueCell;
 use crate::services::Services;
 use fairlead_kernel::effect::Fetch;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::{Ahead, Cursor, SavedMessage, Seen};
+use fairlead_kernel::queue::{Ahead, Cursor, SavedEntry, SavedMessage, Seen};
 use fairlead_kernel::selector::MessageProperties;
 use fairlead_kernel::{MessageView, Sequence};
 use std::collections::VecDeque;
@@ -102,6 +102,18 @@ impl<'a> Scan<'a> {
             Ahead::Entries(entries, ahead) => {
                 self.pending.extend(entries.into_iter().map(|seen| (seen, 0)));
                 self.ahead = ahead;
+            }
+            Ahead::Run(run, in_memory) => {
+                let read =
+                    self.services.store().and_then(|store| store.read_run(&run).ok()).unwrap_or_default();
+                let stored = read.entries.iter().filter(|entry| entry.sequence >= self.ahead.sequence);
+                let size = |entry: &SavedEntry| {
+                    if let SavedMessage::Stored { length } = entry.message { length } else { 0 }
+                };
+                self.pending.extend(stored.map(|entry| (Seen::of_delayed(entry), size(entry))));
+                self.pending.extend(in_memory.into_iter().map(|seen| (seen, 0)));
+                self.pending.make_contiguous().sort_by_key(|(seen, _)| seen.cursor);
+                self.ahead = Cursor { level: 0, sequence: run.last }.next();
             }
             Ahead::Page { position, redelivered, from, last } => {
                 self.ahead = Cursor { sequence: last, ..from }.next();

@@ -154,7 +154,10 @@ impl RareCounters {
             delayed,
             next_due,
             forgotten_ids,
+            &stream.first_offset,
             &stream.next_offset,
+            &stream.oldest,
+            &stream.skipped,
         ]
         .iter()
         .all(|counter| counter.load(Ordering::Relaxed) == 0)

@@ -1,7 +1,7 @@
 //! The entries of a queue at one moment, which can be read while the queue goes on changing.
 
 use crate::store::{Log, Store};
-use fairlead_kernel::queue::{IdChange, OriginChange, Part, Queue, SavedEntry, StreamChange};
+use fairlead_kernel::queue::{IdChange, OriginChange, Part, Queue, SavedEntry, StoredRun, StreamChange};
 use fairlead_kernel::{QueueId, Sequence};
 use std::collections::{HashMap, VecDeque};
 
@@ -16,6 +16,8 @@ pub(crate) struct QueueCapture {
     /// The records of bodies that are stored apart from their message, by the message's position.
     pub(super) parts: HashMap<u64, Box<[u64]>>,
     in_memory: VecDeque<SavedEntry>,
+    /// The runs of delayed entries. Each joins `in_memory` when its range is reached.
+    runs: VecDeque<StoredRun>,
     /// The first sequence and the position of each page, and whether its entries may have been delivered.
     pages: VecDeque<(Sequence, u64, bool)>,
     /// The remaining entries of the page that is being read.
@@ -36,11 +38,27 @@ impl QueueCapture {
             in_memory: queue.stored_entries().collect(),
             pages: queue.stored_pages().map(|page| (page.first, page.page, page.redelivered)).collect(),
             in_page: VecDeque::new(),
+            runs: std::iter::successors(queue.run_from(Sequence(0)), |run| {
+                queue.run_from(Sequence(run.last.0 + 1))
+            })
+            .collect(),
         }
     }
 
     /// The entry with the next sequence. This blocks if it has to read a page.
     pub(super) fn next_entry(&mut self, store: &Store) -> Result<Option<SavedEntry>, String> {
+        if let Some(run) = self
+            .runs
+            .pop_front_if(|run| self.in_memory.front().is_none_or(|entry| run.first <= entry.sequence))
+        {
+            let mut read = store.read_run(&run)?;
+            self.parts.extend(read.parts);
+            read.entries.extend(std::iter::from_fn(|| {
+                self.in_memory.pop_front_if(|entry| entry.sequence <= run.last)
+            }));
+            read.entries.sort_by_key(|entry| entry.sequence);
+            read.entries.into_iter().rev().for_each(|entry| self.in_memory.push_front(entry));
+        }
         let is_next = |(first, ..): &mut (Sequence, u64, bool)| {
             self.in_memory.front().is_none_or(|entry| *first < entry.sequence)
         };
@@ -52,7 +70,7 @@ impl QueueCapture {
             self.in_page = page.entries.into();
             self.in_page.iter_mut().for_each(|entry| entry.redelivered |= redelivered);
         }
-        // Delayed entries are in memory, and may lie between those of a page.
+        // Delayed entries may lie between those of a page.
         let is_next =
             |entry: &mut SavedEntry| self.in_page.front().is_none_or(|paged| entry.sequence < paged.sequence);
         Ok(self.in_memory.pop_front_if(is_next).or_else(|| self.in_page.pop_front()))

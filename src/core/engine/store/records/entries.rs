@@ -1,9 +1,10 @@
 //! The entries of a queue in its checkpoint: the metadata of messages that were recorded before it.
 //!
 //! A part begins with the queue's next sequence (8 bytes). The number of stored pages follows, and for each
-//! page these numbers: first and last sequence, messages, bytes, hash, flags (1 redelivered, 2 arrivals),
+//! page these numbers: first and last sequence, messages, bytes, hash, flags (1 redelivered, 2 arrivals, 4 delayed),
 //! the page's position, the number of segments, for each segment a position and a number of messages, and in a
-//! stream the arrivals of the first and the last message.
+//! stream the arrivals of the first and the last message. A page of delayed entries ends with its first due time, and
+//! the time until which they are suspect.
 //! The entries follow. Numbers have seven bits per byte, lowest first, with the highest bit set where more
 //! bytes follow:
 //!
@@ -15,7 +16,7 @@
 //! ```
 
 use super::fields::Fields;
-use fairlead_kernel::queue::{SavedEntry, SavedMessage, StoredPage};
+use fairlead_kernel::queue::{PageDelay, SavedEntry, SavedMessage, StoredPage};
 use fairlead_kernel::{Sequence, Time};
 use std::collections::HashMap;
 
@@ -31,6 +32,8 @@ const DUE: u64 = 32;
 const KEY: u64 = 64;
 /// The flag of a stored page that has times of arrival.
 const ARRIVALS: u64 = 2;
+/// The flag of a stored page of delayed entries.
+const DELAYED: u64 = 4;
 
 /// The most stored pages in one part.
 const PAGES_PER_PART: usize = 1024;
@@ -107,9 +110,11 @@ pub(crate) fn encode<'s>(
 fn put_stored_pages(part: &mut Vec<u8>, stored_pages: &[&StoredPage]) {
     put(part, stored_pages.len() as u64);
     for stored_page in stored_pages {
-        let StoredPage { first, last, messages, bytes, hash, redelivered, page, stored, arrivals } =
+        let StoredPage { first, last, messages, bytes, hash, redelivered, page, stored, arrivals, delay } =
             stored_page;
-        let flags = flag(REDELIVERED, *redelivered) | flag(ARRIVALS, arrivals.is_some());
+        let flags = flag(REDELIVERED, *redelivered)
+            | flag(ARRIVALS, arrivals.is_some())
+            | flag(DELAYED, delay.is_some());
         for number in [first.0, last.0, *messages, *bytes, *hash, flags, *page] {
             put(part, number);
         }
@@ -119,6 +124,7 @@ fn put_stored_pages(part: &mut Vec<u8>, stored_pages: &[&StoredPage]) {
             put(part, *count);
         }
         arrivals.iter().flat_map(|(first, last)| [first, last]).for_each(|time| put(part, time.0));
+        delay.iter().flat_map(|it| [it.first_due, it.suspect_until]).for_each(|time| put(part, time.0));
     }
 }
 
@@ -128,10 +134,24 @@ fn get_stored_pages(fields: &mut Fields<'_>, mut each: impl FnMut(StoredPage)) -
         let (first, last) = (Sequence(next()?), Sequence(next()?));
         let (messages, bytes, hash, flags, page) = (next()?, next()?, next()?, next()?, next()?);
         let stored: Option<Vec<_>> = (0..next()?).map(|_| Some((get(fields)?, get(fields)?))).collect();
-        let arrivals =
-            if flags & ARRIVALS == 0 { None } else { Some((Time(get(fields)?), Time(get(fields)?))) };
+        let mut times = |flag| {
+            if flags & flag == 0 { Some(None) } else { Some(Some((Time(get(fields)?), Time(get(fields)?)))) }
+        };
+        let arrivals = times(ARRIVALS)?;
+        let delay = times(DELAYED)?.map(|(first_due, suspect_until)| PageDelay { first_due, suspect_until });
         let redelivered = flags & REDELIVERED != 0;
-        each(StoredPage { first, last, messages, bytes, hash, redelivered, page, stored: stored?, arrivals });
+        each(StoredPage {
+            first,
+            last,
+            messages,
+            bytes,
+            hash,
+            redelivered,
+            page,
+            stored: stored?,
+            arrivals,
+            delay,
+        });
     }
     Some(())
 }
@@ -287,6 +307,9 @@ mod tests {
         let parts_of: HashMap<u64, Box<[u64]>> = [(1077, vec![5, u64::MAX, 1077].into())].into();
         let stored_page = |first: u64| StoredPage {
             arrivals: first.is_multiple_of(2).then_some((Time(first), Time(first << 20))),
+            delay: first
+                .is_multiple_of(3)
+                .then_some(PageDelay { first_due: Time(first), suspect_until: Time(7) }),
             first: Sequence(first),
             last: Sequence(first + 9),
             messages: 10,

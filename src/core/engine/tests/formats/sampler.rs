@@ -90,7 +90,12 @@ impl<'de> Deserializer<'de> for &mut Sampler {
 
     serde::forward_to_deserialize_any!(i128 char bytes unit_struct identifier ignored_any);
 
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        // The files of earlier formats have the other form of a selector, which is its text alone.
+        if self.field == "selector" {
+            let texts = serde_json::json!([format!("t{}", self.next_value()), ["p.subject = 'a'"]]);
+            return texts.deserialize_any(visitor).map_err(Error::custom);
+        }
         Err(Error::custom(format!("no sample for the type of field `{}`", self.field)))
     }
 

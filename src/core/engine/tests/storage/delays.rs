@@ -51,12 +51,18 @@ fn delayed_messages_survive_compaction_and_power_cuts_during_activation() {
         maintain(&mut opened, &mut hand.now());
         hand.advance(HOUR);
         opened.broker.run_due(hand.now());
+        opened.broker.fetch_next(hand.now());
+        opened.broker.run_due(hand.now());
         if hours % 2 == 0 {
             sync(&mut opened);
         }
         disk = disk.crash(hours);
         opened = start(&disk, &hand);
-        opened.broker.run_due(hand.now());
+        // A page of due messages is read from the disk before it is activated.
+        while {
+            opened.broker.run_due(hand.now());
+            opened.broker.fetch_next(hand.now())
+        } {}
         sync(&mut opened);
     }
     assert!(disk.used() < 12 << 20, "18 MB were purged, and {} bytes are on the disk", disk.used());

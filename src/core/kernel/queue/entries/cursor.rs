@@ -5,7 +5,7 @@ use super::contents::EntryIndex;
 use super::entry::{ACQUIRED, Entry, ExpiryCheck, LEAVING};
 use crate::ids::{Sequence, Time};
 use crate::message::Message;
-use crate::queue::{Queue, STEP_LIMIT, SavedMessage};
+use crate::queue::{Queue, STEP_LIMIT, SavedEntry, SavedMessage, StoredRun};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -89,6 +89,25 @@ pub struct Seen {
     pub due: Option<Time>,
 }
 
+impl Seen {
+    /// How a walk shows a delayed entry.
+    #[must_use]
+    pub fn of_delayed(entry: &SavedEntry) -> Seen {
+        Seen {
+            cursor: Cursor { level: 0, sequence: entry.sequence },
+            message: match &entry.message {
+                SavedMessage::Here(message) => Some(Arc::clone(message)),
+                SavedMessage::Stored { .. } => None,
+            },
+            position: entry.position,
+            redelivered: entry.redelivered,
+            delivery_count: entry.delivery_count,
+            expires: entry.expires,
+            due: Some(entry.due),
+        }
+    }
+}
+
 /// What follows a cursor.
 #[derive(Clone, Debug)]
 pub enum Ahead {
@@ -105,6 +124,8 @@ pub enum Ahead {
         /// The last sequence in the page.
         last: Sequence,
     },
+    /// The delayed entries of a run as far as the cursor has not passed them, and those of its range that are in memory.
+    Run(StoredRun, Vec<Seen>),
     /// Nothing.
     End,
 }
@@ -192,26 +213,24 @@ impl Queue {
     }
 
     fn delayed_from(&self, first: Sequence) -> Ahead {
+        let (contents, run) = (&self.state.contents, self.run_from(first));
         let (mut seen, mut bytes) = (Vec::new(), 0);
-        for entry in self.state.contents.delayed_in(first..).take(STEP_LIMIT) {
-            seen.push(Seen {
-                cursor: Cursor { level: 0, sequence: entry.sequence },
-                message: match &entry.message {
-                    SavedMessage::Here(message) => Some(Arc::clone(message)),
-                    SavedMessage::Stored { .. } => None,
-                },
-                position: entry.position,
-                redelivered: entry.redelivered,
-                delivery_count: entry.delivery_count,
-                expires: entry.expires,
-                due: Some(entry.due),
-            });
-            bytes += u64::from(self.state.contents.size_of_saved(entry));
+        let is_before_run = |entry: &&SavedEntry| run.as_ref().is_none_or(|run| entry.sequence < run.first);
+        for entry in contents.delayed_in(first..).take_while(is_before_run).take(STEP_LIMIT) {
+            seen.push(Seen::of_delayed(entry));
+            bytes += u64::from(contents.size_of_saved(entry));
             if bytes >= STEP_BYTES {
                 break;
             }
         }
-        seen.last().map(|last| last.cursor.next()).map_or(Ahead::End, |next| Ahead::Entries(seen, next))
+        match (seen.last().map(|last| last.cursor.next()), run) {
+            (Some(next), _) => Ahead::Entries(seen, next),
+            (None, Some(run)) => {
+                let in_memory = contents.delayed_in(first..=run.last).map(Seen::of_delayed).collect();
+                Ahead::Run(run, in_memory)
+            }
+            (None, None) => Ahead::End,
+        }
     }
 
     fn entries_from(&self, first: EntryIndex, mut cursor: Cursor, state: EntryState, now: Time) -> Ahead {

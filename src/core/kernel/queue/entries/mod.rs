@@ -7,6 +7,7 @@
 //! - `stored_pages.rs`: the middle of a long queue, which leaves memory page by page.
 //! - `page_list.rs`: the list of those pages.
 //! - `schedule.rs`: entries that wait for their due time.
+//! - `runs.rs`, `spilling.rs`: those of them that only the store has, and how they get there and back.
 //! - `key_index.rs`: the keys of a fair queue's entries.
 //! - `volume.rs`: a number of messages and their bytes.
 
@@ -21,6 +22,8 @@ pub(crate) mod message_memory;
 pub(crate) mod packed;
 mod page_list;
 pub(crate) mod priority_level;
+pub(crate) mod runs;
 mod schedule;
+mod spilling;
 pub(crate) mod stored_pages;
 pub(crate) mod volume;

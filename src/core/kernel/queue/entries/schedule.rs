@@ -6,6 +6,8 @@
 
 use super::contents::Contents;
 use super::message_memory::{shared_size, to_u32};
+use super::runs::Runs;
+use super::stored_pages::StoredPage;
 use super::volume::Volume;
 use crate::command::{Activation, NewEntry, SequenceRange, sequences_of};
 use crate::ids::{Sequence, Time};
@@ -22,10 +24,15 @@ const ENTRY_MEMORY: usize = 2 * (size_of::<(Sequence, SavedEntry)>() + size_of::
 /// Exists only while a queue has delayed entries.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
-    entries: BTreeMap<Sequence, SavedEntry>,
+    /// The entries in memory.
+    pub(super) entries: BTreeMap<Sequence, SavedEntry>,
     /// The entries in the order of activation, except those that a proposed command will remove.
-    order: BTreeSet<(Time, Sequence)>,
-    volume: Volume,
+    pub(super) order: BTreeSet<(Time, Sequence)>,
+    pub(super) runs: Runs,
+    /// The number of entries that have entered memory since the last search for a new run.
+    pub(super) unexamined: usize,
+    /// This includes the runs.
+    pub(super) volume: Volume,
     memory: usize,
 }
 
@@ -35,16 +42,38 @@ impl Schedule {
     }
 
     pub(crate) fn memory(&self) -> usize {
-        self.memory
+        self.memory + self.runs.memory()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty() && self.runs.is_empty()
+    }
+
+    pub(super) fn insert(&mut self, entry: SavedEntry, size: u32, is_reserved: bool) {
+        self.volume.add_one(size);
+        self.memory += memory_of(&entry);
+        self.unexamined += 1;
+        self.order.extend((!is_reserved).then_some((entry.due, entry.sequence)));
+        self.entries.insert(entry.sequence, entry);
+    }
+
+    /// The first due time and the last sequence of the run that has the next entry, unless that entry is in memory.
+    pub(super) fn blocking_run(&self) -> Option<(Time, Sequence)> {
+        self.runs.horizon().filter(|horizon| self.order.first().is_none_or(|next| next > horizon))
+    }
+
+    /// When the next entry can be activated or has to be loaded. `None` while a page is being read for it.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.next_due().filter(|_| self.runs.wanted.is_none() || self.blocking_run().is_none())
     }
 
     pub(crate) fn next_due(&self) -> Option<Time> {
-        self.order.first().map(|(due, _)| *due)
+        self.order.first().copied().into_iter().chain(self.runs.horizon()).min().map(|(due, _)| due)
     }
 
     /// Reserves the first entry for a command, if it is due by `time`.
     pub(crate) fn reserve_next(&mut self, time: Time) -> Option<&SavedEntry> {
-        self.next_due().filter(|due| *due <= time)?;
+        self.next_due().filter(|due| *due <= time && self.blocking_run().is_none())?;
         self.entries.get(&self.order.pop_first()?.1)
     }
 
@@ -55,11 +84,12 @@ impl Schedule {
 
     /// Reserves all remaining entries for a command, and returns their number.
     pub(crate) fn reserve_all(&mut self) -> u64 {
-        std::mem::take(&mut self.order).len() as u64
+        std::mem::take(&mut self.order).len() as u64 + self.runs.reserve_all()
     }
 
     /// Ends all reservations, because their commands may never be applied.
     pub(crate) fn cancel_reservations(&mut self) {
+        self.runs.cancel_reservations();
         if self.order.len() < self.entries.len() {
             self.order = self.entries.values().map(|entry| (entry.due, entry.sequence)).collect();
         }
@@ -68,6 +98,7 @@ impl Schedule {
     /// Marks the entries that are due by `time` as redelivered.
     pub(crate) fn suspect_due(&mut self, time: Time) {
         self.entries.values_mut().for_each(|entry| entry.redelivered |= entry.due <= time);
+        self.runs.suspect_due(time);
     }
 }
 
@@ -79,7 +110,7 @@ fn memory_of(entry: &SavedEntry) -> usize {
 }
 
 impl Contents {
-    /// The delayed entries with these sequences, in the order of their sequences.
+    /// The delayed entries in memory with these sequences, in the order of their sequences.
     pub(crate) fn delayed_in(
         &self,
         sequences: impl RangeBounds<Sequence>,
@@ -107,26 +138,30 @@ impl Contents {
 
     /// The part of the delayed entries in the state hash.
     pub(crate) fn schedule_hash(&self) -> u64 {
-        let hash = |entry| {
-            xxh3_64_with_seed(&self.hash_of(entry, self.size_of_saved(entry)).to_le_bytes(), entry.due.0)
-        };
-        self.delayed_in(..).map(hash).fold(0, u64::wrapping_add)
+        let pages = self.schedule.iter().flat_map(|schedule| schedule.runs.pages()).map(|page| page.hash);
+        self.delayed_in(..).map(|entry| self.hash_of_delayed(entry)).chain(pages).fold(0, u64::wrapping_add)
+    }
+
+    pub(super) fn hash_of_delayed(&self, entry: &SavedEntry) -> u64 {
+        xxh3_64_with_seed(&self.hash_of(entry, self.size_of_saved(entry)).to_le_bytes(), entry.due.0)
+    }
+
+    pub(super) fn add_run_page(&mut self, page: StoredPage) {
+        let schedule = self.schedule.get_or_insert_default();
+        schedule.volume += page.volume();
+        schedule.runs.push(page);
     }
 
     pub(crate) fn add_delayed(&mut self, entry: SavedEntry) {
         let size = self.size_of_saved(&entry);
         self.delays_begun += 1;
-        let schedule = self.schedule.get_or_insert_default();
-        schedule.volume.add_one(size);
-        schedule.memory += memory_of(&entry);
-        schedule.order.insert((entry.due, entry.sequence));
-        schedule.entries.insert(entry.sequence, entry);
+        self.schedule.get_or_insert_default().insert(entry, size, false);
     }
 
-    fn take_delayed(&mut self, sequence: Sequence) -> Option<SavedEntry> {
+    pub(super) fn take_delayed(&mut self, sequence: Sequence) -> Option<SavedEntry> {
         let entry = self.schedule.as_mut()?.entries.remove(&sequence)?;
         let size = self.size_of_saved(&entry);
-        self.schedule.take_if(|schedule| schedule.entries.is_empty());
+        self.schedule.take_if(|schedule| schedule.is_empty());
         if let Some(schedule) = &mut self.schedule {
             schedule.volume.remove_one(size);
             schedule.memory -= memory_of(&entry);
@@ -210,6 +245,7 @@ impl Contents {
     /// Applies [`Command::Unschedule`](crate::command::Command::Unschedule).
     pub(crate) fn unschedule(&mut self, ids: &[SequenceRange]) {
         for range in ids.iter().filter(|range| range.first <= range.last) {
+            self.remove_runs(*range);
             let found: Vec<_> =
                 self.delayed_in(range.first..=range.last).map(|entry| entry.sequence).collect();
             for sequence in found {

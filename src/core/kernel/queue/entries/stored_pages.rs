@@ -14,6 +14,7 @@ use super::contents::Contents;
 use super::entry::{Entry, FETCHING};
 use super::message_memory::release_message;
 use super::priority_level::PriorityLevel;
+use super::runs::PageDelay;
 use super::volume::Volume;
 use crate::command::{Command, CommandLog, DropReason, SequenceRange};
 use crate::ids::{Sequence, Time};
@@ -52,6 +53,8 @@ pub struct StoredPage {
     pub stored: Vec<(u64, u64)>,
     /// Only in a stream: when the first and the last message arrived.
     pub arrivals: Option<(Time, Time)>,
+    /// Only for delayed entries, which are not ready. `first` and `last` then are those of the whole run.
+    pub delay: Option<PageDelay>,
 }
 
 impl StoredPage {
@@ -60,7 +63,7 @@ impl StoredPage {
         if self.redelivered { self.hash & !REDELIVERED_COUNT | self.messages } else { self.hash }
     }
 
-    fn volume(&self) -> Volume {
+    pub(super) fn volume(&self) -> Volume {
         Volume { messages: self.messages, bytes: self.bytes }
     }
 
@@ -223,6 +226,7 @@ impl Queue {
             page,
             stored,
             arrivals,
+            delay: None,
         };
         let contents = &mut self.state.contents;
         for entry in entries {
@@ -339,6 +343,23 @@ impl Queue {
         Ok(())
     }
 
+    /// Loads the pages that are needed to have an entry in memory, whether it is ready or delayed.
+    ///
+    /// # Errors
+    /// Those of `read`.
+    pub fn load_entry<E>(
+        &mut self,
+        sequence: Sequence,
+        mut read: impl FnMut(u64) -> Result<Vec<SavedEntry>, E>,
+    ) -> Result<(), E> {
+        let ids = [SequenceRange::one(sequence)];
+        if self.state.contents.find(sequence).is_none() {
+            self.load_delayed_pages(&ids, false, &mut read)?;
+        }
+        // The sequence of a delayed entry may lie in the range of a page of ready ones.
+        if self.is_delayed(sequence) { Ok(()) } else { self.load_touched_pages(&ids, false, read) }
+    }
+
     /// Load the pages that a command needs. Each replica makes its own pages, so a command of another one may
     /// name any part of them.
     ///
@@ -347,17 +368,19 @@ impl Queue {
     pub fn load_pages_for<E>(
         &mut self,
         command: &Command<'_>,
-        read: impl FnMut(u64) -> Result<Vec<SavedEntry>, E>,
+        mut read: impl FnMut(u64) -> Result<Vec<SavedEntry>, E>,
     ) -> Result<(), E> {
         match *command {
+            Command::Activate { ids, .. } => self.load_delayed_pages(ids, false, read),
+            Command::Unschedule { ids } => self.load_delayed_pages(ids, true, read),
             Command::Settle { ids, .. } | Command::Drop { ids, .. } => {
                 self.load_touched_pages(ids, true, read)
             }
             Command::Requeue { ids, .. }
             | Command::Retry { ids, .. }
             | Command::TxPart { accepted: ids, .. } => self.load_touched_pages(ids, false, read),
-            Command::Redeliver { sequence, .. } if self.is_delayed(sequence) => Ok(()),
-            Command::Redeliver { sequence, .. } | Command::Annotate { sequence, .. } => {
+            Command::Redeliver { sequence, .. } => self.load_entry(sequence, &mut read),
+            Command::Annotate { sequence, .. } => {
                 self.load_touched_pages(&[SequenceRange::one(sequence)], false, read)
             }
             Command::Suspect { .. } if self.stream.is_some() => Ok(()),
@@ -372,8 +395,6 @@ impl Queue {
             | Command::Ids(_)
             | Command::Stream(_)
             | Command::Delete
-            | Command::Activate { .. }
-            | Command::Unschedule { .. }
             | Command::TxCommit { .. }
             | Command::TxRollback { .. } => Ok(()),
         }
@@ -384,7 +405,10 @@ impl Queue {
     pub fn page_moved(&mut self, from: u64, to: u64, stored: Vec<(u64, u64)>) -> bool {
         let contents = &mut self.state.contents;
         let Some(at) = contents.stored_pages.iter().position(|stored_page| stored_page.page == from) else {
-            return false;
+            return contents
+                .schedule
+                .as_mut()
+                .is_some_and(|schedule| schedule.runs.page_moved(from, to, stored));
         };
         contents.stored_pages.edit(at..at + 1, |it| (it.page, it.stored) = (to, stored.clone()));
         // A read that is under way gives the old page.
@@ -392,7 +416,7 @@ impl Queue {
         true
     }
 
-    /// All stored pages in order.
+    /// All stored pages of ready entries, in order.
     pub fn stored_pages(&self) -> impl Iterator<Item = &StoredPage> {
         self.state.contents.stored_pages.iter()
     }
@@ -400,6 +424,9 @@ impl Queue {
     /// Add a saved page at the end. Only for a queue that is being restored, before its entries.
     pub fn restore_stored_page(&mut self, stored_page: StoredPage) {
         let contents = &mut self.state.contents;
+        if stored_page.delay.is_some() {
+            return contents.add_run_page(stored_page);
+        }
         while contents.levels.len() < 2 {
             contents.levels.push(PriorityLevel::new(0));
         }

@@ -61,7 +61,12 @@ impl Queue {
         self.state.contents.schedule.as_ref()?.next_due()
     }
 
-    /// Whether this is the sequence of a delayed entry.
+    /// When [`Queue::activate_due`] has work next.
+    pub(crate) fn activation_deadline(&self) -> Option<Time> {
+        self.state.contents.schedule.as_ref()?.deadline()
+    }
+
+    /// Whether this is the sequence of a delayed entry in memory.
     #[must_use]
     pub fn is_delayed(&self, sequence: Sequence) -> bool {
         self.state.contents.delayed(sequence).is_some()
@@ -196,7 +201,8 @@ impl Queue {
                 push_sequence(&mut dropped, entry.sequence);
             }
         }
-        turn.effects.more |= schedule.next_due().is_some_and(|due| due <= until);
+        self.fetch_delayed_page(until, turn.effects);
+        turn.effects.more |= self.activation_deadline().is_some_and(|due| due <= until);
         if !dropped.is_empty() {
             turn.effects.discard(DiscardReason::QueueDeleted, count_of(&dropped));
             self.commit(&Command::Unschedule { ids: &dropped }, turn);
@@ -216,7 +222,8 @@ impl Queue {
         self.commit(&Command::Activate { ids, activation }, turn);
     }
 
-    /// Ends the wait of those of these messages that are still delayed, and returns their number.
+    /// Ends the wait of those of these messages that are still delayed, and returns their number. The caller first
+    /// calls [`Queue::load_delayed_pages`].
     ///
     /// # Errors
     /// [`QueueGone`] if the queue is deleted.

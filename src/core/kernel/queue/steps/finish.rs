@@ -69,7 +69,7 @@ impl Queue {
                 }
             }
         }
-        if let Some(due) = self.next_due() {
+        if let Some(due) = self.activation_deadline() {
             next = earlier(next, due);
         }
         if let Some(kept) = &self.kept_letters {

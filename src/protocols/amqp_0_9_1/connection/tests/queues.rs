@@ -210,12 +210,6 @@ fn bad_arguments_are_named() {
     );
     check_argument(text("x-queue-mode"), &of("x-queue-mode", "invalid_queue_mode"));
     check_argument(text("x-queue-type"), &of("x-queue-type", "\"unsupported queue type 'text'\""));
-    check_argument(
-        |table| {
-            table.put_str("x-queue-type", "stream");
-        },
-        &of("x-queue-type", "\"unsupported queue type 'stream'\""),
-    );
 }
 
 #[test]

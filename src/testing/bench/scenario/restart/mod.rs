@@ -1,6 +1,7 @@
 //! Kills and restarts a Fairlead with many persistent messages. Measures the time until it is ready, its
 //! memory use, and the rate of draining the messages compared with the rate through an empty queue.
 
+pub mod delayed;
 pub mod large;
 pub mod unacked_pin;
 

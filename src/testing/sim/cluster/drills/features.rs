@@ -10,12 +10,15 @@ use crate::oracle::cluster::demand;
 use fairlead_kernel::extensions::Extensions;
 use fairlead_kernel::selector::Selector;
 use fairlead_kernel::session::{Request, Unsettled};
-use fairlead_kernel::settings::{Argument, ConsumerSettings, Order, QueueSettings};
+use fairlead_kernel::settings::{Argument, ConsumerSettings, Order, QueueKind, QueueSettings};
 use fairlead_kernel::{ConsumerId, Value};
 use std::collections::BTreeSet;
 
 const FAILURES: usize = 3;
 const STEPS_BETWEEN: usize = 80;
+const DELAYED_BURST: usize = 4;
+/// In milliseconds.
+const MAX_DELAY: u64 = 20_000;
 const MAX_UNACKED: usize = 3;
 /// Deliveries per second, with a burst of one.
 const RATE: u64 = 5;
@@ -39,6 +42,10 @@ enum Feature {
     /// The queue gets its limit on messages in progress by a change in place.
     Updated,
     Rate,
+    /// A stream, whose consumer must get every offset once and in order.
+    Stream,
+    /// Its messages are delayed, in bursts that form runs on the nodes with little memory.
+    Delayed,
 }
 
 /// What the client knows about one queue. Its consumers have consecutive ids, beginning with an even one.
@@ -77,6 +84,7 @@ impl Feature {
         let fair = Extensions { fair_key: Some(KEY_HEADER.to_owned()), ..Extensions::default() };
         QueueSettings {
             arguments: Vec::from_iter(argument),
+            kind: if self == Feature::Stream { QueueKind::Stream } else { QueueKind::Classic },
             extensions: (self == Feature::Fair).then(|| fair.into()),
             order,
             group_header,
@@ -87,7 +95,7 @@ impl Feature {
 
     /// The number of consumers, which is also the prefetch limit of each.
     fn width(self) -> u32 {
-        if matches!(self, Feature::Priorities | Feature::LastValues) { 1 } else { 2 }
+        if matches!(self, Feature::Priorities | Feature::LastValues | Feature::Stream) { 1 } else { 2 }
     }
 }
 
@@ -148,7 +156,11 @@ impl Queue {
             // A value that is older than a delivered one no longer counts as waiting.
             Feature::LastValues => true,
             // A second copy is no longer waiting.
-            Feature::Deduplicated => true,
+            Feature::Deduplicated | Feature::Delayed => true,
+            Feature::Stream => {
+                older.next().is_none()
+                    && delivery.sequence.stream_offset() == Some(self.arrivals.len() as u64)
+            }
             Feature::Groups => !older.any(has_same_key) && !others.iter().any(|it| has_same_key(&it.0)),
             Feature::Selectors => {
                 delivery.consumer.is_some_and(|it| it.0 % 2 == key_of(id).cast_unsigned() / 2)
@@ -212,10 +224,14 @@ fn work(world: &mut World, probe: &mut Probe, queues: &mut [Queue]) -> Checked {
             let name = format!("{:?}", queue.feature);
             let id = probe.publish(world, &name)?;
             queue.waiting.insert(id);
+            for _ in (0..DELAYED_BURST).filter(|_| queue.feature == Feature::Delayed) {
+                let delay = world.random.below(MAX_DELAY);
+                queue.waiting.insert(probe.publish_delayed(world, &name, delay)?);
+            }
             if queue.feature == Feature::Deduplicated {
                 queue.published.push(id);
                 let earlier = queue.published[world.random.below(queue.published.len() as u64) as usize];
-                probe.send(world, &name, earlier, None)?;
+                probe.send(world, &name, earlier, (None, 0))?;
             }
         } else {
             queue.settle_one(world, probe);
@@ -229,8 +245,8 @@ fn work(world: &mut World, probe: &mut Probe, queues: &mut [Queue]) -> Checked {
 
 pub(super) fn run(world: &mut World) -> Checked {
     use Feature::{
-        Deduplicated, Fair, Groups, LastValues, MaxUnacked, Paused, Priorities, Rate, Selectors,
-        SingleActive, Updated,
+        Deduplicated, Delayed, Fair, Groups, LastValues, MaxUnacked, Paused, Priorities, Rate, Selectors,
+        SingleActive, Stream, Updated,
     };
     let mut probe = Probe::connect(world, 0)?;
     let features = [
@@ -245,6 +261,8 @@ pub(super) fn run(world: &mut World) -> Checked {
         Deduplicated,
         Updated,
         Rate,
+        Stream,
+        Delayed,
     ]
     .into_iter();
     let mut queues = features.map(|it| Queue::open(world, &mut probe, it)).collect::<Checked<Vec<_>>>()?;

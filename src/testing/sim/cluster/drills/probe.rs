@@ -77,14 +77,25 @@ impl Probe {
 
     /// Returns the number of the message.
     pub fn publish(&mut self, world: &mut World, queue: &str) -> Checked<u64> {
+        self.publish_delayed(world, queue, 0)
+    }
+
+    /// Publishes a message that is due in this many milliseconds.
+    pub fn publish_delayed(&mut self, world: &mut World, queue: &str, delay: u64) -> Checked<u64> {
         self.published += 1;
         let id = FIRST_MESSAGE + self.published;
         self.unconfirmed.insert(id, queue.to_owned());
-        self.send(world, queue, id, Some(self.published)).map(|()| id)
+        self.send(world, queue, id, (Some(self.published), delay)).map(|()| id)
     }
 
     /// Sends the message with this number, which may have been published before.
-    pub fn send(&mut self, world: &mut World, queue: &str, id: u64, confirm: Option<u64>) -> Checked {
+    pub fn send(
+        &mut self,
+        world: &mut World,
+        queue: &str,
+        id: u64,
+        (confirm, delay): (Option<u64>, u64),
+    ) -> Checked {
         let now = self.now(world);
         let message = Message {
             id,
@@ -96,7 +107,9 @@ impl Probe {
             priority: priority_of(id),
             length: 10,
         };
-        let mut events = send_batch(&mut self.connection, &[message], &[confirm], now, |_| ());
+        let mut events = send_batch(&mut self.connection, &[message], &[confirm], now, |publishes| {
+            publishes[0].due = (delay > 0).then(|| now.after_milliseconds(delay))
+        });
         self.connection.tell_confirms(&mut events);
         events.into_iter().try_for_each(|event| self.on_event(event))
     }

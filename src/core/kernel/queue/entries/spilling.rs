@@ -1,0 +1,240 @@
+//! Moves delayed entries between memory and the store, so that memory does not grow with their number.
+//!
+//! Each replica makes its own [runs](super::runs), and commands name entries only by sequence. A leader loads a page when
+//! its first entry is the next to be activated. A replica, or a recovery, loads the first pages of a run until it has the
+//! entries of a command.
+
+use super::contents::Contents;
+use super::runs::{PageDelay, StoredRun};
+use super::schedule::Schedule;
+use super::stored_pages::StoredPage;
+use crate::command::{Command, CommandLog, DropReason, SequenceRange};
+use crate::effect::Effects;
+use crate::ids::{Sequence, Time};
+use crate::queue::{DiscardReason, Queue, QueueGone, SavedEntry, SavedMessage, SharedWindows, Turn};
+use std::ops::Bound::{Excluded, Unbounded};
+
+/// The most entries in a run. A queue with a small memory budget has shorter ones.
+const MAX_RUN: usize = 65_536;
+const MIN_RUN: usize = 16;
+/// For each entry of a run, a queue needs this many bytes of its memory budget.
+const BYTES_PER_ENTRY: usize = 256;
+const PAGES_PER_RUN: usize = 128;
+const MIN_PAGE: usize = 4;
+/// Entries between two runs form a run of their own if they fill this many pages.
+const MIN_PAGES: usize = 4;
+
+/// The number of entries in a run, and in a page.
+fn sizes(budget: usize) -> (usize, usize) {
+    let run = (budget / BYTES_PER_ENTRY).clamp(MIN_RUN, MAX_RUN);
+    (run, (run / PAGES_PER_RUN).max(MIN_PAGE))
+}
+
+impl Schedule {
+    /// Consecutive entries for a new run, outside the ranges of the others.
+    fn find_run(&self, (run, page): (usize, usize)) -> Option<Vec<SavedEntry>> {
+        let mut after = Sequence(0);
+        for next in self.runs.fronts_from(Sequence(0)).map(Some).chain([None]) {
+            let end = next.map_or(Unbounded, |next| Excluded(next.first));
+            let mut streak = Vec::new();
+            for (_, entry) in self.entries.range((Excluded(after), end)) {
+                match entry.message {
+                    // A recovery lacks a transient entry, and would load a whole run in search of it.
+                    SavedMessage::Here(_) => streak.clear(),
+                    SavedMessage::Stored { .. } => streak.push(entry),
+                }
+                if streak.len() == run {
+                    break;
+                }
+            }
+            if streak.len() >= if next.is_some() { run.min(MIN_PAGES * page) } else { run } {
+                streak.retain(|entry| self.order.contains(&(entry.due, entry.sequence)));
+                if streak.len() > page {
+                    return Some(streak.into_iter().cloned().collect());
+                }
+            }
+            after = next?.last;
+        }
+        None
+    }
+}
+
+impl Contents {
+    /// Takes the first page of the run that ends at `last`. Without `entries`, its messages are released.
+    fn take_run_page(&mut self, last: Sequence, entries: Option<&[SavedEntry]>) -> Option<StoredPage> {
+        let schedule = self.schedule.as_mut()?;
+        let (page, is_reserved) = schedule.runs.pop(last)?;
+        schedule.volume -= page.volume();
+        let released = self.stored_pages.released();
+        released.pages.push(page.page);
+        if entries.is_none() {
+            released.messages.extend_from_slice(&page.stored);
+            released.total += page.messages;
+        }
+        let suspect_until = page.delay.map_or(Time(0), |delay| delay.suspect_until);
+        for entry in entries.unwrap_or_default() {
+            let SavedMessage::Stored { length } = entry.message else { continue };
+            let redelivered = entry.redelivered || entry.due <= suspect_until;
+            schedule.insert(SavedEntry { redelivered, ..entry.clone() }, length, is_reserved);
+        }
+        self.schedule.take_if(|schedule| schedule.is_empty());
+        Some(page)
+    }
+
+    /// The range and the first page of the first run that overlaps a range.
+    fn run_in(&self, range: SequenceRange) -> Option<(SequenceRange, u64)> {
+        let front = self.schedule.as_ref()?.runs.fronts_from(range.first).next()?;
+        (front.first <= range.last && range.first <= range.last)
+            .then_some((SequenceRange { first: front.first, last: front.last }, front.page))
+    }
+
+    /// Removes the runs that lie wholly in a range.
+    pub(crate) fn remove_runs(&mut self, mut range: SequenceRange) {
+        while let Some((run, _)) = self.run_in(range) {
+            while range.first <= run.first
+                && run.last <= range.last
+                && self.take_run_page(run.last, None).is_some()
+            {}
+            range.first = Sequence(run.last.0 + 1);
+        }
+    }
+}
+
+impl Queue {
+    /// The pages of all runs. Those of one run are in order.
+    pub fn delayed_pages(&self) -> impl Iterator<Item = &StoredPage> {
+        self.state.contents.schedule.iter().flat_map(|schedule| schedule.runs.pages())
+    }
+
+    /// The first run of delayed entries whose range ends at this sequence or later.
+    #[must_use]
+    pub fn run_from(&self, sequence: Sequence) -> Option<StoredRun> {
+        self.state.contents.schedule.as_ref()?.runs.run_from(sequence)
+    }
+
+    /// The pages of a run that should leave memory now. Give them to the store, then call [`Queue::run_made`].
+    pub fn run_to_make(&mut self) -> Option<Vec<Vec<SavedEntry>>> {
+        let contents = &self.state.contents;
+        let (schedule, (run, page)) = (contents.schedule.as_ref()?, sizes(contents.budget?.get()));
+        // Deduplication asks for entries by their sequences.
+        if schedule.unexamined < run.min(MIN_PAGES * page).max(run / 16) || self.deduplication().is_some() {
+            return None;
+        }
+        let Some(mut entries) = schedule.find_run((run, page)) else {
+            self.state.contents.schedule.as_mut()?.unexamined = 0;
+            return None;
+        };
+        entries.sort_by_key(|entry| entry.due);
+        entries.chunks_mut(page).for_each(|page| page.sort_unstable_by_key(|entry| entry.sequence));
+        Some(entries.chunks(page).map(<[_]>::to_vec).collect())
+    }
+
+    /// Removes the entries of [`Queue::run_to_make`] from memory. `places` has the position of each page, and where the
+    /// store has its messages.
+    pub fn run_made(&mut self, pages: &[Vec<SavedEntry>], places: Vec<(u64, Vec<(u64, u64)>)>) {
+        let sequences = || pages.iter().flatten().map(|entry| entry.sequence);
+        let (Some(first), Some(last)) = (sequences().min(), sequences().max()) else { return };
+        let contents = &mut self.state.contents;
+        for (entries, (page, stored)) in pages.iter().zip(places) {
+            let first_due = entries.iter().map(|entry| entry.due).min().unwrap_or_default();
+            contents.add_run_page(StoredPage {
+                first,
+                last,
+                messages: entries.len() as u64,
+                bytes: entries.iter().map(|entry| u64::from(contents.size_of_saved(entry))).sum(),
+                hash: entries.iter().map(|entry| contents.hash_of_delayed(entry)).fold(0, u64::wrapping_add),
+                redelivered: false,
+                page,
+                stored,
+                arrivals: None,
+                delay: Some(PageDelay { first_due, suspect_until: Time(0) }),
+            });
+            entries.iter().for_each(|entry| drop(contents.take_delayed(entry.sequence)));
+        }
+    }
+
+    /// Loads pages until the delayed entries among these are in memory. With `removes`, a run that lies wholly in one
+    /// of the ranges is not needed. `read` gives the entries of the page at a position.
+    ///
+    /// # Errors
+    /// Those of `read`.
+    pub fn load_delayed_pages<E>(
+        &mut self,
+        ids: &[SequenceRange],
+        removes: bool,
+        mut read: impl FnMut(u64) -> Result<Vec<SavedEntry>, E>,
+    ) -> Result<(), E> {
+        let contents = &mut self.state.contents;
+        let named = ids
+            .iter()
+            .map(|it| it.last.0.saturating_sub(it.first.0))
+            .fold(ids.len() as u64, u64::saturating_add);
+        for mut rest in ids.iter().copied() {
+            while let Some((run, _)) = contents.run_in(rest) {
+                let (first, last) = (rest.first.max(run.first), rest.last.min(run.last));
+                let is_removed = removes && (first, last) == (run.first, run.last);
+                let (mut loaded, mut page_size) = (0, 0);
+                while let Some((_, page)) = contents.run_in(run).filter(|_| !is_removed) {
+                    // After a long search the whole run is loaded, so that the remaining entries can form a new one.
+                    let is_long = loaded > named.saturating_add(2 * page_size);
+                    if !is_long && contents.delayed_in(first..=last).count() as u64 > last.0 - first.0 {
+                        break;
+                    }
+                    page_size =
+                        contents.take_run_page(run.last, Some(&read(page)?)).map_or(0, |it| it.messages);
+                    loaded += page_size;
+                }
+                rest.first = Sequence(run.last.0 + 1);
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks for the page that has the next entry to activate, if that is due by `time`.
+    pub(crate) fn fetch_delayed_page(&mut self, time: Time, effects: &mut Effects) {
+        let Some(schedule) = self.state.contents.schedule.as_mut().filter(|it| it.runs.wanted.is_none())
+        else {
+            return;
+        };
+        if let Some((_, last)) = schedule.blocking_run().filter(|(due, _)| *due <= time) {
+            effects.delayed_page = schedule.runs.fronts_from(last).next().map(|page| page.page);
+            schedule.runs.wanted = effects.delayed_page;
+        }
+    }
+
+    /// The last sequence of the run that begins with the page at this position.
+    #[must_use]
+    pub fn run_beginning_with(&self, page: u64) -> Option<Sequence> {
+        let mut fronts = self.state.contents.schedule.as_ref()?.runs.fronts_from(Sequence(0));
+        fronts.find(|front| front.page == page).map(|front| front.last)
+    }
+
+    /// Puts the entries of a requested page into memory. With `None` the page cannot be read, and its messages are lost.
+    ///
+    /// # Errors
+    /// [`QueueGone`] if the queue is deleted.
+    pub fn delayed_page_loaded<L: CommandLog, W: SharedWindows>(
+        &mut self,
+        page: u64,
+        entries: Option<&[SavedEntry]>,
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<(), QueueGone> {
+        self.check_exists()?;
+        let run = self.run_beginning_with(page);
+        if run.is_some() && entries.is_none() && turn.log.is_handed_over() {
+            // This removes nothing, but makes the group replace a replica that cannot read its messages.
+            self.commit(&Command::Drop { ids: &[], reason: DropReason::Unreadable }, turn);
+            return Ok(());
+        }
+        let contents = &mut self.state.contents;
+        contents.schedule.iter_mut().for_each(|schedule| _ = schedule.runs.wanted.take_if(|it| *it == page));
+        if let (Some(lost), None) = (run.and_then(|last| contents.take_run_page(last, entries)), entries) {
+            self.seldom_counters.get_or_insert_default().unreadable += lost.messages;
+            turn.effects.discard(DiscardReason::Unreadable, lost.messages);
+        }
+
+        self.dispatch(turn);
+        self.finish(turn);
+        Ok(())
+    }
+}

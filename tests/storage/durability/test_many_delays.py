@@ -1,0 +1,66 @@
+"""Delayed messages whose entries are on disk, in runs of pages."""
+
+import random
+
+import pytest
+
+from support.backups import Backups
+from support.client import Client
+from support.delays import HOUR, TIME, now, receive, send
+from support.jobs import declare
+from support.messages import browse, transfer
+from support.waiting import until
+
+# A run then has 256 entries, and a page has 4.
+SMALL_MEMORY = {"memory": {"queue": "64 KiB"}, "journal": {"segment_size": "8 MiB"}}
+PATH, COUNT = "queues/%2F/q", 3000
+
+
+@pytest.fixture(scope="module")
+def configuration():
+    return str(SMALL_MEMORY)
+
+
+def schedule(node, first_due, spread, count=COUNT):
+    """Returns the due time of each message, by its number."""
+    channel, due = node.channel(confirms=False), [first_due + random.randrange(spread) for _ in range(count)]
+    for number, time in enumerate(due):
+        if number == count - 1:
+            channel.confirm_delivery()
+        send(channel, "q", number, {TIME: time, "seventh": number % 7})
+    return dict(enumerate(due))
+
+
+def waiting(node):
+    return {int(it["payload"]): it["due_at"] for it in browse(Client(node), PATH, state="delayed")}
+
+
+@pytest.mark.parametrize("spread", [1, 2000], ids=["same_time", "random_times"])
+def test_messages_arrive_in_the_order_of_their_due_times_after_a_restart(node, how, spread):
+    declare(node).queue_declare("q", passive=True)
+    Client(node).put(f"{PATH}/pause")
+    due = schedule(node, now() + 2500, spread)
+    late = {number for number, time in due.items() if time <= now()}
+    node.restart(how)
+    Client(node).put(f"{PATH}/resume")
+    arrived = [int(body) for body, _ in receive(node.channel(), "q", COUNT)]
+    # A message that was due before it was published has not waited.
+    assert [number for number in arrived if number not in late] == sorted(due.keys() - late, key=due.get)
+
+
+def test_cancellations_a_backup_and_a_purge(node, make_node, how, tmp_path):
+    declare(node)
+    due, api = schedule(node, now() + HOUR, HOUR), Client(node)
+    assert waiting(node) == due and node.queue("q")["memory"] < COUNT * 100
+    assert transfer(api, f"{PATH}/discard", state="delayed", selector="seventh = 0") == len(due) // 7 + 1
+    assert transfer(api, f"{PATH}/deliver", selector="seventh = 1") == until(lambda: node.queue("q")["messages"])
+    assert node.queue("q")["memory"] < COUNT * 150
+    node.restart(how)
+    kept = {number: time for number, time in due.items() if number % 7 > 1}
+    backups, restored = Backups(tmp_path / "backups"), make_node()
+    backups.create(node, "--name", "first")
+    backups.restore(restored)
+    assert waiting(node) == waiting(restored.start()) == kept
+    assert api.delete(f"{PATH}/contents")["messages"] == COUNT - COUNT // 7 - 1
+    node.restart(how)
+    assert (waiting(node), node.queue("q")["messages_delayed"]) == ({}, 0)
