@@ -154,7 +154,12 @@ def test_no_delayed_message_is_lost_or_early_when_leaders_die(nodes, rounds):
     connection, earliest, arrived = client.connect(), {}, {}
     send_delayed(client.channel(), "later", "k", "cancelled", HOUR)
     assert transfer(client.api, f"queues/%2F/{HOLDING}/discard", state="delayed") == 1
-    connection.channel().basic_consume("q", lambda it, method, _, body: (arrived.setdefault(int(body), time.time()), it.basic_ack(method.delivery_tag)))
+
+    def receive(channel, method, _, body):
+        arrived.setdefault(int(body), time.time())
+        channel.basic_ack(method.delivery_tag)
+
+    connection.channel().basic_consume("q", receive)
 
     def send(channel, number):
         delay = 1 + number * 37 % 1500

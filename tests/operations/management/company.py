@@ -40,7 +40,7 @@ def contents(vhost, queues):
 
 
 def with_strangers(file):
-    """Adds what Fairlead has no counterpart for."""
+    """Adds rarer objects. Fairlead has no counterpart for those in LEFT_OUT."""
     common = {"vhost": "team0", "durable": True, "auto_delete": False}
     file["users"].append(user("strong", "sha512"))
     file["queues"].append(common | {"name": "log", "arguments": {"x-queue-type": "stream"}})
@@ -53,10 +53,8 @@ def with_strangers(file):
 
 
 LEFT_OUT = [
-    "binding 'events0' to 'log' in virtual host 'team0'",
     "binding 'recent' to 'app0.job0' in virtual host 'team0'",
     "exchange 'recent' of type x-recent-history in virtual host 'team0'",
-    "stream 'log' in virtual host 'team0'",
 ]
 
 

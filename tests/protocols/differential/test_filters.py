@@ -23,7 +23,7 @@ def text():
 
 def number(depth):
     if depth == 0 or random.random() < 0.5:
-        return random.choice([*NUMBERS, "0", "1", "2", "7", "-3", "1.5", "2E0"])
+        return random.choice([*NUMBERS, "0", "1", "2", "7", "-3", "1.5", "2.0E0"])
     return f"({number(depth - 1)} {random.choice('+-*/%')} {number(depth - 1)})"
 
 
@@ -70,6 +70,8 @@ def test_generated_filters_select_the_same_messages(node, tmp_path_factory):
     with rabbitmq.running(tmp_path_factory.mktemp("rabbitmq"), Path(provided("RABBITMQ")) / "4.2.5/environment") as peer:
         results = list(zip(expressions, selections(node, messages, expressions), selections(peer, messages, expressions), strict=True))
     different = sorted(((it, ours, theirs) for it, ours, theirs in results if ours != theirs), key=lambda it: len(it[0]))
-    examples = [(it, theirs is not None and [(body in ours, messages[body]) for body in set(ours) ^ set(theirs)][:1]) for it, ours, theirs in different[:25]]
+    examples = [
+        (it, theirs is not None and [(body in ours, messages[body]) for body in set(ours) ^ set(theirs)][:1]) for it, ours, theirs in different[:25]
+    ]
     assert not different, f"{len(different)} differ:\n" + "\n".join(map(str, examples))
     assert sum(0 < len(ours) < MESSAGES for _, ours, _ in results) > EXPRESSIONS / 3

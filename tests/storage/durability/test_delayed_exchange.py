@@ -136,7 +136,7 @@ def test_a_backup_an_export_and_a_configuration_keep_the_exchange(node, channel,
     assert [it["name"] for it in exported["queues"]] == ["q"] and "later" not in str(exported["incomplete"])
     imported = make_node().start()
     assert not (Client(imported).post("definitions", **exported) or {}).get("left_out")
-    configured = make_node("exchanges: [{name: later, type: x-delayed-message, arguments: {x-delayed-type: direct}}]").start()
+    configured = make_node("topology: {exchanges: [{name: later, type: x-delayed-message, arguments: {x-delayed-type: direct}}]}").start()
     for it in (imported, configured):
         assert Client(it).get("exchanges/%2F/later")["type"] == "x-delayed-message"
         send_delayed(it.channel(), "later", "k", "waits", HOUR)

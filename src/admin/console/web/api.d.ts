@@ -67,6 +67,7 @@ export interface BridgeBuffer {
 
 export interface BridgeDefinition {
   consumer_priority?: number;
+  copy_stream?: boolean;
   delete_with_source?: boolean;
   from: BridgeSource;
   keep_routing_key?: boolean;
@@ -131,11 +132,13 @@ export interface Browse {
   due_before?: number;
   encoding?: "auto" | "base64";
   ids?: string[];
+  offset?: number;
   paged?: boolean;
   reason?: "expired" | "rejected" | "maxlen" | "delivery_limit";
   routing_key?: string;
   selector?: string;
   state?: "ready" | "unacknowledged" | "delayed";
+  time?: number;
   truncate?: number;
   typed?: boolean;
   until?: string;
@@ -587,7 +590,7 @@ export interface File {
 
 export interface Finding {
   action: string;
-  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
+  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
   evidence: Record<string, number>;
   object: FindingObject;
   related: FindingObject[];
@@ -756,11 +759,13 @@ export interface MemoryUsage {
 }
 
 export interface Message {
+  arrived_at?: number;
   due_at?: number;
   exchange: string;
   failures?: number;
   id?: string;
   message_count: number;
+  offset?: number;
   payload: string;
   payload_bytes: number;
   payload_encoding: "string" | "base64";
@@ -821,7 +826,7 @@ export interface MessageSummary {
 }
 
 export interface Metadata {
-  default_queue_type?: "classic" | "quorum";
+  default_queue_type?: "classic" | "quorum" | "stream";
   description: string;
   protected_from_deletion?: boolean;
   tags: string[] | string;
@@ -882,6 +887,10 @@ export interface NewMark {
   owner: string;
 }
 
+export interface NewOffset {
+  offset: number;
+}
+
 export interface NewParameter {
   value: unknown;
 }
@@ -893,7 +902,7 @@ export interface NewPermission {
 }
 
 export interface NewPolicy {
-  "apply-to"?: "queues" | "exchanges" | "all" | "classic_queues" | "quorum_queues";
+  "apply-to"?: "queues" | "exchanges" | "all" | "classic_queues" | "quorum_queues" | "streams";
   definition: PolicyDefinition;
   pattern: string;
   priority?: number;
@@ -1069,7 +1078,7 @@ export interface Place {
 }
 
 export interface Policy {
-  "apply-to": "queues" | "exchanges" | "all" | "classic_queues" | "quorum_queues";
+  "apply-to": "queues" | "exchanges" | "all" | "classic_queues" | "quorum_queues" | "streams";
   definition: PolicyDefinition;
   name: string;
   pattern: string;
@@ -1098,6 +1107,7 @@ export interface PolicyDefinition {
   "delivery-limit-counts"?: string;
   discards?: string;
   expires?: number;
+  "max-age"?: string;
   "max-deduplication-ids"?: number;
   "max-delayed"?: number;
   "max-delivery-burst"?: number;
@@ -1110,6 +1120,7 @@ export interface PolicyDefinition {
   "message-ttl"?: number;
   overflow?: string;
   "requeue-position"?: string;
+  "stream-max-segment-size-bytes"?: number;
 }
 
 export interface PolicyPreview {
@@ -1207,12 +1218,14 @@ export interface Queue {
   consumer_details?: Consumer[];
   consumers?: number;
   dead_letter_sources: string[];
+  delayed_exchange?: string;
   durable: boolean;
   effective_policy_definition: PolicyDefinition;
   effective_settings?: EffectiveSetting[];
   exclusive: boolean;
   exclusive_consumer_tag?: string | null;
   finding: QueueFinding | null;
+  first_offset?: number;
   group?: number;
   leader?: string | null;
   members?: string[];
@@ -1232,6 +1245,7 @@ export interface Queue {
   messages_unacknowledged_details?: Details;
   name: string;
   next_delivery_at?: number | null;
+  next_offset?: number;
   node: string;
   oldest_ready_since?: number | null;
   online?: string[];
@@ -1241,7 +1255,7 @@ export interface Queue {
   recent_publishers?: RecentPublisher[];
   single_active_consumer_tag?: string | null;
   state: string;
-  type: "classic" | "quorum";
+  type: "classic" | "quorum" | "stream";
   vhost: string;
 }
 
@@ -1252,11 +1266,11 @@ export interface QueueChange {
 export interface QueueFilter {
   dead_letters?: boolean;
   finding?: string;
-  type?: "classic" | "quorum" | "replicated" | "local";
+  type?: "classic" | "quorum" | "stream" | "replicated" | "local";
 }
 
 export interface QueueFinding {
-  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
+  code: "memory_alarm" | "disk_alarm" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires";
   severity: "critical" | "warning";
   summary: string;
 }
@@ -1488,6 +1502,22 @@ export interface Statistics {
   enable_queue_totals?: boolean;
 }
 
+export interface StreamOffsets {
+  first_offset: number;
+  next_offset: number;
+  readers: StreamReader[];
+}
+
+export interface StreamReader {
+  consumers: number;
+  lag: number;
+  lag_seconds: number;
+  name: string;
+  offset: number;
+  skipped: number;
+  stored: boolean;
+}
+
 export interface Summarise {
   after?: string;
   body_contains?: string;
@@ -1565,7 +1595,7 @@ export interface UserNames {
 
 export interface VirtualHost {
   cluster_state: Record<string, string>;
-  default_queue_type: "classic" | "quorum";
+  default_queue_type: "classic" | "quorum" | "stream";
   description: string;
   message_stats: MessageStats;
   messages: number;

@@ -1,8 +1,8 @@
 //! Evaluates a selector for a message: true, false, or unknown if a property is missing. See JMS 1.1,
 //! 3.8.1.2.
 //!
-//! `None` always means unknown. Values of different types are neither equal nor unequal: a comparison of them
-//! is false in JMS, and unknown in an SQL filter. Each comparison reduces a budget. When the budget is spent, the rest is unknown.
+//! `None` always means unknown. A comparison of values of different types is false, except that they are unequal
+//! in an SQL filter, as in RabbitMQ. Each comparison reduces a budget. When the budget is spent, the rest is unknown.
 
 use super::parser::{Comparison, Expression, Operation};
 use super::sql::{Dialect, Fields};
@@ -84,24 +84,25 @@ pub(super) fn condition(tree: &Expression, message: &dyn Properties, budget: &mu
         Expression::Not(inner) => not(condition(inner, message, budget)),
         Expression::Compare(left, comparison, right) => {
             let (left, right) = (value(left, message, budget)?, value(right, message, budget)?);
-            compare(&left, *comparison, &right)
+            Some(compare(&left, *comparison, &right))
         }
         Expression::IsNull(inner) => Some(value(inner, message, budget).is_none()),
         Expression::Between(inner, low, high) => {
             let (inner, low, high) =
                 (value(inner, message, budget)?, value(low, message, budget)?, value(high, message, budget)?);
-            let within = compare(&low, Comparison::LessOrEqual, &inner)?;
-            Some(within && compare(&inner, Comparison::LessOrEqual, &high)?)
+            Some(
+                compare(&low, Comparison::LessOrEqual, &inner)
+                    && compare(&inner, Comparison::LessOrEqual, &high),
+            )
         }
         Expression::In(inner, list) => {
             let inner = value(inner, message, budget)?;
-            any(list.iter().map(|each| {
-                Some(compare(&inner, Comparison::Equal, &value(each, message, budget)?) == Some(true))
-            }))
+            any(list
+                .iter()
+                .map(|each| Some(compare(&inner, Comparison::Equal, &value(each, message, budget)?))))
         }
         Expression::Like(inner, pattern) => match value(inner, message, budget)? {
             Operand::Text(text) => Some(pattern.matches(&text, budget)),
-            _ if message.dialect() == Dialect::Sql => Some(false),
             Operand::Boolean(_) | Operand::Exact(_) | Operand::Approximate(_) | Operand::Binary(_) => None,
         },
         Expression::Calculate(..)
@@ -152,7 +153,11 @@ fn value<'v>(tree: &'v Expression, message: &'v dyn Properties, budget: &mut usi
         Expression::Calculate(first, others) => {
             let mut result = value(first, message, budget)?;
             for (operation, other) in others {
-                result = calculate(&result, *operation, &value(other, message, budget)?)?;
+                let other = value(other, message, budget)?;
+                result = match (operation, message.dialect()) {
+                    (Operation::Divide, Dialect::Sql) => quotient(&result, &other)?,
+                    _ => calculate(&result, *operation, &other)?,
+                };
             }
             Some(result)
         }
@@ -190,6 +195,11 @@ fn calculate(left: &Operand<'_>, operation: Operation, right: &Operand<'_>) -> O
     }))
 }
 
+/// The division of SQL filters, which keeps the fraction even for whole numbers, as in RabbitMQ.
+fn quotient(left: &Operand<'_>, right: &Operand<'_>) -> Option<Operand<'static>> {
+    Some(Operand::Approximate(number(left)? / number(right).filter(|divisor| *divisor != 0.0)?))
+}
+
 fn number(operand: &Operand<'_>) -> Option<f64> {
     match operand {
         Operand::Exact(number) => Some(*number as f64),
@@ -198,33 +208,28 @@ fn number(operand: &Operand<'_>) -> Option<f64> {
     }
 }
 
-fn compare(
-    left: &Operand<'_>,
-    comparison: Comparison,
-    right: &Operand<'_>,
-    dialect: Dialect,
-) -> Option<bool> {
+fn compare(left: &Operand<'_>, comparison: Comparison, right: &Operand<'_>, dialect: Dialect) -> bool {
     let ordering = match (left, right) {
         (Operand::Exact(left), Operand::Exact(right)) => Some(left.cmp(right)),
         (Operand::Text(left), Operand::Text(right)) if dialect == Dialect::Sql => Some(left.cmp(right)),
         (Operand::Binary(left), Operand::Binary(right)) => Some(left.cmp(right)),
         // In JMS, texts and booleans have no order.
-        (Operand::Text(left), Operand::Text(right)) => return Some(same(left == right, comparison)),
-        (Operand::Boolean(left), Operand::Boolean(right)) => return Some(same(left == right, comparison)),
+        (Operand::Text(left), Operand::Text(right)) => return same(left == right, comparison),
+        (Operand::Boolean(left), Operand::Boolean(right)) => return same(left == right, comparison),
         _ => match (number(left), number(right)) {
             (Some(left), Some(right)) => left.partial_cmp(&right),
             _ => None,
         },
     };
-    let Some(ordering) = ordering else { return (dialect == Dialect::Jms).then_some(false) };
-    Some(match comparison {
+    let Some(ordering) = ordering else { return dialect == Dialect::Sql && same(false, comparison) };
+    match comparison {
         Comparison::Equal => ordering == Ordering::Equal,
         Comparison::NotEqual => ordering != Ordering::Equal,
         Comparison::Less => ordering == Ordering::Less,
         Comparison::LessOrEqual => ordering != Ordering::Greater,
         Comparison::Greater => ordering == Ordering::Greater,
         Comparison::GreaterOrEqual => ordering != Ordering::Less,
-    })
+    }
 }
 
 fn same(equal: bool, comparison: Comparison) -> bool {

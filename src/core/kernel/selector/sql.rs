@@ -110,3 +110,59 @@ pub fn condition_on(field: Field<'_>, value: &Value) -> Option<String> {
         },
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::selector::Selector;
+
+    /// A message whose subject is `order`, with the application properties `n = 5` and `t = 'a%'`.
+    struct Sample;
+
+    impl Properties for Sample {
+        fn property(&self, _: &str) -> Option<Operand<'_>> {
+            None
+        }
+
+        fn effort(&self) -> usize {
+            1
+        }
+
+        fn field(&self, field: Field<'_>) -> Option<Value> {
+            match field {
+                Field::Application("n") => Some(Value::Int64(5)),
+                Field::Application("t") => Some(Value::Text("a%".to_owned())),
+                Field::Property("subject") => Some(Value::Text("order".to_owned())),
+                _ => None,
+            }
+        }
+    }
+
+    fn truth(filter: &str) -> Option<bool> {
+        let selects = |text: &str| Selector::with_filter(None, text).unwrap().selects(&Sample, &mut 0);
+        [true, false].into_iter().find(|it| selects(&format!("{}({filter})", if *it { "" } else { "NOT " })))
+    }
+
+    #[test]
+    fn comparisons_and_arithmetic_follow_rabbitmq() {
+        for filter in ["7 / n = 1.4", "7 % n = 2", "n != t", "t < \"b\"", "p.subject LIKE 'o%'", "[n] = a.n"]
+        {
+            assert_eq!(truth(filter), Some(true), "{filter}");
+        }
+        for filter in ["n = t", "n < t", "n >= t", "t IN ('a')"] {
+            assert_eq!(truth(filter), Some(false), "{filter}");
+        }
+        for filter in ["n / 0 = 1", "n / 0.0 > 1", "n % 1.5 = 0", "n LIKE '%'", "missing != 1"] {
+            assert_eq!(truth(filter), None, "{filter}");
+        }
+    }
+
+    #[test]
+    fn the_value_of_a_property_filter_stays_text() {
+        let matches = |text: &str| {
+            truth(&condition_on(Field::Application("t"), &Value::Text(text.to_owned())).unwrap()).unwrap()
+        };
+        assert!(["a%", "&p:a", "&s:%"].into_iter().all(matches));
+        assert!(!["&p:%", "&s:_", "' OR 'a' = 'a", "&&p:a"].into_iter().any(matches));
+    }
+}

@@ -26,7 +26,8 @@ def sql(text):
 def order(number):
     region = ["emea", "apac", "amer"][number % 3]
     annotations = {symbol("x-stream-filter-value"): region} if number < 5 else None
-    return Message(body=number, subject=f"order.{number}", group_id=region, priority=number, properties={"n": number, "region": region, "a b": 1}, annotations=annotations)
+    properties = {"n": number, "region": region, "a b": 1}
+    return Message(body=number, subject=f"order.{number}", group_id=region, priority=number, properties=properties, annotations=annotations)
 
 
 @pytest.fixture

@@ -72,7 +72,14 @@ export function editPolicy(kind, policy) {
           fields(form.input('name', 'Name', { required: true }), form.select('vhost', 'Virtual host', session.vhosts)),
         form.input('pattern', 'Pattern', { hint: 'A regular expression for names, such as ^orders\\.' }),
         fields(
-          form.select('apply-to', 'Applies to', ['queues', 'classic_queues', 'quorum_queues', 'streams', 'exchanges', 'all']),
+          form.select('apply-to', 'Applies to', [
+            'queues',
+            'classic_queues',
+            'quorum_queues',
+            'streams',
+            'exchanges',
+            'all',
+          ]),
           form.input('priority', 'Priority', { type: 'number', required: true }),
         ),
         definition.view(),

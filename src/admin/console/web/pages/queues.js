@@ -27,7 +27,9 @@ const FINDINGS = [
   'delivery_limited',
   'redeliveries',
   'limit_refuses',
-  'limit_drops', 'reader_overtaken', 'stream_unlimited',
+  'limit_drops',
+  'reader_overtaken',
+  'stream_unlimited',
   'discards',
   'dead_letters',
   'dead_letter_exchange',
@@ -85,7 +87,13 @@ function filters() {
   return [
     nameFilter('Filter queues'),
     choiceFilter('Finding', 'finding', [['', 'Any status'], ['any', 'With a finding'], ...findings]),
-    choiceFilter('Queue type', 'type', [['', 'Any type'], ['classic', 'Classic'], ['quorum', 'Quorum'], ['stream', 'Stream'], ...types]),
+    choiceFilter('Queue type', 'type', [
+      ['', 'Any type'],
+      ['classic', 'Classic'],
+      ['quorum', 'Quorum'],
+      ['stream', 'Stream'],
+      ...types,
+    ]),
   ];
 }
 

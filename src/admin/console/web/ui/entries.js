@@ -179,7 +179,7 @@ export const QUEUE_SETTINGS = {
   'max-length': 'number',
   'max-length-bytes': 'number',
   'max-age': 'string',
-overflow: 'string',
+  overflow: 'string',
   'message-ttl': 'number',
   expires: 'number',
   'dead-letter-exchange': 'string',

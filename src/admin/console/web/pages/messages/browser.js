@@ -22,17 +22,23 @@ const SKIMMING = { count: 2000, truncate: 160 };
 const FILTERS = ['body_contains', 'routing_key', 'selector', 'state', 'died_in', 'reason'];
 
 /** @returns {import('./scan.js').Filters} */
-const currentFilters = () => ({ ...Object.fromEntries(FILTERS.filter(param).map((name) => [name, param(name)])), ...start() });
+const currentFilters = () => ({
+  ...Object.fromEntries(FILTERS.filter(param).map((name) => [name, param(name)])),
+  ...start(),
+});
 const searchValues = () => ({
   body_contains: param('body_contains'),
   routing_key: param('routing_key'),
   selector: param('selector'),
-  state: param('state'), offset: param('offset'), time: param('time'), });
+  state: param('state'),
+  offset: param('offset'),
+  time: param('time'),
+});
 
 /** Where the list of a stream begins. The time is typed in the zone in which the console shows times. */
 function start() {
-const time = param('time') && Date.parse(param('time') + (usesUtc() ? 'Z' : ''));
-return { ...(param('offset') && { offset: Number(param('offset')) }), ...(time && { time }) };
+  const time = param('time') && Date.parse(param('time') + (usesUtc() ? 'Z' : ''));
+  return { ...(param('offset') && { offset: Number(param('offset')) }), ...(time && { time }) };
 }
 
 /** @param {Api.MessagePage[]} pages */
@@ -73,11 +79,16 @@ const searchForm = (form, search, isStream) =>
       form.input('body_contains', 'Body contains'),
       form.input('routing_key', 'Routing key'),
       form.input('selector', 'Selector', { placeholder: "region = 'EU'" }),
-      isStream ? [form.input('offset', 'From offset', { type: 'number', min: 0 }), form.input('time', 'From time', { type: 'datetime-local', step: 1 })] : form.select('state', 'State', [
-        ['', 'Ready'],
-        ['unacknowledged', 'Unacknowledged'],
-        ['delayed', 'Delayed'],
-      ]),
+      isStream
+        ? [
+            form.input('offset', 'From offset', { type: 'number', min: 0 }),
+            form.input('time', 'From time', { type: 'datetime-local', step: 1 }),
+          ]
+        : form.select('state', 'State', [
+            ['', 'Ready'],
+            ['unacknowledged', 'Unacknowledged'],
+            ['delayed', 'Delayed'],
+          ]),
       h('button', {}, 'Search'),
     ),
   );

@@ -70,8 +70,11 @@ export const messageColumns = (open, withDeaths, messages = []) => [
     cell: (message) => button(code(preview(message)), () => open(message), { kind: 'link preview' }),
   },
   messages.some(({ arrived_at }) => arrived_at) && numeric('Offset', ({ offset }) => String(offset)),
-messages.some(({ arrived_at }) => arrived_at) && { title: 'Arrived', cell: ({ arrived_at }) => amount(arrived_at, dateTime) },
-// The bodies of many applications all begin with the same envelope.
+  messages.some(({ arrived_at }) => arrived_at) && {
+    title: 'Arrived',
+    cell: ({ arrived_at }) => amount(arrived_at, dateTime),
+  },
+  // The bodies of many applications all begin with the same envelope.
   messages.some(({ properties }) => properties.message_id) && {
     title: 'Message id',
     cell: ({ properties }) => code(shorten(plain(properties.message_id ?? ''), 36)),

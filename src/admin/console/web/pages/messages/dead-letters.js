@@ -35,7 +35,12 @@ function groupsOf(pages) {
 export function page({ lifetime, object: queue }) {
   /** @type {Scan<Api.MessageSummary> | undefined} */
   let scan;
-  const browser = messageBrowser(lifetime, queue, { onReload() { scan?.stop(); scan = undefined; } });
+  const browser = messageBrowser(lifetime, queue, {
+    onReload() {
+      scan?.stop();
+      scan = undefined;
+    },
+  });
 
   /** @param {Group} group */
   function actions({ died_in, reason }) {

@@ -69,13 +69,14 @@ export function messageDetail(lifetime, queue, listed, { state, close, changed }
       scan.view(),
       message
         ? row(
-            !state && !message.arrived_at && [
-              button(canRetry ? 'Edit and retry' : 'Edit', () => editMessage(queue, message, changed), {
-                kind: 'primary',
-                denied: forbidsMoving(queue),
-              }),
-              transferButtons(queue, { ids }, { canRetry, changed }),
-            ],
+            !state &&
+              !message.arrived_at && [
+                button(canRetry ? 'Edit and retry' : 'Edit', () => editMessage(queue, message, changed), {
+                  kind: 'primary',
+                  denied: forbidsMoving(queue),
+                }),
+                transferButtons(queue, { ids }, { canRetry, changed }),
+              ],
             state === 'delayed' && transferButtons(queue, { ids, state }, { canRetry, changed }),
             button('Download', () => report(downloadBody(queue, message), 'Downloaded the body.')),
           )

@@ -5,7 +5,7 @@ import { h, redraw } from '../../lib/dom.js';
 import { plural } from '../../lib/format.js';
 import { button, callout, muted } from '../../ui/parts.js';
 
-/** @typedef {{selector?: string, routing_key?: string, body_contains?: string, died_in?: string, reason?: string, state?: string, ids?: string[], until?: string}} Filters */
+/** @typedef {{selector?: string, routing_key?: string, body_contains?: string, died_in?: string, reason?: string, state?: string, ids?: string[], until?: string, offset?: number, time?: number}} Filters */
 
 /** @template {{next: string | null, scanned: number, until: string}} Page */
 export class Scan {

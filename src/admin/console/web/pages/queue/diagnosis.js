@@ -81,9 +81,14 @@ function delays({ messages_delayed: count, next_delivery_at: due }) {
 
 /** @param {Api.Queue} stream */
 function retention(stream) {
-const [maxAge, maxBytes] = [stream.effective_settings?.find(({ name }) => name === 'max-age')?.value, limitOf(stream, 'max-length-bytes')];
-const limits = [maxAge && `for ${maxAge}`, Number.isFinite(maxBytes) && `up to ${bytes(maxBytes)}`].filter(Boolean);
-return limits.length ? `The stream keeps its messages ${limits.join(', ')}.` : 'The stream has no retention, and keeps every message.';
+  const [maxAge, maxBytes] = [
+    stream.effective_settings?.find(({ name }) => name === 'max-age')?.value,
+    limitOf(stream, 'max-length-bytes'),
+  ];
+  const limits = [maxAge && `for ${maxAge}`, Number.isFinite(maxBytes) && `up to ${bytes(maxBytes)}`].filter(Boolean);
+  return limits.length
+    ? `The stream keeps its messages ${limits.join(', ')}.`
+    : 'The stream has no retention, and keeps every message.';
 }
 
 /** @param {Api.Queue} queue */
@@ -98,8 +103,9 @@ function traffic(queue) {
     : '';
   const flow = `In ${rate(incoming)}, out ${rate(outgoing)}${acknowledged}`;
   if (queue.type === 'stream') return `${flow}. ${retention(queue)}`;
-if (queue.delayed_exchange) return `The queue holds the messages of the delayed exchange ${visibleName(queue.delayed_exchange)}. ${delays(queue)}`;
-if (queue.messages_ready) return [`${flow}; ${trend(queue)}.`, cause(queue), delays(queue)].filter(Boolean).join(' ');
+  if (queue.delayed_exchange)
+    return `The queue holds the messages of the delayed exchange ${visibleName(queue.delayed_exchange)}. ${delays(queue)}`;
+  if (queue.messages_ready) return [`${flow}; ${trend(queue)}.`, cause(queue), delays(queue)].filter(Boolean).join(' ');
   if (incoming || outgoing || queue.messages) return `${flow}; no message is ready. ${delays(queue)}`.trim();
   return delays(queue) || 'The queue is empty and idle.';
 }

@@ -115,9 +115,17 @@ function holders({ consumer_details = [] }, names) {
 }
 
 /** @param {Api.Queue} queue @returns {Parameters<typeof totals>[0]} */
-const lengths = (queue) => queue.type === 'stream'
-? [['Messages', amount(queue.messages_ready)], ['First offset', amount(queue.first_offset)], ['Next offset', amount(queue.next_offset)]]
-: [['Ready', amount(queue.messages_ready)], ['Unacknowledged', amount(queue.messages_unacknowledged)]];
+const lengths = (queue) =>
+  queue.type === 'stream'
+    ? [
+        ['Messages', amount(queue.messages_ready)],
+        ['First offset', amount(queue.first_offset)],
+        ['Next offset', amount(queue.next_offset)],
+      ]
+    : [
+        ['Ready', amount(queue.messages_ready)],
+        ['Unacknowledged', amount(queue.messages_unacknowledged)],
+      ];
 
 /** @param {Api.Queue} queue @param {Poll<Api.Topology>} topology @param {ReturnType<typeof clientNames>} clients */
 function summary(queue, topology, clients) {
@@ -128,7 +136,9 @@ function summary(queue, topology, clients) {
   /** @type {Parameters<typeof totals>[0]} */
   const delayed = queue.messages_delayed ? [['Delayed', [amount(queue.messages_delayed), next]]] : [];
   return [
-    totals([ ...lengths(queue), ...delayed,
+    totals([
+      ...lengths(queue),
+      ...delayed,
       ['Oldest message', amount(queue.oldest_ready_since, age)],
       ['Consumers', amount(queue.consumers)],
     ]),
@@ -199,8 +209,8 @@ export function page({ lifetime, object, findings }) {
   /** @type {Poll<Api.FairKeys>} */
   const keys = new Poll(lifetime, () => param('tab') === 'keys' && `${queueUrl(object)}/keys`);
   /** @type {Poll<Api.StreamOffsets>} */
-const readers = new Poll(lifetime, () => param('tab') === 'readers' && `${queueUrl(object)}/offsets`, EVERY.object);
-const clients = clientNames(
+  const readers = new Poll(lifetime, () => param('tab') === 'readers' && `${queueUrl(object)}/offsets`, EVERY.object);
+  const clients = clientNames(
     lifetime,
     () => !!poll.data?.consumers && (!param('tab') || showsHolders()) && object.vhost,
   );
@@ -218,7 +228,8 @@ const clients = clientNames(
     param('tab') === 'settings' &&
       button('Edit arguments', () => editArguments(queue), { denied: locked() || forbids('configure', object) }),
     // The Messages tab has its own button, which respects the filter and the selection.
-    param('tab') !== 'messages' && queue.type !== 'stream' &&
+    param('tab') !== 'messages' &&
+      queue.type !== 'stream' &&
       button('Purge', () => openTransfer('discard', [object], {}, browser.reload, 'Purge queue'), {
         kind: 'danger',
         denied: locked() || forbids('read', object),
@@ -248,7 +259,7 @@ const clients = clientNames(
           messages: browser.view,
           ...('x-fair-key' in queue.arguments && { keys: () => keysTab(queue, keys) }),
           ...(queue.type === 'stream' && { readers: () => readersTab(queue, readers) }),
-consumers: () => card('', slicedTable(queue.consumer_details ?? [], consumerLayout('queue'))),
+          consumers: () => card('', slicedTable(queue.consumer_details ?? [], consumerLayout('queue'))),
           bindings,
           settings: () => settings(queue),
         }),
