@@ -37,9 +37,13 @@ def test_a_copy_keeps_its_offsets_and_continues_after_a_kill(here, there, protoc
     here.start()
     fill(source, 20, 3)
     assert read(here, "first", 22, "copy") == [(number, number) for number in range(23)]
-    here.declare("late", arguments=STREAM)
-    here.bridge("c", {"queue": "log", **({"remote": there.remote(protocol=protocol)} if protocol else {})}, {"queue": "late"}, copy_stream=True)
+    origin = {"queue": "log", **({"remote": there.remote(protocol=protocol)} if protocol else {})}
+    here.bridge("c", origin, {"queue": "late", "declare": True}, copy_stream=True)
     assert read(here, "first", 22, "late") == read(source, "first", 22) == [(number, number) for number in range(6, 23)]
+    here.api.delete(here.path("c"))
+    fill(source, 23, 20)
+    here.bridge("c", origin, {"queue": "late"}, copy_stream=True)
+    until(lambda: "first=23" in here.log(), "the warning about the missed offsets")
 
 
 def test_a_copy_stops_at_what_it_cannot_copy(broker, there):

@@ -66,6 +66,12 @@ def test_a_message_is_routed_with_the_bindings_of_its_due_time(node):
     assert [get_one(channel, queue).body for queue in ("q", "unrouted")] == [b"order.paid", b"nobody"]
 
 
+def test_a_dead_letter_with_an_invalid_delay_is_routed_at_once(channel):
+    channel.queue_declare("source", arguments={"x-max-length": 0, "x-dead-letter-exchange": "later", "x-dead-letter-routing-key": "k"})
+    send_delayed(channel, "", "source", "kept", "abc")
+    assert get_one(channel, "q").body == b"kept"
+
+
 def test_a_message_without_a_route_is_counted(node, channel):
     send_delayed(channel, "later", "nobody", "lost", 1)
     until(lambda: Client(node).get("discards")["reasons"]["unroutable"] == 1)

@@ -119,6 +119,8 @@ def test_a_reader_that_retention_overtakes_continues_at_the_oldest_message(make_
     assert reader.through(19_999) == [0, *range(first, 20_000)]
     assert [it["skipped"] for it in Client(node).get(f"{PATH}/offsets")["readers"]] == [first - 1]
     assert until(lambda: node.queue("q")["finding"], pause=0.2)["code"] == "reader_overtaken"
+    Client(node).put(f"{PATH}/offsets/absent", offset=7)
+    assert Client(node).get(f"{PATH}/offsets")["readers"][0]["skipped"] == first - 7
 
 
 def test_policies_for_queues_do_not_drop_messages_and_retention_is_previewed(node):

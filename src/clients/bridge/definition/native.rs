@@ -354,10 +354,16 @@ impl Definition {
             .and_then(|it| Ok((it, from.source()?)));
         let target = place(to.remote.as_ref(), to.vhost.as_ref(), vhost, remotes)
             .and_then(|it| Ok((it, to.target()?)));
-        let route = Route::new(
+        let mut route = Route::new(
             source.map_err(|it| format!("from: {it}"))?,
             target.map_err(|it| format!("to: {it}"))?,
         );
+        if let (Some(true), Target::Queue(Queue { declare: Some(arguments), .. })) =
+            (self.copy_stream, &mut route.target)
+            && arguments.iter().all(|(name, _)| name != "x-queue-type")
+        {
+            arguments.push(("x-queue-type".to_owned(), Value::Text("stream".to_owned())));
+        }
         let (window, max_hops) = (self.prefetch.unwrap_or(MAX_WINDOW), self.max_hops.unwrap_or(MAX_HOPS));
         if !(1..=MAX_WINDOW).contains(&window) {
             return Err(format!("prefetch is {window}, expected 1 to {MAX_WINDOW}"));

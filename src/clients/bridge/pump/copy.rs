@@ -3,8 +3,8 @@
 //! The target stream stores that id with the message. It drops a repeat, and refuses a message whose predecessor it
 //! lacks, so the bridge needs no state of its own. See [`copy_id`].
 
-use super::Job;
 use super::end::{End, Event, Failure, Peer, Request, Room};
+use super::{Job, Key};
 use fairlead_engine::streams::StreamRequest;
 use fairlead_engine::{Broker, explain};
 use fairlead_kernel::message::{HeadReaders, HeaderValue};
@@ -23,6 +23,9 @@ pub(super) struct StreamSource {
     name: String,
     /// The offset after the last delivery.
     next: u64,
+    key: Key,
+    /// The number of gaps between the offsets that this connection has delivered.
+    gaps: u64,
 }
 
 impl StreamSource {
@@ -32,8 +35,34 @@ impl StreamSource {
         let name = format!("{:?}", (&job.key, job.source_queue()));
         let next =
             broker.operations().ask_stream(vhost, target, StreamRequest::NextToCopy(name.clone())).await;
-        let next = next.map_err(|it| Failure::other(format!("the copy cannot begin: {}", explain(&it))))?;
-        Ok(Box::new(StreamSource { end, readers: *broker.readers(), name, next }))
+        let next = next.map_err(|it| {
+            Failure::other(format!("the copy into the target cannot begin: {}", explain(&it)))
+        })?;
+        Ok(Box::new(StreamSource {
+            end,
+            readers: *broker.readers(),
+            name,
+            next,
+            key: job.key.clone(),
+            gaps: 0,
+        }))
+    }
+
+    /// RabbitMQ also uses offsets for records of its own, so a gap is no error, and later ones are logged less often.
+    fn report_gap(&mut self, offset: u64) {
+        self.gaps += 1;
+        if self.gaps.is_power_of_two() {
+            let (vhost, bridge) = (&*self.key.0, &*self.key.1);
+            let (first, last, gaps) = (self.next, offset - 1, self.gaps);
+            tracing::warn!(
+                vhost,
+                bridge,
+                first,
+                last,
+                gaps,
+                "the source stream has no messages at these offsets; its retention may have removed them before they were copied"
+            );
+        }
     }
 
     /// A message that cannot be copied ends the connection, because the copy must not pass it.
@@ -59,6 +88,9 @@ impl StreamSource {
             };
         let offset =
             offset.filter(|offset| *offset >= self.next).ok_or_else(|| stop("the source is not a stream"))?;
+        if self.next > 0 && offset > self.next {
+            self.report_gap(offset);
+        }
         let origin_id = Some(copy_id(&self.name, offset, self.next.checked_sub(1)));
         self.next = offset.saturating_add(1);
         let mut message = Arc::unwrap_or_clone(message);

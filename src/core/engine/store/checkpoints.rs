@@ -27,6 +27,9 @@ const TIMES: u64 = 4;
 /// Checkpoints come earlier when less is free than this many times the mark below which publishers are
 /// stopped.
 const NEAR: u64 = 4;
+/// A start holds the delayed entries that it replays in memory, so each one counts as this many more bytes.
+const DELAYED_ENTRY_BYTES: u64 = 256;
+
 /// Durable items of a virtual host in one part of a checkpoint.
 const ITEMS_A_PART: usize = 1024;
 
@@ -113,6 +116,13 @@ impl Store {
             Space::Low | Space::Full => EVERY - EVERY / 64,
         };
         next + early >= due || !self.checkpoint_requests.lock().is_empty()
+    }
+
+    /// Brings the next checkpoint forward, because this many delayed entries have left memory.
+    pub(super) fn note_run(&self, entries: usize) {
+        let earlier = |due: u64| Some(due.saturating_sub(entries as u64 * DELAYED_ENTRY_BYTES));
+        // The closure always returns a value, so this cannot fail.
+        let _ = self.checkpoint_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, earlier);
     }
 
     /// Asks for a checkpoint of the present state. It is in effect when the returned position is durable.

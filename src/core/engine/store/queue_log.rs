@@ -476,6 +476,7 @@ impl QueueLog {
         }
         self.journaled.changed = true;
         queue.run_made(&pages, places);
+        self.store.note_run(pages.iter().map(Vec::len).sum());
         if !self.journaled.parts.is_empty() {
             pages.iter().flatten().for_each(|entry| drop(self.journaled.parts.remove(&entry.position)));
         }

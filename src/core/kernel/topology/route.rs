@@ -20,6 +20,8 @@ pub struct Targets {
     observers: Vec<QueueId>,
     /// Why a delayed exchange has refused the last message, and the name of that exchange.
     refused: Option<Box<(String, Arc<str>)>>,
+    /// Set while the broker itself publishes, because nobody could correct a message that is refused.
+    ignores_invalid_delay: bool,
 }
 
 impl Targets {
@@ -130,7 +132,11 @@ impl Topology {
         message: &Routable<'_>,
         targets: &mut Targets,
     ) -> Option<Routed> {
-        self.exchanges.get(exchange).and_then(|found| self.route_from(found, message, None, targets))
+        let found = self.exchanges.get(exchange)?;
+        targets.ignores_invalid_delay = true;
+        let routed = self.route_from(found, message, None, targets);
+        targets.ignores_invalid_delay = false;
+        routed
     }
 
     /// Like [`Topology::route_avoiding`], for an exchange that the caller has looked up in this snapshot. Returns
@@ -154,7 +160,9 @@ impl Topology {
         let mut matches = Matches::new(&mut targets.queues);
         let mut observed = Vec::new();
         if !first.name.is_empty() {
-            targets.refused = self.walk(first, message, avoided, &mut matches, &mut observed).err();
+            let checks_delay = !targets.ignores_invalid_delay;
+            targets.refused =
+                self.walk(first, message, (avoided, checks_delay), &mut matches, &mut observed).err();
             if targets.refused.is_some() {
                 targets.queues.truncate(before);
                 return None;
@@ -185,15 +193,15 @@ impl Topology {
         &'t self,
         first: &'t ExchangeRecord,
         message: &Routable<'_>,
-        avoided: Option<&BTreeSet<String>>,
+        (avoided, checks_delay): (Option<&BTreeSet<String>>, bool),
         matches: &mut Matches<'t, '_>,
         observed: &mut Vec<&'t Observers>,
     ) -> Result<(), Box<(String, Arc<str>)>> {
         let mut seen = BTreeSet::new();
         let mut exchange = first;
         loop {
-            matches.matched =
-                exchange.settings.extensions.is_delayed && self.hold(exchange, message, matches)?;
+            matches.matched = exchange.settings.extensions.is_delayed
+                && self.hold(exchange, message, checks_delay, matches)?;
             if !matches.matched {
                 if let Some(observers) = &exchange.observers {
                     observed.push(observers);
@@ -236,13 +244,16 @@ impl Topology {
         &self,
         exchange: &ExchangeRecord,
         message: &Routable<'_>,
+        checks_delay: bool,
         matches: &mut Matches<'_, '_>,
     ) -> Result<bool, Box<(String, Arc<str>)>> {
         matches.volatile = true;
         let refuse = |problem: String| Box::new((problem, Arc::clone(&exchange.name)));
         let delay = exchange_delay(message.reader.header(message.head, EXCHANGE_DELAY));
-        if delay.map_err(|invalid| refuse(invalid.to_string()))?.is_none() {
-            return Ok(false);
+        match delay {
+            Ok(Some(_)) => {}
+            Err(invalid) if checks_delay => return Err(refuse(invalid.to_string())),
+            Ok(None) | Err(_) => return Ok(false),
         }
         let lost =
             || refuse("the holding queue was lost, and the next declaration creates a new one".to_owned());

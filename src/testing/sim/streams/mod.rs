@@ -147,9 +147,7 @@ impl World {
                 100..140 => self.machine.step(now),
                 _ => {
                     let index = self.random.below(4) as usize;
-                    if index != OVERTAKEN || self.random.one_in(4) {
-                        self.consume(index)?;
-                    }
+                    self.consume(index)?;
                 }
             }
         }
@@ -243,7 +241,7 @@ mod tests {
     #[test]
     fn no_offset_changes_and_no_delayed_message_is_lost_or_early() {
         let mut all = Counts::default();
-        for seed in 0..12 {
+        for seed in 0..40 {
             let result = run(seed, false, false).result;
             all.add(&result.unwrap_or_else(|violation| {
                 panic!("{violation}; fairlead-sim --streams --seed {seed} --trace")

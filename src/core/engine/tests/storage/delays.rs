@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::{Clock, ClockHand};
-use fairlead_kernel::Time;
+use fairlead_kernel::settings::{Argument, QueueKind};
+use fairlead_kernel::{Time, Value};
 
 const HOUR: u64 = 3_600_000;
 
@@ -86,5 +87,31 @@ fn expiring_messages_are_paged_out_and_still_expire() {
         sync(&mut opened);
         let expired = hand.now().since(WRITTEN).as_millis() as u64;
         assert_eq!(Client::new(&opened.broker).counts("q").0, 3000 - expired);
+    }
+}
+
+#[test]
+fn a_clock_that_jumps_back_makes_no_delay_early_and_no_arrival_older() {
+    let (disk, hand) = (Disk::new(1, 1 << 30), ClockHand::at(WRITTEN.after_milliseconds(10 * HOUR)));
+    let mut opened = start(&disk, &hand);
+    let mut client = Client::new(&opened.broker);
+    let arguments =
+        vec![Argument { name: "x-max-age".to_owned(), value: Value::Text("1h".to_owned()), compared: true }];
+    let settings = Some(Box::new(QueueSettings { kind: QueueKind::Stream, arguments, ..durable() }));
+    ask(&mut opened, &mut client, Request::DeclareQueue { name: "log".to_owned(), settings });
+    declare(&mut opened, &mut client, "q");
+    let due = Some(hand.now().after_milliseconds(HOUR));
+    client.publish(&[persistent("", "log", "before"), Publish { due, ..persistent("", "q", "delayed") }]);
+    sync(&mut opened);
+
+    let hand = ClockHand::at(WRITTEN);
+    let mut opened = start(&disk.crash(1), &hand);
+    Client::new(&opened.broker).publish(&[persistent("", "log", "after")]);
+    for (hours, expected) in [(10, [2, 0]), (2, [0, 1])] {
+        hand.advance(hours * HOUR);
+        opened.broker.run_due(hand.now());
+        sync(&mut opened);
+        let counts = ["log", "q"].map(|name| Client::new(&opened.broker).counts_without_walking(name).0);
+        assert_eq!(counts, expected);
     }
 }

@@ -34,7 +34,7 @@ pub struct ReaderReport {
     pub waiting_since: Option<Time>,
     /// The number of attached consumers.
     pub consumers: u32,
-    /// The number of offsets that retention removed before these consumers got to them.
+    /// The number of offsets that retention removed before these consumers, or the next one, got to them.
     pub skipped: u64,
 }
 
@@ -72,6 +72,7 @@ impl Stream {
                 skipped: 0,
             }
         };
+        let extent = self.extent(queue);
         let mut stored: BTreeMap<_, _> =
             self.history.offsets().iter().map(|(name, offset)| (name, at(name, offset.next))).collect();
         let mut unnamed = Vec::new();
@@ -88,6 +89,9 @@ impl Stream {
                 }),
             }
         }
-        StreamReport { extent: self.extent(queue), stored: stored.into_values().collect(), unnamed }
+        for report in stored.values_mut().filter(|report| report.consumers == 0) {
+            report.skipped = extent.first_offset.saturating_sub(report.offset);
+        }
+        StreamReport { extent, stored: stored.into_values().collect(), unnamed }
     }
 }
