@@ -47,6 +47,8 @@ def use_across(home, other, name):
         assert (again.body, again.method.redelivered) == (b"requeued", True)
         other.api.delete(f"queues/%2F/{name}/contents")
         assert depth(remote, name) == 0
+        # This consumer has no prefetch limit, unlike those that run during the upgrade.
+        remote.basic_cancel(remote.basic_consume(name, print))
 
 
 def check_format(node, older, before):
@@ -88,7 +90,8 @@ def declare_with_backlog(node, name):
 def check_replication(nodes):
     """The queues from before the format was raised are whole and still local. A new one survives its leader."""
     until(lambda: all(node.status()["groups"] for node in nodes), "the cluster has groups")
-    assert nodes[0].status()["local_durable_queues"] == sum(queue["durable"] for queue in nodes[0].api.get("queues"))
+    older = [queue for queue in nodes[0].api.get("queues") if queue["name"] not in ("log", "amq.delayed.later")]
+    assert nodes[0].status()["local_durable_queues"] == sum(queue["durable"] for queue in older)
     for home in nodes:
         queue = nodes[0].api.get(f"queues/%2F/{home.name}.backlog")
         assert (queue["node"], "group" in queue) == (f"fairlead@{home.name}", False)

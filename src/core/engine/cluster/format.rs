@@ -147,7 +147,7 @@ impl Format {
             .map_or(Ok(()), |name| Err(Unavailable::Format(format!("the setting '{name}'"))))
     }
 
-    /// Replaces the parts of a settlement that older nodes do not know. The effect is the same, apart from retry delays.
+    /// Replaces the parts of a request that older nodes do not know. The effect is the same, apart from retry delays.
     pub(crate) fn fit_request(&self, mut request: Request) -> Request {
         let is_below = |format| self.0 < format;
         let fit = |outcome: &mut Outcome| match outcome {
@@ -158,6 +158,9 @@ impl Format {
         match &mut request {
             Request::Settle { outcome, .. } => fit(outcome),
             Request::Modify { due, .. } if is_below(TENTH_FORMAT) => *due = None,
+            Request::Subscribe { settings, .. } if is_below(FOURTEENTH_FORMAT) => {
+                settings.lacks_prefetch = false
+            }
             Request::Commit { settlements } => settlements.iter_mut().for_each(|(outcome, _)| fit(outcome)),
             _ => {}
         }
