@@ -11,7 +11,7 @@
 //! - `end`: the interface of a connection. `link`: its retries. `setup`: its declarations.
 //! - `intake`, `mirror`, `demand`: the consumer, the bindings of a buffer queue, and the pace of `when: consumers`.
 //! - `copy`: the source of a bridge that copies a stream.
-//! - `stamp`, `fingerprint`: changes to messages, and loop prevention.
+//! - `stamp`: changes to messages, and loop prevention.
 //! - `outlet`: publishes and confirms. `lanes`: retries for single queues. `ledger`: the messages in flight.
 //! - `capacity`, `oversize`: whether a message fits into a local or a remote target queue.
 
@@ -19,7 +19,6 @@ mod capacity;
 mod copy;
 mod demand;
 pub mod end;
-mod fingerprint;
 mod intake;
 mod lanes;
 mod ledger;

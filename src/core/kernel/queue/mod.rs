@@ -50,7 +50,7 @@ pub use deduplication::IdChange;
 pub use discards::DiscardReason;
 pub use dispatch::delivery_batch::{DeliveryBatch, DeliveryCursor, Run, Slot};
 pub use entries::cursor::{Ahead, Cursor, EntryState, Seen};
-pub use entries::runs::{PageDelay, StoredRun};
+pub use entries::schedule::runs::{PageDelay, StoredRun};
 pub use entries::stored_pages::{ReleasedPages, StoredPage};
 pub use entries::volume::Volume;
 pub use features::delays::{DelayAdmission, DelayEnd};

@@ -6,8 +6,7 @@
 //! - `chunk.rs`, `packed.rs`, `labels.rs`: memory for small messages, their layout, and their shared fields.
 //! - `stored_pages.rs`: the middle of a long queue, which leaves memory page by page.
 //! - `page_list.rs`: the list of those pages.
-//! - `schedule.rs`: entries that wait for their due time.
-//! - `runs.rs`, `spilling.rs`: those of them that only the store has, and how they get there and back.
+//! - `schedule/`: entries that wait for their due time, in memory or in runs that only the store has.
 //! - `key_index.rs`: the keys of a fair queue's entries.
 //! - `volume.rs`: a number of messages and their bytes.
 
@@ -22,8 +21,6 @@ pub(crate) mod message_memory;
 pub(crate) mod packed;
 mod page_list;
 pub(crate) mod priority_level;
-pub(crate) mod runs;
-mod schedule;
-mod spilling;
+pub(crate) mod schedule;
 pub(crate) mod stored_pages;
 pub(crate) mod volume;

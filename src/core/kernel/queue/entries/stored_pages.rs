@@ -14,7 +14,7 @@ use super::contents::Contents;
 use super::entry::{Entry, FETCHING};
 use super::message_memory::release_message;
 use super::priority_level::PriorityLevel;
-use super::runs::PageDelay;
+use super::schedule::runs::PageDelay;
 use super::volume::Volume;
 use crate::command::{Command, CommandLog, DropReason, SequenceRange};
 use crate::ids::{Sequence, Time};

@@ -1,8 +1,9 @@
 //! Prepares a message for its target: the protocol, the address, the user id, and the headers that end loops.
 
+mod fingerprint;
+
 use super::Job;
 use super::end::{Peer, Product};
-use super::fingerprint::{self, Fingerprint};
 use crate::route::{Arguments, MAX_HOPS, Place, Route, Source, Target};
 use bytes::Bytes;
 use fairlead_amqp_0_9_1::codec::TableWriter;
@@ -14,6 +15,7 @@ use fairlead_kernel::extensions::TRACE_HEADER;
 use fairlead_kernel::message::{HeadEdit, HeadReaders};
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::{ConnectionId, Message, Origin, Overlay, Time, Value, hops};
+use fingerprint::Fingerprint;
 use std::sync::Arc;
 
 /// The header with further routing keys. They would send copies to other queues than the target.

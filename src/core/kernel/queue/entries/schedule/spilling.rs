@@ -4,13 +4,13 @@
 //! its first entry is the next to be activated. A replica, or a recovery, loads the first pages of a run until it has the
 //! entries of a command.
 
-use super::contents::Contents;
+use super::Schedule;
 use super::runs::{PageDelay, StoredRun};
-use super::schedule::Schedule;
-use super::stored_pages::StoredPage;
 use crate::command::{Command, CommandLog, DropReason, SequenceRange};
 use crate::effect::Effects;
 use crate::ids::{Sequence, Time};
+use crate::queue::entries::contents::Contents;
+use crate::queue::entries::stored_pages::StoredPage;
 use crate::queue::{DiscardReason, Queue, QueueGone, SavedEntry, SavedMessage, SharedWindows, Turn};
 use std::ops::Bound::{Excluded, Unbounded};
 

@@ -3,8 +3,8 @@
 //! A run holds entries from one range of sequences, in pages that are ordered by due time. The ranges of runs do not
 //! overlap, so a sequence names the only run that can have it. Entries leave a run only with its first page.
 
-use super::stored_pages::StoredPage;
 use crate::ids::{Sequence, Time};
+use crate::queue::entries::stored_pages::StoredPage;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What a page of delayed entries has besides the fields of every page.
@@ -36,7 +36,7 @@ pub(crate) struct Runs {
     order: BTreeSet<(Time, Sequence)>,
     memory: usize,
     /// The page that the store is reading.
-    pub(super) wanted: Option<u64>,
+    pub(in crate::queue::entries) wanted: Option<u64>,
 }
 
 fn order_of(page: &StoredPage) -> (Time, Sequence) {
@@ -44,37 +44,40 @@ fn order_of(page: &StoredPage) -> (Time, Sequence) {
 }
 
 impl Runs {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::queue::entries) fn is_empty(&self) -> bool {
         self.pages.is_empty()
     }
 
-    pub(super) fn memory(&self) -> usize {
+    pub(in crate::queue::entries) fn memory(&self) -> usize {
         self.memory
     }
 
-    pub(super) fn pages(&self) -> impl Iterator<Item = &StoredPage> {
+    pub(in crate::queue::entries) fn pages(&self) -> impl Iterator<Item = &StoredPage> {
         self.pages.values().flatten()
     }
 
     /// The first page of each run that ends at this sequence or later.
-    pub(super) fn fronts_from(&self, sequence: Sequence) -> impl Iterator<Item = &StoredPage> {
+    pub(in crate::queue::entries) fn fronts_from(
+        &self,
+        sequence: Sequence,
+    ) -> impl Iterator<Item = &StoredPage> {
         self.pages.range(sequence..).filter_map(|(_, pages)| pages.front())
     }
 
     /// The first run that ends at this sequence or later.
-    pub(super) fn run_from(&self, sequence: Sequence) -> Option<StoredRun> {
+    pub(in crate::queue::entries) fn run_from(&self, sequence: Sequence) -> Option<StoredRun> {
         let (last, pages) = self.pages.range(sequence..).next()?;
         let place = |page: &StoredPage| (page.page, page.delay.map_or(Time(0), |it| it.suspect_until));
         Some(StoredRun { first: pages.front()?.first, last: *last, pages: pages.iter().map(place).collect() })
     }
 
     /// No entry of a run is activated before one whose due time and sequence are at most these.
-    pub(super) fn horizon(&self) -> Option<(Time, Sequence)> {
+    pub(in crate::queue::entries) fn horizon(&self) -> Option<(Time, Sequence)> {
         self.order.first().copied()
     }
 
     /// Adds the next page of a run.
-    pub(super) fn push(&mut self, page: StoredPage) {
+    pub(in crate::queue::entries) fn push(&mut self, page: StoredPage) {
         let pages = self.pages.entry(page.last).or_default();
         if pages.is_empty() {
             self.order.insert(order_of(&page));
@@ -84,7 +87,7 @@ impl Runs {
     }
 
     /// Takes the first page of the run that ends at `last`. Also returns whether the run is reserved.
-    pub(super) fn pop(&mut self, last: Sequence) -> Option<(StoredPage, bool)> {
+    pub(in crate::queue::entries) fn pop(&mut self, last: Sequence) -> Option<(StoredPage, bool)> {
         let pages = self.pages.get_mut(&last)?;
         let page = pages.pop_front()?;
         let is_reserved = !self.order.remove(&order_of(&page));
@@ -98,22 +101,27 @@ impl Runs {
     }
 
     /// Reserves all runs for a command, and returns the number of their entries.
-    pub(super) fn reserve_all(&mut self) -> u64 {
+    pub(in crate::queue::entries) fn reserve_all(&mut self) -> u64 {
         let runs = std::mem::take(&mut self.order).into_iter().filter_map(|(_, last)| self.pages.get(&last));
         runs.flatten().map(|page| page.messages).sum()
     }
 
-    pub(super) fn cancel_reservations(&mut self) {
+    pub(in crate::queue::entries) fn cancel_reservations(&mut self) {
         (self.order, self.wanted) = (self.fronts_from(Sequence(0)).map(order_of).collect(), None);
     }
 
-    pub(super) fn suspect_due(&mut self, time: Time) {
+    pub(in crate::queue::entries) fn suspect_due(&mut self, time: Time) {
         let delays = self.pages.values_mut().flatten().filter_map(|page| page.delay.as_mut());
         delays.filter(|it| it.first_due <= time).for_each(|it| it.suspect_until = it.suspect_until.max(time));
     }
 
     /// See [`Queue::page_moved`](crate::queue::Queue::page_moved).
-    pub(super) fn page_moved(&mut self, from: u64, to: u64, stored: Vec<(u64, u64)>) -> bool {
+    pub(in crate::queue::entries) fn page_moved(
+        &mut self,
+        from: u64,
+        to: u64,
+        stored: Vec<(u64, u64)>,
+    ) -> bool {
         let Some(page) = self.pages.values_mut().flatten().find(|page| page.page == from) else {
             return false;
         };

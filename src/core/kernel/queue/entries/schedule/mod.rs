@@ -4,9 +4,11 @@
 //! the same way. It gets a new sequence when it joins the end of the queue. A stored message is not kept in
 //! memory while it waits, unless its queue needs all messages there.
 
+pub(crate) mod runs;
+mod spilling;
+
 use super::contents::Contents;
 use super::message_memory::{shared_size, to_u32};
-use super::runs::Runs;
 use super::stored_pages::StoredPage;
 use super::volume::Volume;
 use crate::command::{Activation, NewEntry, SequenceRange, sequences_of};
@@ -14,6 +16,7 @@ use crate::ids::{Sequence, Time};
 use crate::message::{Message, MessageView};
 use crate::queue::snapshot::{SavedEntry, SavedMessage};
 use crate::queue::state::earlier;
+use runs::Runs;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
