@@ -144,9 +144,9 @@ def test_the_api_browses_from_an_offset_or_a_time_and_removes_nothing(make_node)
     append_many(node, range(10_000))
     until(lambda: node.queue("q")["next_offset"] == 10_000)
     after(time.time() + 0.002)
-    middle = int(time.time() * 1000)
     append_many(node, range(10_000, 20_000))
     until(lambda: node.queue("q")["next_offset"] == 20_000)
+    middle = api.post(f"{PATH}/browse", offset=10_000)[0]["arrived_at"]
     for start, first in [({}, 0), ({"offset": 5000}, 5000), ({"offset": 19_998}, 19_998), ({"time": middle}, 10_000)]:
         found = api.post(f"{PATH}/browse", count=2, **start)
         assert [(it["offset"], int(it["payload"])) for it in found] == [(first, first), (first + 1, first + 1)]

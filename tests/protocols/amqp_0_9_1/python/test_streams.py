@@ -110,7 +110,9 @@ def test_an_offset_beyond_the_end_waits(connection, publisher, stream):
 
 def test_a_timestamp_selects_by_arrival(connection, publisher, stream):
     append(publisher, stream, range(2))
-    after(second := int(time.time()) + 1)
+    second = int(time.time()) + 1
+    # Fairlead's clock follows the system clock only to within 0.01 s.
+    after(second + 0.01)
     append(publisher, stream, range(2, 4))
     assert Reader(connection, stream, datetime.fromtimestamp(second, UTC)).through(3) == [2, 3]
 
