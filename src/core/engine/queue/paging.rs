@@ -142,7 +142,7 @@ impl Pager<'_> {
             read.iter()
                 .filter(|_| q.queue.run_beginning_with(page).is_some())
                 .for_each(|read| q.turn.log.page_loaded(read));
-            // If the queue was deleted meanwhile, nobody needs the entries.
+            // This fails only if the queue was deleted meanwhile, and the entries are then not needed.
             let _ = q.queue.delayed_page_loaded(page, read.as_ref().map(|read| &*read.entries), &mut q.turn);
         });
     }
@@ -154,7 +154,7 @@ impl Pager<'_> {
             if let (Some(read), true) = (read, q.queue.next_page() == Some(page)) {
                 q.turn.log.page_loaded(read);
             }
-            // If the queue was deleted meanwhile, nobody needs the entries.
+            // This fails only if the queue was deleted meanwhile, and the entries are then not needed.
             let _ = q.queue.page_loaded(page, read.map(|read| &*read.entries), &mut q.turn);
         });
     }

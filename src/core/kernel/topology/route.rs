@@ -20,7 +20,7 @@ pub struct Targets {
     observers: Vec<QueueId>,
     /// Why a delayed exchange has refused the last message, and the name of that exchange.
     refused: Option<Box<(String, Arc<str>)>>,
-    /// Set while the broker itself publishes, because nobody could correct a message that is refused.
+    /// Set while the broker itself publishes, because there is then no client to receive a refusal.
     ignores_invalid_delay: bool,
 }
 
