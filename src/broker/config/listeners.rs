@@ -64,6 +64,11 @@ impl Listeners {
         all.into_iter().filter_map(|(key, address)| Some((key, address?)))
     }
 
+    /// Whether a port accepts WebSockets from clients that are not local.
+    pub fn accepts_any_websocket(&self) -> bool {
+        self.websocket == WebSocketClients::All || self.mqtt_websocket.or(self.stomp_websocket).is_some()
+    }
+
     pub(super) fn read(section: &Section) -> Listeners {
         let any = || SocketAddr::from(([0, 0, 0, 0], 0));
         let listeners = Listeners {

@@ -346,6 +346,11 @@ fn warn_if_open(config: &Config) {
     if !config.authentication.required {
         tracing::warn!("SASL disabled: No Authentication Performed");
     }
+    if config.authentication.admits_anybody() && config.listeners.accepts_any_websocket() {
+        tracing::warn!(
+            "WebSockets need no credentials, so any web page can use this broker through a visitor's browser"
+        );
+    }
     for backend in config.auth_backends.unencrypted() {
         tracing::warn!(backend, "passwords are sent to a login backend without TLS");
     }

@@ -105,6 +105,11 @@ pub struct Authentication {
 }
 
 impl Authentication {
+    /// Whether a client can log in without credentials.
+    pub fn admits_anybody(&self) -> bool {
+        !self.required || self.mechanisms.contains(&Mechanism::Anonymous)
+    }
+
     pub(super) fn read(section: &Section) -> Authentication {
         let authentication = Authentication {
             required: section.required("required", boolean),

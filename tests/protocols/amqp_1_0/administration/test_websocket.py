@@ -119,3 +119,10 @@ def test_the_connection_limit_is_shared_with_the_amqp_port(start, log_in):
         Sasl(upgrade(node))
     first.close()
     assert_works(log_in(node.http_port, wrap=WebSocket))
+
+
+@pytest.mark.parametrize("listeners", ["{}", "{websocket: all}", "{stomp_websocket: '127.0.0.1:0'}"])
+@pytest.mark.parametrize("authentication", ["{}", "{required: false}", "{mechanisms: [PLAIN, ANONYMOUS]}"])
+def test_the_log_warns_if_any_page_can_connect_without_credentials(make_node, listeners, authentication):
+    node = make_node(f"listeners: {listeners}\nauthentication: {authentication}").start()
+    assert ("any web page can use this broker" in node.log()) == ("{}" not in (listeners, authentication))
