@@ -172,7 +172,7 @@ pub async fn serve_scrapes(listener: TcpListener, startup: Arc<StartupServer>, p
 }
 
 /// Accepts the WebSockets of one protocol, and answers no other request.
-pub async fn serve_websockets(listener: TcpListener, startup: Arc<StartupServer>, protocol: Protocol) {
+pub async fn serve_websocket_port(listener: TcpListener, startup: Arc<StartupServer>, protocol: Protocol) {
     port::serve(listener, startup.all_slots.clone(), startup.websocket_router(protocol), None).await;
 }
 

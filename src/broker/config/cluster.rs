@@ -190,7 +190,7 @@ impl Cluster {
     }
 
     fn check_beside(&self, section: &Section, config: &super::Config) {
-        for (key, other) in [("amqp", config.listeners.amqp), ("http", config.listeners.http)] {
+        for (key, other) in config.listeners.open() {
             if super::listeners::overlap(self.listen, other) {
                 section.fault(
                     "listen",

@@ -67,7 +67,7 @@ pub(super) fn listen(config: &Config, startup: &Arc<StartupServer>) -> Result<Jo
         let listener = super::open_port(key, address)?;
         tracing::info!(key, "listening for {name} on {}", listener.local_addr()?);
         startup.listeners.add(name, &listener, None);
-        tasks.spawn(fairlead_management::serve_websockets(listener, Arc::clone(startup), protocol));
+        tasks.spawn(fairlead_management::serve_websocket_port(listener, Arc::clone(startup), protocol));
     }
     if let Some(path) = &config.management.socket {
         let socket = ControlSocket::open(path)

@@ -20,7 +20,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 /// The largest heartbeat or ping, in bytes.
-pub(crate) const KEEP_ALIVE_BYTES: usize = 8;
+const KEEP_ALIVE_BYTES: usize = 8;
 
 /// An adapter, and the state that connects it to the engine. Implementations of [`Sessions`] need to borrow the
 /// public fields separately.
@@ -128,10 +128,15 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         self.adapter.finish_batch(&mut batch);
         publish_memory::put_back(std::mem::take(A::publishes(&mut batch)));
         engine.holds_incomplete(self.adapter.incomplete_bytes());
-        if was_open && (self.has_used_engine || consumed > KEEP_ALIVE_BYTES) {
+        if was_open && !self.was_only_heartbeat(consumed) {
             self.status.note_input(now);
         }
         consumed
+    }
+
+    /// Whether the current iteration, which has moved this many bytes, has done no more than a heartbeat does.
+    pub(crate) fn was_only_heartbeat(&self, bytes: usize) -> bool {
+        !self.has_used_engine && bytes <= KEEP_ALIVE_BYTES
     }
 
     /// How many more publishes fit into the batch.

@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 /// Fairlead always opens its ports. One that RabbitMQ would not open is hidden on a random port of the loopback interface.
 const HIDDEN: &str = "127.0.0.1:0";
 const ANY: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
+const METRICS_PORT: u16 = 15692;
 
 /// Which of the plugins with a port are enabled.
 #[derive(Clone, Copy)]
@@ -65,6 +66,14 @@ pub(super) fn open(draft: &mut Draft, path: &str, listener: Option<&Listener>) {
     }
 }
 
+/// Opens the given address, or else the default port on all interfaces.
+pub(super) fn open_or_default(draft: &mut Draft, path: &str, listener: Option<&Listener>, default_port: u16) {
+    match listener {
+        Some(_) => open(draft, path, listener),
+        None => draft.preset(path, SocketAddr::new(ANY, default_port).to_string()),
+    }
+}
+
 /// Takes the listeners with one prefix. Several must amount to one port on all interfaces.
 pub(super) fn one_address(draft: &mut Draft, prefix: &str) -> Option<Listener> {
     let mut found: Option<Listener> = None;
@@ -111,7 +120,7 @@ pub(super) fn ip_and_port(draft: &mut Draft, prefix: &str, default_port: u16) ->
 
 fn metrics(draft: &mut Draft, is_enabled: bool, api_is_private: bool) {
     draft.map("prometheus.return_per_object_metrics", "metrics.per_object", "true or false", flag);
-    match ip_and_port(draft, "prometheus.tcp", 15692) {
+    match ip_and_port(draft, "prometheus.tcp", METRICS_PORT) {
         _ if !is_enabled => {}
         Some((address, setting)) if address.ip().is_loopback() && !api_is_private => {
             draft.refuse(
@@ -119,8 +128,7 @@ fn metrics(draft: &mut Draft, is_enabled: bool, api_is_private: bool) {
                 "the management port also serves the metrics, so it must be as private as this one",
             );
         }
-        Some(listener) => open(draft, "metrics.rabbitmq_listener", Some(&listener)),
-        None => draft.preset("metrics.rabbitmq_listener", "[::]:15692"),
+        listener => open_or_default(draft, "metrics.rabbitmq_listener", listener.as_ref(), METRICS_PORT),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::broker::{bytes, number};
 use super::draft::{Draft, flag, list};
-use super::listeners::{Listener, Ports, ip_and_port, is_off, one_address, open};
+use super::listeners::{Listener, Ports, ip_and_port, is_off, one_address, open, open_or_default};
 
 /// The highest values of `mqtt.session_expiry`, `mqtt.in_flight` and `mqtt.packet_size`.
 const MAX_SESSION_SECONDS: i64 = 3650 * 86_400;
@@ -46,11 +46,8 @@ fn ignore_plugin(draft: &mut Draft, name: &str) {
 
 /// Opens the port of a WebSocket plugin.
 fn websocket_listener(draft: &mut Draft, name: &str, default_port: u16) {
-    let path = format!("listeners.{name}_websocket");
-    match ip_and_port(draft, &format!("web_{name}.tcp"), default_port) {
-        Some(listener) => open(draft, &path, Some(&listener)),
-        None => draft.preset(&path, format!("[::]:{default_port}")),
-    }
+    let listener = ip_and_port(draft, &format!("web_{name}.tcp"), default_port);
+    open_or_default(draft, &format!("listeners.{name}_websocket"), listener.as_ref(), default_port);
     // RabbitMQ accepts every page, and a page still has to log in.
     draft.preset("listeners.websocket_origins", list(["*"]));
 }
@@ -61,11 +58,8 @@ fn listeners(draft: &mut Draft, name: &str, default_port: u16) -> Option<Listene
         let key = format!("{name}.listeners.{kind}");
         (is_off(draft, &key), one_address(draft, &format!("{key}.")))
     });
-    let path = format!("listeners.{name}");
-    match plain {
-        _ if plain_is_off => {}
-        Some(listener) => open(draft, &path, Some(&listener)),
-        None => draft.preset(&path, format!("[::]:{default_port}")),
+    if !plain_is_off {
+        open_or_default(draft, &format!("listeners.{name}"), plain.as_ref(), default_port);
     }
     tls.filter(|_| !tls_is_off).inspect(|listener| open(draft, &format!("tls.{name}"), Some(listener)))
 }

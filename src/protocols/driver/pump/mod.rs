@@ -15,7 +15,7 @@ mod ending;
 
 pub use ending::End;
 
-use crate::driver::{Driver, KEEP_ALIVE_BYTES};
+use crate::driver::Driver;
 use crate::input::Input;
 use crate::output_memory;
 use crate::polling::Poller;
@@ -242,7 +242,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     fn end_active_turn(&mut self, has_taken: bool, now: Time) -> Turn {
         self.last_moved = now;
         // A heartbeat leaves nothing to free or to describe, which would wake an idle connection three more times.
-        self.rested &= !has_taken && !self.driver.has_used_engine && self.turn_bytes <= KEEP_ALIVE_BYTES;
+        self.rested &= !has_taken && self.driver.was_only_heartbeat(self.turn_bytes);
         if self.turn_bytes > SMALL_TURN {
             return Turn::Moved;
         }

@@ -78,10 +78,7 @@ impl Labels {
         let names = to_u32(self.names.len());
         self.names.push_str(message.exchange);
         self.names.push_str(message.routing_key);
-        if self.list.capacity() == 0 {
-            // A quiet queue usually needs only one label.
-            self.list.reserve_exact(1);
-        }
+        crate::queue::lists::reserve_sparingly(&mut self.list);
         self.list.push(Label { publisher: message.publisher, shape: shape(message), names });
         to_u32(self.list.len() - 1)
     }
