@@ -64,13 +64,19 @@ def test_what_is_confirmed_was_written_and_synced(connection, names):
     channel.queue_declare(queue, durable=True)
     before = metrics()
     channel.basic_publish("", queue, b"x" * 1000, spec.BasicProperties(delivery_mode=2))
-    after = metrics()
+    counters = ("syncs_total", "sync_seconds_count", "batch_bytes_count", 'sync_seconds_bucket{le="+Inf"}', "durable_position_bytes")
+    growth = {f"fairlead_journal_{name}": least for name, least in [("written_bytes_total", 1000), *((name, 1) for name in counters)]}
+
+    def lagging():
+        after = metrics()
+        return [name for name, least in growth.items() if after[name] < before[name] + least]
+
+    if any(name.startswith("fairlead_cluster_") for name in before):
+        # A confirm waits for a majority of the replicas, to which this node need not belong.
+        until(lambda: not lagging(), "this node's replica has the message")
+    assert lagging() == []
     channel.queue_delete(queue)
-    assert after["fairlead_journal_written_bytes_total"] >= before["fairlead_journal_written_bytes_total"] + 1000
-    for name in ("syncs_total", "sync_seconds_count", "batch_bytes_count", 'sync_seconds_bucket{le="+Inf"}'):
-        assert after[f"fairlead_journal_{name}"] > before[f"fairlead_journal_{name}"], name
-    assert after["fairlead_journal_durable_position_bytes"] > before["fairlead_journal_durable_position_bytes"]
-    assert after["fairlead_disk_free_bytes"] > 0
+    assert before["fairlead_disk_free_bytes"] > 0
 
 
 def test_counters_follow_what_clients_do(connection, names):
