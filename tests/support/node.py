@@ -108,7 +108,7 @@ class Node:
             return None
 
         try:
-            log = until(ready, "the broker's start", pause=0.002)
+            log = until(ready, "the broker's start")
         except AssertionError as error:
             raise AssertionError(f"{error}\nits log:\n{self.log()}") from None
         self.port = int(AMQP_PORT.search(log)[1])

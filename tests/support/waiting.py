@@ -12,14 +12,19 @@ def until(
     condition: Callable[[], Any],
     what: str = "the condition",
     deadline: float = TIMEOUT,
-    pause: float = 0.01,
+    pause: float | None = None,
     idle: Callable[[float], None] = time.sleep,
 ) -> Any:
-    """Calls `condition` until it returns a true value, and returns that value. Calls `idle(pause)` between attempts."""
-    end = time.monotonic() + deadline
+    """Calls `condition` until it returns a true value, and returns that value. Calls `idle(pause)` between attempts.
+
+    By default, the pause grows from 10 to 100 ms, because frequent polling takes CPU time from the broker that it waits
+    for. A test that must notice a brief state sets `pause`.
+    """
+    begun = time.monotonic()
     while not (found := condition()):
-        assert time.monotonic() < end, f"{what} did not come true within {deadline} s"
-        idle(pause)
+        waited = time.monotonic() - begun
+        assert waited < deadline, f"{what} did not come true within {deadline} s"
+        idle(min(max(waited / 10, 0.01), 0.1) if pause is None else pause)
     return found
 
 
