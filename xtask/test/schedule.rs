@@ -69,11 +69,11 @@ pub fn prepare(
 ) -> Result<BTreeMap<Tool, String>, TestError> {
     let tools: BTreeSet<Tool> = jobs.iter().flat_map(Job::tools).collect();
     let (builds, downloads): (Vec<Tool>, Vec<Tool>) = tools.iter().partition(|tool| tool.uses_cargo());
-    let one_by_one = |tools: &[Tool]| {
+    let one_by_one = |some: &[Tool]| {
         let mut results = Vec::new();
-        let prepare = |tool: &Tool| tool.prepare(root, logs);
+        let prepare = |tool: &Tool| tool.prepare(&tools, root, logs);
         in_parallel(
-            tools,
+            some,
             1,
             |tool| format!("{tool:?}"),
             prepare,

@@ -1,6 +1,7 @@
 //! The prerequisites of the suites: builds of the project, client libraries and other programs. Each is
 //! prepared once per run.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -97,6 +98,11 @@ const RUNC: Need = Need {
     packages: &["runc", "util-linux", "iproute2"],
     is_there: || works("which", &["runc", "nsenter", "ip"]),
 };
+const PODMAN: Need = Need {
+    name: "Podman with its network plugins",
+    packages: &["podman", "containernetworking-plugins", "iptables"],
+    is_there: || works("which", &["podman", "iptables"]),
+};
 const MICROMAMBA: Need = Need {
     name: "micromamba, to install programs from conda-forge,",
     packages: &[],
@@ -105,8 +111,10 @@ const MICROMAMBA: Need = Need {
 
 /// The version of axe-core, which checks the accessibility of the console.
 const AXE: &str = "4.14.1";
-/// The version of Spring AMQP.
 const OIDC_PROVIDER: &str = "8.8.1";
+/// The version of Testcontainers for Java.
+const TESTCONTAINERS: &str = "2.0.5";
+/// The version of Spring AMQP.
 const SPRING: &str = "4.2.0";
 /// Apache Qpid's JMS client: the last one over AMQP 0-10, and that of MRG-M 2.
 const JMS_CLIENTS: [&str; 2] = ["6.4.0", "0.18"];
@@ -207,6 +215,8 @@ pub enum Tool {
     MqttClients,
     /// Mosquitto and its command-line clients from conda-forge.
     Mosquitto,
+    /// Podman, and the RabbitMQ modules of Testcontainers for Java, Go, Python and Node.
+    Testcontainers,
 }
 
 impl Tool {
@@ -215,19 +225,16 @@ impl Tool {
         self < Tool::Python
     }
 
-    /// Builds or installs it. That takes a moment if an earlier run has done so.
+    /// Builds or installs it, as one of `all`. That takes a moment if an earlier run has done so.
     ///
     /// # Errors
     /// A system package is missing, or a step failed.
-    pub fn prepare(self, root: &Path, logs: &Path) -> Result<(), MachineError> {
+    pub fn prepare(self, all: &BTreeSet<Tool>, root: &Path, logs: &Path) -> Result<(), MachineError> {
         let installer = Installer { root, logs, name: format!("{self:?}") };
         let clients = root.join(AMQP_0_9_1);
         match self {
-            Tool::TestBuild => installer.run(test_build(root).arg("--timings")),
-            Tool::Images => {
-                installer.run(test_build(root).args(["--bin", OPERATOR.name]))?;
-                installer.images("dev")
-            }
+            Tool::TestBuild => installer.run(&mut test_build(root, all.contains(&Tool::Images))),
+            Tool::Images => installer.images("dev"),
             Tool::ReleaseBroker => installer.run(&mut BROKER.cargo(root, "release")),
             Tool::ReleaseImages => {
                 [&BROKER, &OPERATOR]
@@ -283,6 +290,7 @@ impl Tool {
                 installer.archives("mqtt-java", "1", "tests/protocols/mqtt/clients/java/pom.xml")
             }),
             Tool::Mosquitto => installer.conda("mosquitto", MOSQUITTO),
+            Tool::Testcontainers => installer.testcontainers(),
             Tool::Prometheus => machine::with_apt(|| installer.script("prometheus", "")),
             Tool::RabbitMq => RABBITMQ.iter().try_for_each(|version| installer.conda("rabbitmq", version)),
             Tool::Seaweed => installer.conda("seaweedfs", SEAWEEDFS),
@@ -293,11 +301,14 @@ impl Tool {
 }
 
 /// Always for the whole workspace with its tests: fewer packages would select other features, and be compiled again.
-fn test_build(root: &Path) -> Command {
+fn test_build(root: &Path, with_operator: bool) -> Command {
     let mut cargo = machine::cargo(root);
-    cargo.args(["build", "--workspace", "--locked", "--lib", "--tests", "--examples"]);
+    cargo.args(["build", "--workspace", "--locked", "--timings", "--lib", "--tests", "--examples"]);
     // `--bins` would replace the running xtask.
     cargo.args(["--bin", BROKER.name, "--bin", "fairlead-sim"]);
+    if with_operator {
+        cargo.args(["--bin", OPERATOR.name]);
+    }
     cargo
 }
 
@@ -354,6 +365,8 @@ pub fn variables(root: &Path) -> Vec<(&'static str, PathBuf)> {
         ("SEAWEED", at("seaweedfs").join(SEAWEEDFS).join("environment/bin/weed")),
         ("SPRING", at("spring").join(SPRING)),
         ("STOMP_CLIENTS", at("stomp-clients")),
+        ("TESTCONTAINERS", at("testcontainers")),
+        ("TESTCONTAINERS_JAVA", at("testcontainers-java").join(TESTCONTAINERS)),
         ("WATERMILL", at("watermill")),
     ]
 }
@@ -512,6 +525,12 @@ impl Installer<'_> {
             go.args(["build", "-o"]).arg(directory(self.root, name)).arg(".");
             self.run(go.current_dir(self.root.join("tests/clients/libraries").join(name)))
         })
+    }
+
+    fn testcontainers(&self) -> Result<(), MachineError> {
+        [&PODMAN, &GO].into_iter().try_for_each(|tool| need(tool, self.logs))?;
+        self.clients("testcontainers")?;
+        self.archives("testcontainers-java", TESTCONTAINERS, "tests/operations/drop_in/modules/pom.xml")
     }
 
     fn images(&self, profile: &str) -> Result<(), MachineError> {
