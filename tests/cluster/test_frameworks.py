@@ -31,6 +31,7 @@ def take_down(node, observer):
     until(lambda: observer.states()[node.name] == "down", "the node is declared down")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("starts_while_down", [False, True], ids=["running before", "started meanwhile"])
 def test_a_celery_worker_continues(members, tmp_path, starts_while_down):
     c1, c2, c3 = members.started(3, replicate="none")

@@ -30,7 +30,6 @@ const JOBS: &[(&str, u64)] = &[
     ("cluster-extended", 270),
     ("reconnect", 260),
     ("shop", 220),
-    ("libraries", 210),
     ("qpid_tools", 150),
     ("kubernetes_smoke", 130),
     // These two get only idle CPU time, so they finish last.

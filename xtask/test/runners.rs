@@ -206,7 +206,7 @@ fn qpid_python(job: &Job, root: &Path) -> (Command, Report) {
 
 /// `--long` continues with the seeds after those of `--all`. It has enough of them to repay an optimised build.
 fn simulation(job: &Job, root: &Path, cluster: bool) -> Command {
-    let (extended, long): (u32, u32) = if cluster { (16, 2_000) } else { (400, 10_000) };
+    let (extended, long): (u32, u32) = if cluster { (8, 2_000) } else { (200, 10_000) };
     let (seeds, profile) =
         if job.tier == Tier::Long { (extended..long, sim::PROFILE) } else { (0..extended, "dev") };
     let binary = BROKER.path(root, profile).with_file_name("fairlead-sim");

@@ -123,8 +123,8 @@ pub static ALL: &[Suite] = &[
         "cluster",
         &[
             (Core, &[Python]),
-            (Extended, &[QpidPython, Libraries]),
-            (Long, &[NetworkFaults, Strace, EarlierRelease, PreviousRelease, Jms, Spring]),
+            (Extended, &[QpidPython]),
+            (Long, &[Libraries, NetworkFaults, Strace, EarlierRelease, PreviousRelease, Jms, Spring]),
         ],
     )
     .in_parts(3),
@@ -147,12 +147,12 @@ pub static ALL: &[Suite] = &[
     pytest(
         "libraries",
         "clients/libraries",
-        &[(Extended, &[TestBuild, Python, Libraries, Spring, Node, Go])],
+        &[(Extended, &[TestBuild, Python, Spring, Node, Go]), (Long, &[Libraries])],
     ),
     pytest(
         "drop_in",
         "operations/drop_in",
-        &[(Core, &[Python]), (Extended, &[Images, Runc]), (Long, &[RabbitMq])],
+        &[(Core, &[Python]), (Extended, &[Images, Runc]), (Long, &[RabbitMq, Testcontainers])],
     ),
     pytest(
         "backends",

@@ -13,10 +13,11 @@ import pytest
 
 from support.waiting import TIMEOUT, until
 
+pytestmark = pytest.mark.long
 FOLDER = Path(__file__).parent
 
 
-@pytest.fixture(params=["celery", *(pytest.param(name, marks=pytest.mark.long) for name in ("nameko", "oslo"))])
+@pytest.fixture(params=["celery", "nameko", "oslo"])
 def service(request, node, tmp_path):
     """A process that serves calls; behind it, how to ask it."""
     program, url = f"{request.param}_calls.py", f"amqp://guest:guest@127.0.0.1:{node.port}//"

@@ -13,6 +13,7 @@ import pytest
 
 from support.waiting import until
 
+pytestmark = pytest.mark.long
 FOLDER = Path(__file__).parent
 
 

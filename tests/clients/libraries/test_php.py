@@ -5,6 +5,9 @@ import signal
 import subprocess
 from pathlib import Path
 
+import pytest
+
+pytestmark = pytest.mark.long
 PROGRAM = Path(__file__).with_name("orders.php")
 
 

@@ -2,8 +2,12 @@
 
 import subprocess
 
+import pytest
+
 from support import provided
 from support.waiting import TIMEOUT
+
+pytestmark = pytest.mark.long
 
 
 def test_a_second_plan_shows_no_change(node):

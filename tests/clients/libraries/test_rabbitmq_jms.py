@@ -3,9 +3,12 @@
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from support import provided
 from support.waiting import TIMEOUT
 
+pytestmark = pytest.mark.long
 SELECTED = {
     "colour = 'red'": "0",
     "colour = 'it''s'": "1",

@@ -56,7 +56,8 @@ def work(client, queue, stop):
     return next(numbers)
 
 
-def test_100_swaps_under_load_lose_no_connection(start, connect, authority, tmp_path):
+@pytest.mark.parametrize("swaps", [20, pytest.param(100, marks=pytest.mark.long)])
+def test_swaps_under_load_lose_no_connection(start, connect, authority, tmp_path, swaps):
     secret = Secret(tmp_path / "secret", authority.server())
     broker = start(tls=secret.files)
     busy = [connect(face, broker, "admin", tls=True) for face in PROTOCOLS]
@@ -64,7 +65,7 @@ def test_100_swaps_under_load_lose_no_connection(start, connect, authority, tmp_
     with ThreadPoolExecutor() as threads:
         loads = [threads.submit(work, client, f"busy.{number}", stop) for number, client in enumerate(busy)]
         try:
-            for _ in range(100):
+            for _ in range(swaps):
                 pair = authority.server()
                 secret.swap(pair)
                 await_certificate(broker, pair)
@@ -76,7 +77,7 @@ def test_100_swaps_under_load_lose_no_connection(start, connect, authority, tmp_
     assert min(counts) >= 100
     for number, client in enumerate(idle):
         round_trip(client, f"idle.{number}")
-    until(lambda: len(broker.lines("certificates reloaded", audit="change")) == 100, "a line for each swap")
+    until(lambda: len(broker.lines("certificates reloaded", audit="change")) == swaps, "a line for each swap")
 
 
 @pytest.mark.parametrize("fault", ["other_key", "half_a_certificate", "no_key"])

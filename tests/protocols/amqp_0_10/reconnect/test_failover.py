@@ -16,7 +16,7 @@ from support.waiting import TIMEOUT, until
 HERE = Path(__file__).parent
 
 
-@pytest.fixture(scope="module", params=["6.4.0", "0.18"])
+@pytest.fixture(scope="module", params=["6.4.0", pytest.param("0.18", marks=pytest.mark.long)])
 def class_path(request, tmp_path_factory):
     return java.compiled(HERE / "failover", tmp_path_factory.mktemp("classes"), request.param)
 

@@ -9,7 +9,7 @@ import pytest
 
 from protocols.amqp_1_0.programs import HERE, Runner, java_tests, names_in
 
-pytestmark = pytest.mark.usefixtures("dead_lettering", "full_queue")
+pytestmark = [pytest.mark.long, pytest.mark.usefixtures("dead_lettering", "full_queue")]
 
 
 @pytest.fixture(scope="module")

@@ -52,6 +52,7 @@ def test_stompjs(server, run, name):
     program.assert_ends_with("zwölf 12:30", "255,0,1")
 
 
+@pytest.mark.long
 def test_spring_relay(server, product, run):
     """Only RabbitMQ needs a virtual host in the relay's settings, and a topic without slashes."""
     address = free_address()
