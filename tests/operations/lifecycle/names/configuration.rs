@@ -13,30 +13,39 @@ const UNKNOWN: &str = "9";
 fn keys_of_the_configuration_stay() {
     let file = std::env::temp_dir().join(format!("fairlead-names-{}.yaml", std::process::id()));
     let mut found = BTreeSet::new();
-    collect(&file, "%", "", &mut found);
+    let faults = faults_of(&file, &format!("{{{UNKNOWN}: 0}}"));
+    collect(&file, "{%}", "", &known_keys(&faults, ""), &mut found);
     fs::remove_file(&file).unwrap();
     hold_against_the_list(&["key"], &found);
 }
 
-/// Adds the keys of the mapping, or of the sequence of mappings, that belongs where `yaml` has a `%`.
-fn collect(file: &Path, yaml: &str, path: &str, found: &mut BTreeSet<String>) {
-    for (start, end, items) in [("{", "}", ""), ("[{", "}]", "[]")] {
-        let within = yaml.replace('%', &format!("{start}%{end}"));
-        for key in known_keys(file, &within.replace('%', &format!("{UNKNOWN}: 0"))) {
-            let dot = if path.is_empty() { "" } else { "." };
-            let name = format!("{path}{items}{dot}{key}");
-            collect(file, &within.replace('%', &format!("{key}: %")), &name, found);
-            found.insert(format!("key {name}"));
+/// Adds `keys` and all keys below them. They belong where `yaml` has a `%`, and their names begin with `prefix`.
+fn collect(file: &Path, yaml: &str, prefix: &str, keys: &[&str], found: &mut BTreeSet<String>) {
+    found.extend(keys.iter().map(|key| format!("key {prefix}{key}")));
+    for (form, items) in [("{%}", ""), ("[{%}]", "[]")] {
+        // One file asks about all keys, because a process for each would take half a minute.
+        let question = form.replace('%', &format!("{UNKNOWN}: 0"));
+        let questions: Vec<_> = keys.iter().map(|key| format!("{key}: {question}")).collect();
+        let faults = faults_of(file, &yaml.replace('%', &questions.join(", ")));
+        for key in keys {
+            let prefix = format!("{prefix}{key}{items}.");
+            let below = known_keys(&faults, &prefix);
+            if !below.is_empty() {
+                collect(file, &yaml.replace('%', &format!("{key}: {form}")), &prefix, &below, found);
+            }
         }
     }
 }
 
-/// The keys that the broker names when it is told of the unknown one; none where there is no mapping.
-fn known_keys(file: &Path, yaml: &str) -> Vec<String> {
+fn faults_of(file: &Path, yaml: &str) -> String {
     fs::write(file, yaml).unwrap();
     let output = Broker::command(&["check-config", file.to_str().unwrap()]).unwrap();
-    let faults = String::from_utf8(output.stderr).unwrap();
-    let told =
-        faults.lines().find_map(|line| line.split_once(&format!("{UNKNOWN}: unknown key, expected one of ")));
-    told.map(|(_, keys)| keys.split(", ").map(str::to_owned).collect()).unwrap_or_default()
+    String::from_utf8(output.stderr).unwrap().replace("[0]", "[]")
+}
+
+/// The keys that the broker names for the unknown one after `prefix`; none where there is no mapping.
+fn known_keys<'f>(faults: &'f str, prefix: &str) -> Vec<&'f str> {
+    let start = format!(" {prefix}{UNKNOWN}: unknown key, expected one of ");
+    let told = faults.lines().find_map(|line| line.split_once(&start));
+    told.map(|(_, keys)| keys.split(", ").collect()).unwrap_or_default()
 }
