@@ -535,7 +535,10 @@ fn level_index_of(levels: &mut Vec<PriorityLevel>, number: u8) -> usize {
     match levels.first() {
         Some(first) if first.number == number => 0,
         _ => levels.binary_search_by(|level| number.cmp(&level.number)).unwrap_or_else(|index| {
-            crate::queue::lists::reserve_sparingly(levels);
+            if levels.is_empty() {
+                // Most queues have one level for ever.
+                levels.reserve_exact(1);
+            }
             levels.insert(index, PriorityLevel::new(number));
             index
         }),

@@ -78,7 +78,10 @@ impl Labels {
         let names = to_u32(self.names.len());
         self.names.push_str(message.exchange);
         self.names.push_str(message.routing_key);
-        crate::queue::lists::reserve_sparingly(&mut self.list);
+        if self.list.capacity() == 0 {
+            // A quiet queue usually needs only one label.
+            self.list.reserve_exact(1);
+        }
         self.list.push(Label { publisher: message.publisher, shape: shape(message), names });
         to_u32(self.list.len() - 1)
     }
