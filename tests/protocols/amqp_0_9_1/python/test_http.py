@@ -76,7 +76,7 @@ def test_what_is_confirmed_was_written_and_synced(connection, names):
         until(lambda: not lagging(), "this node's replica has the message")
     assert lagging() == []
     channel.queue_delete(queue)
-    assert before["fairlead_disk_free_bytes"] > 0
+    assert metrics()["fairlead_disk_free_bytes"] > 0
 
 
 def test_counters_follow_what_clients_do(connection, names):
