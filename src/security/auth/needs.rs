@@ -132,6 +132,10 @@ pub fn of_request(request: &Request) -> Vec<Need<'_>> {
             vec![Right::Configure.queue(name)]
         }
         Request::Bind(binding) | Request::BindKey(binding) | Request::Unbind(binding) => to_bind(binding),
+        Request::BindAll { declaration, bindings } => {
+            let declared = declaration.iter().flat_map(|(name, settings)| to_declare_queue(name, settings));
+            declared.chain(bindings.iter().flat_map(to_bind)).collect()
+        }
         Request::ListBindings { source, destination, key } => to_use_bindings(source, destination, key),
         Request::CheckPublish { exchange, key: Some(key) } => vec![Right::Write.topic(exchange, key)],
         Request::CheckPublish { exchange, key: None } => vec![Right::Write.exchange(exchange)],

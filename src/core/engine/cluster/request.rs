@@ -35,6 +35,7 @@ macro_rules! local_request {
             | Request::LocateQueue { .. }
             | Request::PauseQueue { .. }
             | Request::UpdateQueue { .. }
+            | Request::BindAll { .. }
     };
 }
 
@@ -143,6 +144,7 @@ pub(crate) fn follows_publishes(request: &Request) -> bool {
         || matches!(
             request,
             Request::Bind(_)
+                | Request::BindAll { .. }
                 | Request::Unbind(_)
                 | Request::DeleteExchange { .. }
                 | Request::Commit { .. }
@@ -153,9 +155,9 @@ pub(crate) fn follows_publishes(request: &Request) -> bool {
 /// The settings of a request that may create a queue.
 pub(crate) fn declared_settings(request: &Request) -> Option<&QueueSettings> {
     match request {
-        Request::DeclareQueue { settings: Some(settings), .. } | Request::EnsureQueue { settings, .. } => {
-            Some(settings)
-        }
+        Request::DeclareQueue { settings: Some(settings), .. }
+        | Request::EnsureQueue { settings, .. }
+        | Request::BindAll { declaration: Some((_, settings)), .. } => Some(settings),
         _ => None,
     }
 }

@@ -49,6 +49,7 @@ pub(crate) fn concerns_durable_state(request: &Request) -> bool {
         | Request::Bind(_)
         | Request::BindKey(_)
         | Request::BindAlone(_)
+        | Request::BindAll { .. }
         | Request::Unbind(_)
         | Request::UnbindKey { .. }
         | Request::PauseQueue { .. }
@@ -326,6 +327,7 @@ impl Connection {
             | Request::Bind(_)
             | Request::BindKey(_)
             | Request::BindAlone(_)
+            | Request::BindAll { .. }
             | Request::Unbind(_)
             | Request::PauseQueue { .. }
             | Request::UpdateQueue { .. }

@@ -47,6 +47,7 @@ pub(crate) fn is_declaration(request: &Request) -> bool {
             | Request::Bind(_)
             | Request::BindKey(_)
             | Request::BindAlone(_)
+            | Request::BindAll { .. }
             | Request::Unbind(_)
             | Request::UnbindKey { .. }
             | Request::PauseQueue { .. }
@@ -64,13 +65,14 @@ impl Decider<'_> {
         let Decider { topology, connection, .. } = *self;
         let commands = match request {
             Request::DeclareQueue { name, settings } => {
-                let settings = settings.as_deref().map(|settings| self.with_default_type(name, settings));
-                return self.within_limit(topology.decide_declare_queue(
-                    name,
-                    settings.as_deref(),
-                    connection,
-                    new_id(),
-                )?);
+                return self.declare_queue(name, settings.as_deref(), new_id());
+            }
+            Request::BindAll { declaration, bindings } => {
+                let declared =
+                    declaration.as_ref().map(|(name, it)| self.declare_queue(name, Some(it), new_id()));
+                let mut commands = declared.transpose()?.unwrap_or_default().commands;
+                commands.extend(topology.apply_all(&commands).decide_bind_all(bindings, connection)?);
+                commands
             }
             Request::EnsureQueue { name, settings } => {
                 // Here `exclusive` asks for ownership by the session, which is not part of the topology.
@@ -126,6 +128,21 @@ impl Decider<'_> {
             _ => Vec::new(),
         };
         Ok(Decision { commands, existing_queue: None })
+    }
+
+    fn declare_queue(
+        &self,
+        name: &str,
+        settings: Option<&QueueSettings>,
+        id: QueueId,
+    ) -> Result<Decision, Refusal> {
+        let settings = settings.map(|settings| self.with_default_type(name, settings));
+        self.within_limit(self.topology.decide_declare_queue(
+            name,
+            settings.as_deref(),
+            self.connection,
+            id,
+        )?)
     }
 
     /// Adds the bindings of the subscriptions that follow a new exchange. The declaration is refused if one of them

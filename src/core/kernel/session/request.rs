@@ -363,6 +363,16 @@ pub enum Request {
         /// The exchange and the binding key, if a binding is to be checked too.
         source: Option<(String, String)>,
     },
+    /// Create several bindings in one change. If one of them is refused, nothing is changed.
+    ///
+    /// Only an adapter that has sent [`Request::Identify`] may use this, for the queues that it manages. The bindings
+    /// raise no events, and the client's own node decides on them without checking which session owns a queue.
+    BindAll {
+        /// The name and settings of a queue that the same change declares first.
+        declaration: Option<(String, Box<QueueSettings>)>,
+        /// The bindings. Those that exist are skipped.
+        bindings: Vec<Binding>,
+    },
     /// Ask for all bindings that lead to a queue.
     ListQueueBindings {
         /// The queue's name.

@@ -298,6 +298,26 @@ impl Topology {
         Ok(Some(TopologyCommand::Bind(binding.clone())))
     }
 
+    /// Create those of several different bindings that do not exist.
+    ///
+    /// # Errors
+    /// Those of [`Topology::decide_bind`], and `TooMany` if the virtual host has no capacity for all of them.
+    pub fn decide_bind_all(
+        &self,
+        bindings: &[Binding],
+        connection: ConnectionId,
+    ) -> Result<Vec<TopologyCommand>, Refusal> {
+        let (mut commands, mut added) = (Vec::new(), 0);
+        for binding in bindings {
+            let Some(command) = self.decide_bind(binding, connection)? else { continue };
+            added +=
+                self.exchange(&binding.source).and_then(|source| units(source, &binding.key)).unwrap_or(0);
+            check_bound(Bound::Bindings, self.binding_units, added, self.bounds.bindings)?;
+            commands.push(command);
+        }
+        Ok(commands)
+    }
+
     /// The other bindings of the exchange with the key of this binding. The binding itself need not exist.
     #[must_use]
     pub fn others_of_key(&self, binding: &Binding) -> Vec<Binding> {

@@ -29,10 +29,17 @@ fn needs_no_majority(request: &Request) -> bool {
 
 /// Whether a request binds to an exchange that keeps its last message.
 fn brings_last_message(request: &Request, topology: &Topology) -> bool {
-    let (Request::Bind(binding) | Request::BindKey(binding) | Request::BindAlone(binding)) = request else {
-        return false;
+    let bindings = match request {
+        Request::Bind(binding) | Request::BindKey(binding) | Request::BindAlone(binding) => {
+            std::slice::from_ref(binding)
+        }
+        Request::BindAll { bindings, .. } => bindings,
+        _ => return false,
     };
-    topology.exchange(&binding.source).is_some_and(|it| it.settings().extensions.keeps_last)
+    bindings
+        .iter()
+        .filter_map(|it| topology.exchange(&it.source))
+        .any(|it| it.settings().extensions.keeps_last)
 }
 
 /// The reply to a request that is done, if it need not wait for the disk. `known` says that all nodes know of it.

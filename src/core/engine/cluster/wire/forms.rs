@@ -226,6 +226,11 @@ pub(crate) enum RequestForm {
         source: Option<(String, String)>,
     },
     #[serde(skip)]
+    BindAll {
+        declaration: Option<(String, Box<QueueSettings>)>,
+        bindings: Vec<Binding>,
+    },
+    #[serde(skip)]
     ListQueueBindings {
         queue: String,
     },

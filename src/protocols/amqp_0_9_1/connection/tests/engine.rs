@@ -70,6 +70,7 @@ fn usual_answer(request: &Request) -> Option<Reply> {
         | Request::Bind(_)
         | Request::BindKey(_)
         | Request::BindAlone(_)
+        | Request::BindAll { .. }
         | Request::Unbind(_)
         | Request::Subscribe { .. }
         | Request::SubscribeReplies { .. }
