@@ -178,12 +178,13 @@ impl Topology {
     }
 
     fn bind(&mut self, binding: &Binding) {
-        let Some((exchange, record)) = self.resolve(binding) else { return };
+        let Some((exchange, mut record)) = self.resolve(binding) else { return };
         if exchange.bindings.contains(&record) {
             return;
         }
         let Some(units) = units(exchange, &record.key) else { return };
         let edge = (record.target.clone(), Arc::clone(&record.source));
+        exchange.share_arguments(&mut record);
         let record = Arc::new(record);
         self.edit_exchange(&record.source, |exchange| exchange.insert(Arc::clone(&record)));
         let count = self.incoming.get(&edge).copied().unwrap_or(0);
@@ -221,8 +222,8 @@ impl Topology {
             key: binding.key.as_str().into(),
             match_mode: binding.match_mode,
             observes: binding.observes(),
-            identity: canonical::binding_identity(binding.match_mode, &binding.arguments),
-            arguments: binding.arguments.as_slice().into(),
+            identity: shared(&canonical::binding_identity(binding.match_mode, &binding.arguments)),
+            arguments: shared(&binding.arguments),
         };
         Some((source, record))
     }
@@ -366,6 +367,11 @@ impl Topology {
             None => (None, declared.map(Arc::from)),
         }
     }
+}
+
+/// Copies a slice. An empty one, which most bindings have, needs no allocation.
+fn shared<T: Clone>(items: &[T]) -> Arc<[T]> {
+    if items.is_empty() { Arc::default() } else { items.into() }
 }
 
 /// How much a binding counts for [`super::TopologyBounds::bindings`]. `None` if its key must be a weight and

@@ -180,6 +180,20 @@ impl ExchangeRecord {
         self.bindings.size() - self.observers.as_ref().map_or(0, |observers| observers.bindings.size())
     }
 
+    /// Lets a new binding share equal arguments with one of the last bindings. The subscriptions of many clients have
+    /// only a few different arguments, so this saves memory without needing an index.
+    pub(super) fn share_arguments(&self, new: &mut BindingRecord) {
+        const CANDIDATES: usize = 4;
+        if new.arguments.is_empty() {
+            return;
+        }
+        // The identity ignores the order of arguments, and their equality ignores the sign of a zero.
+        let is_same = |it: &&Arc<BindingRecord>| it.identity == new.identity && it.arguments == new.arguments;
+        if let Some(other) = self.bindings.iter().rev().take(CANDIDATES).find(is_same) {
+            (new.arguments, new.identity) = (Arc::clone(&other.arguments), Arc::clone(&other.identity));
+        }
+    }
+
     pub(super) fn insert(&mut self, binding: Arc<BindingRecord>) {
         if binding.observes {
             self.observers.get_or_insert_with(|| Box::new(Observers::new(&self.settings))).insert(&binding);
@@ -210,9 +224,9 @@ pub struct BindingRecord {
     pub(crate) match_mode: MatchMode,
     /// See [`Binding::observes`].
     pub(crate) observes: bool,
-    pub(crate) arguments: Box<[(String, Value)]>,
+    pub(crate) arguments: Arc<[(String, Value)]>,
     /// Match mode and arguments in a form to compare: see [`super::canonical::binding_identity`].
-    pub(super) identity: Box<[u8]>,
+    pub(super) identity: Arc<[u8]>,
 }
 
 impl BindingRecord {
@@ -274,8 +288,8 @@ impl BindingRecord {
             key: Arc::default(),
             match_mode: MatchMode::All,
             observes: false,
-            arguments: Box::default(),
-            identity: Box::default(),
+            arguments: Arc::default(),
+            identity: Arc::default(),
         }
     }
 }

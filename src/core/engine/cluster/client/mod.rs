@@ -123,7 +123,12 @@ impl State {
             self.waiting.range((previous.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
         let (session, outcome) =
             later.find_map(|(session, (asked, _))| Some((*session, asked.mailbox.get()?.take()?)))?;
-        self.waiting.remove(&session).map(|(asked, wait)| (asked, wait, outcome))
+        let (asked, wait) = self.waiting.remove(&session)?;
+        if self.waiting.is_empty() {
+            // An emptied map keeps its first node, which would take 3.5 KB of each idle connection.
+            self.waiting = BTreeMap::new();
+        }
+        Some((asked, wait, outcome))
     }
 
     /// Removes the next queued request of a session, unless the session is waiting.

@@ -15,12 +15,12 @@ use crate::session::table::SessionTable;
 use crate::topology::{Decider, Decision, TopologyPair};
 use events::TopologyEvents;
 use fairlead_arguments::compatibility::Place;
+use fairlead_kernel::queue::lists::reserve_sparingly;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::session::{Reply, Request};
 use fairlead_kernel::settings::{Destination, QueueSettings};
 use fairlead_kernel::topology::{QueueUse, Topology};
 use fairlead_kernel::{QueueId, Refusal, SessionId, Time};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -37,8 +37,8 @@ pub(crate) enum Effect {
 /// What a connection remembers of its declarations.
 #[derive(Debug, Default)]
 pub(crate) struct Declared {
-    /// Queues that are deleted when the connection closes.
-    exclusive: BTreeMap<QueueId, Arc<QueueCell>>,
+    /// Queues that are deleted when the connection closes, sorted by id.
+    exclusive: Vec<Arc<QueueCell>>,
     /// The length of `exclusive` at which the queues that others have deleted are removed from it.
     prune_at: usize,
     /// Whether the last declaration that was completed on this node has changed the topology.
@@ -51,12 +51,12 @@ impl Declared {
     }
 
     #[cfg(test)]
-    pub(crate) fn exclusive(&self) -> &BTreeMap<QueueId, Arc<QueueCell>> {
+    pub(crate) fn exclusive(&self) -> &[Arc<QueueCell>] {
         &self.exclusive
     }
 
     pub(super) fn delete_exclusive(&mut self, queues: &Queues, now: Time) {
-        queues.delete_exclusive(std::mem::take(&mut self.exclusive).into_values().collect(), now);
+        queues.delete_exclusive(std::mem::take(&mut self.exclusive), now);
     }
 }
 
@@ -266,17 +266,21 @@ impl Declarations<'_> {
         let Some(cell) = cell else { return };
         let Declared { exclusive, prune_at, .. } = &mut *self.declared;
         if exclusive.len() >= *prune_at {
-            exclusive.retain(|id, _| self.caller.services.queues().get(*id).is_some());
+            exclusive.retain(|cell| self.caller.services.queues().get(cell.id()).is_some());
             // Doubling keeps the average cost of a declaration constant.
             *prune_at = 2 * exclusive.len();
         }
-        exclusive.insert(cell.id(), cell);
+        if let Err(index) = exclusive.binary_search_by_key(&cell.id(), |it| it.id()) {
+            reserve_sparingly(exclusive);
+            exclusive.insert(index, cell);
+        }
     }
 
     /// Replaces the list of exclusive queues. A cluster may commit a declaration after its request has timed
     /// out.
-    pub(crate) fn set_exclusive(&mut self, cells: Vec<Arc<QueueCell>>) {
-        self.declared.exclusive = cells.into_iter().map(|cell| (cell.id(), cell)).collect();
+    pub(crate) fn set_exclusive(&mut self, mut cells: Vec<Arc<QueueCell>>) {
+        cells.sort_unstable_by_key(|cell| cell.id());
+        self.declared.exclusive = cells;
     }
 
     pub(super) fn delete_queue(
@@ -292,7 +296,9 @@ impl Declarations<'_> {
         }
         let cell = caller.queue_for_session(session, name)?;
         let messages = caller.services.queues().delete_cell(&cell, conditions, caller.actor(), now)?;
-        self.declared.exclusive.remove(&cell.id());
+        if let Ok(index) = self.declared.exclusive.binary_search_by_key(&cell.id(), |it| it.id()) {
+            self.declared.exclusive.remove(index);
+        }
         Ok(Reply::Removed { messages })
     }
 
