@@ -43,7 +43,8 @@ impl Topology {
         next
     }
 
-    pub(super) fn apply_one(&mut self, command: &TopologyCommand) {
+    /// Applies a command to this snapshot. It copies only what another snapshot shares.
+    pub fn apply_one(&mut self, command: &TopologyCommand) {
         self.version += 1;
         match command {
             TopologyCommand::DeclareExchange { name, settings } => self.declare_exchange(name, settings),

@@ -110,6 +110,11 @@ fn declarations(all: TopologySnapshot) -> Vec<TopologyCommand> {
     exchanges.chain(queues).chain(all.bindings.into_iter().map(TopologyCommand::Bind)).collect()
 }
 
+/// Whether commands delete nothing. Then the earlier topology is not needed, and changing it in place saves copying.
+fn only_adds(commands: &[TopologyCommand]) -> bool {
+    commands.iter().all(|it| matches!(it, TopologyCommand::DeclareQueue { .. } | TopologyCommand::Bind(_)))
+}
+
 /// The agreed state.
 #[derive(Clone, Default)]
 pub(crate) struct Map {
@@ -226,7 +231,9 @@ impl Map {
         let is_proposal = matches!(agreed, Agreed::Change(..));
         for change in &changes {
             let before = match change {
-                Change::Topology(host, _) if self.head.format() > FIRST_FORMAT => {
+                Change::Topology(host, commands)
+                    if self.head.format() > FIRST_FORMAT && !only_adds(commands) =>
+                {
                     self.hosts.get(host).cloned()
                 }
                 _ => None,
@@ -290,6 +297,10 @@ impl Map {
 
     fn change(&mut self, change: &Change) {
         match change {
+            Change::Topology(host, commands) if only_adds(commands) => {
+                let topology = self.host(host);
+                commands.iter().for_each(|command| topology.apply_one(command));
+            }
             Change::Topology(host, commands) => {
                 let topology = self.host(host);
                 let before = std::mem::replace(topology, topology.apply_all(commands));
