@@ -41,19 +41,22 @@ pub(crate) fn update_queues(
     pair: &TopologyPair,
     now: Time,
 ) {
-    let (mut may_change_limits, mut sources) = (false, BTreeSet::new());
+    let (mut changes_policies, mut sources) = (false, BTreeSet::new());
     for command in commands {
         match command {
             TopologyCommand::Bind(binding) => drop(sources.insert(&binding.source)),
-            TopologyCommand::PauseQueue { .. }
-            | TopologyCommand::UpdateQueue { .. }
-            | TopologyCommand::SetPolicies(_)
+            TopologyCommand::PauseQueue { name, .. } | TopologyCommand::UpdateQueue { name, .. } => {
+                if let Some(record) = pair.1.queue(name).filter(|record| pair.0.has_other_limits(record)) {
+                    queues.reconfigure(record.id(), record.effective_limits(), now);
+                }
+            }
+            TopologyCommand::SetPolicies(_)
             | TopologyCommand::PutPolicy(_)
-            | TopologyCommand::DeletePolicy { .. } => may_change_limits = true,
+            | TopologyCommand::DeletePolicy { .. } => changes_policies = true,
             _ => {}
         }
     }
-    if may_change_limits {
+    if changes_policies {
         update_limits(queues, pair, now);
     }
     sources.into_iter().for_each(|source| send_last_message(queues, host, source, pair, now));

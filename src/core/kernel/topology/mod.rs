@@ -236,14 +236,17 @@ impl Topology {
     /// the snapshots has are not listed.
     #[must_use]
     pub fn changed_limits<'n>(&self, newer: &'n Topology) -> Vec<&'n Arc<QueueRecord>> {
-        let changed = |queue: &&'n Arc<QueueRecord>| {
-            self.queues.get(&queue.name).is_some_and(|before| {
-                !Arc::ptr_eq(before, queue)
-                    && before.id == queue.id
-                    && before.effective_limits() != queue.effective_limits()
-            })
-        };
-        newer.queues.values().filter(changed).collect()
+        newer.queues.values().filter(|queue| self.has_other_limits(queue)).collect()
+    }
+
+    /// Whether this snapshot has the same queue as a newer one, with other effective limits.
+    #[must_use]
+    pub fn has_other_limits(&self, queue: &Arc<QueueRecord>) -> bool {
+        self.queues.get(&queue.name).is_some_and(|before| {
+            !Arc::ptr_eq(before, queue)
+                && before.id == queue.id
+                && before.effective_limits() != queue.effective_limits()
+        })
     }
 
     /// Whether an exchange or a queue has this exchange as its alternate.
