@@ -7,6 +7,7 @@ use super::tracker::{Object, Symptom};
 use crate::AppState;
 use crate::cluster::{self, full_name};
 use fairlead_arguments::{DISCARDS, DISCARDS_EXPECTED};
+use fairlead_engine::counters::Counter;
 use fairlead_engine::report::ExchangeReport;
 use fairlead_kernel::QueueId;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -30,7 +31,7 @@ fn expects_discards(state: &AppState, exchange: &ExchangeReport) -> bool {
     keys.any(|(key, value)| key == DISCARDS && value.as_bytes() == Some(DISCARDS_EXPECTED.as_bytes()))
 }
 
-/// What the scans remember. It has no entry for an object whose figures are all 0.
+/// What the scans remember. It has no entry for an object that has had no messages.
 #[derive(Default)]
 pub(super) struct Scan {
     /// The number of finished scans.
@@ -66,7 +67,11 @@ impl Outages {
 /// A digest of everything that a scan depends on. It is cheap, so that an idle broker need not be scanned.
 pub(super) fn fingerprint(state: &AppState) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (state.samples.broker().counters.newest(), Outages::of(state)).hash(&mut hasher);
+    let samples = state.samples.broker();
+    let mut counters = samples.counters.newest();
+    // The heartbeats of idle clients change these.
+    (counters[Counter::BytesIn as usize], counters[Counter::BytesOut as usize]) = (0, 0);
+    (counters, samples.consumers_checksum, Outages::of(state)).hash(&mut hasher);
     for vhost in state.source.vhosts() {
         let version = state.broker.bridging().topology(&vhost).map(|topology| topology.version());
         (version, state.samples.host(&vhost).messages.newest()).hash(&mut hasher);
@@ -150,7 +155,7 @@ impl Scan {
                 };
                 symptoms.push(Symptom::new(Code::QueueDown, object(), summary, &[]));
                 self.queues.insert(record.id(), (self.count, History::starting_with(&now)));
-            } else if now != Figures::default() {
+            } else if now != (Figures { consumers: now.consumers, ..Figures::default() }) {
                 let new = if self.count == 0 { History::starting_with(&now) } else { History::default() };
                 let (seen, history) = self.queues.entry(record.id()).or_insert((0, new));
                 *seen = self.count;

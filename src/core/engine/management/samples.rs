@@ -12,6 +12,7 @@ use crate::services::Services;
 use fairlead_kernel::{ConnectionId, Time};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -91,6 +92,8 @@ pub struct BrokerHistories {
     pub counters: History<{ Counter::ALL.len() }>,
     /// Bytes of memory for messages, connections, free bytes of the disk, and bytes and syncs of the journal.
     pub node: History<5>,
+    /// A checksum of the number of consumers that each queue had in the last round.
+    pub consumers_checksum: u64,
 }
 
 #[derive(Debug, Default)]
@@ -196,7 +199,14 @@ impl Kept {
             self.ages.remove_deleted(&services.queues().load());
         }
         let seconds = services.clock().now().since(Time(0)).as_secs() as u32;
-        for cell in services.queues().load().values() {
+        let (queues, mut consumers) = (services.queues().load(), DefaultHasher::new());
+        // With the cells in a list, the processor can fetch the statistics of several at once.
+        let cells: Vec<_> = queues.values().collect();
+        let counts: Vec<_> =
+            cells.iter().map(|cell| cell.figures.consumers.load(Ordering::Relaxed)).collect();
+        counts.hash(&mut consumers);
+        self.broker.consumers_checksum = consumers.finish();
+        for cell in cells {
             let it = &cell.figures;
             let now = [
                 &it.ready,
