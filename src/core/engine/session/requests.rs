@@ -18,6 +18,7 @@ use crate::session::publish::Publishing;
 use crate::session::routed_transactions::RoutedTransacting;
 use crate::session::transactions::Transacting;
 use crate::store::with_recorded_position;
+use crate::topology::declaration;
 use fairlead_journal::Position;
 use fairlead_kernel::queue::Modification;
 use fairlead_kernel::session::{Event, Outcome, Reply, Request, SessionEnd, Unsettled};
@@ -319,19 +320,7 @@ impl Connection {
                 self.close_session(session, &unsettled, end, now);
                 Ok(Reply::Done)
             }
-            Request::DeclareExchange { .. }
-            | Request::EnsureExchange { .. }
-            | Request::DeleteExchange { .. }
-            | Request::DeclareQueue { .. }
-            | Request::EnsureQueue { .. }
-            | Request::Bind(_)
-            | Request::BindKey(_)
-            | Request::BindAlone(_)
-            | Request::BindAll { .. }
-            | Request::Unbind(_)
-            | Request::PauseQueue { .. }
-            | Request::UpdateQueue { .. }
-            | Request::UnbindKey { .. } => self.declarations().execute(session, &request, now),
+            declaration!() => self.declarations().execute(session, &request, now),
             Request::DeleteQueue { name, if_unused: unused, if_empty: empty, if_drained: drained } => {
                 self.declarations().delete_queue(session, &name, DeleteIf { unused, empty, drained }, now)
             }

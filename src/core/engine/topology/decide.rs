@@ -34,11 +34,10 @@ pub(crate) struct Decider<'a> {
     pub(crate) connection: ConnectionId,
 }
 
-/// Whether a request is decided here. A queue deletion is not, because its conditions depend on the queue's
-/// contents.
-pub(crate) fn is_declaration(request: &Request) -> bool {
-    matches!(
-        request,
+/// The pattern of the requests that are decided here. A queue deletion is not, because its conditions depend on the
+/// queue's contents.
+macro_rules! declaration {
+    () => {
         Request::DeclareExchange { .. }
             | Request::EnsureExchange { .. }
             | Request::DeleteExchange { .. }
@@ -52,7 +51,12 @@ pub(crate) fn is_declaration(request: &Request) -> bool {
             | Request::UnbindKey { .. }
             | Request::PauseQueue { .. }
             | Request::UpdateQueue { .. }
-    )
+    };
+}
+pub(crate) use declaration;
+
+pub(crate) fn is_declaration(request: &Request) -> bool {
+    matches!(request, declaration!())
 }
 
 impl Decider<'_> {

@@ -16,7 +16,7 @@ mod usage;
 mod virtual_host;
 mod virtual_hosts;
 
-pub(crate) use decide::{Decider, Decision, is_declaration};
+pub(crate) use decide::{Decider, Decision, declaration, is_declaration};
 pub(crate) use exchange_history::LockedHistories;
 pub(crate) use exchange_traffic::ExchangeCounters;
 pub use exchange_traffic::ExchangeTraffic;
