@@ -11,6 +11,7 @@ use crate::runtime::NEVER;
 use crate::topology::VirtualHost;
 use fairlead_auth::needs::{Need, Right};
 use fairlead_auth::rights::Rights;
+use fairlead_kernel::settings::Reservation;
 use fairlead_kernel::{Refusal, Time};
 use std::sync::Arc;
 
@@ -113,7 +114,8 @@ impl Authorization {
     }
 
     /// Looks up the rights again, and returns whether they have changed. `consumed` names the queues that the
-    /// connection must still be allowed to read. The error is the reason to close the connection.
+    /// connection must still be allowed to read, with their [subscriptions](check_subscriptions). The error is the
+    /// reason to close the connection.
     pub(crate) fn renew<'q>(
         &mut self,
         access: &AccessControl,
@@ -145,6 +147,10 @@ impl Authorization {
         }
         let needs: Vec<Need<'_>> = consumed.map(|queue| Right::Read.queue(queue)).collect();
         check(&rights, None, &needs).map_err(|refusal| refusal.to_string())?;
+        for queue in &needs {
+            check_subscriptions((&self.rights, &rights), host, queue.name)
+                .map_err(|refusal| refusal.to_string())?;
+        }
         self.rights = rights;
         Ok(true)
     }
@@ -165,4 +171,30 @@ impl Authorization {
     pub(crate) fn revoke(&mut self) {
         (self.rights, self.is_revoked, self.expires) = (Arc::clone(&NOTHING), true, NEVER);
     }
+}
+
+/// Checks that a change of rights withdraws no binding of a queue that stores subscriptions. Its client chooses topics
+/// and never sees the queue, so topic permissions are what restricts that client.
+fn check_subscriptions(
+    (before, after): (&Rights, &Rights),
+    host: &VirtualHost,
+    queue: &str,
+) -> Result<(), Refusal> {
+    let topology = host.topology();
+    // A backend would get one request for each subscription of each client.
+    if after.are_asked()
+        || topology.queue(queue).is_none_or(|it| it.settings().reservation != Some(Reservation::Subscription))
+    {
+        return Ok(());
+    }
+    topology
+        .bindings_of(queue)
+        .filter(|binding| topology.exchange(binding.source()).is_some_and(|it| !it.settings().internal))
+        .map(|binding| [Right::Read.topic(binding.source(), binding.key())])
+        // An operator may have added a binding that the user could never have made.
+        .try_for_each(|need| {
+            check(after, Some(host), &need).or_else(|refusal| {
+                if check(before, Some(host), &need).is_ok() { Err(refusal) } else { Ok(()) }
+            })
+        })
 }

@@ -168,6 +168,21 @@ def test_a_connect_removes_the_filters_that_are_no_longer_permitted(connect, bro
     assert client.payloads() == [b"kept"]
 
 
+@pytest.mark.parametrize("stored", [False, True])
+@pytest.mark.parametrize("prefix", ["", "$share/group/"])
+def test_withdrawing_a_topic_closes_only_the_connections_that_subscribe_to_it(connect, broker, login, name, stored, prefix):
+    keywords, levels = login(), ("kept", "withdrawn")
+    kept, withdrawn = (connect.subscriber(f"{prefix}{name}/{it}", client_id=name + it, stored=stored, **keywords) for it in levels)
+    # This excludes the exchange that stores the memberships in shared subscriptions, which needs no permission.
+    broker.api.put(f"permissions/%2F/{keywords['user']}", **{**ALL, "read": r"^(mqtt-|amq\.topic$)"})
+    restrict(broker, keywords["user"], read=r"kept$|^marker\.")
+    for level in levels:
+        connect().publish(f"{name}/{level}", level)
+    assert withdrawn.ending() == 0x87 and not [it for it in withdrawn.inbox if it.kind == PUBLISH]
+    assert kept.receive().payload == b"kept"
+    assert connect(f"{name}withdrawn", stored=stored, **keywords).payloads() == []
+
+
 def test_deleting_a_user_closes_its_connections(connect, broker, login):
     client = connect(**(keywords := login()))
     broker.api.delete(f"users/{keywords['user']}")
