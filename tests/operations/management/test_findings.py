@@ -143,6 +143,19 @@ def test_slow_faults_appear_within_75_seconds_and_clear_while_healthy_patterns_s
     wait_for(api, set(), idle=work)
 
 
+@pytest.mark.long
+def test_a_cancelled_consumer_is_noticed_although_no_message_moves(node, api):
+    channel = node.channel()
+    channel.queue_declare("orders")
+    channel.basic_qos(prefetch_count=1)
+    for _ in range(2):
+        channel.basic_publish("", "orders", b"")
+    tag = channel.basic_consume("orders", lambda *_: None)
+    wait_for(api, {("consumers_stalled", "orders")}, deadline=90, idle=channel.connection.sleep)
+    channel.basic_cancel(tag)
+    wait_for(api, {("no_consumers", "orders")}, deadline=90, idle=channel.connection.sleep)
+
+
 def test_a_restarted_broker_with_a_backlog_gives_no_all_clear_at_first(node):
     channel = node.channel()
     channel.queue_declare("orders", durable=True)

@@ -1,9 +1,10 @@
-//! Queues with equal settings share one copy of them.
+//! Queues with equal settings, and bindings with equal arguments, share one copy of them.
 
 use super::WIDE;
 use crate::ids::QueueId;
-use crate::settings::QueueSettings;
+use crate::settings::{Binding, Destination, MatchMode, QueueSettings};
 use crate::topology::{Topology, TopologyCommand};
+use crate::value::Value;
 use std::sync::Arc;
 
 #[test]
@@ -21,4 +22,23 @@ fn neighbouring_queues_share_their_settings_only_if_these_are_equal() {
         assert_eq!(settings(name).durable, durable, "{name}");
         assert_eq!(Arc::ptr_eq(settings(name), settings("job.2")), durable, "{name}");
     }
+}
+
+#[test]
+fn bindings_share_their_arguments_only_if_these_are_identical() {
+    let arguments = [(["a", "b"], 0.0), (["b", "a"], 0.0), (["a", "b"], -0.0), (["a", "b"], 0.0)];
+    let bind = |(key, (names, number)): (usize, ([&str; 2], f64))| {
+        TopologyCommand::Bind(Binding {
+            source: "amq.topic".to_owned(),
+            destination: Destination::Exchange("amq.fanout".to_owned()),
+            key: key.to_string(),
+            match_mode: MatchMode::All,
+            arguments: names.map(|name| (name.to_owned(), Value::Float64(number))).into(),
+        })
+    };
+    let commands: Vec<_> = arguments.into_iter().enumerate().map(bind).collect();
+    let topology = Topology::new(WIDE).apply_all(&commands);
+    let first = &topology.bindings().next().unwrap().arguments;
+    let shared: Vec<_> = topology.bindings().map(|it| Arc::ptr_eq(&it.arguments, first)).collect();
+    assert_eq!(shared, [true, false, false, true]);
 }
