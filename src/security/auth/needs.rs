@@ -118,6 +118,10 @@ fn to_use_bindings<'a>(source: &'a str, destination: &'a Destination, key: &'a s
     vec![destination, Right::Read.topic(source, key)]
 }
 
+fn to_unbind_key<'a>(source: &'a str, queue: &'a str, key: &'a str) -> Vec<Need<'a>> {
+    vec![Right::Write.queue(queue), Right::Read.topic(source, key)]
+}
+
 /// What a request of a session needs.
 #[must_use]
 pub fn of_request(request: &Request) -> Vec<Need<'_>> {
@@ -132,9 +136,10 @@ pub fn of_request(request: &Request) -> Vec<Need<'_>> {
             vec![Right::Configure.queue(name)]
         }
         Request::Bind(binding) | Request::BindKey(binding) | Request::Unbind(binding) => to_bind(binding),
-        Request::BindAll { declaration, bindings } => {
-            let declared = declaration.iter().flat_map(|(name, settings)| to_declare_queue(name, settings));
-            declared.chain(bindings.iter().flat_map(to_bind)).collect()
+        Request::ReplaceBindings { queue, settings, bindings, removed } => {
+            let declared = settings.iter().flat_map(|settings| to_declare_queue(queue, settings));
+            let removed = removed.iter().flat_map(|(source, key)| to_unbind_key(source, queue, key));
+            declared.chain(bindings.iter().flat_map(to_bind)).chain(removed).collect()
         }
         Request::ListBindings { source, destination, key } => to_use_bindings(source, destination, key),
         Request::CheckPublish { exchange, key: Some(key) } => vec![Right::Write.topic(exchange, key)],
@@ -147,9 +152,7 @@ pub fn of_request(request: &Request) -> Vec<Need<'_>> {
         Request::BindAlone(binding) => {
             [to_bind(binding), vec![Right::Configure.exchange(&binding.source)]].concat()
         }
-        Request::UnbindKey { source, queue, key } => {
-            vec![Right::Write.queue(queue), Right::Read.topic(source, key)]
-        }
+        Request::UnbindKey { source, queue, key } => to_unbind_key(source, queue, key),
         Request::PurgeQueue { name: queue }
         | Request::Subscribe { queue, .. }
         | Request::Get { queue, .. } => vec![Right::Read.queue(queue)],

@@ -35,7 +35,7 @@ macro_rules! local_request {
             | Request::LocateQueue { .. }
             | Request::PauseQueue { .. }
             | Request::UpdateQueue { .. }
-            | Request::BindAll { .. }
+            | Request::ReplaceBindings { .. }
     };
 }
 
@@ -144,7 +144,7 @@ pub(crate) fn follows_publishes(request: &Request) -> bool {
         || matches!(
             request,
             Request::Bind(_)
-                | Request::BindAll { .. }
+                | Request::ReplaceBindings { .. }
                 | Request::Unbind(_)
                 | Request::DeleteExchange { .. }
                 | Request::Commit { .. }
@@ -157,7 +157,7 @@ pub(crate) fn declared_settings(request: &Request) -> Option<&QueueSettings> {
     match request {
         Request::DeclareQueue { settings: Some(settings), .. }
         | Request::EnsureQueue { settings, .. }
-        | Request::BindAll { declaration: Some((_, settings)), .. } => Some(settings),
+        | Request::ReplaceBindings { settings: Some(settings), .. } => Some(settings),
         _ => None,
     }
 }

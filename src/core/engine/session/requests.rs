@@ -50,7 +50,7 @@ pub(crate) fn concerns_durable_state(request: &Request) -> bool {
         | Request::Bind(_)
         | Request::BindKey(_)
         | Request::BindAlone(_)
-        | Request::BindAll { .. }
+        | Request::ReplaceBindings { .. }
         | Request::Unbind(_)
         | Request::UnbindKey { .. }
         | Request::PauseQueue { .. }

@@ -46,7 +46,7 @@ macro_rules! declaration {
             | Request::Bind(_)
             | Request::BindKey(_)
             | Request::BindAlone(_)
-            | Request::BindAll { .. }
+            | Request::ReplaceBindings { .. }
             | Request::Unbind(_)
             | Request::UnbindKey { .. }
             | Request::PauseQueue { .. }
@@ -71,11 +71,10 @@ impl Decider<'_> {
             Request::DeclareQueue { name, settings } => {
                 return self.declare_queue(name, settings.as_deref(), new_id());
             }
-            Request::BindAll { declaration, bindings } => {
-                let declared =
-                    declaration.as_ref().map(|(name, it)| self.declare_queue(name, Some(it), new_id()));
-                let mut commands = declared.transpose()?.unwrap_or_default().commands;
-                commands.extend(topology.apply_all(&commands).decide_bind_all(bindings, connection)?);
+            Request::ReplaceBindings { queue, settings, bindings, removed } => {
+                let mut commands = self.declare_queue(queue, settings.as_deref(), new_id())?.commands;
+                let declared = topology.apply_all(&commands);
+                commands.extend(declared.decide_replace_bindings(queue, bindings, removed, connection)?);
                 commands
             }
             Request::EnsureQueue { name, settings } => {

@@ -363,15 +363,19 @@ pub enum Request {
         /// The exchange and the binding key, if a binding is to be checked too.
         source: Option<(String, String)>,
     },
-    /// Create several bindings in one change. If one of them is refused, nothing is changed.
+    /// Create and remove several bindings of a queue in one change. If one is refused, nothing is changed.
     ///
     /// Only an adapter that has sent [`Request::Identify`] may use this, for the queues that it manages. The bindings
     /// raise no events, and the client's own node decides on them without checking which session owns a queue.
-    BindAll {
-        /// The name and settings of a queue that the same change declares first.
-        declaration: Option<(String, Box<QueueSettings>)>,
-        /// The bindings. Those that exist are skipped.
+    ReplaceBindings {
+        /// The queue's name.
+        queue: String,
+        /// If given, the same change first declares the queue with these settings.
+        settings: Option<Box<QueueSettings>>,
+        /// Bindings to the queue with different keys. Each replaces those that differ only in their arguments.
         bindings: Vec<Binding>,
+        /// The exchanges and keys of the bindings to remove.
+        removed: Vec<(String, String)>,
     },
     /// Ask for all bindings that lead to a queue.
     ListQueueBindings {

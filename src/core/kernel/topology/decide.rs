@@ -298,23 +298,32 @@ impl Topology {
         Ok(Some(TopologyCommand::Bind(binding.clone())))
     }
 
-    /// Create those of several different bindings that do not exist.
+    /// Decide on the bindings of [`Request::ReplaceBindings`](crate::session::Request::ReplaceBindings).
     ///
     /// # Errors
-    /// Those of [`Topology::decide_bind`], and `TooMany` if the virtual host has no capacity for all of them.
-    pub fn decide_bind_all(
+    /// Those of [`Topology::decide_bind`], and `TooMany` if the virtual host has no capacity for all new bindings.
+    pub fn decide_replace_bindings(
         &self,
+        queue: &str,
         bindings: &[Binding],
+        removed: &[(String, String)],
         connection: ConnectionId,
     ) -> Result<Vec<TopologyCommand>, Refusal> {
-        let (mut commands, mut added) = (Vec::new(), 0);
+        let (mut commands, mut obsolete, mut added) = (Vec::new(), Vec::new(), 0);
         for binding in bindings {
+            let kept = self.existing(binding).map(Arc::as_ref);
+            obsolete.extend(
+                self.bindings_with(&binding.source, queue, &binding.key).filter(|it| Some(*it) != kept),
+            );
             let Some(command) = self.decide_bind(binding, connection)? else { continue };
             added +=
                 self.exchange(&binding.source).and_then(|source| units(source, &binding.key)).unwrap_or(0);
             check_bound(Bound::Bindings, self.binding_units, added, self.bounds.bindings)?;
             commands.push(command);
         }
+        obsolete.extend(removed.iter().flat_map(|(source, key)| self.bindings_with(source, queue, key)));
+        // The new bindings come first, so that a crash between two records cannot leave a key without one.
+        commands.extend(obsolete.into_iter().map(|it| TopologyCommand::Unbind(it.to_binding())));
         Ok(commands)
     }
 

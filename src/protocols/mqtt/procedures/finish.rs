@@ -39,11 +39,9 @@ pub(crate) async fn finish(engine: Engine, ending: Ending) -> Result<(), Fault> 
         _ => Ok(()),
     };
     if ends_session {
-        while let Some(filter) =
-            engine.with(|state| state.filters.shared().last().map(|it| it.filter.clone()))
-        {
-            subscribe::remove(&engine, &filter).await?;
-        }
+        let shared: Vec<_> =
+            engine.with(|state| state.filters.shared().iter().map(|it| it.filter.clone()).collect());
+        subscribe::remove(&engine, &shared).await?;
     }
     if is_stored && ends_session {
         engine.ask_as_user(Request::Unsubscribe { consumer: CONSUMER }).await?;

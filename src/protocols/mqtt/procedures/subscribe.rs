@@ -6,13 +6,14 @@ use crate::codec::control::Options;
 use crate::codec::replies::FilterResults;
 use crate::codec::{Version, kind};
 use crate::fault::reason;
-use crate::session::filters::{Filters, Subscription};
+use crate::session::filters::Subscription;
 use crate::session::queues::{self, MEMBERS_EXCHANGE, Part};
 use crate::session::{CONSUMER, Queue};
 use crate::topic::Filter;
 use fairlead_kernel::session::{Reply, Request};
 use fairlead_kernel::settings::{Binding, Destination, ExchangeKind, QueueSettings};
 use fairlead_kernel::{ConnectionId, ConsumerId, Refusal};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The most filters in one change of the topology, which is one proposal in a cluster.
 const MAX_BATCH: usize = 64;
@@ -43,21 +44,6 @@ fn parse(text: &str, mut options: Options, version: Version) -> Result<Requested
     Ok((filter, options))
 }
 
-/// How many filters at the start of `requested` are bound in one change. A repeated filter begins the next batch. A
-/// filter that needs further changes ends its batch, so that an outage cannot leave later ones half added.
-fn batch_length(filters: &Filters, requested: &[Requested]) -> usize {
-    for (index, (filter, options)) in requested.iter().enumerate().take(MAX_BATCH) {
-        let Some(valid) = filter else { continue };
-        if requested[..index].iter().any(|(earlier, _)| earlier == filter) {
-            return index;
-        }
-        if valid.shared_queue.is_some() || filters.get(valid).is_some_and(|it| it.options != *options) {
-            return index + 1;
-        }
-    }
-    requested.len().min(MAX_BATCH)
-}
-
 pub(crate) async fn subscribe(
     engine: Engine,
     id: u16,
@@ -67,27 +53,23 @@ pub(crate) async fn subscribe(
         state.outbound.is_paused = true;
         state.replies.version
     });
-    let requested: Vec<_> = filters
-        .into_iter()
-        .map(|(text, options)| parse(&text, options, version))
-        .collect::<Result<_, _>>()?;
-    let (mut results, mut outage, mut rest) = (FilterResults::default(), None::<Fault>, requested.as_slice());
-    while !rest.is_empty() {
-        let batch;
-        (batch, rest) = rest.split_at(engine.with(|state| batch_length(&state.filters, rest)));
-        let added = match &outage {
-            // Each further batch would wait for its own timeout.
-            Some(fault) => vec![Err(fault.clone()); batch.len()],
-            None => add_batch(&engine, batch).await,
-        };
-        for ((filter, options), result) in batch.iter().zip(added) {
-            match (filter, &result) {
-                (Some(filter), Ok(is_new)) => request_retained(&engine, filter, *options, *is_new),
-                (_, Err(fault)) if fault.reason == reason::SERVER_UNAVAILABLE => outage = Some(fault.clone()),
-                _ => {}
-            }
-            results.push(result.map(|_| options.qos));
+    // A repeated filter is bound once, with its last options, so the work has the bound of `mqtt.subscriptions`.
+    let (mut distinct, mut indexes, mut requested) = (Vec::new(), BTreeMap::new(), Vec::new());
+    for (text, options) in filters {
+        let (filter, options) = parse(&text, options, version)?;
+        let index = *indexes.entry(text).or_insert(distinct.len());
+        match distinct.get_mut(index) {
+            Some((_, earlier)) => *earlier = options,
+            None => distinct.push((filter, options)),
         }
+        requested.push((index, options));
+    }
+    let (mut added, mut results) = (add_all(&engine, &distinct).await, FilterResults::default());
+    for (index, options) in requested {
+        if let ((Some(filter), _), Ok(is_new)) = (&distinct[index], &mut added[index]) {
+            request_retained(&engine, filter, options, std::mem::take(is_new));
+        }
+        results.push(added[index].clone().map(|_| options.qos));
     }
     engine.with(|state| {
         state.replies.answer_filters(kind::SUBACK, id, &results);
@@ -128,7 +110,28 @@ pub(super) async fn add(engine: &Engine, filter: Filter, options: Options) -> Re
     add_batch(engine, &[(Some(filter), options)]).await.into_iter().try_for_each(|result| result.map(drop))
 }
 
-/// Adds or replaces the subscriptions of a [batch](batch_length). Returns for each whether it is new.
+/// Adds or replaces subscriptions with different filters. Returns for each whether it is new.
+async fn add_all(engine: &Engine, requested: &[Requested]) -> Vec<Result<bool, Fault>> {
+    // A shared filter needs further changes. It ends its batch, so that an outage cannot leave later ones half added.
+    let batches: Vec<_> = requested
+        .split_inclusive(|(filter, _)| filter.as_ref().is_some_and(|it| it.shared_queue.is_some()))
+        .flat_map(|filters| filters.chunks(MAX_BATCH))
+        .collect();
+    let mut results = Vec::new();
+    for batch in batches {
+        let added = add_batch(engine, batch).await;
+        results.extend_from_slice(&added);
+        if let Some(outage) =
+            added.into_iter().filter_map(Result::err).find(|it| it.reason == reason::SERVER_UNAVAILABLE)
+        {
+            // Each further batch would wait for its own timeout.
+            results.resize(requested.len(), Err(outage));
+            break;
+        }
+    }
+    results
+}
+
 async fn add_batch(engine: &Engine, batch: &[Requested]) -> Vec<Result<bool, Fault>> {
     let (queue, mut count) = (queue_name(engine), engine.with(|state| state.filters.len()));
     let (mut results, mut admitted) = (Vec::new(), Vec::new());
@@ -149,8 +152,7 @@ async fn add_batch(engine: &Engine, batch: &[Requested]) -> Vec<Result<bool, Fau
     }
     let bound = bind(engine, &queue, &admitted).await;
     for (result, (filter, options)) in results.iter_mut().filter(|result| result.is_ok()).zip(admitted) {
-        let started =
-            if bound.is_ok() { start(engine, &queue, filter, options).await } else { bound.clone() };
+        let started = if bound.is_ok() { start(engine, filter, options).await } else { bound.clone() };
         if let Err(refusal) = started {
             *result = Err(refusal.into());
         }
@@ -185,16 +187,18 @@ async fn bind(engine: &Engine, queue: &str, subscriptions: &[(&Filter, Options)]
         engine.with(|state| state.queue = None);
         consume_temporary(engine, queue, true).await?;
     }
-    let declaration = current.is_none().then(|| {
+    let settings = current.is_none().then(|| {
         let settings =
             engine.with(|state| queues::for_messages(&engine.settings, None, state.user.as_deref()));
-        (queue.to_owned(), Box::new(QueueSettings { exclusive: Some(ConnectionId(0)), ..settings }))
+        Box::new(QueueSettings { exclusive: Some(ConnectionId(0)), ..settings })
     });
     let bindings = subscriptions
         .iter()
         .map(|(filter, options)| queues::binding_of(&engine.settings.exchange, queue, filter, *options))
         .collect();
-    engine.ask(Request::BindAll { declaration, bindings }).await?;
+    engine
+        .ask(Request::ReplaceBindings { queue: queue.to_owned(), settings, bindings, removed: Vec::new() })
+        .await?;
     if current.is_none()
         && let Err(refusal) = consume_temporary(engine, queue, acknowledges).await
     {
@@ -213,32 +217,16 @@ async fn consume_temporary(engine: &Engine, name: &str, acknowledges: bool) -> R
     Ok(())
 }
 
-/// Starts a subscription that has its binding. A binding with earlier options is removed only now, so that no message
-/// is missed.
-async fn start(engine: &Engine, queue: &str, filter: &Filter, options: Options) -> Result<(), Refusal> {
-    let binding = || queues::binding_of(&engine.settings.exchange, queue, filter, options);
-    let earlier = engine.with(|state| state.filters.get(filter).map(|it| (it.options, it.consumer)));
-    let consumer = match earlier {
-        Some((_, consumer)) => consumer,
+/// Starts a subscription that has its binding.
+async fn start(engine: &Engine, filter: &Filter, options: Options) -> Result<(), Refusal> {
+    let consumer = match engine.with(|state| state.filters.get(filter).map(|it| it.consumer)) {
+        Some(consumer) => consumer,
         None => match join(engine, filter).await {
             Ok(consumer) => consumer,
-            Err(refusal) => return engine.ask(Request::Unbind(binding())).await.and(Err(refusal)),
+            Err(refusal) => return unbind(engine, std::slice::from_ref(filter)).await.and(Err(refusal)),
         },
     };
     engine.with(|state| state.filters.insert(Subscription { filter: filter.clone(), options, consumer }));
-    if earlier.is_some_and(|(earlier, _)| earlier != options) {
-        let Binding { source, destination, key, .. } = binding();
-        let Reply::Bindings(all) = engine.ask(Request::ListBindings { source, destination, key }).await?
-        else {
-            return Ok(());
-        };
-        for other in all
-            .into_iter()
-            .filter(|other| queues::subscription_of(other, 1).is_some_and(|(_, its)| its != options))
-        {
-            engine.ask(Request::Unbind(other)).await?;
-        }
-    }
     Ok(())
 }
 
@@ -305,37 +293,48 @@ pub(super) async fn restore(
 }
 
 pub(crate) async fn unsubscribe(engine: Engine, id: u16, filters: Vec<Box<str>>) -> Result<(), Fault> {
-    let mut results = FilterResults::default();
+    let (mut results, mut seen, mut existing) = (FilterResults::default(), BTreeSet::new(), Vec::new());
     for text in filters {
-        let filter =
-            Filter::parse(&text).filter(|filter| engine.with(|state| state.filters.get(filter).is_some()));
-        if let Some(filter) = &filter {
-            // A failure closes the connection, because the UNSUBACK of MQTT 3 cannot report it.
-            remove(&engine, filter).await?;
-        }
+        let filter = Filter::parse(&text)
+            .filter(|filter| engine.with(|state| state.filters.get(filter).is_some()) && seen.insert(text));
         results.push(Ok(if filter.is_some() { reason::SUCCESS } else { reason::NO_SUBSCRIPTION_EXISTED }));
+        existing.extend(filter);
     }
+    // A failure closes the connection, because the UNSUBACK of MQTT 3 cannot report it.
+    remove(&engine, &existing).await?;
     engine.with(|state| state.replies.answer_filters(kind::UNSUBACK, id, &results));
     Ok(())
 }
 
-pub(super) async fn remove(engine: &Engine, filter: &Filter) -> Result<(), Refusal> {
-    let source = if filter.shared_queue.is_some() { MEMBERS_EXCHANGE } else { &engine.settings.exchange };
-    engine
-        .ask(Request::UnbindKey {
-            source: source.to_owned(),
-            queue: queue_name(engine),
-            key: filter.name().to_owned(),
-        })
-        .await?;
-    if let Some(consumer) = engine.with(|state| state.filters.get(filter)?.consumer) {
-        engine.ask_as_user(Request::Unsubscribe { consumer }).await?;
+async fn unbind(engine: &Engine, filters: &[Filter]) -> Result<(), Refusal> {
+    let removed = filters
+        .iter()
+        .map(|it| (queues::source_of(&engine.settings.exchange, it).to_owned(), it.name().to_owned()))
+        .collect();
+    let queue = queue_name(engine);
+    match engine.ask(Request::ReplaceBindings { queue, settings: None, bindings: Vec::new(), removed }).await
+    {
+        // The bindings of a deleted queue are deleted too.
+        Ok(_) | Err(Refusal::NotFound(..)) => Ok(()),
+        Err(refusal) => Err(refusal),
     }
-    engine.with(|state| {
-        state.filters.remove(filter);
-        state.retained.waiting.retain(|(key, _)| key != filter.name());
-    });
-    delete_if_abandoned(engine, filter).await
+}
+
+pub(super) async fn remove(engine: &Engine, filters: &[Filter]) -> Result<(), Refusal> {
+    for batch in filters.chunks(MAX_BATCH) {
+        unbind(engine, batch).await?;
+        for filter in batch {
+            if let Some(consumer) = engine.with(|state| state.filters.get(filter)?.consumer) {
+                engine.ask_as_user(Request::Unsubscribe { consumer }).await?;
+            }
+            engine.with(|state| {
+                state.filters.remove(filter);
+                state.retained.waiting.retain(|(key, _)| key != filter.name());
+            });
+            delete_if_abandoned(engine, filter).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Deletes the queue of a shared subscription if no session is a member any more.

@@ -157,6 +157,11 @@ pub(crate) fn binding(source: &str, destination: Destination, key: &str) -> Bind
     }
 }
 
+/// The exchange of the binding that stores a subscription.
+pub(crate) fn source_of<'e>(exchange: &'e str, filter: &Filter) -> &'e str {
+    if filter.shared_queue.is_some() { MEMBERS_EXCHANGE } else { exchange }
+}
+
 /// The binding that stores a subscription of the session with this `queue`.
 pub(crate) fn binding_of(exchange: &str, queue: &str, filter: &Filter, options: Options) -> Binding {
     let mut table = vec![
@@ -167,10 +172,9 @@ pub(crate) fn binding_of(exchange: &str, queue: &str, filter: &Filter, options: 
     ];
     table.extend((options.id != 0).then_some(("id", Value::UInt32(options.id))));
     let table = Value::Map(table.into_iter().map(|(name, value)| (name.to_owned(), value)).collect());
-    let source = if filter.shared_queue.is_some() { MEMBERS_EXCHANGE } else { exchange };
     Binding {
         arguments: vec![(OPTIONS.to_owned(), table)],
-        ..binding(source, Destination::Queue(queue.to_owned()), filter.name())
+        ..binding(source_of(exchange, filter), Destination::Queue(queue.to_owned()), filter.name())
     }
 }
 

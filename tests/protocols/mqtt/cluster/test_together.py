@@ -8,8 +8,9 @@ import pytest
 from cluster.members import Members
 from protocols.mqtt.brokers import ClusterNode
 from protocols.mqtt.conformance.statements import each_kind_of_session
-from protocols.mqtt.steps import collect, numbered, publish_all, survivors_of_fight
+from protocols.mqtt.steps import collect, numbered, publish_all, survivors_of_fight, unique
 from support.mqtt import PUBACK, PUBLISH, PUBREC, SUBACK
+from support.waiting import until
 
 
 @pytest.fixture(scope="module")
@@ -31,6 +32,26 @@ def test_subscribers_on_all_nodes_get_what_any_node_accepts(connect, nodes, name
         for message in [it.receive() for it in subscribers]:
             assert (message.topic, message.qos, message.properties) == (f"{name}/v1.0", qos, {"user_properties": [("a", "1"), ("a", "2")]})
     assert not any(it.payloads() for it in subscribers)
+
+
+@each_kind_of_session
+def test_the_filters_of_a_packet_take_one_proposal_and_apply_on_all_nodes(connect, nodes, name, stored):
+    def proposals():
+        return sum(node.metrics()["fairlead_metadata_proposals_total"] for node in nodes)
+
+    def takes_one_proposal():
+        topics = [f"{name}/{unique()}" for _ in nodes]
+        client, before = connect(stored=stored), proposals()
+        assert client.subscribe((topics[0], 2), *topics) == [2, 1, 1, 1]
+        assert [it.publish(topic) for it, topic in zip(publishers, topics, strict=True)] == [0, 0, 0]
+        assert {client.receive().topic for _ in topics} == set(topics)
+        assert (client.subscribe(*topics, qos=0), client.unsubscribe(*topics)) == ([0, 0, 0], [0, 0, 0])
+        assert [it.publish(topic) for it, topic in zip(publishers, topics, strict=True)] == [0x10] * 3
+        return proposals() - before == 3
+
+    publishers = [connect(to=node) for node in nodes]
+    # The nodes also make proposals to delete the queues of earlier tests.
+    until(takes_one_proposal, "one proposal for each packet", pause=0.2)
 
 
 def test_an_amqp_consumer_on_another_node_gets_a_message(connect, nodes, name):

@@ -33,7 +33,7 @@ fn brings_last_message(request: &Request, topology: &Topology) -> bool {
         Request::Bind(binding) | Request::BindKey(binding) | Request::BindAlone(binding) => {
             std::slice::from_ref(binding)
         }
-        Request::BindAll { bindings, .. } => bindings,
+        Request::ReplaceBindings { bindings, .. } => bindings,
         _ => return false,
     };
     bindings

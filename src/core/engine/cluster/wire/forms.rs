@@ -226,9 +226,11 @@ pub(crate) enum RequestForm {
         source: Option<(String, String)>,
     },
     #[serde(skip)]
-    BindAll {
-        declaration: Option<(String, Box<QueueSettings>)>,
+    ReplaceBindings {
+        queue: String,
+        settings: Option<Box<QueueSettings>>,
         bindings: Vec<Binding>,
+        removed: Vec<(String, String)>,
     },
     #[serde(skip)]
     ListQueueBindings {

@@ -173,7 +173,7 @@ impl Declarations<'_> {
             Request::EnsureQueue { name, settings } => {
                 return self.complete_queue(session, (name, Some(settings)), true, effect, now);
             }
-            Request::BindAll { declaration: Some((name, settings)), .. } if change.is_some() => {
+            Request::ReplaceBindings { queue: name, settings: Some(settings), .. } if change.is_some() => {
                 self.complete_queue(session, (name, Some(settings)), false, effect, now)?;
             }
             Request::DeclareExchange { name, settings: Some(settings) } => {

@@ -70,7 +70,7 @@ fn usual_answer(request: &Request) -> Option<Reply> {
         | Request::Bind(_)
         | Request::BindKey(_)
         | Request::BindAlone(_)
-        | Request::BindAll { .. }
+        | Request::ReplaceBindings { .. }
         | Request::Unbind(_)
         | Request::Subscribe { .. }
         | Request::SubscribeReplies { .. }
