@@ -15,7 +15,7 @@ To start a broker, run `fairlead`. Its console is at http://127.0.0.1:15672.
 To see how it is doing, run `fairlead ctl status`.
 To create a queue, run `fairlead ctl --user guest:guest queues declare orders`.";
 
-/// An AMQP message broker.
+/// A message broker for AMQP, MQTT and STOMP.
 ///
 /// Without a command, starts the broker. No configuration is required. Each flag overrides a key of the
 /// configuration file, and can also be set as an environment variable.

@@ -89,7 +89,14 @@ impl From<Refusal> for Fault {
             | Refusal::ForbiddenHost(_)
             | Refusal::NoVirtualHost(_)
             | Refusal::Locked(_) => reason::NOT_AUTHORIZED,
-            Refusal::TooMany { .. } | Refusal::QueueFull(_) => reason::QUOTA_EXCEEDED,
+            // The usual text names a transaction, which a client with QoS 2 knows nothing about.
+            Refusal::QueueFull(queue) => {
+                return Fault::new(
+                    reason::QUOTA_EXCEEDED,
+                    format!("the message was not stored, because queue '{queue}' is full"),
+                );
+            }
+            Refusal::TooMany { .. } => reason::QUOTA_EXCEEDED,
             _ if refusal.is_outage() => reason::SERVER_UNAVAILABLE,
             _ => reason::UNSPECIFIED_ERROR,
         };

@@ -79,7 +79,7 @@ impl<'a> Head<'a> {
         self.get(name).ok_or_else(|| format!("{} needs the header '{name}'", self.command).into())
     }
 
-    pub(crate) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, Fault> {
+    pub(crate) fn number<T: Integer>(&self, name: &str) -> Result<Option<T>, Fault> {
         self.get(name).map(|text| number(name, text)).transpose()
     }
 
@@ -88,8 +88,24 @@ impl<'a> Head<'a> {
     }
 }
 
-pub(crate) fn number<T: FromStr>(name: &str, text: &str) -> Result<T, Fault> {
-    text.trim().parse().map_err(|_| invalid_header(name, text, "a whole number in its range"))
+/// The type of a numeric header, whose range an error states.
+pub(crate) trait Integer: FromStr + std::fmt::Display {
+    const RANGE: (Self, Self);
+}
+
+macro_rules! integers {
+    ($($type:ty),*) => {
+        $(impl Integer for $type {
+            const RANGE: (Self, Self) = (Self::MIN, Self::MAX);
+        })*
+    };
+}
+integers!(u8, i32, u32, i64, u64, usize);
+
+pub(crate) fn number<T: Integer>(name: &str, text: &str) -> Result<T, Fault> {
+    text.trim().parse().map_err(|_| {
+        invalid_header(name, text, &format!("a whole number from {} to {}", T::RANGE.0, T::RANGE.1))
+    })
 }
 
 pub(crate) fn flag(name: &str, text: &str) -> Result<bool, Fault> {

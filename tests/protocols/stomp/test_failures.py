@@ -37,6 +37,12 @@ def test_receipts_survive_a_kill(start, dial):
     assert client.subscribe("/topic/news", DURABLE).bodies(1) == [b"topic"]
 
 
+@pytest.mark.fairlead_only("RabbitMQ has another text")
+def test_the_error_for_a_number_states_its_range(client, name):
+    client.post("SEND", {"destination": f"/topic/{name}", "priority": "999", "receipt": "r"})
+    assert client.error("from 0 to 255").headers["receipt-id"] == "r"
+
+
 def test_a_shutdown_is_reported_as_an_error(start, dial):
     node = start(timeouts={"drain": "1 s"})
     client = dial(node.port).log_in().subscribe("/queue/q")

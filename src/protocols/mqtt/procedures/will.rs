@@ -59,7 +59,14 @@ pub(super) async fn resolve_earlier(engine: &Engine, is_resumed: bool) -> Result
 pub(super) async fn publish(engine: &Engine, will: Will) -> Result<(), Fault> {
     if will.retain {
         // Current subscribers get the will even if there is no room to retain it.
-        retained::store(engine, &[&will.publish]).await?;
+        if let Some(fault) = retained::store(engine, &[&will.publish]).await?.pop().and_then(Fault::of_fate) {
+            engine.with(|state| {
+                state
+                    .replies
+                    .refusals
+                    .push(format!("the will is only sent to current subscribers: {}", fault.text))
+            });
+        }
     }
     engine.publish(None, will.publish).await?;
     if will.is_parked {

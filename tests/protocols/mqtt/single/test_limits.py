@@ -150,6 +150,15 @@ def test_the_limit_of_retained_bytes_refuses_only_further_topics(connect, name):
     assert client.publish(f"{name}/d", value, retain=True) < 0x80
 
 
+def test_a_will_that_cannot_be_retained_is_delivered_and_logged(start, connect):
+    node = start(mqtt={"retained_bytes": "4 KiB"})
+    watcher = connect.subscriber("will", to=node)
+    watcher.publish("full", bytes(3000), retain=True)
+    connect(to=node, will={"topic": "will", "payload": bytes(3000), "retain": True}).close()
+    assert watcher.receive().payload == bytes(3000)
+    assert node.logs("the will is only sent to current subscribers", "mqtt.retained_bytes")
+
+
 def test_an_alarm_stops_publishers_and_keeps_their_connections_alive(start, connect):
     node = start(memory={"stop_publishers_above": "2 MiB"})
     subscriber, channel = connect.subscriber("a", to=node), node.channel(confirms=False)
