@@ -131,7 +131,10 @@ def test_receipts_of_other_frames_wait_for_those_of_earlier_sends(client, queue)
     assert [client.expect("RECEIPT").headers["receipt-id"] for _ in frames] == list("012345")
 
 
-def test_disconnect_completes_the_earlier_sends(client, channel, name, queue):
+def test_disconnect_completes_the_earlier_sends(client, channel, name, queue, product):
+    if product == "rabbit":
+        # It can answer the DISCONNECT before it has declared the queue.
+        channel.queue_declare(name, durable=True)
     bodies = [b"%d" % number for number in range(50)]
     client.write(b"".join(encode("SEND", {"destination": queue}, body) for body in bodies)).request("DISCONNECT")
     assert not client.rest().strip()
