@@ -6,11 +6,11 @@ use crate::codec::kind;
 use crate::fault::reason;
 use crate::session::ledger::{Change, Ledger, Record};
 use crate::session::outbound::{self, LAST_STABLE_ID};
-use crate::session::queues::{self, EXPIRES, HAS_LEDGER, Part};
+use crate::session::queues::{self, EXPIRES, HAS_LEDGER, NODE, Part};
 use crate::session::{LEDGER_KEEPER, MAIN, OWN, State};
 use fairlead_amqp_0_9_1::translate::checked_publish;
 use fairlead_kernel::session::{Outcome, OwnedPublish, QueueLocation, Reply, Request, Unsettled};
-use fairlead_kernel::{Body, MessageView, Origin, Refusal};
+use fairlead_kernel::{Body, MessageView, Origin, Refusal, Value};
 
 /// The head of a persistent message without properties.
 const HEAD: &[u8] = &[0x10, 0, 2];
@@ -73,12 +73,20 @@ async fn locate(engine: &Engine, part: Part) -> Result<Option<Box<QueueLocation>
     Ok(if let Reply::QueueLocated(location) = reply { location } else { None })
 }
 
+fn is_replicated(place: &QueueLocation) -> bool {
+    place.replicas.len() > 1
+}
+
 async fn open(engine: &Engine) -> Result<(), Refusal> {
     engine.keep(LEDGER_KEEPER, &engine.name(Part::Ledger)).await?;
     let places = [locate(engine, Part::Ledger).await?, locate(engine, Part::Stored).await?];
-    let is_with_session =
-        places[0] == places[1] || places.iter().flatten().any(|place| place.replicas.len() > 1);
-    with_ledger(engine, |ledger| (ledger.is_open, ledger.is_with_session) = (true, is_with_session));
+    let [is_ledger_replicated, is_session_replicated] =
+        places.each_ref().map(|it| it.as_deref().is_some_and(is_replicated));
+    with_ledger(engine, |ledger| {
+        ledger.is_open = true;
+        ledger.has_stable_sequences = places[0] == places[1] || is_session_replicated;
+        ledger.is_with_session = ledger.has_stable_sequences || is_ledger_replicated;
+    });
     Ok(())
 }
 
@@ -99,7 +107,11 @@ async fn create(engine: &Engine) -> Result<(), Fault> {
     let queue = engine.name(Part::Ledger);
     // An earlier session, or an attempt that a crash has interrupted, may have left one.
     engine.delete(&queue, false).await?;
-    engine.ensure(&queue, queues::for_ledger(engine.with(|state| state.expiry))).await?;
+    let mut settings = queues::for_ledger(engine.with(|state| state.expiry));
+    // In the journal of the session's queue, a commit also makes the messages that it names durable.
+    let node = locate(engine, Part::Stored).await?.filter(|it| !is_replicated(it)).and_then(|it| it.leader);
+    settings.arguments.extend(node.map(|name| queues::argument(NODE, Value::Text(name.to_string()))));
+    engine.ensure(&queue, settings).await?;
     open(engine).await?;
     engine.publish(Some(&queue), message_of(engine, &Record::default())?).await?;
     // Without this mark, the next connection could not tell a new queue from one whose message is held.

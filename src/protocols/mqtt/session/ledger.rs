@@ -100,6 +100,9 @@ pub(crate) struct Ledger {
     pub(crate) is_open: bool,
     /// Whether one transaction can include the session's queue and the ledger's.
     pub(crate) is_with_session: bool,
+    /// Whether a stored sequence names the same message after a crash. A local queue in another journal can lose an
+    /// unconfirmed message that it has delivered, and give its sequence to the next one.
+    pub(crate) has_stable_sequences: bool,
     /// The delivery of the stored message, and its content.
     pub(crate) held: Option<(Unsettled, Option<Record>)>,
     /// The changes for the next commit.

@@ -326,8 +326,8 @@ impl Sender<'_> {
         if let Some(ledger) = ledger {
             match ledger.record.sent.get(&id) {
                 // The exchange continues as it began, even if the subscription has changed.
-                Some(earlier) if is_stable && *earlier == sequence => qos = 2,
-                // That message has left the queue. The client would take this one for its duplicate.
+                Some(earlier) if is_stable && ledger.has_stable_sequences && *earlier == sequence => qos = 2,
+                // That message may have left the queue. The client would take this one for its duplicate.
                 Some(_) => {
                     ledger.changes.push(Change::Release(id, None));
                     outbound.in_flight.insert(id, Awaits::Ledger(None));

@@ -43,6 +43,12 @@ fn sessions_on_one_node_survive_faults() {
     assert_covered(has_one_place);
 }
 
+/// A session first uses QoS 2 on another node than that of its queue, which then loses power.
+#[test]
+fn an_unreplicated_session_survives_a_power_cut_of_its_node() {
+    assert_eq!(run(140, Bug::None, false).result.err().map(|it| it.to_string()), None);
+}
+
 #[test]
 fn the_same_seed_gives_the_same_trace() {
     for seed in seeds(has_one_place).take(1) {
