@@ -94,6 +94,7 @@ def test_a_rolled_back_publish_can_be_repeated(node):
     assert take_all(channel) == "a b"
 
 
+@pytest.mark.extended
 def test_a_branch_that_is_committed_after_a_restart_makes_its_ids_known(node, qpid, how):
     declare(node, deduplication_window=HOUR)
     client = qpid(node)

@@ -48,6 +48,7 @@ def test_a_full_queue_refuses_the_large_tenant_up_to_the_operators_limit(node):
     assert take_all(channel) == "a1 b1 a2"
 
 
+@pytest.mark.extended
 def test_delayed_and_transacted_messages_keep_their_keys(node, how, qpid):
     channel = declare(node, fair_key="tenant", max_unacked_per_key=1)
     send(channel, "q", "b1", headers={"tenant": "b", "x-opt-delivery-delay": 1500})

@@ -194,6 +194,7 @@ def test_readers_at_many_offsets_that_never_acknowledge_take_little_memory(make_
     assert node.queue("q")["memory"] < 64 << 20
 
 
+@pytest.mark.extended
 def test_an_amqp_0_10_consumer_reads_from_an_offset(node, qpid):
     append(stream(node), "q", range(5))
     client = qpid(node)

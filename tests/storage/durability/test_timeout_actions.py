@@ -67,6 +67,7 @@ def test_a_consumers_own_timeout_replaces_that_of_the_queue(node):
         Inbox(node.channel(), "q", arguments={"x-consumer-timeout": -1})
 
 
+@pytest.mark.extended
 def test_an_amqp_0_10_session_outlives_a_requeue(node, qpid):
     channel, client = declare(node, consumer_timeout=200, consumer_timeout_action="requeue"), qpid(node)
     submit(channel, "job")
