@@ -46,8 +46,7 @@ pub fn of_job(job: &Job) -> Option<Duration> {
 
 /// The tools that only the long tier needs have no budget.
 pub fn of_tool(tool: Tool) -> Option<Duration> {
-    let needs = |tools: &(Tier, &[Tool])| tools.0 < Tier::Long && tools.1.contains(&tool);
-    let is_in_ci = super::suites::ALL.iter().flat_map(|suite| suite.tools).any(needs);
+    let is_in_ci = super::suites::tier_of(tool) < Tier::Long;
     is_in_ci.then(|| Duration::from_secs(if tool == Tool::TestBuild { BUILD } else { DEFAULT }))
 }
 

@@ -4,6 +4,7 @@
 //! the core tier. Tests that are listed in `tests/known_failures.txt` count as skipped.
 //! No test is retried. The last line of the output is the count.
 
+mod access;
 mod broker;
 mod budgets;
 mod nodes;

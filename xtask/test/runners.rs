@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use super::access::Access;
 use super::broker::Broker;
 use super::outcome::Outcome;
 use super::plan::{Job, Tier};
@@ -66,6 +67,7 @@ impl Runner {
 /// The program could not be run, did not finish in time, or failed without naming a test.
 pub fn run(job: &Job, root: &Path, log: &Path, peer: Option<&str>) -> Result<Outcome, TestError> {
     let (mut command, read) = command(job, root)?;
+    let access = Access::restrict(&mut command, job.tier, root, &log.with_extension("withheld"))?;
     if let Ok(seed) = std::env::var("FAIRLEAD_SEED") {
         command.env("PROPTEST_RNG_SEED", seed);
     }
@@ -87,9 +89,15 @@ pub fn run(job: &Job, root: &Path, log: &Path, peer: Option<&str>) -> Result<Out
     if status.code() == Some(NO_TESTS) && (!job.is_first() || std::env::var_os("PYTEST_ADDOPTS").is_some()) {
         return Ok(Outcome::default());
     }
-    let mut outcome = read(&String::from_utf8_lossy(&std::fs::read(log).map_err(|source| io(log, source))?));
+    let output = machine::read(log)?;
+    let mut outcome = read(&output);
     outcome.cpu_time = cpu_time + brokers.iter().map(Broker::cpu_time).sum::<Duration>();
     outcome.failed.extend(brokers.iter_mut().filter_map(Broker::failure));
+    let violations = access.violations(if status.success() { "" } else { &output });
+    if !violations.is_empty() {
+        outcome.failed.extend(violations);
+        return Ok(outcome);
+    }
     // A run that was aborted must fail even if the only failures that it names are known ones.
     let aborted = !matches!(status.code(), Some(0 | 1 | CARGO_FAILURE));
     if aborted || (outcome.failed.is_empty() && !(status.success() && outcome.passed + outcome.skipped > 0)) {
@@ -154,7 +162,7 @@ fn command(job: &Job, root: &Path) -> Result<(Command, Report), TestError> {
         Runner::Go => {
             (program("go".as_ref(), &["test", "-v", "-count=1", "./..."], &clients.join("go")), reports::go)
         }
-        Runner::Qpid => qpid_python(job, root),
+        Runner::Qpid => qpid_python(job),
         Runner::Simulation { cluster } => (simulation(job, root, cluster), reports::simulation),
         Runner::Fuzz => {
             let xtask = std::env::current_exe().map_err(|source| io(root, source))?;
@@ -174,7 +182,7 @@ fn cargo_test(root: &Path, more: &[&str]) -> Command {
 fn pytest(mut command: Command, job: &Job, root: &Path, path: &str) -> Command {
     command.args(["-m", "pytest", "-rfEs", "--tb=short", "--durations=20", "-m", job.markers(), path]);
     command.args(job.part.map(|part| format!("--part={part}/{}", job.suite.parts)));
-    command.envs(tools::variables(root)).env("PYTHONDONTWRITEBYTECODE", "1").current_dir(root.join("tests"));
+    command.env("PYTHONDONTWRITEBYTECODE", "1").current_dir(root.join("tests"));
     if job.long {
         command.env("FAIRLEAD_LONG", "1");
     }
@@ -183,7 +191,7 @@ fn pytest(mut command: Command, job: &Job, root: &Path, path: &str) -> Command {
 
 /// The teardown of Qpid's `TimeoutTests` races with the client's own I/O thread. If that thread loses, it dies and every
 /// later test hangs. So these tests belong to the long tier.
-fn qpid_python(job: &Job, root: &Path) -> (Command, Report) {
+fn qpid_python(job: &Job) -> (Command, Report) {
     const ALL: [&str; 2] = ["qpid_tests.broker_0_10.*", "qpid.tests.messaging.*"];
     const RACY: &str = "qpid.tests.messaging.endpoints.TimeoutTests.*";
     let (patterns, report): (&[&str], Report) = match (job.tier, job.is_first()) {
@@ -195,7 +203,7 @@ fn qpid_python(job: &Job, root: &Path) -> (Command, Report) {
     };
     // Their runner takes the address as an argument, so a shell copies it from the environment.
     let mut command = Command::new("sh");
-    command.envs(tools::variables(root)).env("PYTHONDONTWRITEBYTECODE", "1").arg("-c").arg(
+    command.env("PYTHONDONTWRITEBYTECODE", "1").arg("-c").arg(
         "address=${AMQP_URL#*@}; export PYTHONPATH=\"$QPID_PYTHON\"; \
          exec \"$PYTHON_2\" \"$QPID_PYTHON/bin/qpid-python-test\" -b \"${address%%/*}\" \
          -m qpid_tests.broker_0_10 -m qpid.tests \"$@\"",

@@ -84,6 +84,12 @@ impl Suite {
     }
 }
 
+/// The lowest tier in which a suite needs `tool`. Every test of that tier and above may use it.
+pub fn tier_of(tool: Tool) -> Tier {
+    let needs = ALL.iter().flat_map(|suite| suite.tools).filter(|(_, tools)| tools.contains(&tool));
+    needs.map(|(tier, _)| *tier).min().unwrap_or(Long)
+}
+
 /// `path` is relative to `tests/`.
 const fn pytest(name: &'static str, path: &'static str, tools: &'static [(Tier, &'static [Tool])]) -> Suite {
     Suite::new(name, Runner::Pytest(path), tools)
