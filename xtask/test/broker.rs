@@ -1,4 +1,5 @@
-//! A broker for a suite: the real binary on free loopback ports, with an empty data directory.
+//! A broker for a suite: the real binary on free loopback ports, with an empty data directory and the memory limit of
+//! the chart's default pod.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -14,6 +15,8 @@ use crate::machine::logged;
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// How often the log is checked meanwhile.
 pub const POLL: Duration = Duration::from_millis(10);
+/// The memory limit of the chart's default pod. No cgroup enforces it here, because that would need root.
+const MEMORY_LIMIT_MIB: u64 = 512;
 
 /// A running broker; it ends when this is dropped.
 pub struct Broker {
@@ -52,6 +55,7 @@ impl Broker {
             ]))
             .arg(&data)
             .args(configuration.into_iter().flat_map(|file| [Path::new("--config"), file]))
+            .env("FAIRLEAD_MEMORY_LIMIT", format!("{MEMORY_LIMIT_MIB}MiB"))
             .spawn()
             .map_err(|source| io(binary, source))?;
         let mut broker =
@@ -83,12 +87,17 @@ impl Broker {
         cpu_time(&self.child)
     }
 
-    /// Describes what went wrong if the broker has panicked or exited.
+    /// Describes what went wrong if the broker has panicked, exited or exceeded its memory limit.
     pub fn failure(&mut self) -> Option<String> {
         let panicked = self.has_logged("panicked");
         let exited = !matches!(self.child.try_wait(), Ok(None));
-        (panicked || exited)
-            .then(|| format!("the broker panicked or exited; its log is {}", self.log.display()))
+        let problem = if panicked || exited {
+            "the broker panicked or exited".to_owned()
+        } else {
+            // A system without `/proc` does not report the peak.
+            excess_memory(&fs::read_to_string(format!("/proc/{}/status", self.child.id())).ok()?)?
+        };
+        Some(format!("{problem}; its log is {}", self.log.display()))
     }
 }
 
@@ -99,6 +108,15 @@ impl Drop for Broker {
         let _status = self.child.wait();
         let _removed = fs::remove_dir_all(&self.data);
     }
+}
+
+/// Describes the peak resident memory in `status`, which has the format of `proc_pid_status(5)`, if it exceeds the limit.
+fn excess_memory(status: &str) -> Option<String> {
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"))?;
+    let mebibytes = peak.trim().parse::<u64>().ok()?.div_ceil(1024);
+    (mebibytes > MEMORY_LIMIT_MIB).then(|| {
+        format!("the broker's memory peaked at {mebibytes} MiB, above its limit of {MEMORY_LIMIT_MIB} MiB")
+    })
 }
 
 fn lines(log: &Path) -> Result<Vec<String>, TestError> {
@@ -112,4 +130,19 @@ fn after(lines: &[String], mark: &str) -> Result<String, TestError> {
         .iter()
         .find_map(|line| line.split_once(mark)?.1.split_whitespace().next().map(str::to_owned))
         .ok_or_else(|| TestError::Broker(format!("it did not say \"{mark}\"")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_peak_above_the_limit_is_a_failure() {
+        let status = |peak: u64| format!("VmPeak:\t 9000000 kB\nVmHWM:\t  {peak} kB\nVmRSS:\t    1000 kB\n");
+        assert_eq!(excess_memory(&status(512 * 1024)), None);
+        assert_eq!(
+            excess_memory(&status(512 * 1024 + 1)).unwrap(),
+            "the broker's memory peaked at 513 MiB, above its limit of 512 MiB"
+        );
+    }
 }
