@@ -26,6 +26,7 @@ const JOBS: &[(&str, u64)] = &[
     ("management", 300),
     ("architectures", 300),
     ("bridges", 300),
+    ("capacity", 300),
     ("security", 280),
     ("cluster-extended", 270),
     ("reconnect", 260),

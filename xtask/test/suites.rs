@@ -38,7 +38,7 @@ pub enum Wanted {
 pub enum Load {
     /// It starts brokers and clients, and often waits for them.
     EndToEnd,
-    /// It runs a Kubernetes cluster, of which a machine has only one.
+    /// It runs a Kubernetes cluster, of which a machine has only one, or its long tests saturate the CPUs and the disk.
     Machine,
     /// It keeps every core busy and has no real timers.
     Compute,
@@ -221,6 +221,7 @@ pub static ALL: &[Suite] = &[
     LAPIN.clustered("lapin_two_nodes", TwoNodes),
     LAPIN.clustered("lapin_near_leader", NearLeader),
     LAPIN.clustered("lapin_far_leader", FarLeader),
+    pytest("capacity", "capacity", &[(Extended, &[Python, QpidPython, Proton])]).load(Load::Machine),
     Suite::new(
         "kubernetes_smoke",
         Runner::Kubernetes("kubernetes/test_first_message.py"),
