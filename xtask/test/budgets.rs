@@ -1,4 +1,4 @@
-//! How long each step of `cargo xtask test --all` may take before the summary warns about it.
+//! How long each step of `cargo xtask test` may take before the summary warns about it.
 //!
 //! A budget is about 1.5 times the step's wall time in a cold CI run on two cores, where the steps compete for the CPU.
 //! A warning never fails the run, because machines differ. The budgets also order the jobs, longest first.
@@ -12,6 +12,8 @@ use super::tools::Tool;
 const DEFAULT: u64 = 110;
 /// The budget in seconds of compiling the workspace.
 const BUILD: u64 = 800;
+/// The budget of each job of the long tier. `estimates.rs` divides the suites to fit it.
+const LONG_JOB: Duration = Duration::from_mins(20);
 
 /// The budgets in seconds of the slower jobs, by the names in the output. Each part of a suite has this budget.
 const JOBS: &[(&str, u64)] = &[
@@ -38,11 +40,11 @@ const JOBS: &[(&str, u64)] = &[
     ("simulation", 200),
 ];
 
-/// The jobs of the long tier have no budget.
-pub fn of_job(job: &Job) -> Option<Duration> {
+/// The budget of a job, or of one of its parts.
+pub fn of_job(job: &Job) -> Duration {
     let name = job.whole_name();
     let listed = JOBS.iter().find(|(listed, _)| *listed == name).map(|(_, seconds)| *seconds);
-    (job.tier < Tier::Long).then(|| Duration::from_secs(listed.unwrap_or(DEFAULT)))
+    if job.tier == Tier::Long { LONG_JOB } else { Duration::from_secs(listed.unwrap_or(DEFAULT)) }
 }
 
 /// The tools that only the long tier needs have no budget.

@@ -7,12 +7,17 @@
 mod access;
 mod broker;
 mod budgets;
+mod estimates;
 mod nodes;
 mod outcome;
 mod plan;
+mod records;
 mod reports;
 mod runners;
 mod schedule;
+mod seeds;
+mod shards;
+mod sources;
 mod suites;
 mod summary;
 mod tools;
@@ -24,7 +29,9 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use outcome::KnownFailures;
-use plan::{Selection, Tier};
+use plan::{Part, Selection, Tier};
+use records::Records;
+use sources::Sources;
 use summary::Summary;
 use tools::Tool;
 
@@ -54,6 +61,9 @@ pub enum TestError {
     /// Tests failed.
     #[error("tests failed")]
     Failed,
+    /// `--report` found jobs that have failed or have not run.
+    #[error("some jobs have not passed; --resume in place of --report runs them")]
+    Incomplete,
     /// A line of the list that is not `suite case  # reason`.
     #[error(
         "known_failures.txt:{0}: expected `SUITE TEST  # reason`, with the name of a suite, and two spaces before the #"
@@ -80,6 +90,15 @@ pub struct Arguments {
     /// Run the AMQP 0-9-1 suites against this broker instead of Fairlead, for example amqp://guest:guest@127.0.0.1:5672/.
     #[arg(long)]
     peer: Option<String>,
+    /// Divide the selected jobs into N shards of about the same length, and run only the Kth.
+    #[arg(long, value_name = "K/N")]
+    shard: Option<Part>,
+    /// Skip the jobs that have already passed with the same sources.
+    #[arg(long, requires = "long", conflicts_with = "peer")]
+    resume: bool,
+    /// Run nothing, and name the selected jobs that have not passed with the same sources.
+    #[arg(long, requires = "long", conflicts_with_all = ["peer", "resume"])]
+    report: bool,
 }
 
 /// Runs the selected tests.
@@ -109,20 +128,42 @@ pub fn run(arguments: &Arguments) -> Result<(), TestError> {
     if jobs.is_empty() {
         return Err(TestError::NothingSelected);
     }
+    if std::env::var("PYTEST_ADDOPTS")
+        .is_ok_and(|options| options.split(' ').any(|word| word.starts_with("-k")))
+    {
+        plan::join_long_parts(&mut jobs);
+    }
+    if let Some(shard) = arguments.shard {
+        jobs = shards::select(&jobs, shard);
+    }
+    // The other tiers keep no records, so that they also run in a directory without git.
+    let sources = (arguments.long && peer.is_none()).then(|| Sources::read(&root)).transpose()?;
+    let records = sources.map(|sources| Records { directory: root.join(records::DIRECTORY), sources });
+    if let Some(records) = records.as_ref().filter(|_| arguments.report) {
+        println!("{}", records.report(&jobs));
+        return jobs.iter().all(|job| records.has_passed(job)).then_some(()).ok_or(TestError::Incomplete);
+    }
+    if let Some(records) = records.as_ref().filter(|_| arguments.resume) {
+        let selected = jobs.len();
+        jobs.retain(|job| !records.has_passed(job));
+        println!("resuming: {} of {selected} jobs have already passed", selected - jobs.len());
+    }
     let mut summary = Summary::start();
     let missing = schedule::prepare(&jobs, &root, &logs, &mut summary)?;
     jobs.retain(|job| {
         let reason = job.tools().find_map(|tool| missing.get(&tool));
         reason.inspect(|reason| summary.total.not_set_up.push(format!("{job}: {reason}"))).is_none()
     });
-    schedule::run(&jobs, (&root, &logs), peer, &known, &mut summary);
+    schedule::run(&jobs, (&root, &logs), peer, &known, records.as_ref(), &mut summary);
     println!("{summary}");
     let ci = std::env::var("CI").is_ok_and(|value| value == "true");
     let may_skip = !ci && arguments.suite.is_empty() && !missing.contains_key(&Tool::Python);
+    // The jobs of a shard, or the remaining jobs, may all be without tests.
+    let may_be_empty = arguments.resume || arguments.shard.is_some();
     match summary.total {
         total if !total.failed.is_empty() => Err(TestError::Failed),
         _ if !missing.is_empty() && !may_skip => Err(TestError::NotSetUp),
-        total if !total.is_good() => Err(TestError::NothingSelected),
+        total if !total.is_good() && !may_be_empty => Err(TestError::NothingSelected),
         _ => Ok(()),
     }
 }

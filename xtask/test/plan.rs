@@ -1,7 +1,10 @@
 //! The tiers, and which part of which suite a command line selects.
 
 use std::fmt;
+use std::str::FromStr;
 
+use super::estimates;
+use super::runners::Runner;
 use super::suites::{Load, Suite};
 use super::tools::Tool;
 
@@ -35,9 +38,9 @@ impl Phase {
         match self {
             // More than CI has cores, because end-to-end tests spend much of their time waiting.
             Phase::Shared => 4,
-            Phase::LongEndToEnd => 3,
+            // The parts of one suite run together, and some of their tests assert maximum durations.
+            Phase::LongEndToEnd | Phase::LongCompute => 2,
             Phase::Alone => 1,
-            Phase::LongCompute => 2,
         }
     }
 }
@@ -52,6 +55,34 @@ pub struct Selection<'a> {
     pub names: &'a [String],
 }
 
+/// One of several parts of a suite, or of a run. It is written as `K/N`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Part {
+    /// The number of this part, from 1 to `count`.
+    pub number: usize,
+    /// The number of parts.
+    pub count: usize,
+}
+
+impl FromStr for Part {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Part, Self::Err> {
+        let parse = |(number, count): (&str, &str)| {
+            Some(Part { number: number.parse().ok()?, count: count.parse().ok()? })
+        };
+        let part =
+            text.split_once('/').and_then(parse).filter(|part| (1..=part.count).contains(&part.number));
+        part.ok_or("expected K/N with K from 1 to N, such as 2/8")
+    }
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.number, self.count)
+    }
+}
+
 /// The tests of one suite that belong to one tier, or a part of them.
 #[derive(Clone, Copy)]
 pub struct Job {
@@ -59,8 +90,8 @@ pub struct Job {
     pub suite: &'static Suite,
     /// The tier.
     pub tier: Tier,
-    /// The number of the part, starting at 1, if the tests are divided.
-    pub part: Option<usize>,
+    /// The part, if the tests are divided.
+    pub part: Option<Part>,
     /// Whether the command line has `--long`.
     pub long: bool,
     /// Whether the broker is the release build. Otherwise it is the one that was compiled with the Rust tests.
@@ -81,18 +112,23 @@ impl Selection<'_> {
             let tiers =
                 suite.tiers().filter(|tier| *tier <= highest && !(self.skip_core && *tier == Tier::Core));
             for tier in tiers {
-                let parts = if tier == suite.tier { suite.parts } else { 1 };
-                jobs.extend((1..=parts).map(|part| Job {
-                    suite,
-                    tier,
-                    part: (parts > 1).then_some(part),
-                    long: self.tier == Tier::Long,
-                    release: tier > Tier::Core && self.tier == Tier::Long,
-                }));
+                let long = self.tier == Tier::Long;
+                let whole = Job { suite, tier, part: None, long, release: long && tier > Tier::Core };
+                let count = estimates::parts(&whole);
+                let part = |number| (count > 1).then_some(Part { number, count });
+                jobs.extend((1..=count).map(|number| Job { part: part(number), ..whole }));
             }
         }
         jobs
     }
+}
+
+/// Joins the parts of each long Python suite. If only a few tests are wanted, most parts would start for nothing.
+pub fn join_long_parts(jobs: &mut Vec<Job>) {
+    jobs.retain_mut(|job| {
+        let is_python = matches!(job.suite.runner, Runner::Pytest(_) | Runner::Kubernetes(_));
+        job.part.take_if(|_| is_python && job.tier == Tier::Long).is_none_or(|part| part.number == 1)
+    });
 }
 
 impl Job {
@@ -152,7 +188,7 @@ impl Job {
 impl fmt::Display for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.whole_name())?;
-        self.part.map_or(Ok(()), |part| write!(f, "-{part}"))
+        self.part.map_or(Ok(()), |part| write!(f, "-{}", part.number))
     }
 }
 
@@ -210,6 +246,37 @@ mod tests {
             ["cluster-1", "cluster-2", "cluster-3", "cluster-extended"]
         );
         assert_eq!(names(jobs(Tier::Long, false, &["security"])), ["security", "security-long"]);
-        assert_eq!(names(jobs(Tier::Core, false, &["kubernetes", "go"])), ["go", "kubernetes"]);
+        assert_eq!(names(jobs(Tier::Core, false, &["monitoring", "go"])), ["go", "monitoring"]);
+    }
+
+    #[test]
+    fn the_long_tests_of_a_slow_suite_are_divided() {
+        let shop = jobs(Tier::Long, false, &["shop"]);
+        let parts: Vec<String> = shop.iter().filter_map(|job| Some(format!("{job} {}", job.part?))).collect();
+        let count = shop.len() - 1;
+        assert!(count > 1);
+        assert_eq!(parts, Vec::from_iter((1..=count).map(|k| format!("shop-long-{k} {k}/{count}"))));
+    }
+
+    #[test]
+    fn joining_leaves_one_job_for_the_long_tests_of_a_python_suite() {
+        let mut jobs = jobs(Tier::Long, false, &["cluster"]);
+        join_long_parts(&mut jobs);
+        assert_eq!(names(jobs), ["cluster-1", "cluster-2", "cluster-3", "cluster-extended", "cluster-long"]);
+    }
+
+    #[test]
+    fn every_job_has_its_own_name_for_its_log_and_its_record() {
+        let all = names(jobs(Tier::Long, false, &[]));
+        assert_eq!(BTreeSet::from_iter(&all).len(), all.len());
+    }
+
+    #[test]
+    fn a_part_is_between_one_and_the_count() {
+        assert_eq!("2/8".parse(), Ok(Part { number: 2, count: 8 }));
+        assert_eq!("1/1".parse(), Ok(Part { number: 1, count: 1 }));
+        for text in ["0/8", "9/8", "0/0", "2", "2/", "-1/8", "1/2/3", ""] {
+            assert!(text.parse::<Part>().is_err(), "{text}");
+        }
     }
 }

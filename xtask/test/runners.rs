@@ -8,6 +8,7 @@ use super::access::Access;
 use super::broker::Broker;
 use super::outcome::Outcome;
 use super::plan::{Job, Tier};
+use super::seeds::Scenario;
 use super::suites::Wanted;
 use super::within::run_within;
 use super::{TestError, io, nodes, reports, tools};
@@ -46,10 +47,7 @@ pub enum Runner {
     /// The suites of Apache Qpid's Python client, by their own runner.
     Qpid,
     /// Seeds of the simulation.
-    Simulation {
-        /// Of clusters, or of single brokers.
-        cluster: bool,
-    },
+    Simulation(Scenario),
     /// Timed fuzzing.
     Fuzz,
 }
@@ -57,7 +55,7 @@ pub enum Runner {
 impl Runner {
     /// Whether it has more tests for the tiers above its suite's.
     pub fn has_higher_tiers(self) -> bool {
-        matches!(self, Runner::Pytest(_) | Runner::Qpid | Runner::Simulation { .. })
+        matches!(self, Runner::Pytest(_) | Runner::Qpid | Runner::Simulation(_))
     }
 }
 
@@ -137,7 +135,7 @@ fn command(job: &Job, root: &Path) -> Result<(Command, Report), TestError> {
         Runner::Cargo => {
             // Most unit tests are in modules of this name. The second part has all other tests.
             const UNIT: &str = "tests::";
-            let only: &[&str] = match job.part {
+            let only: &[&str] = match job.part.map(|part| part.number) {
                 None => &[],
                 Some(1) => &["--tests", "--", UNIT],
                 Some(_) => &["--", "--skip", UNIT],
@@ -163,7 +161,7 @@ fn command(job: &Job, root: &Path) -> Result<(Command, Report), TestError> {
             (program("go".as_ref(), &["test", "-v", "-count=1", "./..."], &clients.join("go")), reports::go)
         }
         Runner::Qpid => qpid_python(job),
-        Runner::Simulation { cluster } => (simulation(job, root, cluster), reports::simulation),
+        Runner::Simulation(scenario) => (simulation(job, root, scenario), reports::simulation),
         Runner::Fuzz => {
             let xtask = std::env::current_exe().map_err(|source| io(root, source))?;
             (program(&xtask, &["fuzz", "--seconds", "30"], root), reports::fuzz)
@@ -181,7 +179,14 @@ fn cargo_test(root: &Path, more: &[&str]) -> Command {
 /// Completes a command that runs Python.
 fn pytest(mut command: Command, job: &Job, root: &Path, path: &str) -> Command {
     command.args(["-m", "pytest", "-rfEs", "--tb=short", "--durations=20", "-m", job.markers(), path]);
-    command.args(job.part.map(|part| format!("--part={part}/{}", job.suite.parts)));
+    if let Some(part) = job.part {
+        if job.tier == Tier::Long {
+            // Naming the package first lets pytest rewrite its assertions, as `conftest.py` expects.
+            command.args(["-p", "support", "-p", "support.parts", &format!("--long-part={part}")]);
+        } else {
+            command.arg(format!("--part={part}"));
+        }
+    }
     command.env("PYTHONDONTWRITEBYTECODE", "1").current_dir(root.join("tests"));
     if job.long {
         command.env("FAIRLEAD_LONG", "1");
@@ -212,17 +217,16 @@ fn qpid_python(job: &Job) -> (Command, Report) {
     (command, report)
 }
 
-/// `--long` continues with the seeds after those of `--all`. It has enough of them to repay an optimised build.
-fn simulation(job: &Job, root: &Path, cluster: bool) -> Command {
-    let (extended, long): (u32, u32) = if cluster { (8, 2_000) } else { (200, 10_000) };
-    let (seeds, profile) =
-        if job.tier == Tier::Long { (extended..long, sim::PROFILE) } else { (0..extended, "dev") };
+/// The long tier has enough seeds to repay an optimised build.
+fn simulation(job: &Job, root: &Path, scenario: Scenario) -> Command {
+    let seeds = scenario.seeds(job.tier, job.part);
+    let profile = if job.tier == Tier::Long { sim::PROFILE } else { "dev" };
     let binary = BROKER.path(root, profile).with_file_name("fairlead-sim");
     let mut command = Command::new(if job.uses_idle_time() { Path::new("chrt") } else { &binary });
     if job.uses_idle_time() {
         command.args(["--idle", "0"]).arg(binary);
     }
-    command.args(cluster.then_some("--cluster"));
+    command.args(scenario.flag());
     command.args([format!("--from={}", seeds.start), format!("--seeds={}", seeds.len())]);
     command
 }

@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 
 use super::outcome::{KnownFailures, Outcome};
 use super::plan::Job;
+use super::records::Records;
 use super::summary::Summary;
 use super::tools::Tool;
-use super::{TestError, budgets, reports, runners};
+use super::{TestError, estimates, reports, runners};
 use crate::machine::MachineError;
 
 /// The longest time without a line of output.
@@ -109,12 +110,13 @@ pub fn prepare(
     Ok(missing)
 }
 
-/// Runs the jobs against `peer`, or against Fairlead.
+/// Runs the jobs against `peer`, or against Fairlead. Each result is added to `records` as soon as it is known.
 pub fn run(
     jobs: &[Job],
     (root, logs): (&Path, &Path),
     peer: Option<&str>,
     known: &KnownFailures,
+    records: Option<&Records>,
     summary: &mut Summary,
 ) {
     let log = |job: &Job| logs.join(format!("{job}.log"));
@@ -130,6 +132,9 @@ pub fn run(
             if !outcome.failed.is_empty() {
                 show_failures(&log(job));
             }
+            if let Some(Err(error)) = records.map(|records| records.write(job, &outcome, took)) {
+                println!("warning: the result of {name} was not recorded: {error}");
+            }
             let (finished, summary) = &mut *progress.lock().unwrap_or_else(PoisonError::into_inner);
             *finished += 1;
             let (wall, cpu) = (took.as_secs(), outcome.cpu_time.as_secs());
@@ -140,7 +145,7 @@ pub fn run(
     for phase in jobs.iter().map(Job::phase).collect::<BTreeSet<_>>() {
         let mut jobs: Vec<Job> = jobs.iter().filter(|job| job.phase() == phase).copied().collect();
         // The longest jobs start first, so that the workers finish together.
-        jobs.sort_by_key(|job| Reverse(budgets::of_job(job)));
+        jobs.sort_by_key(|job| Reverse(estimates::of_job(job)));
         let (idle, others): (Vec<Job>, Vec<Job>) = jobs.into_iter().partition(Job::uses_idle_time);
         thread::scope(|scope| {
             scope.spawn(|| run_all(&idle, 1));

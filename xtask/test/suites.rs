@@ -3,6 +3,7 @@
 use super::nodes::Layout::{self, FarLeader, NearLeader, TwoNodes};
 use super::plan::Tier::{self, Core, Extended, Long};
 use super::runners::Runner;
+use super::seeds::Scenario;
 use super::tools::Tool::{self, *};
 
 /// One suite.
@@ -20,6 +21,7 @@ pub struct Suite {
     /// How it uses the machine, which determines when it runs.
     pub load: Load,
     /// The number of jobs that share the tests of its lowest tier, so that each stays far below the time limit.
+    /// `estimates.rs` divides the long tier.
     pub parts: usize,
 }
 
@@ -99,6 +101,7 @@ const QPID_CONFIGURATION: Option<&str> = Some("tests/protocols/amqp_0_10/broker.
 const WITH_QPID: &[(Tier, &[Tool])] = &[(Extended, &[Python, QpidPython])];
 const WITH_JMS: &[(Tier, &[Tool])] = &[(Extended, &[Python, QpidPython, Jms])];
 const SIMULATION: &[(Tier, &[Tool])] = &[(Extended, &[TestBuild]), (Long, &[OptimisedSimulation])];
+const LONG_SIMULATION: &[(Tier, &[Tool])] = &[(Long, &[OptimisedSimulation])];
 
 const PYTHON: Suite =
     pytest("python", "protocols/amqp_0_9_1/python", &[(Core, &[Python])]).on(Wanted::Single(None));
@@ -255,9 +258,13 @@ pub static ALL: &[Suite] = &[
         &[(Long, &[Python, Distribution, Kubernetes, EarlierRelease, EarlierOperator])],
     )
     .load(Load::Machine),
-    Suite::new("cluster_simulation", Runner::Simulation { cluster: true }, SIMULATION).load(Load::Compute),
+    Suite::new("cluster_simulation", Runner::Simulation(Scenario::Cluster), SIMULATION).load(Load::Compute),
+    Suite::new("device_simulation", Runner::Simulation(Scenario::Devices), LONG_SIMULATION)
+        .load(Load::Compute),
+    Suite::new("stream_simulation", Runner::Simulation(Scenario::Streams), LONG_SIMULATION)
+        .load(Load::Compute),
     Suite::new("fuzz", Runner::Fuzz, &[(Long, &[Fuzzer])]).load(Load::Compute),
-    Suite::new("simulation", Runner::Simulation { cluster: false }, SIMULATION).load(Load::Compute),
+    Suite::new("simulation", Runner::Simulation(Scenario::Broker), SIMULATION).load(Load::Compute),
 ];
 
 /// The suites that can run against any broker.

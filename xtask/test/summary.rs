@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::budgets;
 use super::outcome::Outcome;
-use super::plan::Job;
+use super::plan::{Job, Tier};
 use super::tools::Tool;
 
 /// How many of the slowest tests are listed.
@@ -40,7 +40,9 @@ impl Summary {
     /// Records a suite that has run.
     pub fn add_suite(&mut self, job: &Job, outcome: Outcome, took: Duration) {
         let name = job.to_string();
-        self.warnings.extend(budgets::warning(&name, took, budgets::of_job(job).filter(|_| !job.long)));
+        // The budgets of the lower tiers describe CI, which has no `--long`.
+        let budget = (job.tier == Tier::Long || !job.long).then(|| budgets::of_job(job));
+        self.warnings.extend(budgets::warning(&name, took, budget));
         self.suites
             .push((took.as_secs_f64(), format!("{name} ({} s of CPU time)", outcome.cpu_time.as_secs())));
         self.total.add(&name, outcome);
