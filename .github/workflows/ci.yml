@@ -22,21 +22,5 @@ jobs:
         with:
           # The upgrade tests build earlier commits.
           fetch-depth: 0
-      - uses: actions/setup-go@v5
-        with:
-          go-version: stable
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 20
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          environment-name: python2
-          create-args: --channel conda-forge python=2.7 pip
-          init-shell: none
-      - name: Prepare the machine
-        run: |
-          git config --global --add safe.directory "$PWD"
-          rustup component add clippy rustfmt
-          apt-get update && apt-get install --yes --no-install-recommends python3-venv
-          ln -s "$MAMBA_ROOT_PREFIX/envs/python2/bin/python2.7" /usr/local/bin/python2.7
+      - uses: ./.github/actions/prepare
       - run: .ci/run
