@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
-pytest.register_assert_rewrite("support", "cluster", "kubernetes", "operations", "shop", "storage")
+pytest.register_assert_rewrite("support", "capacity", "cluster", "kubernetes", "operations", "shop", "storage")
 
 from cluster.members import Members  # noqa: E402 - imported after the rewrite is registered
 from support import SEED  # noqa: E402
+from support.memory import DEFAULT_POD, MemoryLimit  # noqa: E402
 from support.node import Node, Nodes  # noqa: E402
 from support.qpid_clients import Qpid  # noqa: E402
 
@@ -44,16 +45,23 @@ def _seeded(request: pytest.FixtureRequest) -> None:
 
 
 @pytest.fixture
-def make_node(tmp_path: Path) -> Iterator[Callable[..., Node]]:
+def memory_limit(request: pytest.FixtureRequest) -> MemoryLimit:
+    """The limit of the brokers of `node`, `make_node` and `members`. The marker of the same name changes it."""
+    marker = request.node.get_closest_marker("memory_limit")
+    return MemoryLimit(*marker.args, **marker.kwargs) if marker else DEFAULT_POD
+
+
+@pytest.fixture
+def make_node(tmp_path: Path, memory_limit: MemoryLimit) -> Iterator[Callable[..., Node]]:
     """Creates brokers that are not started yet. See `Nodes.make`."""
-    with Nodes(tmp_path) as nodes:
+    with Nodes(tmp_path, memory_limit) as nodes:
         yield nodes.make
 
 
 @pytest.fixture
-def members(tmp_path: Path) -> Iterator[Members]:
+def members(tmp_path: Path, memory_limit: MemoryLimit) -> Iterator[Members]:
     """Creates the nodes of a cluster."""
-    with Members(tmp_path) as members:
+    with Members(tmp_path, memory_limit) as members:
         yield members
 
 

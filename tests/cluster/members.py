@@ -11,6 +11,7 @@ from contextlib import ExitStack
 import pika
 
 from support.client import Client
+from support.memory import DEFAULT_POD
 from support.node import Node, Nodes, binary
 from support.waiting import TIMEOUT, until
 
@@ -105,16 +106,15 @@ class Members(Nodes):
 
     FATAL = (*Nodes.FATAL, "ending at once", "exiting immediately", "stopping to protect")
 
-    def __init__(self, folder):
-        super().__init__(folder)
+    def __init__(self, folder, memory_limit=DEFAULT_POD):
+        super().__init__(folder, memory_limit)
         self.secret = folder / "secret"
         self.secret.write_text(os.urandom(16).hex() + "\n")
 
     def one(self, name, peers, kind=Member, **keys):
         """A node with an empty disk that is not started."""
         section = {"name": name, "listen": peers[name], "peers": dict(peers), "secret_file": self.secret, **keys}
-        self.all.append(kind(self.folder / f"{name}.{len(self.all)}", section))
-        return self.all[-1]
+        return self.own(kind(self.folder / f"{name}.{len(self.all)}", section))
 
     def planned(self, count, **keys):
         """c1, c2 and so on, which know each other and are not started."""

@@ -8,6 +8,7 @@ import pytest
 
 from cluster.members import Members, start, together
 from support.client import Client
+from support.memory import GIB, MemoryLimit
 from support.messages import browse, download, fill, numbers, pages, transfer
 from support.waiting import until
 
@@ -25,7 +26,8 @@ class RoundRobin:
 
 @pytest.fixture(scope="module")
 def trio(tmp_path_factory):
-    with Members(tmp_path_factory.mktemp("trio")) as members:
+    limit = MemoryLimit(2 * GIB, "a message of 100 MB is replicated, edited and downloaded")
+    with Members(tmp_path_factory.mktemp("trio"), limit) as members:
         nodes = members.planned(3, replicate="quorum")
         for node in nodes:
             node.settings |= {"memory": {"queue": "64 KiB"}, "limits": {"message_size": "128 MiB"}}

@@ -246,6 +246,7 @@ def test_a_follower_that_stops_reading_costs_the_leader_little_memory(nodes):
     check_replica(victim, others, range(100))
 
 
+@pytest.mark.memory_limit(None, reason="a node of the default size need not accept a message of 128 MiB")
 def test_a_very_large_message_needs_no_election_and_reaches_every_replica(nodes):
     size = 128 * MIB
     leader, publishing, absent = with_queue(nodes)
@@ -259,6 +260,7 @@ def test_a_very_large_message_needs_no_election_and_reaches_every_replica(nodes)
     check_replica(absent, [leader, publishing], range(2), size)
 
 
+@pytest.mark.memory_limit(None, reason="a message of 1 GiB needs a limit of at least 4 GiB")
 def test_a_message_of_1_gib_is_nacked_and_disturbs_nobody(nodes):
     for node in nodes:
         node.settings["limits"] = {"message_size": "1 GiB", "incomplete_message_bytes": "2 GiB"}
@@ -274,6 +276,7 @@ def test_a_message_of_1_gib_is_nacked_and_disturbs_nobody(nodes):
     check_replica(other, [leader, publishing], [0], 256 * MIB)
 
 
+@pytest.mark.memory_limit(None, reason="a message of 257 MiB needs a limit of more than 1 GiB")
 def test_a_dead_letter_that_is_too_large_for_a_replicated_queue_is_refused_like_a_publish(nodes):
     for node in nodes:
         node.settings["limits"] = {"message_size": "1 GiB", "incomplete_message_bytes": "2 GiB"}

@@ -1,7 +1,6 @@
 """Clustered brokers: config/cluster/c1.yaml and c2.yaml as they are, a subscriber on 5671 and a publisher on 5670."""
 
 import signal
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -21,9 +20,7 @@ class Example(Member):
 
     def spawn(self):
         self.lives += 1
-        command = [binary(), "--config", ROOT / f"config/cluster/{self.name}.yaml"]
-        with open(self.log_path, "wb") as log:
-            self.process = subprocess.Popen(command, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.launch([binary(), "--config", ROOT / f"config/cluster/{self.name}.yaml"], cwd=self.folder)
 
 
 @pytest.fixture(scope="module")

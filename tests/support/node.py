@@ -13,12 +13,14 @@ import signal
 import subprocess
 import time
 import urllib.request
+from contextlib import ExitStack
 from pathlib import Path
 from urllib.parse import quote
 
 import pika
 
 from support import provided
+from support.memory import DEFAULT_POD, LimitedProcess
 from support.waiting import TIMEOUT, until
 
 READY = "Broker running"
@@ -42,7 +44,11 @@ class Node:
         self.wrapper = list(wrapper)
         # The binary of the next start.
         self.binary = binary()
+        # The memory limit of the next start.
+        self.memory_limit = DEFAULT_POD
         self.process = None
+        # The processes whose memory `close` has not checked yet.
+        self.launched = []
         # Where it listens from the next start on; a test whose clients come back by themselves keeps the port.
         self.amqp = "127.0.0.1:0"
         self.port = None
@@ -88,8 +94,13 @@ class Node:
         command += ["--data-dir", str(self.folder / "data")]
         if self.configuration:
             command += ["--config", str(self.configuration)]
+        self.launch(command)
+
+    def launch(self, command, **options):
+        """Runs the broker's command with its memory limit and its log. `options` are those of `subprocess.Popen`."""
         with open(self.log_path, "wb") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = LimitedProcess(command, self.memory_limit, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **options)
+        self.launched.append(self.process)
 
     def start(self):
         """Starts the process and waits until it is ready."""
@@ -182,37 +193,50 @@ class Node:
             self.terminate()
 
     def close(self):
-        """Ends the process if there is one, and removes the folder."""
+        """Ends the process if there is one, and removes the folder. Fails if any process exceeded its memory limit."""
         if self.process is not None:
             self.process.kill()
             self.process.wait()
         shutil.rmtree(self.folder, ignore_errors=True)
+        launched, self.launched = self.launched, []
+        for process in launched:
+            process.check_peak()
 
 
 class Nodes:
-    """Owns the brokers of one test or fixture. The end of a `with` statement stops them and fails if one has panicked."""
+    """Owns the brokers of one test or fixture.
+
+    The end of a `with` statement stops them, and fails if one has panicked or exceeded its memory limit.
+    """
 
     # Log lines that fail a test even if its own assertions hold.
     FATAL = ("panicked",)
 
-    def __init__(self, folder):
-        self.folder, self.all = folder, []
+    def __init__(self, folder, memory_limit=DEFAULT_POD):
+        self.folder, self.memory_limit, self.all = folder, memory_limit, []
 
     def make(self, *arguments, kind=Node, **keywords):
         """A broker that is not started yet. `kind` is Node or a subclass, and receives the other arguments."""
-        self.all.append(kind(self.folder / f"node-{len(self.all)}", *arguments, **keywords))
-        return self.all[-1]
+        return self.own(kind(self.folder / f"node-{len(self.all)}", *arguments, **keywords))
+
+    def own(self, node):
+        """Gives a new broker its memory limit, and closes it at the end."""
+        node.memory_limit = self.memory_limit
+        self.all.append(node)
+        return node
 
     def __enter__(self):
         return self
 
     def __exit__(self, *_):
         logs = {path: path.read_text(errors="replace") for node in self.all for path in sorted(node.folder.glob("log.*"))}
-        for node in self.all:
-            node.close()
-        # pytest shows this output only for tests that fail.
-        for path, log in logs.items():
-            print(f"--- {path.parent.name}/{path.name}", *log.splitlines()[-40:], sep="\n")
+        # The stack closes the remaining brokers even if one of them fails its check.
+        with ExitStack() as closing:
+            for node in reversed(self.all):
+                closing.callback(node.close)
+            # pytest shows this output only for tests that fail.
+            for path, log in logs.items():
+                print(f"--- {path.parent.name}/{path.name}", *log.splitlines()[-40:], sep="\n")
         assert not [path for path, log in logs.items() if any(words in log for words in self.FATAL)]
 
 

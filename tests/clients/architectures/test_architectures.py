@@ -121,10 +121,11 @@ def memory(node):
 
 GIB = 1 << 30
 MIB = 1 << 20
+WHOLE_FILE = pytest.mark.memory_limit(None, reason="a message may have only a quarter of the limit, and this one has up to 1 GiB")
 
 
 @pytest.mark.parametrize("size", [256 * MIB, pytest.param(GIB, marks=pytest.mark.long)], ids=["256-MiB", "1-GiB"])
-@pytest.mark.parametrize("whole", [False, True], ids=["in-parts", "in-one-message"])
+@pytest.mark.parametrize("whole", [False, pytest.param(True, marks=WHOLE_FILE)], ids=["in-parts", "in-one-message"])
 def test_queued_file_transfer(node, peers, whole, size):
     """A large file waits in a durable queue, and is fetched from there. The broker's memory does not follow what waits:
     in parts it stays near what an empty broker has; one message takes its own size once, while it moves."""

@@ -31,8 +31,7 @@ class Server(Node):
 
     def spawn(self):
         self.lives += 1
-        with open(self.log_path, "wb") as log:
-            self.process = subprocess.Popen([self.folder / PROGRAMS[0]], env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.launch([self.folder / PROGRAMS[0]], env=self.environment)
 
     def tool(self, name, *words, stdin="", **options):
         command = [self.folder / name, *words]

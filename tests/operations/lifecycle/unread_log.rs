@@ -17,6 +17,7 @@ impl Unread {
         let folder = std::env::temp_dir().join(format!("fairlead-unread-{}", std::process::id()));
         let mut command = Command::new(fairlead_tests::binary().unwrap());
         command.args(["--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0", "--data-dir"]).arg(&folder);
+        command.envs([fairlead_tests::MEMORY_LIMIT]);
         let mut process = command.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
         let mut log = BufReader::new(process.stderr.take().unwrap());
         rustix::pipe::fcntl_setpipe_size(log.get_ref(), 4096).unwrap();

@@ -139,6 +139,7 @@ def test_small_things_that_clients_ask_for(node, api):
             assert f'{prefix}_queue_messages_ready{{queue="q",vhost="/"}} 0' in answer.read().decode()
 
 
+@pytest.mark.memory_limit(None, reason="the threshold of 2 GiB is above the default limit")
 def test_delivery_mode_0_and_a_memory_mark_alone_are_accepted(make_node):
     node = make_node("memory: {stop_publishers_above: 2 GiB}\n").start()
     channel = node.channel()

@@ -83,9 +83,7 @@ class Reader(Node):
     def spawn(self):
         self.lives += 1
         environment = {**self.environment, "FAIRLEAD_AMQP": self.amqp, "FAIRLEAD_HTTP": "127.0.0.1:0"}
-        with open(self.log_path, "wb") as log:
-            command = ["sh", "-c", f"exec {self.start_command}"]
-            self.process = subprocess.Popen(command, cwd=self.folder, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.launch(["sh", "-c", f"exec {self.start_command}"], cwd=self.folder, env=environment)
 
     def press_ctrl_c(self):
         self.process.send_signal(signal.SIGINT)

@@ -73,6 +73,7 @@ def test_16_requests_of_the_worst_shape_fit_into_256_mib(make_node, shape, capsy
 
 
 @pytest.mark.long
+@pytest.mark.memory_limit(None, reason="the import of 200,000 objects needs more than the third of the default limit that requests may use")
 def test_a_large_import_needs_little_more_memory_than_its_result(node, api, capsys):
     names = [f"orders.region-{number}" for number in range(100_000)]
     queues = [{"vhost": "/", "name": name, "durable": True, "auto_delete": False, "arguments": {"x-queue-type": "classic"}} for name in names]

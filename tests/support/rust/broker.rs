@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::memory::{LIMIT_KIB, MEMORY_LIMIT, peak_kib};
 use crate::until;
 
 /// How long a broker may serve its test. Then it is killed, so that a client that waits for something that does not
@@ -48,7 +49,7 @@ impl std::fmt::Display for StartError {
 impl std::error::Error for StartError {}
 
 /// A running broker on loopback. It is killed, and its folder removed, when this value is dropped, in a panic too;
-/// a panic also prints its log.
+/// a panic also prints its log. It has the default pod's memory limit, and the drop panics if it has exceeded that.
 #[derive(Debug)]
 pub struct Broker {
     process: Child,
@@ -57,6 +58,7 @@ pub struct Broker {
     data: PathBuf,
     amqp_port: u16,
     http: Option<SocketAddr>,
+    peak_kib: u64,
 }
 
 impl Broker {
@@ -140,10 +142,11 @@ impl Broker {
         let log = File::create(log_path(&folder))?;
         command.args(["--amqp", amqp, "--http", "127.0.0.1:0"]);
         command.arg("--data-dir").arg(&data);
+        command.envs([MEMORY_LIMIT]);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let process = command.spawn()?;
         let watch = Some(Watch::over(pid_of(&process)?));
-        let mut broker = Self { process, watch, folder, data, amqp_port: 0, http: None };
+        let mut broker = Self { process, watch, folder, data, amqp_port: 0, http: None, peak_kib: 0 };
         broker.await_ready()?;
         Ok(broker)
     }
@@ -235,6 +238,7 @@ impl Broker {
     /// # Errors
     /// When the process has gone already, or does not end in time.
     pub fn terminate(&mut self) -> io::Result<ExitStatus> {
+        self.record_peak();
         self.signal(Signal::TERM)?;
         self.wait()
     }
@@ -244,16 +248,25 @@ impl Broker {
     /// # Errors
     /// When it does not end in time.
     pub fn wait(&mut self) -> io::Result<ExitStatus> {
+        self.record_peak();
         let status = until(|| self.process.try_wait().transpose())
             .ok_or_else(|| io::Error::new(io::ErrorKind::TimedOut, "the broker does not exit"))??;
         // Its process id may soon be reused.
         self.watch.take().map(Watch::end);
         Ok(status)
     }
+
+    /// The peak can be read only until the process exits. Once the watch has ended, its id may be reused.
+    fn record_peak(&mut self) {
+        if self.watch.is_some() {
+            self.peak_kib = self.peak_kib.max(peak_kib(self.process.id()).unwrap_or(0));
+        }
+    }
 }
 
 impl Drop for Broker {
     fn drop(&mut self) {
+        self.record_peak();
         // While the process has not been waited for, its number means nobody else.
         let overstayed = self.watch.take().is_some_and(Watch::end);
         let _ = self.process.kill();
@@ -267,6 +280,8 @@ impl Drop for Broker {
         let log = self.log();
         let _ = fs::remove_dir_all(&self.folder);
         assert!(std::thread::panicking() || !log.contains("panicked"), "the broker panicked:\n{log}");
+        let peak = self.peak_kib;
+        assert!(std::thread::panicking() || peak <= LIMIT_KIB, "the broker's memory peaked at {peak} KiB");
     }
 }
 

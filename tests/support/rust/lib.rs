@@ -2,11 +2,13 @@
 
 mod binary;
 mod broker;
+mod memory;
 
 use std::time::{Duration, Instant};
 
 pub use binary::path as binary;
 pub use broker::{Broker, StartError};
+pub use memory::MEMORY_LIMIT;
 
 /// The limit of one wait. It only ends tests that have failed, so it is far longer than a busy machine needs.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
