@@ -1,0 +1,83 @@
+"""Memory cgroups of version 1 or 2, in which the kernel enforces a limit as it does for a container."""
+
+import itertools
+import os
+from pathlib import Path
+
+from support.waiting import until
+
+NUMBERS = itertools.count()
+
+
+class Unavailable(Exception):
+    """This process cannot create memory cgroups. The text gives the reason."""
+
+
+def own_directory(version: int) -> Path | None:
+    """The directory of this process's cgroup, or None if no memory hierarchy of this version is mounted."""
+    groups = (line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines())
+    paths = [Path(path) for _, controllers, path in groups if ("memory" if version == 1 else "") in controllers.split(",")]
+    for line in Path("/proc/self/mountinfo").read_text().splitlines():
+        _, _, _, root, mount_point, *_, kind, _, options = line.split(" ")
+        is_wanted = kind == "cgroup" and "memory" in options.split(",") if version == 1 else kind == "cgroup2"
+        if is_wanted and paths and paths[0].is_relative_to(root):
+            return Path(mount_point) / paths[0].relative_to(root)
+    return None
+
+
+def find_parent() -> Path:
+    """The directory in which the tests create their cgroups."""
+    if os.geteuid() != 0:
+        raise Unavailable("only root can create memory cgroups")
+    candidates = []
+    if own := own_directory(1):
+        candidates = [own]
+    elif own := own_directory(2):
+        # In version 2, a cgroup with processes cannot enable a controller for its children, unless it is the root.
+        controls = (directory / "cgroup.subtree_control" for directory in (own, *own.parents))
+        candidates = [control.parent for control in controls if control.exists() and "memory" in control.read_text().split()]
+    if not candidates or not os.access(candidates[0], os.W_OK):
+        raise Unavailable("no writable cgroup of this process offers the memory controller")
+    return candidates[0]
+
+
+class Cgroup:
+    """A new cgroup with a limit in bytes, and without swap. Its owner must call `remove`."""
+
+    def __init__(self, limit: int) -> None:
+        self.directory = find_parent() / f"fairlead-test-{os.getpid()}-{next(NUMBERS)}"
+        self.directory.mkdir()
+        self.is_v2 = (self.directory / "memory.max").exists()
+        try:
+            self._set_limit(limit)
+        except OSError:
+            self.remove()
+            raise
+
+    def _set_limit(self, limit: int) -> None:
+        (self.directory / ("memory.max" if self.is_v2 else "memory.limit_in_bytes")).write_text(str(limit))
+        swap = {"memory.swap.max": 0} if self.is_v2 else {"memory.memsw.limit_in_bytes": limit, "memory.swappiness": 0}
+        for name, value in swap.items():
+            # A kernel without swap accounting lacks some of these files.
+            if (self.directory / name).exists():
+                (self.directory / name).write_text(str(value))
+
+    def wrapper(self) -> list[str]:
+        """A command that enters the cgroup and then executes its arguments."""
+        return ["sh", "-c", 'echo $$ > "$0" && exec "$@"', str(self.directory / "cgroup.procs")]
+
+    def _counter(self, file: str, name: str) -> int:
+        words = (self.directory / file).read_text().split()
+        return int(words[words.index(name) + 1])
+
+    def anonymous_bytes(self) -> int:
+        """The memory that the kernel cannot reclaim. The total usage would include the page cache."""
+        return self._counter("memory.stat", "anon" if self.is_v2 else "rss")
+
+    def kills(self) -> int:
+        """The number of processes that the kernel has killed for lack of memory."""
+        return self._counter("memory.events" if self.is_v2 else "memory.oom_control", "oom_kill")
+
+    def remove(self) -> None:
+        until(lambda: not (self.directory / "cgroup.procs").read_text(), "the cgroup is empty")
+        self.directory.rmdir()
