@@ -3,7 +3,8 @@
 import pika
 import pytest
 
-from cluster.members import PERSISTENT, start, together
+from cluster.members import start, together
+from support.publishing import publish_numbers
 from support.waiting import until
 
 
@@ -16,11 +17,6 @@ def confirming(connection):
     channel = connection.channel()
     channel.confirm_delivery()
     return channel
-
-
-def publish(channel, queue, numbers, size=0):
-    for number in numbers:
-        channel.basic_publish("", queue, str(number).encode().ljust(size), PERSISTENT)
 
 
 def drain(channel, queue):
@@ -52,9 +48,9 @@ def test_confirmed_messages_survive_the_leader(nodes):
         first.channel().queue_declare("q", durable=True)
     with c2.connect() as connection:
         channel = confirming(connection)
-        publish(channel, "q", range(10))
+        publish_numbers(channel, "q", range(10))
         c1.kill()
-        publish(channel, "q", range(10, 20))
+        publish_numbers(channel, "q", range(10, 20))
         assert drain(channel, "q") == unflagged(range(20))
 
 
@@ -64,7 +60,7 @@ def test_a_consumer_keeps_its_deliveries_and_its_window_across_a_failover(nodes)
         first.channel().queue_declare("q", durable=True)
     with c2.connect() as consuming, c3.connect() as publishing:
         publisher = confirming(publishing)
-        publish(publisher, "q", range(5))
+        publish_numbers(publisher, "q", range(5))
         consumer = Consumer(consuming, "q", prefetch=3)
         assert consumer.wait_for(3) == unflagged(range(3))
         c1.kill()
@@ -82,7 +78,7 @@ def test_a_planned_stop_flags_nothing(nodes):
         first.channel().queue_declare("q", durable=True)
     with c2.connect() as connection:
         channel = confirming(connection)
-        publish(channel, "q", range(10))
+        publish_numbers(channel, "q", range(10))
         assert channel.basic_get("q", auto_ack=True)[2] == b"0"
         c1.end("term")
         assert drain(channel, "q") == unflagged(range(1, 10))
@@ -93,7 +89,7 @@ def test_messages_survive_a_restart_of_all_nodes(nodes, end):
     with nodes[0].connect() as connection:
         channel = confirming(connection)
         channel.queue_declare("q", durable=True)
-        publish(channel, "q", range(50), size=5000)
+        publish_numbers(channel, "q", range(50), size=5000)
         channel.basic_publish("", "q", b"50".ljust(3 << 20))
     for node in nodes:
         node.end(end)
@@ -107,14 +103,14 @@ def test_a_returning_node_catches_up_from_a_snapshot(nodes):
     with c1.connect() as connection:
         channel = confirming(connection)
         channel.queue_declare("q", durable=True)
-        publish(channel, "q", range(10), size=200_000)
+        publish_numbers(channel, "q", range(10), size=200_000)
         c3.kill()
-        publish(channel, "q", range(10, 100), size=200_000)
+        publish_numbers(channel, "q", range(10, 100), size=200_000)
         assert [int(channel.basic_get("q", auto_ack=True)[2]) for _ in range(5)] == [0, 1, 2, 3, 4]
         start(c3)
         c3.logs("caught up from a snapshot")
         c2.kill()
-        publish(channel, "q", [100])
+        publish_numbers(channel, "q", [100])
     c1.kill()
     c3.kill()
     together(*start(c2, c3))
@@ -127,7 +123,7 @@ def test_a_deleted_queue_does_not_return_with_a_replica(nodes):
     with c1.connect() as connection:
         channel = confirming(connection)
         channel.queue_declare("q", durable=True)
-        publish(channel, "q", range(3))
+        publish_numbers(channel, "q", range(3))
         c3.kill()
         assert channel.queue_delete("q").method.message_count == 3
     together(c1, c2, *start(c3))

@@ -6,6 +6,7 @@ import pika
 import pytest
 
 from cluster.members import PERSISTENT, start, together
+from support.publishing import publish_numbers
 from support.steps import Inbox, depth, get_one, wait_depth
 from support.waiting import until
 
@@ -35,13 +36,6 @@ def waiting(node, queue):
     return node.api.get(f"queues/%2F/{queue}")["messages_dlx"]
 
 
-def publish(channel, queue, count, size, properties):
-    bodies = [str(number).encode().ljust(size) for number in range(count)]
-    for body in bodies:
-        channel.basic_publish("", queue, body, properties)
-    return bodies
-
-
 @pytest.mark.parametrize(("count", "size", "mode"), [(300, 50_000, 2), (2500, 10, 1)], ids=["large and persistent", "small and transient"])
 @pytest.mark.parametrize("is_silent", [False, True], ids=["down", "silent"])
 def test_a_queue_delivers_while_its_expired_messages_wait(nodes, count, size, mode, is_silent):
@@ -49,7 +43,7 @@ def test_a_queue_delivers_while_its_expired_messages_wait(nodes, count, size, mo
     channel = c1.channel(confirms=False)
     channel.queue_declare("work", durable=True, arguments=TO_DEAD)
     c3.pause() if is_silent else take_down(nodes)
-    bodies = publish(channel, "work", count, size, pika.BasicProperties(delivery_mode=mode, expiration="1"))
+    bodies = publish_numbers(channel, "work", range(count), size, pika.BasicProperties(delivery_mode=mode, expiration="1"))
     until(lambda: waiting(c1, "work") == count, "all have expired")
     channel.basic_publish("", "work", "fresh")
     assert Inbox(channel, "work", auto_ack=True).wait(1) == [b"fresh"]
@@ -68,7 +62,7 @@ def test_displaced_messages_wait_on_disk_and_survive_a_restart(nodes):
     channel.queue_unbind("near", "amq.fanout", "near")
     channel.queue_declare("ring", durable=True, arguments={**TO_DEAD, "x-max-length": 10})
     take_down(nodes)
-    bodies = publish(channel, "ring", 1500, 50_000, PERSISTENT)
+    bodies = publish_numbers(channel, "ring", range(1500), 50_000)
     until(lambda: waiting(c1, "ring") == 1490, "the queue shows them")
     until(lambda: c1.api.get("nodes/fairlead@c1")["mem_used"] < 4 << 20, "they have left memory")
     assert c1.metrics()["fairlead_memory_alarms_total"] == 0

@@ -11,18 +11,12 @@ import pytest
 from storage.durability.bodies import PERSISTENT
 from support.client import Client
 from support.node import after
+from support.publishing import publish_numbers
 from support.steps import channel_refused, depth, get_bodies, get_one, wait_depth
 from support.waiting import until
 
 TO_DUE = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "due"}
 AT_LEAST_ONCE = {"x-queue-type": "quorum", "x-overflow": "reject-publish", "x-dead-letter-strategy": "at-least-once", **TO_DUE}
-
-
-def publish(channel, queue, count):
-    bodies = [b"%d" % number for number in range(count)]
-    for body in bodies:
-        channel.basic_publish("", queue, body, PERSISTENT)
-    return bodies
 
 
 def kept(node, count):
@@ -36,7 +30,7 @@ def test_at_least_once_dead_letters_wait_for_a_full_target(node, given):
         node.put("/api/policies/%2F/safe", {"pattern": "wait", "definition": {"dead-letter-strategy": arguments.pop("x-dead-letter-strategy")}})
     channel.queue_declare("due", durable=True, arguments={"x-overflow": "reject-publish", "x-max-length": 10})
     channel.queue_declare("wait", durable=True, arguments=arguments)
-    bodies = publish(channel, "wait", 100)
+    bodies = publish_numbers(channel, "wait", range(100))
     kept(node, 90)
     assert sorted(get_bodies(channel, "due", 100)) == sorted(bodies)
     kept(node, 0)
@@ -45,10 +39,10 @@ def test_at_least_once_dead_letters_wait_for_a_full_target(node, given):
 def test_at_least_once_dead_letters_wait_for_a_missing_target_and_count_for_the_limit(node, how):
     channel = node.channel()
     channel.queue_declare("wait", durable=True, arguments=AT_LEAST_ONCE | {"x-message-ttl": 1, "x-max-length": 20})
-    bodies = publish(channel, "wait", 20)
+    bodies = publish_numbers(channel, "wait", range(20))
     kept(node, 20)
     with pytest.raises(pika.exceptions.NackError):
-        publish(channel, "wait", 1)
+        publish_numbers(channel, "wait", range(1))
     for condition in ("if-drained", "if_drained"):
         assert "has 20 messages" in Client(node).refused(400, "DELETE", f"queues/%2F/wait?{condition}=true")
     until(lambda: "a dead letter stays in its queue" in node.log())
@@ -67,7 +61,7 @@ def test_waiting_dead_letters_outlast_the_replacement_of_their_policy(node):
     channel = node.channel()
     set_policy()
     channel.queue_declare("wait", durable=True, arguments={"x-dead-letter-strategy": "at-least-once", "x-message-ttl": 0})
-    bodies = publish(channel, "wait", 3)
+    bodies = publish_numbers(channel, "wait", range(3))
     kept(node, 3)
     api.delete("policies/%2F/safe")
     # A message that expires in a second queue shows that the longest pause between attempts has passed.
@@ -85,7 +79,7 @@ def test_a_target_that_has_taken_a_letter_does_not_get_it_again(node):
     for name, arguments in (("open", {}), ("full", {"x-max-length": 1, "x-overflow": "reject-publish"})):
         channel.queue_declare(name, durable=True, arguments=arguments)
         channel.queue_bind(name, "amq.fanout")
-    bodies = publish(channel, "wait", 5)
+    bodies = publish_numbers(channel, "wait", range(5))
     assert sorted(get_bodies(channel, "full", 5)) == bodies
     kept(node, 0)
     assert depth(channel, "open") == 5

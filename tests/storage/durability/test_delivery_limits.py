@@ -6,6 +6,7 @@ from decimal import Decimal
 import pika
 import pytest
 
+from support import jobs
 from support.client import Client
 from support.delays import send
 from support.messages import browse, transfer
@@ -16,8 +17,7 @@ PATH = "queues/%2F/q"
 
 
 def declare(node, count, **arguments):
-    channel = node.channel()
-    channel.queue_declare("q", durable=True, arguments={f"x-{name.replace('_', '-')}": value for name, value in arguments.items()})
+    channel = jobs.declare(node, **arguments)
     for number in range(count):
         send(channel, "q", number)
     return channel

@@ -7,6 +7,7 @@ import pytest
 from pika import spec
 
 from support.client import Client
+from support.jobs import declare
 from support.raw import Raw
 from support.steps import depth, wait_depth
 from support.waiting import pump_until, until
@@ -22,8 +23,7 @@ ACTIONS = {
 
 
 def fill(node, limit, count):
-    channel = node.channel()
-    channel.queue_declare("jobs", durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": limit})
+    channel = declare(node, "jobs", queue_type="quorum", delivery_limit=limit)
     for _ in range(count):
         channel.basic_publish("", "jobs", b"job")
     return channel
