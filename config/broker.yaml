@@ -183,13 +183,12 @@ limits:
   unsettled_per_consumer: 1000000
   # The maximum frame size that is offered to clients, including the framing bytes; 4 KiB to 16 MiB. [reload]
   frame_size: 128 KiB
-  # The maximum size of a message body; 1 byte to 64 GiB. The effective limit is never more than a quarter of the
-  # broker's memory. [reload]
+  # The maximum size of a message body; 1 byte to 64 GiB. The effective limit is never more than a quarter of
+  # memory.limit, or a sixteenth on a cluster node. [reload]
   message_size: 128 MiB
   # The maximum total size of partly received messages (headers and bodies) on all channels of one connection. It must
-  # be at least message_size plus frame_size, and at most 128 GiB. Two more limits apply to partly received messages.
-  # One user's connections may hold half of memory.stop_publishers_above in total. All connections may hold a third of
-  # the broker's memory in total. [reload]
+  # be at least message_size plus frame_size, and at most 128 GiB. While all connections together hold more than a
+  # sixteenth of memory.limit, they finish their large messages one at a time. [reload]
   incomplete_message_bytes: 256 MiB
   # The maximum number of detached AMQP 0-10 sessions; 0 to 1000000. At the limit, a session ends when its connection
   # closes, even if it requested a timeout. [reload]
@@ -199,7 +198,9 @@ limits:
   # The maximum size of the commands (mostly transfers) that an AMQP 0-10 session with a timeout keeps for replay;
   # 64 KiB to 1 GiB. At the limit, deliveries pause until the client completes some commands. [reload]
   session_replay_bytes: 4 MiB
-  # The maximum size of the messages and acknowledgements in one channel's open transaction; 1 KiB to 64 GiB. [reload]
+  # The maximum size of the messages and acknowledgements in one channel's open transaction; 1 KiB to 64 GiB. On a
+  # cluster node, the effective limit is never more than a fifteenth of memory.limit. All open transactions together may
+  # use nearly half of memory.limit, or a sixth on a cluster node. [reload]
   transaction_bytes: 256 MiB
   # The maximum number of distributed transaction branches per virtual host, including prepared branches;
   # 0 to 10000000. [reload]
@@ -219,15 +220,20 @@ limits:
   # The maximum number of bridges of the broker, and of stored bridge definitions; 0 to 100000. [reload]
   bridges: 1000
 
-# Limits on the memory that messages use. A threshold is a size, or a percentage (1 to 100 %) of the machine's memory.
-# In a container with a memory limit, the percentage refers to that limit.
+# The memory of the process. A threshold is a size, or a percentage (1 to 100 %) of the limit.
 memory:
+  # The memory that the process may use; 64 MiB to 1024 TiB. With `auto`, or if that is lower, it is the memory limit of
+  # the container, or the memory of the machine. Buffers and size limits are shares of it. Also --memory-limit.
+  limit: auto
   # The amount of message data that one durable queue keeps in memory; 64 KiB to 64 GiB. Further persistent messages
   # stay on disk until they are needed.
   queue: 16 MiB
-  # The threshold for paging. While all messages together use more memory than this, new persistent messages stay on
-  # disk if their durable queue already has 64 KiB in memory. [reload]
+  # The threshold for paging. While all messages together use more memory than this, queues leave their messages and
+  # their indexes to the journal, and read them again when they need them. Idle queues go first. [reload]
   page_out_above: 35%
+  # Whether paging also writes transient messages to disk. A restart still drops them. With false, a backlog of transient
+  # messages blocks publishers at stop_publishers_above. [reload]
+  spill_transient: true
   # The threshold for blocking publishers. Above it, the broker sends connection.blocked and stops reading from their
   # sockets; consumers continue. It must be at least page_out_above. If you set only this threshold, and set it as a
   # size, page_out_above becomes 70% of it. [reload]
@@ -252,8 +258,9 @@ journal:
   # `auto` is 1/8 of the disk, up to 1 GiB.
   stop_publishers_below: auto
   # The maximum amount of data waiting to be written; 1 MiB to 64 GiB. Above it, the broker stops reading from
-  # connections that have messages waiting, until the disk catches up. Their clients are not notified. [reload]
-  pending: 64 MiB
+  # connections that have messages waiting, until the disk catches up. Their clients are not notified. `auto` is a
+  # sixteenth of memory.limit, and at most 64 MiB. [reload]
+  pending: auto
 
 # How clients authenticate. [reload]
 authentication:
@@ -532,8 +539,9 @@ mqtt:
   queue_messages: 100000
   # The most bytes that wait in such a queue. [reload]
   queue_bytes: 64 MiB
-  # The most bytes of retained messages in a virtual host. Beyond this limit, further topics are refused. [reload]
-  retained_bytes: 256 MiB
+  # The most bytes of retained messages in a virtual host. Beyond this limit, further topics are refused. `auto` is an
+  # eighth of memory.limit and at most 256 MiB, and one message for each 2 KiB of memory.limit. [reload]
+  retained_bytes: auto
   # The most subscriptions of a session. [reload]
   subscriptions: 1000
 

@@ -32,6 +32,7 @@ impl Client for Device {
             queue_messages: 8,
             queue_bytes: 1 << 20,
             retained_bytes: 4096,
+            retained_messages: None,
             subscriptions: 8,
         };
         Connection::new(

@@ -5,7 +5,7 @@ use crate::config::yaml::section::Shown;
 use std::collections::BTreeSet;
 
 /// Keys and sections that a running broker accepts. All others wait for the next start.
-const RELOADED: [&str; 38] = [
+const RELOADED: [&str; 39] = [
     "amqp_1_0",
     "authentication",
     "bridges.allowed_hosts",
@@ -37,6 +37,7 @@ const RELOADED: [&str; 38] = [
     "management.anonymous_reads",
     "management.trust_loopback",
     "memory.page_out_above",
+    "memory.spill_transient",
     "memory.stop_publishers_above",
     "mqtt",
     "policies",

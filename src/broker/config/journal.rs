@@ -1,10 +1,9 @@
 //! The journal's disk layout and space limits. Values that are not configured are derived from the size of
 //! the disk.
 
-use crate::config::yaml::node::Value;
 use crate::config::yaml::section::Section;
 use crate::config::yaml::units::show_bytes;
-use crate::config::yaml::values::{Parsed, integer, size};
+use crate::config::yaml::values::{automatic, integer, size};
 use fairlead_journal::Options;
 
 const MIB: u64 = 1 << 20;
@@ -30,15 +29,7 @@ pub struct Journal {
     /// The free space on the disk below which publishers are stopped.
     pub stop_publishers_below: Option<u64>,
     /// How much may wait for the disk while publishers are still read.
-    pub pending: u64,
-}
-
-/// Accepts `auto`, and otherwise what `parse` accepts.
-fn automatic<T>(parse: impl Fn(&Value) -> Parsed<T>) -> impl Fn(&Value) -> Parsed<Option<T>> {
-    move |value| match value {
-        Value::Text(text) if text == "auto" => Ok(None),
-        other => parse(other).map(Some).map_err(|message| format!("{message}, or auto")),
-    }
+    pub pending: Option<u64>,
 }
 
 impl Journal {
@@ -48,7 +39,7 @@ impl Journal {
             spare_segments: section.required("spare_segments", automatic(integer(0..=1000))),
             keep_free: section.required("keep_free", automatic(size(0..=TIB))),
             stop_publishers_below: section.required("stop_publishers_below", automatic(size(0..=16 * TIB))),
-            pending: section.required("pending", size(MIB..=64 * GIB)),
+            pending: section.required("pending", automatic(size(MIB..=64 * GIB))),
         };
         if let (Some(keep), Some(stop)) = (journal.keep_free, journal.stop_publishers_below)
             && stop < keep
@@ -98,7 +89,7 @@ mod tests {
         spare_segments: None,
         keep_free: None,
         stop_publishers_below: None,
-        pending: MIB,
+        pending: None,
     };
 
     #[track_caller]

@@ -1,18 +1,21 @@
-//! The memory limits for messages, and detection of the machine's memory size.
+//! The memory limit, the thresholds for messages, and detection of the machine's memory size.
 
 use crate::config::yaml::node::Value;
 use crate::config::yaml::problem::Place;
 use crate::config::yaml::section::Section;
 use crate::config::yaml::units::{self, show_bytes};
-use crate::config::yaml::values::{Parsed, size, unexpected};
+use crate::config::yaml::values::{Parsed, automatic, boolean, size, unexpected};
 use std::fmt;
 use std::fs;
 use std::path::Path;
 
+/// The memory size that is assumed if the system does not tell it, in bytes.
+const UNKNOWN_MEMORY: u64 = 1 << 30;
+
 /// A limit above which something happens. Its `Debug` form appears in log lines about a reload.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
-    /// A percentage of the machine's memory, 1 to 100.
+    /// A percentage of the memory limit, 1 to 100.
     Percent(u8),
     /// A number of bytes.
     Bytes(u64),
@@ -34,7 +37,7 @@ impl Default for Mark {
 }
 
 impl Mark {
-    /// The limit in bytes, on a machine with `memory` bytes.
+    /// The threshold in bytes, with a memory limit of `memory` bytes.
     #[must_use]
     pub fn bytes(self, memory: u64) -> u64 {
         match self {
@@ -44,9 +47,13 @@ impl Mark {
     }
 }
 
-/// The limits for the memory of messages.
+/// The section `memory`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryMarks {
+    /// The bytes that the process may use. `None` stands for `auto`.
+    pub limit: Option<u64>,
+    /// Whether transient messages go to disk when memory is short.
+    pub spill_transient: bool,
     /// How many bytes a durable queue keeps in memory.
     pub queue: u64,
     /// Above this limit, queues move messages to the disk if they can.
@@ -56,8 +63,16 @@ pub struct MemoryMarks {
 }
 
 impl MemoryMarks {
+    /// The bytes that the process may use: the configured limit, unless the system allows less.
+    #[must_use]
+    pub fn effective_limit(&self) -> u64 {
+        self.limit.into_iter().chain(machine_memory()).min().unwrap_or(UNKNOWN_MEMORY)
+    }
+
     pub(super) fn read(section: &Section) -> MemoryMarks {
         let mut marks = MemoryMarks {
+            limit: section.required("limit", automatic(size((64 << 20)..=(1 << 50)))),
+            spill_transient: section.required("spill_transient", boolean),
             queue: section.required("queue", size((64 << 10)..=(64 << 30))),
             page_out_above: section.required("page_out_above", mark),
             stop_publishers_above: section.required("stop_publishers_above", mark),

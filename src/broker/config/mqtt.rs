@@ -2,7 +2,7 @@
 
 use crate::config::yaml::section::Section;
 use crate::config::yaml::units::show_duration;
-use crate::config::yaml::values::{duration, integer, name, size};
+use crate::config::yaml::values::{automatic, duration, integer, name, size};
 use std::time::Duration;
 
 /// The section `mqtt`. See [`fairlead_mqtt::Settings`] for its keys.
@@ -15,7 +15,7 @@ pub struct Mqtt {
     pub packet_size: u64,
     pub queue_messages: u64,
     pub queue_bytes: u64,
-    pub retained_bytes: u64,
+    pub retained_bytes: Option<u64>,
     pub subscriptions: u32,
 }
 
@@ -33,7 +33,7 @@ impl Mqtt {
             packet_size: section.required("packet_size", size(1 << 10..=1 << 28)),
             queue_messages: section.required("queue_messages", integer(1..=1 << 40)),
             queue_bytes: section.required("queue_bytes", size(1 << 10..=1 << 50)),
-            retained_bytes: section.required("retained_bytes", size(0..=1 << 40)),
+            retained_bytes: section.required("retained_bytes", automatic(size(0..=1 << 40))),
             subscriptions: section.required("subscriptions", integer(1..=100_000)),
         }
     }

@@ -33,6 +33,9 @@ pub struct Overrides {
     /// The failure domain of this node, such as its availability zone
     #[arg(long, value_name = "ZONE", env = "FAIRLEAD_ZONE")]
     pub zone: Option<String>,
+    /// Use at most this much memory, such as 512MiB; a container's limit is detected without it
+    #[arg(long, value_name = "SIZE", env = "FAIRLEAD_MEMORY_LIMIT")]
+    pub memory_limit: Option<String>,
     /// Minimum log level: error, warn, info, debug, trace, or levels by module
     #[arg(long, value_name = "LEVEL", env = "FAIRLEAD_LOG")]
     pub log: Option<String>,
@@ -69,6 +72,7 @@ impl Overrides {
             (&self.node_name, &["cluster", "name"], "--node-name or FAIRLEAD_NODE_NAME"),
             (&self.zone, &["cluster", "zone"], "--zone or FAIRLEAD_ZONE"),
             (&self.socket, &["management", "socket"], "--socket or FAIRLEAD_SOCKET"),
+            (&self.memory_limit, &["memory", "limit"], "--memory-limit or FAIRLEAD_MEMORY_LIMIT"),
             (&self.log, &["logging", "level"], "--log or FAIRLEAD_LOG"),
             (&self.log_format, &["logging", "format"], "--log-format or FAIRLEAD_LOG_FORMAT"),
         ];

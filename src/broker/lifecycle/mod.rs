@@ -10,7 +10,7 @@
 //! - `keys`: keeps certificates and the keys of token issuers current.
 //! - `management`: starts the QMF agent and the optional listeners.
 //! - `node`: starts and stops the cluster node.
-//! - `release_memory`: returns free memory to the OS.
+//! - `process_memory`: measures the memory of the process, and returns free memory to the OS.
 //! - `reload`: reads the configuration again.
 //! - `restored`: handles the first startup on restored data.
 //! - `service_manager`: notifies systemd of the broker's state.
@@ -25,7 +25,7 @@ mod file_limit;
 mod keys;
 mod management;
 mod node;
-mod release_memory;
+mod process_memory;
 mod reload;
 mod restored;
 mod service_manager;
@@ -244,6 +244,7 @@ async fn run_broker(config: Config, overrides: &Overrides, levels: &Levels) -> R
         }
     };
     let (broker, journal) = opened.inspect_err(|_| http.abort())?;
+    process_memory::watch(&broker);
     let served = async {
         restored::record(&config.data_dir, &broker).await?;
         let weak = Arc::downgrade(&broker);
@@ -307,7 +308,6 @@ async fn serve(
     let janitor = tokio::spawn(Arc::clone(broker).run_janitor());
     // This task ends with the runtime, because closing connections still wait for syncs.
     tokio::spawn(Arc::clone(broker).run_group_commit());
-    let releasing_memory = tokio::spawn(release_memory::run(Arc::clone(broker)));
     service_manager::notify(Stage::Ready);
     tracing::info!("Broker running");
     if let Some(translation) = &current.overrides.rabbitmq {
@@ -330,7 +330,6 @@ async fn serve(
     hand_over_groups(broker).await;
     service.sessions.close();
     janitor.abort();
-    releasing_memory.abort();
     agent.abort();
     // The task may still be running. It has to finish its current work before the journal is closed.
     let _ = janitor.await;
@@ -506,7 +505,7 @@ fn http_options(
         bridges: Arc::clone(bridges),
         amqp: Some(amqp),
         queue_metrics: current.config().metrics.queues_in_detail as usize,
-        request_memory: translate::request_memory(),
+        request_memory: translate::request_memory(current.config()),
         lost_spans: fairlead_traces::lost_spans,
         configuration: current.status(),
         life: Arc::clone(life),

@@ -1,6 +1,6 @@
 //! Turns the configuration into the settings of the engine, the adapters and management.
 
-use crate::config::{Config, Credential, Management, Mechanism, Mqtt, Product, User, machine_memory};
+use crate::config::{Config, Credential, Management, Mechanism, Mqtt, Product, User};
 use fairlead_adapter::CommonSettings;
 use fairlead_amqp_0_9_1::connection::{ConnectionConfig, SaslMechanism};
 use fairlead_amqp_0_10::connection as of_0_10;
@@ -14,21 +14,20 @@ use fairlead_management::{RABBITMQ_VERSION, Trust};
 use fairlead_resumption::DetachedLimits;
 use std::sync::Arc;
 
-/// The memory size that is assumed if the system does not tell it, in bytes.
-const UNKNOWN_MEMORY: u64 = 1 << 30;
-
-fn memory() -> u64 {
-    machine_memory().unwrap_or(UNKNOWN_MEMORY)
-}
+/// The largest values of settings whose default is a share of the memory limit, in bytes.
+const MAX_DEFAULT_PENDING: u64 = 64 << 20;
+const MAX_DEFAULT_RETAINED: u64 = 256 << 20;
 
 /// The largest message body. A message is in memory more than once on its way, so a larger one could end the process.
+/// A node also has copies in its links, and receives from all other nodes at once.
 pub fn message_size(config: &Config) -> u64 {
-    config.limits.message_size.min(memory() / 4)
+    let share = if config.cluster.is_some() { 16 } else { 4 };
+    config.limits.message_size.min(config.memory.effective_limit() / share)
 }
 
 /// The bytes that all HTTP requests together may use.
-pub fn request_memory() -> u64 {
-    memory() / 3
+pub fn request_memory(config: &Config) -> u64 {
+    config.memory.effective_limit() / 3
 }
 
 /// The settings of the bridges.
@@ -47,7 +46,7 @@ pub fn bridges(config: &Config) -> Result<service::Settings, BridgeKeyError> {
         routes: bridges.routes,
         max_bridges: config.limits.bridges,
         message_size: message_size(config),
-        arriving_size: config.limits.incomplete_message_bytes.min(memory() / 4),
+        arriving_size: config.limits.incomplete_message_bytes.min(config.memory.effective_limit() / 4),
         listeners: Vec::new(),
     })
 }
@@ -60,8 +59,14 @@ pub struct BridgeKeyError(String);
 /// The engine's settings.
 pub fn settings(config: &Config) -> Settings {
     let limits = &config.limits;
-    let memory = memory();
+    let memory = config.memory.effective_limit();
     let stop_above = config.memory.stop_publishers_above.bytes(memory);
+    // A replicated transaction is one entry of a group's log, and is copied as often as a message is.
+    let (transaction_bytes, transaction_memory) = match config.cluster {
+        Some(_) => (limits.transaction_bytes.min(memory / 15), memory / 6),
+        // A transaction that raised the alarm could never commit.
+        None => (limits.transaction_bytes, stop_above.max(memory / 2) / 32 * 31),
+    };
     let hosts = config.topology.vhosts.iter().map(|vhost| declared_host(config, vhost));
     Settings {
         authentication: authentication(config),
@@ -69,16 +74,19 @@ pub fn settings(config: &Config) -> Settings {
         connections: limits.connections.into(),
         connections_per_user: limits.connections_per_user.into(),
         topology: limits.topology(),
-        transaction_bytes: limits.transaction_bytes,
+        transaction_bytes,
+        transaction_memory,
         timeout_action: config.timeouts.acknowledgement_action,
         branches: limits.distributed_transactions,
         branch_bytes: limits.distributed_transaction_bytes,
-        arriving_bytes: memory / 3,
+        arriving_bytes: memory / 5 * 2,
         awaits_definitions: !config.definitions.as_os_str().is_empty(),
+        memory_limit: memory,
+        spill_transient: config.memory.spill_transient,
         memory_stop_above: stop_above,
         memory_page_out_above: config.memory.page_out_above.bytes(memory).min(stop_above),
         queue_memory: config.memory.queue,
-        journal_pending: config.journal.pending,
+        journal_pending: config.journal.pending.unwrap_or((memory / 16).min(MAX_DEFAULT_PENDING)),
         virtual_hosts: hosts.collect(),
     }
 }
@@ -244,7 +252,10 @@ pub fn mqtt(config: &Config, bridges: &Bridges) -> fairlead_mqtt::Settings {
         packet_size,
         queue_messages,
         queue_bytes,
-        retained_bytes,
+        retained_bytes: retained_bytes
+            .unwrap_or((config.memory.effective_limit() / 8).min(MAX_DEFAULT_RETAINED)),
+        // A tiny message takes about 400 bytes with its index.
+        retained_messages: retained_bytes.is_none().then(|| config.memory.effective_limit() / 2048),
         subscriptions,
     }
 }

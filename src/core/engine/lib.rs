@@ -33,7 +33,9 @@ mod tests;
 
 pub use administration::SettingsError;
 pub use broker::Broker;
-pub use broker::{Bridging, OpenError, Opened, QueueDemand, RestoreError, Storage};
+pub use broker::{
+    Bridging, MemoryReport, OpenError, Opened, ProcessMemory, QueueDemand, RestoreError, Storage,
+};
 pub use connections::{ConsumerDescription, Description, Endpoints, Entry, SessionDescription, Transactions};
 pub use fairlead_auth as auth;
 pub use management::{clients, details, fair_keys, operations, report, samples, search, streams};
@@ -45,7 +47,7 @@ pub use runtime::LOW_ON_DISK;
 pub use runtime::LOW_ON_MEMORY;
 pub use runtime::LogLimit;
 pub use runtime::NodeAlarm;
-pub use runtime::{Clock, ClockHand};
+pub use runtime::{Clock, ClockHand, MemoryLevel, MemoryProbe};
 pub use runtime::{counters, events, outbox};
 pub use session::Caller;
 pub use session::Connection;

@@ -6,7 +6,7 @@ use crate::metadata::Metadata;
 use crate::model::{AdministeredState, Settings};
 use crate::queue::{Queues, RemoteQueues};
 use crate::runtime::counters::Counters;
-use crate::runtime::{Clock, Runtime};
+use crate::runtime::{Clock, Holder, Runtime};
 use crate::store::Store;
 use crate::topology::VirtualHosts;
 use crate::transaction::Coordinator;
@@ -55,6 +55,7 @@ impl Services {
         let access = AccessControl::new(&runtime, &metadata, &logins, &hosts);
         let queues = Arc::new(Queues::new(&runtime, store.clone(), &hosts, remote));
         let coordinator = Coordinator::new(&runtime, store.clone(), &hosts, &queues);
+        let connections = Connections::new(runtime.memory().account(Holder::Deliveries).clone());
         Services {
             runtime,
             store,
@@ -64,7 +65,7 @@ impl Services {
             access,
             queues,
             coordinator,
-            connections: Connections::default(),
+            connections,
             bridge_reporter: OnceLock::new(),
             api_responder: OnceLock::new(),
         }

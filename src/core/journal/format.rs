@@ -4,7 +4,7 @@
 //! All numbers are little-endian. docs/internals/journal-format.md describes the same format in prose.
 
 /// The format of new segments. Segments with a newer format are refused.
-pub const VERSION: u32 = 9;
+pub const VERSION: u32 = 10;
 /// The first bytes of every segment file.
 pub const MAGIC: [u8; 8] = *b"FAIRLEAD";
 /// Bytes of a segment header. The first record follows it.

@@ -6,6 +6,7 @@
 
 pub use crate::queue::{DeliveryBatch, DeliveryCursor, Run, Slot};
 
+use crate::allowance::Allowance;
 use crate::ids::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
 use crate::message::{DeathReason, Message};
 use crate::queue::{DiscardReason, StreamRead, Volume};
@@ -93,6 +94,8 @@ pub struct Effects {
     batch_indexes: Vec<u32>,
     touched: Vec<Slot>,
     pub(crate) scratch: crate::queue::Scratch,
+    /// What the step may deliver and read. The caller sets this after [`Effects::clear`].
+    pub allowance: Allowance,
     /// The message that a Get found.
     pub got: DeliveryBatch,
     /// The entries of the last publish or transaction part that the queue's limit refused, by index, in
@@ -177,6 +180,7 @@ impl Effects {
     /// Make the buffer ready for the next queue. Buffers keep up to `keep` bytes each.
     pub fn clear(&mut self, keep: usize) {
         self.drain_deliveries(|_, batch| batch.clear(keep));
+        self.allowance = Allowance::default();
         self.got.clear(keep);
         self.refused.clear();
         self.dead_letters.clear();

@@ -84,6 +84,12 @@ pub enum Bound {
     HostConnections,
     /// Bytes of message bodies in the queues of a virtual host.
     HostBytes,
+    /// The memory of the process, which is nearly used up. Other nodes get the nearest bound that all formats have.
+    #[serde(rename = "HostBytes", skip_deserializing)]
+    Memory,
+    /// The memory of all open transactions.
+    #[serde(rename = "Transaction", skip_deserializing)]
+    TransactionMemory,
 }
 
 /// Why a request was refused. Nothing has changed.

@@ -73,9 +73,6 @@ pub fn closing_text(reason: &CloseReason) -> String {
         CloseReason::Operator(text) | CloseReason::NodeLost(text) | CloseReason::NotAllowed(text) => {
             text.clone()
         }
-        CloseReason::IncompleteMessages(most) => {
-            format!("incomplete messages of this user hold more than {most} bytes")
-        }
         CloseReason::ArrivingMessages(most) => CloseReason::arriving_text(*most),
     }
 }

@@ -218,6 +218,14 @@ fn too_many(bound: Bound, limit: u64, vhost: &str, user: &str) -> (ReplyCode, St
             Code::PreconditionFailed,
             format!("cannot publish: byte limit in vhost '{vhost}' ({limit}) is reached"),
         ),
+        Bound::Memory => (
+            Code::ResourceError,
+            format!("the broker has nearly reached its memory limit ({limit} bytes); try again later"),
+        ),
+        Bound::TransactionMemory => (
+            Code::PreconditionFailed,
+            format!("all open transactions together exceed their share of the memory limit ({limit} bytes)"),
+        ),
         Bound::RoutingSteps => (
             Code::PreconditionFailed,
             format!(

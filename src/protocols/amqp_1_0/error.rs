@@ -82,9 +82,6 @@ impl From<CloseReason> for Fault {
             }
             CloseReason::NotAllowed(text) => Fault::new(amqp_error::UNAUTHORIZED_ACCESS, text),
             CloseReason::ArrivingMessages(limit) => Fault::limit(CloseReason::arriving_text(limit)),
-            CloseReason::IncompleteMessages(limit) => {
-                Fault::limit(format_args!("incomplete messages of this user hold more than {limit} bytes"))
-            }
         }
     }
 }

@@ -156,9 +156,6 @@ impl ConnectionStatus {
             Event::Close { reason: CloseReason::Operator(text) } => {
                 self.set_end_reason(|| format!("requested by an operator: {text}"));
             }
-            Event::Close { reason: CloseReason::IncompleteMessages(most) } => {
-                self.set_end_reason(|| format!("the user's incomplete messages exceed {most} bytes"));
-            }
             Event::Close { reason: CloseReason::ArrivingMessages(most) } => {
                 self.set_end_reason(|| CloseReason::arriving_text(*most))
             }

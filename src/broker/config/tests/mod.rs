@@ -46,7 +46,7 @@ fn the_defaults_are_complete_and_as_documented() {
     assert_eq!(config.timeouts.heartbeat_seconds, 60);
     assert_eq!(config.timeouts.acknowledgement, Duration::from_secs(1800));
     assert_eq!(config.memory.stop_publishers_above, Mark::Percent(50));
-    assert_eq!((config.journal.segment_size, config.journal.pending), (None, 64 << 20));
+    assert_eq!((config.journal.segment_size, config.journal.pending), (None, None));
     assert_eq!(
         config.authentication.mechanisms,
         [

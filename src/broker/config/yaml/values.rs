@@ -174,3 +174,11 @@ pub fn kind(value: &Value) -> &'static str {
         Value::Map(_) => "a mapping",
     }
 }
+
+/// Accepts `auto`, and otherwise what `parse` accepts.
+pub fn automatic<T>(parse: impl Fn(&Value) -> Parsed<T>) -> impl Fn(&Value) -> Parsed<Option<T>> {
+    move |value| match value {
+        Value::Text(text) if text == "auto" => Ok(None),
+        other => parse(other).map(Some).map_err(|message| format!("{message}, or auto")),
+    }
+}

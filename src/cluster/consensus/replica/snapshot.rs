@@ -20,6 +20,8 @@ use crate::{Error, unless};
 
 /// The maximum number of unacknowledged chunks.
 const WINDOW_CHUNKS: usize = 4;
+/// No further chunk is read while this many bytes are unacknowledged. A chunk has at least one whole message.
+const WINDOW_BYTES: usize = 6 << 20;
 /// A transfer is dropped if one step takes this long, plus one second for each MiB that the step sends. This catches a
 /// hanging disk. A silent network is detected sooner, by the connection.
 const STEP_WITHIN: Duration = Duration::from_secs(30);
@@ -46,15 +48,19 @@ pub async fn send(local: &Local, target: u64, vote: Vote, purged: LogId) -> Opti
     if meta.last_log_id < Some(purged) || !is_valid_snapshot(&vote, &meta) {
         return None;
     }
-    let (mut unacknowledged, mut is_complete) = (VecDeque::new(), false);
+    let (mut unacknowledged, mut bytes, mut is_complete) = (VecDeque::new(), 0, false);
     loop {
-        while !is_complete && unacknowledged.len() < WINDOW_CHUNKS {
+        while !is_complete && unacknowledged.len() < WINDOW_CHUNKS && bytes < WINDOW_BYTES {
             match local.runtime().within(STEP_WITHIN, source.next_chunk()).await?.ok()? {
-                Some(chunk) => unacknowledged.push_back(call(Request::Chunk(chunk))),
+                Some(chunk) => {
+                    bytes += chunk.len();
+                    unacknowledged.push_back((chunk.len(), call(Request::Chunk(chunk))));
+                }
                 None => is_complete = true,
             }
         }
-        let Some(oldest) = unacknowledged.pop_front() else { break };
+        let Some((length, oldest)) = unacknowledged.pop_front() else { break };
+        bytes -= length;
         matches!(oldest.await, Reply::Done).then_some(())?;
     }
     let reply = call(Request::Install(vote, meta)).await;

@@ -3,10 +3,12 @@
 mod bridging;
 mod data_id;
 mod forwarding;
+mod memory;
 mod open;
 
 pub use bridging::{Bridging, QueueDemand};
 pub use data_id::RestoreError;
+pub use memory::{MemoryReport, ProcessMemory};
 pub use open::{OpenError, Opened, Storage};
 
 use crate::administration::{Administration, JournalLog, MetadataLog, SettingsError};
@@ -14,7 +16,7 @@ use crate::cluster::{NodeHandle, Parts};
 use crate::management::Reports;
 use crate::management::operations::Operations;
 use crate::model::{AdministeredState, Settings};
-use crate::queue::{NoRemoteQueues, RemoteQueues};
+use crate::queue::{Eviction, NoRemoteQueues, RemoteQueues};
 use crate::runtime::{Alarms, Clock, Janitor, LogLimit, Runtime};
 use crate::services::Services;
 use crate::session::{LocalDispatcher, Sessions};
@@ -105,6 +107,12 @@ impl Broker {
         Bridging(self)
     }
 
+    /// The memory of the process and its holders.
+    #[must_use]
+    pub fn memory(&self) -> ProcessMemory<'_> {
+        ProcessMemory(&self.services)
+    }
+
     /// Lets recovered queues act, after the import that [`Settings::awaits_definitions`] has announced.
     pub fn definitions_applied(&self) {
         self.awaits_definitions.store(false, Ordering::Release);
@@ -124,8 +132,12 @@ impl Broker {
         let (disk, free_and_threshold) = services
             .store()
             .map_or((Space::Enough, (0, 0)), |store| (store.space(), store.free_bytes_and_mark()));
-        let alarms = Alarms::new(services.runtime(), disk, free_and_threshold)
-            .update(now, |event| services.connections().send_to_all(event));
+        let eviction = services.queues().free_memory_if_short();
+        let alarms = Alarms::new(services.runtime(), disk, free_and_threshold).update(
+            now,
+            eviction == Eviction::Pending,
+            |event| services.connections().send_to_all(event),
+        );
         if services.access().take_change() {
             services.connections().wake_all();
         }
@@ -137,6 +149,7 @@ impl Broker {
             services.queues().next_due(now),
             services.coordinator().branches().next(),
             alarms,
+            eviction.retry_at(now),
             delays,
             cluster,
         ];

@@ -5,6 +5,7 @@
 
 mod activity;
 mod client_ids;
+mod large_senders;
 mod names;
 
 pub(crate) use activity::{ConsumerCounters, PublisherName};
@@ -13,6 +14,7 @@ pub(crate) use client_ids::IdClaim;
 pub(crate) use names::ScopedName;
 
 use crate::queue::QueueCell;
+use crate::runtime::MemoryAccount;
 use crate::runtime::outbox::Outbox;
 use crate::topology::VirtualHost;
 use arc_swap::ArcSwapOption;
@@ -212,6 +214,7 @@ pub(crate) struct Connections {
     closing_for_memory: Mutex<Option<Arc<Entry>>>,
     /// Whether the broker is shutting down.
     draining: AtomicBool,
+    pub(crate) large_senders: large_senders::LargeSenders,
     pub(crate) publishers: activity::RecentPublishers,
     pub(crate) names: names::ClaimedNames,
     pub(crate) client_ids: client_ids::ClientIds,
@@ -223,14 +226,10 @@ struct OpenConnections {
     closing: bool,
     next: u64,
     entries: BTreeMap<ConnectionId, Arc<Entry>>,
-    users: HashMap<Arc<str>, UserConnections>,
-}
-
-/// What one user's connections take together.
-#[derive(Debug, Default)]
-struct UserConnections {
-    connections: u64,
-    incomplete: Arc<AtomicU64>,
+    /// The number of each user's connections.
+    users: HashMap<Arc<str>, u64>,
+    /// The account of all outboxes.
+    deliveries: MemoryAccount,
 }
 
 impl OpenConnections {
@@ -241,7 +240,7 @@ impl OpenConnections {
             endpoints,
             transport,
             connected_at: now,
-            outbox: Arc::default(),
+            outbox: Arc::new(Outbox::new(self.deliveries.clone())),
             description: ArcSwapOption::empty(),
 
             arriving: AtomicU64::new(0),
@@ -257,6 +256,11 @@ impl OpenConnections {
 }
 
 impl Connections {
+    pub(crate) fn new(deliveries: MemoryAccount) -> Connections {
+        let open = Mutex::new(OpenConnections { deliveries, ..OpenConnections::default() });
+        Connections { open, ..Connections::default() }
+    }
+
     /// Start ids above `number`: other nodes use those below.
     pub(crate) fn continue_at(&self, number: u64) {
         self.open.lock().next = number;
@@ -287,16 +291,15 @@ impl Connections {
         self.open.lock().entry(endpoints, Transport::default(), now)
     }
 
-    /// Count a login of this user, if fewer than `limit` of the user's connections are logged in. Returns the
-    /// counter of bytes in incomplete messages, which all the user's connections share.
-    pub(crate) fn log_in(&self, user: &Arc<str>, limit: u64) -> Result<Arc<AtomicU64>, Refusal> {
+    /// Count a login of this user, if fewer than `limit` of the user's connections are logged in.
+    pub(crate) fn log_in(&self, user: &Arc<str>, limit: u64) -> Result<(), Refusal> {
         let mut open = self.open.lock();
-        let user_connections = open.users.entry(Arc::clone(user)).or_default();
-        if user_connections.connections >= limit {
+        let connections = open.users.entry(Arc::clone(user)).or_default();
+        if *connections >= limit {
             return Err(Refusal::TooMany { bound: Bound::UserConnections, limit });
         }
-        user_connections.connections += 1;
-        Ok(Arc::clone(&user_connections.incomplete))
+        *connections += 1;
+        Ok(())
     }
 
     /// Records how many bytes a connection holds of incomplete messages. Above `most` in all, the connection with the
@@ -362,10 +365,10 @@ impl Connections {
         }
         open.entries.remove(&id);
         if let Some(user) = user
-            && let Some(user_connections) = open.users.get_mut(user)
+            && let Some(connections) = open.users.get_mut(user)
         {
-            user_connections.connections -= 1;
-            if user_connections.connections == 0 {
+            *connections -= 1;
+            if *connections == 0 {
                 open.users.remove(user);
             }
         }

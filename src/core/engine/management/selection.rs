@@ -98,7 +98,8 @@ impl<'a> Walk<'a> {
             }
             let taken = take(q, &picked);
             q.queue.unload(&stored);
-            let read_request = q.queue.next_fetch().map(|fetch| ReadRequest::Messages(vec![fetch]));
+            let read_request =
+                q.queue.next_fetch().map(|fetch| services.queues().read_request_for(vec![fetch]));
             let read_request = read_request.or_else(|| q.queue.next_page().map(ReadRequest::Page));
             (taken, next.filter(|next| *next < mark), read_request.filter(|_| picked.is_empty()))
         };
@@ -112,7 +113,7 @@ impl<'a> Walk<'a> {
         self.from = next;
         if let (None, Some(read_request), Some(pager)) = (next, read_request, services.queues().pager()) {
             let which = match &read_request {
-                ReadRequest::Messages(fetches) => fetches.first().map(|fetch| fetch.position),
+                ReadRequest::Messages { fetches, .. } => fetches.first().map(|fetch| fetch.position),
                 ReadRequest::Page(page) | ReadRequest::DelayedPage(page) => Some(*page),
             };
             if which != self.read {

@@ -70,6 +70,8 @@ fn describe_bound(bound: Bound) -> &'static str {
         Bound::UserConnections => "connections per user",
         Bound::HostConnections => "connections in this virtual host",
         Bound::HostBytes => "bytes of messages in this virtual host",
+        Bound::Memory => "bytes of memory for the broker",
+        Bound::TransactionMemory => "bytes of memory for all open transactions",
         Bound::RoutingSteps => "routing steps per message",
         Bound::Transaction => "bytes per transaction",
         Bound::Branches => "distributed transaction branches per virtual host",

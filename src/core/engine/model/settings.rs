@@ -21,6 +21,8 @@ pub struct Settings {
     pub topology: TopologyBounds,
     /// Most bytes of publishes in an uncommitted transaction.
     pub transaction_bytes: u64,
+    /// Most bytes of memory for all open transactions.
+    pub transaction_memory: u64,
     /// The response to an acknowledgement timeout, unless the queue has its own.
     pub timeout_action: TimeoutAction,
     /// Most branches of distributed transactions in a virtual host.
@@ -29,10 +31,13 @@ pub struct Settings {
     pub branch_bytes: u64,
     /// Most bytes of messages that are still arriving, over all connections.
     pub arriving_bytes: u64,
+    /// The bytes that the whole process may use. Buffers without a setting of their own get shares of it.
+    pub memory_limit: u64,
+    /// Whether transient messages go to disk when memory is short.
+    pub spill_transient: bool,
     /// Bytes of messages above which publishers are stopped.
     pub memory_stop_above: u64,
-    /// Bytes of messages above which queues write arriving messages to disk and drop them from memory, where
-    /// they can.
+    /// Bytes of messages above which queues leave their messages and entries to the journal, where they can.
     pub memory_page_out_above: u64,
     /// Bytes of messages that a queue holds in memory. Above, arriving messages stay on disk only, if they are
     /// recorded. A reload does not change this bound.
@@ -55,10 +60,13 @@ impl Default for Settings {
             connections_per_user: 65_536,
             topology: TopologyBounds { queues: 1_000_000, exchanges: 100_000, bindings: 10_000_000 },
             transaction_bytes: 256 << 20,
+            transaction_memory: 2 << 30,
             timeout_action: TimeoutAction::default(),
             branches: 10_000,
             branch_bytes: 256 << 20,
             arriving_bytes: 1 << 30,
+            memory_limit: 4 << 30,
+            spill_transient: true,
             memory_stop_above: 1 << 30,
             memory_page_out_above: 512 << 20,
             queue_memory: 16 << 20,

@@ -10,13 +10,15 @@ use super::Queues;
 use crate::model::group_of;
 use crate::queue::consumers::session_window::SessionWindows;
 use crate::queue::delayed_confirms::{DelayedConfirms, WAITING_MOST, release_confirms};
+use crate::queue::delivery_budget::UNSETTLED_GROUP;
+use crate::queue::eviction::{Evictability, Stage};
 use crate::queue::figures::Figures;
 use crate::queue::paging::ReadRequest;
 use crate::queue::placement::{Owner, Placement};
 use crate::queue::scratch::{KEEP, Scratch};
-use crate::runtime::Deadline;
 use crate::runtime::counters::Counter;
 use crate::runtime::outbox::Outbox;
+use crate::runtime::{Deadline, Runtime};
 use crate::store::Log;
 use crate::topology::VirtualHost;
 use fairlead_journal::Position;
@@ -33,6 +35,9 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Milliseconds after which a queue that was held back by the bound for entries tries again.
+const ENTRIES_RETRY: u64 = 100;
 
 /// A consumer's slot, and the outbox for its deliveries.
 type Link = (Slot, Arc<Outbox>);
@@ -69,6 +74,9 @@ struct Inner {
     waiting: Vec<Arc<DelayedConfirms>>,
     /// Bytes that the broker has counted for this queue.
     memory: i64,
+    /// The unsettled deliveries that the broker has counted for this queue.
+    unsettled: u64,
+    evictability: Evictability,
     log: Log,
 }
 
@@ -86,6 +94,7 @@ pub(crate) struct LockedQueue<'a> {
     pub(crate) queue: &'a mut Queue,
     pub(crate) turn: Turn<'a, Log, SessionWindows>,
     links: &'a mut Vec<Option<Link>>,
+    pub(super) evictability: &'a mut Evictability,
 }
 
 impl LockedQueue<'_> {
@@ -191,8 +200,9 @@ impl QueueCell {
     /// Takes the queue and its log out of the cell. Whoever still has the cell finds a deleted queue.
     pub(crate) fn surrender(&self, queues: &Queues) -> (Queue, Log) {
         let gone = Inner::deleted(self.id, *queues.runtime.readers());
-        let Inner { queue, log, memory, .. } = std::mem::replace(&mut *self.inner.lock(), gone);
+        let Inner { queue, log, memory, unsettled, .. } = std::mem::replace(&mut *self.inner.lock(), gone);
         queues.runtime.memory_changed(-memory);
+        queues.delivery_budget.replace_unsettled(unsettled, 0);
         self.count_delayed_memory(queues, 0);
         queues.runtime.janitor().remove(self.id, &self.deadline);
         (queue, log)
@@ -218,6 +228,9 @@ impl QueueCell {
         let mut guard = self.inner.lock();
         let inner = &mut *guard;
         inner.log.before_step(&mut inner.queue, queues.runtime.memory());
+        if inner.log.has_store() {
+            scratch.effects.allowance = queues.delivery_budget.allowance(&queues.runtime, inner.unsettled);
+        }
         inner.queue.set_delay_admission(
             queues.runtime.delay_budget().admission(queues.runtime.memory().stop_above()),
         );
@@ -239,6 +252,16 @@ impl QueueCell {
         inner.log.after_step(&mut inner.queue);
         let memory = inner.memory_now();
         let grown = memory - std::mem::replace(&mut inner.memory, memory);
+        if inner.log.has_store() {
+            let unsettled = if inner.queue.is_gone() { 0 } else { inner.queue.unsettled().messages };
+            let unsettled = unsettled - unsettled % UNSETTLED_GROUP;
+            queues
+                .delivery_budget
+                .replace_unsettled(std::mem::replace(&mut inner.unsettled, unsettled), unsettled);
+            if inner.evictability.note_memory(memory) {
+                queues.evictor.add(Stage::Evict, self);
+            }
+        }
         let redelivered = if self.is_local() { self.figures.publish(&inner.queue, memory) } else { 0 };
         self.count_delayed_memory(
             queues,
@@ -252,9 +275,27 @@ impl QueueCell {
         }
         queues.runtime.memory_changed(grown);
         scratch.wake();
-        self.note_effects(queues, scratch);
+        self.note_effects(queues, scratch, now);
         if !waiting.is_empty() {
             release_confirms(queues, waiting);
+        }
+        if grown > 0 {
+            queues.free_memory_if_short();
+        }
+    }
+
+    /// Lets `free` reduce the memory of the queue between two steps.
+    pub(super) fn shrink(
+        &self,
+        runtime: &Runtime,
+        free: impl FnOnce(&mut Queue, &mut Log, &mut Evictability),
+    ) {
+        let inner = &mut *self.inner.lock();
+        if !inner.queue.is_gone() {
+            free(&mut inner.queue, &mut inner.log, &mut inner.evictability);
+            let memory = inner.memory_now();
+            runtime.memory_changed(memory - std::mem::replace(&mut inner.memory, memory));
+            self.figures.publish_memory(memory);
         }
     }
 
@@ -367,8 +408,14 @@ impl QueueCell {
     }
 
     /// Note what the step has asked for.
-    fn note_effects(self: &Arc<Self>, queues: &Queues, scratch: &mut Scratch) {
+    fn note_effects(self: &Arc<Self>, queues: &Queues, scratch: &mut Scratch, now: Time) {
         let effects = &mut scratch.effects;
+        if effects.allowance.lacks_bytes && queues.delivery_budget.add_waiting(self.id) {
+            queues.runtime.janitor().wake();
+        }
+        if effects.allowance.lacks_entries {
+            queues.runtime.janitor().schedule(self.id, &self.deadline, now.after_milliseconds(ENTRIES_RETRY));
+        }
         if effects.more {
             queues.runtime.janitor().schedule(self.id, &self.deadline, Time(0));
         } else if let Some(deadline) = effects.deadline {
@@ -391,9 +438,8 @@ impl QueueCell {
         let effects = &mut scratch.effects;
         if queues.store.is_some() {
             if !effects.fetches.is_empty() {
-                queues
-                    .read_requests
-                    .add(Arc::clone(self), ReadRequest::Messages(std::mem::take(&mut effects.fetches)));
+                let read_request = queues.read_request_for(std::mem::take(&mut effects.fetches));
+                queues.read_requests.add(Arc::clone(self), read_request);
             }
             if let Some(page) = effects.page {
                 queues.read_requests.add(Arc::clone(self), ReadRequest::Page(page));
@@ -422,6 +468,8 @@ impl Inner {
             sending: false,
             waiting: Vec::new(),
             memory: 0,
+            unsettled: 0,
+            evictability: Evictability::default(),
             log,
         }
     }
@@ -438,6 +486,7 @@ impl Inner {
             queue: &mut self.queue,
             turn: Turn { now, log: &mut self.log, windows: &mut self.windows, effects },
             links: &mut self.links,
+            evictability: &mut self.evictability,
         }
     }
 

@@ -8,6 +8,7 @@
 //! - `deletion`: deletes queues
 //! - `closing`: the queues in the last phase of a move
 //! - `paging`, `stream_reads`: load messages that are only on disk
+//! - `eviction`, `delivery_budget`: keep the queues and their deliveries within the memory budget
 //! - `delayed_confirms`: producer flow control
 //! - `consumers`: timeouts, session windows, and the queues outside the topology
 //! - `figures`: statistics that are read without a lock
@@ -19,6 +20,8 @@ mod consumers;
 mod dead_letters;
 mod delayed_confirms;
 mod deletion;
+mod delivery_budget;
+mod eviction;
 mod figures;
 mod follow_up;
 mod leaving;
@@ -39,6 +42,7 @@ pub(crate) use consumers::session_window::SessionWindow;
 pub(crate) use delayed_confirms::{ConfirmsToDelay, add_confirm_to_delay, queues_to_wait_for};
 pub use deletion::DeleteIf;
 pub(crate) use deletion::{EmptyingQueue, is_other_half};
+pub(crate) use eviction::Eviction;
 pub use figures::discards::Balance;
 pub use figures::traffic::{TotalTraffic, Traffic};
 pub(crate) use figures::{Figures, RareCounters};
@@ -50,17 +54,20 @@ pub(crate) use scratch::{BatchScratch, Group, KEEP, Scratch, recycle};
 
 use crate::queue::consumers::acknowledgement_timeouts::AcknowledgementTimeouts;
 use crate::queue::consumers::reply_to::ReplyAddresses;
+use crate::queue::delivery_budget::DeliveryBudget;
+use crate::queue::eviction::Evictor;
 use crate::queue::figures::traffic::DeletedQueueTraffic;
 use crate::queue::paging::ReadRequests;
 use crate::runtime::counters::Counter;
 use crate::runtime::outbox::Outbox;
-use crate::runtime::{Janitor, LogLimit, Runtime};
+use crate::runtime::{Charge, Holder, Janitor, LogLimit, MEMORY_RETRY, Runtime};
 use crate::store::{Log, Store, outlives_restart};
 use crate::topology::{VirtualHost, VirtualHosts};
 use arc_swap::Guard;
 use deletion::EmptyingQueues;
 use fairlead_journal::Position;
 use fairlead_kernel::command::{CommandLog, NewEntry};
+use fairlead_kernel::effect::Fetch;
 use fairlead_kernel::queue::{Queue, QueueGone, StreamRead};
 use fairlead_kernel::session::Event;
 use fairlead_kernel::settings::{Limits, QueueSettings};
@@ -103,6 +110,8 @@ pub(crate) struct Queues {
     transactions: AtomicU64,
     replies: ReplyAddresses,
     internal: OnceLock<InternalQueue>,
+    delivery_budget: DeliveryBudget,
+    evictor: Evictor,
     read_requests: ReadRequests,
     stream_reads: ReadRequests<StreamRead>,
     /// Recovered queues that must not act until all their settings are applied. Rank: leaf.
@@ -134,6 +143,8 @@ impl Queues {
             transactions: AtomicU64::new(1),
             replies: ReplyAddresses::default(),
             internal: OnceLock::new(),
+            delivery_budget: DeliveryBudget::default(),
+            evictor: Evictor::default(),
             read_requests: ReadRequests::new(),
             stream_reads: ReadRequests::new(),
             paused: Mutex::default(),
@@ -191,6 +202,38 @@ impl Queues {
 
     pub(crate) fn read_requests(&self) -> &ReadRequests {
         &self.read_requests
+    }
+
+    /// A request for stored messages, which reserves their memory.
+    pub(crate) fn read_request_for(&self, fetches: Vec<Fetch>) -> ReadRequest {
+        let bytes = fetches.iter().map(|fetch| u64::from(fetch.length)).sum();
+        ReadRequest::Messages {
+            fetches,
+            _reserved: Charge::new(self.runtime.memory().account(Holder::Deliveries), bytes),
+        }
+    }
+
+    pub(crate) fn delivery_budget(&self) -> &DeliveryBudget {
+        &self.delivery_budget
+    }
+
+    /// The bytes that are left of the share for consumers' transfer windows.
+    pub(crate) fn window_room(&self) -> usize {
+        let room =
+            (self.runtime.memory().limit() / 16).saturating_sub(self.delivery_budget.windows().bytes());
+        usize::try_from(room).unwrap_or(usize::MAX)
+    }
+
+    /// Leaves messages and entries to the journal if message memory is above its threshold. No queue may be locked.
+    #[inline]
+    pub(crate) fn free_memory_if_short(&self) -> Eviction {
+        let memory = self.runtime.memory();
+        match &self.store {
+            Some(store) if memory.used() > memory.evict_above() => {
+                self.evictor.free_memory(&self.runtime, store)
+            }
+            _ => Eviction::Done,
+        }
     }
 
     /// `None` for a broker without a journal.
@@ -308,7 +351,8 @@ impl Queues {
         let queue = Queue::new(id, name, settings, limits, *self.runtime.readers(), now);
         let log = match &self.store {
             Some(store) if outlives_restart(settings) => Log::new(store, &queue),
-            _ => Log::Memory,
+            Some(_) => Log::Transient(None),
+            None => Log::Memory,
         };
         Some(self.add_cell(queue, log, host, now))
     }
@@ -480,6 +524,7 @@ impl Queues {
         if !self.has_its_queues() {
             return has_dead_letters;
         }
+        self.serve_waiting(now);
         for _ in 0..TURN {
             let Some(id) = self.runtime.janitor().due(now) else { return has_dead_letters };
             let Some(cell) = self.serving(id).or_else(|| self.replies.get_by_id(id)) else { continue };
@@ -490,9 +535,24 @@ impl Queues {
         true
     }
 
+    /// Ticks the queues that wait for memory for their deliveries, as far as there is some.
+    fn serve_waiting(&self, now: Time) {
+        for _ in 0..TURN {
+            let Some((id, room)) = self.delivery_budget.next_waiting(self.runtime.memory()) else { return };
+            let Some(cell) = self.serving(id) else { continue };
+            // A deleted queue has nothing to do.
+            let _ = self.step(&cell, now, |q| {
+                q.turn.effects.allowance.grant(room);
+                q.queue.tick(&mut q.turn)
+            });
+        }
+    }
+
     /// When [`Queues::run_due`] next has work.
     pub(crate) fn next_due(&self, now: Time) -> Option<Time> {
         let deadline = self.runtime.janitor().next().filter(|_| self.has_its_queues());
-        self.left_dead_letters_due(now).into_iter().chain(deadline).min()
+        // Half the usual interval, because consumers wait for this.
+        let retry = self.delivery_budget.has_waiting().then(|| now.after_milliseconds(MEMORY_RETRY / 2));
+        [self.left_dead_letters_due(now), deadline, retry].into_iter().flatten().min()
     }
 }

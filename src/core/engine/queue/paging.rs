@@ -8,10 +8,11 @@ use crate::queue::Queues;
 use crate::queue::cell::{LockedQueue, QueueCell};
 use crate::queue::scratch::Scratch;
 use crate::runtime::counters::Counter;
-use crate::runtime::run_blocking;
+use crate::runtime::{Charge, run_blocking};
 use crate::store::{Page, Store};
 use fairlead_kernel::Sequence;
 use fairlead_kernel::Time;
+use fairlead_kernel::allowance::LARGE_MESSAGE;
 use fairlead_kernel::command::push_sequence;
 use fairlead_kernel::effect::{Fetch, Slot};
 use parking_lot::{Condvar, Mutex};
@@ -37,8 +38,8 @@ struct WaitingReads<R> {
 /// What a queue wants to have read.
 #[derive(Debug)]
 pub(crate) enum ReadRequest {
-    /// These messages.
-    Messages(Vec<Fetch>),
+    /// These messages, whose memory is reserved until they are read.
+    Messages { fetches: Vec<Fetch>, _reserved: Charge },
     /// The entries in that page.
     Page(u64),
     /// The delayed entries in that page.
@@ -120,7 +121,7 @@ impl Pager<'_> {
     /// Read what a queue has asked for, and give it to the queue. Blocks.
     pub(crate) fn read_for_queue(&self, cell: &Arc<QueueCell>, read_request: &ReadRequest, now: Time) {
         match read_request {
-            ReadRequest::Messages(fetches) => self.fetch(cell, fetches, now),
+            ReadRequest::Messages { fetches, .. } => self.fetch(cell, fetches, now),
             ReadRequest::Page(page) => self.fetch_page(cell, *page, now),
             ReadRequest::DelayedPage(page) => self.fetch_delayed_page(cell, *page, now),
         }
@@ -166,6 +167,7 @@ impl Pager<'_> {
                 let unreadable =
                     |q: &LockedQueue<'_>| q.queue.seldom_counters().map_or(0, |seldom| seldom.unreadable);
                 let before = unreadable(q);
+                q.evictability.note_read(self.queues.runtime.clock().now());
                 step(q);
                 unreadable(q) - before
             });
@@ -194,6 +196,11 @@ impl Pager<'_> {
     fn fetch(&self, cell: &Arc<QueueCell>, fetches: &[Fetch], now: Time) {
         let lost = self.store.read_messages((cell.host.name(), &cell.name), fetches, |messages| {
             self.give_to_queue(cell, now, |q| {
+                let large = messages
+                    .iter()
+                    .map(|(_, it)| it.body.len() as u64)
+                    .filter(|it| *it > LARGE_MESSAGE.into());
+                q.turn.effects.allowance.grant(large.sum());
                 // If the queue was deleted meanwhile, nobody needs the messages.
                 let _ = q.queue.loaded(messages, &mut q.turn);
             });
@@ -220,7 +227,16 @@ impl Pager<'_> {
         deliveries: &[Sequence],
         now: Time,
     ) -> Vec<Sequence> {
-        self.with_loaded(cell, deliveries, now, |q| q.queue.reclaim(holder, deliveries))
+        let reclaim = |some| move |q: &mut LockedQueue<'_>| q.queue.reclaim(holder, some);
+        if cell.with_log(|queue, _| queue.has_groups()) {
+            // One at a time, because together they may not fit into memory.
+            deliveries.chunks(1).flat_map(|one| self.with_loaded(cell, one, now, reclaim(one))).collect()
+        } else {
+            self.queues.step(cell, now, |q| {
+                load_entries(q, deliveries);
+                reclaim(deliveries)(q)
+            })
+        }
     }
 
     /// Takes a step with these entries and their messages in memory. This blocks while they are read.
@@ -231,16 +247,10 @@ impl Pager<'_> {
         now: Time,
         step: impl FnOnce(&mut LockedQueue<'_>) -> R,
     ) -> R {
-        let (mut ids, mut lost) = (Vec::new(), Vec::new());
-        deliveries.iter().for_each(|sequence| push_sequence(&mut ids, *sequence));
+        let mut lost = Vec::new();
         // This is a single step, because the end of a step may page out entries that are not acquired yet.
         let result = self.queues.step(cell, now, |q| {
-            // The queue meets an unreadable page again when it needs the page itself.
-            if q.queue.page_touched(&ids, false).is_some() {
-                let _ = run_blocking(|| {
-                    q.queue.load_touched_pages(&ids, false, |page| q.turn.log.read_page(page))
-                });
-            }
+            load_entries(q, deliveries);
             let fetches = q.queue.stored_among(deliveries);
             if !fetches.is_empty() {
                 let name = (&**cell.host.name(), &*cell.name);
@@ -274,5 +284,15 @@ impl Pager<'_> {
                 cell.enter(self.queues, scratch, now, |q| q.queue.restore_messages(messages))
             });
         })
+    }
+}
+
+/// Loads the pages that have these entries. This blocks while they are read.
+fn load_entries(q: &mut LockedQueue<'_>, entries: &[Sequence]) {
+    let mut ids = Vec::new();
+    entries.iter().for_each(|sequence| push_sequence(&mut ids, *sequence));
+    // The queue meets an unreadable page again when it needs the page itself.
+    if q.queue.page_touched(&ids, false).is_some() {
+        let _ = run_blocking(|| q.queue.load_touched_pages(&ids, false, |page| q.turn.log.read_page(page)));
     }
 }

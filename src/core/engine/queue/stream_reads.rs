@@ -3,10 +3,12 @@
 
 use crate::queue::Queues;
 use crate::queue::cell::QueueCell;
+use crate::runtime::MEMORY_RETRY;
 use crate::store::Store;
 use fairlead_kernel::Time;
 use fairlead_kernel::queue::{ReadAhead, ReadSource, StreamRead};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Serves the requests of streams' readers.
 pub(crate) struct StreamPager<'a> {
@@ -18,6 +20,12 @@ impl StreamPager<'_> {
     /// Serves requests until the storage is closed. This blocks its thread.
     pub(crate) fn serve(&self) {
         while let Some((cell, read)) = self.queues.stream_reads.wait() {
+            // The size of the messages is unknown until they are read, so no memory was reserved for them.
+            let memory = self.queues.runtime.memory();
+            while memory.is_short()
+                && self.queues.delivery_budget.room(memory) == 0
+                && !self.queues.stream_reads.closed_within(Duration::from_millis(MEMORY_RETRY))
+            {}
             self.answer(&cell, &read, || self.queues.runtime.clock().now());
         }
     }

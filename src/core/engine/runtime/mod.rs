@@ -25,8 +25,8 @@ pub use history::{History, QueueHistory, RETENTION};
 pub(crate) use history::{Round, TICK_SECONDS, tick_of};
 pub(crate) use janitor::{Deadline, Janitor, NEVER};
 pub use log_limit::LogLimit;
-pub use memory::LOW_ON_MEMORY;
-pub(crate) use memory::{Memory, OVERHEAD};
+pub(crate) use memory::{Charge, Holder, Memory, MemoryAccount, OVERHEAD};
+pub use memory::{LOW_ON_MEMORY, MemoryLevel, MemoryProbe};
 pub(crate) use pressure::Alarms;
 pub use pressure::{LOW_ON_DISK, NodeAlarm};
 
@@ -38,8 +38,15 @@ use crate::runtime::events::{BrokerEvent, Events};
 use crate::runtime::pressure::Pressure;
 use arc_swap::{ArcSwap, Guard};
 use fairlead_kernel::message::HeadReaders;
-use fairlead_kernel::{ConnectionId, Time};
+use fairlead_kernel::refusal::Bound;
+use fairlead_kernel::{ConnectionId, Refusal, Time};
 use std::sync::Arc;
+use std::task::Waker;
+
+/// A generous estimate of the bytes that a new queue or connection takes.
+const OBJECT_BYTES: u64 = 32 << 10;
+/// Milliseconds after which whatever waits for memory checks again.
+pub(crate) const MEMORY_RETRY: u64 = 10;
 
 /// The services that every component uses: time, settings, counters, events, memory accounting and the timer task.
 pub(crate) struct Runtime {
@@ -130,12 +137,55 @@ impl Runtime {
         self.settings.store(Arc::new(settings));
     }
 
-    /// Note that messages take `difference` bytes more, or less if it is negative.
+    /// Notes that queues take `difference` bytes more, or less if it is negative.
     #[inline]
     pub(crate) fn memory_changed(&self, difference: i64) {
         self.memory.change(difference);
+        if difference > 0 {
+            self.note_intake(difference.cast_unsigned());
+        }
         let stopped = self.pressure.memory();
         if self.memory.alarm(stopped) != stopped {
+            self.janitor.wake();
+        }
+    }
+
+    /// Like [`Runtime::memory_changed`], for another holder of message memory.
+    pub(crate) fn holder_changed(&self, holder: Holder, difference: i64) {
+        if difference != 0 {
+            self.memory.account(holder).change(difference);
+            self.memory_changed(difference);
+        }
+    }
+
+    /// Notes work that may have allocated this many bytes, so that the memory of the process is sampled in time.
+    #[inline]
+    pub(crate) fn note_intake(&self, bytes: u64) {
+        if self.memory.note_intake(bytes) {
+            self.janitor.wake();
+        }
+    }
+
+    /// Measures the memory of the process now.
+    pub(crate) fn sample_memory(&self) -> MemoryLevel {
+        if self.memory.sample() {
+            self.janitor.wake();
+        }
+        self.memory.process().level()
+    }
+
+    /// Refuses an operation that takes memory for a long time, if the process has reached this level.
+    pub(crate) fn check_memory(&self, refused_from: MemoryLevel) -> Result<(), Refusal> {
+        self.note_intake(OBJECT_BYTES);
+        match self.memory.process().level() >= refused_from {
+            true => Err(Refusal::TooMany { bound: Bound::Memory, limit: self.memory.limit() }),
+            false => Ok(()),
+        }
+    }
+
+    /// Has the timer task wake a connection that waits for memory.
+    pub(crate) fn pause_reader(&self, connection: ConnectionId, waker: &Waker) {
+        if self.memory.paused().add(connection, waker) {
             self.janitor.wake();
         }
     }

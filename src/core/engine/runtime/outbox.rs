@@ -5,6 +5,7 @@
 //! iterates over them. A caller that adds to an empty outbox receives a waker, which it must call with no
 //! lock held.
 
+use crate::runtime::{Charge, MemoryAccount};
 use fairlead_journal::Position;
 use fairlead_kernel::ConsumerId;
 use fairlead_kernel::effect::{DeliveryBatch, DeliveryCursor, Run};
@@ -36,6 +37,8 @@ pub struct Outbox {
     has_remote_alarm: AtomicBool,
     /// Events that wait for the disk, with their journal positions in ascending order. Rank: leaf.
     held: Mutex<VecDeque<(Position, Event)>>,
+    /// Counts the deliveries until they are encoded.
+    account: MemoryAccount,
 }
 
 #[derive(Debug, Default)]
@@ -56,6 +59,9 @@ struct Contents {
     deliveries: DeliveryBatch,
     /// Events, each with the number of deliveries that go before it.
     events: VecDeque<(usize, Event)>,
+    /// What the deliveries cost, in bytes.
+    cost: u64,
+    charge: Charge,
 }
 
 impl Contents {
@@ -75,9 +81,21 @@ impl Contents {
 pub(crate) struct Closed;
 
 impl Outbox {
+    pub(crate) fn new(account: MemoryAccount) -> Outbox {
+        Outbox { account, ..Outbox::default() }
+    }
+
+    pub(crate) fn account(&self) -> &MemoryAccount {
+        &self.account
+    }
+
     /// Put deliveries in; all of `batch` is taken. Call the returned waker once no queue is locked.
     pub(crate) fn deliver(&self, batch: &mut DeliveryBatch) -> Result<Option<Waker>, Closed> {
-        self.put(|contents| contents.deliveries.append(batch))
+        self.put(|contents| {
+            contents.cost += batch.runs().iter().map(|run| run.cost).sum::<u64>();
+            contents.charge.set(&self.account, contents.cost);
+            contents.deliveries.append(batch);
+        })
     }
 
     /// Put an event behind all that is there.
@@ -377,6 +395,7 @@ impl TakenEvents {
         // The settlements may arrive before the next batch does, and their queue can reuse only unshared chunks.
         if self.contents.deliveries.is_walked(&self.cursor) {
             self.contents.deliveries.release_chunks();
+            self.contents.charge.clear();
         }
     }
 
@@ -394,6 +413,8 @@ impl TakenEvents {
 
     fn reset(&mut self, keep: usize) {
         self.contents.deliveries.clear(keep);
+        self.contents.charge.clear();
+        self.contents.cost = 0;
         self.contents.events.clear();
         self.contents.events.shrink_to(keep / size_of::<Event>());
         self.cursor = DeliveryCursor::default();

@@ -5,10 +5,10 @@
 //! every client receives the reason. A write backlog lasts only for a few syncs. During it, the broker stops
 //! reading from connections that have unwritten records, and does not notify them.
 
-use crate::runtime::Runtime;
 use crate::runtime::counters::Counter;
 use crate::runtime::log_limit::LogLimit;
 use crate::runtime::memory::LOW_ON_MEMORY;
+use crate::runtime::{Holder, MEMORY_RETRY, MemoryLevel, Runtime};
 use fairlead_journal::Space;
 use fairlead_kernel::Time;
 use fairlead_kernel::session::Event;
@@ -29,6 +29,8 @@ const FULL: u8 = 4;
 const SETTLING: u64 = 1000;
 /// Milliseconds between two checks in that time of whether consumers still free memory.
 const CHECK_INTERVAL: u64 = 50;
+/// Milliseconds for which publishers are paused silently while the process's memory is high. Evictions usually end that.
+const PAUSE_BEFORE_ALARM: u64 = 3000;
 
 /// The resource alarm of another node of the cluster. A node that is short of both resources reports its disk.
 #[derive(Clone, Debug)]
@@ -53,6 +55,10 @@ pub(crate) struct Pressure {
     check_at: AtomicU64,
     /// Bytes that were used at the last check.
     used_before: AtomicU64,
+    /// When the process's memory will have been high for too long, in nanoseconds. 0 while it is not high.
+    process_alarm_at: AtomicU64,
+    /// When the paused publishers check again, in nanoseconds.
+    retry_at: AtomicU64,
     /// Limits log lines about memory, because any publisher can cause them.
     lines: LogLimit,
     /// Rank: leaf.
@@ -67,6 +73,8 @@ impl Pressure {
             settled_at: AtomicU64::new(0),
             check_at: AtomicU64::new(0),
             used_before: AtomicU64::new(0),
+            process_alarm_at: AtomicU64::new(0),
+            retry_at: AtomicU64::new(0),
             lines: LogLimit::default(),
             node_alarms: Mutex::default(),
         }
@@ -142,14 +150,16 @@ impl<'a> Alarms<'a> {
     }
 
     /// Updates the alarms, and passes the event for all clients to `announce` if they have changed. Returns when to
-    /// check again at the latest.
-    pub(crate) fn update(&self, now: Time, announce: impl FnOnce(&Event)) -> Option<Time> {
+    /// check again at the latest. Message memory raises no alarm while it `is_leaving` for the disk.
+    pub(crate) fn update(&self, now: Time, is_leaving: bool, announce: impl FnOnce(&Event)) -> Option<Time> {
         let (before, stopped) = (self.runtime.pressure().reason(), self.runtime.pressure().memory());
         let mut settled_at = Time(self.runtime.pressure().settled_at.load(Ordering::Relaxed));
         let settling = now < settled_at;
         self.runtime.memory().set_settling(settling);
-        let memory =
-            self.runtime.memory().alarm(stopped) && !(stopped && settling && self.consumers_wait(now));
+        let of_messages = self.runtime.memory().alarm(stopped)
+            && if stopped { !(settling && self.consumers_wait(now)) } else { !is_leaving };
+        let process_alarm_at = self.process_alarm_at(now);
+        let memory = of_messages || process_alarm_at.is_some_and(|at| at <= now);
         let (disk_before, disk) = (self.runtime.pressure().disk(), self.disk);
         self.runtime.pressure().set(memory, disk);
         if memory != stopped {
@@ -170,7 +180,31 @@ impl<'a> Alarms<'a> {
             self.note_use(now);
         }
         let check_at = Time(self.runtime.pressure().check_at.load(Ordering::Relaxed));
-        (memory && (settling || !stopped)).then_some(check_at.min(settled_at))
+        let check_at = (of_messages && (settling || !stopped)).then_some(check_at.min(settled_at));
+        [check_at, process_alarm_at.filter(|at| *at > now), self.wake_paused(now)].into_iter().flatten().min()
+    }
+
+    /// The time from which the memory of the process is a reason for the alarm, if it is high.
+    fn process_alarm_at(&self, now: Time) -> Option<Time> {
+        let (process, stored) = (self.runtime.memory().process(), &self.runtime.pressure().process_alarm_at);
+        let before = Some(Time(stored.load(Ordering::Relaxed))).filter(|at| at.0 != 0);
+        let at = match before {
+            Some(at) if at <= now => Some(at).filter(|_| !process.has_recovered()),
+            _ if process.level() < MemoryLevel::High => None,
+            _ => before.or(Some(now.after_milliseconds(PAUSE_BEFORE_ALARM))),
+        };
+        stored.store(at.map_or(0, |at| at.0), Ordering::Relaxed);
+        at
+    }
+
+    /// Lets the publishers that wait for memory check again, if that is due. Returns when it is due next.
+    fn wake_paused(&self, now: Time) -> Option<Time> {
+        let (paused, retry_at) = (self.runtime.memory().paused(), &self.runtime.pressure().retry_at);
+        if now.0 >= retry_at.load(Ordering::Relaxed) && !paused.is_empty() {
+            retry_at.store(now.after_milliseconds(MEMORY_RETRY).0, Ordering::Relaxed);
+            paused.wake_all();
+        }
+        (!paused.is_empty()).then(|| Time(retry_at.load(Ordering::Relaxed)))
     }
 
     /// Note how much memory is used, for the next check. Returns what was noted before.
@@ -192,7 +226,20 @@ impl<'a> Alarms<'a> {
         let Some(withheld) = self.runtime.pressure().lines.pass(now) else { return };
         let (used, mark) = (self.runtime.memory().used(), self.runtime.memory().stop_above());
         if alarm {
-            tracing::warn!(used, mark, withheld, "memory alarm: publishers are blocked");
+            let memory = self.runtime.memory();
+            let held = Holder::ALL.into_iter().map(|holder| memory.account(holder).bytes());
+            let (process, limit) = (memory.process().bytes(), memory.limit());
+            // A large difference names a holder that has no account.
+            let unaccounted = process.saturating_sub(memory.in_queues() + held.sum::<u64>());
+            tracing::warn!(
+                used,
+                mark,
+                process,
+                limit,
+                unaccounted,
+                withheld,
+                "memory alarm: publishers are blocked"
+            );
         } else {
             tracing::info!(used, mark, withheld, "memory alarm cleared: publishers are unblocked");
         }

@@ -1,47 +1,75 @@
-//! Limits the memory of messages that have not been received completely.
+//! Limits the memory of messages that have not been received completely, by pausing their senders.
 
+use crate::runtime::Holder;
 use crate::session::caller::Caller;
-use fairlead_kernel::session::{CloseReason, Event};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use fairlead_kernel::allowance::LARGE_MESSAGE;
+use std::task::{Context, Poll};
+
+/// Messages below this size may use twice the share, so that they do not wait behind much larger ones.
+const MEDIUM_BYTES: u64 = 1 << 20;
 
 /// The bytes of incomplete messages that a connection's adapter holds.
 #[derive(Debug, Default)]
 pub(super) struct Arriving {
     bytes: u64,
-    /// The sum over all connections of the user.
-    user_total: Arc<AtomicU64>,
+    /// Whether the connection has asked for a turn to finish its message.
+    is_in_line: bool,
 }
 
 impl Arriving {
-    pub(super) fn share_with_user(&mut self, user_total: Arc<AtomicU64>) {
-        self.user_total = user_total;
-    }
-
     /// See [`Connection::holds_incomplete`](crate::Connection::holds_incomplete).
+    #[inline]
     pub(super) fn set(&mut self, caller: &Caller, bytes: u64) {
         let before = std::mem::replace(&mut self.bytes, bytes);
         if bytes == before {
             return;
         }
-        let runtime = caller.services.runtime();
-        runtime.memory_changed(bytes as i64 - before as i64);
-        if !caller.role.is_unlisted() {
-            caller.services.connections().note_arriving(
-                &caller.entry,
-                bytes,
-                runtime.memory().arriving_most(),
-            );
+        let (runtime, difference) = (caller.services.runtime(), bytes.wrapping_sub(before).cast_signed());
+        if caller.role.is_unlisted() {
+            return runtime.holder_changed(Holder::SessionReplay, difference);
         }
+        runtime.holder_changed(Holder::Arriving, difference);
+        caller.services.connections().note_arriving(&caller.entry, bytes, runtime.memory().arriving_most());
         if bytes < before {
-            self.user_total.fetch_sub(before - bytes, Ordering::Relaxed);
-            return;
+            self.leave_line(caller);
+        } else {
+            caller.services.queues().free_memory_if_short();
         }
-        let added = bytes - before;
-        let user_total = self.user_total.fetch_add(added, Ordering::Relaxed) + added;
-        let limit = runtime.memory().stop_above() / 2;
-        if user_total > limit && user_total > bytes {
-            caller.outbox().send_urgently(Event::Close { reason: CloseReason::IncompleteMessages(limit) });
+    }
+
+    fn leave_line(&mut self, caller: &Caller) {
+        if std::mem::take(&mut self.is_in_line)
+            && caller.services.connections().large_senders.leave(caller.id)
+        {
+            caller.services.runtime().memory().paused().wake_all();
         }
+    }
+
+    /// Ready when the connection may send more of its message.
+    #[inline]
+    pub(super) fn poll(&mut self, caller: &Caller, context: &mut Context<'_>) -> Poll<()> {
+        if self.bytes <= LARGE_MESSAGE.into() || caller.role.is_unlisted() || self.may_continue(caller) {
+            return Poll::Ready(());
+        }
+        caller.services.runtime().pause_reader(caller.id, context.waker());
+        Poll::Pending
+    }
+
+    fn may_continue(&mut self, caller: &Caller) -> bool {
+        let (services, memory) = (&caller.services, caller.services.runtime().memory());
+        // Earlier messages must leave memory first, or each sender's next one would be added to them.
+        let is_held =
+            services.store().is_some_and(|it| it.is_behind(services.runtime().pressure().pending_most()))
+                || memory.account(Holder::Forwarding).bytes() > memory.limit() / 32;
+        let share = (memory.limit() / 16).min(memory.arriving_most() / 4);
+        let share = if self.bytes < MEDIUM_BYTES { 2 * share } else { share };
+        let excess = memory.account(Holder::Arriving).bytes().saturating_sub(share);
+        if excess == 0 {
+            self.leave_line(caller);
+            return !is_held || self.bytes < MEDIUM_BYTES;
+        }
+        self.is_in_line = true;
+        let senders = &services.connections().large_senders;
+        senders.may_read((caller.id, self.bytes), excess, is_held, services.clock().now()) && !is_held
     }
 }

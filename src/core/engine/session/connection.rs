@@ -7,9 +7,10 @@ use crate::model::explain;
 use crate::runtime::counters::Counter;
 use crate::runtime::events::{Actor, BrokerEvent};
 use crate::runtime::outbox::TakenEvents;
-use crate::runtime::{NEVER, audit};
+use crate::runtime::{Charge, NEVER, audit};
 use crate::session::arriving::Arriving;
 use crate::session::caller::Caller;
+use crate::session::consume::get::WaitingGets;
 use crate::session::consume::held_requeues::HeldRequeues;
 use crate::session::consume::leaving::leave_queues;
 use crate::session::consume::subscriptions::Subscriptions;
@@ -53,7 +54,10 @@ pub struct Connection {
     pub(super) arriving: Arriving,
     pub(super) subscriptions: Subscriptions,
     pub(super) held_requeues: Option<Box<HeldRequeues>>,
+    pub(super) waiting_gets: WaitingGets,
     pub(super) taken: TakenEvents,
+    /// The encoded deliveries that the socket has not accepted yet.
+    unwritten: Charge,
     /// Whether an event has reported the opening of the connection.
     is_announced: bool,
     has_ended: bool,
@@ -72,7 +76,9 @@ impl Connection {
             arriving: Arriving::default(),
             subscriptions: Subscriptions::default(),
             held_requeues: None,
+            waiting_gets: WaitingGets::default(),
             taken: TakenEvents::default(),
+            unwritten: Charge::default(),
             is_announced: false,
             has_ended: false,
         }
@@ -163,11 +169,24 @@ impl Connection {
 
     /// Records how many bytes of incomplete messages the adapter holds. They count as message memory.
     ///
-    /// If a user's connections together hold half of the memory alarm's threshold, the connection whose share
-    /// has grown is closed. Otherwise the alarm would stop all reading, and the messages would never
-    /// complete. A single connection and the whole broker have their own limits.
+    /// While all connections together exceed their share of memory, [`Connection::poll_caught_up`] lets only one at a
+    /// time finish a large message.
     pub fn holds_incomplete(&mut self, bytes: u64) {
         self.arriving.set(&self.caller, bytes);
+    }
+
+    /// Records how many bytes of output wait for the socket. They count against the share of deliveries.
+    #[inline]
+    pub fn holds_output(&mut self, bytes: usize) {
+        self.unwritten.set(self.caller.outbox().account(), bytes as u64);
+    }
+
+    /// Counts bytes that were read from the socket.
+    #[inline]
+    pub fn note_input(&self, bytes: u64) {
+        self.caller.entry.read(bytes);
+        self.caller.services.counters().add(Counter::BytesIn, bytes);
+        self.caller.services.runtime().note_intake(bytes);
     }
 
     /// Whether a queue's consumers have fallen behind this publisher since the last call. The publisher
@@ -194,9 +213,10 @@ impl Connection {
         self.publisher.has_recorded() || self.dispatcher.has_published()
     }
 
-    /// Ready when the peer may be read: it is within its rate limits, and neither the disk nor another node
-    /// is too far behind its publishes.
+    /// Ready when the peer may be read: it is within its rate limits, there is memory for what it sends, and neither
+    /// the disk nor another node is too far behind its publishes.
     pub fn poll_caught_up(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        ready!(self.arriving.poll(&self.caller, context));
         ready!(self.quota.poll_rate(self.caller.services.runtime(), context));
         ready!(self.dispatcher.poll_room(self.caller.id, context));
         self.publisher.backlog().poll(&self.caller, context)
@@ -267,6 +287,7 @@ impl Connection {
             if self.held_requeues.as_ref().is_some_and(|held| held.is_due()) {
                 self.release_requeues(now);
             }
+            self.waiting_gets.retry(&self.caller, now);
         }
         self.count_encoded();
         self.caller.outbox().take(&mut self.taken)
@@ -279,7 +300,8 @@ impl Connection {
         self.subscriptions.return_credit(&self.caller, &*self.dispatcher, now);
     }
 
-    pub(crate) fn count_encoded(&mut self) {
+    /// Like [`Connection::delivered`], but keeps the credit for a later call of that.
+    pub fn count_encoded(&mut self) {
         output::count_encoded(&self.caller, &mut self.taken, &mut self.subscriptions, &mut self.sessions);
     }
 
@@ -415,6 +437,7 @@ impl Connection {
         now: Time,
     ) {
         let selects = |other| session.is_none_or(|session| session == other);
+        self.waiting_gets.give_up(&self.caller, selects);
         let consumers = self.subscriptions.take(selects);
         let mut unsent = output::unsent_deliveries(&self.caller, &self.taken, selects);
         // The unsent reply to a get still reaches the adapter of an open connection, which then requeues it.
@@ -486,6 +509,7 @@ impl Connection {
         self.caller.outbox().close();
         self.publisher.backlog().close(&self.caller);
         self.holds_incomplete(0);
+        self.unwritten.clear();
         let outcome = self.caller.outcome_for_end(end);
         self.remove_consumers(None, unsettled, outcome, now);
         let (caller, services) = (&self.caller, self.caller.services());

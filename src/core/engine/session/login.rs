@@ -8,7 +8,6 @@ use crate::model::{Holder, Limit, Principal, explain};
 use crate::runtime::counters::Counter;
 use crate::runtime::events::{Actor, BrokerEvent};
 use crate::runtime::{Delayed, audit};
-use crate::session::arriving::Arriving;
 use crate::session::caller::Caller;
 use crate::session::requests::Answer;
 use fairlead_auth::scram::{Exchange, ScramFault};
@@ -55,7 +54,6 @@ fn scram_name(hash: ScramHash) -> &'static str {
 pub(super) struct Authenticator<'a> {
     pub(super) caller: &'a mut Caller,
     pub(super) login: &'a mut Option<Box<Login>>,
-    pub(super) arriving: &'a mut Arriving,
 }
 
 impl Authenticator<'_> {
@@ -217,7 +215,7 @@ impl Authenticator<'_> {
                 .services
                 .connections()
                 .log_in(&user, settings.connections_per_user.min(own_limit));
-            let user_total = let_in.inspect_err(|refusal| {
+            let_in.inspect_err(|refusal| {
                 audit::refusal(
                     &Actor { user: Arc::clone(&user), ..self.caller.own_actor() },
                     "",
@@ -225,7 +223,6 @@ impl Authenticator<'_> {
                 );
                 self.emit_refused(&user, refusal);
             })?;
-            self.arriving.share_with_user(user_total);
             let (peer, tls, token) = (
                 self.caller.entry.endpoints.peer,
                 self.caller.entry.transport.encrypted,

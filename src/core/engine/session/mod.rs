@@ -44,6 +44,7 @@ pub(crate) use table::{Session, SessionTable};
 use crate::connections::Endpoints;
 use crate::model::Principal;
 use crate::queue::{Addressed, INTERNAL_BYTES, INTERNAL_MESSAGES, InternalQueue};
+use crate::runtime::MemoryLevel;
 use crate::runtime::counters::Counter;
 use crate::runtime::events::Actor;
 use crate::services::Services;
@@ -83,7 +84,9 @@ impl Sessions {
         now: Time,
     ) -> Result<Connection, Refusal> {
         let services = &self.services;
-        let opened = services.connections().open(endpoints, transport, now, services.settings().connections);
+        let opened = services.runtime().check_memory(MemoryLevel::Exhausted).and_then(|()| {
+            services.connections().open(endpoints, transport, now, services.settings().connections)
+        });
         let entry = opened.inspect_err(|_| services.counters().add(Counter::ConnectionsRefused, 1))?;
         services.counters().add(Counter::ConnectionsOpened, 1);
         if let Some(reason) = services.runtime().pressure().reason() {

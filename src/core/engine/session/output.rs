@@ -20,7 +20,11 @@ pub(super) fn count_encoded(
     taken.walked_runs(|run| {
         let count = u64::from(run.count);
         bytes += run.cost;
-        let Some(consumer) = subscriptions.count_encoded(&run, !caller.role.is_forwarded()) else { return };
+        let Some(consumer) =
+            subscriptions.count_encoded(&run, !caller.role.is_forwarded(), caller.outbox().account())
+        else {
+            return;
+        };
         if run.acknowledge {
             unsettled += count;
             if let (Some(session), true) = (sessions.get_mut(run.session), consumer.cell().is_local()) {

@@ -7,7 +7,7 @@ use crate::runtime::counters::Counter;
 use crate::runtime::outbox::TakenEvents;
 use crate::session::connection::Connection;
 use crate::session::consume::Consuming;
-use crate::session::consume::get::get_message;
+use crate::session::consume::get::Get;
 use crate::session::consume::held_requeues::HeldRequeues;
 use crate::session::consume::settle::{Settler, count_consumed};
 use crate::session::consume::subscriptions::{Consumer, Subscriptions};
@@ -178,7 +178,7 @@ impl Connection {
             }
             // This must not wait behind a request that another node executes.
             Request::HoldOutput { consumer, hold } => {
-                self.subscriptions.hold_output(consumer, hold);
+                self.subscriptions.hold_output(consumer, hold, self.caller.outbox().account());
                 if !hold {
                     self.subscriptions.return_credit(&self.caller, &*self.dispatcher, now);
                 }
@@ -253,9 +253,7 @@ impl Connection {
                 self.caller.send_later(done());
             }
             Request::Get { queue, acknowledge } => {
-                let found = get_message(&self.caller, session, &queue, acknowledge, now);
-                return (found != Ok(true))
-                    .then(|| Event::Reply { session, result: found.map(|_| Reply::Empty) });
+                return self.waiting_gets.get(&self.caller, Get { session, queue, acknowledge }, now);
             }
             Request::Commit { settlements } => self.commit_locally(session, settlements, now),
             Request::Branch { xid, step } => {
@@ -401,7 +399,7 @@ impl Connection {
     }
 
     fn authenticator(&mut self) -> Authenticator<'_> {
-        Authenticator { caller: &mut self.caller, login: &mut self.login, arriving: &mut self.arriving }
+        Authenticator { caller: &mut self.caller, login: &mut self.login }
     }
 
     pub(crate) fn declarations(&mut self) -> Declarations<'_> {
@@ -449,6 +447,10 @@ impl Connection {
 
     pub(crate) fn subscriptions(&mut self) -> &mut Subscriptions {
         &mut self.subscriptions
+    }
+
+    pub(crate) fn next_transfer_window(&self) -> u32 {
+        self.subscriptions.next_transfer_window(&self.caller)
     }
 
     /// The output that is being sent, for a forwarded connection, which encodes whole runs of deliveries.

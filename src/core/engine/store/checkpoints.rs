@@ -16,7 +16,7 @@ use crate::store::records::{entries, ids};
 use fairlead_journal::{Checkpoint, CheckpointError, LiveCounts, Position, ReadError, Space, StreamId};
 use fairlead_kernel::QueueId;
 use fairlead_kernel::Time;
-use fairlead_kernel::queue::{Queue, ReleasedPages};
+use fairlead_kernel::queue::{Queue, ReleasedPages, StoredPage};
 use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
@@ -47,7 +47,8 @@ enum QueueSnapshot {
 }
 
 fn snapshot(store: &Store, queue: &Queue, log: &mut Log) -> QueueSnapshot {
-    let Some(journaled) = log.journaled_mut() else { return QueueSnapshot::NotStored };
+    let Log::Journal(log) = log else { return QueueSnapshot::NotStored };
+    let journaled = &mut log.journaled;
     // A replica's transactions change only when entries are applied, which the caller prevents.
     if group_of(queue.id()).is_none()
         && queue.open_transactions().any(|(number, _)| !store.prepared.has(number))
@@ -59,7 +60,9 @@ fn snapshot(store: &Store, queue: &Queue, log: &mut Log) -> QueueSnapshot {
         return QueueSnapshot::Unchanged(from);
     }
     let mut live = store.journal.live_counts();
-    let pages = || queue.stored_pages().chain(queue.delayed_pages());
+    let pages: Vec<_> =
+        queue.stored_pages().chain(queue.delayed_pages()).filter_map(StoredPage::without_spilled).collect();
+    let pages = || pages.iter().map(|page| &**page);
     for stored_page in pages() {
         live.add(Position(stored_page.page), 1);
         stored_page.stored.iter().for_each(|(position, count)| live.add(Position(*position), *count));

@@ -7,7 +7,7 @@
 
 use super::queue_log::QueueLog;
 use super::shared_bodies::SHARE_FROM;
-use super::{Store, if_present, kind, message_records};
+use super::{SPILLED, Store, if_present, kind, message_records};
 use crate::store::live_state::LiveState;
 use crate::store::records::entries;
 use crate::store::records::entries::Page;
@@ -15,7 +15,7 @@ use crate::store::records::message::{BodyAt, StoredMessage, WHOLE_BODY};
 use bytes::Bytes;
 use fairlead_journal::{Kind, Part, Position, ReadError, SegmentId, Space, StreamId};
 use fairlead_kernel::queue::{Queue, StoredPage};
-use fairlead_kernel::{QueueId, Sequence, Time};
+use fairlead_kernel::{Sequence, Time};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -77,9 +77,9 @@ impl<'a, L: LiveState> Compactor<'a, L> {
         let queues = self.state.queues();
         let mut living = BTreeMap::new();
         let mut pages = Vec::new();
-        for (id, cell) in &queues {
+        for (_, cell) in &queues {
             let _ = self.state.with_log(cell, |queue, log| {
-                let journaled = log.journaled_mut()?;
+                let QueueLog { journaled, stream, .. } = log.journal_mut()?;
                 let within = |position: &u64| range.contains(position);
                 let has_part = |message: &u64| {
                     journaled.parts.get(message).is_some_and(|parts| parts.iter().any(within))
@@ -93,7 +93,7 @@ impl<'a, L: LiveState> Compactor<'a, L> {
                         .stored_pages()
                         .chain(queue.delayed_pages())
                         .filter(touched)
-                        .map(|it| ((*id, cell), it.page)),
+                        .map(|it| ((*stream, cell), it.page)),
                 );
                 for (sequence, position) in queue.stored_within(1..u64::MAX) {
                     if within(&position) || has_part(&position) {
@@ -159,14 +159,15 @@ impl<'a, L: LiveState> Compactor<'a, L> {
     fn copy_page(
         &self,
         store: &Store,
-        (id, cell): (QueueId, &L::Queue),
+        (stream, cell): (StreamId, &L::Queue),
         page: u64,
         bodies: &mut Bodies,
     ) -> Result<(), ReadError> {
         // A page that is not there was read into memory, or is gone.
         let Some(payload) = if_present(store.journal.read(Position(page)))? else { return Ok(()) };
-        let Some(Page { mut entries, mut parts }) = entries::decode_page(&payload) else { return Ok(()) };
-        let stream = StreamId(id.0);
+        let Some(Page { mut entries, mut parts }) = entries::decode_page(&payload, store.opened_at) else {
+            return Ok(());
+        };
         let (mut old, mut new) = (Vec::new(), Vec::new());
         let mut failed = None;
         for entry in &mut entries {
@@ -174,6 +175,7 @@ impl<'a, L: LiveState> Compactor<'a, L> {
             if !records.iter().any(|position| bodies.from.contains(position)) {
                 continue;
             }
+            let stream = if entry.is_spilled { SPILLED } else { stream };
             match store.copy_message_of_page(stream, entry.position, bodies) {
                 // The journal takes no more records.
                 Ok((0, _)) => return Ok(()),
@@ -194,15 +196,17 @@ impl<'a, L: LiveState> Compactor<'a, L> {
             // The page may have been read into memory meanwhile. That is no fault.
             return if matches!(error, ReadError::NotFound(_)) { Ok(()) } else { Err(error) };
         }
-        let (to, stored) = store.append_page(stream, &entries, &parts);
+        let Some(place) = store.append_page(stream, &entries, &parts) else { return Ok(()) };
+        let to = place.page;
         let old = store.count_by_segment(old);
         let taken = self.state.with_log(cell, |queue, log| {
             let journaled = log.journaled_mut()?;
             journaled.changed = true;
-            queue.page_moved(page, to, stored).then(|| {
+            queue.page_moved(page, place).then(|| {
                 journaled.old_pages.push(page);
                 journaled.old_messages.extend(old);
-            })
+            })?;
+            log.journal_mut().map(|log| log.release(queue))
         });
         if taken.is_none() {
             // The page was read meanwhile, or its queue is gone. The copies are not needed.
@@ -307,7 +311,8 @@ impl QueueLog {
             return;
         }
         drop(open);
-        let to = self.append_copy(kind::PART_MOVED, (Sequence(from), transaction), copied, bodies);
+        let to =
+            self.append_copy((self.stream, kind::PART_MOVED), (Sequence(from), transaction), copied, bodies);
         if to != 0 {
             queue.part_relocated(transaction, from, to);
         }
@@ -325,7 +330,8 @@ impl QueueLog {
         if queue.position_of(sequence) != Some(from) {
             return;
         }
-        let to = self.append_copy(kind::MOVED, (sequence, from), copied, bodies);
+        let stream = if queue.is_spilled(sequence) { SPILLED } else { self.stream };
+        let to = self.append_copy((stream, kind::MOVED), (sequence, from), copied, bodies);
         if to != 0 {
             // The entry still exists: the queue has been locked since it was found.
             let _ = queue.relocated(&[(sequence, from, to)]);
@@ -335,13 +341,13 @@ impl QueueLog {
     /// Append the copy. Returns its position, or 0 if the journal takes no more records.
     fn append_copy(
         &mut self,
-        kind: Kind,
+        record: (StreamId, Kind),
         of: (Sequence, u64),
         copied: &MessageToCopy<'_>,
         bodies: &mut Bodies,
     ) -> u64 {
         self.journaled.changed = true;
-        let (to, parts) = self.store.append_copy((self.stream, kind), of, copied, bodies);
+        let (to, parts) = self.store.append_copy(record, of, copied, bodies);
         if to != 0 {
             self.journaled.add(to, parts);
         }

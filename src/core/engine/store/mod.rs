@@ -3,7 +3,7 @@
 //! A queue step or a topology change appends its records while it holds the lock that orders them. Responses
 //! to clients wait in [`waiting_for_disk`] until the records are on disk. Recovery rebuilds the same queues
 //! and topologies from the records.
-//! - `queue_log`, `shared_bodies`, `recorded_position`: appending records
+//! - `queue_log`, `message_writer`, `shared_bodies`, `recorded_position`: appending records
 //! - `waiting_for_disk`: responses that wait for a disk write
 //! - `reading`: reading messages that are only on disk
 //! - `checkpoints`, `compaction`: limiting recovery time and disk usage, for the broker's `live_state`
@@ -19,6 +19,7 @@ mod figures;
 pub(crate) mod group;
 mod group_commit;
 mod live_state;
+mod message_writer;
 mod queue_log;
 mod reading;
 mod recorded_position;
@@ -52,7 +53,7 @@ use compaction::EmptyingSegments;
 use fairlead_cluster_api::NodeId;
 use fairlead_cluster_api::replication::OnDisk;
 use fairlead_journal::{Events, Journal, Need, Part, Position, ReadError, Record, Space, StreamId};
-use fairlead_kernel::queue::{ReleasedPages, SavedEntry};
+use fairlead_kernel::queue::{PagePlace, ReleasedPages, SavedEntry};
 use fairlead_kernel::session::Event;
 use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::topology::{Topology, TopologyCommand};
@@ -60,6 +61,7 @@ use fairlead_kernel::{ConnectionId, QueueId};
 use group_commit::GroupCommit;
 use parking_lot::Mutex;
 use records::prepared_branches::PreparedBranches;
+use shared_bodies::RecordedBodies;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -77,6 +79,10 @@ const CATALOGUE: StreamId = StreamId(0);
 
 /// The stream of what administrators have made that no topology holds. No queue has that number.
 const ADMINISTERED: StreamId = StreamId(u64::MAX);
+
+/// The stream of transient messages that did not fit into memory, and of the pages of queues that are not durable. Its
+/// records have the kinds of a queue's stream and are all live. Nobody waits for them, and a start releases them.
+const SPILLED: StreamId = StreamId(u64::MAX - 1);
 
 /// Kinds of records, by stream. A number never gets another meaning.
 mod kind {
@@ -158,6 +164,10 @@ pub(crate) struct Store {
     journal: Journal,
     /// The number of this process among those that have used the folder.
     epoch: u32,
+    /// The records of this process begin at this position.
+    opened_at: u64,
+    /// Rank: leaf.
+    spilled_bodies: Mutex<RecordedBodies>,
     /// The node that owns this journal, if it has ever belonged to one. Rank: leaf.
     node: Mutex<Option<NodeId>>,
     /// The position of the catalogue's last record.
@@ -206,6 +216,8 @@ impl Store {
         prepared: PreparedBranches,
     ) -> Store {
         Store {
+            opened_at: journal.next().0,
+            spilled_bodies: Mutex::default(),
             journal,
             epoch,
             node: Mutex::default(),
@@ -246,18 +258,21 @@ impl Store {
         self.append_record(record, parts).map_or(0, |position| position.0)
     }
 
-    /// Append a page of these entries. Returns its position, or 0 if the journal takes no more records, and
-    /// the number of its messages' records in each segment, by a position in the segment.
+    /// Appends a page of these entries. Returns `None` if the journal takes no more records.
     fn append_page(
         &self,
         stream: StreamId,
         entries: &[SavedEntry],
         parts_of: &HashMap<u64, Box<[u64]>>,
-    ) -> (u64, Vec<(u64, u64)>) {
+    ) -> Option<PagePlace> {
         let page = records::entries::encode_page(entries, parts_of);
         let page = self.append_live(stream, kind::PAGE, &[Part::Slice(&page)]);
-        let records = entries.iter().flat_map(|entry| message_records(entry.position, parts_of));
-        (page, self.count_by_segment(records))
+        let records = |entry: &SavedEntry| message_records(entry.position, parts_of);
+        (page != 0).then(|| PagePlace {
+            page,
+            stored: self.count_by_segment(entries.iter().flat_map(records)),
+            spilled: self.count_by_segment(entries.iter().filter(|entry| entry.is_spilled).flat_map(records)),
+        })
     }
 
     /// The number of these records in each segment, by a position in the segment.
@@ -269,6 +284,7 @@ impl Store {
 
     fn append_record(&self, record: Record, parts: &[Part<'_>]) -> Option<Position> {
         match self.journal.append(record, parts) {
+            appended if record.stream == SPILLED => appended.ok(),
             Ok(position) => {
                 recorded_position::note(position);
                 Some(position)
@@ -395,6 +411,11 @@ impl Store {
         // The distance is at least what waits, and reading it needs no lock.
         self.journal.next().0.saturating_sub(self.journal.durable().0) > bytes
             && self.journal.pending() > bytes
+    }
+
+    /// The bytes that wait for the disk.
+    pub(crate) fn pending_bytes(&self) -> u64 {
+        self.journal.pending()
     }
 
     /// Wake a connection's task when more records are on disk.

@@ -3,22 +3,19 @@
 //! A classic queue records persistent messages, and a quorum queue or a stream records all. A message's record is
 //! live until the queue releases it. Commands that concern no recorded message are not recorded, nor are limits, which
 //! come from the topology.
+//!
+//! When memory is short, any queue of the topology also spills the messages that it does not record. They go into a
+//! stream that a start ignores.
 
 use super::group::OpenEntry;
-use super::shared_bodies::SHARE_FROM;
-use super::{Store, kind, shared_bodies};
-use crate::model::encode_named;
+use super::message_writer::MessageWriter;
+use super::{SPILLED, Store, kind};
+use crate::model::{encode_named, group_of};
 use crate::runtime::Memory;
 use crate::store::records::entries::Page;
-use crate::store::records::message;
-use crate::store::records::message::{BodyAt, WHOLE_BODY};
-use bytes::Bytes;
-use fairlead_journal::{Kind, Part, Position, StreamId};
+use fairlead_journal::{Kind, Position, StreamId};
 use fairlead_kernel::command::{Activation, Apply, Attempt, Command, CommandLog, NewEntry, SequenceRange};
-use fairlead_kernel::message::Body;
-use fairlead_kernel::queue::Queue;
-use fairlead_kernel::queue::{ReleasedPages, SavedEntry};
-
+use fairlead_kernel::queue::{Activity, PagePlace, Queue, ReleasedPages, SavedEntry};
 use fairlead_kernel::{QueueId, Sequence};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -33,6 +30,8 @@ const MORE_PAGES: usize = 8;
 pub(crate) enum Log {
     /// Nowhere, because the queue is in memory only.
     Memory,
+    /// Nowhere, because the queue is not durable. It gets a log for its messages when it first spills them.
+    Transient(Option<Box<QueueLog>>),
     /// In the journal.
     Journal(Box<QueueLog>),
 }
@@ -129,7 +128,7 @@ impl CommandLog for Log {
     #[inline]
     fn positions(&self) -> &[u64] {
         match self {
-            Log::Memory => &[],
+            Log::Memory | Log::Transient(_) => &[],
             Log::Journal(log) => &log.positions,
         }
     }
@@ -144,7 +143,7 @@ impl Log {
     /// Prepare the queue for a step: set how much memory its messages may take.
     #[inline]
     pub(crate) fn before_step(&self, queue: &mut Queue, memory: &Memory) {
-        if matches!(self, Log::Journal(_)) {
+        if matches!(self, Log::Journal(_) | Log::Transient(Some(_))) {
             queue.set_memory_budget(memory.queue_budget());
         }
     }
@@ -152,7 +151,7 @@ impl Log {
     /// Release records that the queue does not need after a step, and write a page if one is due.
     #[inline]
     pub(crate) fn after_step(&mut self, queue: &mut Queue) {
-        if let Log::Journal(log) = self {
+        if let Some(log) = self.journal_mut() {
             log.release(queue);
             // A large transaction, or a recovery, can leave a stream with many pages to write.
             if log.make_page(queue) && queue.kind() == fairlead_kernel::settings::QueueKind::Stream {
@@ -160,6 +159,39 @@ impl Log {
             }
             while queue.delayed_memory() > 0 && log.make_run(queue) {}
         }
+    }
+
+    /// Whether the queue may leave its messages to the journal.
+    #[inline]
+    pub(crate) fn has_store(&self) -> bool {
+        !matches!(self, Log::Memory)
+    }
+
+    /// Writes about `max_bytes` of the queue's transient messages to the journal, and frees their memory. Returns
+    /// whether more are left.
+    pub(crate) fn spill(&mut self, store: &Arc<Store>, queue: &mut Queue, max_bytes: usize) -> bool {
+        if let Log::Transient(log @ None) = self {
+            let spilling = QueueLog::new(Arc::clone(store), queue, JournaledRecords::default());
+            *log = Some(Box::new(QueueLog { stream: SPILLED, ..spilling }));
+        }
+        let Some(log) = self.journal_mut().filter(|_| group_of(queue.id()).is_none()) else { return false };
+        let mut has_failed = false;
+        let has_more = queue.spill(max_bytes, |sequence, entry| {
+            let position = log.writer(SPILLED).entry(sequence, 0, entry);
+            log.journaled.messages += u64::from(position != 0);
+            has_failed |= position == 0;
+            position
+        });
+        log.buffer = Vec::new();
+        has_more && !has_failed
+    }
+
+    /// Writes as many of the queue's entries as possible to the journal, and frees their memory.
+    pub(crate) fn page_out(&mut self, queue: &mut Queue, activity: Activity) {
+        let Some(log) = self.journal_mut() else { return };
+        queue.page_out(activity, |entries| log.write_page(entries));
+        log.journaled.parts.shrink_to_fit();
+        (log.buffer, log.positions) = Default::default();
     }
 
     /// Sends the commands of a replicated queue to its group's log from now on.
@@ -222,19 +254,17 @@ impl Log {
         log.store.release_after_checkpoint(pages, messages);
     }
 
-    /// The records of a durable queue.
+    /// The records of a queue that has some in the journal.
     pub(super) fn journaled_mut(&mut self) -> Option<&mut JournaledRecords> {
-        match self {
-            Log::Memory => None,
-            Log::Journal(log) => Some(&mut log.journaled),
-        }
+        self.journal_mut().map(|log| &mut log.journaled)
     }
 
-    /// The log of a durable queue.
+    /// The log of a queue that is durable or has spilled.
+    #[inline]
     pub(super) fn journal_mut(&mut self) -> Option<&mut QueueLog> {
         match self {
-            Log::Memory => None,
-            Log::Journal(log) => Some(log),
+            Log::Memory | Log::Transient(None) => None,
+            Log::Journal(log) | Log::Transient(Some(log)) => Some(log),
         }
     }
 
@@ -293,7 +323,8 @@ impl QueueLog {
             Command::Ids(change) if change.is_durable() => self.write(kind::IDS, &encode_named(change), &[]),
             Command::Stream(change) => self.write(kind::STREAM, &encode_named(change), &[]),
             Command::Annotate { sequence, entry } if entry.message.persistent || self.records_all => {
-                let position = self.whole_entry(kind::ANNOTATED, sequence, 0, entry);
+                let position = self.writer(self.stream).whole_entry(kind::ANNOTATED, sequence, 0, entry);
+                self.journaled.changed = true;
                 self.journaled.messages += u64::from(position != 0);
                 self.positions.push(position);
             }
@@ -344,97 +375,23 @@ impl QueueLog {
     fn entries(&mut self, first: Sequence, transaction: u64, entries: &[NewEntry<'_>]) {
         for (entry, number) in entries.iter().zip(0..) {
             let is_recorded = entry.message.persistent || self.records_all;
+            let sequence = Sequence(first.0 + number);
             let position =
-                if is_recorded { self.entry(Sequence(first.0 + number), transaction, entry) } else { 0 };
+                if is_recorded { self.writer(self.stream).entry(sequence, transaction, entry) } else { 0 };
+            self.journaled.changed |= is_recorded;
             self.journaled.messages += u64::from(position != 0);
             self.positions.push(position);
         }
     }
 
-    fn entry(&mut self, sequence: Sequence, transaction: u64, entry: &NewEntry<'_>) -> u64 {
-        let Some(message) = entry.message.shared.filter(|_| entry.message.body.len() >= SHARE_FROM) else {
-            return self.whole_entry(kind::ENTRY, sequence, transaction, entry);
-        };
-        if let Some(at) = shared_bodies::find(message).filter(|at| self.store.refer_to(at)) {
-            self.buffer.clear();
-            let body = BodyAt::Shared { at: &at, length: entry.message.body.len() as u64 };
-            message::encode(&mut self.buffer, sequence, transaction, entry, body);
-            self.journaled.changed = true;
-            let position = self.append_live(kind::ENTRY, &[Part::Slice(&self.buffer)]);
-            self.journaled.parts.insert(position, at);
-            return position;
+    #[inline]
+    fn writer(&mut self, stream: StreamId) -> MessageWriter<'_> {
+        MessageWriter {
+            store: &self.store,
+            stream,
+            buffer: &mut self.buffer,
+            parts: &mut self.journaled.parts,
         }
-        let position = self.whole_entry(kind::ENTRY, sequence, transaction, entry);
-        if position != 0 {
-            let parts = self.journaled.parts.get(&position);
-            shared_bodies::remember(message, parts.map_or(&[position], |parts| &**parts));
-        }
-        position
-    }
-
-    /// Record a message with its body.
-    fn whole_entry(&mut self, kind: Kind, sequence: Sequence, transaction: u64, entry: &NewEntry<'_>) -> u64 {
-        let body = entry.message.body;
-        let parts = match body {
-            Body::Segments(segments) if body.len() > WHOLE_BODY => self.parts(segments),
-            Body::Slice(slice) if slice.len() > WHOLE_BODY => {
-                let parts = slice.chunks(WHOLE_BODY);
-                parts.map(|part| self.append_live(kind::BODY, &[Part::Slice(part)])).collect()
-            }
-            Body::Segments(_) | Body::Slice(_) => Vec::new(),
-        };
-        self.buffer.clear();
-        let at = if parts.is_empty() { BodyAt::Here } else { BodyAt::Parts(&parts) };
-        message::encode(&mut self.buffer, sequence, transaction, entry, at);
-        let front = Part::Slice(&self.buffer);
-        self.journaled.changed = true;
-        let append = |pieces: &[Part<'_>]| self.store.append_live(self.stream, kind, pieces);
-        let position = match body {
-            _ if !parts.is_empty() => append(&[front]),
-            Body::Slice(slice) => append(&[front, Part::Slice(slice)]),
-            Body::Segments([segment]) => append(&[front, Part::Shared(segment)]),
-            Body::Segments(segments) => {
-                let pieces: Vec<_> = [front].into_iter().chain(segments.iter().map(Part::Shared)).collect();
-                append(&pieces)
-            }
-        };
-        if !parts.is_empty() {
-            self.journaled.parts.insert(position, parts.into());
-        }
-        position
-    }
-
-    /// Record a long body in parts. Returns their positions.
-    fn parts(&mut self, segments: &[Bytes]) -> Vec<u64> {
-        let mut positions = Vec::new();
-        let mut part: Vec<Bytes> = Vec::new();
-        let mut room = WHOLE_BODY;
-        for segment in segments {
-            let mut rest = segment.clone();
-            while !rest.is_empty() {
-                let piece = rest.split_to(room.min(rest.len()));
-                room -= piece.len();
-                part.push(piece);
-                if room == 0 {
-                    positions.push(self.part(&part));
-                    part.clear();
-                    room = WHOLE_BODY;
-                }
-            }
-        }
-        if !part.is_empty() {
-            positions.push(self.part(&part));
-        }
-        positions
-    }
-
-    fn part(&self, pieces: &[Bytes]) -> u64 {
-        let pieces: Vec<Part<'_>> = pieces.iter().map(Part::Shared).collect();
-        self.append_live(kind::BODY, &pieces)
-    }
-
-    pub(super) fn append_live(&self, kind: Kind, pieces: &[Part<'_>]) -> u64 {
-        self.store.append_live(self.stream, kind, pieces)
     }
 
     fn write(&mut self, kind: Kind, front: &[u8], ids: &[SequenceRange]) {
@@ -451,29 +408,30 @@ impl QueueLog {
     /// Write the oldest entries of a long queue's tail to disk as a page. Returns whether it has.
     fn make_page(&mut self, queue: &mut Queue) -> bool {
         let Some(entries) = queue.page_to_make() else { return false };
-        let (page, stored) = self.store.append_page(self.stream, &entries, &self.journaled.parts);
-        if page == 0 {
-            return false;
-        }
+        let Some(place) = self.write_page(&entries) else { return false };
+        queue.page_made(&entries, place);
+        true
+    }
+
+    /// Writes entries that are about to leave memory. Returns `None` if the journal takes no more records.
+    fn write_page(&mut self, entries: &[SavedEntry]) -> Option<PagePlace> {
+        let place = self.store.append_page(self.stream, entries, &self.journaled.parts)?;
         self.journaled.changed = true;
-        queue.page_made(&entries, page, stored);
         if !self.journaled.parts.is_empty() {
             entries.iter().for_each(|entry| drop(self.journaled.parts.remove(&entry.position)));
         }
-        true
+        Some(place)
     }
 
     /// Writes some of the queue's delayed entries to disk as a run of pages. Returns whether it has.
     #[cold]
     fn make_run(&mut self, queue: &mut Queue) -> bool {
         let Some(pages) = queue.run_to_make() else { return false };
-        let places: Vec<_> = pages
-            .iter()
-            .map(|entries| self.store.append_page(self.stream, entries, &self.journaled.parts))
-            .collect();
-        if places.iter().any(|(page, _)| *page == 0) {
+        let places =
+            pages.iter().map(|entries| self.store.append_page(self.stream, entries, &self.journaled.parts));
+        let Some(places) = places.map(|place| place.map(|it| (it.page, it.stored))).collect() else {
             return false;
-        }
+        };
         self.journaled.changed = true;
         queue.run_made(&pages, places);
         self.store.note_run(pages.iter().map(Vec::len).sum());
@@ -483,7 +441,7 @@ impl QueueLog {
         true
     }
 
-    fn release(&mut self, queue: &mut Queue) {
+    pub(super) fn release(&mut self, queue: &mut Queue) {
         if let Some(released) = queue.take_released_pages() {
             self.journaled.changed = true;
             self.journaled.messages -= released.total;
@@ -492,8 +450,12 @@ impl QueueLog {
             }
             self.journaled.old_pages.extend(released.pages);
         }
-        if queue.is_gone() {
-            let JournaledRecords { old_pages, old_messages, .. } = &mut self.journaled;
+        let JournaledRecords { old_pages, old_messages, .. } = &mut self.journaled;
+        if self.stream == SPILLED {
+            // No checkpoint names the records of a queue that is not durable.
+            old_pages.drain(..).for_each(|page| self.store.release(page));
+            old_messages.drain(..).for_each(|(position, count)| self.store.release_some(position, count));
+        } else if queue.is_gone() {
             self.store.release_after_checkpoint(old_pages.drain(..), old_messages.drain(..));
         }
         let released = queue.take_released();

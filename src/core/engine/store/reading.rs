@@ -54,7 +54,8 @@ impl Store {
     /// Reads a page of queue entries.
     pub(crate) fn read_page(&self, position: u64) -> Result<Page, String> {
         let payload = self.read_with_retries(Position(position)).map_err(|error| error.to_string())?;
-        decode_page(&payload).ok_or_else(|| format!("expected a page of entries at position {position}"))
+        decode_page(&payload, self.opened_at)
+            .ok_or_else(|| format!("expected a page of entries at position {position}"))
     }
 
     /// Reads the entries of a run, in the order of their sequences.

@@ -198,6 +198,7 @@ impl RecoveredQueue {
                         delivery_count: 0,
                         redelivered: false,
                         position,
+                        is_spilled: false,
                         key: self.queue.key_of(&entry.message),
                         message: SavedMessage::Stored { length },
                     };
@@ -391,6 +392,7 @@ impl RecoveredQueue {
             delivery_count: 0,
             redelivered: false,
             position,
+            is_spilled: false,
             key: self.queue.key_of(&stored.entry(&[]).message),
             message: SavedMessage::Stored { length: u32::try_from(size).unwrap_or(u32::MAX) },
         }
@@ -506,7 +508,7 @@ fn read_page(
     let payload = live
         .read(Position(page))
         .map_err(|error| Rejected(format!("cannot read a page of queue entries: {error}")))?;
-    let page = entries::decode_page(&payload).ok_or_else(|| unknown("a page of entries"))?;
+    let page = entries::decode_page(&payload, u64::MAX).ok_or_else(|| unknown("a page of entries"))?;
     journaled.parts.extend(page.parts);
     Ok(page.entries)
 }

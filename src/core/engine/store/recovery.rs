@@ -14,7 +14,7 @@ use crate::store::records::fields::Fields;
 use crate::store::records::prepared_branches::{BranchesByNumber, PreparedBranches};
 use crate::store::records::{entries, transaction_parts};
 use crate::store::waiting_for_disk::DurabilityWaits;
-use crate::store::{ADMINISTERED, CATALOGUE, Fatal, JournalEvents, Store, kind};
+use crate::store::{ADMINISTERED, CATALOGUE, Fatal, JournalEvents, SPILLED, Store, kind};
 use bytes::Bytes;
 use fairlead_cluster_api::RunId;
 use fairlead_cluster_api::replication::GroupId;
@@ -307,6 +307,10 @@ impl Replay for Recovery {
         }
         if record.stream == ADMINISTERED {
             return self.apply_administered(record, live);
+        }
+        if record.stream == SPILLED {
+            release(live, record.position.0);
+            return Ok(());
         }
         if RecoveredGroups::owns(record.stream) {
             return self.groups.replay(record, live, &mut self.old_pages);

@@ -12,11 +12,28 @@ pub(super) const SHARE_FROM: usize = 4096;
 
 /// Positions of bodies by the message's address, which no other message has while this one is listed. The
 /// message is not held, because one operation may bring more messages than fit into memory.
-type Recorded = HashMap<usize, (Weak<Message>, Box<[u64]>)>;
+#[derive(Default)]
+pub(super) struct RecordedBodies(HashMap<usize, (Weak<Message>, Box<[u64]>)>);
+
+impl RecordedBodies {
+    pub(super) fn insert(&mut self, message: &Arc<Message>, at: &[u64]) {
+        let all = &mut self.0;
+        if all.len() == all.capacity() {
+            // A message that nobody holds any more will not come to another queue.
+            all.retain(|_, (message, _)| message.strong_count() > 0);
+            all.reserve(all.len() + 1);
+        }
+        all.insert(address(message), (Arc::downgrade(message), at.into()));
+    }
+
+    pub(super) fn get(&self, message: &Arc<Message>) -> Option<Box<[u64]>> {
+        self.0.get(&address(message)).map(|(_, at)| at.clone())
+    }
+}
 
 thread_local! {
     static WANTED: Cell<bool> = const { Cell::new(false) };
-    static RECORDED: RefCell<Recorded> = RefCell::default();
+    static RECORDED: RefCell<RecordedBodies> = RefCell::default();
 }
 
 fn address(message: &Arc<Message>) -> usize {
@@ -33,8 +50,8 @@ impl Drop for RememberingGuard {
         WANTED.set(self.outer);
         if !self.outer {
             RECORDED.with_borrow_mut(|recorded| {
-                if !recorded.is_empty() {
-                    *recorded = Recorded::new();
+                if !recorded.0.is_empty() {
+                    *recorded = RecordedBodies::default();
                 }
             });
         }
@@ -50,20 +67,13 @@ pub(crate) fn with_shared_bodies<R>(f: impl FnOnce() -> R) -> R {
 /// Remember that the message's body is at these positions.
 pub(super) fn remember(message: &Arc<Message>, at: &[u64]) {
     if WANTED.get() {
-        RECORDED.with_borrow_mut(|all| {
-            if all.len() == all.capacity() {
-                // A message that nobody holds any more will not come to another queue.
-                all.retain(|_, (message, _)| message.strong_count() > 0);
-                all.reserve(all.len() + 1);
-            }
-            all.insert(address(message), (Arc::downgrade(message), at.into()));
-        });
+        RECORDED.with_borrow_mut(|all| all.insert(message, at));
     }
 }
 
 /// The positions of the message's body, if it has been recorded.
 pub(super) fn find(message: &Arc<Message>) -> Option<Box<[u64]>> {
-    RECORDED.with_borrow(|all| all.get(&address(message)).map(|(_, at)| at.clone()))
+    RECORDED.with_borrow(|all| all.get(message))
 }
 
 #[cfg(test)]
@@ -84,7 +94,7 @@ mod tests {
                 assert_eq!(Arc::strong_count(&other), 1);
             }
             assert_eq!(find(&message).as_deref(), Some(&[7][..]));
-            let known = RECORDED.with_borrow(HashMap::len);
+            let known = RECORDED.with_borrow(|all| all.0.len());
             assert!(known < 100, "{known} are known of one that is there");
         });
         assert_eq!(find(&message), None);

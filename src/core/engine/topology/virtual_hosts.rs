@@ -1,6 +1,7 @@
 //! The set of virtual hosts.
 
 use super::virtual_host::VirtualHost;
+use crate::runtime::Holder;
 use crate::runtime::events::BrokerEvent;
 use crate::runtime::{Runtime, run_blocking};
 use crate::store::Store;
@@ -82,11 +83,14 @@ impl VirtualHosts {
 
     /// Forgets the sequence numbers and last messages of all exchanges.
     pub(crate) fn clear_histories(&self) {
-        self.runtime.memory_changed(-self.load().values().map(|host| host.histories().clear()).sum::<i64>());
+        self.runtime.holder_changed(
+            Holder::ExchangeHistories,
+            -self.load().values().map(|host| host.histories().clear()).sum::<i64>(),
+        );
     }
 
     /// Forgets the sequence numbers and last messages of exchanges that were deleted.
     pub(crate) fn forget_histories(&self, host: &VirtualHost) {
-        self.runtime.memory_changed(-host.histories().prune(host));
+        self.runtime.holder_changed(Holder::ExchangeHistories, -host.histories().prune(host));
     }
 }

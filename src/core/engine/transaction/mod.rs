@@ -5,6 +5,7 @@
 //! parts, so recovery applies either all parts or none. A branch of a distributed transaction (`distributed`)
 //! may leave its parts with the queues until its transaction manager decides the outcome.
 
+mod buffered;
 mod distributed;
 
 pub(crate) use distributed::asker::Asker;
@@ -15,14 +16,15 @@ pub(crate) use distributed::{BranchCell, TIMEOUT as BRANCH_TIMEOUT};
 
 use self::distributed::Branches;
 use crate::queue::{QueueCell, Queues, Scratch};
+use crate::runtime::Runtime;
 use crate::runtime::counters::Counter;
-use crate::runtime::{OVERHEAD, Runtime};
 use crate::store::Store;
 use crate::topology::VirtualHosts;
+pub(crate) use buffered::BufferedPublishes;
+use buffered::buffered_size;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::{Delivered, QueueError, Volume};
-use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::session::{Outcome, Publish};
 use fairlead_kernel::{QueueId, Refusal, SessionId, Time};
 use std::collections::BTreeMap;
@@ -272,39 +274,4 @@ pub(crate) struct EndingTransaction<'w> {
     pub(crate) settlements: SettlementsByQueue,
     /// The branch of a distributed transaction, if the queues are only to prepare their parts.
     pub(crate) prepared: Option<&'w BranchCell>,
-}
-
-/// The publishes of a session's open local transaction.
-#[derive(Debug, Default)]
-pub(crate) struct BufferedPublishes {
-    publishes: Vec<WaitingPublish>,
-    bytes: u64,
-}
-
-impl BufferedPublishes {
-    pub(crate) fn publishes(&self) -> &[WaitingPublish] {
-        &self.publishes
-    }
-
-    /// Adds a publish, unless that exceeds the size limit of transactions.
-    pub(crate) fn push(&mut self, runtime: &Runtime, publish: &Publish<'_>) -> Result<(), Refusal> {
-        let (bytes, limit) = (buffered_size(publish), runtime.settings().transaction_bytes);
-        if self.bytes + bytes > limit {
-            return Err(Refusal::TooMany { bound: Bound::Transaction, limit });
-        }
-        self.bytes += bytes;
-        self.publishes.push(WaitingPublish::from_publish(publish));
-        runtime.memory_changed(bytes as i64);
-        Ok(())
-    }
-
-    /// Empties the buffer. The publishes no longer count as memory in use.
-    pub(crate) fn take(&mut self, runtime: &Runtime) -> Vec<WaitingPublish> {
-        runtime.memory_changed(-(std::mem::take(&mut self.bytes) as i64));
-        std::mem::take(&mut self.publishes)
-    }
-}
-
-fn buffered_size(publish: &Publish<'_>) -> u64 {
-    (publish.message.body.len() + publish.message.head.len()) as u64 + OVERHEAD
 }

@@ -26,6 +26,7 @@ impl Queue {
         self.proposals = None;
         self.prepared = None;
         self.kept_letters = None;
+        self.unread = None;
         self.deleting = false;
         self.state.contents.page_wanted = false;
         self.state.contents.schedule.iter_mut().for_each(|schedule| schedule.cancel_reservations());
@@ -86,25 +87,21 @@ impl Queue {
         Ok(())
     }
 
-    /// Gives deliveries of an earlier leader back to their holder, and charges them to its window. Their
-    /// messages must be in memory. Returns the deliveries that somebody else holds, which the claimant must
+    /// Gives deliveries of an earlier leader back to their holder, and charges them to its window. If the queue
+    /// [has groups](Queue::has_groups), their messages must be in memory. Returns the deliveries that somebody else holds, which the claimant must
     /// not settle.
     pub fn reclaim(&mut self, holder: Option<Slot>, deliveries: &[Sequence]) -> Vec<Sequence> {
         self.reclaim_for_reader(holder, deliveries);
         let mut refused = Vec::new();
         for &sequence in deliveries.iter().filter(|sequence| sequence.0 & BROWSED == 0) {
             let Some(entry_index) = self.state.contents.find(sequence) else { continue };
-            let message = self
-                .state
-                .contents
-                .message(entry_index)
-                .filter(|_| self.state.contents.at(entry_index).is_ready());
-            let Some(group) = message.map(|message| self.group_of(&message)) else {
+            let group = self.state.contents.message(entry_index).map(|message| self.group_of(&message));
+            if !self.state.contents.at(entry_index).is_ready() || (self.has_groups() && group.is_none()) {
                 refused.push(sequence);
                 continue;
-            };
+            }
             self.state.contents.acquire(entry_index);
-            if let (Some(groups), Some(group), Some(slot)) = (&mut self.groups, group, holder) {
+            if let (Some(groups), Some(group), Some(slot)) = (&mut self.groups, group.flatten(), holder) {
                 groups.claim(group.into(), slot, sequence);
             }
         }
@@ -121,6 +118,12 @@ impl Queue {
                 .adjust_window(slot, -i32::try_from(deliveries.len() - refused.len()).unwrap_or(i32::MAX));
         }
         refused
+    }
+
+    /// Whether the queue has message groups.
+    #[must_use]
+    pub fn has_groups(&self) -> bool {
+        self.groups.is_some()
     }
 
     /// What the store has to read before [`Queue::reclaim`]. The pages of these entries must be loaded.

@@ -52,8 +52,9 @@ pub use deduplication::IdChange;
 pub use discards::DiscardReason;
 pub use dispatch::delivery_batch::{DeliveryBatch, DeliveryCursor, Run, Slot};
 pub use entries::cursor::{Ahead, Cursor, EntryState, Seen};
+pub use entries::eviction::Activity;
 pub use entries::schedule::runs::{PageDelay, StoredRun};
-pub use entries::stored_pages::{ReleasedPages, StoredPage};
+pub use entries::stored_pages::{PagePlace, ReleasedPages, SpilledPart, StoredPage};
 pub use entries::volume::Volume;
 pub use features::delays::{DelayAdmission, DelayEnd};
 pub use features::fair::{FairKey, FairKeys};
@@ -140,6 +141,8 @@ pub struct Queue {
     prepared: Option<Box<steps::transaction::PreparedSettlements>>,
     /// Dead letters that wait for a target, if there are any.
     kept_letters: Option<Box<steps::dead_letter::kept::KeptLetters>>,
+    /// Settlements that wait for their messages to be read, if there are any.
+    unread: Option<Box<steps::unread::UnreadSettlements>>,
     /// See [`Queue::set_paused`].
     paused: bool,
     delay_admission: DelayAdmission,
@@ -213,6 +216,7 @@ impl Queue {
             retry_parked: false,
             prepared: None,
             kept_letters: None,
+            unread: None,
             paused: false,
             delay_admission: DelayAdmission::All,
             last_used: now,
@@ -429,6 +433,7 @@ impl Queue {
                 self.keys = None;
                 self.prepared = None;
                 self.kept_letters = None;
+                self.unread = None;
             }
             Command::Origins(change) => self.apply_origins(change),
             Command::Ids(change) => self.apply_ids(change),

@@ -5,7 +5,7 @@ use crate::command::Command;
 use crate::ids::{QueueId, Sequence, Time};
 use crate::message::{HeadReaders, Message};
 use crate::queue::entries::contents::Contents;
-use crate::queue::entries::entry::{Entry, REDELIVERED};
+use crate::queue::entries::entry::{Entry, REDELIVERED, SPILLED};
 use crate::queue::entries::message_memory::view;
 use crate::settings::{Limits, QueueSettings};
 use std::sync::Arc;
@@ -39,6 +39,8 @@ pub struct SavedEntry {
     pub redelivered: bool,
     /// Where the store has the message; 0 if it has not.
     pub position: u64,
+    /// Whether the store has the message only until the next restart.
+    pub is_spilled: bool,
     /// See [`Queue::key_of`].
     pub key: u64,
     /// Where the message is.
@@ -134,7 +136,7 @@ impl Queue {
         self.proposed = self.state.next;
     }
 
-    /// The entries whose messages the store has, in the order of their sequences.
+    /// The entries whose messages survive a restart, in the order of their sequences.
     pub fn stored_entries(&self) -> impl Iterator<Item = SavedEntry> {
         let contents = &self.state.contents;
         let delayed = contents.delayed_in(..).map(|entry| SavedEntry {
@@ -142,7 +144,7 @@ impl Queue {
             ..*entry
         });
         merge_by_sequence(contents.in_order().into_iter().map(|entry| contents.saved(entry)), delayed)
-            .filter(|entry| entry.position != 0)
+            .filter(|entry| entry.position != 0 && !entry.is_spilled)
     }
 }
 
@@ -166,6 +168,7 @@ pub(super) fn saved(entry: &Entry) -> SavedEntry {
         delivery_count: entry.delivery_count,
         redelivered: entry.has(REDELIVERED),
         position: entry.position,
+        is_spilled: entry.has(SPILLED),
         key: 0,
         message: SavedMessage::Stored { length: entry.size },
     }

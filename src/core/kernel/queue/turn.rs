@@ -85,7 +85,7 @@ pub enum Got {
     Empty,
     /// The message must come from the store first, or too many expired messages are before it. Ask again
     /// after [`crate::queue::Queue::loaded`], or after [`crate::queue::Queue::tick`] if [`Effects::more`] is
-    /// set.
+    /// set. The step's allowance may also have held the message back.
     Waiting,
 }
 

@@ -110,8 +110,6 @@ pub enum CloseReason {
     Operator(String),
     /// The client has lost something with another node of the cluster, and should connect again.
     NodeLost(String),
-    /// The user's connections have sent parts of messages that together take more than this many bytes.
-    IncompleteMessages(u64),
     /// Messages that are still arriving take more than this many bytes in the whole broker, and this connection has
     /// the largest share.
     ArrivingMessages(u64),

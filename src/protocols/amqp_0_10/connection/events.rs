@@ -99,9 +99,6 @@ impl Connection {
             }
             CloseReason::Operator(text) | CloseReason::NotAllowed(text) => text.clone(),
             CloseReason::ArrivingMessages(most) => CloseReason::arriving_text(*most),
-            CloseReason::IncompleteMessages(most) => {
-                format!("incomplete messages of this user hold more than {most} bytes")
-            }
         };
         self.close(ProtocolError::connection(CloseCode::CONNECTION_FORCED, text), now);
     }

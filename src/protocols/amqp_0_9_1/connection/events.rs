@@ -156,10 +156,6 @@ impl Connection {
                 Fault::new(ReplyCode::ResourceError, CloseReason::arriving_text(*most))
             }
             CloseReason::NotAllowed(text) => Fault::new(ReplyCode::NotAllowed, text.clone()),
-            CloseReason::IncompleteMessages(most) => Fault::new(
-                ReplyCode::ResourceError,
-                format!("incomplete messages of this user hold more than {most} bytes"),
-            ),
         };
         let error = ProtocolError::new(fault, 0, 0);
         self.begin_ending(ClosingMessage::Close(error), now);

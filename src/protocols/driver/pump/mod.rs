@@ -77,6 +77,8 @@ pub struct Pump<A, S> {
     output: Output,
     /// At most so many bytes of `output` answer requests.
     answers: usize,
+    /// Whether the credit for encoded deliveries is still to be returned.
+    owes_credit: bool,
     /// The number of bytes that the peer may still send before it logs in.
     unknown_allowance: usize,
     timer: Timer,
@@ -125,6 +127,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
             input: Input::default(),
             output: Output::default(),
             answers: 0,
+            owes_credit: false,
             unknown_allowance: settings.pre_authentication_bytes,
             timer: Timer::default(),
             last_moved: now,
@@ -209,6 +212,8 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         }
         moved |= self.driver.defer_slow_sessions(now);
         moved |= self.write(context, now)?;
+        self.engine.holds_output(self.output.pending());
+        moved |= self.owes_credit && self.return_credit(now);
         output_memory::take_back(&mut self.output);
         self.driver.replaced_topology = None;
         if timeouts_apply && self.unread_due().is_some_and(|due| due <= now) {
@@ -308,8 +313,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         self.driver.adapter.note_activity(now);
         self.poller.read(now);
         self.turn_bytes += count;
-        self.engine.entry().read(count as u64);
-        self.broker.counters().add(Counter::BytesIn, count as u64);
+        self.engine.note_input(count as u64);
         if !self.driver.adapter.is_authenticated() {
             match self.unknown_allowance.checked_sub(count) {
                 Some(left) => self.unknown_allowance = left,
@@ -359,9 +363,21 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
             moved = true;
         }
         if moved {
-            self.engine.delivered(now);
+            self.return_credit(now);
         }
         moved
+    }
+
+    /// Lets the queues deliver more, unless a large message still waits for the socket. Returns whether it has.
+    fn return_credit(&mut self, now: Time) -> bool {
+        self.owes_credit = self.output.pending() >= 2 * OUTPUT_BOUND;
+        if self.owes_credit {
+            self.engine.holds_output(self.output.pending());
+            self.engine.count_encoded();
+        } else {
+            self.engine.delivered(now);
+        }
+        !self.owes_credit
     }
 
     /// Whether something may be taken from the outbox. A connection that is ending always takes, because it

@@ -69,7 +69,7 @@ impl Connection {
             CloseReason::Operator(_) => reason::ADMINISTRATIVE_ACTION,
             CloseReason::NodeLost(_) => reason::SERVER_BUSY,
             CloseReason::NotAllowed(_) => reason::NOT_AUTHORIZED,
-            CloseReason::IncompleteMessages(_) | CloseReason::ArrivingMessages(_) => reason::QUOTA_EXCEEDED,
+            CloseReason::ArrivingMessages(_) => reason::QUOTA_EXCEEDED,
         };
         if matches!(cause, CloseReason::NodeLost(_)) && self.state.ledger.is_some() {
             // Another connection may have the session by now. If not, its queues expire.
@@ -130,7 +130,7 @@ impl Adapter for Connection {
         max: usize,
     ) -> usize {
         let (mut rest, version) = (bytes, self.state.replies.version);
-        for _ in 0..if self.reader.is_collecting() { 0 } else { max } {
+        for _ in 0..if self.reader.is_collecting() || self.is_stalled { 0 } else { max } {
             let Ok(Some(header)) = Header::read(rest, version) else { break };
             let body = rest
                 .get(header.start..header.end)
@@ -299,7 +299,7 @@ impl Adapter for Connection {
     fn wants_input(&self) -> bool {
         self.procedure.is_none()
             && self.next.is_none()
-            && !self.is_stalled
+            && !self.is_held_by_alarm()
             && !self.state.is_closed
             && self.state.inbound.unanswered.len() < MAX_UNCONFIRMED
     }

@@ -23,6 +23,9 @@ use fairlead_kernel::{ConnectionId, Time};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The bytes that a subscriber may publish after an alarm has stopped it, including an overhead for each packet.
+const ALARM_ALLOWANCE: usize = 8 << 10;
+
 /// The most publishes with QoS 2 that a client with MQTT 5 may leave unreleased.
 pub(crate) const RECEIVE_MAXIMUM: u16 = 1024;
 pub(crate) const TOPIC_ALIASES: u16 = 16;
@@ -46,6 +49,8 @@ pub struct Settings {
     pub queue_bytes: u64,
     /// The most bytes of retained messages in a virtual host.
     pub retained_bytes: u64,
+    /// The most retained messages in a virtual host, if their bytes alone would not bound their memory.
+    pub retained_messages: Option<u64>,
     /// The most subscriptions of a session.
     pub subscriptions: u32,
 }
@@ -91,6 +96,8 @@ pub struct Connection {
     /// Whether an alarm blocks publishers, and whether it has stopped this connection.
     is_blocked: bool,
     is_stalled: bool,
+    /// What a stalled connection may still publish, so that the acknowledgements behind its publishes are read.
+    alarm_allowance: usize,
     /// The output up to the packet that has closed the connection. Nothing may follow that packet.
     last_output: Option<Box<Output>>,
     /// Whether the driver has stopped using the socket.
@@ -118,6 +125,7 @@ impl Connection {
             error: None,
             is_blocked: false,
             is_stalled: false,
+            alarm_allowance: 0,
             last_output: None,
             is_detached: false,
         }
@@ -233,8 +241,16 @@ impl Connection {
             .set_heartbeats(interval * 3 / 4, if self.is_stalled { interval / 2 } else { Duration::ZERO });
     }
 
+    /// Whether an alarm keeps the client from being read. It has only one connection for publishes and
+    /// acknowledgements, and the latter are what ends the alarm.
+    fn is_held_by_alarm(&self) -> bool {
+        self.is_stalled && (self.alarm_allowance == 0 || self.state.outbound.in_flight() == 0)
+    }
+
     fn stall(&mut self, is_stalled: bool) {
-        self.is_stalled = is_stalled;
+        if !std::mem::replace(&mut self.is_stalled, is_stalled) {
+            self.alarm_allowance = ALARM_ALLOWANCE;
+        }
         self.timers.sent();
         self.set_keep_alive();
     }

@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// The longest client id in bytes. The names of its queues must not exceed 255.
 const MAX_CLIENT_ID: usize = 200;
+/// The bytes that a message takes in a queue besides its packet.
+const PUBLISH_OVERHEAD: usize = 256;
 /// The time for a CONNECT that has arrived, which may have to wait for a takeover or a failover.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -37,10 +39,15 @@ impl Connection {
             Read::Skipped(length) => Ok(Some(length)),
             Read::Packet(header, body) if header.is_publish() => {
                 let packet = Incoming::read(header.first, body, version)?;
-                self.publish(&packet, Payload::InBuffer(packet), batch).map(|()| Some(header.end))
+                self.publish(&packet, Payload::InBuffer(packet), body.len(), batch).map(|()| Some(header.end))
             }
             Read::Collected(header, body, length) if header.is_publish() => self
-                .publish(&Incoming::read(header.first, &body, version)?, Payload::Collected(&body), batch)
+                .publish(
+                    &Incoming::read(header.first, &body, version)?,
+                    Payload::Collected(&body),
+                    body.len(),
+                    batch,
+                )
                 .map(|()| Some(length)),
             Read::Packet(header, body) => self.execute(header, body).map(|()| Some(header.end)),
             Read::Collected(header, body, length) => self.execute(header, &body).map(|()| Some(length)),
@@ -51,12 +58,15 @@ impl Connection {
         &mut self,
         packet: &Incoming<'_>,
         payload: Payload<'a, '_>,
+        length: usize,
         batch: &mut Batch<'a>,
     ) -> Result<(), Fault> {
         let context =
             Context { settings: &self.settings, connection: self.peer.connection, state: &mut self.state };
         self.publisher.publish(packet, payload, context, batch)?;
-        if self.is_blocked {
+        if self.is_stalled {
+            self.alarm_allowance = self.alarm_allowance.saturating_sub(length + PUBLISH_OVERHEAD);
+        } else if self.is_blocked {
             self.stall(true);
         }
         Ok(())

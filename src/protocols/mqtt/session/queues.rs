@@ -122,6 +122,7 @@ pub(crate) fn for_will(exchange: &str, seconds: u32, delay: u32) -> QueueSetting
 
 pub(crate) fn for_retained(settings: &Settings) -> QueueSettings {
     let limits = Limits {
+        max_messages: settings.retained_messages,
         max_bytes: Some(settings.retained_bytes),
         overflow: Some(Overflow::Reject),
         ..Limits::default()

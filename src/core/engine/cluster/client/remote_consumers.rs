@@ -130,10 +130,13 @@ impl RemoteConsumers {
         let (session, Request::Subscribe { consumer, settings, .. }) = (asked.session, &asked.request) else {
             return;
         };
+        let services = connection.caller().shared_services();
+        let transfer_window = connection.next_transfer_window();
         connection.subscriptions().add(
+            services.queues(),
             (session, *consumer),
             Arc::clone(&queue),
-            Slot::REMOTE,
+            (Slot::REMOTE, transfer_window),
             settings.clone().into(),
         );
         if !super::outlasts_link(connection.caller(), owner) {

@@ -8,6 +8,7 @@ use crate::cluster::link::peer::Peer;
 use crate::cluster::settings::REQUEST_TIMEOUT;
 use crate::cluster::wire::group::ToSource;
 use crate::model::Place;
+use crate::runtime::Memory;
 use crate::store::group::{Conversation, QueueHead};
 use fairlead_cluster_api::Unreadable;
 use fairlead_cluster_api::replication::GroupId;
@@ -59,9 +60,9 @@ impl Wake for Signal {
 }
 
 impl Group {
-    pub(super) fn new(id: GroupId, timeout: Option<Duration>, now: Time) -> Group {
+    pub(super) fn new(id: GroupId, timeout: Option<Duration>, memory: &Memory, now: Time) -> Group {
         let (peer, signal) =
-            (Arc::new(Peer::new(Place::Group(id), Arc::default())), Arc::<Signal>::default());
+            (Arc::new(Peer::new(Place::Group(id), Arc::default(), memory)), Arc::<Signal>::default());
         peer.set_format(NINTH_FORMAT);
         Group {
             id,

@@ -83,7 +83,12 @@ impl Groups {
         let (mut groups, mut added) = (self.known.load().groups.clone(), Vec::new());
         for id in layout.groups.keys() {
             groups.entry(*id).or_insert_with(|| {
-                let group = Arc::new(Group::new(*id, timeout, node.services.clock().now()));
+                let group = Arc::new(Group::new(
+                    *id,
+                    timeout,
+                    node.services.runtime().memory(),
+                    node.services.clock().now(),
+                ));
                 added.push(Arc::clone(&group));
                 group
             });

@@ -17,7 +17,8 @@ use crate::store::group::Conversation;
 use bytes::Bytes;
 use fairlead_cluster_api::{LinkEnd, RunId, Unreadable};
 use fairlead_kernel::effect::DeliveryBatch;
-use fairlead_kernel::session::Request;
+use fairlead_kernel::queue::DiscardReason;
+use fairlead_kernel::session::{Publish, Request};
 use fairlead_kernel::{ConnectionId, SessionId, Time};
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -77,6 +78,8 @@ struct Outgoing {
     is_answered: bool,
     /// Whether the ledger has seen the record.
     is_noted: bool,
+    /// Whether the record waits for a leader however long that takes.
+    is_kept: bool,
 }
 
 /// A message for the leader, with its records.
@@ -95,6 +98,15 @@ impl Outgoing {
                 numbers.next().map(|first| first..=numbers.next_back().unwrap_or(first))
             })
             .ok()?
+    }
+
+    /// The number of a record's publishes whose loss no nack would report.
+    fn silent_publishes(&self) -> usize {
+        let Ok((Record::Publish(_), messages)) = Reader::new(&self.frame[self.range.clone()]).record() else {
+            return 0;
+        };
+        let count = |publishes: &[Publish<'_>]| publishes.iter().filter(|it| it.confirm.is_none()).count();
+        messages.publishes(SessionId(0), false, count).unwrap_or(0)
     }
 
     fn is_request_of(&self, connection: ConnectionId, session: Option<SessionId>) -> bool {
@@ -210,6 +222,7 @@ impl Source {
                 number: 0,
                 is_answered: false,
                 is_noted: false,
+                is_kept: false,
             });
             start = end;
         }
@@ -248,6 +261,14 @@ impl Source {
     fn follow_run(&mut self, node: LinkScope<'_>, now: Time) {
         let run = node.links.nodes().own_run();
         if std::mem::replace(&mut self.run, run).is_some_and(|before| Some(before) != run) {
+            let messages: usize = self.sent.iter().chain(&self.unsent).map(Outgoing::silent_publishes).sum();
+            if messages > 0 {
+                node.services.runtime().discards().add(DiscardReason::Unavailable, messages as u64);
+                tracing::warn!(
+                    messages,
+                    "publishes without confirms may be lost: the other nodes declared this one down before a group had committed them"
+                );
+            }
             self.give_up(node, |_| true, now);
             *self = Source {
                 run,
@@ -286,8 +307,9 @@ impl Source {
                     matches!(request, Request::Settle { .. } | Request::Modify { .. })
                 }
                 Record::ToGuest(connection, ToGuest::End(_)) => holders.contains(connection),
-                _ => false,
+                _ => it.is_kept,
             };
+            self.keep_silent_publishes(node, is_overdue, now);
             self.give_up(node, |it| is_overdue(it) && !waits(it), now);
             // No message is available without a leader, and clients treat an unanswered drain as a failure.
             if now.since(detached) >= REQUEST_TIMEOUT / 2 {
@@ -299,6 +321,26 @@ impl Source {
         }
         self.return_credit(node, now);
         self.peer.with(|state| state.frames.rest());
+    }
+
+    /// Keeps the overdue records with publishes that cannot be nacked. The credit bounds them. Other publishes in the
+    /// same records are nacked, which allows them to arrive after all.
+    fn keep_silent_publishes(
+        &mut self,
+        node: LinkScope<'_>,
+        is_overdue: impl Fn(&Outgoing) -> bool,
+        now: Time,
+    ) {
+        let mut nacked = Vec::new();
+        for outgoing in
+            self.sent.iter_mut().chain(&mut self.unsent).filter(|it| !it.is_kept && is_overdue(it))
+        {
+            outgoing.is_kept = outgoing.silent_publishes() > 0;
+            nacked.extend(outgoing.confirms().filter(|_| outgoing.is_kept));
+        }
+        nacked
+            .into_iter()
+            .for_each(|numbers| self.conclude(node, numbers, Fate::Unknown(LinkEnd::Lost), now));
     }
 
     /// Tells the senders of the selected records that their outcome is unknown, and forgets the records.

@@ -14,6 +14,7 @@ use crate::cluster::wire::calls::{Call, Returned};
 use crate::cluster::wire::frames::Frames;
 use crate::cluster::wire::{Record, Writer};
 use crate::model::Place;
+use crate::runtime::{Charge, Holder, Memory, MemoryAccount};
 use bytes::Bytes;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::Publish;
@@ -26,10 +27,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 use tokio::sync::oneshot;
 
-/// Bytes of publishes that may be on their way to a peer. A connection that sends more is not read.
-pub(crate) const CREDIT: u64 = 4 << 20;
-/// Each connection can send one batch beyond the credit. At this many bytes all publishers are stopped.
-const FAR_BEHIND: u64 = 256 << 20;
+/// The fewest and the most bytes of publishes that may be on their way to a peer, depending on the memory limit. A
+/// connection that sends more is not read.
+pub(crate) const LEAST_CREDIT: u64 = 1 << 20;
+pub(crate) const MOST_CREDIT: u64 = 4 << 20;
 /// While this many bytes of any kind wait to be sent, the peer's clients on this node are not read.
 const UNSENT: usize = 16 << 20;
 
@@ -50,6 +51,9 @@ pub(crate) struct Peer {
     state: Mutex<Option<PeerState>>,
     /// Bytes of publishes for which the peer has not made room again.
     owed: AtomicU64,
+    credit: u64,
+    /// Counts what all peers owe.
+    account: MemoryAccount,
     /// Rank: above `state`.
     pub(crate) figures: Mutex<SentFigures>,
     /// Rank: above `state`.
@@ -63,6 +67,7 @@ pub(crate) struct Peer {
 #[derive(Debug, Default)]
 pub(crate) struct PeerState {
     pub(crate) frames: Frames,
+    owed: Charge,
     /// The task that sends the frames.
     sender: Option<Waker>,
     /// The last number that a publish or a call got.
@@ -80,12 +85,14 @@ pub(crate) struct PeerState {
 }
 
 impl Peer {
-    pub(crate) fn new(place: Place, name: Arc<str>) -> Peer {
+    pub(crate) fn new(place: Place, name: Arc<str>, memory: &Memory) -> Peer {
         Peer {
             place,
             name,
             state: Mutex::new(Some(PeerState::default())),
             owed: AtomicU64::new(0),
+            credit: (memory.limit() / 256).clamp(LEAST_CREDIT, MOST_CREDIT),
+            account: memory.account(Holder::Forwarding).clone(),
             figures: Mutex::default(),
             addresses: Mutex::default(),
             digests: Mutex::default(),
@@ -147,7 +154,7 @@ impl Peer {
         mut publishes: impl Iterator<Item = (Publish<'m>, Option<Unconfirmed>)>,
         record: Record,
     ) -> Vec<Unconfirmed> {
-        self.wake_with(|PeerState { frames, number, unconfirmed, .. }| {
+        self.wake_with(|PeerState { frames, number, unconfirmed, owed, .. }| {
             let (first, mut added) = (*number + 1, Vec::new());
             let bytes = frames.write(|writer| {
                 for (publish, waiting) in publishes.by_ref() {
@@ -161,7 +168,7 @@ impl Peer {
                 record
             });
             unconfirmed.insert(first, added);
-            self.owed.fetch_add(bytes, Ordering::Relaxed);
+            owed.set(&self.account, self.owed.fetch_add(bytes, Ordering::Relaxed) + bytes);
         });
         publishes.filter_map(|(_, waiting)| waiting).collect()
     }
@@ -194,7 +201,7 @@ impl Peer {
                 publishes.iter().for_each(|publish| writer.publish(publish));
                 Record::Call(state.number, call)
             });
-            self.owed.fetch_add(bytes, Ordering::Relaxed);
+            state.owed.set(&self.account, self.owed.fetch_add(bytes, Ordering::Relaxed) + bytes);
         });
         let away = self.away();
         async { returned.await.unwrap_or(Err(away)) }
@@ -211,15 +218,16 @@ impl Peer {
     }
 
     pub(crate) fn has_credit(&self) -> bool {
-        self.owed.load(Ordering::Relaxed) < CREDIT
+        self.owed.load(Ordering::Relaxed) < self.credit
     }
 
     pub(crate) fn has_confirmed_all(&self) -> bool {
         self.with(|state| state.unconfirmed.first().is_none()) == Some(true)
     }
 
+    /// Each connection can send one batch beyond the credit. If they add up to this much, all publishers are stopped.
     pub(crate) fn is_far_behind(&self) -> bool {
-        self.owed.load(Ordering::Relaxed) > FAR_BEHIND
+        !self.has_credit() && self.account.bytes() > 64 * self.credit
     }
 
     /// Whether a connection may send more. If not, it is woken when that may have changed.
@@ -243,7 +251,10 @@ impl Peer {
     /// Take credit for publishes back, and wake the connections that wait.
     pub(crate) fn make_room(&self, bytes: u64) {
         self.owed.fetch_sub(bytes.min(self.owed.load(Ordering::Relaxed)), Ordering::Relaxed);
-        let paused = self.with(|state| std::mem::take(&mut state.paused));
+        let paused = self.with(|state| {
+            state.owed.set(&self.account, self.owed.load(Ordering::Relaxed));
+            std::mem::take(&mut state.paused)
+        });
         paused.unwrap_or_default().into_values().for_each(Waker::wake);
     }
 

@@ -9,6 +9,7 @@ use crate::cluster::transaction::held_parts::pending_write;
 use crate::cluster::wire::Record;
 use crate::model::Place;
 use crate::queue::Scratch;
+use crate::runtime::Holder;
 use crate::services::Services;
 use crate::store::group::QueueHead;
 use fairlead_cluster_api::LinkEnd;
@@ -115,7 +116,7 @@ impl Detours {
             Some(Detour::Closed { held, .. }) => {
                 let bytes = memory_of(&publishes);
                 self.held_bytes.fetch_add(bytes, Ordering::Relaxed);
-                services.runtime().memory_changed(bytes.cast_signed());
+                services.runtime().holder_changed(Holder::Departures, bytes.cast_signed());
                 held.extend(publishes);
             }
             Some(Detour::Open(destination)) => pass_on(node, *destination, publishes),
@@ -137,7 +138,7 @@ impl Detours {
         if let Some(Detour::Closed { held, .. }) = all.insert(queue, Detour::Open(destination)) {
             let bytes = memory_of(&held);
             self.held_bytes.fetch_sub(bytes, Ordering::Relaxed);
-            node.services.runtime().memory_changed(-bytes.cast_signed());
+            node.services.runtime().holder_changed(Holder::Departures, -bytes.cast_signed());
             pass_on(node, destination, held);
         }
     }

@@ -70,7 +70,10 @@ impl ReplicaHost for Host {
     }
 
     fn purge(&self, last: EntryId) {
-        self.with(|replica, _| replica.log.purge(last.index));
+        self.with(|replica, scope| {
+            replica.log.purge(last.index);
+            replica.steering.retention.count(scope.node.services.runtime().memory(), replica.log.memory());
+        });
     }
 
     fn entries(&self, range: Range<u64>, max_bytes: usize) -> Vec<Entry> {
@@ -127,7 +130,7 @@ impl ReplicaHost for Host {
             }
             let writer =
                 SnapshotWriter::new(store, &inventory, || (replica.state.clone(), replica.capture()))?;
-            replica.steering.note_snapshot(scope.now);
+            replica.steering.retention.begin_snapshot(scope.now);
             Ok((replica.state.applied.clone(), Box::new(Sending { host: self.clone(), writer }) as _))
         };
         self.with(send).ok_or(REMOVED)?
@@ -144,7 +147,11 @@ impl SnapshotSource for Sending {
         let chunk = run_blocking(|| self.writer.next_chunk());
         self.host.with(|replica, scope| match &chunk {
             Err(TransferError::Unreadable(reason)) => replica.steering.note_damage(scope, reason),
-            Ok(_) | Err(TransferError::Failed(_)) => replica.steering.note_snapshot(scope.now),
+            Err(TransferError::Failed(_)) => replica.steering.retention.note_chunk(0, scope.now),
+            Ok(chunk) => {
+                replica.steering.retention.note_chunk(chunk.as_ref().map_or(0, Bytes::len), scope.now);
+                scope.group.waker().wake_by_ref();
+            }
         });
         Box::pin(ready(chunk.map_err(|error| error.to_string())))
     }
@@ -191,6 +198,7 @@ impl SnapshotSink for Receiving {
     fn receive(&mut self, chunk: Bytes) -> Boxed<Result<(), String>> {
         let (services, now) = (&self.host.node.services, self.host.node.services.clock().now());
         self.bytes += chunk.len();
+        services.runtime().note_intake(chunk.len() as u64);
         if self.next_report <= now {
             self.next_report = now.after_milliseconds(REPORT_EVERY);
             tracing::info!(

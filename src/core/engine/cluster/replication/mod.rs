@@ -4,6 +4,7 @@
 //!
 //! - `member`: this node's part in one group, with the task that drives its source and its replica
 //! - `replica`, `host`, `steering`: this node's copy of a group, its interface to Raft, and its maintenance
+//! - `retention`: the memory of the groups' logs
 //! - `leader`: the work of a leader
 //! - `progress`, `report`: the state of the groups for operators
 
@@ -13,6 +14,7 @@ mod member;
 mod progress;
 mod replica;
 pub(super) mod report;
+mod retention;
 mod steering;
 
 use crate::cluster::context::{Cluster, Node};
@@ -49,8 +51,6 @@ pub(crate) struct ReplicaContext {
     links: Mutex<BTreeMap<RunId, Arc<Peer>>>,
     /// The version of the cluster metadata that this node is applying, or has applied last.
     metadata_version: AtomicU64,
-    /// The memory of the applied entries that all replicas keep for others.
-    retained_bytes: AtomicUsize,
     commit_times: CommitTimes,
     is_leaving: AtomicBool,
     /// The number of members that have not handed their group over.
@@ -59,17 +59,9 @@ pub(crate) struct ReplicaContext {
 
 impl Replicas {
     pub(crate) fn new(server: Server) -> Replicas {
-        let (links, metadata_version, retained_bytes, commit_times, is_leaving, not_handed_over) =
-            Default::default();
-        let context = ReplicaContext {
-            server,
-            links,
-            metadata_version,
-            retained_bytes,
-            commit_times,
-            is_leaving,
-            not_handed_over,
-        };
+        let (links, metadata_version, commit_times, is_leaving, not_handed_over) = Default::default();
+        let context =
+            ReplicaContext { server, links, metadata_version, commit_times, is_leaving, not_handed_over };
         Replicas { members: ArcSwap::default(), context: Arc::new(context) }
     }
 

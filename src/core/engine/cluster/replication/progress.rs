@@ -66,7 +66,7 @@ pub(super) fn publish(
 }
 
 fn measure(leader: &Replica, plan: &GroupPlan) -> Lags {
-    let purged = leader.log.stored(&leader.state.applied).purged.map(|purged| purged.index);
+    let purged = leader.log.purged_index();
     let lag = |replica: ReplicaId| {
         let matched = leader.steering.matched(replica);
         let needs_snapshot = matched < purged;

@@ -107,7 +107,6 @@ impl Replica {
     pub(super) fn remove(mut self, scope: Scope<'_>) {
         self.steering.raft().inspect(|raft| raft.stop());
         self.stop(scope);
-        self.steering.count_retained(scope, 0);
         self.log.remove();
         for (mut queue, mut log) in
             self.cells.values().map(|cell| cell.surrender(scope.node.services.queues()))
@@ -150,8 +149,10 @@ impl Replica {
         entries: Vec<Entry>,
         on_disk: OnDisk,
     ) -> Result<(), String> {
+        let before = self.log.memory();
         let position = self.log.append(entries, on_disk)?;
         self.steering.note_write(scope, position);
+        scope.node.services.runtime().note_intake(self.log.memory().saturating_sub(before));
         Ok(())
     }
 
@@ -223,9 +224,14 @@ impl Replica {
 
     /// Does whatever the leader can do now.
     pub(super) fn advance(&mut self, scope: Scope<'_>) {
-        let (Some(leadership), Some(raft)) = (&mut self.leadership, self.steering.raft()) else { return };
+        let (Some(leadership), Some(raft)) = (&mut self.leadership, self.steering.raft().cloned()) else {
+            return;
+        };
         leadership.advance(scope, Stored { state: &self.state, cells: &self.cells });
-        while let Some(data) = leadership.next_proposal(scope, &self.state, self.steering.retain_from()) {
+        while self.steering.retention.may_propose(scope.now)
+            && let Some(data) = leadership.next_proposal(scope, &self.state, self.steering.retain_from())
+        {
+            self.steering.retention.note_proposal(data.len(), scope.now);
             raft.propose(data);
         }
         let successor = leadership.successor();

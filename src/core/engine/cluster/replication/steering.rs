@@ -2,6 +2,7 @@
 //! is kept.
 
 use super::member::Scope;
+use super::retention::{Demand, Retention};
 use crate::cluster::map::Change;
 use crate::cluster::map::layout::{GroupPlan, LayoutChange};
 use crate::model::Place;
@@ -33,16 +34,6 @@ const TRANSFER_WITHIN: u64 = 1000;
 /// A replica counts as caught up if it lacks at most this many of the applied entries.
 const NEARLY: u64 = 64;
 
-/// The bytes of applied entries that a replica keeps for another one that is running.
-const RETAINED: usize = 64 << 20;
-/// The same for one that is not running, and for all when the node's replicas together keep twice `RETAINED`.
-const RETAINED_LEAST: usize = 8 << 20;
-/// The same while a snapshot is being sent, and for `AFTER_SNAPSHOT` milliseconds afterwards.
-const RETAINED_FOR_SNAPSHOT: usize = 256 << 20;
-const AFTER_SNAPSHOT: u64 = 10_000;
-/// The log is trimmed between ticks when it has grown by this many bytes.
-const TRIM_EVERY: usize = 8 << 20;
-
 /// What a replica should do about leadership.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Course {
@@ -73,10 +64,7 @@ pub(super) struct Steering {
     has_successor: bool,
     is_damaged: bool,
     lacks_a_node: bool,
-    /// Until when entries are kept for the receiver of a snapshot.
-    snapshot_until: Time,
-    /// What this replica has added to the node's count of retained bytes.
-    counted: usize,
+    pub(super) retention: Retention,
 }
 
 impl Steering {
@@ -97,8 +85,7 @@ impl Steering {
             has_successor: true,
             is_damaged,
             lacks_a_node: false,
-            snapshot_until: Time(0),
-            counted: 0,
+            retention: Retention::default(),
         }
     }
 
@@ -178,10 +165,6 @@ impl Steering {
         }
     }
 
-    pub(super) fn note_snapshot(&mut self, now: Time) {
-        self.snapshot_until = now.after_milliseconds(AFTER_SNAPSHOT);
-    }
-
     /// The index before which every replica has all entries.
     pub(super) fn retain_from(&self) -> u64 {
         self.view
@@ -199,27 +182,27 @@ impl Steering {
         self.pause_until(scope.now.after_milliseconds(TRANSFER_WITHIN));
     }
 
-    pub(super) fn count_retained(&mut self, scope: Scope<'_>, bytes: usize) -> usize {
-        let (total, before) = (&scope.context.retained_bytes, std::mem::replace(&mut self.counted, bytes));
-        total.fetch_add(bytes, Ordering::Relaxed);
-        total.fetch_sub(before, Ordering::Relaxed) - before
-    }
-
     pub(super) fn trim_if_long(&mut self, scope: Scope<'_>, log: &GroupLog, state: &GroupState) {
-        if log.retained_bytes() > self.counted + TRIM_EVERY {
+        if self.retention.is_trim_due(scope.node.services.runtime().memory(), log.memory()) {
             self.read_matched();
             self.trim(scope, log, state);
         }
     }
 
     fn trim(&mut self, scope: Scope<'_>, log: &GroupLog, state: &GroupState) {
-        let total = self.count_retained(scope, log.retained_bytes());
-        let usual = if self.lacks_a_node || total > 2 * RETAINED { RETAINED_LEAST } else { RETAINED };
-        let most = if scope.now < self.snapshot_until {
-            RETAINED_FOR_SNAPSHOT
-        } else {
-            scope.node.cluster.settings.retention.unwrap_or(usual)
-        };
+        let (memory, cluster) = (scope.node.services.runtime().memory(), &scope.node.cluster);
+        self.retention.count(memory, log.memory());
+        let is_in_reach = self.matched.values().any(|index| {
+            Some(*index) >= log.purged_index() && Some(*index) < state.applied.last.map(|last| last.index)
+        });
+        let demand = if is_in_reach && !self.lacks_a_node { Demand::Follower } else { Demand::Unlikely };
+        let allowed =
+            self.retention.allowed_bytes(memory, demand, cluster.groups.known.load().groups.len(), scope.now);
+        let most = cluster
+            .settings
+            .retention
+            .filter(|_| !self.retention.serves_snapshot(scope.now))
+            .unwrap_or(allowed as usize);
         // The entries that all replicas have are known to followers only from the leader's next entry.
         if let (Some(raft), Some(through)) =
             (&self.raft, log.purge_point(state.retain_from.max(self.retain_from()), most))
@@ -252,6 +235,9 @@ impl Steering {
         self.check_disk(scope);
         self.read_matched();
         self.trim(scope, log, state);
+        if self.lacks_a_node || self.view.membership.replicas.iter().all(|it| self.is_caught_up(*it, state)) {
+            self.retention.end_catching_up();
+        }
         if self.view.leader.is_none() && state.epoch == 0 && Some(plan.preferred) == nodes.own {
             self.raft().inspect(|raft| raft.campaign());
         }

@@ -104,10 +104,9 @@ impl Guest {
             }
             ToGuest::Credit(consumer, bytes) => {
                 let services = self.connection.caller().shared_services();
-                self.connection
-                    .subscriptions()
-                    .get(consumer)
-                    .inspect(|it| it.return_credit(services.queues(), bytes, now));
+                if let Some(consumer) = self.connection.subscriptions().get_mut(consumer) {
+                    consumer.return_credit(services.queues(), bytes, now);
+                }
             }
             ToGuest::Leave => self.leave(),
             ToGuest::End(end) => self.end(end, now),

@@ -7,7 +7,7 @@
 
 use crate::cluster::client::Client;
 use crate::cluster::client::context::ClientContext;
-use crate::cluster::link::peer::{CREDIT, Peer};
+use crate::cluster::link::peer::{LEAST_CREDIT, Peer};
 use crate::cluster::wire::{Reader, Record, unreadable};
 use crate::model::DEFAULT_HOST;
 use crate::services::Services;
@@ -110,7 +110,7 @@ impl Intake {
     }
 
     fn owes_room(&self) -> bool {
-        self.taken >= CREDIT / 8
+        self.taken >= LEAST_CREDIT / 2
     }
 
     /// Send late confirms, and credit. After an alarm, the janitor has this called again.

@@ -9,7 +9,7 @@ const FRAME: usize = 192 << 10;
 /// A shorter frame is copied, so that it does not keep a whole buffer until the peer has acknowledged it.
 const COPY_BELOW: usize = 32 << 10;
 /// Most buffers that are used again.
-const BUFFERS: usize = 32;
+const BUFFERS: usize = 12;
 
 #[derive(Debug, Default)]
 pub(crate) struct Frames {

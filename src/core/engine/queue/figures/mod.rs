@@ -274,6 +274,12 @@ impl Figures {
         counters.redelivered.saturating_sub(redelivered_before)
     }
 
+    /// Call this under the queue's lock.
+    pub(crate) fn publish_memory(&self, memory: i64) {
+        self.memory.store(memory.unsigned_abs(), Ordering::Relaxed);
+        self.version.fetch_add(1, Ordering::Release);
+    }
+
     /// Call this under the queue's lock, which also protects the version.
     pub(crate) fn publish_oldest_ready(&self, seconds: u32) {
         if self.oldest_ready.swap(seconds, Ordering::Relaxed) != seconds {

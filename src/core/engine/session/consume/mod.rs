@@ -92,12 +92,13 @@ impl Consuming<'_> {
     ) -> Result<Arc<ConsumerSettings>, Refusal> {
         let (caller, settings) = (self.caller, Arc::new(settings));
         let window = self.sessions.open(session).window.as_ref().map(|(window, _)| Arc::clone(window));
+        let transfer_window = self.subscriptions.next_transfer_window(caller);
         let mut attachment = Attachment {
             connection: caller.id,
             session,
             consumer: id,
             settings: &settings,
-            transfer_window: self.subscriptions.next_transfer_window(),
+            transfer_window,
             shared_window: window.is_some(),
         };
         let attached = caller.services.queues().step(&cell, now, |q| {
@@ -117,7 +118,13 @@ impl Consuming<'_> {
             QueueError::Refused(refusal) => refusal,
             QueueError::QueueGone(_) => Refusal::NotFound(Resource::Queue, cell.name.to_string()),
         })?;
-        self.subscriptions.add((session, id), cell, slot, Arc::clone(&settings));
+        self.subscriptions.add(
+            caller.services.queues(),
+            (session, id),
+            cell,
+            (slot, transfer_window),
+            Arc::clone(&settings),
+        );
         Ok(settings)
     }
 

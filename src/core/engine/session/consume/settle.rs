@@ -1,7 +1,7 @@
 //! Applies settlements. They are grouped by queue, each queue is locked once, and session windows are
 //! reopened afterwards.
 
-use crate::queue::QueueCell;
+use crate::queue::{LockedQueue, QueueCell};
 use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
 use crate::session::consume::subscriptions::Subscriptions;
@@ -78,12 +78,21 @@ impl<'a> Settler<'a> {
     ) {
         let services = self.caller.services();
         self.for_each_queue(&mut deliveries, |cell, of_queue| {
-            let delivered = self.subscriptions.with_slots(of_queue);
-            // A deleted queue has nothing left to settle.
-            if let Ok(outcome) =
-                services.queues().step(&cell, now, |q| q.queue.modify(&delivered, modification, &mut q.turn))
+            // Messages that are changed or copied must be in memory, and together they may not fit.
+            let needs_messages = modification.undeliverable_here || !modification.annotations.is_empty();
+            let pager = services.queues().pager().filter(|_| needs_messages);
+            for some in
+                self.subscriptions.with_slots(of_queue).chunks(if pager.is_some() { 1 } else { usize::MAX })
             {
-                services.counters().add(Counter::for_outcome(outcome), of_queue.len() as u64);
+                let modify = |q: &mut LockedQueue<'_>| q.queue.modify(some, modification, &mut q.turn);
+                let modified = match &pager {
+                    Some(pager) => pager.with_loaded(&cell, &[some[0].0], now, modify),
+                    None => services.queues().step(&cell, now, modify),
+                };
+                // A deleted queue has nothing left to settle.
+                modified
+                    .into_iter()
+                    .for_each(|it| services.counters().add(Counter::for_outcome(it), some.len() as u64));
             }
         });
         self.return_window_places(session, count_consumed(&deliveries), now);

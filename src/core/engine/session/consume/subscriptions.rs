@@ -4,6 +4,7 @@ use crate::connections::{ConsumerCounters, ConsumerDescription};
 use crate::queue::QueueRegistry;
 use crate::queue::{Placement, QueueCell, Queues};
 use crate::runtime::events::BrokerEvent;
+use crate::runtime::{Charge, MemoryAccount};
 use crate::session::caller::Caller;
 use crate::session::consume::leaving::stop_serving;
 use crate::session::dispatcher::Dispatcher;
@@ -35,6 +36,10 @@ pub(crate) struct Consumer {
     transfer_window: u32,
     /// Bytes that have left the outbox and are not returned as credit yet.
     owed: u64,
+    /// Counts `owed` while an adapter or another node holds the deliveries, and has not returned their credit in time.
+    overdraft: Charge,
+    /// The window's part of the broker's sum of windows.
+    _window: Charge,
     /// Whether the adapter buffers the deliveries, so that `owed` must not be returned yet.
     is_held: bool,
     /// Whether the client has set its credit as a delivery count.
@@ -74,7 +79,11 @@ impl Consumer {
     }
 
     /// Returns the credit for bytes that have left the outbox to a local queue.
-    pub(crate) fn return_credit(&self, queues: &Queues, bytes: u64, now: Time) {
+    pub(crate) fn return_credit(&mut self, queues: &Queues, bytes: u64, now: Time) {
+        self.owed = self.owed.saturating_sub(bytes);
+        if self.owed < u64::from(self.transfer_window / 2) {
+            self.overdraft.clear();
+        }
         // A deleted queue has no consumers.
         let _ = queues.step(&self.cell, now, |q| q.queue.grant(self.slot, 0, bytes, &mut q.turn));
     }
@@ -143,19 +152,23 @@ impl Subscriptions {
         active.filter(move |it| Some(it.session) != except).map(|consumer| &*consumer.cell.name)
     }
 
-    pub(super) fn next_transfer_window(&self) -> u32 {
-        (TRANSFER_BYTES / (self.consumers.len() + 1)).clamp(TRANSFER_LEAST, TRANSFER_MOST) as u32
+    pub(crate) fn next_transfer_window(&self, caller: &Caller) -> u32 {
+        // The client's node returns credit in halves of its own window, so this one must not be smaller.
+        let room =
+            if caller.role.is_forwarded() { usize::MAX } else { caller.services.queues().window_room() };
+        let share = (TRANSFER_BYTES / (self.consumers.len() + 1)).min(room);
+        share.clamp(TRANSFER_LEAST, TRANSFER_MOST) as u32
     }
 
     pub(crate) fn add(
         &mut self,
+        queues: &Queues,
         (session, id): (SessionId, ConsumerId),
         cell: Arc<QueueCell>,
-        slot: Slot,
+        (slot, transfer_window): (Slot, u32),
         settings: Arc<ConsumerSettings>,
     ) {
         self.sources = self.sources.saturating_add(1);
-        let transfer_window = self.next_transfer_window();
         let consumer = Consumer {
             id,
             session,
@@ -164,6 +177,8 @@ impl Subscriptions {
             settings,
             transfer_window,
             owed: 0,
+            overdraft: Charge::default(),
+            _window: Charge::new(queues.delivery_budget().windows(), transfer_window.into()),
             is_held: false,
             has_credit_limit: false,
             encoded: 0,
@@ -224,11 +239,19 @@ impl Subscriptions {
 
     /// Counts deliveries that have left the outbox. With `returns_credit`, their bytes are owed to the queue.
     #[inline]
-    pub(crate) fn count_encoded(&mut self, run: &Run, returns_credit: bool) -> Option<&Consumer> {
+    pub(crate) fn count_encoded(
+        &mut self,
+        run: &Run,
+        returns_credit: bool,
+        account: &MemoryAccount,
+    ) -> Option<&Consumer> {
         let index = self.index(run.consumer?)?;
         let consumer = &mut self.consumers[index];
         let was_due = consumer.is_credit_due();
         consumer.owed += run.cost;
+        if (consumer.is_held || !returns_credit) && consumer.owed >= u64::from(consumer.transfer_window / 2) {
+            consumer.overdraft.set(account, consumer.owed);
+        }
         consumer.encoded = consumer.encoded.wrapping_add(run.count);
         consumer.counters.count_delivered(run.count.into());
         if returns_credit && !was_due && consumer.is_credit_due() {
@@ -238,9 +261,10 @@ impl Subscriptions {
     }
 
     /// Begins or ends the time in which a consumer's bytes are not returned as credit.
-    pub(crate) fn hold_output(&mut self, id: ConsumerId, hold: bool) {
+    pub(crate) fn hold_output(&mut self, id: ConsumerId, hold: bool, account: &MemoryAccount) {
         let Some(consumer) = self.get_mut(id) else { return };
         consumer.is_held = hold;
+        consumer.overdraft.set(account, if hold { consumer.owed } else { 0 });
         if consumer.is_credit_due() {
             self.credit_due.push(id);
         }

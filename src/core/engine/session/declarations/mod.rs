@@ -8,6 +8,7 @@
 mod events;
 
 use crate::queue::{DeleteIf, QueueCell, Queues, apply_commands};
+use crate::runtime::MemoryLevel;
 use crate::runtime::events::Disposition;
 use crate::session::caller::Caller;
 use crate::session::requests::Answer;
@@ -112,7 +113,25 @@ impl Declarations<'_> {
         request: &Request,
         topology: &Topology,
     ) -> Result<Decision, Refusal> {
-        self.decide_with_id(session, request, topology, || self.caller.services.queues().registry().next_id())
+        let services = &self.caller.services;
+        let decision =
+            self.decide_with_id(session, request, topology, || services.queues().registry().next_id())?;
+        let adds = matches!(
+            request,
+            Request::DeclareQueue { .. }
+                | Request::EnsureQueue { .. }
+                | Request::DeclareExchange { .. }
+                | Request::EnsureExchange { .. }
+                | Request::Bind(_)
+                | Request::BindKey(_)
+                | Request::BindAlone(_)
+                | Request::ReplaceBindings { .. }
+        );
+        // The node of a forwarded request has checked its own memory, and every node has the whole topology.
+        if adds && !decision.commands.is_empty() && !self.caller.role.is_forwarded() {
+            services.runtime().check_memory(MemoryLevel::Critical)?;
+        }
+        Ok(decision)
     }
 
     fn decide_with_id(

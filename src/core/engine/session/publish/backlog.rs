@@ -1,5 +1,7 @@
-//! Stops reading from a publisher while too many records wait for the disk and some of them are its own.
+//! Stops reading from a publisher while too many records wait for the disk and some of them are its own, and while the
+//! memory of the process is high.
 
+use crate::runtime::MemoryLevel;
 use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
 use fairlead_journal::Position;
@@ -10,6 +12,8 @@ pub(crate) struct WriteBacklog {
     /// The position of the connection's last record, unless that is known to be on disk.
     recorded: Option<Position>,
     is_waiting: bool,
+    /// Whether the connection has published while memory was short, and has not been read since.
+    needs_memory: bool,
 }
 
 impl WriteBacklog {
@@ -20,11 +24,31 @@ impl WriteBacklog {
 
     #[inline]
     pub(crate) fn has_records(&self) -> bool {
-        self.recorded.is_some()
+        self.recorded.is_some() || self.needs_memory
+    }
+
+    /// Notes a batch of publishes.
+    #[inline]
+    pub(crate) fn note_publishes(&mut self, caller: &Caller) {
+        let memory = caller.services.runtime().memory();
+        if memory.is_short() || memory.process().level() > MemoryLevel::Ample {
+            self.needs_memory = true;
+            // Its messages may cause others to be spilled, so a transient publisher must not outrun the disk either.
+            self.add(caller.services.store().map(|store| store.last_appended()));
+        }
     }
 
     /// Ready when the connection may be read.
     pub(crate) fn poll(&mut self, caller: &Caller, context: &mut Context<'_>) -> Poll<()> {
+        if self.needs_memory {
+            let runtime = caller.services.runtime();
+            // During an alarm the adapter decides what is read, so that acknowledgements get through.
+            if runtime.memory().process().level() >= MemoryLevel::High && !runtime.pressure().memory() {
+                runtime.pause_reader(caller.id, context.waker());
+                return Poll::Pending;
+            }
+            self.needs_memory = false;
+        }
         let (Some(recorded), Some(store)) = (self.recorded, caller.services.store()) else {
             return Poll::Ready(());
         };

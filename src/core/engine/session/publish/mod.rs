@@ -18,6 +18,7 @@ pub(crate) mod side_effects;
 
 use crate::access::Quota;
 use crate::queue::{BatchScratch, Scratch};
+use crate::runtime::Holder;
 use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
 use crate::session::dispatcher::{Dispatcher, Requester};
@@ -187,6 +188,7 @@ impl Publishing<'_> {
             self.publisher.backlog.add(recorded);
             self.publisher.held_confirms.add(position, batch.events.drain(before..));
         }
+        self.publisher.backlog.note_publishes(caller);
         let enqueued = scratch.batch.assignments.len();
         scratch.batch.clear();
         if let Some(effects) = &batch.side_effects {
@@ -324,6 +326,7 @@ impl Publishing<'_> {
         if self.dispatcher.publish_in_branch(&mut Requester { caller, sessions: self.sessions }, publish)? {
             return Ok(());
         }
+        caller.services.queues().free_memory_if_short();
         let session = self.sessions.open(publish.session);
         match session.branches.current() {
             Some(branch) => caller.services.coordinator().hold_in_branch(branch, publish),
@@ -380,7 +383,7 @@ impl Publishing<'_> {
         };
         if let Some(exchange) = batch.topology.exchange(publish.message.exchange) {
             let (message, added) = histories.record(exchange, &batch.entry(index), batch.topology.version());
-            self.caller.services.runtime().memory_changed(added);
+            self.caller.services.runtime().holder_changed(Holder::ExchangeHistories, added);
             batch.replace_message(index, message);
         }
         if is_relayed {

@@ -34,7 +34,7 @@ impl CopiedBodies {
         self.turn += u32::from(self.queue.replace(queue) != Some(queue));
         let (stream, body) = (StreamId(queue.0), message.body());
         if body.len() < SHARE_FROM {
-            return store.append_whole_message((stream, kind::COPY), message, bytes);
+            return store.append_whole_message((stream, kind::COPY), message, Part::Slice(bytes));
         }
         let checksum = crc32c::crc32c(body);
         if let Some(at) = self.candidate(checksum).and_then(|first| records_of_body(store, first, body))
@@ -44,7 +44,7 @@ impl CopiedBodies {
                 message.moved(message.sequence, 0, BodyAt::Shared { at: &at, length: body.len() as u64 });
             return (store.append_live(stream, kind::COPY, &[Part::Slice(&record)]), at);
         }
-        let records = store.append_whole_message((stream, kind::COPY), message, bytes);
+        let records = store.append_whole_message((stream, kind::COPY), message, Part::Slice(bytes));
         if self.stored.len() < MAX_BODIES {
             self.stored.insert((checksum, self.turn, records.0));
         }

@@ -9,6 +9,7 @@ use super::{kind, stream_of};
 use crate::model::{DecodeError, decode, encode_named};
 use crate::store::records::message::{BodyAt, PlainMessages, StoredMessage, WHOLE_BODY};
 use crate::store::{Store, message_records};
+use bytes::Bytes;
 use fairlead_cluster_api::replication::{
     Applied, Entry, EntryId, GroupId, Membership, OnDisk, Payload, ReplicaId, StoredLog, Vote,
 };
@@ -20,6 +21,8 @@ use std::sync::Arc;
 
 /// The longest record of an entry or of a checkpoint.
 const PIECE_BYTES: usize = 1 << 20;
+/// The journal shares a message of this size with its entry, instead of copying it.
+const SHARED_FROM: usize = 64 << 10;
 /// The memory that an entry takes besides its data.
 const ENTRY_OVERHEAD: usize = 256;
 
@@ -205,9 +208,15 @@ impl GroupLog {
         }
     }
 
-    /// The memory of the applied entries.
-    pub(crate) fn retained_bytes(&self) -> usize {
-        self.applied_bytes
+    /// The memory of the entries, in bytes.
+    pub(crate) fn memory(&self) -> u64 {
+        (self.applied_bytes + self.unapplied.iter().map(|logged| memory_of(&logged.entry)).sum::<usize>())
+            as u64
+    }
+
+    /// The index of the last entry that the log no longer has.
+    pub(crate) fn purged_index(&self) -> Option<u64> {
+        self.purged.map(|purged| purged.index)
     }
 
     /// The last index to purge, so that only entries from `needed` on remain, and at most `most_bytes` of
@@ -325,14 +334,14 @@ impl GroupLog {
                 let mut plain = PlainMessages::default();
                 for message in sections.messages() {
                     let message = message?;
-                    if message.len() <= WHOLE_BODY && plain.decode(message).is_some() {
+                    if message.len() < SHARED_FROM && plain.decode(message).is_some() {
                         stored.positions.push(self.store.append_live(
                             self.stream,
                             kind::MESSAGE,
                             &[Part::Slice(message)],
                         ));
                     } else {
-                        self.write_message(message, &mut stored)?;
+                        self.write_message(&data.slice_ref(message), &mut stored)?;
                     }
                 }
                 rest = [&data[..HEADER_BYTES], sections.tail].concat();
@@ -347,10 +356,12 @@ impl GroupLog {
         Some((LogEntry { entry, stored, from }, position))
     }
 
-    fn write_message(&self, bytes: &[u8], stored: &mut StoredMessages) -> Option<()> {
+    fn write_message(&self, bytes: &Bytes, stored: &mut StoredMessages) -> Option<()> {
         let message = StoredMessage::decode(bytes)?;
         let (position, parts) = match (message.shared, &message.parts[..]) {
-            (None, []) => self.store.append_whole_message((self.stream, kind::MESSAGE), &message, bytes),
+            (None, []) => {
+                self.store.append_whole_message((self.stream, kind::MESSAGE), &message, Part::Shared(bytes))
+            }
             (Some(length), [index]) => {
                 let first = *stored.positions.get(usize::try_from(*index).ok()?)?;
                 let at = stored.parts.get(&first).cloned().unwrap_or_else(|| [first].into());
@@ -379,14 +390,18 @@ impl Store {
         &self,
         (stream, kind): (StreamId, Kind),
         message: &StoredMessage<'_>,
-        bytes: &[u8],
+        bytes: Part<'_>,
     ) -> (u64, Box<[u64]>) {
         if message.body().len() <= WHOLE_BODY {
-            return (self.append_live(stream, kind, &[Part::Slice(bytes)]), Box::default());
+            return (self.append_live(stream, kind, &[bytes]), Box::default());
         }
-        let parts = message.body().chunks(WHOLE_BODY);
-        let parts: Box<[u64]> =
-            parts.map(|part| self.append_live(stream, kind::BODY, &[Part::Slice(part)])).collect();
+        let append = |part: &[u8]| match bytes {
+            Part::Shared(bytes) => {
+                self.append_live(stream, kind::BODY, &[Part::Shared(&bytes.slice_ref(part))])
+            }
+            Part::Slice(_) => self.append_live(stream, kind::BODY, &[Part::Slice(part)]),
+        };
+        let parts: Box<[u64]> = message.body().chunks(WHOLE_BODY).map(append).collect();
         let record = message.moved(message.sequence, 0, BodyAt::Parts(&parts));
         (self.append_live(stream, kind, &[Part::Slice(&record)]), parts)
     }

@@ -237,6 +237,7 @@ impl Target<'_> {
                 delivery_count: 0,
                 redelivered: false,
                 position: 0,
+                is_spilled: false,
                 key: self.queue.key_of(&entry.message),
                 message: SavedMessage::Stored { length },
             };

@@ -266,7 +266,7 @@ impl SnapshotReader {
     }
 
     fn receive_entries(&mut self, chunk: &mut &[u8], runtime: &Runtime) -> Result<(), TransferError> {
-        let page = take_message(chunk).and_then(decode_page).ok_or(MALFORMED)?;
+        let page = take_message(chunk).and_then(|page| decode_page(page, 0)).ok_or(MALFORMED)?;
         let (queue, log) = self.queues.last_mut().ok_or(MALFORMED)?;
         let mut old = self.old.get_mut(&queue.id());
         log.before_step(queue, runtime.memory());

@@ -7,7 +7,7 @@ use super::fields::Fields;
 use super::message::StoredMessage;
 use crate::model::{AdministeredChange, decode, group_of};
 use crate::store::group::{GroupDescriber, QueueHead, group_of_stream};
-use crate::store::{ADMINISTERED, CATALOGUE, kind};
+use crate::store::{ADMINISTERED, CATALOGUE, SPILLED, kind};
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_journal::{Stored, StreamId};
 use fairlead_kernel::QueueId;
@@ -47,8 +47,11 @@ impl Describer {
     /// The group whose log or whose queue is in this stream.
     #[must_use]
     pub fn group(stream: StreamId) -> Option<u8> {
-        let of_queue = || group_of(QueueId(stream.0)).filter(|_| stream != ADMINISTERED);
-        group_of_stream(stream).or_else(of_queue).map(|group| group.0)
+        let of_queue = || group_of(QueueId(stream.0));
+        group_of_stream(stream)
+            .or_else(of_queue)
+            .filter(|_| ![ADMINISTERED, SPILLED].contains(&stream))
+            .map(|group| group.0)
     }
 
     /// Learn queues' names from a part of the newest checkpoint.
@@ -82,6 +85,8 @@ impl Describer {
             self.catalogue(record)
         } else if record.stream == ADMINISTERED {
             describe_administered(record)
+        } else if record.stream == SPILLED {
+            Some(Described { kind: "spilled", queue: None, details: Vec::new() })
         } else if let Some(group) = group_of_stream(record.stream) {
             let mut created = Vec::new();
             let described = self.groups.entry(group).or_default().describe(record, &mut created);
@@ -297,7 +302,7 @@ pub(in crate::store) fn message_details(message: &StoredMessage<'_>, origin: &'s
 
 /// The number of entries of a page, and their first and last sequence.
 fn page_details(page: &[u8]) -> Option<Details> {
-    let entries = entries::decode_page(page)?.entries;
+    let entries = entries::decode_page(page, 0)?.entries;
     let (first, last) = (entries.first()?.sequence.0, entries.last()?.sequence.0);
     let bounds = [("messages", entries.len() as u64), ("first", first), ("last", last)];
     Some(bounds.map(|(name, number)| (name, Detail::Number(number))).to_vec())

@@ -10,7 +10,8 @@
 //!
 //! ```text
 //! sequence delta | position delta, zigzag | body length
-//! flags: 1 redelivered, 2 expires, 4 delivery count, 8 priority, 16 parts, 32 due, 64 key; the optional fields follow:
+//! flags: 1 redelivered, 2 expires, 4 delivery count, 8 priority, 16 parts, 32 due, 64 key, 128 spilled;
+//!   the optional fields follow:
 //! expires | delivery count | priority | due | key XOR the previous key | number of parts,
 //!   each part's position minus the entry's, zigzag
 //! ```
@@ -30,6 +31,8 @@ const PRIORITY: u64 = 8;
 const PARTS: u64 = 16;
 const DUE: u64 = 32;
 const KEY: u64 = 64;
+/// Only in a page: the message is transient, and belongs to the process that wrote it.
+const SPILLED: u64 = 128;
 /// The flag of a stored page that has times of arrival.
 const ARRIVALS: u64 = 2;
 /// The flag of a stored page of delayed entries.
@@ -64,11 +67,14 @@ pub(crate) struct Page {
     pub(crate) parts: HashMap<u64, Box<[u64]>>,
 }
 
-/// Decode a page. Returns `None` if it is not one.
-pub(crate) fn decode_page(page: &[u8]) -> Option<Page> {
+/// Decodes a page, without the spilled messages before the position `spilled_from`. Returns `None` if it is not a page.
+pub(crate) fn decode_page(page: &[u8], spilled_from: u64) -> Option<Page> {
     // An entry takes at least four bytes.
     let mut read = Page { entries: Vec::with_capacity(page.len() / 4), ..Page::default() };
     decode_entries(Fields(page), |entry, parts| {
+        if entry.is_spilled && entry.position < spilled_from {
+            return;
+        }
         if !parts.is_empty() {
             read.parts.insert(entry.position, parts.into());
         }
@@ -110,8 +116,19 @@ pub(crate) fn encode<'s>(
 fn put_stored_pages(part: &mut Vec<u8>, stored_pages: &[&StoredPage]) {
     put(part, stored_pages.len() as u64);
     for stored_page in stored_pages {
-        let StoredPage { first, last, messages, bytes, hash, redelivered, page, stored, arrivals, delay } =
-            stored_page;
+        let StoredPage {
+            first,
+            last,
+            messages,
+            bytes,
+            hash,
+            redelivered,
+            page,
+            stored,
+            arrivals,
+            delay,
+            spilled: _,
+        } = stored_page;
         let flags = flag(REDELIVERED, *redelivered)
             | flag(ARRIVALS, arrivals.is_some())
             | flag(DELAYED, delay.is_some());
@@ -151,6 +168,7 @@ fn get_stored_pages(fields: &mut Fields<'_>, mut each: impl FnMut(StoredPage)) -
             stored: stored?,
             arrivals,
             delay,
+            spilled: None,
         });
     }
     Some(())
@@ -177,6 +195,7 @@ pub(crate) fn put_entry(
         | flag(PRIORITY, entry.priority > 0)
         | flag(DUE, entry.due.0 != 0)
         | flag(KEY, key_change != 0)
+        | flag(SPILLED, entry.is_spilled)
         | flag(PARTS, parts.is_some());
     put(part, flags);
     for (wanted, number) in [
@@ -240,6 +259,7 @@ pub(crate) fn decode_entries(
             delivery_count: u16::try_from(count).ok()?,
             redelivered: flags & REDELIVERED != 0,
             position,
+            is_spilled: flags & SPILLED != 0,
             key,
             message: SavedMessage::Stored { length },
         };
@@ -297,6 +317,7 @@ mod tests {
             delivery_count: if number.is_multiple_of(7) { 300 } else { 0 },
             redelivered: number.is_multiple_of(2),
             position: if number.is_multiple_of(11) { 1 << 50 } else { 1000 + number * 77 },
+            is_spilled: number.is_multiple_of(17),
             message: SavedMessage::Stored { length: number as u32 * 1000 },
         }
     }
@@ -318,6 +339,7 @@ mod tests {
             redelivered: first > 100,
             page: 77 * first,
             stored: vec![(first, 3), (first << 20, 7)],
+            spilled: None,
         };
         let stored_pages = [stored_page(1), stored_page(200)];
         let parts = encode(Sequence(1 << 40), stored_pages.iter(), entries.iter().cloned(), &parts_of);
@@ -338,8 +360,10 @@ mod tests {
         }
         assert!(read == entries);
         assert_eq!(cold, stored_pages);
-        let page = decode_page(&encode_page(&entries, &parts_of));
+        let page = decode_page(&encode_page(&entries, &parts_of), 0);
         assert!(page.is_some_and(|page| page.entries == entries && page.parts == parts_of));
+        let restarted = decode_page(&encode_page(&entries, &parts_of), u64::MAX).unwrap();
+        assert!(restarted.entries.iter().eq(entries.iter().filter(|entry| !entry.is_spilled)));
         let one = &encode(Sequence(2), stored_pages.iter(), std::iter::once(entry(0)), &HashMap::new())[0];
         let without_entry = encode(Sequence(2), stored_pages.iter(), std::iter::empty(), &HashMap::new());
         for length in (0..one.len()).filter(|length| *length != without_entry[0].len()) {

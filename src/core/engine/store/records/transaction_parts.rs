@@ -55,6 +55,7 @@ pub(crate) fn encode(
             delivery_count: 0,
             redelivered: false,
             position: *position,
+            is_spilled: false,
             message: SavedMessage::Stored { length },
         };
         put_entry(&mut out, &saved, &mut before, parts_of.get(position).map(|parts| &**parts));
@@ -113,6 +114,7 @@ mod tests {
             delivery_count: 0,
             redelivered: false,
             position,
+            is_spilled: false,
             message: SavedMessage::Stored { length: 5 },
         };
         let saved = SavedPart {

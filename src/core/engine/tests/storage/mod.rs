@@ -4,6 +4,7 @@ mod administration;
 mod arguments;
 mod backlogs;
 mod branches;
+mod budget;
 mod checkpoints;
 mod delays;
 pub(crate) mod disk;

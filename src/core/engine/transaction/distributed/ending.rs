@@ -3,6 +3,7 @@
 
 use super::{BranchCell, BranchWork, Branches, TIMEOUT_MOST};
 use crate::queue::{QueueCell, TURN};
+use crate::runtime::Holder;
 use crate::runtime::counters::Counter;
 use crate::topology::VirtualHost;
 use crate::transaction::{Coordinator, EndingTransaction, PreparedParts, SettlementsByQueue, WaitingPublish};
@@ -301,7 +302,7 @@ impl Coordinator {
             state.prepared_parts.cells = queues.into_iter().map(|(queue, _)| (queue.id(), queue)).collect();
         }
         host.branches().add_bytes(bytes);
-        self.runtime.memory_changed(bytes as i64);
+        self.runtime.holder_changed(Holder::Transactions, bytes as i64);
         Branches::insert(&mut self.branches.known.lock(), &cell);
     }
 

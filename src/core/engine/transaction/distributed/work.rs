@@ -3,6 +3,7 @@
 use super::ending::FAILED;
 use super::{BranchCell, BranchWork};
 use crate::queue::QueueCell;
+use crate::runtime::Holder;
 use crate::runtime::OVERHEAD;
 use crate::runtime::counters::Counter;
 use crate::transaction::SettlementsByQueue;
@@ -77,9 +78,9 @@ impl Coordinator {
         bytes: u64,
         work: impl FnOnce(&mut BranchWork),
     ) -> Result<bool, Refusal> {
-        let (limit, of_host) = {
+        let (limit, of_host, of_broker) = {
             let settings = self.runtime.settings();
-            (settings.transaction_bytes, settings.branch_bytes)
+            (settings.transaction_bytes, settings.branch_bytes, settings.transaction_memory)
         };
         let mut state = cell.state.lock();
         if state.moved_to.is_some() {
@@ -91,6 +92,9 @@ impl Coordinator {
         if state.bytes + bytes > limit {
             return Err(Refusal::TooMany { bound: Bound::Transaction, limit });
         }
+        if self.runtime.memory().account(Holder::Transactions).bytes() + bytes > of_broker {
+            return Err(Refusal::TooMany { bound: Bound::BranchBytes, limit: of_broker });
+        }
         if cell.host.branches().add_bytes(bytes) > of_host {
             cell.host.branches().remove_bytes(bytes);
             return Err(Refusal::TooMany { bound: Bound::BranchBytes, limit: of_host });
@@ -98,14 +102,14 @@ impl Coordinator {
         state.bytes += bytes;
         work(&mut state.work);
         drop(state);
-        self.runtime.memory_changed(bytes as i64);
+        self.runtime.holder_changed(Holder::Transactions, bytes as i64);
         Ok(true)
     }
 
     /// Count `bytes` less for the branch.
     pub(super) fn count_freed(&self, cell: &BranchCell, bytes: u64) {
         cell.host.branches().remove_bytes(bytes);
-        self.runtime.memory_changed(-(bytes as i64));
+        self.runtime.holder_changed(Holder::Transactions, -(bytes as i64));
     }
 
     /// Drop the branch's work. Its deliveries go back to their queues.

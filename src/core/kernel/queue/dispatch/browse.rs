@@ -39,9 +39,10 @@ impl Queue {
                     self.fetch_message(entry_index, turn.effects);
                     break;
                 }
-                if !self
-                    .consumers
-                    .affords(index, || size_of(&self.state.contents, &self.readers, entry_index))
+                if !turn.effects.allowance.admits(self.state.contents.at(entry_index).size)
+                    || !self
+                        .consumers
+                        .affords(index, || size_of(&self.state.contents, &self.readers, entry_index))
                     || !self.window_open(index, turn)
                 {
                     break;

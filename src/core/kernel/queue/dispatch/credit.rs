@@ -99,10 +99,10 @@ impl Queue {
         }
         let Some(consumer) = self.consumers.get(slot).filter(|_| has_credit) else { return true };
         let (browse, has_room) = (consumer.browse, consumer.outbox_room > 0);
-        if !has_room {
+        if !has_room || turn.effects.allowance.lacks_bytes {
             return false;
         }
-        if !browse && self.hold(turn.now).is_some() {
+        if !browse && (self.hold(turn.now).is_some() || turn.effects.allowance.lacks_entries) {
             return true;
         }
         let waits = match browse {

@@ -165,16 +165,18 @@ impl DeliveryBatch {
         self.expiries.clear();
         self.copied.labels.clear(keep);
         self.release_chunks();
-        self.shared_bytes = 0;
         self.runs.shrink_to(keep / size_of::<Run>());
         self.records.shrink_to(keep / size_of::<Record>());
         self.copied.bytes.shrink_to(keep);
         self.expiries.shrink_to(keep / size_of::<(usize, Time)>());
     }
 
-    /// Lets the queues reuse their chunks. No delivery of the batch may be read afterwards.
+    /// Lets go of the chunks and messages that the batch shares. No delivery of the batch may be read afterwards.
     pub fn release_chunks(&mut self) {
         self.chunks = Vec::new();
+        if std::mem::take(&mut self.shared_bytes) > 0 {
+            self.records.iter_mut().for_each(|record| record.source = Source::Packed { offset: 0, label: 0 });
+        }
     }
 
     /// Move all deliveries of `other` to the end of this batch. An empty batch takes the other's buffers.

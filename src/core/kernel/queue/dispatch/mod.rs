@@ -50,6 +50,11 @@ impl Queue {
     }
 
     pub(super) fn dispatch_ready<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
+        if !turn.effects.allowance.is_open {
+            let has_takers = self.consumers.front().is_some() || !self.consumers.browsers.is_empty();
+            turn.effects.allowance.lacks_bytes |= has_takers && self.ready().messages > 0;
+            return;
+        }
         if !self.consumers.browsers.is_empty() {
             if self.stream.is_some() {
                 return self.dispatch_readers(turn);
@@ -69,6 +74,9 @@ impl Queue {
                 self.read_ahead(turn.effects);
             }
         }
+        // Deliveries that need no acknowledgement are settled now, which makes room for more.
+        turn.effects.more |=
+            turn.effects.allowance.lacks_entries && !turn.effects.scratch.accepted.is_empty();
         self.flush_accepted(turn);
     }
 
@@ -92,7 +100,7 @@ impl Queue {
                 self.serve_in_turn(turn)
             };
             match stopped {
-                StopReason::Empty => return,
+                StopReason::Empty | StopReason::Withheld => return,
                 StopReason::Refused => {}
                 StopReason::Stored(sequence) => {
                     if let Some(entry_index) = self.state.contents.find(sequence) {
@@ -123,9 +131,10 @@ impl Queue {
         let slot = consumers.slot(index);
         let Some(consumer) = consumers.at_mut(index) else { return StopReason::Refused };
         let mut accepted = std::mem::take(&mut turn.effects.scratch.accepted);
+        let mut allowance = turn.effects.allowance;
         let batch = turn.effects.batch(slot, || run);
         let mut delivered = 0;
-        let stopped = state.contents.acquire_while(expiry, |chunks, entry| {
+        let stopped = state.contents.acquire_while(expiry, &mut allowance, |chunks, entry| {
             if !consumer.can_take() {
                 return false;
             }
@@ -146,7 +155,7 @@ impl Queue {
             counters.delivered_no_ack += delivered;
         }
         consumers.end_turn(index);
-        turn.effects.scratch.accepted = accepted;
+        (turn.effects.scratch.accepted, turn.effects.allowance) = (accepted, allowance);
         stopped
     }
 
@@ -154,7 +163,8 @@ impl Queue {
     fn serve_in_turn<L, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) -> StopReason {
         let expiry = self.expiry_check(turn.now);
         let Queue { state, consumers, counters, settings, id, .. } = self;
-        state.contents.acquire_while(expiry, |chunks, entry| {
+        let mut allowance = turn.effects.allowance;
+        let stopped = state.contents.acquire_while(expiry, &mut allowance, |chunks, entry| {
             while let Some(index) = consumers.front() {
                 let slot = consumers.slot(index);
                 let Some(consumer) = consumers.at_mut(index) else { return false };
@@ -174,7 +184,9 @@ impl Queue {
                 return true;
             }
             false
-        })
+        });
+        turn.effects.allowance = allowance;
+        stopped
     }
 
     /// Deliver new messages at once to consumers that do not settle. Such messages never become entries. This
@@ -194,6 +206,7 @@ impl Queue {
             || self.stream.is_some()
             || turn.effects.scratch.duplicates.is_some()
             || entries.is_empty()
+            || turn.effects.allowance.large_bytes == 0
         {
             return 0;
         }
@@ -281,6 +294,7 @@ impl Queue {
             Some(message) => append_marked(batch, message, contents.at(entry_index), mark),
             None => append(batch, &contents.chunks, contents.at(entry_index), mark),
         };
+        effects.allowance.spend(contents.at(entry_index).size);
         let Some(consumer) = self.consumers.at_mut(index) else { return false };
         consumer.charge(cost);
         consumer.acknowledge

@@ -10,8 +10,6 @@ use crate::queue::Queue;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::{Entry, FETCHING, MessageLocation};
 
-/// Bytes to ask the store for at a time: enough for one read, and little beside a queue's memory budget.
-pub(crate) const READ_AHEAD: usize = 1 << 20;
 /// Bytes that a stored message has besides its body, roughly.
 pub(crate) const FETCH_COST: usize = 256;
 
@@ -45,11 +43,12 @@ impl Queue {
         let level = &mut self.state.contents.levels[entry_index.level_index];
         while let Some(place) = next {
             for entry in level.rest_of_block(place).iter_mut().filter(|entry| entry.is_live()) {
-                if bytes >= READ_AHEAD
+                if bytes >= effects.allowance.read_ahead
                     || !matches!(entry.location, MessageLocation::Stored)
                     || entry.has(FETCHING)
                     || !entry.is_ready()
                     || entry.size as usize > size_max
+                    || !effects.allowance.reserve(entry.size)
                 {
                     return;
                 }
@@ -62,14 +61,16 @@ impl Queue {
         }
     }
 
-    /// Asks the store for the message of this entry alone, unless that was done already.
-    pub(crate) fn fetch_one(&mut self, entry_index: EntryIndex, effects: &mut Effects) {
+    /// Asks the store for the message of this entry alone, unless that was done already. Returns false if the step's
+    /// allowance is used up.
+    pub(crate) fn fetch_one(&mut self, entry_index: EntryIndex, effects: &mut Effects) -> bool {
         let entry = self.state.contents.at_mut(entry_index);
-        if !entry.has(FETCHING) {
+        if !entry.has(FETCHING) && effects.allowance.reserve(entry.size) {
             entry.flags |= FETCHING;
             let Entry { sequence, position, size: length, .. } = *entry;
             effects.fetches.push(Fetch { sequence, position, length });
         }
+        entry.has(FETCHING)
     }
 
     /// Like [`Queue::fetch_from`], and note when to ask for more.
@@ -97,7 +98,7 @@ impl Queue {
             && !contents.is_over_budget()
             && let Some(place) = contents.levels[next.level_index].find_from(Sequence(half.last.0 + 1))
         {
-            self.fetch_for_dispatch(EntryIndex { place, ..next }, READ_AHEAD, effects);
+            self.fetch_for_dispatch(EntryIndex { place, ..next }, effects.allowance.read_ahead, effects);
         }
     }
 }

@@ -154,6 +154,10 @@ impl Queue {
             self.fetch_next(entry_index, turn.effects);
             return TryResult::Wait;
         };
+        let allowance = &mut turn.effects.allowance;
+        if allowance.deliveries(self.unsettled().messages) == 0 || !allowance.admits(entry.size) {
+            return TryResult::Wait;
+        }
         let publisher = message.publisher;
         let size = self.readers.of(message.origin).size(&message);
         let group = self.group_of(&message).map(Vec::into_boxed_slice);

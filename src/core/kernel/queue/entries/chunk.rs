@@ -93,8 +93,12 @@ impl Chunks {
         }
     }
 
-    /// Free what an empty queue does not need.
+    /// Frees the memory that is only kept for future messages.
     pub(crate) fn trim(&mut self) {
+        self.allocated -= self.spare.take().map_or(0, |spare| spare.memory());
+        if self.filling.live == 0 {
+            self.allocated -= std::mem::take(&mut self.filling.messages).memory();
+        }
         if self.full.is_empty() && self.filling.live == 0 {
             let number = self.number.wrapping_add(1);
             *self = Chunks { first: number, number, ..Chunks::default() };

@@ -4,7 +4,7 @@
 
 use super::chunk::Chunks;
 use super::entry::{
-    ACQUIRED, Entry, ExpiryCheck, FETCHING, LEAVING, MessageLocation, REDELIVERED, SET_ASIDE,
+    ACQUIRED, Entry, ExpiryCheck, FETCHING, LEAVING, LOADED, MessageLocation, REDELIVERED, SET_ASIDE, SPILLED,
 };
 use super::key_index::{KeyIndex, Status};
 use super::message_memory::{keep_message, release_message, shared_size, view};
@@ -12,6 +12,7 @@ use super::page_list::PageList;
 use super::priority_level::{Place, PriorityLevel};
 use super::schedule::Schedule;
 use super::volume::Volume;
+use crate::allowance::Allowance;
 use crate::command::{NewEntry, SequenceRange};
 use crate::ids::Sequence;
 use crate::message::{HeadReaders, Message, MessageView};
@@ -32,6 +33,8 @@ pub(crate) enum StopReason {
     Empty,
     /// Nobody takes the next entry.
     Refused,
+    /// The step's allowance is used up.
+    Withheld,
     /// The next entry has expired.
     Expired(Sequence),
     /// The message of the next entry is only in the store.
@@ -63,7 +66,7 @@ pub(crate) struct Contents {
     pub(crate) entered_bytes: u64,
     /// How many entries have been added to the schedule. This is not part of the logged state.
     pub(crate) delays_begun: u64,
-    /// Bytes of the messages that the store does not have.
+    /// Bytes of the messages that a restart would lose.
     pub(crate) unstored_bytes: u64,
     /// The number of living entries that have an expiry.
     pub(crate) expiring: u64,
@@ -208,7 +211,7 @@ impl Contents {
             size,
             delivery_count: saved.delivery_count,
             priority: saved.priority,
-            flags: if saved.redelivered || suspect { REDELIVERED } else { 0 },
+            flags: flags_of(saved) | if suspect { REDELIVERED } else { 0 },
         });
     }
 
@@ -226,10 +229,10 @@ impl Contents {
             size: self.size_of_saved(saved),
             delivery_count: saved.delivery_count,
             priority: saved.priority,
-            flags: if saved.redelivered { REDELIVERED } else { 0 },
+            flags: flags_of(saved),
         };
         self.expiring += u64::from(entry.expires.0 != 0);
-        self.unstored_bytes += if entry.position == 0 { u64::from(entry.size) } else { 0 };
+        self.unstored_bytes += if entry.is_transient() { u64::from(entry.size) } else { 0 };
         self.ready.add_one(entry.size);
         self.key_index.iter_mut().for_each(|index| index.add(saved.sequence, saved.key, entry.size));
         // The tail stays when all pages have been read, and new entries go to it.
@@ -332,6 +335,7 @@ impl Contents {
         if entry.has(LEAVING) {
             return;
         }
+        self.at_mut(entry_index).flags &= !LOADED;
         if acquired {
             self.unsettled.remove_one(size);
             let entry = self.at_mut(entry_index);
@@ -366,21 +370,31 @@ impl Contents {
     pub(crate) fn acquire_while(
         &mut self,
         expiry: ExpiryCheck,
+        allowance: &mut Allowance,
         mut serve: impl FnMut(&Chunks, &Entry) -> bool,
     ) -> StopReason {
         while let Some(entry_index) = self.next_ready() {
+            let most = usize::try_from(allowance.deliveries(self.unsettled.messages)).unwrap_or(usize::MAX);
+            if most == 0 {
+                return StopReason::Withheld;
+            }
             let level = &mut self.levels[entry_index.level_index];
             let one_only = !level.passed.is_empty() || level.parked() > 0;
             let mut acquired = Volume::default();
             let mut stopped = None;
             let mut seen = 0;
-            for entry in level.rest_of_block(entry_index.place) {
+            let entries = level.rest_of_block(entry_index.place);
+            let count = entries.len().min(most);
+            for entry in &mut entries[..count] {
                 if entry.is_ready() {
                     stopped = if entry.expired_before(expiry) {
                         Some(StopReason::Expired(entry.sequence))
                     } else if matches!(entry.location, MessageLocation::Stored) {
                         Some(StopReason::Stored(entry.sequence))
+                    } else if !allowance.admits(entry.size) {
+                        Some(StopReason::Withheld)
                     } else if serve(&self.chunks, entry) {
+                        allowance.spend(entry.size);
                         None
                     } else {
                         Some(StopReason::Refused)
@@ -453,7 +467,8 @@ impl Contents {
                     *expiring -= u64::from(entry.expires.0 != 0);
                     if entry.position != 0 {
                         released.push(entry.position);
-                    } else {
+                    }
+                    if entry.is_transient() {
                         *unstored_bytes -= u64::from(entry.size);
                     }
                     match location {
@@ -483,7 +498,7 @@ impl Contents {
     pub(crate) fn load_message(&mut self, entry_index: EntryIndex, message: &MessageView<'_>) {
         let entry = self.levels[entry_index.level_index].at_mut(entry_index.place);
         keep_message(&mut self.chunks, &mut self.shared_bytes, message, &mut entry.location);
-        entry.flags &= !FETCHING;
+        entry.flags = entry.flags & !FETCHING | LOADED;
     }
 
     /// Whether no entry is alive, apart from delayed ones.
@@ -523,6 +538,10 @@ impl Contents {
         }
         entries
     }
+}
+
+fn flags_of(saved: &SavedEntry) -> u8 {
+    (u8::from(saved.redelivered) * REDELIVERED) | (u8::from(saved.is_spilled) * SPILLED)
 }
 
 fn whole_size(readers: &HeadReaders, message: &MessageView<'_>) -> u32 {

@@ -34,6 +34,10 @@ pub(crate) const FETCHING: u8 = 8;
 pub(crate) const SET_ASIDE: u8 = 16;
 /// The entry's latest dead letter went to the alternate exchange.
 pub(crate) const TO_ALTERNATE: u8 = 32;
+/// The store has the message only to save memory, and a restart drops it.
+pub(crate) const SPILLED: u8 = 64;
+/// The message was read from the store for a purpose that may not be fulfilled yet.
+pub(crate) const LOADED: u8 = 128;
 
 /// Each of these flags makes an entry not ready.
 const HELD: u8 = ACQUIRED | LEAVING;
@@ -79,6 +83,12 @@ impl Entry {
     #[inline]
     pub(crate) fn has(&self, flag: u8) -> bool {
         self.flags & flag != 0
+    }
+
+    /// Whether a restart would lose the message.
+    #[inline]
+    pub(crate) fn is_transient(&self) -> bool {
+        self.position == 0 || self.has(SPILLED)
     }
 
     /// Whether the time of the entry ran out before `now`. No consumer may get it any more.

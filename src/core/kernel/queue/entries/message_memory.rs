@@ -2,7 +2,7 @@
 
 use super::chunk::Chunks;
 use super::contents::Contents;
-use super::entry::{Entry, MessageLocation};
+use super::entry::{Entry, MessageLocation, SPILLED};
 use super::packed;
 use crate::ids::Sequence;
 use crate::message::{Annotations, Message, MessageView};
@@ -77,7 +77,12 @@ impl Contents {
         };
         let Contents { levels, chunks, shared_bytes, released, unstored_bytes, .. } = self;
         let entry = levels[entry_index.level_index].at_mut(entry_index.place);
-        if !matches!(entry.location, MessageLocation::Stored) {
+        if entry.has(SPILLED) {
+            // The store does not record the changes of a transient message, so its copy is out of date.
+            released.push(std::mem::take(&mut entry.position));
+            entry.flags &= !SPILLED;
+        }
+        if entry.position == 0 || !matches!(entry.location, MessageLocation::Stored) {
             let old = std::mem::replace(&mut entry.location, MessageLocation::Stored);
             keep_message(chunks, shared_bytes, message, &mut entry.location);
             release_message(chunks, shared_bytes, &old);

@@ -5,6 +5,7 @@
 //! - `message_memory.rs`: keeps a message in memory, packed in a chunk or shared.
 //! - `chunk.rs`, `packed.rs`, `labels.rs`: memory for small messages, their layout, and their shared fields.
 //! - `stored_pages.rs`: the middle of a long queue, which leaves memory page by page.
+//! - `eviction.rs`: frees memory on demand, by leaving messages and entries to the store.
 //! - `page_list.rs`: the list of those pages.
 //! - `schedule/`: entries that wait for their due time, in memory or in runs that only the store has.
 //! - `key_index.rs`: the keys of a fair queue's entries.
@@ -15,6 +16,7 @@ pub(crate) mod chunk;
 pub(crate) mod contents;
 pub(crate) mod cursor;
 pub(crate) mod entry;
+pub(crate) mod eviction;
 pub(crate) mod key_index;
 pub(crate) mod labels;
 pub(crate) mod message_memory;

@@ -47,6 +47,12 @@ impl PageList {
         pages.list.push_back(page);
     }
 
+    pub(crate) fn push_front(&mut self, page: StoredPage) {
+        let pages = self.0.get_or_insert_default();
+        pages.bytes += page.memory();
+        pages.list.push_front(page);
+    }
+
     pub(crate) fn pop_front(&mut self) -> Option<StoredPage> {
         self.remove(0..self.len().min(1)).pop()
     }

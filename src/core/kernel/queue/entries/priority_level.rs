@@ -363,8 +363,33 @@ impl PriorityLevel {
     }
 
     /// All living entries in order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &Entry> {
         self.blocks.iter().flat_map(|block| &block.entries).filter(|entry| entry.is_live())
+    }
+
+    /// All living entries in order. The caller must not change whether they are ready.
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Entry> {
+        self.blocks.iter_mut().flat_map(|block| &mut block.entries).filter(|entry| entry.is_live())
+    }
+
+    /// Whether most of the level's memory holds no living entry.
+    pub(crate) fn is_sparse(&self) -> bool {
+        let live: usize = self.blocks.iter().map(|block| block.live as usize).sum();
+        self.allocated > 2 * (live + 1) * size_of::<Entry>()
+    }
+
+    /// Drops the memory of dead entries. Nothing may be parked.
+    pub(crate) fn compact(&mut self) {
+        let old = std::mem::replace(self, PriorityLevel::new(self.number));
+        self.append(old);
+    }
+
+    /// Takes the entries of a level that has higher sequences and no parked entries.
+    pub(crate) fn append(&mut self, other: PriorityLevel) {
+        for entry in other.blocks.into_iter().flat_map(|block| block.entries).filter(Entry::is_live) {
+            self.ready += u64::from(entry.is_ready());
+            self.open_block(entry.sequence).push(entry);
+        }
     }
 
     /// Bytes that the level takes, without the struct itself.

@@ -5,7 +5,7 @@
 //!   next to be delivered                                                  newest
 //! ```
 //!
-//! Only plain queues have stored pages: those with one level, without keys or groups, and without browsers. A
+//! A queue has stored pages unless a feature looks beyond its front: priorities, keys, groups, selectors or browsers. A
 //! queue that grows beyond its memory budget is split ([`Queue::page_to_make`]). Then the store gets the
 //! oldest entries of the tail, and is asked for the first page when the front runs short. So memory stays the
 //! same however long the queue is.
@@ -20,13 +20,14 @@ use crate::command::{Command, CommandLog, DropReason, SequenceRange};
 use crate::ids::{Sequence, Time};
 use crate::queue::snapshot::{SavedEntry, SavedMessage};
 use crate::queue::{DiscardReason, Queue, QueueGone, SharedWindows, Turn};
+use std::borrow::Cow;
 
 /// The fewest entries in a page.
-const PAGE_LEAST: usize = 16;
+pub(super) const PAGE_LEAST: usize = 16;
 /// The most entries in a page.
-const PAGE_MOST: usize = 4096;
+pub(super) const PAGE_MOST: usize = 4096;
 /// Entries that a queue's front has in memory at least before others may leave it.
-const FRONT_LEAST: usize = 8;
+pub(super) const FRONT_LEAST: usize = 8;
 /// For each entry in the front, a queue needs this many bytes of its memory budget.
 const BYTES_AN_ENTRY: usize = 1024;
 /// The bits of a page's hash that count redelivered entries, so that all can be marked without reading the page.
@@ -55,9 +56,58 @@ pub struct StoredPage {
     pub arrivals: Option<(Time, Time)>,
     /// Only for delayed entries, which are not ready. `first` and `last` then are those of the whole run.
     pub delay: Option<PageDelay>,
+    /// The part of the entries that a restart drops. The other fields include it.
+    pub spilled: Option<Box<SpilledPart>>,
+}
+
+/// The entries of a page whose messages are transient.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SpilledPart {
+    volume: Volume,
+    hash: u64,
+    /// See [`StoredPage::stored`].
+    stored: Vec<(u64, u64)>,
+}
+
+/// Where the store has written a page.
+#[derive(Clone, Debug, Default)]
+pub struct PagePlace {
+    /// See [`StoredPage::page`].
+    pub page: u64,
+    /// See [`StoredPage::stored`].
+    pub stored: Vec<(u64, u64)>,
+    /// The part of `stored` that belongs to spilled messages. It names each segment by the same position.
+    pub spilled: Vec<(u64, u64)>,
 }
 
 impl StoredPage {
+    /// The page as a restart has to find it. `None` if it has only spilled messages.
+    #[must_use]
+    pub fn without_spilled(&self) -> Option<Cow<'_, StoredPage>> {
+        let Some(spilled) = &self.spilled else { return Some(Cow::Borrowed(self)) };
+        let in_segment = |at| spilled.stored.iter().find(|it| it.0 == at).map_or(0, |it| it.1);
+        let stored = self.stored.iter().map(|(at, count)| (*at, count - in_segment(*at)));
+        (self.messages > spilled.volume.messages).then(|| {
+            Cow::Owned(StoredPage {
+                messages: self.messages - spilled.volume.messages,
+                bytes: self.bytes - spilled.volume.bytes,
+                hash: self.hash.wrapping_sub(spilled.hash),
+                stored: stored.filter(|(_, count)| *count > 0).collect(),
+                spilled: None,
+                ..*self
+            })
+        })
+    }
+
+    fn set_place(&mut self, place: PagePlace) {
+        (self.page, self.stored) = (place.page, place.stored);
+        self.stored.shrink_to_fit();
+        if let Some(spilled) = &mut self.spilled {
+            spilled.stored = place.spilled;
+            spilled.stored.shrink_to_fit();
+        }
+    }
+
     /// The part of these entries in the state hash, with the marks that they got after the page was made.
     pub(crate) fn current_hash(&self) -> u64 {
         if self.redelivered { self.hash & !REDELIVERED_COUNT | self.messages } else { self.hash }
@@ -69,7 +119,9 @@ impl StoredPage {
 
     /// Bytes that the page takes in memory.
     pub(crate) fn memory(&self) -> usize {
-        size_of::<StoredPage>() + self.stored.capacity() * size_of::<(u64, u64)>()
+        let spilled =
+            self.spilled.as_ref().map_or(0, |it| size_of::<SpilledPart>() + size_of_val(&it.stored[..]));
+        size_of::<StoredPage>() + self.stored.capacity() * size_of::<(u64, u64)>() + spilled
     }
 }
 
@@ -124,6 +176,7 @@ impl Contents {
             for stored_page in self.stored_pages.remove(from..from + count) {
                 removed += stored_page.messages;
                 self.ready -= stored_page.volume();
+                self.unstored_bytes -= stored_page.spilled.as_ref().map_or(0, |it| it.volume.bytes);
                 let released_pages = self.stored_pages.released();
                 released_pages.pages.push(stored_page.page);
                 released_pages.messages.extend_from_slice(&stored_page.stored);
@@ -145,17 +198,28 @@ impl Contents {
     }
 }
 
-/// Whether an entry may go into a page.
-fn is_plain(entry: &Entry) -> bool {
-    entry.position != 0 && entry.priority == 0 && entry.is_ready() && !entry.has(FETCHING)
-}
-
 impl Queue {
-    fn may_have_stored_pages(&self) -> bool {
-        self.settings.levels <= 1
-            && !self.is_selective()
-            && !self.needs_messages()
-            && (self.consumers.browsers.is_empty() || self.stream.is_some())
+    /// Whether every feature in use needs only the front of the queue in memory.
+    pub(super) fn may_have_stored_pages(&self) -> bool {
+        let consumers = &self.consumers;
+        let searches = consumers.no_local + consumers.selecting > 0 || !consumers.browsers.is_empty();
+        let has_keys = self.groups.is_some() || self.is_fair() || self.needs_messages();
+        // The readers of a stream read its pages themselves.
+        self.settings.levels <= 1 && !has_keys && (!searches || self.stream.is_some())
+    }
+
+    /// Saves these entries, up to the first one that may not go into a page.
+    pub(super) fn pageable<'e>(&self, entries: impl Iterator<Item = &'e Entry>) -> Vec<SavedEntry> {
+        // A replica that begins to lead must find the entries that transactions will settle.
+        let accepted = self.state.parts.iter().flat_map(|(_, part)| &part.accepted);
+        let last_accepted = accepted.map(|range| range.last).max();
+        let is_plain = |entry: &Entry| {
+            entry.position != 0 && entry.priority == 0 && entry.is_ready() && !entry.has(FETCHING)
+        };
+        entries
+            .take_while(|entry| is_plain(entry) && Some(entry.sequence) > last_accepted)
+            .map(crate::queue::snapshot::saved)
+            .collect()
     }
 
     /// The number of entries in the front, and in a page.
@@ -193,15 +257,7 @@ impl Queue {
         if tail.ready < (2 * page as u64).max(contents.page_from.into()) {
             return None;
         }
-        // A replica that begins to lead must find the entries that transactions will settle.
-        let accepted = self.state.parts.iter().flat_map(|(_, part)| &part.accepted);
-        let last_accepted = accepted.map(|range| range.last).max();
-        let entries: Vec<SavedEntry> = tail
-            .iter()
-            .take(page)
-            .take_while(|entry| is_plain(entry) && Some(entry.sequence) > last_accepted)
-            .map(crate::queue::snapshot::saved)
-            .collect();
+        let entries = self.pageable(tail.iter().take(page));
         if entries.len() < page {
             // Do not try again with each message.
             self.state.contents.page_from = u32::try_from(tail.ready + page as u64).unwrap_or(u32::MAX);
@@ -210,9 +266,9 @@ impl Queue {
         Some(entries)
     }
 
-    /// Remove the entries of [`Queue::page_to_make`] from memory. The store has them at `page`, and their
-    /// messages where `stored` says.
-    pub fn page_made(&mut self, entries: &[SavedEntry], page: u64, stored: Vec<(u64, u64)>) {
+    /// Removes entries from memory, because the store has them in a page. They are the first ones of the tail, as from
+    /// [`Queue::page_to_make`], or the last ones of the front.
+    pub fn page_made(&mut self, entries: &[SavedEntry], place: PagePlace) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         let arrivals = self.stream.is_some().then_some((first.expires, last.expires));
         let (first, last) = (first.sequence, last.sequence);
@@ -223,10 +279,11 @@ impl Queue {
             bytes: 0,
             hash: 0,
             redelivered: false,
-            page,
-            stored,
+            page: 0,
+            stored: Vec::new(),
             arrivals,
             delay: None,
+            spilled: None,
         };
         let contents = &mut self.state.contents;
         for entry in entries {
@@ -234,26 +291,39 @@ impl Queue {
                 stored_page.messages += 1;
                 contents.expiring -= u64::from(entry.expires.0 != 0);
                 stored_page.bytes += u64::from(length);
-                stored_page.hash = stored_page.hash.wrapping_add(contents.hash_of(entry, length));
+                let hash = contents.hash_of(entry, length);
+                stored_page.hash = stored_page.hash.wrapping_add(hash);
+                if entry.is_spilled {
+                    let spilled = stored_page.spilled.get_or_insert_default();
+                    spilled.volume.add_one(length);
+                    spilled.hash = spilled.hash.wrapping_add(hash);
+                }
             }
         }
-        let Contents { levels, chunks, shared_bytes, .. } = contents;
-        if let Some(tail) = levels.last_mut() {
-            let range = SequenceRange { first, last };
-            tail.remove(range, 0, |_, location| release_message(chunks, shared_bytes, &location));
-        }
-        contents.stored_pages.push_back(stored_page);
+        stored_page.set_place(place);
+        let Contents { levels, chunks, shared_bytes, stored_pages, .. } = contents;
+        let is_from_front = levels[0].find(first).is_some();
+        levels[usize::from(!is_from_front)].remove(SequenceRange { first, last }, 0, |_, location| {
+            release_message(chunks, shared_bytes, &location);
+        });
+        if is_from_front { stored_pages.push_front(stored_page) } else { stored_pages.push_back(stored_page) }
     }
 
     /// Ask for the first page if the front runs short.
     pub(crate) fn fetch_page(&mut self, effects: &mut crate::effect::Effects) {
         self.state.contents.join();
-        if self.state.contents.stored_pages.is_empty() {
-            return;
-        }
-        let low = self.front_and_page_size().map_or(0, |(_, page)| page as u64);
-        let short = self.state.contents.levels.first().is_none_or(|front| front.ready < low);
-        if (short || !self.may_have_stored_pages()) && !self.state.contents.page_wanted {
+        let contents = &self.state.contents;
+        let Some(next) = contents.stored_pages.front().filter(|_| !contents.page_wanted) else { return };
+        // A queue without consumers would only load the entries that an eviction has just written.
+        let low = match self.front_and_page_size() {
+            Some(_) if self.consumers.len() == 0 => FRONT_LEAST as u64,
+            Some((_, page)) => next.messages.min(page as u64),
+            None => 0,
+        };
+        let short = contents.levels.first().is_none_or(|front| front.ready < low);
+        let needs_all = !short && !self.may_have_stored_pages();
+        effects.allowance.lacks_entries |= needs_all && !effects.allowance.loads_index;
+        if short || (needs_all && effects.allowance.loads_index) {
             effects.page = self.next_page();
             self.state.contents.page_wanted = effects.page.is_some();
         }
@@ -402,15 +472,15 @@ impl Queue {
 
     /// Note that the store has moved a page and some of its messages. False if the queue no longer has that
     /// page.
-    pub fn page_moved(&mut self, from: u64, to: u64, stored: Vec<(u64, u64)>) -> bool {
+    pub fn page_moved(&mut self, from: u64, to: PagePlace) -> bool {
         let contents = &mut self.state.contents;
         let Some(at) = contents.stored_pages.iter().position(|stored_page| stored_page.page == from) else {
             return contents
                 .schedule
                 .as_mut()
-                .is_some_and(|schedule| schedule.runs.page_moved(from, to, stored));
+                .is_some_and(|schedule| schedule.runs.page_moved(from, to.page, to.stored));
         };
-        contents.stored_pages.edit(at..at + 1, |it| (it.page, it.stored) = (to, stored.clone()));
+        contents.stored_pages.edit(at..at + 1, |it| it.set_place(to.clone()));
         // A read that is under way gives the old page.
         contents.page_wanted = false;
         true

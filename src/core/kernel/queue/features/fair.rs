@@ -6,10 +6,10 @@ use crate::command::{CommandLog, NewEntry};
 use crate::effect::{Effects, Fetch};
 use crate::ids::Sequence;
 use crate::message::MessageView;
-use crate::queue::dispatch::read_ahead::{FETCH_COST, READ_AHEAD};
+use crate::queue::dispatch::read_ahead::FETCH_COST;
 use crate::queue::dispatch::selective::TryResult;
 use crate::queue::entries::contents::EntryIndex;
-use crate::queue::entries::entry::{FETCHING, MessageLocation};
+use crate::queue::entries::entry::FETCHING;
 use crate::queue::entries::key_index::{KeyIndex, Measure, SHARED, hash_of_name, name_of};
 use crate::queue::features::throttle::Hold;
 use crate::queue::{Queue, QueueGone, STEP_LIMIT, SharedWindows, Turn, Volume};
@@ -119,7 +119,8 @@ impl Queue {
             return;
         };
         // Each key reads only its share, so that the messages in memory do not grow with the number of keys.
-        let share = READ_AHEAD / index.waiting_keys().max(1);
+        let read_ahead = effects.allowance.read_ahead;
+        let share = read_ahead / index.waiting_keys().max(1);
         let keys: Vec<u32> = index.in_turn(self.max_unacked_per_key()).take(KEYS_AHEAD).collect();
         let mut bytes = 0;
         for key in keys {
@@ -127,17 +128,15 @@ impl Queue {
             let waiting = self.key_index().into_iter().flat_map(|index| index.ready_of(key, Sequence(0)));
             for sequence in waiting.take(share / FETCH_COST + 1).collect::<Vec<_>>() {
                 let Some(found) = self.state.contents.find(sequence) else { continue };
-                let entry = self.state.contents.at_mut(found);
-                if matches!(entry.location, MessageLocation::Stored) && !entry.has(FETCHING) {
-                    entry.flags |= FETCHING;
-                    effects.fetches.push(Fetch { sequence, position: entry.position, length: entry.size });
+                if self.state.contents.message(found).is_none() && !self.fetch_one(found, effects) {
+                    return;
                 }
-                bytes += entry.size as usize + FETCH_COST;
+                bytes += self.state.contents.at(found).size as usize + FETCH_COST;
                 if bytes >= end {
                     break;
                 }
             }
-            if bytes >= READ_AHEAD {
+            if bytes >= read_ahead {
                 break;
             }
         }

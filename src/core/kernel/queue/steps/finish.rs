@@ -14,6 +14,9 @@ impl Queue {
     /// deadline.
     pub(crate) fn finish<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         self.drop_replaced(turn);
+        if self.unread.is_some() {
+            self.continue_unread_settlements(turn);
+        }
         if self.paused {
             return self.flush_drops(turn);
         }

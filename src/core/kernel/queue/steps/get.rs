@@ -62,7 +62,8 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Got {
         let browse = self.settings.browse_only;
-        if !browse && self.hold(turn.now).is_some() {
+        let is_at_limit = acknowledge && turn.effects.allowance.deliveries(self.unsettled().messages) == 0;
+        if !browse && (is_at_limit || self.hold(turn.now).is_some()) {
             return Got::Empty;
         }
         let entry_index = match self.next_to_get(turn) {
@@ -78,6 +79,9 @@ impl Queue {
         };
         if matches!(entry.location, MessageLocation::Stored) {
             self.fetch_next(entry_index, turn.effects);
+            return Got::Waiting;
+        }
+        if !turn.effects.allowance.reserve(entry.size) {
             return Got::Waiting;
         }
         turn.effects.got.begin(Run {

@@ -118,9 +118,9 @@ impl Queue {
                 if matches!(self.state.contents.at(entry_index).location, MessageLocation::Stored) {
                     // The messages behind it in a fair queue may have other keys, and stay.
                     if self.is_fair() {
-                        self.fetch_one(entry_index, turn.effects)
+                        self.fetch_one(entry_index, turn.effects);
                     } else {
-                        self.fetch_message(entry_index, turn.effects)
+                        self.fetch_message(entry_index, turn.effects);
                     }
                     break;
                 }

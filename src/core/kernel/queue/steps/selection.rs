@@ -167,7 +167,6 @@ impl Queue {
             let sequence = Sequence(delivery.0 & !BROWSED);
             if let Some(entry_index) = self.state.contents.find(sequence)
                 && self.state.contents.at(entry_index).is_ready()
-                && !matches!(self.state.contents.at(entry_index).location, MessageLocation::Stored)
             {
                 self.state.contents.acquire(entry_index);
                 acquired.push(sequence);

@@ -7,6 +7,7 @@ use crate::message::DeathReason;
 use crate::message::Message;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::ACQUIRED;
+use crate::queue::steps::unread::Disposal;
 use crate::queue::{BROWSED, Delivered, DiscardReason, Queue, QueueGone, SharedWindows, Slot, Turn};
 use crate::session::Outcome;
 
@@ -134,7 +135,7 @@ impl Queue {
             Outcome::Rejected => {
                 self.counters.rejected += 1;
                 if dead_letter || self.alternate_exchange().is_some() {
-                    self.dead_letter(entry_index, DeathReason::Rejected, turn);
+                    self.dispose(entry_index, Disposal::DeadLetter(DeathReason::Rejected), turn);
                 } else {
                     push_sequence(&mut turn.effects.scratch.rejected, sequence);
                 }
@@ -148,15 +149,18 @@ impl Queue {
                     self.state.contents.mark_leaving(entry_index);
                 } else if !has_failed || self.state.limits.delivery_limit.is_none_or(|limit| failed <= limit)
                 {
-                    let has_moved = self.retry_later(entry_index, outcome, due, turn)
-                        || (has_failed && self.requeue_at_tail(entry_index, turn));
-                    if !has_moved {
+                    if self.retry_later(entry_index, outcome, due, turn) {
+                        return;
+                    }
+                    if has_failed && self.state.limits.requeue_at_tail == Some(true) && !self.keeps_order() {
+                        self.dispose(entry_index, Disposal::RequeueAtTail, turn);
+                    } else {
                         push_sequence(&mut turn.effects.scratch.returned, sequence);
                     }
                 } else {
                     self.counters.exhausted += 1;
                     if dead_letter {
-                        self.dead_letter(entry_index, DeathReason::DeliveryLimit, turn);
+                        self.dispose(entry_index, Disposal::DeadLetter(DeathReason::DeliveryLimit), turn);
                     } else {
                         push_sequence(&mut turn.effects.scratch.exhausted, sequence);
                         self.state.contents.mark_leaving(entry_index);
@@ -172,20 +176,14 @@ impl Queue {
         self.keys.is_some() || self.groups.is_some() || self.orders_keys()
     }
 
-    /// Replaces a failed delivery by a copy at the tail, if the queue is configured so. Returns false if the entry has to
-    /// keep its place, as it must in a queue that [keeps its order](Queue::keeps_order).
-    fn requeue_at_tail<L: CommandLog, W>(
+    /// Replaces a failed delivery by a copy at the tail. Its message is in memory.
+    pub(super) fn requeue_at_tail<L: CommandLog, W>(
         &mut self,
         entry_index: EntryIndex,
         turn: &mut Turn<'_, L, W>,
-    ) -> bool {
-        if self.state.limits.requeue_at_tail != Some(true) || self.keeps_order() {
-            return false;
-        }
+    ) {
         let contents = &mut self.state.contents;
-        let Some(message) = contents.message(entry_index).map(|message| message.to_shared()) else {
-            return false;
-        };
+        let Some(message) = contents.message(entry_index).map(|message| message.to_shared()) else { return };
         let entry = contents.at(entry_index);
         let (old, failures) = (SequenceRange::one(entry.sequence), entry.delivery_count.saturating_add(1));
         let priority = contents.levels[entry_index.level_index].number;
@@ -199,7 +197,6 @@ impl Queue {
         self.commit(&Command::Enqueue { first: sequence, entries: &[copy] }, turn);
         self.commit(&Command::Redeliver { sequence, failures }, turn);
         self.commit(&Command::Drop { ids: &[old], reason: DropReason::Moved }, turn);
-        true
     }
 
     /// Give window credit back for settled deliveries, in one sum for each run of the same consumer.

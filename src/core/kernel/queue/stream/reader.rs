@@ -6,6 +6,7 @@ use crate::ids::{Sequence, Time};
 use crate::message::{HeadReaders, MessageView};
 use crate::queue::dispatch::consumers::Consumers;
 use crate::queue::entries::contents::Contents;
+use crate::queue::entries::message_memory::to_u32;
 use crate::queue::{BROWSED, Run, SharedWindows, Slot, Turn};
 use crate::selector::MessageProperties;
 use crate::session::Outcome;
@@ -209,12 +210,15 @@ impl Reader {
             return true;
         }
         let (acknowledge, size) = (consumer.acknowledge, || dispatch.heads.of(message.origin).size(message));
-        if !dispatch.consumers.affords(index, size)
+        let length = to_u32(message.body.len());
+        if !turn.effects.allowance.admits(length)
+            || !dispatch.consumers.affords(index, size)
             || !dispatch.consumers.at_mut(index).is_some_and(|it| it.take_window_place(turn.windows, 0))
         {
             return false;
         }
         dispatch.consumers.spend(index, size);
+        turn.effects.allowance.spend(length);
         let batch = turn.effects.batch(self.slot, || (dispatch.run)(dispatch.consumers, index));
         let marked = Sequence(sequence.0 | BROWSED | Sequence::STREAMED);
         let cost = match message.overlay.filter(|overlay| overlay.origin_id.is_some()) {

@@ -11,11 +11,12 @@ use crate::queue::entries::contents::Contents;
 use crate::queue::{SharedWindows, Slot, Turn};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The bytes of one read while the readers' buffers together have less than [`SHARED_BYTES`].
+/// The bytes of one read while the readers' buffers together have less than their share.
 const LARGE_READ: usize = 512 << 10;
 /// The bytes of one read otherwise.
 const SMALL_READ: usize = 32 << 10;
-const SHARED_BYTES: usize = 16 << 20;
+/// The share of all readers' buffers, as a multiple of the bytes that a queue may read ahead.
+const SHARED_READS: usize = 16;
 /// Compaction can move a message during a read, so only this many failures in a row mean that it is unreadable.
 const READ_ATTEMPTS: u8 = 5;
 
@@ -123,7 +124,9 @@ impl Readers {
                     reader.next = reader.next.max(oldest);
                     reader.deliver_entries(self.durable, dispatch, turn);
                 }
-                let has_room = self.buffered < SHARED_BYTES;
+                let allowance = &mut turn.effects.allowance;
+                let has_room =
+                    self.buffered < SHARED_READS * allowance.read_ahead && allowance.large_bytes > 0;
                 let wants_more = match reader.ahead.as_slices() {
                     ([], []) => dispatch.consumers.at(*index).is_some_and(|consumer| consumer.can_take()),
                     ([only], []) => has_room && only.memory() <= 4 * LARGE_READ,

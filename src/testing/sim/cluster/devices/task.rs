@@ -71,6 +71,7 @@ impl Accepted {
             queue_messages: 100_000,
             queue_bytes: 64 << 20,
             retained_bytes: 1 << 20,
+            retained_messages: None,
             subscriptions: 10,
         };
         let (connection, transport, names) = (self.engine.id(), Transport::plain(true), self.names());

@@ -5,9 +5,10 @@
 //! continue, and persistent messages wait only on disk. They are read again when the place accepts them.
 
 use super::Departure;
-use crate::cluster::link::peer::{CREDIT, Peer, Unconfirmed};
+use crate::cluster::link::peer::{MOST_CREDIT, Peer, Unconfirmed};
 use crate::cluster::settings::TICK;
 use crate::queue::{Cause, QueueCell};
+use crate::runtime::Holder;
 use crate::services::Services;
 use fairlead_kernel::queue::RebuiltLetter;
 use fairlead_kernel::{Sequence, Time};
@@ -152,11 +153,11 @@ impl Backlog {
     pub(super) fn refill(&mut self, services: &Services, now: Time) -> bool {
         for _ in 0..BATCH {
             let list = if self.stored.is_empty() { &mut self.recent } else { &mut self.stored };
-            let Some(mut next) = list.pop_front_if(|_| self.ready_bytes < CREDIT) else { return false };
+            let Some(mut next) = list.pop_front_if(|_| self.ready_bytes < MOST_CREDIT) else { return false };
             match next.reload(services, now) {
                 Reload::Done => self.push_ready(next),
                 Reload::Gone => {
-                    services.runtime().memory_changed(-next.bytes());
+                    services.runtime().holder_changed(Holder::Departures, -next.bytes());
                     if let Some(source) = next.source.and_then(Arc::into_inner) {
                         source.into_inner().0.count_if_deleted(services.runtime(), 1);
                     }
@@ -174,7 +175,7 @@ impl Backlog {
     /// Asks for the messages after the first one, which has `bytes`.
     fn read_ahead(&mut self, services: &Services, mut bytes: u64, now: Time) {
         for departure in self.stored.iter_mut().take(BATCH).skip(1) {
-            if bytes >= CREDIT {
+            if bytes >= MOST_CREDIT {
                 break;
             }
             bytes += match departure.reload(services, now) {
@@ -208,7 +209,7 @@ impl Departure {
         if services.queues().step(&queue, now, |q| q.queue.set_dead_letter_aside(sequence, &mut q.turn)) {
             let before = self.bytes();
             self.message = None;
-            services.runtime().memory_changed(self.bytes() - before);
+            services.runtime().holder_changed(Holder::Departures, self.bytes() - before);
         }
     }
 
@@ -225,7 +226,7 @@ impl Departure {
             RebuiltLetter::Ready(message) => {
                 let before = self.bytes();
                 self.message = Some(message);
-                services.runtime().memory_changed(self.bytes() - before);
+                services.runtime().holder_changed(Holder::Departures, self.bytes() - before);
                 Reload::Done
             }
             RebuiltLetter::Loading(bytes) => Reload::Pending(bytes.into()),

@@ -14,6 +14,7 @@ use crate::cluster::settings::MAX_ENTRY_BODIES;
 use crate::cluster::wire::{Record, time_left};
 use crate::model::Place;
 use crate::queue::{Cause, Leaving, QueueCell, Scratch, conclude};
+use crate::runtime::Holder;
 use crate::runtime::Runtime;
 use crate::services::Services;
 use backlog::Backlog;
@@ -169,7 +170,7 @@ impl Departures {
             let mut all = self.0.lock();
             let (waiting, peer) = (all.entry(node).or_default(), nodes.peers.get(&node));
             if departure.source.is_some() || (peer.is_some() && waiting.len() < WAITING_MOST) {
-                runtime.memory_changed(departure.bytes());
+                runtime.holder_changed(Holder::Departures, departure.bytes());
                 if waiting.push(departure, peer.is_some()) {
                     runtime.janitor().wake();
                 }
@@ -202,7 +203,7 @@ impl Departures {
             });
         }
         for departure in redirected {
-            services.runtime().memory_changed(departure.bytes());
+            services.runtime().holder_changed(Holder::Departures, departure.bytes());
             all.entry(to.place).or_default().push(departure, false);
         }
     }
@@ -269,7 +270,7 @@ impl Departures {
                 .for_each(|it| all.entry(it.node).or_default().push_front(it));
         }
         for departure in departures {
-            services.runtime().memory_changed(-departure.bytes());
+            services.runtime().holder_changed(Holder::Departures, -departure.bytes());
             if fate == Fate::Refused
                 && (departure.is_oversized()
                     || !departure.targets.iter().all(|it| it.dead_letters_refusals()))

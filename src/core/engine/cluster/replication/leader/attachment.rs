@@ -76,7 +76,11 @@ impl Attachment {
         (source, route): (RunId, Route),
         conversation: Conversation,
     ) -> Attachment {
-        let responses = Arc::new(Peer::new(Place::Group(scope.group.id()), Arc::default()));
+        let responses = Arc::new(Peer::new(
+            Place::Group(scope.group.id()),
+            Arc::default(),
+            scope.node.services.runtime().memory(),
+        ));
         responses.set_format(NINTH_FORMAT);
         // The number and the kept responses are filled in when everything before is applied.
         let held = [(entry.mark(), ToSource::Leads(0), Bytes::new())].into();

@@ -197,6 +197,7 @@ impl Contents {
             delivery_count: 0,
             redelivered: false,
             position,
+            is_spilled: false,
             key: self.key_of(&entry.message),
             message,
         });

@@ -41,6 +41,7 @@ impl Schedule {
                 match entry.message {
                     // A recovery lacks a transient entry, and would load a whole run in search of it.
                     SavedMessage::Here(_) => streak.clear(),
+                    SavedMessage::Stored { .. } if entry.is_spilled => streak.clear(),
                     SavedMessage::Stored { .. } => streak.push(entry),
                 }
                 if streak.len() == run {
@@ -138,6 +139,7 @@ impl Queue {
         for (entries, (page, stored)) in pages.iter().zip(places) {
             let first_due = entries.iter().map(|entry| entry.due).min().unwrap_or_default();
             contents.add_run_page(StoredPage {
+                spilled: None,
                 first,
                 last,
                 messages: entries.len() as u64,

@@ -6,6 +6,7 @@
 use crate::command::{CommandLog, DropReason, SequenceRange, push_sequence};
 use crate::effect::DeadLetter;
 use crate::message::DeathReason;
+use crate::queue::entries::entry::LOADED;
 use crate::queue::{Queue, STEP_LIMIT, Turn};
 use crate::{QueueId, Sequence, Time};
 use std::collections::VecDeque;
@@ -66,6 +67,7 @@ impl Queue {
                 self.set_dead_letter_aside(letter.sequence, turn);
             } else if let Some(entry_index) = self.state.contents.find(letter.sequence) {
                 self.state.contents.end_setting_aside(entry_index);
+                self.state.contents.at_mut(entry_index).flags &= !LOADED;
             }
         }
         let kept = self.kept_letters.get_or_insert_default();

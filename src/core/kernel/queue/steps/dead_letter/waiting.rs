@@ -7,8 +7,7 @@
 use super::to_alternate;
 use crate::message::{DeathReason, Message};
 use crate::queue::entries::contents::{Contents, EntryIndex};
-use crate::queue::entries::entry::{LEAVING, MessageLocation, SET_ASIDE, TO_ALTERNATE};
-use crate::queue::entries::message_memory::release_message;
+use crate::queue::entries::entry::{LEAVING, SET_ASIDE, TO_ALTERNATE};
 use crate::queue::features::holding::released;
 use crate::queue::{Queue, Turn};
 use crate::{Sequence, Time};
@@ -26,6 +25,16 @@ pub enum RebuiltLetter {
 }
 
 impl Contents {
+    /// Stops counting a leaving entry against the limit of letters in flight.
+    pub(crate) fn set_aside(&mut self, entry_index: EntryIndex) {
+        let entry = self.at_mut(entry_index);
+        if !entry.has(SET_ASIDE) {
+            entry.flags |= SET_ASIDE;
+            let size = entry.size;
+            self.set_aside.add_one(size);
+        }
+    }
+
     /// Lets a letter count against the limit of letters in flight again.
     pub(crate) fn end_setting_aside(&mut self, entry_index: EntryIndex) {
         let entry = self.at_mut(entry_index);
@@ -50,19 +59,11 @@ impl Queue {
         let may_unload = !self.needs_messages() && !self.settings.auto_delete;
         // Expired entries may have waited for this letter, and consumers for the entries after them.
         turn.effects.more |= !self.state.contents.may_send_more(1);
-        let Contents { levels, chunks, shared_bytes, set_aside, .. } = &mut self.state.contents;
-        let entry = levels[entry_index.level_index].at_mut(entry_index.place);
-        if !entry.has(SET_ASIDE) {
-            entry.flags |= SET_ASIDE;
-            set_aside.add_one(entry.size);
-        }
-        let unloads = may_unload && entry.position != 0;
+        let contents = &mut self.state.contents;
+        contents.set_aside(entry_index);
+        let unloads = may_unload && contents.at(entry_index).position != 0;
         if unloads {
-            release_message(
-                chunks,
-                shared_bytes,
-                &std::mem::replace(&mut entry.location, MessageLocation::Stored),
-            );
+            contents.leave_to_store(entry_index);
         }
         unloads
     }

@@ -4,7 +4,7 @@ use crate::command::{Command, DropReason, SequenceRange};
 use crate::ids::{Sequence, SessionId, Time};
 use crate::message::{DeathReason, MessageView};
 use crate::queue::tests::model::harness::*;
-use crate::queue::{DiscardReason, Got, Queue, SavedEntry};
+use crate::queue::{DiscardReason, Got, PagePlace, Queue, SavedEntry};
 use crate::session::Outcome;
 use crate::settings::{ConsumerSettings, Limits};
 use std::collections::BTreeMap;
@@ -136,7 +136,7 @@ impl Store {
     pub(crate) fn make_pages(&mut self, queue: &mut Queue) {
         if let Some(entries) = queue.page_to_make() {
             let page = 1_000_000 + self.pages.len() as u64;
-            queue.page_made(&entries, page, Vec::new());
+            queue.page_made(&entries, PagePlace { page, ..PagePlace::default() });
             self.pages.insert(page, entries);
         }
     }

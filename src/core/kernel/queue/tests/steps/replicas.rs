@@ -4,7 +4,7 @@ use crate::command::{Attempt, Command, NewEntry, SequenceRange, Settled};
 use crate::extensions::Extensions;
 use crate::ids::Sequence;
 use crate::queue::tests::model::harness::*;
-use crate::queue::{SavedEntry, SavedMessage};
+use crate::queue::{PagePlace, SavedEntry, SavedMessage};
 use crate::session::Outcome;
 use crate::settings::{Limits, Order, Overflow, QueueSettings};
 use proptest::prelude::*;
@@ -157,7 +157,7 @@ proptest! {
             prop_assert_eq!(loaded, Ok(()));
             paged.apply(&command, &[1; 40]);
             while let Some(page) = paged.page_to_make() {
-                paged.page_made(&page, pages.len() as u64, Vec::new());
+                paged.page_made(&page, PagePlace { page: pages.len() as u64, ..PagePlace::default() });
                 pages.push(page);
             }
             prop_assert_eq!((paged.ready(), paged.state_hash()), (plain.ready(), plain.state_hash()));

@@ -1,19 +1,38 @@
-//! Tracks the memory used by messages, and the watermarks above which queues page to disk and publishers are
-//! blocked.
+//! The memory budget of the process. See docs/decisions/0000-memory-budget.md.
 //!
-//! Queues report the change in their memory usage once per batch. If usage crosses a watermark, the timer
-//! task announces it, so that notifications are ordered.
+//! *Message memory* is what queues and a few other holders report, once per batch. Above one threshold, queues leave
+//! what they can to the journal. Above the other, publishers are blocked; the timer task announces that, so that
+//! notifications are ordered. Data in transit gets shares of the limit instead, and waits for them.
+//!
+//! - `holders`: the accounts
+//! - `process`: the real memory of the process
+//! - `paused`: publishers that wait for memory
+
+mod holders;
+mod paused;
+mod process;
+
+pub(crate) use holders::{Account as MemoryAccount, Charge, Holder};
+pub use process::{MemoryLevel, MemoryProbe};
 
 use crate::model::Settings;
+use paused::PausedReaders;
+use process::ProcessGauge;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 /// The reason given to clients, as RabbitMQ words it.
 pub const LOW_ON_MEMORY: &str = "low on memory";
 
-/// The gauge of messages' memory, in bytes.
-#[derive(Debug)]
+/// The accounts and the thresholds, in bytes.
+#[derive(Debug, Default)]
 pub struct Memory {
+    /// Message memory.
     used: AtomicI64,
+    accounts: [MemoryAccount; Holder::ALL.len()],
+    admitted_transactions: AtomicU64,
+    process: ProcessGauge,
+    paused: PausedReaders,
+    limit: AtomicU64,
     page_out_above: AtomicU64,
     stop_above: AtomicU64,
     arriving_most: AtomicU64,
@@ -30,21 +49,71 @@ impl Memory {
     /// Create a gauge with the marks of these settings.
     #[must_use]
     pub fn new(settings: &Settings) -> Memory {
-        Memory {
-            used: AtomicI64::new(0),
-            page_out_above: AtomicU64::new(settings.memory_page_out_above),
-            stop_above: AtomicU64::new(settings.memory_stop_above),
-            arriving_most: AtomicU64::new(settings.arriving_bytes),
-            settling: AtomicBool::new(false),
-            queue: settings.queue_memory,
-        }
+        let memory = Memory { queue: settings.queue_memory, ..Memory::default() };
+        memory.set_marks(settings);
+        memory
+    }
+
+    /// The bytes that the whole process may use.
+    #[inline]
+    pub(crate) fn limit(&self) -> u64 {
+        self.limit.load(Ordering::Relaxed)
+    }
+
+    #[inline]
+    pub(crate) fn account(&self, holder: Holder) -> &MemoryAccount {
+        &self.accounts[holder as usize]
+    }
+
+    /// The memory of the local transactions that can still commit.
+    pub(crate) fn admitted_transactions(&self) -> &AtomicU64 {
+        &self.admitted_transactions
+    }
+
+    /// The bytes that queues and replicas hold.
+    pub(crate) fn in_queues(&self) -> u64 {
+        let others = Holder::ALL.into_iter().filter(|holder| holder.is_message_memory());
+        self.used().saturating_sub(others.map(|holder| self.account(holder).bytes()).sum())
+    }
+
+    #[inline]
+    pub(crate) fn process(&self) -> &ProcessGauge {
+        &self.process
+    }
+
+    pub(crate) fn paused(&self) -> &PausedReaders {
+        &self.paused
+    }
+
+    /// See [`ProcessGauge::note_intake`].
+    #[inline]
+    pub(super) fn note_intake(&self, bytes: u64) -> bool {
+        self.process.note_intake(bytes)
+    }
+
+    /// See [`ProcessGauge::sample`].
+    pub(super) fn sample(&self) -> bool {
+        self.process.sample()
+    }
+
+    /// Above this much message memory, queues leave what they can to the journal.
+    #[inline]
+    pub(crate) fn evict_above(&self) -> u64 {
+        let mark = self.page_out_above.load(Ordering::Relaxed);
+        if self.process.level() == MemoryLevel::Ample { mark } else { mark / 4 }
+    }
+
+    /// Whether queues are being evicted, or soon will be.
+    #[inline]
+    pub(crate) fn is_short(&self) -> bool {
+        self.used() > self.evict_above() / 4 * 3
     }
 
     /// Bytes of messages that a queue may hold in memory now, if they are also on disk.
     #[inline]
     #[must_use]
     pub fn queue_budget(&self) -> usize {
-        let short = self.used() > self.page_out_above.load(Ordering::Relaxed);
+        let short = self.used() > self.evict_above();
         let budget = if short { self.queue.min(QUEUE_LEAST) } else { self.queue };
         usize::try_from(budget).unwrap_or(usize::MAX)
     }
@@ -68,6 +137,8 @@ impl Memory {
 
     /// Take the marks of new settings.
     pub fn set_marks(&self, settings: &Settings) {
+        self.limit.store(settings.memory_limit, Ordering::Relaxed);
+        self.process.set_marks(settings.memory_limit, settings.memory_stop_above);
         self.page_out_above.store(settings.memory_page_out_above, Ordering::Relaxed);
         self.stop_above.store(settings.memory_stop_above, Ordering::Relaxed);
         self.arriving_most.store(settings.arriving_bytes, Ordering::Relaxed);
@@ -91,7 +162,9 @@ impl Memory {
             (true, false) => mark / 16,
             (true, true) => mark - mark / 8,
         };
+        // Incomplete messages wait for their own share. An alarm would keep them from ever completing.
         self.used() > mark - room
+            && self.used().saturating_sub(self.account(Holder::Arriving).bytes()) > mark - room
     }
 
     /// Whether half of the memory is free.

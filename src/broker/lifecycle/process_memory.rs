@@ -1,0 +1,186 @@
+//! Measures the memory of the process for the engine's budget, and returns free memory to the OS.
+//!
+//! The glibc allocator keeps freed memory, even whole pages, unless it is at the end of an arena. The broker asks it to
+//! release all free pages when the process nears its limit. It also asks when message memory has stayed well below its
+//! peak for a while, or after many queues and connections have gone. A broker whose queues repeatedly fill and empty
+//! therefore keeps the memory that it will need again. Other allocators return memory by themselves.
+
+use fairlead_engine::counters::Counter;
+use fairlead_engine::{Broker, MemoryLevel};
+use std::collections::VecDeque;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+/// How often the memory is checked while there is enough of it.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// How often it is checked near the limit.
+const TIGHT_INTERVAL: Duration = Duration::from_millis(20);
+/// This many checks in a row must find less memory in use.
+const OBSERVATIONS: usize = 5;
+/// How many bytes less it must be. Memory that a fraction of a second of load would need again is not
+/// returned.
+const MIN_RELEASED: u64 = 64 << 20;
+/// Memory is also returned after this many queues and connections have gone, once no more follow.
+const MIN_DELETED: u64 = 2000;
+
+/// Starts to watch the memory of the process. The task ends with the runtime.
+pub fn watch(broker: &Arc<Broker>) {
+    match File::open("/proc/self/statm") {
+        Ok(statm) => broker.memory().set_probe(Box::new(move || anonymous_bytes(&statm))),
+        Err(error) => {
+            tracing::warn!(%error, "cannot measure the memory of the process; only its accounts limit it")
+        }
+    }
+    tokio::spawn(release_near_limit(Arc::clone(broker)));
+    tokio::spawn(release_when_unused(Arc::clone(broker)));
+}
+
+/// The resident memory that no file backs. A control group's usage would include the journal's page cache.
+fn anonymous_bytes(statm: &File) -> Option<u64> {
+    let mut text = [0; 128];
+    let length = statm.read_at(&mut text, 0).ok()?;
+    let mut pages = str::from_utf8(&text[..length]).ok()?.split(' ').skip(1).map(str::parse::<u64>);
+    let (resident, shared) = (pages.next()?.ok()?, pages.next()?.ok()?);
+    Some(resident.saturating_sub(shared) * rustix::param::page_size() as u64)
+}
+
+async fn release_near_limit(broker: Arc<Broker>) {
+    loop {
+        broker.memory().tightened().await;
+        let (mut least, mut released_at) = (0, Instant::now());
+        while broker.memory().sample() > MemoryLevel::Ample {
+            let (report, began) = (broker.memory().report(), Instant::now());
+            least = least.min(report.unaccounted());
+            if report.unaccounted() > least + report.limit / 64 || released_at.elapsed() >= INTERVAL {
+                let _ = tokio::task::spawn_blocking(release).await;
+                (least, released_at) = (broker.memory().report().unaccounted(), Instant::now());
+                tracing::debug!(
+                    before = report.process,
+                    unaccounted = least,
+                    "returned free memory to the OS"
+                );
+            }
+            // A release holds the allocator's locks, so it may take only a part of the time.
+            sleep(TIGHT_INTERVAL.max(2 * began.elapsed())).await;
+        }
+    }
+}
+
+async fn release_when_unused(broker: Arc<Broker>) {
+    let mut steps = interval(INTERVAL);
+    steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut watch, mut deleted, mut deleted_at_release) = (MemoryWatch::default(), 0, 0);
+    loop {
+        steps.tick().await;
+        let report = broker.memory().report();
+        let before = std::mem::replace(&mut deleted, deleted_objects(&broker));
+        let bytes = watch.observe(report.accounted());
+        if bytes.is_some() || (deleted == before && deleted >= deleted_at_release + MIN_DELETED) {
+            let (bytes, given) =
+                (bytes.unwrap_or(0), tokio::task::spawn_blocking(release).await.unwrap_or(false));
+            deleted_at_release = deleted;
+            tracing::info!(bytes, given, "message memory has shrunk; returning free memory to the OS");
+        }
+    }
+}
+
+fn deleted_objects(broker: &Broker) -> u64 {
+    broker.counters().get(Counter::QueuesDeleted) + broker.counters().get(Counter::ConnectionsClosed)
+}
+
+/// The most memory that messages needed since some was last returned, and what they needed at the last
+/// checks.
+#[derive(Debug, Default)]
+struct MemoryWatch {
+    peak: u64,
+    last: VecDeque<u64>,
+}
+
+impl MemoryWatch {
+    /// Takes the memory that messages use now. Returns how many bytes they have left for good, if that is
+    /// worth returning.
+    fn observe(&mut self, used: u64) -> Option<u64> {
+        self.peak = self.peak.max(used);
+        self.last.push_back(used);
+        if self.last.len() <= OBSERVATIONS {
+            return None;
+        }
+        self.last.pop_front();
+        let recent = self.last.iter().copied().max().unwrap_or(used);
+        let left = self.peak - recent;
+        if left < MIN_RELEASED {
+            return None;
+        }
+        self.peak = recent;
+        Some(left)
+    }
+}
+
+/// Asks the allocator to return free memory. Returns whether it did.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[allow(unsafe_code, reason = "no safe call asks for this; measured in docs/operating/sizing.md")]
+fn release() -> bool {
+    // SAFETY: the declaration is that of malloc.h, `int malloc_trim(size_t)`. It takes the allocator's own locks, may be
+    // called by any thread at any time, and touches free memory only.
+    unsafe extern "C" {
+        safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
+    }
+    malloc_trim(0) == 1
+}
+
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+fn release() -> bool {
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Compares what each check finds worth returning.
+    fn check(used: &[u64], expected: &[Option<u64>]) {
+        let mut watch = MemoryWatch::default();
+        let found: Vec<_> = used.iter().map(|mebibytes| watch.observe(mebibytes << 20)).collect();
+        let expected: Vec<_> = expected.iter().map(|mebibytes| mebibytes.map(|it| it << 20)).collect();
+        assert_eq!(found, expected, "{used:?}");
+    }
+
+    #[test]
+    fn memory_is_released_once_after_messages_have_been_gone_for_a_while() {
+        let none = None;
+        check(
+            &[0, 500, 100, 20, 20, 20, 20, 20, 20],
+            &[none, none, none, none, none, none, Some(400), Some(80), none],
+        );
+        check(&[500, 0, 0, 500, 0, 0, 500, 0, 0], &[none; 9]);
+        check(&[60, 0, 0, 0, 0, 0, 0, 0], &[none; 8]);
+    }
+
+    #[test]
+    fn the_probe_sees_memory_that_is_written() {
+        let statm = File::open("/proc/self/statm").unwrap();
+        let block = std::hint::black_box(vec![1_u8; 48 << 20]);
+        assert!(anonymous_bytes(&statm).unwrap() >= block.len() as u64);
+    }
+
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    #[test]
+    fn free_pages_between_used_ones_are_released() {
+        const PIECE: usize = 64 << 10;
+        let resident = || -> usize {
+            let sizes = std::fs::read_to_string("/proc/self/statm").unwrap();
+            sizes.split(' ').nth(1).unwrap().parse::<usize>().unwrap() * 4096
+        };
+        let mut pieces: Vec<Vec<u8>> = (0..2000).map(|_| vec![1; PIECE]).collect();
+        let held = pieces.split_off(1999);
+        drop(pieces);
+        let before = resident();
+        assert!(release());
+        let after = resident();
+        assert!(before > after + 1000 * PIECE, "{before} before, {after} after");
+        drop(held);
+    }
+}

@@ -1,0 +1,69 @@
+//! Connects the memory budget to the process, and reports it to operators.
+
+use crate::runtime::{Holder, MemoryLevel, MemoryProbe};
+use crate::services::Services;
+
+/// The memory of the process. Without a probe, only the accounts are known.
+pub struct ProcessMemory<'a>(pub(super) &'a Services);
+
+/// Where the memory of the process is, in bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MemoryReport {
+    /// What the process may use.
+    pub limit: u64,
+    /// The anonymous memory of the process, or 0 if the system does not tell.
+    pub process: u64,
+    /// The bytes of each holder, by name. A message that two holders share counts for both.
+    pub holders: Vec<(&'static str, u64)>,
+}
+
+impl MemoryReport {
+    /// The bytes of all holders.
+    #[must_use]
+    pub fn accounted(&self) -> u64 {
+        self.holders.iter().map(|(_, bytes)| bytes).sum()
+    }
+
+    /// The rest of the process: connections, the topology, threads, and free memory that the allocator keeps.
+    #[must_use]
+    pub fn unaccounted(&self) -> u64 {
+        self.process.saturating_sub(self.accounted())
+    }
+}
+
+impl ProcessMemory<'_> {
+    /// Sets how the memory of the process is measured. Only the first call has an effect.
+    pub fn set_probe(&self, probe: MemoryProbe) {
+        self.0.runtime().memory().process().set_probe(probe);
+    }
+
+    /// Measures the memory of the process now.
+    pub fn sample(&self) -> MemoryLevel {
+        // An alarm ends between two levels.
+        if self.0.runtime().pressure().memory() {
+            self.0.runtime().janitor().wake();
+        }
+        self.0.runtime().sample_memory()
+    }
+
+    /// Waits until the memory of the process has risen to a higher level.
+    pub async fn tightened(&self) {
+        self.0.runtime().memory().process().tightened().await;
+    }
+
+    /// Announces an allocation outside the engine, so that queues make room for it in time.
+    pub fn note_allocation(&self, bytes: u64) {
+        self.0.runtime().note_intake(bytes);
+    }
+
+    /// The present figures.
+    #[must_use]
+    pub fn report(&self) -> MemoryReport {
+        self.0.runtime().sample_memory();
+        let memory = self.0.runtime().memory();
+        let journal = self.0.store().map_or(0, |store| store.pending_bytes());
+        let mut holders = vec![("queues", memory.in_queues()), ("journal", journal)];
+        holders.extend(Holder::ALL.map(|holder| (holder.name(), memory.account(holder).bytes())));
+        MemoryReport { limit: memory.limit(), process: memory.process().bytes(), holders }
+    }
+}

@@ -1,0 +1,109 @@
+//! The share of memory for deliveries, and the queues that wait for it.
+//!
+//! Transfer windows bound the small messages of each consumer, but a single large message may exceed any window. Large
+//! messages are therefore read and delivered only while all deliveries in transit are within their share. A reserve
+//! remains however short memory is, so that consumers can always drain.
+
+use crate::runtime::{Holder, Memory, MemoryAccount, MemoryLevel, Runtime};
+use fairlead_kernel::QueueId;
+use fairlead_kernel::allowance::{Allowance, READ_AHEAD};
+use parking_lot::Mutex;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// The bytes of the memory limit for each delivery that is not settled. It takes about a tenth of them, in its queue
+/// and in its connection.
+const LIMIT_PER_UNSETTLED: u64 = 1024;
+/// Unsettled deliveries are counted in groups of this size, and each queue may always have one group.
+pub(super) const UNSETTLED_GROUP: u64 = 32;
+/// The last quarter of the unsettled deliveries is reserved for queues that have fewer than this.
+const FEW_UNSETTLED: u64 = 1000;
+/// The bytes that a queue reads ahead while memory is short.
+const SHORT_READ_AHEAD: usize = 64 << 10;
+
+#[derive(Debug, Default)]
+pub(crate) struct DeliveryBudget {
+    unsettled: AtomicU64,
+    /// The sum of all consumers' transfer windows.
+    windows: MemoryAccount,
+    /// Rank: leaf.
+    waiting: Mutex<WaitingQueues>,
+    has_waiting: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct WaitingQueues {
+    in_order: VecDeque<QueueId>,
+    all: BTreeSet<QueueId>,
+}
+
+impl DeliveryBudget {
+    pub(crate) fn windows(&self) -> &MemoryAccount {
+        &self.windows
+    }
+
+    /// The bytes of large messages that may be read or delivered now.
+    #[inline]
+    pub(crate) fn room(&self, memory: &Memory) -> u64 {
+        let is_full = memory.process().level() >= MemoryLevel::High || memory.used() > memory.stop_above();
+        let share = memory.limit() / if is_full { 64 } else { 8 };
+        share.saturating_sub(memory.account(Holder::Deliveries).bytes())
+    }
+
+    #[inline]
+    fn is_open(memory: &Memory) -> bool {
+        let bound = memory.limit() / if memory.process().level() >= MemoryLevel::Critical { 64 } else { 2 };
+        memory.account(Holder::Deliveries).bytes() < bound
+    }
+
+    /// What a queue with this many unsettled deliveries may do in its next step.
+    #[inline]
+    pub(super) fn allowance(&self, runtime: &Runtime, own_unsettled: u64) -> Allowance {
+        let memory = runtime.memory();
+        let (bound, unsettled) =
+            (memory.limit() / LIMIT_PER_UNSETTLED, self.unsettled.load(Ordering::Relaxed));
+        let up_to = |bound: u64| own_unsettled + bound.saturating_sub(unsettled);
+        Allowance {
+            large_bytes: if self.has_waiting() { 0 } else { self.room(memory) },
+            is_open: Self::is_open(memory),
+            max_unsettled: up_to(bound / 4 * 3).max(up_to(bound).clamp(UNSETTLED_GROUP, FEW_UNSETTLED)),
+            read_ahead: if memory.is_short() { SHORT_READ_AHEAD } else { READ_AHEAD },
+            loads_index: !runtime.pressure().memory(),
+            lacks_bytes: false,
+            lacks_entries: false,
+        }
+    }
+
+    /// Replaces the unsettled deliveries that were counted for one queue.
+    #[inline]
+    pub(super) fn replace_unsettled(&self, before: u64, after: u64) {
+        if before != after {
+            self.unsettled.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
+        }
+    }
+
+    #[inline]
+    pub(super) fn has_waiting(&self) -> bool {
+        self.has_waiting.load(Ordering::Relaxed)
+    }
+
+    /// Lines a queue up. Returns whether it is the first.
+    #[cold]
+    pub(super) fn add_waiting(&self, queue: QueueId) -> bool {
+        let mut waiting = self.waiting.lock();
+        if waiting.all.insert(queue) {
+            waiting.in_order.push_back(queue);
+        }
+        !self.has_waiting.swap(true, Ordering::Relaxed)
+    }
+
+    /// Takes the queue that has waited longest, with the bytes that it may use. `None` if there is no room.
+    pub(super) fn next_waiting(&self, memory: &Memory) -> Option<(QueueId, u64)> {
+        let room = Some(self.room(memory)).filter(|room| *room > 0)?;
+        let mut waiting = self.waiting.lock();
+        let queue = waiting.in_order.pop_front()?;
+        waiting.all.remove(&queue);
+        self.has_waiting.store(!waiting.all.is_empty(), Ordering::Relaxed);
+        Some((queue, room))
+    }
+}

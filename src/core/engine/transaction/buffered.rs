@@ -1,0 +1,74 @@
+//! The publishes of open transactions, and their share of the memory budget.
+//!
+//! Transactions cannot wait for memory, because each might wait for the others. When the share is used up, the one that
+//! asks for more is refused, and stops counting in the same moment. So at least one of them can commit.
+
+use super::WaitingPublish;
+use crate::runtime::{Holder, OVERHEAD, Runtime};
+use fairlead_kernel::Refusal;
+use fairlead_kernel::refusal::Bound;
+use fairlead_kernel::session::Publish;
+use std::sync::atomic::Ordering;
+
+/// The journal and the queues copy a body below this size, whereas they share a longer one with the transaction.
+const COPIED_BELOW: u64 = 16 << 10;
+/// The bytes that a publish takes besides its message, until its commit has ended.
+const COMMIT_OVERHEAD: u64 = 512;
+
+/// The publishes of a session's open local transaction.
+#[derive(Debug, Default)]
+pub(crate) struct BufferedPublishes {
+    publishes: Vec<WaitingPublish>,
+    /// The bytes that count against the size limit of a transaction.
+    bytes: u64,
+    /// The memory that the publishes will take during their commit.
+    memory: u64,
+    /// Whether the budget has refused a publish, and no longer counts this transaction.
+    is_refused: bool,
+}
+
+impl BufferedPublishes {
+    pub(crate) fn publishes(&self) -> &[WaitingPublish] {
+        &self.publishes
+    }
+
+    /// Adds a publish, unless that exceeds the size limit of a transaction or the share of all transactions.
+    pub(crate) fn push(&mut self, runtime: &Runtime, publish: &Publish<'_>) -> Result<(), Refusal> {
+        let (bytes, settings) = (buffered_size(publish), runtime.settings());
+        if self.bytes + bytes > settings.transaction_bytes {
+            return Err(Refusal::TooMany { bound: Bound::Transaction, limit: settings.transaction_bytes });
+        }
+        let (memory, limit) =
+            (bytes * if bytes < COPIED_BELOW { 2 } else { 1 } + COMMIT_OVERHEAD, settings.transaction_memory);
+        if !self.is_refused {
+            let admit = |all: u64| Some(if all + memory > limit { all - self.memory } else { all + memory });
+            let before = runtime.memory().admitted_transactions().fetch_update(
+                Ordering::Relaxed,
+                Ordering::Relaxed,
+                admit,
+            );
+            self.is_refused = before.is_ok_and(|all| all + memory > limit);
+        }
+        if self.is_refused {
+            return Err(Refusal::TooMany { bound: Bound::TransactionMemory, limit });
+        }
+        (self.bytes, self.memory) = (self.bytes + bytes, self.memory + memory);
+        self.publishes.push(WaitingPublish::from_publish(publish));
+        runtime.holder_changed(Holder::Transactions, memory.cast_signed());
+        Ok(())
+    }
+
+    /// Empties the buffer. The publishes no longer count as memory in use.
+    pub(crate) fn take(&mut self, runtime: &Runtime) -> Vec<WaitingPublish> {
+        let BufferedPublishes { publishes, memory, is_refused, .. } = std::mem::take(self);
+        if !is_refused && memory > 0 {
+            runtime.memory().admitted_transactions().fetch_sub(memory, Ordering::Relaxed);
+        }
+        runtime.holder_changed(Holder::Transactions, -memory.cast_signed());
+        publishes
+    }
+}
+
+pub(super) fn buffered_size(publish: &Publish<'_>) -> u64 {
+    (publish.message.body.len() + publish.message.head.len()) as u64 + OVERHEAD
+}

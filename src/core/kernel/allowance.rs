@@ -1,0 +1,92 @@
+//! What the memory of the whole process allows one step of a queue to deliver and to read.
+//!
+//! The caller sets an [`Allowance`] before each step. The queue reports what it has held back, and the caller ticks it
+//! when there is memory again.
+
+/// A message with more bytes than this is large. Smaller ones are bounded by the transfer windows of their consumers.
+pub const LARGE_MESSAGE: u32 = 64 << 10;
+/// The bytes to ask the store for at a time: enough for one read, and little beside a queue's memory budget.
+pub const READ_AHEAD: usize = 1 << 20;
+
+/// The limits of one step. The default allows everything.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Allowance {
+    /// Large messages are delivered and read until they add up to this many bytes. The last one may exceed it.
+    pub large_bytes: u64,
+    /// Whether messages are delivered and read at all.
+    pub is_open: bool,
+    /// The queue delivers nothing while it has this many unsettled deliveries.
+    pub max_unsettled: u64,
+    /// The bytes to ask the store for at a time.
+    pub read_ahead: usize,
+    /// Whether the queue may load pages of entries for a feature that looks beyond its front.
+    pub loads_index: bool,
+    /// Set by the queue if `large_bytes` or `is_open` has held a message back.
+    pub lacks_bytes: bool,
+    /// Set by the queue if `max_unsettled` or `loads_index` has held something back.
+    pub lacks_entries: bool,
+}
+
+impl Default for Allowance {
+    fn default() -> Self {
+        Allowance {
+            large_bytes: u64::MAX,
+            is_open: true,
+            max_unsettled: u64::MAX,
+            read_ahead: READ_AHEAD,
+            loads_index: true,
+            lacks_bytes: false,
+            lacks_entries: false,
+        }
+    }
+}
+
+impl Allowance {
+    /// Allows these bytes whatever the limits were, because memory is already reserved for them.
+    pub fn grant(&mut self, bytes: u64) {
+        (self.large_bytes, self.is_open) = (self.large_bytes.max(bytes), true);
+    }
+
+    /// Whether any message may go.
+    #[inline]
+    pub(crate) fn admits_any(&mut self) -> bool {
+        self.lacks_bytes |= !self.is_open;
+        self.is_open
+    }
+
+    /// Whether a message of this size may go, provided that [`Allowance::admits_any`].
+    #[inline]
+    pub(crate) fn admits(&mut self, size: u32) -> bool {
+        size <= LARGE_MESSAGE || self.admits_large()
+    }
+
+    #[cold]
+    fn admits_large(&mut self) -> bool {
+        self.lacks_bytes |= self.large_bytes == 0;
+        self.large_bytes > 0
+    }
+
+    /// Counts a message that is delivered or read.
+    #[inline]
+    pub(crate) fn spend(&mut self, size: u32) {
+        if size > LARGE_MESSAGE {
+            self.large_bytes = self.large_bytes.saturating_sub(size.into());
+        }
+    }
+
+    /// Whether the store may be asked for a message of this size. If so, it is counted.
+    pub(crate) fn reserve(&mut self, size: u32) -> bool {
+        let is_admitted = self.admits_any() && self.admits(size);
+        if is_admitted {
+            self.spend(size);
+        }
+        is_admitted
+    }
+
+    /// How many more deliveries a queue with this many unsettled ones may make.
+    #[inline]
+    pub(crate) fn deliveries(&mut self, unsettled: u64) -> u64 {
+        self.lacks_entries |= unsettled >= self.max_unsettled;
+        self.max_unsettled.saturating_sub(unsettled)
+    }
+}
