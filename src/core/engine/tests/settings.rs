@@ -61,30 +61,21 @@ fn connections_are_bounded_in_all_and_by_user() {
 }
 
 #[test]
-fn unfinished_messages_of_a_user_are_bounded_over_all_connections() {
-    let settings = Settings { memory_stop_above: 2000, ..with_users(&[("ann", "1"), ("bob", "2")]) };
-    let broker = broker_with(settings);
-    let now = broker.clock().now();
-    let connect = |user, secret| {
-        let mut connection = broker.connect(endpoints(), now).unwrap();
-        login(&mut connection, user, secret, now).unwrap();
-        connection
+fn large_messages_beyond_their_share_arrive_one_at_a_time() {
+    const MIB: u64 = 1 << 20;
+    let broker =
+        broker_with(Settings { memory_limit: 512 * MIB, arriving_bytes: 200 * MIB, ..Settings::default() });
+    let [mut first, mut second, mut small] =
+        [(); 3].map(|()| broker.connect(endpoints(), broker.clock().now()).unwrap());
+    let is_read = |connection: &mut Connection, bytes| {
+        connection.holds_incomplete(bytes);
+        connection.poll_caught_up(&mut std::task::Context::from_waker(std::task::Waker::noop())).is_ready()
     };
-    let [mut first, mut second, mut of_other] =
-        [connect("ann", "1"), connect("ann", "1"), connect("bob", "2")];
-    let closed = |connection: &mut Connection| matches!(connection.next_urgent(), Some(Event::Close { .. }));
-    first.holds_incomplete(1500);
-    of_other.holds_incomplete(900);
-    assert!(!closed(&mut first) && !closed(&mut of_other), "one alone has its own limit");
-    first.holds_incomplete(600);
-    second.holds_incomplete(400);
-    assert!(!closed(&mut second));
-    second.holds_incomplete(401);
-    assert!(closed(&mut second) && !closed(&mut first));
-    drop(second);
-    let mut third = connect("ann", "1");
-    third.holds_incomplete(400);
-    assert!(!closed(&mut third), "what has gone does not count");
+    assert!(is_read(&mut first, 10 * MIB) && is_read(&mut second, 20 * MIB));
+    assert!(is_read(&mut first, 100 * MIB) && is_read(&mut second, 32 * MIB));
+    assert!(!is_read(&mut second, 33 * MIB) && is_read(&mut small, MIB / 2));
+    assert!(is_read(&mut first, 0) && is_read(&mut second, 100 * MIB));
+    assert!([first, second, small].iter_mut().all(|connection| connection.next_urgent().is_none()));
 }
 
 fn host(queues: &[&str], policies: Vec<PolicyDefinition>) -> DeclaredHost {

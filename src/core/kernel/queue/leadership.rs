@@ -24,9 +24,8 @@ impl Queue {
         }
         self.proposed = self.state.next;
         self.proposals = None;
-        self.prepared = None;
+        self.pending = Default::default();
         self.kept_letters = None;
-        self.unread = None;
         self.deleting = false;
         self.state.contents.page_wanted = false;
         self.state.contents.schedule.iter_mut().for_each(|schedule| schedule.cancel_reservations());

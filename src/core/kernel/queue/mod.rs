@@ -137,12 +137,9 @@ pub struct Queue {
     stream: Option<Box<stream::Stream>>,
     /// Something has changed, so parked entries may find a consumer now.
     retry_parked: bool,
-    /// Settlements of prepared transactions, if there are any.
-    prepared: Option<Box<steps::transaction::PreparedSettlements>>,
+    pending: steps::pending::PendingSettlements,
     /// Dead letters that wait for a target, if there are any.
     kept_letters: Option<Box<steps::dead_letter::kept::KeptLetters>>,
-    /// Settlements that wait for their messages to be read, if there are any.
-    unread: Option<Box<steps::unread::UnreadSettlements>>,
     /// See [`Queue::set_paused`].
     paused: bool,
     delay_admission: DelayAdmission,
@@ -214,9 +211,8 @@ impl Queue {
             extended: ExtensionState::new(settings),
             stream: (settings.kind == QueueKind::Stream).then(Box::default),
             retry_parked: false,
-            prepared: None,
+            pending: Default::default(),
             kept_letters: None,
-            unread: None,
             paused: false,
             delay_admission: DelayAdmission::All,
             last_used: now,
@@ -431,9 +427,8 @@ impl Queue {
             Command::Delete => {
                 self.groups = None;
                 self.keys = None;
-                self.prepared = None;
+                self.pending = Default::default();
                 self.kept_letters = None;
-                self.unread = None;
             }
             Command::Origins(change) => self.apply_origins(change),
             Command::Ids(change) => self.apply_ids(change),

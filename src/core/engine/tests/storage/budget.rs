@@ -10,7 +10,7 @@ use fairlead_kernel::settings::Limits;
 use std::collections::VecDeque;
 
 const LIMIT: u64 = 4 << 20;
-const PAGE_OUT_ABOVE: u64 = 64 << 10;
+const PAGE_OUT_ABOVE: u64 = 256 << 10;
 
 /// A broker with very little memory, and its disk and clock.
 struct Pod {
@@ -151,7 +151,7 @@ fn a_spilled_body_is_written_once_for_all_its_queues() {
     let names: Vec<String> = (0..20).map(|number| format!("q{number}")).collect();
     for name in &names {
         pod.declare(name, QueueSettings::default());
-        pod.client.ask(Request::Bind(binding("amq.fanout", name, ""))).unwrap();
+        pod.client.connection.execute(ONE, Request::Bind(binding("amq.fanout", name, "")), pod.client.now);
     }
     let bodies: Vec<String> = (0..10).map(|number| body(number, 200_000)).collect();
     bodies.iter().for_each(|body| drop(pod.client.publish(&[publish("amq.fanout", "", body)])));
@@ -245,7 +245,7 @@ fn of_transactions_that_do_not_fit_together_one_is_refused_and_the_other_commits
         refusals[turn % 2] += clients[turn % 2].publish(&[transacted]).len();
     }
     assert_eq!(refusals, [4, 0]);
-    clients[1].ask(Request::Commit { settlements: Vec::new() }).unwrap();
+    clients[1].tell(Request::Commit { settlements: Vec::new() });
     drop(clients);
     assert_eq!(pod.drain("q").len(), 9);
     let memory = pod.opened.broker.services().runtime().memory();

@@ -272,7 +272,7 @@ impl Queue {
     fn delete_with_messages<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         let delayed = self.state.contents.schedule.as_mut().map_or(0, |schedule| schedule.reserve_all());
         let kept = crate::command::count_of(&self.take_kept_letters());
-        let unread = self.unread.take().map_or(0, |unread| unread.len() as u64);
+        let unread = self.pending.take_unread().len() as u64;
         turn.effects
             .discard(DiscardReason::QueueDeleted, self.undecided_messages() + delayed + kept + unread);
         self.deleting = true;

@@ -14,7 +14,7 @@ impl Queue {
     /// deadline.
     pub(crate) fn finish<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         self.drop_replaced(turn);
-        if self.unread.is_some() {
+        if self.pending.has_unread() {
             self.continue_unread_settlements(turn);
         }
         if self.paused {

@@ -6,6 +6,7 @@
 //! - `backlog.rs`: messages that were in a queue before it got its time to live.
 //! - `selection.rs`: ready messages that an operator or a browser picks.
 //! - `stored_messages.rs`: messages that must come from the store first.
+//! - `pending.rs`: settlements that are not carried out yet.
 //! - `unread.rs`: settlements that wait for their message to come from the store.
 
 pub(crate) mod backlog;
@@ -18,6 +19,7 @@ pub(crate) mod finish;
 pub(crate) mod get;
 pub(crate) mod limits;
 pub(crate) mod modify;
+pub(crate) mod pending;
 pub(crate) mod publish;
 pub(crate) mod selection;
 pub(crate) mod settle;

@@ -87,7 +87,7 @@ impl Queue {
             }
         }
         self.commit(&Command::TxPart { transaction, entries, accepted: &accepted }, turn);
-        self.prepared.get_or_insert_default().entry(transaction).or_default().extend(settlements);
+        self.pending.change(|lists| lists.prepared.entry(transaction).or_default().extend(settlements));
         Ok(())
     }
 
@@ -232,8 +232,7 @@ impl Queue {
     /// Remove the settlements of a transaction that has ended.
     fn take_prepared(&mut self, transaction: u64) -> Vec<(Outcome, Vec<Delivered>)> {
         self.forget_prepared_ids(transaction);
-        let settlements = self.prepared.as_mut().and_then(|held| held.remove(&transaction));
-        self.prepared = self.prepared.take().filter(|held| !held.is_empty());
+        let settlements = self.pending.change(|lists| lists.prepared.remove(&transaction));
         settlements.unwrap_or_default()
     }
 }

@@ -23,12 +23,6 @@ pub(crate) enum Disposal {
 pub(crate) type UnreadSettlements = VecDeque<(Sequence, Disposal)>;
 
 impl Queue {
-    /// Whether settlements wait for the store.
-    #[must_use]
-    pub fn has_unread_settlements(&self) -> bool {
-        self.unread.is_some()
-    }
-
     /// Carries out the settlement of a delivered entry, now or when its message has been read.
     pub(super) fn dispose<L: CommandLog, W>(
         &mut self,
@@ -37,13 +31,13 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) {
         let entry = self.state.contents.at(entry_index);
-        if self.unread.is_none() && !matches!(entry.location, MessageLocation::Stored) {
+        if !self.pending.has_unread() && !matches!(entry.location, MessageLocation::Stored) {
             return self.dispose_now(entry_index, disposal, turn);
         }
         let (sequence, failures) = (entry.sequence, entry.delivery_count);
         self.state.contents.mark_leaving(entry_index);
         self.state.contents.set_aside(entry_index);
-        self.unread.get_or_insert_default().push_back((sequence, disposal));
+        self.pending.change(|lists| lists.unread.push_back((sequence, disposal)));
         if turn.log.is_handed_over() {
             // A new leader would find the entry ready.
             self.commit(&Command::Redeliver { sequence, failures }, turn);
@@ -77,7 +71,7 @@ impl Queue {
     /// Carries out the oldest waiting settlements whose messages have arrived, and asks for the next ones.
     #[cold]
     pub(super) fn continue_unread_settlements<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
-        let Some(mut waiting) = self.unread.take().filter(|_| !self.is_gone()) else { return };
+        let mut waiting = self.pending.take_unread();
         for _ in 0..STEP_LIMIT {
             let Some(&(sequence, disposal)) = waiting.front() else { return };
             let contents = &mut self.state.contents;
@@ -89,8 +83,7 @@ impl Queue {
                     if has_room && !contents.at(entry_index).has(FETCHING) {
                         self.fetch_unread(&waiting, turn);
                     }
-                    self.unread = Some(waiting);
-                    return;
+                    return self.pending.change(|lists| lists.unread = waiting);
                 }
                 contents.end_setting_aside(entry_index);
                 self.dispose_now(entry_index, disposal, turn);
@@ -98,7 +91,8 @@ impl Queue {
             }
             waiting.pop_front();
         }
-        (self.unread, turn.effects.more) = (Some(waiting), true);
+        self.pending.change(|lists| lists.unread = waiting);
+        turn.effects.more = true;
     }
 
     fn fetch_unread<L, W>(&mut self, waiting: &UnreadSettlements, turn: &mut Turn<'_, L, W>) {
