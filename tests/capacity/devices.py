@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from zlib import crc32
 
 from capacity.connection import STALL_SECONDS
@@ -13,6 +14,8 @@ from support.node import Node
 
 # The number of publishes with QoS 1 that are sent before their PUBACKs are read.
 WINDOW = 200
+# Each login waits for the disk, so thousands of them in sequence would take minutes.
+CONCURRENT_LOGINS = 32
 
 
 def connect(node: Node, client_id: str = "", stored: bool = False) -> Mqtt:
@@ -22,13 +25,22 @@ def connect(node: Node, client_id: str = "", stored: bool = False) -> Mqtt:
     return client
 
 
+def connect_all(deployment: Deployment, devices: Sequence[str]) -> list[Mqtt]:
+    """Opens or resumes the stored session of each device."""
+    with ThreadPoolExecutor(CONCURRENT_LOGINS) as pool:
+        return list(pool.map(lambda number: connect(deployment.pod(number), devices[number], stored=True), range(len(devices))))
+
+
 def leave_sessions(deployment: Deployment, count: int, *shared_filters: str) -> list[str]:
     """Creates sessions whose clients then disconnect. Returns their client ids, which are also their topics."""
     devices = [f"device-{number}" for number in range(count)]
-    for number, device in enumerate(devices):
-        client = connect(deployment.pod(number), device, stored=True)
+
+    def subscribe(client: Mqtt, device: str) -> None:
         assert set(client.subscribe(device, *shared_filters)) == {1}
         client.disconnect()
+
+    with ThreadPoolExecutor(CONCURRENT_LOGINS) as pool:
+        list(pool.map(subscribe, connect_all(deployment, devices), devices))
     return devices
 
 
@@ -74,7 +86,7 @@ def bring_back(deployment: Deployment, ledger: Ledger, devices: Sequence[str]) -
                     record(receipts, message)
                     missing.discard(message.payload[: IDENTITY.size])
 
-    clients = [connect(deployment.pod(number), device, stored=True) for number, device in enumerate(devices)]
+    clients = connect_all(deployment, devices)
     for client, device in zip(clients, devices):
         assert client.connack.session_present
         client.send(client.encode.publish(f"online/{device}", b"1"))

@@ -1,0 +1,15 @@
+"""Mixed backlogs on a single broker."""
+
+import pytest
+
+from capacity.backlog import build_and_drain
+from capacity.full_size import BOTH_LIMITS, LONG
+
+pytestmark = LONG
+
+
+@BOTH_LIMITS
+@pytest.mark.parametrize("queues", [1, 50, 5000])
+def test_a_mixed_backlog_raises_no_alarm_and_drains(deploy, limit, queues):
+    with deploy(limit) as deployment:
+        build_and_drain(deployment, queues)
