@@ -17,6 +17,7 @@
 //! - `exports`: offers a consistent copy of the data to a backup client.
 //! - `findings`: what is wrong with the broker.
 //! - `lists`: columns, sorting, rates and samples.
+//! - `memory`: the memory of the process and its holders.
 //! - `messages`: publishes, reads and moves messages.
 //! - `mqtt`: the list and the metrics of MQTT sessions.
 //! - `parameters`: parameters, the cluster name and feature flags.
@@ -41,6 +42,7 @@ mod findings;
 mod health;
 mod life;
 mod lists;
+mod memory;
 mod messages;
 mod metrics;
 mod model;
@@ -137,6 +139,7 @@ struct AppState {
     samples: Arc<fairlead_engine::samples::Samples>,
     reading_slots: messages::Slots,
     large_publish_slots: messages::Slots,
+    request_memory: RequestMemory,
 }
 
 /// Answers requests for as long as the future is polled.
@@ -178,7 +181,7 @@ pub async fn serve_websocket_port(listener: TcpListener, startup: Arc<StartupSer
 
 /// All routes of the port.
 fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router {
-    let memory = RequestMemory::new(options.request_memory);
+    let request_memory = RequestMemory::new(options.request_memory, Arc::clone(&broker));
     let state = AppState {
         samples: lists::rates::start_sampling(broker.reports()),
         source: Arc::clone(broker.reports()),
@@ -193,6 +196,7 @@ fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router
         findings: findings::Findings::default(),
         reading_slots: messages::Slots::for_reading(),
         large_publish_slots: messages::Slots::for_large_publishes(),
+        request_memory: request_memory.clone(),
     };
     findings::start(state.clone(), listeners);
     peers::start_responding(&state);
@@ -212,6 +216,6 @@ fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router
         .merge(routes::probes().into_router())
         .method_not_allowed_fallback(api::no_method)
         .merge(api)
-        .layer(from_fn_with_state(memory, port::request_body::manage))
+        .layer(from_fn_with_state(request_memory, port::request_body::manage))
         .with_state(state)
 }

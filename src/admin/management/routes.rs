@@ -13,8 +13,8 @@ use crate::openapi::schemas::one_of;
 use crate::openapi::{self, Routes};
 use crate::parameters::{self, features, global, operator_policies};
 use crate::{
-    bridges, cluster, configuration, definitions, diagnostics, events, exports, findings, messages, metrics,
-    mqtt, sessions, snapshot,
+    bridges, cluster, configuration, definitions, diagnostics, events, exports, findings, memory, messages,
+    metrics, mqtt, sessions, snapshot,
 };
 use axum::http::StatusCode;
 use schemars::JsonSchema;
@@ -94,6 +94,7 @@ fn broker_routes(routes: &mut Routes) {
     routes.get(&["/api/nodes"], nodes::all, "List nodes");
     routes.get(&["/api/nodes/{name}"], nodes::one, "Show a node");
     routes.get(&["/api/nodes/{name}/memory"], nodes::memory, "Show the memory usage of a node");
+    routes.get(&["/api/memory"], memory::show, "Show the memory of this node's process and its holders");
     routes.get(&["/api/cluster"], cluster::status, "Show the cluster as this node sees it");
     routes
         .post(&["/api/cluster/forget"], cluster::forget, "Permanently remove a stopped node and its queues")

@@ -721,6 +721,12 @@ export interface Mark {
   vhost: string;
 }
 
+export interface MemoryBudget {
+  holders: Record<string, number>;
+  limit: number;
+  process: number;
+}
+
 export interface MemoryTotals {
   allocated: number;
   erlang: number;

@@ -9,7 +9,7 @@ pub(crate) mod rabbitmq;
 mod streams;
 
 use crate::openapi::{Operation, Output};
-use crate::{AppState, Listeners, mqtt};
+use crate::{AppState, Listeners, memory, mqtt};
 use axum::Extension;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -52,6 +52,10 @@ pub(crate) async fn metrics(
     }
     match crate::bridges::metrics::families(&state.options.bridges.observe_here()) {
         Ok(of_bridges) => families.extend(of_bridges),
+        Err(error) => return Scrape(Err(error)),
+    }
+    match memory::families(&state) {
+        Ok(of_memory) => families.extend(of_memory),
         Err(error) => return Scrape(Err(error)),
     }
     match discards(&state) {

@@ -5,6 +5,7 @@ use super::statistics::{Churn, LazyDetails, MessageStats, QueueTotals};
 use fairlead_engine::report::Reports;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Versions, and totals over the virtual hosts that the user can see.
@@ -176,6 +177,18 @@ pub(crate) struct LocalNode {
     pub(crate) io_write_bytes_details: LazyDetails,
     pub(crate) io_sync_count: u64,
     pub(crate) io_sync_count_details: LazyDetails,
+}
+
+/// The memory of the responding node's process, in bytes.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct MemoryBudget {
+    /// The memory that the process may use.
+    pub(crate) limit: u64,
+    /// The anonymous memory of the process, or 0 if the OS does not report it.
+    pub(crate) process: u64,
+    /// The memory of each holder, by name. `other` is the rest of the process. A message that two holders share counts
+    /// for both, so the sum can exceed `process`.
+    pub(crate) holders: BTreeMap<&'static str, u64>,
 }
 
 /// The resident memory of a node.

@@ -7,6 +7,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::Response;
+use fairlead_engine::Broker;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -26,16 +27,27 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 const UNIT: usize = 32 << 10;
 
 /// The memory that all requests together may use.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct RequestMemory {
     free: Arc<Semaphore>,
     units: usize,
+    broker: Arc<Broker>,
 }
 
 impl RequestMemory {
-    pub(crate) fn new(bytes: u64) -> RequestMemory {
+    pub(crate) fn new(bytes: u64, broker: Arc<Broker>) -> RequestMemory {
         let units = (bytes / UNIT as u64).min(u32::MAX.into()) as usize;
-        RequestMemory { free: Arc::new(Semaphore::new(units)), units }
+        RequestMemory { free: Arc::new(Semaphore::new(units)), units, broker }
+    }
+
+    /// The bytes that requests hold now, without the free first unit of each.
+    pub(crate) fn reserved_bytes(&self) -> u64 {
+        (self.units - self.free.available_permits()) as u64 * UNIT as u64
+    }
+
+    /// Lets the engine measure the process, so that queues are evicted in time.
+    fn note_allocation(&self, bytes: u64) {
+        self.broker.memory().note_allocation(bytes);
     }
 }
 
@@ -97,10 +109,11 @@ impl RequestBody {
 
     /// Reserves more memory. This never waits, because two requests could wait for each other.
     pub(crate) fn reserve(&self, bytes: usize) -> Result<(), Fault> {
-        match self.add_need(bytes)? {
-            0 => Ok(()),
-            units => self.keep(Arc::clone(&self.memory.free).try_acquire_many_owned(units).ok()),
+        if let units @ 1.. = self.add_need(bytes)? {
+            self.keep(Arc::clone(&self.memory.free).try_acquire_many_owned(units).ok())?;
         }
+        self.memory.note_allocation(bytes as u64);
+        Ok(())
     }
 
     /// Reads a body of at most `max_bytes`, and reserves memory for so many `copies` of it.
@@ -126,6 +139,8 @@ impl RequestBody {
                     self.reserve(data.len() * (copies + 2))?;
                 }
                 bytes.extend_from_slice(&data);
+                // The process grows as the body arrives, not when its memory is reserved.
+                self.memory.note_allocation(data.len() as u64);
             }
             Ok::<(), Fault>(())
         };
@@ -164,6 +179,7 @@ pub(crate) async fn manage(State(memory): State<RequestMemory>, request: Request
     // Reading would ask such a client to send what nobody wants.
     let awaits_continue = parts.headers.contains_key(header::EXPECT);
     let mut response = next.run(Request::from_parts(parts, Body::empty())).await;
+    body.memory.note_allocation(response.body().size_hint().lower());
     let (is_complete, unread) = {
         let mut state = body.state();
         (state.is_complete, state.unread.take().filter(|_| !awaits_continue))

@@ -56,6 +56,7 @@ fn addresses_members_and_metrics_stay() {
         ("/api/queues/detailed?sort=name&sort_reverse=true&columns=name", ""),
         ("/api/federation-links", ""),
         ("/api/nodes", ""),
+        ("/api/memory", ""),
         ("/api/consumers", ""),
         ("/api/consumers/%2F", "/api/consumers/VHOST"),
         ("/api/mqtt/sessions", ""),
