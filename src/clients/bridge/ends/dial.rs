@@ -202,10 +202,10 @@ impl Dialer {
         (protocol, role): (Origin, Role),
         max_size: u64,
     ) -> Result<Box<dyn End>, String> {
-        let (peer, now) = (peer_of(&login, endpoint, protocol), self.broker.clock().now());
+        let peer = peer_of(&login, endpoint, protocol);
         if protocol != Origin::Amqp010 {
             let session = Amqp091::begin(login.frame_max, max_size);
-            return Ok(Box::new(RemoteEnd::new(login, peer, session, now)));
+            return Ok(Box::new(RemoteEnd::new(login, peer, session, &self.broker)));
         }
         let target_queue = match &self.job.route.target {
             Target::Queue(queue) if role == Role::Target => Some(queue.name.clone()),
@@ -214,7 +214,7 @@ impl Dialer {
         let name = client_0_10::random_uuid().map_err(|error| error.to_string())?;
         let session =
             Amqp010::begin(&name, login.frame_max.try_into().unwrap_or(u16::MAX), max_size, target_queue);
-        Ok(Box::new(RemoteEnd::new(login, peer, session, now)))
+        Ok(Box::new(RemoteEnd::new(login, peer, session, &self.broker)))
     }
 
     fn begin_1_0(
@@ -238,9 +238,7 @@ impl Dialer {
             );
         }
         let session = Amqp100::begin(&self.job, role, &peer, login.frame_max, max_size);
-        Ok(Box::new(
-            RemoteEnd::new(login, peer, session, self.broker.clock().now()).with_peer_timeout(idle_timeout),
-        ))
+        Ok(Box::new(RemoteEnd::new(login, peer, session, &self.broker).with_peer_timeout(idle_timeout)))
     }
 
     fn password(&self, material: &Material, settings: &Settings) -> Result<String, String> {

@@ -4,6 +4,7 @@
 use crate::pump::end::{End, Event, Failure, Peer, Request, Room};
 use bytes::{Buf, BytesMut};
 use fairlead_client::LoggedIn;
+use fairlead_engine::Broker;
 use fairlead_kernel::{Message, Time};
 use fairlead_tls::Stream;
 use std::io;
@@ -59,6 +60,7 @@ pub(super) fn malformed<T>(_: T) -> Failure {
 }
 
 pub(super) struct RemoteEnd<S> {
+    broker: Arc<Broker>,
     stream: Stream,
     session: S,
     peer: Peer,
@@ -81,9 +83,11 @@ impl<S: Session> RemoteEnd<S> {
         login: LoggedIn,
         peer: Peer,
         (session, output): (S, Vec<u8>),
-        now: Time,
+        broker: &Arc<Broker>,
     ) -> RemoteEnd<S> {
+        let now = broker.clock().now();
         RemoteEnd {
+            broker: Arc::clone(broker),
             stream: login.stream,
             session,
             peer,
@@ -149,7 +153,10 @@ impl<S: Session> RemoteEnd<S> {
             self.input.reserve(READ_SIZE);
             match self.stream.try_read_buf(&mut self.input) {
                 Ok(0) => return Err(Failure::other("the broker closed the connection")),
-                Ok(_) => self.last_read = now,
+                Ok(count) => {
+                    self.last_read = now;
+                    self.broker.memory().note_allocation(count as u64);
+                }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => return Err(lost(error)),
             }
