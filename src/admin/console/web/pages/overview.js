@@ -6,11 +6,12 @@ import { duration, number, rate } from '../lib/format.js';
 import { Poll } from '../lib/poll.js';
 import { go, href, queryString } from '../lib/router.js';
 import { rateOf } from '../lib/series.js';
-import { forbids } from '../lib/session.js';
+import { can, forbids } from '../lib/session.js';
 import { rangeFilter, rangeQuery, readyWithTrend, SPARKLINE_QUERY, trafficCharts } from '../ui/chart.js';
 import { openAction } from '../ui/dialog.js';
 import { discardsCard } from '../ui/discards.js';
 import { findingList, resources } from '../ui/findings.js';
+import { memoryUsage } from '../ui/memory.js';
 import {
   defaultVhost,
   exchangeUrl,
@@ -151,6 +152,8 @@ export function page({ lifetime, findings }) {
   const growing = new Poll(lifetime, () => inVhost('queues') + growingQuery);
   /** @type {Poll<Api.Discards>} */
   const discards = new Poll(lifetime, () => inVhost('discards'));
+  /** @type {Poll<Api.MemoryBudget>} */
+  const memory = new Poll(lifetime, () => can('monitor') && 'memory');
   return () => [
     heading('Overview', '', rangeFilter()),
     loaded(findings, (found) =>
@@ -160,6 +163,7 @@ export function page({ lifetime, findings }) {
       growing.data?.total_count === 0 ? welcome(broker) : loaded(sums, traffic),
       h('div.columns', {}, card('Fastest growing queues', loaded(growing, growingQueues)), thisNode(broker)),
       discardsCard(discards),
+      can('monitor') && card(`Memory of ${shortNodeName(broker.node)}`, loaded(memory, memoryUsage)),
     ]),
   ];
 }
