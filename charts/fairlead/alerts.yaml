@@ -28,6 +28,13 @@ groups:
         annotations:
           summary: "{{ or $labels.pod $labels.instance }} has blocked publishers: messages use too much memory"
           runbook: docs/operating/alerts.md#fairleadmemoryalarm
+      - alert: FairleadMemoryNearLimit
+        expr: fairlead_process_memory_bytes / fairlead_memory_limit_bytes > 0.85
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ or $labels.pod $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit"
+          runbook: docs/operating/alerts.md#fairleadmemorynearlimit
       - alert: FairleadDiskAlarm
         expr: fairlead_disk_alarm == 1
         for: 1m

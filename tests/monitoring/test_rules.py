@@ -49,6 +49,8 @@ def healthy_broker(target):
         series("cluster_nodes", target, state="up"): 3,
         series("uptime_seconds", target): lambda minute: 60 * minute,
         series("logins_refused_total", target): lambda minute: minute,
+        series("memory_limit_bytes", target): 512 << 20,
+        series("process_memory_bytes", target): 430 << 20,
         series("disk_free_bytes", target): 3 << 30,
         series("disk_free_limit_bytes", target): 1 << 30,
         series("queue_messages_ready", target, **QUEUE): 5000,
@@ -141,6 +143,7 @@ CASES = [
         "broker-0 has restarted 4 times in 30 minutes", clears_within=30,
     ),
     Case("MemoryAlarm", broker("memory_alarm", 1), 1, "critical", "broker-0 has blocked publishers: messages use too much memory"),
+    Case("MemoryNearLimit", broker("process_memory_bytes", 448 << 20), 5, "critical", "broker-0 uses 87.5% of its memory limit"),
     Case(
         "DiskAlarm", broker("disk_alarm", 1) | broker("disk_free_bytes", 0), 1, "critical",
         "broker-0 has blocked publishers: its disk is nearly full",
