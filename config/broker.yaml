@@ -187,8 +187,8 @@ limits:
   # memory.limit, or a sixteenth on a cluster node. [reload]
   message_size: 128 MiB
   # The maximum total size of partly received messages (headers and bodies) on all channels of one connection. It must
-  # be at least message_size plus frame_size, and at most 128 GiB. While all connections together hold more than a
-  # sixteenth of memory.limit, they finish their large messages one at a time. [reload]
+  # be at least message_size plus frame_size, and at most 128 GiB. While all connections together hold more than
+  # 1/24 of memory.limit, they finish their large messages one at a time. [reload]
   incomplete_message_bytes: 256 MiB
   # The maximum number of detached AMQP 0-10 sessions; 0 to 1000000. At the limit, a session ends when its connection
   # closes, even if it requested a timeout. [reload]
@@ -200,7 +200,7 @@ limits:
   session_replay_bytes: 4 MiB
   # The maximum size of the messages and acknowledgements in one channel's open transaction; 1 KiB to 64 GiB. On a
   # cluster node, the effective limit is never more than a fifteenth of memory.limit. All open transactions together may
-  # use nearly half of memory.limit, or a sixth on a cluster node. [reload]
+  # use about half of memory.limit, or a sixth on a cluster node. [reload]
   transaction_bytes: 256 MiB
   # The maximum number of distributed transaction branches per virtual host, including prepared branches;
   # 0 to 10000000. [reload]

@@ -34,6 +34,7 @@ pub fn watch(broker: &Arc<Broker>) {
             tracing::warn!(%error, "cannot measure the memory of the process; only its accounts limit it")
         }
     }
+    configure_allocator();
     tokio::spawn(release_near_limit(Arc::clone(broker)));
     tokio::spawn(release_when_unused(Arc::clone(broker)));
 }
@@ -119,6 +120,27 @@ impl MemoryWatch {
     }
 }
 
+/// Makes the allocator return large blocks when they are freed. By default, it keeps blocks of up to 32 MiB once it has
+/// seen one, in the arena of each thread. Returns whether it has accepted the settings.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[allow(unsafe_code, reason = "no safe call sets this; measured in docs/decisions/0045-memory-budget.md")]
+fn configure_allocator() -> bool {
+    use std::ffi::c_int;
+    const M_TRIM_THRESHOLD: c_int = -1;
+    const M_MMAP_THRESHOLD: c_int = -3;
+    // SAFETY: the declaration and the constants are those of malloc.h, `int mallopt(int, int)`. These two parameters only
+    // decide where later blocks come from and when free memory is returned, so any value is safe at any time.
+    unsafe extern "C" {
+        safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
+    }
+    mallopt(M_MMAP_THRESHOLD, 4 << 20) == 1 && mallopt(M_TRIM_THRESHOLD, 8 << 20) == 1
+}
+
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+fn configure_allocator() -> bool {
+    false
+}
+
 /// Asks the allocator to return free memory. Returns whether it did.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code, reason = "no safe call asks for this; measured in docs/operating/sizing.md")]
@@ -159,10 +181,16 @@ mod tests {
         check(&[60, 0, 0, 0, 0, 0, 0, 0], &[none; 8]);
     }
 
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    #[test]
+    fn the_allocator_accepts_its_settings() {
+        assert!(configure_allocator());
+    }
+
     #[test]
     fn the_probe_sees_memory_that_is_written() {
         let statm = File::open("/proc/self/statm").unwrap();
-        let block = std::hint::black_box(vec![1_u8; 48 << 20]);
+        let block = std::hint::black_box(vec![1_u8; 16 << 20]);
         assert!(anonymous_bytes(&statm).unwrap() >= block.len() as u64);
     }
 

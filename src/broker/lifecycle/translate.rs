@@ -64,8 +64,8 @@ pub fn settings(config: &Config) -> Settings {
     // A replicated transaction is one entry of a group's log, and is copied as often as a message is.
     let (transaction_bytes, transaction_memory) = match config.cluster {
         Some(_) => (limits.transaction_bytes.min(memory / 15), memory / 6),
-        // A transaction that raised the alarm could never commit.
-        None => (limits.transaction_bytes, stop_above.max(memory / 2) / 32 * 31),
+        // Just enough for one transaction as large as the threshold, and too little to raise the alarm.
+        None => (limits.transaction_bytes, stop_above.max(memory / 2) / 32 * 33),
     };
     let hosts = config.topology.vhosts.iter().map(|vhost| declared_host(config, vhost));
     Settings {
@@ -79,7 +79,7 @@ pub fn settings(config: &Config) -> Settings {
         timeout_action: config.timeouts.acknowledgement_action,
         branches: limits.distributed_transactions,
         branch_bytes: limits.distributed_transaction_bytes,
-        arriving_bytes: memory / 5 * 2,
+        arriving_bytes: memory / 3,
         awaits_definitions: !config.definitions.as_os_str().is_empty(),
         memory_limit: memory,
         spill_transient: config.memory.spill_transient,

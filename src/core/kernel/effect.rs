@@ -82,6 +82,8 @@ pub struct Crossing {
 
 /// Bytes that an empty batch may keep: what one exchange with an outbox needs.
 const BATCH_MEMORY_KEPT: usize = 640 * 1024;
+/// The further batches keep a sixteenth of that, because each thread has a set of them.
+const LARGE_BATCHES_KEPT: usize = 8;
 /// The number of batches that are kept. A queue with more consumers allocates the others each time.
 const BATCHES_KEPT: usize = 64;
 
@@ -159,7 +161,7 @@ impl Effects {
             if !batch.is_empty() {
                 take(slot, batch);
             }
-            batch.clear(BATCH_MEMORY_KEPT);
+            batch.clear(if index < LARGE_BATCHES_KEPT { BATCH_MEMORY_KEPT } else { BATCH_MEMORY_KEPT / 16 });
         }
         self.batches.truncate(BATCHES_KEPT);
     }

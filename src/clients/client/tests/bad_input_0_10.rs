@@ -204,7 +204,7 @@ fn ten_thousand_sessions_over_many_connections() {
 
 #[test]
 fn unfinished_messages_of_one_user_do_not_stop_all_publishers() {
-    let memory = "memory: {page_out_above: 4 MiB, stop_publishers_above: 8 MiB}\n";
+    let memory = "memory: {page_out_above: 4 MiB, stop_publishers_above: 8 MiB, spill_transient: false}\n";
     let broker = Broker::start_with(&format!("{OPEN}{memory}")).unwrap();
     let begin = |name: &[u8]| {
         let mut raw = Raw::open(&broker);

@@ -80,7 +80,6 @@ impl<'a> Pump<'a> {
         let shared = &self.session.shared;
         let (now, timeout) = (shared.runtime.now(), shared.options.node_timeout);
         self.timer = shared.runtime.sleep(self.period);
-        self.input.shrink();
         // The peer's period may be longer than this one, so silence is met with a question.
         *self.owed.get_or_insert(0) |= if self.heard { 0 } else { ASK };
         if std::mem::take(&mut self.heard) {

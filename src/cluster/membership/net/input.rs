@@ -56,6 +56,10 @@ impl Input {
                 self.buffer.copy_within(self.start..self.end, 0);
                 (self.start, self.end) = (0, self.end - self.start);
             }
+            if wanted <= LARGE && self.end <= LARGE && self.buffer.len() > LARGE {
+                self.buffer.truncate(LARGE);
+                self.buffer.shrink_to_fit();
+            }
             // Behind a long frame only the next header is read, so that little has to be moved.
             let limit = (wanted + self.header).max(SMALL);
             // The buffer grows with what has come, not with what is announced.
@@ -75,12 +79,5 @@ impl Input {
 
     pub fn consume(&mut self, length: usize) {
         self.start += length;
-    }
-
-    pub fn shrink(&mut self) {
-        if self.buffer.len() > LARGE && self.end <= LARGE {
-            self.buffer.truncate(LARGE);
-            self.buffer.shrink_to_fit();
-        }
     }
 }

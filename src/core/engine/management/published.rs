@@ -403,9 +403,17 @@ impl Reports {
             reasons.push(NotReady { keep_away: true, reason: "draining", detail });
         }
         if self.services.runtime().pressure().memory() {
-            let (used, mark) =
-                (self.services.runtime().memory().used(), self.services.runtime().memory().stop_above());
-            let detail = format!("messages use {used} bytes; publishers are blocked above {mark}");
+            let memory = self.services.runtime().memory();
+            let (used, mark, process) = (memory.used(), memory.stop_above(), memory.process());
+            let detail = if memory.alarm(true) || process.has_recovered() {
+                format!("messages use {used} bytes; publishers are blocked above {mark}")
+            } else {
+                format!(
+                    "the process uses {} of {} bytes; publishers are blocked",
+                    process.bytes(),
+                    memory.limit()
+                )
+            };
             reasons.push(NotReady { keep_away: false, reason: "memory_alarm", detail });
         }
         for detail in self.services.logins().tokens().map(|tokens| tokens.problems()).unwrap_or_default() {

@@ -5,8 +5,8 @@
 //! remains however short memory is, so that consumers can always drain.
 
 use crate::runtime::{Holder, Memory, MemoryAccount, MemoryLevel, Runtime};
-use fairlead_kernel::QueueId;
 use fairlead_kernel::allowance::{Allowance, READ_AHEAD};
+use fairlead_kernel::{QueueId, Time};
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,6 +18,8 @@ const LIMIT_PER_UNSETTLED: u64 = 1024;
 pub(super) const UNSETTLED_GROUP: u64 = 32;
 /// The last quarter of the unsettled deliveries is reserved for queues that have fewer than this.
 const FEW_UNSETTLED: u64 = 1000;
+/// Milliseconds without any room after which the consumers that hold the share count as stalled.
+const STALLED_AFTER: u64 = 1000;
 /// The bytes that a queue reads ahead while memory is short.
 const SHORT_READ_AHEAD: usize = 64 << 10;
 
@@ -29,6 +31,8 @@ pub(crate) struct DeliveryBudget {
     /// Rank: leaf.
     waiting: Mutex<WaitingQueues>,
     has_waiting: AtomicBool,
+    /// When the share will have been used up for too long, in nanoseconds. 0 if there was room at the last check.
+    stalled_at: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -44,10 +48,25 @@ impl DeliveryBudget {
 
     /// The bytes of large messages that may be read or delivered now.
     #[inline]
-    pub(crate) fn room(&self, memory: &Memory) -> u64 {
+    fn room(&self, memory: &Memory) -> u64 {
         let is_full = memory.process().level() >= MemoryLevel::High || memory.used() > memory.stop_above();
         let share = memory.limit() / if is_full { 64 } else { 8 };
         share.saturating_sub(memory.account(Holder::Deliveries).bytes())
+    }
+
+    /// The same for a queue or a request that has waited. If stalled consumers hold the share, others still get one
+    /// message at a time, as far as the process has memory.
+    pub(crate) fn room_after_waiting(&self, memory: &Memory, now: Time) -> u64 {
+        let room = self.room(memory);
+        let stalled_at = match (room, self.stalled_at.load(Ordering::Relaxed)) {
+            (1.., _) => 0,
+            (0, 0) => now.after_milliseconds(STALLED_AFTER).0,
+            (0, stalled_at) => stalled_at,
+        };
+        self.stalled_at.store(stalled_at, Ordering::Relaxed);
+        let has_memory = memory.process().level() < MemoryLevel::High
+            && memory.account(Holder::Deliveries).bytes() < memory.limit() / 8 * 3;
+        room.max(u64::from(has_memory && stalled_at <= now.0))
     }
 
     #[inline]
@@ -98,8 +117,9 @@ impl DeliveryBudget {
     }
 
     /// Takes the queue that has waited longest, with the bytes that it may use. `None` if there is no room.
-    pub(super) fn next_waiting(&self, memory: &Memory) -> Option<(QueueId, u64)> {
-        let room = Some(self.room(memory)).filter(|room| *room > 0)?;
+    pub(super) fn next_waiting(&self, memory: &Memory, now: Time) -> Option<(QueueId, u64)> {
+        let room =
+            self.has_waiting().then(|| self.room_after_waiting(memory, now)).filter(|room| *room > 0)?;
         let mut waiting = self.waiting.lock();
         let queue = waiting.in_order.pop_front()?;
         waiting.all.remove(&queue);

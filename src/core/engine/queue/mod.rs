@@ -538,7 +538,9 @@ impl Queues {
     /// Ticks the queues that wait for memory for their deliveries, as far as there is some.
     fn serve_waiting(&self, now: Time) {
         for _ in 0..TURN {
-            let Some((id, room)) = self.delivery_budget.next_waiting(self.runtime.memory()) else { return };
+            let Some((id, room)) = self.delivery_budget.next_waiting(self.runtime.memory(), now) else {
+                return;
+            };
             let Some(cell) = self.serving(id) else { continue };
             // A deleted queue has nothing to do.
             let _ = self.step(&cell, now, |q| {

@@ -194,6 +194,9 @@ impl Pager<'_> {
     }
 
     fn fetch(&self, cell: &Arc<QueueCell>, fetches: &[Fetch], now: Time) {
+        // Caches make room for a large message before it is read.
+        self.queues.runtime.note_intake(fetches.iter().map(|fetch| u64::from(fetch.length)).sum());
+        self.queues.free_memory_if_short();
         let lost = self.store.read_messages((cell.host.name(), &cell.name), fetches, |messages| {
             self.give_to_queue(cell, now, |q| {
                 let large = messages

@@ -23,7 +23,8 @@ impl StreamPager<'_> {
             // The size of the messages is unknown until they are read, so no memory was reserved for them.
             let memory = self.queues.runtime.memory();
             while memory.is_short()
-                && self.queues.delivery_budget.room(memory) == 0
+                && self.queues.delivery_budget.room_after_waiting(memory, self.queues.runtime.clock().now())
+                    == 0
                 && !self.queues.stream_reads.closed_within(Duration::from_millis(MEMORY_RETRY))
             {}
             self.answer(&cell, &read, || self.queues.runtime.clock().now());

@@ -5,7 +5,7 @@ use crate::session::caller::Caller;
 use fairlead_kernel::allowance::LARGE_MESSAGE;
 use std::task::{Context, Poll};
 
-/// Messages below this size may use twice the share, so that they do not wait behind much larger ones.
+/// Messages below this size may exceed the share by half, so that they do not wait behind much larger ones.
 const MEDIUM_BYTES: u64 = 1 << 20;
 
 /// The bytes of incomplete messages that a connection's adapter holds.
@@ -61,8 +61,9 @@ impl Arriving {
         let is_held =
             services.store().is_some_and(|it| it.is_behind(services.runtime().pressure().pending_most()))
                 || memory.account(Holder::Forwarding).bytes() > memory.limit() / 32;
-        let share = (memory.limit() / 16).min(memory.arriving_most() / 4);
-        let share = if self.bytes < MEDIUM_BYTES { 2 * share } else { share };
+        // With the largest message, a quarter of the limit, this stays below the bound at which a connection is closed.
+        let share = memory.arriving_most() / 8;
+        let share = if self.bytes < MEDIUM_BYTES { share / 2 * 3 } else { share };
         let excess = memory.account(Holder::Arriving).bytes().saturating_sub(share);
         if excess == 0 {
             self.leave_line(caller);

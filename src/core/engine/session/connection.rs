@@ -7,7 +7,7 @@ use crate::model::explain;
 use crate::runtime::counters::Counter;
 use crate::runtime::events::{Actor, BrokerEvent};
 use crate::runtime::outbox::TakenEvents;
-use crate::runtime::{Charge, NEVER, audit};
+use crate::runtime::{Charge, MemoryLevel, NEVER, audit};
 use crate::session::arriving::Arriving;
 use crate::session::caller::Caller;
 use crate::session::consume::get::WaitingGets;
@@ -290,6 +290,9 @@ impl Connection {
             self.waiting_gets.retry(&self.caller, now);
         }
         self.count_encoded();
+        if self.caller.services.runtime().memory().process().level() > MemoryLevel::Ample {
+            self.taken.shrink();
+        }
         self.caller.outbox().take(&mut self.taken)
     }
 
@@ -308,6 +311,10 @@ impl Connection {
     /// Frees the memory that only a busy connection needs.
     pub fn rest(&mut self) {
         self.publisher.forget_routes();
+        self.free_output_buffers();
+    }
+
+    pub(crate) fn free_output_buffers(&mut self) {
         self.taken.shrink();
         self.caller.outbox().shrink();
     }

@@ -64,7 +64,7 @@ fn connections_are_bounded_in_all_and_by_user() {
 fn large_messages_beyond_their_share_arrive_one_at_a_time() {
     const MIB: u64 = 1 << 20;
     let broker =
-        broker_with(Settings { memory_limit: 512 * MIB, arriving_bytes: 200 * MIB, ..Settings::default() });
+        broker_with(Settings { memory_limit: 512 * MIB, arriving_bytes: 256 * MIB, ..Settings::default() });
     let [mut first, mut second, mut small] =
         [(); 3].map(|()| broker.connect(endpoints(), broker.clock().now()).unwrap());
     let is_read = |connection: &mut Connection, bytes| {

@@ -12,16 +12,13 @@ use std::sync::atomic::Ordering;
 
 /// The journal and the queues copy a body below this size, whereas they share a longer one with the transaction.
 const COPIED_BELOW: u64 = 16 << 10;
-/// The bytes that a publish takes besides its message, until its commit has ended.
-const COMMIT_OVERHEAD: u64 = 512;
-
 /// The publishes of a session's open local transaction.
 #[derive(Debug, Default)]
 pub(crate) struct BufferedPublishes {
     publishes: Vec<WaitingPublish>,
     /// The bytes that count against the size limit of a transaction.
     bytes: u64,
-    /// The memory that the publishes will take during their commit.
+    /// See [`memory_for`].
     memory: u64,
     /// Whether the budget has refused a publish, and no longer counts this transaction.
     is_refused: bool,
@@ -38,8 +35,7 @@ impl BufferedPublishes {
         if self.bytes + bytes > settings.transaction_bytes {
             return Err(Refusal::TooMany { bound: Bound::Transaction, limit: settings.transaction_bytes });
         }
-        let (memory, limit) =
-            (bytes * if bytes < COPIED_BELOW { 2 } else { 1 } + COMMIT_OVERHEAD, settings.transaction_memory);
+        let (memory, limit) = (memory_for(bytes), settings.transaction_memory);
         if !self.is_refused {
             let admit = |all: u64| Some(if all + memory > limit { all - self.memory } else { all + memory });
             let before = runtime.memory().admitted_transactions().fetch_update(
@@ -71,4 +67,11 @@ impl BufferedPublishes {
 
 pub(super) fn buffered_size(publish: &Publish<'_>) -> u64 {
     (publish.message.body.len() + publish.message.head.len()) as u64 + OVERHEAD
+}
+
+/// The memory that is counted for a publish of this size. A short one counts for more, because its commit copies it:
+/// a transaction of short messages that fills the share, half of the limit, then peaks at about three quarters.
+fn memory_for(bytes: u64) -> u64 {
+    let own = bytes + 2 * OVERHEAD;
+    if bytes < COPIED_BELOW { own / 8 * 11 } else { own }
 }

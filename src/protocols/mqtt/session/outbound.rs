@@ -21,6 +21,8 @@ use std::sync::Arc;
 pub(crate) const LAST_STABLE_ID: u16 = 32_767;
 /// With this many bytes in a buffer, no more messages are added to it.
 const BUFFER: usize = 256 * 1024;
+/// With this many bytes of waiting messages, the queues get no more credit. Thousands of sessions may each have that many.
+const HOLD_FROM: usize = 16 * 1024;
 
 /// The part of a delivery that is not its message.
 #[derive(Clone, Copy, Debug)]
@@ -190,7 +192,7 @@ impl Sender<'_> {
     /// Stops the deliveries of all queues while too many bytes wait here, and resumes them when none do.
     fn hold_queues(&mut self) {
         let State { outbound, filters, requests, .. } = self.state;
-        let hold = outbound.live_bytes >= if outbound.is_holding { 1 } else { BUFFER };
+        let hold = outbound.live_bytes >= if outbound.is_holding { 1 } else { HOLD_FROM };
         if std::mem::replace(&mut outbound.is_holding, hold) != hold {
             for consumer in filters.shared().iter().filter_map(|it| it.consumer).chain([CONSUMER]) {
                 requests.push(MAIN, Request::HoldOutput { consumer, hold });

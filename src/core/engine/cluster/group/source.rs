@@ -320,7 +320,6 @@ impl Source {
             }
         }
         self.return_credit(node, now);
-        self.peer.with(|state| state.frames.rest());
     }
 
     /// Keeps the overdue records with publishes that cannot be nacked. The credit bounds them. Other publishes in the

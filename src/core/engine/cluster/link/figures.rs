@@ -39,7 +39,6 @@ impl Peer {
             }
             let may_have_changed = sends_all || services.queues().may_have_changed_since(sent.examined);
             drop(sent);
-            self.with(|state| state.frames.rest());
             if may_have_changed {
                 self.send_figures(services);
             }

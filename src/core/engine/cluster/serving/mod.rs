@@ -50,6 +50,8 @@ pub(crate) struct Serving {
     group: Option<GroupId>,
     intake: Intake,
     guests: BTreeMap<ConnectionId, Guest>,
+    /// The only guest that keeps the buffers of its outbox.
+    last_sender: Option<ConnectionId>,
     returns: PendingReturns,
     /// What the guests of a group have delivered since [`Serving::take_delivered`].
     delivered: Vec<(QueueId, Sequence)>,
@@ -69,13 +71,14 @@ impl Serving {
             group,
             intake: Intake::new(services, &server.clients, group),
             guests: BTreeMap::new(),
+            last_sender: None,
             returns: PendingReturns::default(),
             delivered: Vec::new(),
         }
     }
 
     pub(crate) fn take(&mut self, record: Record, messages: Reader<'_>, now: Time) -> Result<(), Unreadable> {
-        let Serving { services, server, peer, group, intake, guests, returns, delivered } = self;
+        let Serving { services, server, peer, group, intake, guests, returns, delivered, .. } = self;
         let cluster = &server.clients.cluster;
         match record {
             Record::Publish(targets) => intake.publish(peer, messages, Routing::Done(&targets), now)?,
@@ -97,6 +100,7 @@ impl Serving {
                 if ends {
                     guests.remove(&connection);
                 }
+                self.note_sender(connection);
             }
             Record::Call(number, Call::Transaction(step)) => self.take_step(number, step, messages, now)?,
             Record::Call(number, Call::Backup(backup, step)) => {
@@ -186,9 +190,18 @@ impl Serving {
                 guest.send(self.services.clock().now());
                 self.delivered.extend(guest.take_delivered());
             }
+            self.note_sender(connection);
             if unsent > 0 {
                 break;
             }
+        }
+    }
+
+    /// Frees the buffers of the guest that has sent before this one. Unlike a client, a guest has no idle timer.
+    fn note_sender(&mut self, connection: ConnectionId) {
+        let before = self.last_sender.replace(connection).filter(|before| *before != connection);
+        if let Some(guest) = before.and_then(|before| self.guests.get_mut(&before)) {
+            guest.connection().free_output_buffers();
         }
     }
 

@@ -1,4 +1,4 @@
-//! The memory budget of the process. See docs/decisions/0000-memory-budget.md.
+//! The memory budget of the process. See docs/decisions/0045-memory-budget.md.
 //!
 //! *Message memory* is what queues and a few other holders report, once per batch. Above one threshold, queues leave
 //! what they can to the journal. Above the other, publishers are blocked; the timer task announces that, so that
@@ -85,15 +85,15 @@ impl Memory {
         &self.paused
     }
 
-    /// See [`ProcessGauge::note_intake`].
+    /// Samples the process if these bytes make that due. Returns whether the level has changed.
     #[inline]
     pub(super) fn note_intake(&self, bytes: u64) -> bool {
-        self.process.note_intake(bytes)
+        ProcessGauge::is_due_after(bytes) && self.sample()
     }
 
     /// See [`ProcessGauge::sample`].
     pub(super) fn sample(&self) -> bool {
-        self.process.sample()
+        self.process.sample(self.account(Holder::Deliveries).bytes())
     }
 
     /// Above this much message memory, queues leave what they can to the journal.
@@ -113,7 +113,7 @@ impl Memory {
     #[inline]
     #[must_use]
     pub fn queue_budget(&self) -> usize {
-        let short = self.used() > self.evict_above();
+        let short = self.used() > self.evict_above() || self.process.level() > MemoryLevel::Ample;
         let budget = if short { self.queue.min(QUEUE_LEAST) } else { self.queue };
         usize::try_from(budget).unwrap_or(usize::MAX)
     }
@@ -162,9 +162,14 @@ impl Memory {
             (true, false) => mark / 16,
             (true, true) => mark - mark / 8,
         };
-        // Incomplete messages wait for their own share. An alarm would keep them from ever completing.
-        self.used() > mark - room
-            && self.used().saturating_sub(self.account(Holder::Arriving).bytes()) > mark - room
+        self.used() > mark - room && self.used().saturating_sub(self.exempt_from_alarm()) > mark - room
+    }
+
+    /// An alarm would keep incomplete messages from completing, and a transaction as large as the threshold from
+    /// committing. Both have bounds of their own.
+    fn exempt_from_alarm(&self) -> u64 {
+        let transactions = self.account(Holder::Transactions).bytes().min(self.stop_above() / 16);
+        self.account(Holder::Arriving).bytes() + transactions
     }
 
     /// Whether half of the memory is free.

@@ -91,20 +91,22 @@ impl ProcessGauge {
         self.bytes() <= self.marks[0].load(Ordering::Relaxed).midpoint(self.marks[1].load(Ordering::Relaxed))
     }
 
-    /// Counts bytes that this thread may have allocated. Returns whether the level has changed.
+    /// Counts bytes that this thread may have allocated. Returns whether a sample is due.
     #[inline]
-    pub(super) fn note_intake(&self, bytes: u64) -> bool {
+    pub(super) fn is_due_after(bytes: u64) -> bool {
         let taken = TAKEN_IN.get() + bytes;
         TAKEN_IN.set(if taken < SAMPLE_EVERY { taken } else { 0 });
-        taken >= SAMPLE_EVERY && self.sample()
+        taken >= SAMPLE_EVERY
     }
 
-    /// Returns whether the level has changed.
+    /// `reserved` bytes may not be allocated yet, so they lead only to [`MemoryLevel::Tight`]. Returns whether the level has
+    /// changed.
     #[cold]
-    pub(super) fn sample(&self) -> bool {
+    pub(super) fn sample(&self, reserved: u64) -> bool {
         let Some(bytes) = self.probe.get().and_then(|probe| probe()) else { return false };
         self.bytes.store(bytes, Ordering::Relaxed);
         let level = self.marks.iter().filter(|mark| bytes >= mark.load(Ordering::Relaxed)).count() as u8;
+        let level = level.max(u8::from(bytes + reserved >= self.marks[0].load(Ordering::Relaxed)));
         let before = self.level.swap(level, Ordering::Relaxed);
         if level > before {
             self.tightened.notify_one();
@@ -135,7 +137,7 @@ mod tests {
             for (start, levels) in starts.into_iter().zip(LEVELS.windows(2)) {
                 for (sample, level) in [start - 1, start].into_iter().zip(levels) {
                     bytes.store(sample, Ordering::Relaxed);
-                    gauge.sample();
+                    gauge.sample(0);
                     assert_eq!(gauge.level(), *level, "{sample} with a threshold of {stop_above}");
                 }
             }

@@ -250,7 +250,8 @@ impl Subscriptions {
         let was_due = consumer.is_credit_due();
         consumer.owed += run.cost;
         if (consumer.is_held || !returns_credit) && consumer.owed >= u64::from(consumer.transfer_window / 2) {
-            consumer.overdraft.set(account, consumer.owed);
+            // On their way to another node, the deliveries are copied into a response, and that into a link's frame.
+            consumer.overdraft.set(account, if returns_credit { consumer.owed } else { 2 * consumer.owed });
         }
         consumer.encoded = consumer.encoded.wrapping_add(run.count);
         consumer.counters.count_delivered(run.count.into());

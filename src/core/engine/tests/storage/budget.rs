@@ -191,7 +191,7 @@ fn unacknowledged_messages_leave_memory_and_are_read_again_as_dead_letters() {
 }
 
 #[test]
-fn large_deliveries_wait_for_their_share_and_small_ones_pass() {
+fn large_deliveries_wait_for_their_share_but_not_for_stalled_consumers() {
     let mut pod = Pod::new(settings());
     let names = ["a", "b", "c", "d", "small"];
     for (number, name) in names.into_iter().enumerate() {
@@ -209,10 +209,12 @@ fn large_deliveries_wait_for_their_share_and_small_ones_pass() {
     let get = Request::Get { queue: "d".to_owned(), acknowledge: false };
     let mut getter = Client::new(&pod.opened.broker);
     assert_eq!(getter.connection.execute(ONE, get, pod.client.now), None);
-    assert!(pod.receive_all(&mut third).is_empty() && pod.receive_all(&mut getter).is_empty());
+    pod.pass_time();
+    assert!(third.receive().0.is_empty() && getter.receive().0.is_empty());
     assert!(pod.in_transit() < LIMIT / 8 + 300_000);
     assert_eq!(pod.drain("small").len(), 1);
-    for client in [&mut first, &mut second, &mut third, &mut getter] {
+    // The first two never read, and after a second that no longer holds the others up.
+    for client in [&mut third, &mut getter, &mut first, &mut second] {
         assert_eq!(pod.receive_all(client).len(), 1);
     }
     assert_eq!(pod.in_transit(), 0);

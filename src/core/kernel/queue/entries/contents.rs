@@ -12,7 +12,7 @@ use super::page_list::PageList;
 use super::priority_level::{Place, PriorityLevel};
 use super::schedule::Schedule;
 use super::volume::Volume;
-use crate::allowance::Allowance;
+use crate::allowance::{Allowance, LARGE_MESSAGE};
 use crate::command::{NewEntry, SequenceRange};
 use crate::ids::Sequence;
 use crate::message::{HeadReaders, Message, MessageView};
@@ -102,6 +102,14 @@ impl Contents {
         self.budget.is_some_and(|budget| self.message_memory() >= budget.get())
     }
 
+    /// Whether a new message that the store has is also kept in memory. One that would have to be copied must fit whole.
+    #[inline]
+    fn has_room_for(&self, message: &MessageView<'_>) -> bool {
+        let length = message.body.len();
+        let copied = if length > LARGE_MESSAGE as usize && message.shared.is_none() { length } else { 0 };
+        self.budget.is_none_or(|budget| self.message_memory() + copied < budget.get())
+    }
+
     /// The bytes of the messages in memory.
     #[inline]
     pub(crate) fn message_memory(&self) -> usize {
@@ -141,7 +149,7 @@ impl Contents {
                     messages -= 1;
                     continue;
                 }
-                let is_in_memory = position == 0 || !self.is_over_budget();
+                let is_in_memory = position == 0 || self.has_room_for(&entry.message);
                 let size = u32::try_from(self.size_of(&entry.message)).unwrap_or(u32::MAX);
                 self.expiring += u64::from(entry.expires.0 != 0);
                 self.unstored_bytes += if position == 0 { u64::from(size) } else { 0 };
