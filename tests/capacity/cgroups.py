@@ -2,6 +2,9 @@
 
 import itertools
 import os
+import re
+import subprocess
+from collections.abc import Callable
 from pathlib import Path
 
 from support.waiting import until
@@ -81,3 +84,28 @@ class Cgroup:
     def remove(self) -> None:
         until(lambda: not (self.directory / "cgroup.procs").read_text(), "the cgroup is empty")
         self.directory.rmdir()
+
+
+class ConfiguredLimit:
+    """Stands in for a cgroup where there is none. The broker is told its limit, and is measured but never killed."""
+
+    def __init__(self, limit: int, process: Callable[[], subprocess.Popen | None]) -> None:
+        self.limit, self.process = limit, process
+
+    def wrapper(self) -> list[str]:
+        return ["env", f"FAIRLEAD_MEMORY_LIMIT={self.limit}"]
+
+    def anonymous_bytes(self) -> int:
+        process = self.process()
+        try:
+            status = Path(f"/proc/{process.pid}/status").read_text() if process else ""
+        except OSError:
+            return 0
+        found = re.search(r"RssAnon:\s*(\d+) kB", status)
+        return int(found[1]) * 1024 if found else 0
+
+    def kills(self) -> int:
+        return 0
+
+    def remove(self) -> None:
+        """There is nothing to remove."""

@@ -1,6 +1,5 @@
 """The fixture that starts brokers in memory cgroups."""
 
-import os
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from functools import partial
@@ -8,17 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from capacity.cgroups import Unavailable, find_parent
 from capacity.deployment import Deployment, deployed
 
 
 @pytest.fixture
 def deploy(tmp_path: Path, capsys: pytest.CaptureFixture) -> Callable[..., AbstractContextManager[Deployment]]:
     """`with deploy(limit, nodes) as deployment` runs a scenario. See `deployed`."""
-    try:
-        find_parent()
-    except Unavailable as reason:
-        (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(str(reason))
 
     def report(text: str) -> None:
         with capsys.disabled():

@@ -7,7 +7,7 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from capacity.cgroups import Cgroup
+from capacity.cgroups import Cgroup, ConfiguredLimit, Unavailable
 from cluster.members import Member
 from support.memory import MIB
 
@@ -26,14 +26,19 @@ class Pod(Member):
         self.peak = 0
         # The response of `/api/memory` that was taken at the highest usage, and that usage.
         self.holders_near_peak: tuple[int, str] = (0, "")
-        self.cgroup: Cgroup | None = None
+        self.cgroup: Cgroup | ConfiguredLimit | None = None
         self._closed = threading.Event()
         # A paused or busy broker delays the second thread, which must not interrupt the samples of the first.
         self._samplers = [threading.Thread(target=sample, daemon=True) for sample in (self._sample_usage, self._sample_holders)]
 
     def confine(self, limit: int) -> None:
         """Makes later processes run with this limit, and starts to measure them."""
-        self.limit, self.cgroup = limit, Cgroup(limit)
+        self.limit = limit
+        try:
+            self.cgroup = Cgroup(limit)
+        except (Unavailable, OSError) as reason:
+            self.label += f" (without a cgroup: {reason})"
+            self.cgroup = ConfiguredLimit(limit, lambda: self.process)
         self.wrapper = self.cgroup.wrapper()
         for sampler in self._samplers:
             sampler.start()

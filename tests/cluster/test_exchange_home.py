@@ -128,7 +128,7 @@ def test_a_transaction_needs_its_queues_at_the_home(nodes, exchange):
 def test_a_node_without_memory_slows_publishers_down_through_the_home(members):
     planned = members.planned(3)
     for node in planned:
-        node.settings["memory"] = {"page_out_above": "16 MiB", "stop_publishers_above": "16 MiB"}
+        node.settings["memory"] = {"page_out_above": "16 MiB", "stop_publishers_above": "16 MiB", "spill_transient": False}
     _, source, target = home_first(together(*start(*planned)))
     publisher, consumer, count = source.channel(confirms=False), target.channel(), 80
     queue = bound(consumer, declare(source, "news"))

@@ -83,12 +83,11 @@ def test_a_single_broker_before_and_after_a_crash(node, argument):
 
 
 def test_a_cluster_after_a_failover(members):
-    """Memory is only reported, because a node needs more than 150 MB for this traffic even with a plain queue."""
     nodes = members.planned(3)
     together(*start(*nodes))
     until(lambda: are_current(nodes), pause=0.05)
     declare(nodes[0], fair_key="tenant", queue_type="quorum")
     fill(nodes[0])
-    check("replicated", nodes[0], nodes)
+    assert check("replicated", nodes[0], nodes) <= 200
     survivors = fail_over(nodes)
-    check("after a failover", survivors[0], survivors)
+    assert check("after a failover", survivors[0], survivors) <= 200

@@ -7,7 +7,7 @@ from support.waiting import pump_until, until
 
 def test_another_nodes_alarm_blocks_only_its_publishers_and_tells_them(members):
     c1, c2 = members.planned(2)
-    c2.settings["memory"] = {"page_out_above": "24 MiB", "stop_publishers_above": "40 MiB"}
+    c2.settings["memory"] = {"page_out_above": "24 MiB", "stop_publishers_above": "40 MiB", "spill_transient": False}
     c2.settings["limits"] = {"message_size": "4 MiB", "incomplete_message_bytes": "8 MiB"}
     together(*start(c1, c2))
     c2.channel().queue_declare("big")

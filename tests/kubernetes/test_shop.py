@@ -1,5 +1,6 @@
 """The shop of tests/shop runs through the Service while the operator upgrades, encrypts and repairs its cluster."""
 
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from types import SimpleNamespace
@@ -13,6 +14,7 @@ from kubernetes.kube import Namespace
 from kubernetes.replicas import Cluster, eventually
 from operations.bridges.parts import Relay
 from shop.application import Shop
+from shop.backlog import Backlog
 from support import ROOT, provided
 from support.client import Client
 
@@ -98,3 +100,34 @@ def test_the_shop_loses_nothing(installation, place, tmp_path):
 
         replace_a_volume_during_a_drain(cluster, shop)
         shop.take_stock()
+
+
+@pytest.mark.timeout(1100)
+def test_no_container_restarts_beside_a_growing_backlog_and_a_rolling_update(place):
+    cluster = Cluster(place).apply(replicas=3, config=REMOTE_GUEST)
+    cluster.until_settled()
+    restarts = {}
+
+    def note_restarts():
+        for pod in cluster.pods().values():
+            restarts[pod["metadata"]["uid"]] = sum(it["restartCount"] for it in pod["status"].get("containerStatuses", []))
+
+    with deployment(cluster) as service, closing(Shop(service)) as shop, ThreadPoolExecutor(1) as pool:
+        shop.open()
+        backlog, before = Backlog(service), cluster.uids()
+        for _ in range(20):
+            backlog.grow()
+        note_restarts()
+        cluster.change(config=REMOTE_GUEST | {"memory": {"queue": "17 MiB"}})
+        update = pool.submit(cluster.until_restarted, before)
+        # At most 3 GB, so that the backlog fits on the volumes.
+        for _ in range(40):
+            if not update.done():
+                backlog.try_to_grow()
+                note_restarts()
+        update.result()
+        shop.check_service()
+        backlog.drain()
+        shop.take_stock()
+        note_restarts()
+    assert len(restarts) == 6 and not any(restarts.values()), restarts

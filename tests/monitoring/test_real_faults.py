@@ -25,7 +25,7 @@ EXPECTED = {
 }
 CONFIGURATIONS = {
     "healthy": {},
-    "memory": {"memory": {"stop_publishers_above": "1 MiB"}},
+    "memory": {"memory": {"stop_publishers_above": "1 MiB", "spill_transient": False}},
     "disk": {"journal": {"stop_publishers_below": "16 TiB"}},
     "damaged": {"memory": {"queue": "64 KiB"}},
     "dead-letters": {},

@@ -5,6 +5,7 @@ import random
 
 from shop import services
 from shop.application import MAIL_RETRY_SECONDS, NEWS, PRICE_LIMIT
+from shop.backlog import Backlog
 from shop.clients import Pika
 from shop.services import Consumer
 from support.steps import wait_depth
@@ -250,6 +251,14 @@ def scale_order_workers(shop):
     services.stop(worker)
 
 
+def let_an_export_fall_behind(shop):
+    backlog = Backlog(shop.deployment)
+    for _ in range(5):
+        backlog.grow()
+    backlog.ledger.check_all_confirmed()
+    backlog.drain()
+
+
 ALL = [
     overfill_prices,
     expire_offers,
@@ -270,4 +279,5 @@ ALL = [
     share_report_workers,
     replay_events,
     scale_order_workers,
+    let_an_export_fall_behind,
 ]

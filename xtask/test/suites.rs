@@ -224,7 +224,7 @@ pub static ALL: &[Suite] = &[
     LAPIN.clustered("lapin_two_nodes", TwoNodes),
     LAPIN.clustered("lapin_near_leader", NearLeader),
     LAPIN.clustered("lapin_far_leader", FarLeader),
-    pytest("capacity", "capacity", &[(Extended, &[Python, QpidPython, Proton])]).load(Load::Machine),
+    pytest("capacity", "capacity", &[(Extended, &[Python])]).load(Load::Machine),
     Suite::new(
         "kubernetes_smoke",
         Runner::Kubernetes("kubernetes/test_first_message.py"),

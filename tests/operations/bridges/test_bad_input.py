@@ -174,7 +174,7 @@ def test_a_migration_from_a_wrong_address_fails_and_moves_nothing(here, there):
 
 @pytest.mark.parametrize("direction", ["pull", "push"])
 def test_a_memory_alarm_at_the_target_blocks_the_bridge_and_leaves_the_backlog_at_the_source(here, broker, direction):
-    small = broker(memory={"stop_publishers_above": "2 MiB", "page_out_above": "2 MiB"})
+    small = broker(memory={"stop_publishers_above": "2 MiB", "spill_transient": False, "page_out_above": "2 MiB"})
     with small.open() as connection:
         connection.channel().queue_declare("q")
     here.declare("q")

@@ -36,7 +36,7 @@ def dead_letters_to(queue, **more):
 
 
 def test_limits_lost_dead_letters_an_alarm_and_a_refused_file_are_reported_to_those_who_may_see_them(make_node):
-    settings = {"journal": {"segment_size": "8 MiB"}, "memory": {"stop_publishers_above": "2 MiB"}}
+    settings = {"journal": {"segment_size": "8 MiB"}, "memory": {"stop_publishers_above": "2 MiB", "spill_transient": False}}
     node = make_node(json.dumps(settings)).start()
     api, channel = Client(node), node.channel(confirms=False)
     until(lambda: api.get("overview")["findings_pending_seconds"] == 0, "the first round")

@@ -244,7 +244,7 @@ def test_annotations_and_order_survive_the_restart_of_all_nodes(nodes, connect, 
 
 def test_another_nodes_alarm_stops_publishers_but_not_consumers(members, connect):
     near, far = members.planned(2)
-    far.settings["memory"] = {"page_out_above": "24 MiB", "stop_publishers_above": "40 MiB"}
+    far.settings["memory"] = {"page_out_above": "24 MiB", "stop_publishers_above": "40 MiB", "spill_transient": False}
     far.settings["limits"] = {"message_size": "4 MiB", "incomplete_message_bytes": "8 MiB"}
     together(*start(near, far))
     far.channel().queue_declare("big")

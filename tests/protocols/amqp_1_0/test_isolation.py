@@ -32,7 +32,7 @@ def test_a_closed_window_stops_only_its_session_and_holds_few_messages(raw, peer
 
 
 def test_a_publisher_can_consume_during_a_memory_alarm(make_node, connect, raw):
-    node = make_node("memory: {page_out_above: 16 MiB, stop_publishers_above: 16 MiB}").start()
+    node = make_node("memory: {page_out_above: 16 MiB, stop_publishers_above: 16 MiB, spill_transient: false}").start()
     peer = connect(node, trace=False)
     receiver = peer.receiver(dynamic=True)
     sender = peer.sender(receiver.remote.address)

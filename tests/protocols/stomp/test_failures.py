@@ -67,7 +67,7 @@ def test_a_full_queue_gives_an_error_and_no_receipt(client, channel, name, trans
 
 
 def test_an_alarm_blocks_a_publisher_until_a_subscriber_frees_memory(start, dial):
-    node, count = start(memory={"page_out_above": "16 MiB", "stop_publishers_above": "16 MiB"}), 400
+    node, count = start(memory={"page_out_above": "16 MiB", "stop_publishers_above": "16 MiB", "spill_transient": False}), 400
     publisher = dial(node.port).log_in(headers={"heart-beat": "1000,0"}).send("/queue/q", b"first")
     frames = encode("SEND", {"destination": "/queue/q"}, bytes(100_000)) * count + encode("DISCONNECT", {"receipt": "end"})
     with ThreadPoolExecutor() as threads:

@@ -37,8 +37,10 @@ async fn event<T>(connection: &Connection, what: &str, wanted: impl Fn(Event) ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn publishers_are_blocked_by_the_memory_alarm_and_unblocked() {
-    let broker = Broker::start_with("memory:\n  page_out_above: 1 MiB\n  stop_publishers_above: 1 MiB\n")
-        .expect("a broker");
+    let broker = Broker::start_with(
+        "memory:\n  page_out_above: 1 MiB\n  stop_publishers_above: 1 MiB\n  spill_transient: false\n",
+    )
+    .expect("a broker");
     let (publisher, publishing) = channel(&broker).await;
     let (_consumer, other) = channel(&broker).await;
     let queue = short("backlog");

@@ -160,7 +160,7 @@ def test_a_will_that_cannot_be_retained_is_delivered_and_logged(start, connect):
 
 
 def test_an_alarm_stops_publishers_and_keeps_their_connections_alive(start, connect):
-    node = start(memory={"stop_publishers_above": "2 MiB"})
+    node = start(memory={"stop_publishers_above": "2 MiB", "spill_transient": False})
     subscriber, channel = connect.subscriber("a", to=node), node.channel(confirms=False)
     connect(to=node).publish("a", "before")
     channel.queue_declare("large")
