@@ -6,10 +6,9 @@
 
 pub use crate::queue::{DeliveryBatch, DeliveryCursor, Run, Slot};
 
-use crate::allowance::Allowance;
 use crate::ids::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
 use crate::message::{DeathReason, Message};
-use crate::queue::{DiscardReason, StreamRead, Volume};
+use crate::queue::{Allowance, DiscardReason, StreamRead, Volume};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -13,14 +13,12 @@
 //! - `topology`: exchanges, bindings, queue declarations and policies of a virtual host.
 //! - `router`: which bindings of an exchange match a message.
 //! - `session`: the messages between adapters and the engine.
-//! - `allowance`: what the memory of the process allows one step of a queue.
 //! - `selector`: the filter language of consumers.
 //! - `delay`: the headers and settings that delay messages.
 //! - `delivery_limits`: the settings that pause or limit deliveries.
 //! - `hops`: the headers that end loops between brokers.
 //! - `branch`: branches of distributed transactions.
 
-pub mod allowance;
 pub mod branch;
 pub mod command;
 pub mod delay;

@@ -21,6 +21,8 @@ use std::sync::Arc;
 
 /// The largest heartbeat or ping, in bytes.
 const KEEP_ALIVE_BYTES: usize = 8;
+/// From this many bytes on, unhandled input counts as an incomplete message.
+const COUNTED_INPUT: usize = 512;
 
 /// An adapter, and the state that connects it to the engine. Implementations of [`Sessions`] need to borrow the
 /// public fields separately.
@@ -127,7 +129,9 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         self.flush(&mut batch, engine, now);
         self.adapter.finish_batch(&mut batch);
         publish_memory::put_back(std::mem::take(A::publishes(&mut batch)));
-        engine.holds_incomplete(self.adapter.incomplete_bytes());
+        // The rest of a short frame is not worth the accounting.
+        let unhandled = Some(bytes.len() - consumed).filter(|bytes| *bytes >= COUNTED_INPUT).unwrap_or(0);
+        engine.holds_incomplete(self.adapter.incomplete_bytes() + unhandled as u64);
         if was_open && !self.was_only_heartbeat(consumed) {
             self.status.note_input(now);
         }

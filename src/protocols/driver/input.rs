@@ -71,11 +71,19 @@ pub struct Input {
     filled: usize,
     /// How many bytes the next read asks for.
     read_size: usize,
+    /// The most bytes of one read, while memory is scarce.
+    limit: Option<usize>,
 }
 
 impl Input {
     pub fn with(bytes: &[u8]) -> Input {
-        Input { buffer: bytes.to_vec(), filled: bytes.len(), read_size: 0 }
+        Input { buffer: bytes.to_vec(), filled: bytes.len(), ..Input::default() }
+    }
+
+    /// Limits the size of reads. While there is a limit, a waiting connection keeps no more than its unfinished bytes.
+    #[inline]
+    pub fn set_limit(&mut self, limit: Option<usize>) {
+        self.limit = limit;
     }
 
     /// The bytes that are not handled yet.
@@ -123,7 +131,7 @@ impl Input {
         frame_max: usize,
         read: impl FnOnce(&mut [u8]) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
-        let size = self.filled + self.read_size.max(READ_SIZE).max(frame_max);
+        let size = self.filled + self.limit.unwrap_or(self.read_size.max(READ_SIZE).max(frame_max));
         if self.buffer.len() < size {
             let mut larger = borrow_buffer(size);
             larger[..self.filled].copy_from_slice(&self.buffer[..self.filled]);
@@ -152,11 +160,11 @@ impl Input {
 
     /// Returns memory before the connection waits. Only unfinished bytes are kept.
     pub fn rest(&mut self) {
-        if self.buffer.is_empty() || self.filled >= KEEP_FROM {
+        if self.buffer.is_empty() || (self.filled >= KEEP_FROM && self.limit.is_none()) {
             return;
         }
-        let unfinished = self.buffer[..self.filled].to_vec();
-        if unfinished.len() < self.buffer.len() {
+        if self.filled < self.buffer.len() {
+            let unfinished = self.buffer[..self.filled].to_vec();
             put_back(std::mem::replace(&mut self.buffer, unfinished));
         }
     }

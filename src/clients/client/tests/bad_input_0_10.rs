@@ -204,7 +204,7 @@ fn ten_thousand_sessions_over_many_connections() {
 
 #[test]
 fn unfinished_messages_of_one_user_do_not_stop_all_publishers() {
-    let memory = "memory: {page_out_above: 4 MiB, stop_publishers_above: 8 MiB, spill_transient: false}\n";
+    let memory = "memory: {page_out_above: 4 MiB, stop_publishers_above: 8 MiB}\n";
     let broker = Broker::start_with(&format!("{OPEN}{memory}")).unwrap();
     let begin = |name: &[u8]| {
         let mut raw = Raw::open(&broker);
@@ -218,8 +218,8 @@ fn unfinished_messages_of_one_user_do_not_stop_all_publishers() {
         }
         raw
     };
-    let (_first, _second, mut third) = (begin(b"1"), begin(b"2"), begin(b"3"));
-    assert_eq!(third.closed(), Some(320), "1.8 MB each, and 4 MiB are half of what stops publishers");
+    // They have 1.8 MB each, and together more than what stops publishers.
+    let _unfinished = [b"1", b"2", b"3", b"4", b"5", b"6"].map(|name| begin(name));
     others_are_served(&broker);
 }
 

@@ -26,7 +26,7 @@ mod transaction;
 mod wire;
 
 pub use backup::{BACKUP_MANIFEST, BackupError, Export, MergeError, Merged, merge_backup, salvage_queues};
-pub use group::placement::{NODE_ARGUMENT, member_name};
+pub use group::placement::member_name;
 pub use link::addresses::NodeAddresses;
 pub use link::digests::COMPARED_SECTIONS;
 pub(crate) use map::adoption::Adoption;

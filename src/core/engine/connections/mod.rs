@@ -5,7 +5,7 @@
 
 mod activity;
 mod client_ids;
-mod large_senders;
+pub(crate) mod large_senders;
 mod names;
 
 pub(crate) use activity::{ConsumerCounters, PublisherName};

@@ -10,10 +10,10 @@ use super::Queues;
 use crate::model::group_of;
 use crate::queue::consumers::session_window::SessionWindows;
 use crate::queue::delayed_confirms::{DelayedConfirms, WAITING_MOST, release_confirms};
-use crate::queue::delivery_budget::UNSETTLED_GROUP;
-use crate::queue::eviction::{Evictability, Stage};
+use crate::queue::effects::note_effects;
 use crate::queue::figures::Figures;
-use crate::queue::paging::ReadRequest;
+use crate::queue::memory::delivery_budget::UNSETTLED_GROUP;
+use crate::queue::memory::eviction::{Evictability, Stage};
 use crate::queue::placement::{Owner, Placement};
 use crate::queue::scratch::{KEEP, Scratch};
 use crate::runtime::counters::Counter;
@@ -21,9 +21,8 @@ use crate::runtime::outbox::Outbox;
 use crate::runtime::{Deadline, Runtime};
 use crate::store::Log;
 use crate::topology::VirtualHost;
-use fairlead_journal::Position;
 use fairlead_kernel::command::Command;
-use fairlead_kernel::effect::{Attached, DeadLetter, DeliveryBatch, DeliveryCursor, Effects, Flow, Slot};
+use fairlead_kernel::effect::{Attached, DeadLetter, DeliveryBatch, DeliveryCursor, Effects, Slot};
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::queue::lists::reserve_sparingly;
 use fairlead_kernel::queue::{Queue, Turn};
@@ -35,9 +34,6 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-
-/// Milliseconds after which a queue that was held back by the bound for entries tries again.
-const ENTRIES_RETRY: u64 = 100;
 
 /// A consumer's slot, and the outbox for its deliveries.
 type Link = (Slot, Arc<Outbox>);
@@ -275,7 +271,7 @@ impl QueueCell {
         }
         queues.runtime.memory_changed(grown);
         scratch.wake();
-        self.note_effects(queues, scratch, now);
+        note_effects(self, queues, scratch, now);
         if !waiting.is_empty() {
             release_confirms(queues, waiting);
         }
@@ -376,85 +372,6 @@ impl QueueCell {
 
     pub(super) fn unsent_dead_letters(&self) -> u64 {
         self.inner.lock().departing.len() as u64
-    }
-
-    fn log_flow(&self, flow: Flow) {
-        let (queue, vhost) = (&*self.name, &**self.host.name());
-        match flow {
-            Flow::Stopped => tracing::debug!(
-                queue,
-                vhost,
-                "flow control started: the queue is above its flow stop threshold"
-            ),
-            Flow::Resumed => tracing::debug!(
-                queue,
-                vhost,
-                "flow control ended: the queue is below its flow resume threshold"
-            ),
-        }
-    }
-
-    /// Passes the reads of a stream on, and has it ticked when its newest messages are durable.
-    #[cold]
-    fn serve_stream(self: &Arc<Self>, queues: &Queues, effects: &mut Effects) {
-        effects.stream_reads.drain(..).for_each(|read| queues.stream_reads.add(Arc::clone(self), read));
-        let (Some(store), Some(end)) = (&queues.store, effects.synced_to) else { return };
-        // The cell refers to the store, which must not keep it alive.
-        let (cell, runtime) = (Arc::downgrade(self), Arc::clone(&queues.runtime));
-        let tick = move || {
-            cell.upgrade().iter().for_each(|it| runtime.janitor().schedule(it.id, &it.deadline, Time(0)))
-        };
-        store.call_when_durable(Position(end - 1), Box::new(tick));
-    }
-
-    /// Note what the step has asked for.
-    fn note_effects(self: &Arc<Self>, queues: &Queues, scratch: &mut Scratch, now: Time) {
-        let effects = &mut scratch.effects;
-        if effects.allowance.lacks_bytes && queues.delivery_budget.add_waiting(self.id) {
-            queues.runtime.janitor().wake();
-        }
-        if effects.allowance.lacks_entries {
-            queues.runtime.janitor().schedule(self.id, &self.deadline, now.after_milliseconds(ENTRIES_RETRY));
-        }
-        if effects.more {
-            queues.runtime.janitor().schedule(self.id, &self.deadline, Time(0));
-        } else if let Some(deadline) = effects.deadline {
-            queues.runtime.janitor().schedule(self.id, &self.deadline, deadline);
-        }
-        if !effects.discarded.is_empty() {
-            self.count_discards_of_step(&queues.runtime, effects);
-        }
-        if effects.activated > 0 {
-            queues.runtime.counters().add(Counter::DelayedDue, effects.activated);
-            queues.runtime.counters().add(Counter::DelayedLateness, effects.lateness.as_micros() as u64);
-        }
-        if let Some(flow) = effects.flow {
-            self.log_flow(flow);
-        }
-        if !effects.crossings.is_empty() {
-            let crossings = std::mem::take(&mut effects.crossings);
-            scratch.crossings.extend(crossings.into_iter().map(|crossing| (Arc::clone(self), crossing)));
-        }
-        let effects = &mut scratch.effects;
-        if queues.store.is_some() {
-            if !effects.fetches.is_empty() {
-                let read_request = queues.read_request_for(std::mem::take(&mut effects.fetches));
-                queues.read_requests.add(Arc::clone(self), read_request);
-            }
-            if let Some(page) = effects.page {
-                queues.read_requests.add(Arc::clone(self), ReadRequest::Page(page));
-            }
-            if let Some(page) = effects.delayed_page {
-                queues.read_requests.add(Arc::clone(self), ReadRequest::DelayedPage(page));
-            }
-            if effects.synced_to.is_some() || !effects.stream_reads.is_empty() {
-                self.serve_stream(queues, effects);
-            }
-        }
-        // A queue that a session owns is deleted only after the session's end.
-        if effects.emptied || effects.destroy || (effects.delete_me && !self.is_owned()) {
-            scratch.deletions.push((Arc::clone(self), !effects.destroy));
-        }
     }
 }
 

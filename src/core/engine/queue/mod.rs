@@ -3,12 +3,12 @@
 //! - `cell`, `registry`: one queue behind its lock, and the queues by id
 //! - `placement`: where a queue is stored, and the interface to other nodes
 //! - `apply`: applies topology commands to queues
-//! - `follow_up`, `scratch`: the work that follows a step on a queue, after its lock is released
+//! - `effects`, `follow_up`, `scratch`: the work that follows a step on a queue, after its lock is released
 //! - `dead_letters`, `leaving`: messages on their way to other queues
 //! - `deletion`: deletes queues
 //! - `closing`: the queues in the last phase of a move
 //! - `paging`, `stream_reads`: load messages that are only on disk
-//! - `eviction`, `delivery_budget`: keep the queues and their deliveries within the memory budget
+//! - `memory`: keeps the queues and their deliveries within the memory budget
 //! - `delayed_confirms`: producer flow control
 //! - `consumers`: timeouts, session windows, and the queues outside the topology
 //! - `figures`: statistics that are read without a lock
@@ -20,11 +20,11 @@ mod consumers;
 mod dead_letters;
 mod delayed_confirms;
 mod deletion;
-mod delivery_budget;
-mod eviction;
+mod effects;
 mod figures;
 mod follow_up;
 mod leaving;
+mod memory;
 mod paging;
 mod placement;
 mod registry;
@@ -42,11 +42,11 @@ pub(crate) use consumers::session_window::SessionWindow;
 pub(crate) use delayed_confirms::{ConfirmsToDelay, add_confirm_to_delay, queues_to_wait_for};
 pub use deletion::DeleteIf;
 pub(crate) use deletion::{EmptyingQueue, is_other_half};
-pub(crate) use eviction::Eviction;
 pub use figures::discards::Balance;
 pub use figures::traffic::{TotalTraffic, Traffic};
 pub(crate) use figures::{Figures, RareCounters};
 pub(crate) use leaving::{Cause, Leaving, Progress, conclude};
+pub(crate) use memory::eviction::Eviction;
 pub(crate) use paging::{Pager, ReadRequest};
 pub(crate) use placement::{NoRemoteQueues, Owner, Placement, RemoteQueues};
 pub(crate) use registry::{QueueMap, QueueRegistry};
@@ -54,9 +54,9 @@ pub(crate) use scratch::{BatchScratch, Group, KEEP, Scratch, recycle};
 
 use crate::queue::consumers::acknowledgement_timeouts::AcknowledgementTimeouts;
 use crate::queue::consumers::reply_to::ReplyAddresses;
-use crate::queue::delivery_budget::DeliveryBudget;
-use crate::queue::eviction::Evictor;
 use crate::queue::figures::traffic::DeletedQueueTraffic;
+use crate::queue::memory::delivery_budget::DeliveryBudget;
+use crate::queue::memory::eviction::Evictor;
 use crate::queue::paging::ReadRequests;
 use crate::runtime::counters::Counter;
 use crate::runtime::outbox::Outbox;

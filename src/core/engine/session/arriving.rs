@@ -1,19 +1,41 @@
 //! Limits the memory of messages that have not been received completely, by pausing their senders.
 
-use crate::runtime::Holder;
+use crate::connections::large_senders::{Admission, Demand, Ticket};
+use crate::runtime::{Holder, Memory, MemoryLevel, Runtime};
 use crate::session::caller::Caller;
-use fairlead_kernel::allowance::LARGE_MESSAGE;
+use fairlead_kernel::queue::LARGE_MESSAGE;
 use std::task::{Context, Poll};
 
 /// Messages below this size may exceed the share by half, so that they do not wait behind much larger ones.
 const MEDIUM_BYTES: u64 = 1 << 20;
+/// While memory is scarce, a connection reads this many bytes at a time, and any longer message counts as large.
+/// Otherwise the first reads of a few thousand connections would exceed the limit.
+const SCARCE_BYTES: usize = 8 << 10;
+/// A smaller decrease is the framing of a part that has moved from the read buffer to its message.
+const FRAMING_BYTES: u64 = 1 << 10;
 
-/// The bytes of incomplete messages that a connection's adapter holds.
+/// The bytes of incomplete messages that a connection holds.
 #[derive(Debug, Default)]
 pub(super) struct Arriving {
     bytes: u64,
-    /// Whether the connection has asked for a turn to finish its message.
-    is_in_line: bool,
+    ticket: Option<Ticket>,
+}
+
+/// With the largest message, a quarter of the limit, this stays below the bound at which a connection is closed.
+fn share(memory: &Memory) -> u64 {
+    memory.arriving_most() / 8
+}
+
+#[inline]
+fn is_scarce(runtime: &Runtime) -> bool {
+    let memory = runtime.memory();
+    match memory.process().level() {
+        MemoryLevel::Ample => runtime.pressure().memory(),
+        MemoryLevel::Tight => {
+            runtime.pressure().memory() || memory.account(Holder::Arriving).bytes() > share(memory)
+        }
+        MemoryLevel::High | MemoryLevel::Critical | MemoryLevel::Exhausted => true,
+    }
 }
 
 impl Arriving {
@@ -29,48 +51,59 @@ impl Arriving {
             return runtime.holder_changed(Holder::SessionReplay, difference);
         }
         runtime.holder_changed(Holder::Arriving, difference);
-        caller.services.connections().note_arriving(&caller.entry, bytes, runtime.memory().arriving_most());
-        if bytes < before {
-            self.leave_line(caller);
+        let connections = caller.services.connections();
+        connections.note_arriving(&caller.entry, bytes, runtime.memory().arriving_most());
+        if bytes == 0 || bytes + FRAMING_BYTES < before {
+            connections.large_senders.leave(&mut self.ticket);
         } else {
             caller.services.queues().free_memory_if_short();
         }
     }
 
-    fn leave_line(&mut self, caller: &Caller) {
-        if std::mem::take(&mut self.is_in_line)
-            && caller.services.connections().large_senders.leave(caller.id)
-        {
-            caller.services.runtime().memory().paused().wake_all();
-        }
+    /// See [`Connection::read_limit`](crate::Connection::read_limit).
+    #[inline]
+    pub(super) fn read_limit(&self, caller: &Caller) -> Option<usize> {
+        (is_scarce(caller.services.runtime()) && self.bytes < MEDIUM_BYTES).then_some(SCARCE_BYTES)
     }
 
     /// Ready when the connection may send more of its message.
     #[inline]
     pub(super) fn poll(&mut self, caller: &Caller, context: &mut Context<'_>) -> Poll<()> {
-        if self.bytes <= LARGE_MESSAGE.into() || caller.role.is_unlisted() || self.may_continue(caller) {
+        let is_small = self.bytes < SCARCE_BYTES as u64
+            || (self.bytes <= LARGE_MESSAGE.into()
+                && self.ticket.is_none()
+                && !is_scarce(caller.services.runtime()));
+        if is_small || caller.role.is_unlisted() {
             return Poll::Ready(());
         }
-        caller.services.runtime().pause_reader(caller.id, context.waker());
+        match self.admission(caller, context) {
+            Admission::Read => return Poll::Ready(()),
+            Admission::First => caller.services.runtime().pause_reader(caller.id, context.waker()),
+            Admission::Wait => {}
+        }
         Poll::Pending
     }
 
-    fn may_continue(&mut self, caller: &Caller) -> bool {
+    fn admission(&mut self, caller: &Caller, context: &Context<'_>) -> Admission {
         let (services, memory) = (&caller.services, caller.services.runtime().memory());
         // Earlier messages must leave memory first, or each sender's next one would be added to them.
-        let is_held =
-            services.store().is_some_and(|it| it.is_behind(services.runtime().pressure().pending_most()))
-                || memory.account(Holder::Forwarding).bytes() > memory.limit() / 32;
-        // With the largest message, a quarter of the limit, this stays below the bound at which a connection is closed.
-        let share = memory.arriving_most() / 8;
-        let share = if self.bytes < MEDIUM_BYTES { share / 2 * 3 } else { share };
-        let excess = memory.account(Holder::Arriving).bytes().saturating_sub(share);
-        if excess == 0 {
-            self.leave_line(caller);
-            return !is_held || self.bytes < MEDIUM_BYTES;
-        }
-        self.is_in_line = true;
-        let senders = &services.connections().large_senders;
-        senders.may_read((caller.id, self.bytes), excess, is_held, services.clock().now()) && !is_held
+        let is_held = self.bytes >= MEDIUM_BYTES
+            && (services
+                .store()
+                .is_some_and(|it| it.is_behind(services.runtime().pressure().pending_most()))
+                || memory.account(Holder::Forwarding).bytes() > memory.limit() / 32);
+        let share = if self.bytes < MEDIUM_BYTES { share(memory) / 2 * 3 } else { share(memory) };
+        let (excess, senders) = (
+            memory.account(Holder::Arriving).bytes().saturating_sub(share),
+            &services.connections().large_senders,
+        );
+        let admission = if excess == 0 {
+            senders.leave(&mut self.ticket);
+            Admission::Read
+        } else {
+            let demand = Demand { bytes: self.bytes, excess, is_held };
+            senders.ask(&mut self.ticket, demand, context.waker(), services.clock().now())
+        };
+        if is_held && admission == Admission::Read { Admission::First } else { admission }
     }
 }

@@ -167,12 +167,19 @@ impl Connection {
         }
     }
 
-    /// Records how many bytes of incomplete messages the adapter holds. They count as message memory.
+    /// Records how many bytes of incomplete messages the adapter and its read buffer hold. They count as message memory.
     ///
     /// While all connections together exceed their share of memory, [`Connection::poll_caught_up`] lets only one at a
     /// time finish a large message.
     pub fn holds_incomplete(&mut self, bytes: u64) {
         self.arriving.set(&self.caller, bytes);
+    }
+
+    /// The most bytes to read from the socket at a time, if memory is so scarce that this is limited.
+    #[inline]
+    #[must_use]
+    pub fn read_limit(&self) -> Option<usize> {
+        self.arriving.read_limit(&self.caller)
     }
 
     /// Records how many bytes of output wait for the socket. They count against the share of deliveries.

@@ -50,6 +50,7 @@ pub use copying::Uncopied;
 pub use counters::{Counters, SeldomCounters};
 pub use deduplication::IdChange;
 pub use discards::DiscardReason;
+pub use dispatch::allowance::{Allowance, LARGE_MESSAGE, READ_AHEAD};
 pub use dispatch::delivery_batch::{DeliveryBatch, DeliveryCursor, Run, Slot};
 pub use entries::cursor::{Ahead, Cursor, EntryState, Seen};
 pub use entries::eviction::Activity;

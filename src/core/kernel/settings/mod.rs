@@ -100,6 +100,9 @@ impl ExchangeSettings {
 /// body removes its key, and a browser can read a [range of keys](KEY_RANGE). Cluster format 15.
 pub const ROUTING_KEY: &str = "\0property routing_key";
 
+/// The queue argument that names the node which stores a queue.
+pub const NODE_ARGUMENT: &str = "x-queue-node";
+
 /// The argument with which a browser reads the keys from the first to the second item of a list, in their order.
 pub const KEY_RANGE: &str = "x-key-range";
 

@@ -87,15 +87,15 @@ pub(crate) fn pairs<'a>(out: &mut Vec<u8>, pairs: impl ExactSizeIterator<Item = 
 
 /// What distinguishes two bindings with the same source, destination and key: the match mode, and the
 /// arguments in any order. Empty for a binding without either, so that most bindings need no memory for it.
-pub(crate) fn binding_identity(mode: MatchMode, arguments: &[(String, Value)]) -> Box<[u8]> {
+pub(crate) fn binding_identity(mode: MatchMode, arguments: &[(String, Value)]) -> Vec<u8> {
     if mode == MatchMode::All && arguments.is_empty() {
-        return Box::default();
+        return Vec::new();
     }
     let mut sorted: Vec<_> = arguments.iter().collect();
     sorted.sort_by(|(left, _), (right, _)| left.cmp(right));
     let mut out = vec![mode as u8];
     pairs(&mut out, sorted.into_iter());
-    out.into()
+    out
 }
 
 pub(crate) fn arguments(out: &mut Vec<u8>, arguments: &[Argument]) {

@@ -182,6 +182,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         (self.turn_bytes, self.driver.has_used_engine) = (0, false);
         self.engine.check_access(now);
         self.driver.set_blocked(&self.engine, now);
+        self.input.set_limit(self.engine.read_limit());
         let mut read = self.read(context, now);
         if A::CLIENT_MAY_LEAVE_EARLY
             && matches!(read, Ok(Poll::Ready(Some(TurnEnd::Lost))) | Err(_))
@@ -249,6 +250,10 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         // A heartbeat leaves nothing to free or to describe, which would wake an idle connection three more times.
         self.rested &= !has_taken && self.driver.was_only_heartbeat(self.turn_bytes);
         if self.turn_bytes > SMALL_TURN {
+            // Thousands of connections may be between two turns at once.
+            if self.engine.read_limit().is_some() {
+                self.input.rest();
+            }
             return Turn::Moved;
         }
         // Many connections that move little share the few spare buffers of a thread.

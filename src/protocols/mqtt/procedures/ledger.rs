@@ -6,10 +6,11 @@ use crate::codec::kind;
 use crate::fault::reason;
 use crate::session::ledger::{Change, Ledger, Record};
 use crate::session::outbound::{self, LAST_STABLE_ID};
-use crate::session::queues::{self, EXPIRES, HAS_LEDGER, NODE, Part};
+use crate::session::queues::{self, EXPIRES, HAS_LEDGER, Part};
 use crate::session::{LEDGER_KEEPER, MAIN, OWN, State};
 use fairlead_amqp_0_9_1::translate::checked_publish;
 use fairlead_kernel::session::{Outcome, OwnedPublish, QueueLocation, Reply, Request, Unsettled};
+use fairlead_kernel::settings::NODE_ARGUMENT;
 use fairlead_kernel::{Body, MessageView, Origin, Refusal, Value};
 
 /// The head of a persistent message without properties.
@@ -110,7 +111,9 @@ async fn create(engine: &Engine) -> Result<(), Fault> {
     let mut settings = queues::for_ledger(engine.with(|state| state.expiry));
     // In the journal of the session's queue, a commit also makes the messages that it names durable.
     let node = locate(engine, Part::Stored).await?.filter(|it| !is_replicated(it)).and_then(|it| it.leader);
-    settings.arguments.extend(node.map(|name| queues::argument(NODE, Value::Text(name.to_string()))));
+    settings
+        .arguments
+        .extend(node.map(|name| queues::argument(NODE_ARGUMENT, Value::Text(name.to_string()))));
     engine.ensure(&queue, settings).await?;
     open(engine).await?;
     engine.publish(Some(&queue), message_of(engine, &Record::default())?).await?;

@@ -22,8 +22,6 @@ pub(crate) const RETAINING_EXCHANGE: &str = "amq.mqtt.retain";
 pub(crate) const MEMBERS_EXCHANGE: &str = "amq.mqtt.members";
 
 pub(crate) const EXPIRES: &str = "x-expires";
-/// The node that stores a queue.
-pub(crate) const NODE: &str = "x-queue-node";
 /// The user of a session.
 pub(crate) const OWNER: &str = "x-mqtt-owner";
 /// Set once the queue of a session's ledger has its first message.

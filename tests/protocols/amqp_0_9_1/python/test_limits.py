@@ -285,6 +285,7 @@ def test_body_over_the_limit(raw, queue, bystander):
     for _ in range(1024):
         one.frame(BODY, 1, part)
     one.frame(BODY, 1, bytes(134217729 - 1024 * len(part)))
-    one.channel_closed_with(
-        1, 406, "PRECONDITION_FAILED - message size 134217729 is larger than configured max size 134217728"
-    )
+    text, limit = one.channel_closed_with(1, 406).reply_text.rsplit(" ", 1)
+    assert text == "PRECONDITION_FAILED - message size 134217729 is larger than configured max size"
+    # The suite also runs on cluster nodes, which accept a sixteenth of their 512 MiB.
+    assert limit in ("134217728", "33554432")

@@ -8,6 +8,7 @@ use crate::model::replicated_id;
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_cluster_api::{NodeId, RunId};
 use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::settings::NODE_ARGUMENT;
 use fairlead_kernel::settings::{Argument, Destination, QueueSettings};
 use fairlead_kernel::topology::TopologyCommand;
 use fairlead_kernel::{QueueId, Refusal};
@@ -17,9 +18,6 @@ use std::sync::atomic::Ordering;
 
 /// A group counts as crowded only above this many queues.
 const FEW_QUEUES: usize = 16;
-
-/// The argument by which a declaration names the node that owns a local queue, or usually leads a replicated one.
-pub const NODE_ARGUMENT: &str = "x-queue-node";
 
 /// A member's name, without the prefix that the HTTP API shows.
 #[must_use]

@@ -31,7 +31,7 @@ pub enum MemoryLevel {
     High,
     /// Deliveries use only their reserve, and new queues, exchanges and bindings are refused.
     Critical,
-    /// New connections are refused.
+    /// New connections and consumers are refused.
     Exhausted,
 }
 

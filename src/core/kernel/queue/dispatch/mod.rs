@@ -13,6 +13,7 @@
 //! - `sequence_set.rs`: the compact set of entries that dispatch skips.
 //! - `delivery_batch.rs`: deliveries in transit to a connection.
 
+pub(crate) mod allowance;
 pub(crate) mod browse;
 pub(crate) mod consumers;
 pub(crate) mod credit;

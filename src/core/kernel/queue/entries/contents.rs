@@ -12,10 +12,10 @@ use super::page_list::PageList;
 use super::priority_level::{Place, PriorityLevel};
 use super::schedule::Schedule;
 use super::volume::Volume;
-use crate::allowance::{Allowance, LARGE_MESSAGE};
 use crate::command::{NewEntry, SequenceRange};
 use crate::ids::Sequence;
 use crate::message::{HeadReaders, Message, MessageView};
+use crate::queue::dispatch::allowance::{Allowance, LARGE_MESSAGE};
 use crate::queue::snapshot::{SavedEntry, SavedMessage};
 use std::num::NonZeroUsize;
 

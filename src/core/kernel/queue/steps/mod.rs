@@ -6,8 +6,7 @@
 //! - `backlog.rs`: messages that were in a queue before it got its time to live.
 //! - `selection.rs`: ready messages that an operator or a browser picks.
 //! - `stored_messages.rs`: messages that must come from the store first.
-//! - `pending.rs`: settlements that are not carried out yet.
-//! - `unread.rs`: settlements that wait for their message to come from the store.
+//! - `pending/`: settlements that are not carried out yet.
 
 pub(crate) mod backlog;
 pub(crate) mod control;
@@ -25,4 +24,3 @@ pub(crate) mod selection;
 pub(crate) mod settle;
 pub(crate) mod stored_messages;
 pub(crate) mod transaction;
-pub(crate) mod unread;

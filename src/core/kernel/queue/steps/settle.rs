@@ -7,7 +7,7 @@ use crate::message::DeathReason;
 use crate::message::Message;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::ACQUIRED;
-use crate::queue::steps::unread::Disposal;
+use crate::queue::steps::pending::unread::Disposal;
 use crate::queue::{BROWSED, Delivered, DiscardReason, Queue, QueueGone, SharedWindows, Slot, Turn};
 use crate::session::Outcome;
 

@@ -5,7 +5,7 @@
 //! remains however short memory is, so that consumers can always drain.
 
 use crate::runtime::{Holder, Memory, MemoryAccount, MemoryLevel, Runtime};
-use fairlead_kernel::allowance::{Allowance, READ_AHEAD};
+use fairlead_kernel::queue::{Allowance, READ_AHEAD};
 use fairlead_kernel::{QueueId, Time};
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, VecDeque};
@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 /// and in its connection.
 const LIMIT_PER_UNSETTLED: u64 = 1024;
 /// Unsettled deliveries are counted in groups of this size, and each queue may always have one group.
-pub(super) const UNSETTLED_GROUP: u64 = 32;
+pub(crate) const UNSETTLED_GROUP: u64 = 32;
 /// The last quarter of the unsettled deliveries is reserved for queues that have fewer than this.
 const FEW_UNSETTLED: u64 = 1000;
 /// Milliseconds without any room after which the consumers that hold the share count as stalled.
@@ -77,7 +77,7 @@ impl DeliveryBudget {
 
     /// What a queue with this many unsettled deliveries may do in its next step.
     #[inline]
-    pub(super) fn allowance(&self, runtime: &Runtime, own_unsettled: u64) -> Allowance {
+    pub(crate) fn allowance(&self, runtime: &Runtime, own_unsettled: u64) -> Allowance {
         let memory = runtime.memory();
         let (bound, unsettled) =
             (memory.limit() / LIMIT_PER_UNSETTLED, self.unsettled.load(Ordering::Relaxed));
@@ -95,20 +95,20 @@ impl DeliveryBudget {
 
     /// Replaces the unsettled deliveries that were counted for one queue.
     #[inline]
-    pub(super) fn replace_unsettled(&self, before: u64, after: u64) {
+    pub(crate) fn replace_unsettled(&self, before: u64, after: u64) {
         if before != after {
             self.unsettled.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
         }
     }
 
     #[inline]
-    pub(super) fn has_waiting(&self) -> bool {
+    pub(crate) fn has_waiting(&self) -> bool {
         self.has_waiting.load(Ordering::Relaxed)
     }
 
     /// Lines a queue up. Returns whether it is the first.
     #[cold]
-    pub(super) fn add_waiting(&self, queue: QueueId) -> bool {
+    pub(crate) fn add_waiting(&self, queue: QueueId) -> bool {
         let mut waiting = self.waiting.lock();
         if waiting.all.insert(queue) {
             waiting.in_order.push_back(queue);
@@ -117,7 +117,7 @@ impl DeliveryBudget {
     }
 
     /// Takes the queue that has waited longest, with the bytes that it may use. `None` if there is no room.
-    pub(super) fn next_waiting(&self, memory: &Memory, now: Time) -> Option<(QueueId, u64)> {
+    pub(crate) fn next_waiting(&self, memory: &Memory, now: Time) -> Option<(QueueId, u64)> {
         let room =
             self.has_waiting().then(|| self.room_after_waiting(memory, now)).filter(|room| *room > 0)?;
         let mut waiting = self.waiting.lock();

@@ -23,7 +23,7 @@ const GROWTH_BYTES: i64 = 2 << 10;
 
 /// The lists of queues, in the order in which they are used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(crate) enum Stage {
     /// The queue may have messages that the journal has too.
     Evict,
     /// The queue has to write messages or entries to free their memory.
@@ -34,7 +34,7 @@ pub(super) enum Stage {
 
 /// What eviction keeps in each queue, under the queue's lock.
 #[derive(Debug, Default)]
-pub(super) struct Evictability {
+pub(crate) struct Evictability {
     /// The least memory of the queue since its last eviction.
     floor: i64,
     reading_until: Time,
@@ -45,12 +45,12 @@ pub(super) struct Evictability {
 impl Evictability {
     /// Takes the queue's memory after a step. Returns true if the queue is to be listed for [`Stage::Evict`].
     #[inline]
-    pub(super) fn note_memory(&mut self, memory: i64) -> bool {
+    pub(crate) fn note_memory(&mut self, memory: i64) -> bool {
         self.floor = self.floor.min(memory);
         memory > self.floor + self.floor / 16 + GROWTH_BYTES && self.list(Stage::Evict)
     }
 
-    pub(super) fn note_read(&mut self, now: Time) {
+    pub(crate) fn note_read(&mut self, now: Time) {
         self.reading_until = now.after_milliseconds(READING_TIME);
     }
 
@@ -61,7 +61,7 @@ impl Evictability {
 
 /// The queues that may have memory to give up.
 #[derive(Debug, Default)]
-pub(super) struct Evictor {
+pub(crate) struct Evictor {
     /// Rank: leaf.
     lists: Mutex<Lists>,
     /// Held while memory is freed. Rank: above the queues.
@@ -94,7 +94,7 @@ impl Eviction {
 
 impl Evictor {
     #[cold]
-    pub(super) fn add(&self, stage: Stage, cell: &Arc<QueueCell>) {
+    pub(crate) fn add(&self, stage: Stage, cell: &Arc<QueueCell>) {
         let list = &mut self.lists.lock().by_stage[stage as usize];
         if list.len() == list.capacity() {
             // A weak reference keeps the allocation of a deleted queue's cell.
@@ -106,7 +106,7 @@ impl Evictor {
 
     /// Frees memory until it is well below the threshold. No queue may be locked.
     #[cold]
-    pub(super) fn free_memory(&self, runtime: &Runtime, store: &Arc<Store>) -> Eviction {
+    pub(crate) fn free_memory(&self, runtime: &Runtime, store: &Arc<Store>) -> Eviction {
         let _turn = self.turn.lock();
         let (memory, now) = (runtime.memory(), runtime.clock().now());
         let mut retries = self.due_retries(now);

@@ -24,7 +24,7 @@ pub(crate) type UnreadSettlements = VecDeque<(Sequence, Disposal)>;
 
 impl Queue {
     /// Carries out the settlement of a delivered entry, now or when its message has been read.
-    pub(super) fn dispose<L: CommandLog, W>(
+    pub(crate) fn dispose<L: CommandLog, W>(
         &mut self,
         entry_index: EntryIndex,
         disposal: Disposal,
@@ -70,7 +70,7 @@ impl Queue {
 
     /// Carries out the oldest waiting settlements whose messages have arrived, and asks for the next ones.
     #[cold]
-    pub(super) fn continue_unread_settlements<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
+    pub(crate) fn continue_unread_settlements<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         let mut waiting = self.pending.take_unread();
         for _ in 0..STEP_LIMIT {
             let Some(&(sequence, disposal)) = waiting.front() else { return };

@@ -1,7 +1,9 @@
 //! Settlements that a queue has received and not carried out yet. Most queues never have any, and pay one pointer.
 
+pub(super) mod unread;
+
 use super::transaction::PreparedSettlements;
-use super::unread::UnreadSettlements;
+use unread::UnreadSettlements;
 
 #[derive(Debug, Default)]
 pub(crate) struct PendingSettlements(Option<Box<Lists>>);
