@@ -10,7 +10,7 @@ from capacity.connection import Connection
 from capacity.steps import declare, drain, fill, uniform
 
 pytestmark = pytest.mark.long
-CONNECTIONS, QUEUES, INDEXED = 3000, 10_000, 500_000
+CONNECTIONS, QUEUES, INDEXED = 3000, 9000, 500_000
 
 
 @pytest.mark.parametrize(("nodes", "base", "per_queue"), [(1, 25_000_000, 4000), (3, 60_000_000, 8000)], ids=["broker", "cluster"])

@@ -183,6 +183,8 @@ pub async fn serve_websocket_port(listener: TcpListener, startup: Arc<StartupSer
 fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router {
     let request_memory = RequestMemory::new(options.request_memory, Arc::clone(&broker));
     let state = AppState {
+        reading_slots: messages::Slots::for_reading(options.request_memory),
+        large_publish_slots: messages::Slots::for_large_publishes(options.request_memory),
         samples: lists::rates::start_sampling(broker.reports()),
         source: Arc::clone(broker.reports()),
         administration: Arc::clone(broker.administration()),
@@ -194,8 +196,6 @@ fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router
         backups: snapshot::Snapshots::default(),
         exports: exports::Exports::default(),
         findings: findings::Findings::default(),
-        reading_slots: messages::Slots::for_reading(),
-        large_publish_slots: messages::Slots::for_large_publishes(),
         request_memory: request_memory.clone(),
     };
     findings::start(state.clone(), listeners);

@@ -84,6 +84,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         let was_open = self.adapter.is_open();
         self.adapter.set_timestamp(self.status.stamp(now));
         self.budget.begin_turn();
+        self.limit_batch(engine);
         let (mut consumed, mut frames) = (0, 0);
         let checks_settlements = self.status.bounds().settling_may_free_ids();
         while self.adapter.wants_input()
@@ -143,6 +144,18 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         !self.has_used_engine && bytes <= KEEP_ALIVE_BYTES
     }
 
+    #[inline]
+    fn limit_batch(&mut self, engine: &Connection) {
+        if self.deferral.is_some() {
+            self.budget.limit_for_replication(engine.topology().map_or(0, |topology| topology.queue_count()));
+        }
+    }
+
+    /// Whether the last turn has left input unhandled because it had filled so many queues.
+    pub(crate) fn has_spent_budget(&self) -> bool {
+        self.budget.is_spent()
+    }
+
     /// How many more publishes fit into the batch.
     #[inline]
     fn capacity(&self, batch: &mut A::Batch<'_>) -> usize {
@@ -183,6 +196,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             }),
         };
         self.budget.record(publishes.len(), enqueued);
+        self.limit_batch(engine);
         self.has_used_engine = true;
     }
 

@@ -8,6 +8,10 @@ use super::publish_memory::PUBLISH_BATCH;
 /// The turn ends when this many messages were put into queues. A message counts once for each queue.
 const MAX_ENQUEUED: usize = 16 * 1024;
 
+/// On a cluster node, a batch cannot reach many more queue entries than this, even if its messages go to all queues.
+const MAX_REPLICATED: usize = 256 * 1024;
+const LEAST_REPLICATED_BATCH: usize = 16;
+
 /// The limits of the current turn and the next batch.
 #[derive(Debug)]
 pub struct PublishBudget {
@@ -27,6 +31,12 @@ impl PublishBudget {
     /// Starts a turn.
     pub fn begin_turn(&mut self) {
         self.enqueued = 0;
+    }
+
+    /// Shortens the next batch on a node with this many queues. A group takes a batch whole, and holds all its entries in
+    /// memory.
+    pub fn limit_for_replication(&mut self, queues: usize) {
+        self.batch = self.batch.min((MAX_REPLICATED / queues.max(1)).max(LEAST_REPLICATED_BATCH));
     }
 
     /// How many more publishes fit into a batch that has `collected`.

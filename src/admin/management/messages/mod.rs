@@ -49,6 +49,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// How long a request waits for one of the [`Slots`].
 const WAIT: Duration = Duration::from_secs(5);
+/// The memory of a request that reads messages: they are copied, encoded and serialised.
+const READING_BYTES: u64 = 40 << 20;
 
 /// Why a request about messages failed.
 #[derive(Debug, thiserror::Error)]
@@ -107,12 +109,13 @@ impl Slots {
         Slots { free: Arc::new(Semaphore::new(count)), count, doing }
     }
 
-    pub(crate) fn for_reading() -> Slots {
-        Slots::new(8, "reading messages")
+    /// `memory` is what all requests together may use.
+    pub(crate) fn for_reading(memory: u64) -> Slots {
+        Slots::new((memory / READING_BYTES).clamp(2, 8) as usize, "reading messages")
     }
 
-    pub(crate) fn for_large_publishes() -> Slots {
-        Slots::new(2, "publishing large messages")
+    pub(crate) fn for_large_publishes(memory: u64) -> Slots {
+        Slots::new((memory / (2 * READING_BYTES)).clamp(1, 2) as usize, "publishing large messages")
     }
 
     /// Does work in a slot. The work continues if the client disconnects, because a search would otherwise outlive

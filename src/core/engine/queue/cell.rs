@@ -13,6 +13,7 @@ use crate::queue::delayed_confirms::{DelayedConfirms, WAITING_MOST, release_conf
 use crate::queue::effects::note_effects;
 use crate::queue::figures::Figures;
 use crate::queue::memory::delivery_budget::UNSETTLED_GROUP;
+use crate::queue::memory::departing::DepartingLetters;
 use crate::queue::memory::eviction::{Evictability, Stage};
 use crate::queue::placement::{Owner, Placement};
 use crate::queue::scratch::{KEEP, Scratch};
@@ -31,7 +32,6 @@ use fairlead_kernel::settings::{QueueKind, QueueSettings};
 use fairlead_kernel::topology::QueueUse;
 use fairlead_kernel::{ConnectionId, QueueId, Refusal, Sequence, SessionId, Time};
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -62,10 +62,7 @@ struct Inner {
     links: Vec<Option<Link>>,
     windows: SessionWindows,
     /// Dead letters that wait to be sent, in the order in which they died.
-    departing: VecDeque<DeadLetter>,
-    /// Whether a task is sending the dead letters. There is only one at a time, so that they do not overtake
-    /// each other.
-    sending: bool,
+    departing: DepartingLetters,
     /// Confirms that wait until the queue has room. Mostly there are none.
     waiting: Vec<Arc<DelayedConfirms>>,
     /// Bytes that the broker has counted for this queue.
@@ -73,6 +70,8 @@ struct Inner {
     /// The unsettled deliveries that the broker has counted for this queue.
     unsettled: u64,
     evictability: Evictability,
+    /// A number that grows with each message that the queue takes, as of the start of the present step.
+    intake: u64,
     log: Log,
 }
 
@@ -225,6 +224,7 @@ impl QueueCell {
         let inner = &mut *guard;
         inner.log.before_step(&mut inner.queue, queues.runtime.memory());
         if inner.log.has_store() {
+            inner.intake = inner.intake_now();
             scratch.effects.allowance = queues.delivery_budget.allowance(&queues.runtime, inner.unsettled);
         }
         inner.queue.set_delay_admission(
@@ -242,9 +242,10 @@ impl QueueCell {
     ) {
         let inner = &mut *guard;
         inner.deliver(scratch, now);
-        if inner.collect_dead_letters(&mut scratch.effects) {
+        if inner.departing.collect(&queues.runtime, &mut scratch.effects) {
             scratch.dead_letter_queues.push(Arc::clone(self));
         }
+        let has_taken = inner.log.has_store() && inner.intake_now() > inner.intake;
         inner.log.after_step(&mut inner.queue);
         let memory = inner.memory_now();
         let grown = memory - std::mem::replace(&mut inner.memory, memory);
@@ -274,6 +275,10 @@ impl QueueCell {
         note_effects(self, queues, scratch, now);
         if !waiting.is_empty() {
             release_confirms(queues, waiting);
+        }
+        // A replica's messages were written with their entries, and its thread must not wait.
+        if has_taken && group_of(self.id).is_none() {
+            queues.keep_pace_with_disk();
         }
         if grown > 0 {
             queues.free_memory_if_short();
@@ -361,13 +366,7 @@ impl QueueCell {
     /// Take at most `most` waiting dead letters, for the task that sends them. If there are none, that task's
     /// turn to send is over.
     pub(crate) fn take_dead_letters(&self, most: usize) -> Vec<DeadLetter> {
-        let mut inner = self.inner.lock();
-        let count = inner.departing.len().min(most);
-        if count == 0 {
-            inner.departing = VecDeque::new();
-            inner.sending = false;
-        }
-        inner.departing.drain(..count).collect()
+        self.inner.lock().departing.take(most)
     }
 
     pub(super) fn unsent_dead_letters(&self) -> u64 {
@@ -381,11 +380,11 @@ impl Inner {
             queue,
             links: Vec::new(),
             windows: SessionWindows::default(),
-            departing: VecDeque::new(),
-            sending: false,
+            departing: DepartingLetters::default(),
             waiting: Vec::new(),
             memory: 0,
             unsettled: 0,
+            intake: 0,
             evictability: Evictability::default(),
             log,
         }
@@ -454,13 +453,10 @@ impl Inner {
         std::mem::take(&mut self.waiting)
     }
 
-    /// Put dead letters behind those that wait. Returns true if the caller has to send them now.
-    fn collect_dead_letters(&mut self, effects: &mut Effects) -> bool {
-        if effects.dead_letters.is_empty() {
-            return false;
-        }
-        self.departing.extend(effects.dead_letters.drain(..));
-        !std::mem::replace(&mut self.sending, true)
+    /// The parts of transactions are stored before their messages enter the queue.
+    #[inline]
+    fn intake_now(&self) -> u64 {
+        self.queue.entered_bytes() + self.log.stored_messages()
     }
 
     /// The memory that the queue takes. A deleted queue counts for nothing.

@@ -60,12 +60,12 @@ use crate::queue::memory::eviction::Evictor;
 use crate::queue::paging::ReadRequests;
 use crate::runtime::counters::Counter;
 use crate::runtime::outbox::Outbox;
-use crate::runtime::{Charge, Holder, Janitor, LogLimit, MEMORY_RETRY, Runtime};
+use crate::runtime::{Charge, Holder, Janitor, LogLimit, MEMORY_RETRY, Runtime, run_blocking};
 use crate::store::{Log, Store, outlives_restart};
 use crate::topology::{VirtualHost, VirtualHosts};
 use arc_swap::Guard;
 use deletion::EmptyingQueues;
-use fairlead_journal::Position;
+use fairlead_journal::{Position, Space};
 use fairlead_kernel::command::{CommandLog, NewEntry};
 use fairlead_kernel::effect::Fetch;
 use fairlead_kernel::queue::{Queue, QueueGone, StreamRead};
@@ -73,7 +73,7 @@ use fairlead_kernel::session::Event;
 use fairlead_kernel::settings::{Limits, QueueSettings};
 use fairlead_kernel::topology::Topology;
 use fairlead_kernel::{QueueId, Time};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -112,6 +112,8 @@ pub(crate) struct Queues {
     internal: OnceLock<InternalQueue>,
     delivery_budget: DeliveryBudget,
     evictor: Evictor,
+    /// Rank: above the evictor's turn.
+    searching: Mutex<()>,
     read_requests: ReadRequests,
     stream_reads: ReadRequests<StreamRead>,
     /// Recovered queues that must not act until all their settings are applied. Rank: leaf.
@@ -145,6 +147,7 @@ impl Queues {
             internal: OnceLock::new(),
             delivery_budget: DeliveryBudget::default(),
             evictor: Evictor::default(),
+            searching: Mutex::default(),
             read_requests: ReadRequests::new(),
             stream_reads: ReadRequests::new(),
             paused: Mutex::default(),
@@ -213,6 +216,11 @@ impl Queues {
         }
     }
 
+    /// Lets one search at a time read messages.
+    pub(crate) fn lock_for_search(&self) -> MutexGuard<'_, ()> {
+        self.searching.lock()
+    }
+
     pub(crate) fn delivery_budget(&self) -> &DeliveryBudget {
         &self.delivery_budget
     }
@@ -233,6 +241,21 @@ impl Queues {
                 self.evictor.free_memory(&self.runtime, store)
             }
             _ => Eviction::Done,
+        }
+    }
+
+    /// Blocks while far more waits for the disk than pauses publishers. One batch or transaction can write that much if
+    /// it reaches many queues. No queue may be locked.
+    #[inline]
+    fn keep_pace_with_disk(&self) {
+        let (memory, pending) = (self.runtime.memory(), self.runtime.pressure().pending_most());
+        let bound = pending.saturating_mul(if memory.used() > memory.evict_above() { 2 } else { 3 });
+        // A simulation, which has no process to measure, runs the journal's writer on this thread.
+        if let Some(store) = self.store.as_ref().filter(|store| store.is_behind(bound))
+            && store.space() != Space::Full
+            && memory.process().is_measured()
+        {
+            run_blocking(|| store.wait_until_within(pending));
         }
     }
 

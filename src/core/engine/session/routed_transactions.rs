@@ -103,9 +103,7 @@ impl RoutedTransacting<'_> {
                     coordinator.prepare_part(parts, &cell, (&mut [], settlements), scratch, now)?;
                 }
                 let Some(mut batch) = Batch::new(caller, publishes, now, &mut events) else { return Ok(()) };
-                if targets.len() > 1 {
-                    (0..publishes.len()).for_each(|index| batch.share_if_large(index));
-                }
+                batch.share_routed(targets.len());
                 for (id, ranges) in targets {
                     let Some(cell) = caller.registry().get(*id).or_else(|| queues.replies().get_by_id(*id))
                     else {

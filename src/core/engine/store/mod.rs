@@ -413,6 +413,15 @@ impl Store {
             && self.journal.pending() > bytes
     }
 
+    /// Blocks until at most about this many bytes wait for the disk, or for a second.
+    pub(crate) fn wait_until_within(&self, bytes: u64) {
+        let (sender, on_disk) = std::sync::mpsc::channel();
+        let position = Position(self.last_appended().0.saturating_sub(bytes));
+        self.call_when_durable(position, Box::new(move || _ = sender.send(())));
+        // After a timeout, the caller's next step waits again.
+        let _ = on_disk.recv_timeout(std::time::Duration::from_secs(1));
+    }
+
     /// The bytes that wait for the disk.
     pub(crate) fn pending_bytes(&self) -> u64 {
         self.journal.pending()

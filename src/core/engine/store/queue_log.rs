@@ -161,6 +161,12 @@ impl Log {
         }
     }
 
+    /// The number of messages that the queue has in the journal.
+    #[inline]
+    pub(crate) fn stored_messages(&self) -> u64 {
+        if let Log::Journal(log) = self { log.journaled.messages } else { 0 }
+    }
+
     /// Whether the queue may leave its messages to the journal.
     #[inline]
     pub(crate) fn has_store(&self) -> bool {

@@ -196,7 +196,10 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
             Poll::Ready(None) => true,
             Poll::Pending => false,
         };
-        moved |= self.handle_input(now);
+        // The rest of a read may be enough to fill thousands of queues many times, so it waits as the socket does.
+        if !(self.driver.has_spent_budget() && self.engine.poll_caught_up(context).is_pending()) {
+            moved |= self.handle_input(now);
+        }
         let was_closed = self.driver.adapter.is_closed();
         let timeouts_apply = self.timeouts_apply(now);
         if timeouts_apply {

@@ -5,7 +5,7 @@
 
 use super::ledger::{Ledger, expects_answer, only_gives_up, refusal_of};
 use super::route::Route;
-use crate::cluster::link::peer::Peer;
+use crate::cluster::link::peer::{Peer, cost_of_copies};
 use crate::cluster::link::responses::Responses;
 use crate::cluster::link::{Fate, LinkScope};
 use crate::cluster::settings::REQUEST_TIMEOUT;
@@ -209,7 +209,7 @@ impl Source {
         {
             let end = frame.len() - records.rest.len();
             let credit = if let Record::Publish(_) | Record::Call(..) = record {
-                messages.rest.len() as u64
+                messages.rest.len() as u64 + cost_of_copies(&record)
             } else {
                 0
             };

@@ -14,7 +14,7 @@ use crate::cluster::wire::calls::{Call, Returned};
 use crate::cluster::wire::frames::Frames;
 use crate::cluster::wire::{Record, Writer};
 use crate::model::Place;
-use crate::runtime::{Charge, Holder, Memory, MemoryAccount};
+use crate::runtime::{COPY_OVERHEAD, Charge, Holder, Memory, MemoryAccount};
 use bytes::Bytes;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::Publish;
@@ -33,6 +33,14 @@ pub(crate) const LEAST_CREDIT: u64 = 1 << 20;
 pub(crate) const MOST_CREDIT: u64 = 4 << 20;
 /// While this many bytes of any kind wait to be sent, the peer's clients on this node are not read.
 const UNSENT: usize = 16 << 20;
+
+/// The credit that a group takes for publishes to several of its queues, because its entry has a record for each queue.
+pub(crate) fn cost_of_copies(record: &Record) -> u64 {
+    let Record::Publish(targets) = record else { return 0 };
+    let ranges = || targets.iter().flat_map(|(_, ranges)| ranges);
+    let publishes = ranges().map(|range| u64::from(range.end)).max().unwrap_or(0);
+    ranges().map(|range| range.len() as u64).sum::<u64>().saturating_sub(publishes) * COPY_OVERHEAD
+}
 
 /// What waits for the confirm of one message.
 #[derive(Debug)]
@@ -156,17 +164,19 @@ impl Peer {
     ) -> Vec<Unconfirmed> {
         self.wake_with(|PeerState { frames, number, unconfirmed, owed, .. }| {
             let (first, mut added) = (*number + 1, Vec::new());
-            let bytes = frames.write(|writer| {
-                for (publish, waiting) in publishes.by_ref() {
-                    let confirm = waiting.map(|waiting| {
-                        *number += 1;
-                        added.push(waiting);
-                        *number
-                    });
-                    writer.publish(&Publish { confirm, ..publish });
-                }
-                record
-            });
+            let copies = if let Place::Group(_) = self.place { cost_of_copies(&record) } else { 0 };
+            let bytes = copies
+                + frames.write(|writer| {
+                    for (publish, waiting) in publishes.by_ref() {
+                        let confirm = waiting.map(|waiting| {
+                            *number += 1;
+                            added.push(waiting);
+                            *number
+                        });
+                        writer.publish(&Publish { confirm, ..publish });
+                    }
+                    record
+                });
             unconfirmed.insert(first, added);
             owed.set(&self.account, self.owed.fetch_add(bytes, Ordering::Relaxed) + bytes);
         });

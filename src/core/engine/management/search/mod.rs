@@ -189,6 +189,8 @@ impl Collector<'_> {
                 self.found.sequences.extend(positions.iter().take(room).map(|position| position.sequence));
                 positions.get(room).copied()
             } else {
+                // A batch may be one message of a quarter of the memory limit.
+                let _turn = self.services.queues().lock_for_search();
                 self.add(scan.select(batch))
             };
             self.found.scanned +=

@@ -80,6 +80,7 @@ impl<'a> Scan<'a> {
             // A message that cannot be read was consumed meanwhile.
             store.read_messages((self.cell.host.name(), &self.cell.name), &fetches, |messages| {
                 for (sequence, message) in messages {
+                    self.services.runtime().note_intake(message.body.len() as u64);
                     if let Ok(index) = batch.binary_search_by_key(sequence, |seen| seen.cursor.sequence)
                         && selects(&batch[index], *message)
                     {

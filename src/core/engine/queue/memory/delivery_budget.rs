@@ -71,22 +71,30 @@ impl DeliveryBudget {
 
     #[inline]
     fn is_open(memory: &Memory) -> bool {
-        let bound = memory.limit() / if memory.process().level() >= MemoryLevel::Critical { 64 } else { 2 };
-        memory.account(Holder::Deliveries).bytes() < bound
+        let part = match memory.process().level() {
+            MemoryLevel::Ample | MemoryLevel::Tight => 2,
+            MemoryLevel::High => 8,
+            MemoryLevel::Critical | MemoryLevel::Exhausted => 64,
+        };
+        memory.account(Holder::Deliveries).bytes() < memory.limit() / part
     }
 
     /// What a queue with this many unsettled deliveries may do in its next step.
     #[inline]
     pub(crate) fn allowance(&self, runtime: &Runtime, own_unsettled: u64) -> Allowance {
-        let memory = runtime.memory();
+        let (memory, room) = (runtime.memory(), self.room(runtime.memory()));
         let (bound, unsettled) =
             (memory.limit() / LIMIT_PER_UNSETTLED, self.unsettled.load(Ordering::Relaxed));
         let up_to = |bound: u64| own_unsettled + bound.saturating_sub(unsettled);
         Allowance {
-            large_bytes: if self.has_waiting() { 0 } else { self.room(memory) },
+            large_bytes: if self.has_waiting() { 0 } else { room },
             is_open: Self::is_open(memory),
             max_unsettled: up_to(bound / 4 * 3).max(up_to(bound).clamp(UNSETTLED_GROUP, FEW_UNSETTLED)),
-            read_ahead: if memory.is_short() { SHORT_READ_AHEAD } else { READ_AHEAD },
+            read_ahead: match room {
+                0 => 1,
+                _ if memory.is_short() || room < memory.limit() / 16 => SHORT_READ_AHEAD,
+                _ => READ_AHEAD,
+            },
             loads_index: !runtime.pressure().memory(),
             lacks_bytes: false,
             lacks_entries: false,

@@ -2,6 +2,8 @@
 //!
 //! - `eviction`: frees the memory of queues
 //! - `delivery_budget`: the share for deliveries in transit
+//! - `departing`: dead letters that wait to be sent
 
 pub(super) mod delivery_budget;
+pub(super) mod departing;
 pub(super) mod eviction;

@@ -16,7 +16,7 @@ pub(crate) enum Holder {
     SessionReplay,
     /// Dead letters and other messages that wait for a queue on another node.
     Departures,
-    /// Messages on their way from the journal to a consumer's socket.
+    /// Messages on their way from the journal to a consumer's socket, or to a dead-letter queue.
     Deliveries,
     /// Publishes that another node or a replica group has not taken yet.
     Forwarding,

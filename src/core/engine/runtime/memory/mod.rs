@@ -187,6 +187,8 @@ impl Memory {
 
 /// The bytes that are counted for a message outside a queue, in addition to its head and body.
 pub(crate) const OVERHEAD: u64 = 128;
+/// The bytes that are counted for each queue that a message is on its way to, in a transaction or in a group's entry.
+pub(crate) const COPY_OVERHEAD: u64 = 256;
 
 #[cfg(test)]
 mod tests {

@@ -76,6 +76,10 @@ impl ProcessGauge {
         }
     }
 
+    pub(crate) fn is_measured(&self) -> bool {
+        self.probe.get().is_some()
+    }
+
     /// The bytes at the last sample, or 0 if there is none.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)

@@ -5,6 +5,7 @@ use crate::runtime::DiscardSite;
 use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
 use crate::session::publish::side_effects::SideEffects;
+use crate::store::group::SHARED_IN_LONG_ENTRIES;
 use crate::topology::VirtualHost;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
@@ -18,6 +19,8 @@ use std::sync::Arc;
 /// Bodies above this many bytes that go to several queues are shared by them. Of a smaller one each queue has
 /// a copy.
 const SHARE_ABOVE: usize = 1024;
+/// Up to this many queues get their own copies of a short body.
+const FEW_QUEUES: usize = 16;
 
 /// A batch of one connection's publishes on its way into queues.
 pub(crate) struct Batch<'b, 'p> {
@@ -196,6 +199,19 @@ impl<'b, 'p> Batch<'b, 'p> {
         if message.shared.is_none() && message.body.len() > SHARE_ABOVE {
             self.shares.push((index as u32, message.to_shared()));
         }
+    }
+
+    /// Shares the bodies of a batch that another node has routed to this many queues. If they are many, even short
+    /// bodies would make a group's entry long.
+    pub(crate) fn share_routed(&mut self, queues: usize) {
+        let least = match queues {
+            ..=1 => return,
+            2..=FEW_QUEUES => SHARE_ABOVE + 1,
+            _ => SHARED_IN_LONG_ENTRIES,
+        };
+        let messages = (0..).zip(self.publishes).map(|(index, publish)| (index, &publish.message));
+        let large = messages.filter(|(_, message)| message.shared.is_none() && message.body.len() >= least);
+        self.shares.extend(large.map(|(index, message)| (index, message.to_shared())));
     }
 
     /// Have queues take `message` instead of the publish's own.

@@ -18,8 +18,8 @@ pub(crate) mod side_effects;
 
 use crate::access::Quota;
 use crate::queue::{BatchScratch, Scratch};
-use crate::runtime::Holder;
 use crate::runtime::counters::Counter;
+use crate::runtime::{COPY_OVERHEAD, Holder};
 use crate::session::caller::Caller;
 use crate::session::dispatcher::{Dispatcher, Requester};
 use crate::session::publish::backlog::WriteBacklog;
@@ -33,7 +33,7 @@ use crate::session::table::SessionTable;
 use crate::store::with_recorded_position;
 use crate::topology::LockedHistories;
 use fairlead_kernel::queue::{DiscardReason, Volume};
-use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::refusal::{Bound, Unavailable};
 use fairlead_kernel::session::{Event, Publish};
 use fairlead_kernel::{QueueId, Refusal, Time};
 use std::ops::Range;
@@ -121,9 +121,7 @@ impl Publishing<'_> {
         events: &mut Vec<Event>,
     ) {
         let Some(mut batch) = Batch::new(self.caller, publishes, now, events) else { return };
-        if targets.len() > 1 {
-            (0..publishes.len()).for_each(|index| batch.share_if_large(index));
-        }
+        batch.share_routed(targets.len());
         Scratch::with(|scratch| {
             for (id, ranges) in targets {
                 let Some(cell) = batch
@@ -219,6 +217,10 @@ impl Publishing<'_> {
                 "filled in by the adapter"
             );
             if batch.comes_after_refusal(index, publish.session) {
+                continue;
+            }
+            if is_commit && let Err(refusal) = check_copies(self.caller, scratch.batch.assignments.len()) {
+                batch.refuse(index, refusal);
                 continue;
             }
             if let Some(claimed) = publish.user_id
@@ -407,4 +409,13 @@ fn names_missing_queue(publish: &Publish<'_>, batch: &Batch<'_, '_>) -> bool {
         && batch.topology.queue(key).is_none()
         && batch.caller.services.queues().replies().find(key).is_none()
         && batch.caller.permit_publish(publish).is_ok()
+}
+
+/// Checks that the entries which a transaction has made so far, in all its queues, fit into the share of transactions.
+fn check_copies(caller: &Caller, copies: usize) -> Result<(), Refusal> {
+    let limit = caller.services.settings().transaction_memory;
+    match copies as u64 * COPY_OVERHEAD > limit {
+        true => Err(Refusal::TooMany { bound: Bound::TransactionMemory, limit }),
+        false => Ok(()),
+    }
 }

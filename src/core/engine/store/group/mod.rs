@@ -33,7 +33,7 @@ pub(super) use describe::GroupDescriber;
 pub(crate) use entry::{Conversation, Header, Item, QueueCommand, QueueHead};
 pub(crate) use log::{GroupLog, StoredMessages};
 pub(crate) use merging::{CopyError, MergedJournal, SourceQueue};
-pub(crate) use open_entry::OpenEntry;
+pub(crate) use open_entry::{OpenEntry, SHARED_IN_LONG_ENTRIES};
 pub(crate) use recovery::RecoveredGroup;
 pub(super) use recovery::RecoveredGroups;
 pub(crate) use state::{GroupState, QueueState, ReplicaQueues};

@@ -16,6 +16,8 @@ use std::task::Waker;
 
 /// An entry is closed at the next opportunity once it has this many bytes.
 const ENTRY_BYTES: usize = 1 << 20;
+/// Once an entry is longer than that, its queues share bodies of this size too, although each read then needs two records.
+pub(crate) const SHARED_IN_LONG_ENTRIES: usize = 256;
 
 /// The entries of one leader epoch that are not proposed yet. Rank: leaf.
 #[derive(Debug)]
@@ -157,7 +159,8 @@ impl State {
     fn add_message(&mut self, entry: &NewEntry<'_>) {
         self.begin();
         let (index, length) = (self.messages, entry.message.body.len());
-        let first = entry.message.shared.filter(|_| length >= SHARE_FROM).map_or(index, |message| {
+        let least = if self.data.len() > ENTRY_BYTES { SHARED_IN_LONG_ENTRIES } else { SHARE_FROM };
+        let first = entry.message.shared.filter(|_| length >= least).map_or(index, |message| {
             self.shared.entry(Arc::as_ptr(message).addr()).or_insert_with(|| (Arc::clone(message), index)).1
         });
         let body = if first == index {

@@ -1,0 +1,107 @@
+"""Small loads that the broker multiplies: by queues, by dead letters, by connections and by HTTP requests."""
+
+import resource
+
+import pika
+import pytest
+from pika import spec
+
+from capacity.connection import Connection
+from capacity.steps import declare, drain, fill, uniform
+from support.client import Client
+from support.memory import MIB
+
+pytestmark = pytest.mark.long
+LIMIT = 256 * MIB
+BOTH_TOPOLOGIES = pytest.mark.parametrize("nodes", [1, 3], ids=["broker", "cluster"])
+
+
+def bind_to_fanout(deployment, count, arguments=None):
+    queues = declare(deployment, count, arguments=arguments)
+    with Connection(deployment.pod(0)) as connection:
+        connection.call_all(spec.Queue.Bind(queue=queue, exchange="amq.fanout") for queue in queues)
+    return queues
+
+
+def broadcast(pod, count, size, is_persistent=True, is_transacted=False):
+    channel = pod.channel(confirms=False)
+    if is_transacted:
+        channel.tx_select()
+    for _ in range(count):
+        channel.basic_publish("amq.fanout", "", bytes(size), pika.BasicProperties(delivery_mode=1 + is_persistent))
+    if is_transacted:
+        channel.tx_commit()
+    channel.close()
+
+
+def await_depth(deployment, queues, depth):
+    with Connection(deployment.pod(0)) as connection:
+        deployment.until(lambda: connection.depth(queues) == depth, f"the queues have {depth} messages", deadline=240)
+
+
+@BOTH_TOPOLOGIES
+def test_a_burst_of_small_messages_reaches_5000_queues(deploy, nodes):
+    with deploy(LIMIT, nodes) as deployment:
+        queues = bind_to_fanout(deployment, 5000)
+        deployment.run(broadcast, deployment.pod(0), 60, 3000)
+        await_depth(deployment, queues, 60 * 5000)
+
+
+@pytest.mark.parametrize(("nodes", "messages", "is_persistent"), [(1, 5000, True), (1, 5000, False), (3, 1500, True)])
+def test_a_transaction_reaches_100_queues_and_a_wider_one_is_refused(deploy, nodes, messages, is_persistent):
+    with deploy(LIMIT, nodes) as deployment:
+        queues = bind_to_fanout(deployment, 100)
+        deployment.run(broadcast, deployment.pod(0), messages, 1000, is_persistent, True)
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="transaction"):
+            broadcast(deployment.pod(0), 20_000, 10, is_persistent, True)
+        await_depth(deployment, queues, messages * 100)
+
+
+@pytest.mark.parametrize(("count", "messages", "size"), [(500, 30, 60_000), (20, 2, 20_000_000)])
+def test_many_queues_dead_letter_at_once(deploy, count, messages, size):
+    with deploy(LIMIT) as deployment:
+        dead = declare(deployment, 1, "dead")
+        bind_to_fanout(deployment, count, {"x-message-ttl": 5000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead[0]})
+        deployment.run(broadcast, deployment.pod(0), messages, size)
+        await_depth(deployment, dead, count * messages)
+
+
+def test_a_worker_leaves_with_large_messages_that_become_dead_letters(deploy):
+    with deploy(LIMIT) as deployment:
+        dead = declare(deployment, 1, "dead")
+        arguments = {"x-queue-type": "quorum", "x-delivery-limit": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead[0]}
+        queues = declare(deployment, 40, arguments=arguments)
+        fill(deployment, uniform(queues, 80, 8_000_000))
+        worker = deployment.pod(0).channel()
+        for queue in queues * 2:
+            assert worker.basic_get(queue)[0]
+        worker.basic_nack(0, multiple=True, requeue=False)
+        await_depth(deployment, dead, 80)
+
+
+def test_1500_connections_publish_at_once(deploy):
+    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+    with deploy(LIMIT) as deployment:
+        queues = declare(deployment, 10)
+        drain(deployment, fill(deployment, *(uniform(queues, 2, 500_000) for _ in range(1500))), queues)
+
+
+@pytest.mark.parametrize(
+    ("route", "size", "options"), [("browse", 30_000_000, {"truncate": 100}), ("get", 7_000_000, {"ackmode": "ack_requeue_true"})]
+)
+def test_eight_operators_look_at_large_messages(deploy, route, size, options):
+    def look():
+        for _ in range(2):
+            # A request that finds no free slot is told to try again.
+            status, _ = Client(deployment.pod(0)).request("POST", f"queues/%2F/q0/{route}", {"count": 10, **options})
+            statuses.append(status)
+
+    with deploy(LIMIT) as deployment:
+        queues, statuses = declare(deployment, 1), []
+        ledger = fill(deployment, uniform(queues, 12, size))
+        for _ in range(8):
+            deployment.start(look)
+        deployment.finish()
+        assert 200 in statuses and set(statuses) <= {200, 503}
+        drain(deployment, ledger, queues)
