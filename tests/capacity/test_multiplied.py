@@ -1,19 +1,18 @@
 """Small loads that the broker multiplies: by queues, by dead letters, by connections and by HTTP requests."""
 
 import resource
+import time
 
 import pika
 import pytest
 from pika import spec
 
-from capacity.connection import Connection
+from capacity.connection import Connection, method_frame
+from capacity.full_size import BOTH_TOPOLOGIES, LONG, SMALL_LIMIT
 from capacity.steps import declare, drain, fill, uniform
 from support.client import Client
-from support.memory import MIB
 
-pytestmark = pytest.mark.long
-LIMIT = 256 * MIB
-BOTH_TOPOLOGIES = pytest.mark.parametrize("nodes", [1, 3], ids=["broker", "cluster"])
+pytestmark = LONG
 
 
 def bind_to_fanout(deployment, count, arguments=None):
@@ -41,7 +40,7 @@ def await_depth(deployment, queues, depth):
 
 @BOTH_TOPOLOGIES
 def test_a_burst_of_small_messages_reaches_5000_queues(deploy, nodes):
-    with deploy(LIMIT, nodes) as deployment:
+    with deploy(SMALL_LIMIT, nodes) as deployment:
         queues = bind_to_fanout(deployment, 5000)
         deployment.run(broadcast, deployment.pod(0), 60, 3000)
         await_depth(deployment, queues, 60 * 5000)
@@ -49,7 +48,7 @@ def test_a_burst_of_small_messages_reaches_5000_queues(deploy, nodes):
 
 @pytest.mark.parametrize(("nodes", "messages", "is_persistent"), [(1, 5000, True), (1, 5000, False), (3, 1500, True)])
 def test_a_transaction_reaches_100_queues_and_a_wider_one_is_refused(deploy, nodes, messages, is_persistent):
-    with deploy(LIMIT, nodes) as deployment:
+    with deploy(SMALL_LIMIT, nodes) as deployment:
         queues = bind_to_fanout(deployment, 100)
         deployment.run(broadcast, deployment.pod(0), messages, 1000, is_persistent, True)
         with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="transaction"):
@@ -59,7 +58,7 @@ def test_a_transaction_reaches_100_queues_and_a_wider_one_is_refused(deploy, nod
 
 @pytest.mark.parametrize(("count", "messages", "size"), [(500, 30, 60_000), (20, 2, 20_000_000)])
 def test_many_queues_dead_letter_at_once(deploy, count, messages, size):
-    with deploy(LIMIT) as deployment:
+    with deploy(SMALL_LIMIT) as deployment:
         dead = declare(deployment, 1, "dead")
         bind_to_fanout(deployment, count, {"x-message-ttl": 5000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead[0]})
         deployment.run(broadcast, deployment.pod(0), messages, size)
@@ -67,7 +66,7 @@ def test_many_queues_dead_letter_at_once(deploy, count, messages, size):
 
 
 def test_a_worker_leaves_with_large_messages_that_become_dead_letters(deploy):
-    with deploy(LIMIT) as deployment:
+    with deploy(SMALL_LIMIT) as deployment:
         dead = declare(deployment, 1, "dead")
         arguments = {"x-queue-type": "quorum", "x-delivery-limit": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead[0]}
         queues = declare(deployment, 40, arguments=arguments)
@@ -82,7 +81,7 @@ def test_a_worker_leaves_with_large_messages_that_become_dead_letters(deploy):
 def test_1500_connections_publish_at_once(deploy):
     _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
-    with deploy(LIMIT) as deployment:
+    with deploy(SMALL_LIMIT) as deployment:
         queues = declare(deployment, 10)
         drain(deployment, fill(deployment, *(uniform(queues, 2, 500_000) for _ in range(1500))), queues)
 
@@ -97,11 +96,30 @@ def test_eight_operators_look_at_large_messages(deploy, route, size, options):
             status, _ = Client(deployment.pod(0)).request("POST", f"queues/%2F/q0/{route}", {"count": 10, **options})
             statuses.append(status)
 
-    with deploy(LIMIT) as deployment:
+    with deploy(SMALL_LIMIT) as deployment:
         queues, statuses = declare(deployment, 1), []
         ledger = fill(deployment, uniform(queues, 12, size))
         for _ in range(8):
             deployment.start(look)
         deployment.finish()
         assert 200 in statuses and set(statuses) <= {200, 503}
+        drain(deployment, ledger, queues)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "count", "consumers", "messages", "size"), [(1, 1, 4000, 8000, 60_000), (3, 100, 1, 200, 3_000_000)], ids=["broker", "cluster"]
+)
+def test_many_consumers_stop_reading(deploy, nodes, count, consumers, messages, size):
+    with deploy(SMALL_LIMIT, nodes) as deployment:
+        queues, others = declare(deployment, count), declare(deployment, 1, "other")
+        ledger, pod = fill(deployment, uniform(queues, messages, size)), deployment.pod(1)
+        with Connection(pod) as stalled:
+            frames = [method_frame(spec.Basic.Consume(queue=queue, nowait=True)) for queue in queues * consumers]
+            stalled.socket.settimeout(30)
+            stalled.socket.sendall(b"".join(frames))
+            deployment.until(lambda: Client(pod).get("memory")["holders"]["deliveries"] > SMALL_LIMIT // 10, "the deliveries are buffered", 60)
+            # Queues send more once consumers have stalled for a second, so the stall itself is the load.
+            end = time.monotonic() + 6
+            deployment.until(lambda: time.monotonic() > end, "the consumers have stalled for 6 s")
+            drain(deployment, fill(deployment, uniform(others, 100, 100)), others)
         drain(deployment, ledger, queues)

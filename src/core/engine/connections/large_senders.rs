@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::task::Waker;
 
 /// A connection loses its turn if it does not send [`PROGRESS_BYTES`] within this many milliseconds.
-const PATIENCE: u64 = 1000;
+const TURN_TIMEOUT: u64 = 1000;
 const PROGRESS_BYTES: u64 = 256 << 10;
 
 #[derive(Debug, Default)]
@@ -68,7 +68,7 @@ impl LargeSenders {
     ) -> Admission {
         let mut line = self.line.lock();
         let renewed =
-            |ticket| Turn { ticket, bytes: demand.bytes, ends_at: now.after_milliseconds(PATIENCE) };
+            |ticket| Turn { ticket, bytes: demand.bytes, ends_at: now.after_milliseconds(TURN_TIMEOUT) };
         if let Some(turn) = line.turn.as_mut().filter(|turn| Some(turn.ticket) == *ticket) {
             if demand.is_held || demand.bytes >= turn.bytes + PROGRESS_BYTES {
                 *turn = renewed(turn.ticket);

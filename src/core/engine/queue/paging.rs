@@ -14,7 +14,6 @@ use fairlead_kernel::Sequence;
 use fairlead_kernel::Time;
 use fairlead_kernel::command::push_sequence;
 use fairlead_kernel::effect::{Fetch, Slot};
-use fairlead_kernel::queue::LARGE_MESSAGE;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -199,10 +198,9 @@ impl Pager<'_> {
         self.queues.free_memory_if_short();
         let lost = self.store.read_messages((cell.host.name(), &cell.name), fetches, |messages| {
             self.give_to_queue(cell, now, |q| {
-                let large = messages
-                    .iter()
-                    .map(|(_, it)| it.body.len() as u64)
-                    .filter(|it| *it > LARGE_MESSAGE.into());
+                let large_above = q.turn.effects.allowance.large_above;
+                let large =
+                    messages.iter().map(|(_, it)| it.body.len() as u64).filter(|it| *it > large_above.into());
                 q.turn.effects.allowance.grant(large.sum());
                 // If the queue was deleted meanwhile, nobody needs the messages.
                 let _ = q.queue.loaded(messages, &mut q.turn);

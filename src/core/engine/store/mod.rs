@@ -81,7 +81,7 @@ const CATALOGUE: StreamId = StreamId(0);
 const ADMINISTERED: StreamId = StreamId(u64::MAX);
 
 /// The stream of transient messages that did not fit into memory, and of the pages of queues that are not durable. Its
-/// records have the kinds of a queue's stream and are all live. Nobody waits for them, and a start releases them.
+/// records have the kinds of a queue's stream and are all live. No client waits for them, and a start releases them.
 const SPILLED: StreamId = StreamId(u64::MAX - 1);
 
 /// Kinds of records, by stream. A number never gets another meaning.

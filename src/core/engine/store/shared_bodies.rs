@@ -19,7 +19,7 @@ impl RecordedBodies {
     pub(super) fn insert(&mut self, message: &Arc<Message>, at: &[u64]) {
         let all = &mut self.0;
         if all.len() == all.capacity() {
-            // A message that nobody holds any more will not come to another queue.
+            // A message that is no longer referenced will not come to another queue.
             all.retain(|_, (message, _)| message.strong_count() > 0);
             all.reserve(all.len() + 1);
         }

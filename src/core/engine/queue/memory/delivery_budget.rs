@@ -5,7 +5,7 @@
 //! remains however short memory is, so that consumers can always drain.
 
 use crate::runtime::{Holder, Memory, MemoryAccount, MemoryLevel, Runtime};
-use fairlead_kernel::queue::{Allowance, READ_AHEAD};
+use fairlead_kernel::queue::{Allowance, LARGE_MESSAGE, READ_AHEAD};
 use fairlead_kernel::{QueueId, Time};
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, VecDeque};
@@ -20,6 +20,9 @@ pub(crate) const UNSETTLED_GROUP: u64 = 32;
 const FEW_UNSETTLED: u64 = 1000;
 /// Milliseconds without any room after which the consumers that hold the share count as stalled.
 const STALLED_AFTER: u64 = 1000;
+/// Thousands of consumers can each hold one message beyond their windows. Once deliveries are well above their share,
+/// a message with more bytes than this therefore counts as large.
+const LARGE_WHEN_FULL: u32 = 4 << 10;
 /// The bytes that a queue reads ahead while memory is short.
 const SHORT_READ_AHEAD: usize = 64 << 10;
 
@@ -33,6 +36,8 @@ pub(crate) struct DeliveryBudget {
     has_waiting: AtomicBool,
     /// When the share will have been used up for too long, in nanoseconds. 0 if there was room at the last check.
     stalled_at: AtomicU64,
+    /// The bytes of deliveries when the share was found to be used up.
+    stalled_bytes: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -55,17 +60,22 @@ impl DeliveryBudget {
     }
 
     /// The same for a queue or a request that has waited. If stalled consumers hold the share, others still get one
-    /// message at a time, as far as the process has memory.
+    /// message at a time, as far as the process has memory. That extra is small, because the consumers may be on
+    /// another node, which then holds the extra of every node.
     pub(crate) fn room_after_waiting(&self, memory: &Memory, now: Time) -> u64 {
-        let room = self.room(memory);
+        let (room, held) = (self.room(memory), memory.account(Holder::Deliveries).bytes());
         let stalled_at = match (room, self.stalled_at.load(Ordering::Relaxed)) {
             (1.., _) => 0,
-            (0, 0) => now.after_milliseconds(STALLED_AFTER).0,
+            (0, 0) => {
+                self.stalled_bytes.store(held, Ordering::Relaxed);
+                now.after_milliseconds(STALLED_AFTER).0
+            }
             (0, stalled_at) => stalled_at,
         };
         self.stalled_at.store(stalled_at, Ordering::Relaxed);
-        let has_memory = memory.process().level() < MemoryLevel::High
-            && memory.account(Holder::Deliveries).bytes() < memory.limit() / 8 * 3;
+        let most = self.stalled_bytes.load(Ordering::Relaxed) + memory.limit() / 16;
+        let has_memory =
+            memory.process().level() < MemoryLevel::High && held < most.min(memory.limit() / 8 * 3);
         room.max(u64::from(has_memory && stalled_at <= now.0))
     }
 
@@ -86,7 +96,9 @@ impl DeliveryBudget {
         let (bound, unsettled) =
             (memory.limit() / LIMIT_PER_UNSETTLED, self.unsettled.load(Ordering::Relaxed));
         let up_to = |bound: u64| own_unsettled + bound.saturating_sub(unsettled);
+        let is_overdrawn = room == 0 && memory.account(Holder::Deliveries).bytes() > memory.limit() / 16 * 3;
         Allowance {
+            large_above: if is_overdrawn { LARGE_WHEN_FULL } else { LARGE_MESSAGE },
             large_bytes: if self.has_waiting() { 0 } else { room },
             is_open: Self::is_open(memory),
             max_unsettled: up_to(bound / 4 * 3).max(up_to(bound).clamp(UNSETTLED_GROUP, FEW_UNSETTLED)),

@@ -2,7 +2,7 @@
 //!
 //! A queue is listed when it has grown, so the one that has been listed longest goes first. All queues give up what the
 //! journal already has before any of them writes more. The thread that finds memory short does the work, which slows
-//! down whoever causes it.
+//! down the client that causes the shortage.
 
 use crate::queue::cell::QueueCell;
 use crate::runtime::{MEMORY_RETRY, Runtime};

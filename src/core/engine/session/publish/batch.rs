@@ -192,26 +192,26 @@ impl<'b, 'p> Batch<'b, 'p> {
         Some(&self.shares[at].1)
     }
 
-    /// Share a large body that goes to several queues, so that it is in memory once.
+    /// Shares a large body that goes to this many queues, so that it is in memory once.
     #[inline]
-    pub(crate) fn share_if_large(&mut self, index: usize) {
+    pub(crate) fn share_if_large(&mut self, index: usize, queues: usize) {
+        let least = match queues {
+            ..=1 => return,
+            2..=FEW_QUEUES => SHARE_ABOVE + 1,
+            // Even short bodies would make a group's entry long.
+            _ => SHARED_IN_LONG_ENTRIES,
+        };
         let message = &self.publishes[index].message;
-        if message.shared.is_none() && message.body.len() > SHARE_ABOVE {
+        if message.shared.is_none() && message.body.len() >= least {
             self.shares.push((index as u32, message.to_shared()));
         }
     }
 
-    /// Shares the bodies of a batch that another node has routed to this many queues. If they are many, even short
-    /// bodies would make a group's entry long.
+    /// The same for a whole batch that another node has routed to this many queues.
     pub(crate) fn share_routed(&mut self, queues: usize) {
-        let least = match queues {
-            ..=1 => return,
-            2..=FEW_QUEUES => SHARE_ABOVE + 1,
-            _ => SHARED_IN_LONG_ENTRIES,
-        };
-        let messages = (0..).zip(self.publishes).map(|(index, publish)| (index, &publish.message));
-        let large = messages.filter(|(_, message)| message.shared.is_none() && message.body.len() >= least);
-        self.shares.extend(large.map(|(index, message)| (index, message.to_shared())));
+        if queues > 1 {
+            (0..self.publishes.len()).for_each(|index| self.share_if_large(index, queues));
+        }
     }
 
     /// Have queues take `message` instead of the publish's own.

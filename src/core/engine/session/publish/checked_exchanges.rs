@@ -89,8 +89,7 @@ impl<'t> CheckedExchanges<'t> {
         }
         match scratch.batch.assignments.len() - before {
             0 => return false,
-            1 => {}
-            _ => batch.share_if_large(index),
+            queues => batch.share_if_large(index, queues),
         }
         exchange.routed += Volume { messages: 1, bytes: counted_size(readers, message) };
         true

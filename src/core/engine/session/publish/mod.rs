@@ -280,7 +280,7 @@ impl Publishing<'_> {
         match route.cells.len() {
             0 => run.clone().for_each(|index| batch.unroutable(index)),
             1 => {}
-            _ => run.clone().for_each(|index| batch.share_if_large(index)),
+            queues => run.clone().for_each(|index| batch.share_if_large(index, queues)),
         }
         if begins {
             self.publisher.routes.begin_count();
@@ -307,9 +307,7 @@ impl Publishing<'_> {
             Err(refusal) => batch.refuse(index, refusal),
             Ok(FoundQueues { remembers: true, .. }) => batch.postponed.push(index as u32),
             Ok(FoundQueues { cells, memo, .. }) => {
-                if cells.len() > 1 {
-                    batch.share_if_large(index);
-                }
+                batch.share_if_large(index, cells.len());
                 if let Some((memo, figures)) = memo.zip(place_in_queues(index, &cells, batch, scratch)) {
                     let names = (publish.message.exchange, publish.message.routing_key);
                     checked.add(index, batch, &figures);

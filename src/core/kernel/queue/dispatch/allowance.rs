@@ -3,7 +3,7 @@
 //! The caller sets an [`Allowance`] before each step. The queue reports what it has held back, and the caller ticks it
 //! when there is memory again.
 
-/// A message with more bytes than this is large. Smaller ones are bounded by the transfer windows of their consumers.
+/// A message with more bytes than this is always large. Smaller ones are bounded by the transfer windows of their consumers.
 pub const LARGE_MESSAGE: u32 = 64 << 10;
 /// The bytes to ask the store for at a time: enough for one read, and little beside a queue's memory budget.
 pub const READ_AHEAD: usize = 1 << 20;
@@ -11,6 +11,8 @@ pub const READ_AHEAD: usize = 1 << 20;
 /// The limits of one step. The default allows everything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Allowance {
+    /// A message with more bytes than this is large in this step.
+    pub large_above: u32,
     /// Large messages are delivered and read until they add up to this many bytes. The last one may exceed it.
     pub large_bytes: u64,
     /// Whether messages are delivered and read at all.
@@ -30,6 +32,7 @@ pub struct Allowance {
 impl Default for Allowance {
     fn default() -> Self {
         Allowance {
+            large_above: LARGE_MESSAGE,
             large_bytes: u64::MAX,
             is_open: true,
             max_unsettled: u64::MAX,
@@ -57,7 +60,7 @@ impl Allowance {
     /// Whether a message of this size may go, provided that [`Allowance::admits_any`].
     #[inline]
     pub(crate) fn admits(&mut self, size: u32) -> bool {
-        size <= LARGE_MESSAGE || self.admits_large()
+        size <= self.large_above || self.admits_large()
     }
 
     #[cold]
@@ -69,12 +72,12 @@ impl Allowance {
     /// Counts a message that is delivered or read.
     #[inline]
     pub(crate) fn spend(&mut self, size: u32) {
-        if size > LARGE_MESSAGE {
+        if size > self.large_above {
             self.large_bytes = self.large_bytes.saturating_sub(size.into());
         }
     }
 
-    /// Whether the store may be asked for a message of this size. If so, it is counted.
+    /// Whether a message of this size may be read or become a dead letter. If so, it is counted.
     pub(crate) fn reserve(&mut self, size: u32) -> bool {
         let is_admitted = self.admits_any() && self.admits(size);
         if is_admitted {

@@ -113,13 +113,19 @@ impl Queue {
         self.state.limits.dead_letter_exchange.is_none() || self.state.contents.may_send_more(steps)
     }
 
-    /// Expire a ready entry. False if it has to wait for its message, or for other dead letters to leave.
+    /// Expire a ready entry. False if it has to wait for its message, for memory, or for other dead letters to leave.
     pub(crate) fn expire<L: CommandLog, W>(
         &mut self,
         entry_index: EntryIndex,
         turn: &mut Turn<'_, L, W>,
     ) -> bool {
-        self.may_expire(1) && self.expire_at_once(entry_index, turn)
+        let entry = self.state.contents.at(entry_index);
+        // A dead letter is a copy, also of a message that many queues share. Reading a message reserves its bytes.
+        let is_copied = self.state.limits.dead_letter_exchange.is_some()
+            && !matches!(entry.location, MessageLocation::Stored);
+        self.may_expire(1)
+            && (!is_copied || turn.effects.allowance.reserve(entry.size))
+            && self.expire_at_once(entry_index, turn)
     }
 
     /// Expire a ready entry, however many dead letters are leaving. False if its message must be fetched

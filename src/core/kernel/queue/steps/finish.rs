@@ -9,6 +9,10 @@ use crate::queue::{DiscardReason, Queue, Turn};
 /// How long an empty queue keeps its memory, in milliseconds.
 const TRIM_AFTER: u64 = 1000;
 
+/// Milliseconds between the ticks of a queue whose expired message waits for memory to become a dead letter. The caller
+/// ticks it earlier if there is memory.
+const OVERDUE_RETRY: u64 = 250;
+
 impl Queue {
     /// End a step: drop what has expired or is over the limits, record what was decided, and set the next
     /// deadline.
@@ -50,6 +54,9 @@ impl Queue {
             self.trim_at = turn.now.after_milliseconds(TRIM_AFTER);
         }
         turn.effects.deadline = self.deadline().into_iter().chain(self.backlog_deadline(turn.now)).min();
+        if turn.effects.allowance.lacks_bytes && turn.effects.deadline.is_some_and(|due| due <= turn.now) {
+            turn.effects.deadline = Some(turn.now.after_milliseconds(OVERDUE_RETRY));
+        }
         if self.extended.is_some() {
             self.delete_if_empty(turn);
             self.check_thresholds(turn.now, turn.effects);

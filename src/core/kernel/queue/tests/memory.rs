@@ -4,8 +4,8 @@ use crate::command::{NewEntry, NoLog};
 use crate::effect::DeliveryCursor;
 use crate::ids::{QueueId, Sequence};
 use crate::message::{Message, MessageView};
-use crate::queue::Queue;
 use crate::queue::tests::model::harness::*;
+use crate::queue::{Allowance, Queue};
 use crate::session::Outcome;
 use crate::settings::{ConsumerSettings, Limits, QueueSettings};
 
@@ -112,4 +112,20 @@ fn queues_share_a_large_body() {
         let delivery = batch.next(&mut DeliveryCursor::default()).expect("there is one");
         assert!(delivery.message.shared.is_some_and(|out| std::sync::Arc::ptr_eq(out, &shared)));
     });
+}
+
+#[test]
+fn an_expired_message_waits_for_memory_to_become_a_dead_letter() {
+    let mut bench =
+        Bench::limited(Limits { dead_letter_exchange: Some("dead".to_owned()), ..Limits::default() });
+    let expires = START.after_milliseconds(10);
+    bench.publish(&[NewEntry { expires, ..entry("sixteen bytes ok") }]);
+    bench.now = expires.after_milliseconds(1);
+    bench.effects.allowance = Allowance { large_above: 8, large_bytes: 0, ..Allowance::default() };
+    bench.tick();
+    assert!(bench.effects.dead_letters.is_empty() && bench.effects.allowance.lacks_bytes);
+    assert!(bench.effects.deadline > Some(bench.now), "a deadline in the past would keep the timer busy");
+    bench.effects.allowance = Allowance { large_above: 8, large_bytes: 1, ..Allowance::default() };
+    bench.tick();
+    assert_eq!(bench.dead_letters().len(), 1);
 }
