@@ -19,8 +19,8 @@ use std::sync::Arc;
 /// Bodies above this many bytes that go to several queues are shared by them. Of a smaller one each queue has
 /// a copy.
 const SHARE_ABOVE: usize = 1024;
-/// Up to this many queues get their own copies of a short body.
-const FEW_QUEUES: usize = 16;
+/// A batch that makes more copies than this shares short bodies too, because they would make a group's entry long.
+const FEW_COPIES: usize = 1024;
 
 /// A batch of one connection's publishes on its way into queues.
 pub(crate) struct Batch<'b, 'p> {
@@ -197,9 +197,8 @@ impl<'b, 'p> Batch<'b, 'p> {
     pub(crate) fn share_if_large(&mut self, index: usize, queues: usize) {
         let least = match queues {
             ..=1 => return,
-            2..=FEW_QUEUES => SHARE_ABOVE + 1,
-            // Even short bodies would make a group's entry long.
-            _ => SHARED_IN_LONG_ENTRIES,
+            _ if queues * self.publishes.len() > FEW_COPIES => SHARED_IN_LONG_ENTRIES,
+            _ => SHARE_ABOVE + 1,
         };
         let message = &self.publishes[index].message;
         if message.shared.is_none() && message.body.len() >= least {
