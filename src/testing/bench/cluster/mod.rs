@@ -19,10 +19,17 @@ use crate::target::Target;
 use fairlead_client::Address;
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
+use std::ops::Range;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The number of nodes in a cluster with replicated queues.
 pub const REPLICAS: usize = 3;
+
+/// Below the ephemeral range, from which any outgoing connection may take a port, and above the ports of the cluster tests.
+const PORTS: Range<u16> = 30_000..32_768;
 
 /// How long started nodes may take to form their cluster.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -48,12 +55,22 @@ pub fn configurations(count: usize) -> Result<Vec<String>, Error> {
     Ok(nodes.iter().map(configuration).collect())
 }
 
+/// Ports that no other socket takes before a node listens on them.
 fn free_ports(count: usize) -> Result<Vec<u16>, Error> {
-    // All ports are held at once, so they differ.
-    let listeners: io::Result<Vec<_>> =
-        (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect();
-    let ports = listeners.and_then(|all| all.iter().map(|it| Ok(it.local_addr()?.port())).collect());
-    ports.map_err(Error::system("find a free port"))
+    // An abstract socket name reserves a port among benchmark processes. The kernel releases it when the process ends.
+    static RESERVED: Mutex<Vec<UnixListener>> = Mutex::new(Vec::new());
+    let reserve = |port: u16| -> io::Result<()> {
+        let lock =
+            UnixListener::bind_addr(&SocketAddr::from_abstract_name(format!("fairlead-bench-port-{port}"))?)?;
+        TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+        RESERVED.lock().unwrap_or_else(PoisonError::into_inner).push(lock);
+        Ok(())
+    };
+    let ports: Vec<u16> = PORTS.filter(|port| reserve(*port).is_ok()).take(count).collect();
+    if ports.len() < count {
+        return Err(Error::system("find a free port")(io::Error::from(io::ErrorKind::AddrInUse)));
+    }
+    Ok(ports)
 }
 
 /// Waits until a started node has joined its cluster.
