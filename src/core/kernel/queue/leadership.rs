@@ -87,8 +87,8 @@ impl Queue {
     }
 
     /// Gives deliveries of an earlier leader back to their holder, and charges them to its window. If the queue
-    /// [has groups](Queue::has_groups), their messages must be in memory. Returns the deliveries that somebody else holds, which the claimant must
-    /// not settle.
+    /// [has groups](Queue::has_groups), their messages must be in memory. Returns the deliveries that
+    /// have another holder, which the claimant must not settle.
     pub fn reclaim(&mut self, holder: Option<Slot>, deliveries: &[Sequence]) -> Vec<Sequence> {
         self.reclaim_for_reader(holder, deliveries);
         let mut refused = Vec::new();
