@@ -26,7 +26,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ or $labels.pod $labels.instance }} has blocked publishers: messages use too much memory"
+          summary: "{{ or $labels.pod $labels.instance }} has blocked publishers: it is short of memory"
           runbook: docs/operating/alerts.md#fairleadmemoryalarm
       - alert: FairleadMemoryNearLimit
         expr: fairlead_process_memory_bytes / fairlead_memory_limit_bytes > 0.85

@@ -55,6 +55,21 @@ def test_a_consumer_continues_after_each_restart_of_its_queues_node(nodes, how):
     assert (len(inbox.settled()), consumers(channel, "far"), inbox.cancelled) == (6, 1, False)
 
 
+def test_a_publish_without_confirms_closes_its_channel_if_no_queue_receives_it(nodes):
+    channel = nodes[0].channel(confirms=False)
+    channel.queue_declare("near", durable=True)
+    for queue in "near", "far":
+        channel.queue_bind(queue, "amq.fanout")
+    take_down(nodes)
+    channel.basic_publish("amq.fanout", "", "one queue receives it")
+    assert depth(channel, "near") == 1
+    with channel_refused(404):
+        for _ in range(3):
+            channel.basic_publish("", "far", "no queue receives it")
+        depth(channel, "near")
+    assert depth(channel.connection.channel(), "near") == 1
+
+
 def test_a_client_declares_binds_and_subscribes_while_the_node_is_down(nodes):
     publish(nodes[2], "before")
     take_down(nodes)

@@ -142,7 +142,7 @@ CASES = [
         "BrokerRestarting", broker("uptime_seconds", lambda minute: minute % 2 * 60), 6, "warning",
         "broker-0 has restarted 4 times in 30 minutes", clears_within=30,
     ),
-    Case("MemoryAlarm", broker("memory_alarm", 1), 1, "critical", "broker-0 has blocked publishers: messages use too much memory"),
+    Case("MemoryAlarm", broker("memory_alarm", 1), 1, "critical", "broker-0 has blocked publishers: it is short of memory"),
     Case("MemoryNearLimit", broker("process_memory_bytes", 448 << 20), 5, "critical", "broker-0 uses 87.5% of its memory limit"),
     Case(
         "DiskAlarm", broker("disk_alarm", 1) | broker("disk_free_bytes", 0), 1, "critical",

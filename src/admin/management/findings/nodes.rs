@@ -10,7 +10,7 @@ use fairlead_engine::counters::Counter;
 
 /// A certificate is reported this long before it expires, in seconds.
 const CERTIFICATE_NOTICE: u64 = 14 * 86_400;
-const MEMORY_ALARM: &str = "Publishers are blocked, because messages take too much memory.";
+const MEMORY_ALARM: &str = "Publishers are blocked, because the broker is short of memory.";
 const DISK_ALARM: &str = "Publishers are blocked, because the disk is almost full.";
 
 /// The counters of lost messages in the previous round.

@@ -324,7 +324,7 @@ fn name_and_help(counter: Counter) -> (&'static str, &'static str) {
         }
         Counter::JournalWaits => (
             "journal_waits",
-            "Times that reading from a connection was paused because of the journal's write backlog.",
+            "Times that a publisher was paused because of the journal's write backlog.",
         ),
     }
 }

@@ -255,6 +255,7 @@ impl Queues {
             && store.space() != Space::Full
             && memory.process().is_measured()
         {
+            self.runtime.counters().add(Counter::JournalWaits, 1);
             run_blocking(|| store.wait_until_within(pending));
         }
     }

@@ -147,6 +147,9 @@ impl Publishing {
         if shares.is_empty() {
             return;
         }
+        if shares.keys().any(|way| matches!(way, Way::Place(place) if !nodes.peers.contains_key(place))) {
+            report_lost_publishes(batch, lists, &nodes);
+        }
         // For each publish, the number of shares that have it and are not sent yet.
         let mut unsent: Vec<usize> = (0..count)
             .map(|index| shares.values().filter(|it| it.durable[index].is_some()).count())
@@ -299,6 +302,27 @@ impl Publishing {
             publishes.filter_map(refuse).collect()
         };
         self.context.cluster.links.conclude(services, unsent, Fate::Unknown(LinkEnd::Lost), now);
+    }
+}
+
+/// Ends each session that has published a message without confirms whose queues are all on nodes that are down. The
+/// client has no other way to learn of the loss. A message that reaches some queue ends nothing, because one unavailable
+/// subscriber would otherwise stop a whole fan-out.
+#[cold]
+fn report_lost_publishes(batch: &mut Batch<'_, '_>, lists: &BatchScratch, nodes: &Nodes) {
+    // For each publish, one of the nodes that are down, or `None` if a queue receives it.
+    let mut outcomes: BTreeMap<u32, Option<Place>> = BTreeMap::new();
+    for assignment in &lists.assignments {
+        let cell = &lists.groups[assignment.group as usize].cell;
+        if !nodes.has_gone(cell) {
+            let is_down =
+                |place: &Place| !nodes.peers.contains_key(place) && !batch.closing.contains(&cell.id());
+            let down = owner_of(cell).map(|owner| owner.place).filter(is_down);
+            outcomes.entry(assignment.publish).and_modify(|it| *it = it.and(down)).or_insert(down);
+        }
+    }
+    for (index, place) in outcomes.into_iter().filter_map(|(index, down)| Some((index, down?))) {
+        batch.end_session_if_silent(index as usize, nodes.away(place));
     }
 }
 

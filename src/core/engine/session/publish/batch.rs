@@ -3,6 +3,7 @@
 use crate::queue::{BatchScratch, Group, Passage, QueueCell, QueueMap, recycle};
 use crate::runtime::DiscardSite;
 use crate::runtime::counters::Counter;
+use crate::session::Role;
 use crate::session::caller::Caller;
 use crate::session::publish::side_effects::SideEffects;
 use crate::store::group::SHARED_IN_LONG_ENTRIES;
@@ -240,6 +241,19 @@ impl<'b, 'p> Batch<'b, 'p> {
         if let (None, Some(host)) = (publish.confirm, self.caller.host()) {
             let exchange = (DiscardSite::Exchange, publish.message.exchange);
             host.count_discarded(self.caller.services.runtime(), exchange, reason, 1);
+        }
+    }
+
+    /// Ends the session of a lost publish, unless a nack or a failed commit notifies its client. The session's other
+    /// publishes in the batch still reach their queues.
+    pub(crate) fn end_session_if_silent(&mut self, index: usize, refusal: Refusal) {
+        let Publish { session, confirm, transacted, .. } = self.publishes[index];
+        // Only MQTT clients identify themselves, and their QoS 0 permits the loss.
+        let wants_notice = matches!(self.caller.role, Role::Client) && self.caller.client.is_none();
+        let ends_it =
+            |event: &Event| matches!(event, Event::PublishRefused { session: it, .. } if *it == session);
+        if confirm.is_none() && !transacted && wants_notice && !self.events.iter().any(ends_it) {
+            self.events.push(Event::PublishRefused { session, refusal });
         }
     }
 
