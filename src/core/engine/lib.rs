@@ -47,7 +47,7 @@ pub use runtime::LOW_ON_DISK;
 pub use runtime::LOW_ON_MEMORY;
 pub use runtime::LogLimit;
 pub use runtime::NodeAlarm;
-pub use runtime::{Clock, ClockHand, MemoryLevel, MemoryProbe};
+pub use runtime::{BridgeBuffers, BridgeWindow, Clock, ClockHand, MemoryLevel, MemoryProbe};
 pub use runtime::{counters, events, outbox};
 pub use session::Caller;
 pub use session::Connection;

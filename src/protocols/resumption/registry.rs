@@ -346,7 +346,8 @@ impl SessionRegistry {
             inner.names.remove(name);
             return Some(kept);
         }
-        if let Some(key) = inner.kept.refuses(&name.user, inner.limits) {
+        let lacks_memory = || (!kept.engine.can_be_kept()).then_some("memory.limit");
+        if let Some(key) = inner.kept.refuses(&name.user, inner.limits).or_else(lacks_memory) {
             inner.names.remove(name);
             if let Some(withheld) = self.may_log() {
                 let (user, name) = (&*name.user, name.for_log());

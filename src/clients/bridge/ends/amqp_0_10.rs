@@ -265,11 +265,7 @@ impl Session for Amqp010 {
     }
 
     fn publish(&mut self, message: &Arc<Message>, out: &mut Vec<u8>) -> Result<(), String> {
-        let body = match &message.body[..] {
-            [only] => only.clone(),
-            parts => Bytes::from(parts.concat()),
-        };
-        let number = self.session.transfer(&message.exchange, &message.head, Some(&body), false, out);
+        let number = self.session.transfer_parts(&message.exchange, &message.head, &message.body, out);
         self.transfers.push_back(number);
         self.has_open_batch = true;
         Ok(())

@@ -306,6 +306,9 @@ impl LocalEnd {
         room: &mut Room,
         events: &mut Vec<Event>,
     ) -> Result<(), Failure> {
+        if !room.is_full() {
+            self.connection.delivered(now);
+        }
         while self.connection.poll_filled(context).is_ready() {
             if let Some(event) = self.connection.next_urgent().or_else(|| self.connection.next_event()) {
                 self.convert(event, events)?;
@@ -328,7 +331,8 @@ impl LocalEnd {
                 self.early_deliveries.as_mut().unwrap_or(&mut *events).push(Event::Delivery(message));
                 if room.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             });
-            self.connection.delivered(now);
+            // With more credit, a blocked bridge would also hold a large message of the share for deliveries.
+            if room.is_full() { self.connection.count_encoded() } else { self.connection.delivered(now) }
         }
         Ok(())
     }

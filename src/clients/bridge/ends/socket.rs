@@ -4,7 +4,7 @@
 use crate::pump::end::{End, Event, Failure, Peer, Request, Room};
 use bytes::{Buf, BytesMut};
 use fairlead_client::LoggedIn;
-use fairlead_engine::Broker;
+use fairlead_engine::{BridgeBuffers, Broker};
 use fairlead_kernel::{Message, Time};
 use fairlead_tls::Stream;
 use std::io;
@@ -22,6 +22,10 @@ const MAX_READS: usize = 8;
 /// The most unwritten bytes while input is decoded. Otherwise a peer that asks for replies and never reads them would
 /// make them grow without a limit. Publishes are limited by the bridge's window, and are not counted.
 const MAX_UNWRITTEN_REPLIES: usize = 1 << 20;
+/// The capacity that the output buffer keeps when it is empty.
+const MAX_IDLE_OUTPUT: usize = 256 << 10;
+/// A read of no more than this many bytes is taken for heartbeats, which must not add up to a large message.
+const MAX_CONTROL_BYTES: usize = 64;
 
 /// How far a session has decoded its input.
 pub(super) struct Decoded {
@@ -69,6 +73,9 @@ pub(super) struct RemoteEnd<S> {
     written: usize,
     /// The bytes that decoding has added to `output` since it was last empty.
     unwritten_replies: usize,
+    /// The bytes of the delivery that is arriving, roughly. `None` for a target, which must always read its confirms.
+    incomplete: Option<u64>,
+    buffers: BridgeBuffers,
     heartbeat: Duration,
     /// How long the peer tolerates silence, if that is not agreed with `heartbeat`.
     peer_timeout: Option<Duration>,
@@ -95,6 +102,8 @@ impl<S: Session> RemoteEnd<S> {
             output,
             written: 0,
             unwritten_replies: 0,
+            incomplete: None,
+            buffers: BridgeBuffers::default(),
             heartbeat: Duration::from_secs(login.heartbeat.into()),
             peer_timeout: None,
             last_read: now,
@@ -108,6 +117,7 @@ impl<S: Session> RemoteEnd<S> {
     }
 
     fn write(&mut self, context: &mut Context<'_>, now: Time) -> io::Result<()> {
+        self.broker.memory().update_output(&mut self.buffers, (self.output.len() - self.written) as u64);
         while self.written < self.output.len() {
             let Poll::Ready(count) =
                 Pin::new(&mut self.stream).poll_write(context, &self.output[self.written..])?
@@ -121,6 +131,8 @@ impl<S: Session> RemoteEnd<S> {
             (self.written, self.last_write) = (self.written + count, now);
         }
         self.output.clear();
+        self.output.shrink_to(MAX_IDLE_OUTPUT);
+        self.broker.memory().update_output(&mut self.buffers, 0);
         (self.written, self.unwritten_replies) = (0, 0);
         match Pin::new(&mut self.stream).poll_flush(context) {
             Poll::Ready(result) => result,
@@ -136,11 +148,17 @@ impl<S: Session> RemoteEnd<S> {
         events: &mut Vec<Event>,
     ) -> Result<(), Failure> {
         for _ in 0..MAX_READS {
-            let before = self.output.len();
+            let (before, known_events) = (self.output.len(), events.len());
+            let incomplete = self.incomplete.or((!room.is_full()).then_some(0));
             let decoded = self.session.decode(&self.input, room, events, &mut self.output)?;
             self.input.advance(decoded.consumed);
             self.unwritten_replies += self.output.len() - before;
-            if decoded.is_stalled {
+            let added = if decoded.consumed > MAX_CONTROL_BYTES { decoded.consumed as u64 } else { 0 };
+            self.incomplete =
+                incomplete.map(|bytes| if events.len() > known_events { 0 } else { bytes + added });
+            let has_memory =
+                self.broker.memory().update_incomplete(&mut self.buffers, self.incomplete.unwrap_or(0));
+            if decoded.is_stalled || !has_memory && !self.is_closing {
                 // The peer's heartbeats wait behind the delivery, so its silence means nothing.
                 self.last_read = now;
                 return Ok(());

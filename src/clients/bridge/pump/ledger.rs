@@ -1,13 +1,11 @@
 //! The messages that a bridge has taken from its source and not finished, in the order of their arrival.
 
 use super::end::{Room, size_of_message};
+use fairlead_engine::{BridgeWindow, Broker};
 use fairlead_kernel::{Message, Time};
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
-
-/// The most bytes in flight, unless one message is larger.
-const MAX_BYTES: usize = 16 << 20;
 
 struct Entry {
     number: u64,
@@ -23,6 +21,9 @@ pub(super) struct Ledger {
     /// The number of the last message.
     last: u64,
     bytes: usize,
+    window: BridgeWindow,
+    /// The most bytes in flight, unless the last message is larger.
+    max_bytes: usize,
     /// How many of the first entries came over a connection that has failed. They are still forwarded.
     orphans: usize,
 }
@@ -82,11 +83,22 @@ impl Ledger {
         self.entries.front().map(|entry| entry.arrived)
     }
 
+    /// Counts the messages in the broker's memory budget, which decides how many more there may be.
+    pub(super) fn update_budget(&mut self, broker: &Broker) {
+        let max_bytes = broker.memory().update_window(&mut self.window, self.bytes as u64);
+        self.max_bytes = usize::try_from(max_bytes).unwrap_or(usize::MAX);
+    }
+
+    /// Whether other bridges hold all the memory.
+    pub(super) fn lacks_memory(&self) -> bool {
+        self.max_bytes == 0 && self.bytes == 0
+    }
+
     /// What may be added before there are `max_messages`.
     pub(super) fn room(&self, max_messages: usize) -> Room {
         Room {
             messages: max_messages.saturating_sub(self.len()),
-            bytes: MAX_BYTES.saturating_sub(self.bytes),
+            bytes: self.max_bytes.saturating_sub(self.bytes),
         }
     }
 }

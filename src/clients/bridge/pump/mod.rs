@@ -260,9 +260,11 @@ impl Pump {
     fn round(&mut self, context: &mut Context<'_>, now: Time) -> bool {
         let (mut arrivals, mut outcomes) = (Vec::new(), Vec::new());
         self.update_stamper(now, &mut outcomes);
+        self.ledger.update_budget(&self.broker);
         let wanted = (self.pace(now), self.room());
         let mut is_busy = self.intake.poll(context, now, wanted, &mut arrivals);
         arrivals.into_iter().for_each(|arrival| self.admit(arrival, now));
+        self.ledger.update_budget(&self.broker);
         let capacity = Capacity::of_target(&self.broker, &self.job.route);
         is_busy |= self.target.poll(context, now, capacity, &mut outcomes) || !outcomes.is_empty();
         self.target.divert_refused(|number, message| self.lanes.take_refused(number, message));
@@ -455,6 +457,8 @@ impl Pump {
             Some("target: the broker refuses messages, because a queue is full or unavailable")
         } else if self.parking.as_ref().is_some_and(Outlet::is_refusing) {
             Some("parking queue: the queue is full or unavailable")
+        } else if self.ledger.lacks_memory() && self.intake.is_consuming() {
+            Some("the memory for bridges is used up by others, whose targets may be full")
         } else {
             (state == State::Blocked).then_some("target: the broker does not confirm messages")
         };

@@ -106,15 +106,37 @@ impl SessionState {
         sync: bool,
         out: &mut Vec<u8>,
     ) -> CommandNumber {
+        let number = self.begin_transfer(exchange, sync, out);
+        self.put_content(SegmentKind::Header, if body.is_some() { 0 } else { LAST_SEGMENT }, header, out);
+        if let Some(body) = body {
+            self.put_content(SegmentKind::Body, LAST_SEGMENT, body, out);
+        }
+        number
+    }
+
+    /// Like [`Self::transfer`] without a sync, for a body in several parts.
+    pub fn transfer_parts(
+        &mut self,
+        exchange: &str,
+        header: &[u8],
+        body: &[impl AsRef<[u8]>],
+        out: &mut Vec<u8>,
+    ) -> CommandNumber {
+        let number = self.begin_transfer(exchange, false, out);
+        self.put_content(SegmentKind::Header, 0, header, out);
+        let segment = Segment { kind: SegmentKind::Body, channel: self.channel, flags: LAST_SEGMENT };
+        frame::put_segment_parts(out, segment, self.frame_max, body);
+        self.outgoing
+            .keep(segment, |kept| body.iter().for_each(|part| kept.extend_from_slice(part.as_ref())));
+        number
+    }
+
+    fn begin_transfer(&mut self, exchange: &str, sync: bool, out: &mut Vec<u8>) -> CommandNumber {
         // Neither mode has a meaning for a client's transfer. These are the values that Qpid's clients send.
         let (accept_mode, acquire_mode) = (Some(AcceptMode::NONE), Some(AcquireMode::PRE_ACQUIRED));
         let transfer = Transfer { destination: Some(exchange), accept_mode, acquire_mode };
         let number = self.outgoing.push(Transfer::NAME);
         self.put_command(&transfer, FIRST_SEGMENT, sync, out);
-        self.put_content(SegmentKind::Header, if body.is_some() { 0 } else { LAST_SEGMENT }, header, out);
-        if let Some(body) = body {
-            self.put_content(SegmentKind::Body, LAST_SEGMENT, body, out);
-        }
         number
     }
 

@@ -1,5 +1,6 @@
 //! Connects the memory budget to the process, and reports it to operators.
 
+use crate::runtime::{BridgeBuffers, BridgeWindow};
 use crate::runtime::{Holder, MemoryLevel, MemoryProbe};
 use crate::services::Services;
 
@@ -54,6 +55,22 @@ impl ProcessMemory<'_> {
     /// Announces an allocation outside the engine, so that queues make room for it in time.
     pub fn note_allocation(&self, bytes: u64) {
         self.0.runtime().note_intake(bytes);
+    }
+
+    /// Counts the bytes that a bridge has in flight, and returns how many it may have.
+    pub fn update_window(&self, window: &mut BridgeWindow, bytes: u64) -> u64 {
+        window.set(self.0.runtime().memory(), bytes);
+        window.size(self.0.runtime().memory())
+    }
+
+    /// Counts the bytes of the message that a bridge is receiving, and returns whether it may read more.
+    pub fn update_incomplete(&self, buffers: &mut BridgeBuffers, bytes: u64) -> bool {
+        buffers.set_incomplete(self.0.runtime().memory(), bytes)
+    }
+
+    /// Counts the bytes that a bridge has encoded and not written.
+    pub fn update_output(&self, buffers: &mut BridgeBuffers, unwritten: u64) {
+        buffers.set_output(self.0.runtime().memory(), unwritten);
     }
 
     /// The present figures.

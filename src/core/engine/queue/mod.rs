@@ -568,7 +568,7 @@ impl Queues {
             let Some(cell) = self.serving(id) else { continue };
             // A deleted queue has nothing to do.
             let _ = self.step(&cell, now, |q| {
-                q.turn.effects.allowance.grant(room);
+                q.turn.effects.allowance.extend(room.bytes, room.largest);
                 q.queue.tick(&mut q.turn)
             });
         }

@@ -23,7 +23,11 @@ impl StreamPager<'_> {
             // The size of the messages is unknown until they are read, so no memory was reserved for them.
             let memory = self.queues.runtime.memory();
             while memory.is_short()
-                && self.queues.delivery_budget.room_after_waiting(memory, self.queues.runtime.clock().now())
+                && self
+                    .queues
+                    .delivery_budget
+                    .room_after_waiting(memory, self.queues.runtime.clock().now())
+                    .bytes
                     == 0
                 && !self.queues.stream_reads.closed_within(Duration::from_millis(MEMORY_RETRY))
             {}

@@ -25,8 +25,8 @@ pub use history::{History, QueueHistory, RETENTION};
 pub(crate) use history::{Round, TICK_SECONDS, tick_of};
 pub(crate) use janitor::{Deadline, Janitor, NEVER};
 pub use log_limit::LogLimit;
+pub use memory::{BridgeBuffers, BridgeWindow, LOW_ON_MEMORY, MemoryLevel, MemoryProbe};
 pub(crate) use memory::{COPY_OVERHEAD, Charge, Holder, Memory, MemoryAccount, OVERHEAD};
-pub use memory::{LOW_ON_MEMORY, MemoryLevel, MemoryProbe};
 pub(crate) use pressure::Alarms;
 pub use pressure::{LOW_ON_DISK, NodeAlarm};
 

@@ -38,6 +38,9 @@ fn is_scarce(runtime: &Runtime) -> bool {
     }
 }
 
+/// The limit of detached sessions is enough to bound replay buffers of this size.
+const SMALL_REPLAY_BYTES: u64 = 4 << 10;
+
 impl Arriving {
     /// See [`Connection::holds_incomplete`](crate::Connection::holds_incomplete).
     #[inline]
@@ -58,6 +61,13 @@ impl Arriving {
         } else {
             caller.services.queues().free_memory_if_short();
         }
+    }
+
+    /// Whether a session handle keeps almost nothing for its resumption, or the others keep less than their share.
+    pub(super) fn fits_replay_share(&self, caller: &Caller) -> bool {
+        let memory = caller.services.runtime().memory();
+        let others = memory.account(Holder::SessionReplay).bytes().saturating_sub(self.bytes);
+        self.bytes <= SMALL_REPLAY_BYTES || others < memory.limit() / 8
     }
 
     /// See [`Connection::read_limit`](crate::Connection::read_limit).

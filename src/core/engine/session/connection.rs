@@ -185,7 +185,13 @@ impl Connection {
     /// Records how many bytes of output wait for the socket. They count against the share of deliveries.
     #[inline]
     pub fn holds_output(&mut self, bytes: usize) {
-        self.unwritten.set(self.caller.outbox().account(), bytes as u64);
+        self.unwritten.set_for_output(self.caller.outbox().account(), bytes as u64);
+    }
+
+    /// Whether the broker has memory to keep this session handle without a connection.
+    #[must_use]
+    pub fn can_be_kept(&self) -> bool {
+        self.arriving.fits_replay_share(&self.caller)
     }
 
     /// Counts bytes that were read from the socket.

@@ -138,6 +138,20 @@ pub fn put_segment(out: &mut Vec<u8>, segment: Segment, frame_max: u16, payload:
     }
 }
 
+/// Writes a segment whose payload is in several parts, without joining them first.
+pub fn put_segment_parts(out: &mut Vec<u8>, segment: Segment, frame_max: u16, parts: &[impl AsRef<[u8]>]) {
+    let most = usize::from(frame_max) - HEADER_SIZE;
+    let mut pieces = parts.iter().flat_map(|part| part.as_ref().chunks(most)).peekable();
+    let mut flags = FIRST_FRAME;
+    while flags & LAST_FRAME == 0 {
+        let piece = pieces.next().unwrap_or_default();
+        flags |= if pieces.peek().is_none() { LAST_FRAME } else { 0 };
+        put_header(out, segment, flags, piece.len());
+        out.extend_from_slice(piece);
+        flags &= LAST_FRAME;
+    }
+}
+
 /// Writes a segment whose payload `put` appends. The payload is built in place, and only split if it does not
 /// fit into one frame.
 #[inline]

@@ -40,6 +40,20 @@ pub(crate) struct DeliveryBudget {
     stalled_bytes: AtomicU64,
 }
 
+/// What a queue or a request that has waited may deliver or read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Room {
+    pub(crate) bytes: u64,
+    /// The most bytes of one message.
+    pub(crate) largest: u64,
+}
+
+/// The bytes that count against the share. A resumable session keeps its deliveries after they are written.
+#[inline]
+fn held(memory: &Memory) -> u64 {
+    memory.account(Holder::Deliveries).bytes() + memory.account(Holder::SessionReplay).bytes()
+}
+
 #[derive(Debug, Default)]
 struct WaitingQueues {
     in_order: VecDeque<QueueId>,
@@ -56,14 +70,14 @@ impl DeliveryBudget {
     fn room(&self, memory: &Memory) -> u64 {
         let is_full = memory.process().level() >= MemoryLevel::High || memory.used() > memory.stop_above();
         let share = memory.limit() / if is_full { 64 } else { 8 };
-        share.saturating_sub(memory.account(Holder::Deliveries).bytes())
+        share.saturating_sub(held(memory))
     }
 
     /// The same for a queue or a request that has waited. If stalled consumers hold the share, others still get one
     /// message at a time, as far as the process has memory. That extra is small, because the consumers may be on
     /// another node, which then holds the extra of every node.
-    pub(crate) fn room_after_waiting(&self, memory: &Memory, now: Time) -> u64 {
-        let (room, held) = (self.room(memory), memory.account(Holder::Deliveries).bytes());
+    pub(crate) fn room_after_waiting(&self, memory: &Memory, now: Time) -> Room {
+        let (room, held) = (self.room(memory), held(memory));
         let stalled_at = match (room, self.stalled_at.load(Ordering::Relaxed)) {
             (1.., _) => 0,
             (0, 0) => {
@@ -74,9 +88,10 @@ impl DeliveryBudget {
         };
         self.stalled_at.store(stalled_at, Ordering::Relaxed);
         let most = self.stalled_bytes.load(Ordering::Relaxed) + memory.limit() / 16;
-        let has_memory =
-            memory.process().level() < MemoryLevel::High && held < most.min(memory.limit() / 8 * 3);
-        room.max(u64::from(has_memory && stalled_at <= now.0))
+        let has_memory = memory.process().level() < MemoryLevel::High && held < most;
+        // Within the share, a message has at most a quarter of the limit, which gives the same total.
+        let largest = if room > 0 { u64::MAX } else { (memory.limit() / 8 * 3).saturating_sub(held) };
+        Room { bytes: room.max(u64::from(has_memory && largest > 0 && stalled_at <= now.0)), largest }
     }
 
     #[inline]
@@ -86,7 +101,7 @@ impl DeliveryBudget {
             MemoryLevel::High => 8,
             MemoryLevel::Critical | MemoryLevel::Exhausted => 64,
         };
-        memory.account(Holder::Deliveries).bytes() < memory.limit() / part
+        held(memory) < memory.limit() / part
     }
 
     /// What a queue with this many unsettled deliveries may do in its next step.
@@ -96,10 +111,12 @@ impl DeliveryBudget {
         let (bound, unsettled) =
             (memory.limit() / LIMIT_PER_UNSETTLED, self.unsettled.load(Ordering::Relaxed));
         let up_to = |bound: u64| own_unsettled + bound.saturating_sub(unsettled);
-        let is_overdrawn = room == 0 && memory.account(Holder::Deliveries).bytes() > memory.limit() / 16 * 3;
+        let is_overdrawn = room == 0 && held(memory) > memory.limit() / 16 * 3;
         Allowance {
             large_above: if is_overdrawn { LARGE_WHEN_FULL } else { LARGE_MESSAGE },
             large_bytes: if self.has_waiting() { 0 } else { room },
+            // Steps run at the same time, and each would find the same room. Larger messages line up for one thread.
+            largest: memory.limit() / 16,
             is_open: Self::is_open(memory),
             max_unsettled: up_to(bound / 4 * 3).max(up_to(bound).clamp(UNSETTLED_GROUP, FEW_UNSETTLED)),
             read_ahead: match room {
@@ -137,9 +154,9 @@ impl DeliveryBudget {
     }
 
     /// Takes the queue that has waited longest, with the bytes that it may use. `None` if there is no room.
-    pub(crate) fn next_waiting(&self, memory: &Memory, now: Time) -> Option<(QueueId, u64)> {
+    pub(crate) fn next_waiting(&self, memory: &Memory, now: Time) -> Option<(QueueId, Room)> {
         let room =
-            self.has_waiting().then(|| self.room_after_waiting(memory, now)).filter(|room| *room > 0)?;
+            self.has_waiting().then(|| self.room_after_waiting(memory, now)).filter(|room| room.bytes > 0)?;
         let mut waiting = self.waiting.lock();
         let queue = waiting.in_order.pop_front()?;
         waiting.all.remove(&queue);

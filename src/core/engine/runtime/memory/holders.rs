@@ -22,10 +22,12 @@ pub(crate) enum Holder {
     Forwarding,
     /// The entries of replica groups' logs.
     Replication,
+    /// Messages that bridges have taken, or are receiving.
+    Bridges,
 }
 
 impl Holder {
-    pub(crate) const ALL: [Holder; 8] = [
+    pub(crate) const ALL: [Holder; 9] = [
         Holder::Arriving,
         Holder::Transactions,
         Holder::ExchangeHistories,
@@ -34,6 +36,7 @@ impl Holder {
         Holder::Deliveries,
         Holder::Forwarding,
         Holder::Replication,
+        Holder::Bridges,
     ];
 
     /// The name in the HTTP API and in metrics.
@@ -47,13 +50,14 @@ impl Holder {
             Holder::Deliveries => "deliveries",
             Holder::Forwarding => "forwarding",
             Holder::Replication => "replication",
+            Holder::Bridges => "bridges",
         }
     }
 
     /// Whether these bytes are message memory, which the thresholds in the settings apply to. The other holders are
     /// bounded by shares of the limit.
     pub(crate) fn is_message_memory(self) -> bool {
-        !matches!(self, Holder::Deliveries | Holder::Forwarding | Holder::Replication)
+        !matches!(self, Holder::Deliveries | Holder::Forwarding | Holder::Replication | Holder::Bridges)
     }
 }
 
@@ -82,6 +86,7 @@ pub(crate) struct Charge {
 
 /// Charges are rounded down to a multiple of this, so that small messages do not make threads contend for an account.
 const GRANULE: u64 = 8 << 10;
+const LARGE_OUTPUT: u64 = 1 << 20;
 
 impl Charge {
     pub(crate) fn new(account: &Account, bytes: u64) -> Charge {
@@ -98,6 +103,18 @@ impl Charge {
             let difference = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
             self.account.get_or_insert_with(|| account.clone()).change(difference.cast_signed());
         }
+    }
+
+    /// Like [`Charge::set`], for a buffer that is being written. A large one is freed only after its last byte.
+    #[inline]
+    pub(crate) fn set_for_output(&mut self, account: &Account, unwritten: u64) {
+        if unwritten == 0 || self.bytes < LARGE_OUTPUT.max(unwritten) {
+            self.set(account, unwritten);
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     #[inline]

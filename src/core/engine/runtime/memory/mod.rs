@@ -5,13 +5,16 @@
 //! notifications are ordered. Data in transit gets shares of the limit instead, and waits for them.
 //!
 //! - `holders`: the accounts
+//! - `bridges`: the share of bridges
 //! - `process`: the real memory of the process
 //! - `paused`: publishers that wait for memory
 
+mod bridges;
 mod holders;
 mod paused;
 mod process;
 
+pub use bridges::{BridgeBuffers, BridgeWindow};
 pub(crate) use holders::{Account as MemoryAccount, Charge, Holder};
 pub use process::{MemoryLevel, MemoryProbe};
 
@@ -32,6 +35,7 @@ pub struct Memory {
     admitted_transactions: AtomicU64,
     process: ProcessGauge,
     paused: PausedReaders,
+    bridges: bridges::BridgeBudget,
     limit: AtomicU64,
     page_out_above: AtomicU64,
     stop_above: AtomicU64,

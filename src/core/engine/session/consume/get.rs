@@ -63,12 +63,9 @@ fn get_message(caller: &Caller, get: &Get, now: Time) -> Result<Got, Refusal> {
         let mut read_request = None;
         let (got, is_withheld) = queues.step(&cell, now, |q| {
             // The client waits for this one message, so it does not line up behind the queues that wait for memory.
-            q.turn.effects.allowance.grant(
-                queues
-                    .delivery_budget()
-                    .room_after_waiting(caller.services.runtime().memory(), now)
-                    .max(reserved),
-            );
+            let room = queues.delivery_budget().room_after_waiting(caller.services.runtime().memory(), now);
+            q.turn.effects.allowance.extend(room.bytes, room.largest);
+            q.turn.effects.allowance.grant(reserved);
             let got = q.queue.get(get.session, get.acknowledge, &mut q.turn);
             let is_withheld = q.turn.effects.allowance.lacks_bytes && q.turn.effects.fetches.is_empty();
             match got {

@@ -15,6 +15,8 @@ pub struct Allowance {
     pub large_above: u32,
     /// Large messages are delivered and read until they add up to this many bytes. The last one may exceed it.
     pub large_bytes: u64,
+    /// The most bytes of one large message.
+    pub largest: u64,
     /// Whether messages are delivered and read at all.
     pub is_open: bool,
     /// The queue delivers nothing while it has this many unsettled deliveries.
@@ -23,7 +25,7 @@ pub struct Allowance {
     pub read_ahead: usize,
     /// Whether the queue may load pages of entries for a feature that looks beyond its front.
     pub loads_index: bool,
-    /// Set by the queue if `large_bytes` or `is_open` has held a message back.
+    /// Set by the queue if `large_bytes`, `largest` or `is_open` has held a message back.
     pub lacks_bytes: bool,
     /// Set by the queue if `max_unsettled` or `loads_index` has held something back.
     pub lacks_entries: bool,
@@ -34,6 +36,7 @@ impl Default for Allowance {
         Allowance {
             large_above: LARGE_MESSAGE,
             large_bytes: u64::MAX,
+            largest: u64::MAX,
             is_open: true,
             max_unsettled: u64::MAX,
             read_ahead: READ_AHEAD,
@@ -47,7 +50,13 @@ impl Default for Allowance {
 impl Allowance {
     /// Allows these bytes whatever the limits were, because memory is already reserved for them.
     pub fn grant(&mut self, bytes: u64) {
-        (self.large_bytes, self.is_open) = (self.large_bytes.max(bytes), true);
+        self.extend(bytes, if bytes > 0 { u64::MAX } else { 0 });
+    }
+
+    /// Allows at least these bytes, in messages of up to `largest` bytes.
+    pub fn extend(&mut self, bytes: u64, largest: u64) {
+        (self.large_bytes, self.largest) = (self.large_bytes.max(bytes), self.largest.max(largest));
+        self.is_open = true;
     }
 
     /// Whether any message may go.
@@ -60,13 +69,14 @@ impl Allowance {
     /// Whether a message of this size may go, provided that [`Allowance::admits_any`].
     #[inline]
     pub(crate) fn admits(&mut self, size: u32) -> bool {
-        size <= self.large_above || self.admits_large()
+        size <= self.large_above || self.admits_large(size)
     }
 
     #[cold]
-    fn admits_large(&mut self) -> bool {
-        self.lacks_bytes |= self.large_bytes == 0;
-        self.large_bytes > 0
+    fn admits_large(&mut self, size: u32) -> bool {
+        let is_admitted = self.large_bytes > 0 && u64::from(size) <= self.largest;
+        self.lacks_bytes |= !is_admitted;
+        is_admitted
     }
 
     /// Counts a message that is delivered or read.

@@ -1,0 +1,81 @@
+"""Large messages on their way out: through bridges, to many consumers at once, and into sessions that are resumable."""
+
+import struct
+import time
+
+import pytest
+
+from capacity import holders
+from capacity.full_size import LONG, SMALL_LIMIT
+from capacity.steps import declare, drain, fill, uniform
+from support.memory import MIB
+
+pytestmark = LONG
+LARGEST = SMALL_LIMIT // 4 - MIB
+
+
+def add_bridges(pod, pairs, remote_end, protocol):
+    """The remote broker is the same one, so that it needs memory for both sides."""
+    remote = {"remote": {"urls": [f"amqp://guest:guest@127.0.0.1:{pod.port}"], "protocol": protocol}}
+    for source, target in pairs:
+        ends = {"from": {"queue": source}, "to": {"queue": target}}
+        pod.api.put(f"bridges/%2F/{source}", **{name: end | (remote if name == remote_end else {}) for name, end in ends.items()})
+
+
+def stall(deployment, seconds):
+    end = time.monotonic() + seconds
+    deployment.until(lambda: time.monotonic() > end, f"a stall of {seconds} s")
+
+
+@pytest.mark.parametrize(
+    ("remote_end", "protocol", "bridges", "messages", "size"),
+    [(None, "0-9-1", 24, 12, MIB), ("from", "1.0", 24, 12, MIB), ("from", "0-9-1", 4, 2, 30 * MIB), ("to", "0-10", 4, 2, 30 * MIB)],
+)
+def test_bridges_wait_for_full_targets(deploy, remote_end, protocol, bridges, messages, size):
+    with deploy(SMALL_LIMIT) as deployment:
+        sources, targets, pod = declare(deployment, bridges), declare(deployment, bridges, "target"), deployment.pod(0)
+        fill(deployment, uniform(sources, bridges * messages, size))
+        pod.api.put("policies/%2F/full", pattern="^target", definition={"max-length": 1, "overflow": "reject-publish"})
+        add_bridges(pod, zip(sources, targets, strict=True), remote_end, protocol)
+        deployment.until(lambda: pod.api.get("memory")["holders"]["bridges"] > SMALL_LIMIT // 20, "the bridges have taken messages", 60)
+        stall(deployment, 6)
+        others = declare(deployment, 1, "other")
+        drain(deployment, fill(deployment, uniform(others, 100, 100)), others)
+        pod.api.delete("policies/%2F/full")
+        deployment.until(lambda: all(pod.queue(target)["messages"] >= messages for target in targets), "all messages are moved", 300)
+
+
+def test_eight_consumers_get_the_largest_messages_at_once(deploy):
+    with deploy(SMALL_LIMIT) as deployment:
+        queues = declare(deployment, 8)
+        ledgers = [fill(deployment, uniform([queue], 1, LARGEST)) for queue in queues]
+
+        def consume(queue):
+            channel = deployment.pod(0).channel()
+            method, _, body = next(channel.consume(queue, inactivity_timeout=120))
+            channel.basic_ack(method.delivery_tag)
+            return len(body)
+
+        for queue in queues:
+            deployment.start(consume, queue)
+        assert deployment.finish() == [LARGEST] * len(ledgers)
+
+
+def resumable(queue):
+    """The frames of an AMQP 0-10 consumer whose session has the queue's name and a timeout of 120 s."""
+    frames, name = holders.amqp_0_10(queue), queue.encode()
+    attach, timeout = (
+        struct.pack(">BBHxBH4x", 0x0F, 0, len(body) + 12, 0, 0) + body
+        for body in (b"\2\1\1\0" + struct.pack(">H", len(name)) + name, b"\2\5\1\0" + struct.pack(">I", 120))
+    )
+    return [*frames[:3], attach, timeout + frames[4]]
+
+
+def test_detached_sessions_leave_memory_for_other_consumers(deploy):
+    with deploy(SMALL_LIMIT) as deployment:
+        queues, others = declare(deployment, 20), declare(deployment, 1, "other")
+        fill(deployment, uniform(queues, 20, 15 * MIB))
+        for queue in queues:
+            deployment.run(holders.hold, deployment.pod(0), resumable, queue, 15 * MIB)
+        assert "memory.limit" in deployment.pod(0).log()
+        drain(deployment, fill(deployment, uniform(others, 3, 15 * MIB)), others)
