@@ -56,10 +56,14 @@ jobs:
       - uses: actions/download-artifact@v4
         with:
           path: target/artifacts
+      - name: Take the release notes from the changelog
+        run: |
+          awk -v title="## [${GITHUB_REF_NAME#v}]" '/^## / { is_wanted = index($0, title) == 1; next } is_wanted' CHANGELOG.md >target/notes.md
+          grep --quiet . target/notes.md || { echo "CHANGELOG.md has no section for $GITHUB_REF_NAME" >&2; exit 1; }
       - name: Push and sign the images and charts
         run: |
           apt-get update && apt-get install --yes --no-install-recommends buildah gh
           echo "$GH_TOKEN" | cosign login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
           cargo xtask publish --tag "$GITHUB_REF_NAME" --registry "ghcr.io/$GITHUB_REPOSITORY" --from target/artifacts
       - name: Create the release
-        run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --notes-file CHANGELOG.md target/publish/*
+        run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --notes-file target/notes.md target/publish/*
