@@ -122,6 +122,26 @@ def test_a_name_is_not_taken_for_a_route_of_the_api(server):
     assert server.ctl("list_queues", "-p", "detailed") == ""
 
 
+def test_the_second_run_of_puppet_and_ansible_finds_what_the_first_has_set(server):
+    def puppet_accepts(password):
+        arguments = 'list_to_binary("app"), list_to_binary("{}")'.format(password.replace('"', '\\"'))
+        return "refused" not in server.ctl("eval", f"rabbit_access_control:check_user_pass_login({arguments}).")
+
+    server.ctl("add_user", "app", 'se"cr\\et"),')
+    assert puppet_accepts('se"cr\\et"),') and not puppet_accepts("other")
+    assert server.tool("rabbitmqctl", "eval", "halt().").returncode == 64
+    value = {"uri": f"amqp://app:secret@127.0.0.1:{server.port}"}
+    server.ctl("set_parameter", "federation-upstream", "up", json.dumps(value))
+    assert json.loads(server.ctl("list_parameters").split("\t")[2]) == value
+    assert "secret" not in json.dumps(Client(server).get("parameters"))
+
+
+def test_a_hash_from_the_command_line_is_a_password(server):
+    server.ctl("add_user", "app", server.ctl("hash_password", "secret").strip(), "--pre-hashed-password")
+    server.ctl("authenticate_user", "app", "secret")
+    assert server.ctl("--version") == server.ctl("version")
+
+
 def test_a_password_may_come_from_the_standard_input(server):
     assert server.tool("rabbitmqctl", "add_user", "ann", stdin="secret\r\n").returncode == 0
     assert server.tool("rabbitmqctl", "add_user", "bob").returncode == 64

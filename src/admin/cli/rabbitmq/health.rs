@@ -16,7 +16,7 @@ pub(super) const COMMANDS: &[Command] = &[
     ("await_startup", |call| await_service(call, 300)),
     ("check_alarms", |call| check_alarms(call, "alarms, local or clusterwide")),
     ("check_local_alarms", |call| check_alarms(call, "local alarms")),
-    ("check_port_connectivity", check_port_connectivity),
+    ("check_port_connectivity [--address=ADDRESS]", check_port_connectivity),
     ("check_port_listener PORT", |call| check_listener(call, "port", "on")),
     ("check_protocol_listener PROTOCOL", |call| check_listener(call, "protocol", "for")),
     ("check_running", |call| {
@@ -25,6 +25,7 @@ pub(super) const COMMANDS: &[Command] = &[
     ("check_virtual_hosts", check_virtual_hosts),
     ("cluster_status", cluster_status),
     ("is_running", |call| check_running(call, &format!("Asking node {} for its status ...", call.node))),
+    ("listeners", listeners),
     ("node_health_check", |call| {
         check(call, &["is-in-service"]).and_then(|()| call.output.message("Health check passed"))
     }),
@@ -187,9 +188,11 @@ fn check_port_connectivity(call: &Call<'_>) -> Outcome {
     call.output.banner(&format!(
         "Testing TCP connections to all active listeners on node {node} using hostname resolution ..."
     ))?;
+    let given = call.arguments.option("address").map(str::parse).transpose();
+    let given = given.map_err(|_| Exit::Usage.because("invalid --address, expected an IP address"))?;
     let mut ports = Vec::new();
     for listener in call.get(&["overview"])?["listeners"].as_array().into_iter().flatten() {
-        let ip = listener["ip_address"].as_str().and_then(|ip| ip.parse().ok());
+        let ip = given.or_else(|| listener["ip_address"].as_str()?.parse().ok());
         let ip =
             ip.filter(|ip: &std::net::IpAddr| !ip.is_unspecified()).unwrap_or(Ipv4Addr::LOCALHOST.into());
         let address = SocketAddr::new(ip, listener["port"].as_u64().unwrap_or_default() as u16);
@@ -201,6 +204,21 @@ fn check_port_connectivity(call: &Call<'_>) -> Outcome {
         "Successfully connected to ports {} on node {node} (using node hostname resolution)",
         ports.join(", ")
     ))
+}
+
+fn listeners(call: &Call<'_>) -> Outcome {
+    call.output.banner(&format!("Asking node {} to report its protocol listeners ...", call.node))?;
+    let overview = call.get(&["overview"])?;
+    if call.output.is_json() {
+        return print(
+            &json!({"result": "ok", "node": call.node, "listeners": overview["listeners"]}).to_string(),
+        );
+    }
+    overview["listeners"].as_array().into_iter().flatten().try_for_each(|listener| {
+        let [address, protocol] =
+            ["ip_address", "protocol"].map(|key| listener[key].as_str().unwrap_or_default());
+        print(&format!("Interface: {address}, port: {}, protocol: {protocol}", listener["port"]))
+    })
 }
 
 fn server_version(call: &Call<'_>) -> Outcome {

@@ -127,6 +127,18 @@ fn list_parameters(call: &Call<'_>) -> Outcome {
     parameters.retain(|parameter| {
         parameter["vhost"] == call.vhost() && parameter["component"] != "operator_policy"
     });
+    // The list masks passwords, and tools such as Ansible would then find a difference at every run.
+    if parameters.iter().any(|parameter| parameter["value"].to_string().contains("****")) {
+        let export: Value = call.api()?.get("definitions?secrets=true")?;
+        let exported = export["parameters"].as_array().into_iter().flatten();
+        let key = |it: &Value| ["vhost", "component", "name"].map(|field| it[field].to_string());
+        let values: std::collections::HashMap<_, _> = exported.map(|it| (key(it), &it["value"])).collect();
+        for parameter in &mut parameters {
+            if let Some(value) = values.get(&key(parameter)) {
+                parameter["value"] = Value::clone(value);
+            }
+        }
+    }
     table(call, &with_json_text(parameters, "value"), "component name value", "")
 }
 

@@ -116,6 +116,9 @@ fn execute(program: &str, words: &[String], find_socket: FindSocket<'_>) -> Outc
     let commands = commands(program);
     let synopses: Vec<&str> = commands.iter().map(|(synopsis, _)| *synopsis).collect();
     let arguments = Arguments::parse(words, &synopses)?;
+    if arguments.command.is_empty() && arguments.has("version") {
+        return output::print(fairlead_api::RABBITMQ_VERSION);
+    }
     if arguments.command == "help" || arguments.has("help") {
         return output::print(&format!(
             "Usage: {program} {} COMMAND\n\n  {}",

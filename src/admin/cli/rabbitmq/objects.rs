@@ -20,10 +20,24 @@ pub(super) const COMMANDS: &[Command] = &[
     ("list_vhost_limits", list_vhost_limits),
     ("purge_queue NAME", purge_queue),
     ("set_vhost_limits JSON", set_vhost_limits),
+    (
+        "update_vhost_metadata NAME [--description=TEXT] [--tags=TAGS] [--default-queue-type=TYPE]",
+        update_vhost,
+    ),
 ];
 
 fn add_vhost(call: &Call<'_>) -> Outcome {
     call.output.banner(&format!("Adding vhost \"{}\" ...", call.word(0)))?;
+    put_vhost(call)
+}
+
+fn update_vhost(call: &Call<'_>) -> Outcome {
+    call.output.banner(&format!("Updating metadata of vhost \"{}\" ...", call.word(0)))?;
+    call.get(&["vhosts", call.word(0)]).if_missing(Exit::Data)?;
+    put_vhost(call)
+}
+
+fn put_vhost(call: &Call<'_>) -> Outcome {
     let given = |name: &str| Some((name.replace('-', "_"), Value::from(call.arguments.option(name)?)));
     let fields = ["description", "tags", "default-queue-type"].into_iter().filter_map(given).collect();
     call.put(&["vhosts", call.word(0)], &Value::Object(fields))?;

@@ -29,7 +29,7 @@ const ADVICE: [(&str, &str); 11] = [
     ),
     (
         "use `fairlead ctl status` or `fairlead ctl doctor`",
-        "report environment memory_breakdown listeners check_* eval* observer erlang_*",
+        "report environment memory_breakdown check_* eval_file observer erlang_*",
     ),
 ];
 

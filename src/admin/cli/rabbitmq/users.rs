@@ -3,6 +3,7 @@
 use super::call::{Call, json};
 use super::output::print;
 use super::{Command, Exit, Failure, IfMissing, Outcome};
+use fairlead_engine::auth::PasswordHash;
 use serde_json::{Value, json};
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -16,6 +17,8 @@ pub(super) const COMMANDS: &[Command] = &[
     ("clear_topic_permissions USER [EXCHANGE]", clear_topic_permissions),
     ("clear_user_limits USER LIMIT", clear_user_limits),
     ("delete_user USER", delete_user),
+    ("eval EXPRESSION", eval),
+    ("hash_password [PASSWORD]", hash_password),
     ("list_user_limits [--user=USER]", list_user_limits),
     ("set_permissions USER CONFIGURE WRITE READ", set_permissions),
     ("set_permissions_globally USER CONFIGURE WRITE READ", set_permissions_globally),
@@ -24,9 +27,13 @@ pub(super) const COMMANDS: &[Command] = &[
     ("set_user_tags USER [TAG...]", set_user_tags),
 ];
 
-/// The second word, or else a line of the standard input.
 fn password(call: &Call<'_>) -> Outcome<String> {
-    if let Some(given) = call.arguments.words.get(1) {
+    password_at(call, 1)
+}
+
+/// The word at an index, or else a line of the standard input.
+fn password_at(call: &Call<'_>, index: usize) -> Outcome<String> {
+    if let Some(given) = call.arguments.words.get(index) {
         return Ok(given.clone());
     }
     match std::io::stdin().lines().next() {
@@ -55,17 +62,56 @@ fn add_user(call: &Call<'_>) -> Outcome {
 fn authenticate_user(call: &Call<'_>) -> Outcome {
     let (user, password) = (call.word(0), password(call)?);
     call.output.banner(&format!("Authenticating user \"{user}\" ..."))?;
+    if is_password(call, user, &password)? {
+        call.output.message("Success")
+    } else {
+        Err(Exit::Data.because(format!("failed to authenticate user \"{user}\"")))
+    }
+}
+
+fn is_password(call: &Call<'_>, user: &str, password: &str) -> Outcome<bool> {
     if user.contains(':') {
         return Err(Exit::Data.because("a name with a colon cannot be checked"));
     }
-    match call.api()?.as_user(user, &password).get("whoami").map_err(Failure::from) {
+    match call.api()?.as_user(user, password).get("whoami").map_err(Failure::from) {
         // The status 403 means that the password is right, but that the user has no tag for the API.
-        Ok(_) | Err(Failure { status: Some(403), .. }) => call.output.message("Success"),
-        Err(Failure { status: Some(401), .. }) => {
-            Err(Exit::Data.because(format!("failed to authenticate user \"{user}\"")))
-        }
+        Ok(_) | Err(Failure { status: Some(403), .. }) => Ok(true),
+        Err(Failure { status: Some(401), .. }) => Ok(false),
         Err(failure) => Err(failure),
     }
+}
+
+/// Knows only the expression with which Puppet checks a password. Puppet looks for the word `refused`.
+fn eval(call: &Call<'_>) -> Outcome {
+    let (user, password) = login_check(call.word(0)).ok_or_else(|| {
+        Exit::Usage.because(
+            "Fairlead cannot evaluate Erlang, expected only rabbit_access_control:check_user_pass_login; \
+             use `fairlead ctl status` or `fairlead ctl doctor`",
+        )
+    })?;
+    print(if is_password(call, &user, &password)? {
+        "{ok,user}"
+    } else {
+        "{refused,\"invalid credentials\"}"
+    })
+}
+
+/// The user and the password in `rabbit_access_control:check_user_pass_login(list_to_binary("USER"), ...).`
+fn login_check(expression: &str) -> Option<(String, String)> {
+    let rest =
+        expression.trim().strip_prefix("rabbit_access_control:check_user_pass_login(list_to_binary(\"")?;
+    let (user, rest) = rest.strip_suffix("\")).")?.split_once("\"),")?;
+    let password = rest.trim_start().strip_prefix("list_to_binary(\"")?;
+    // Puppet escapes only quotes.
+    Some((user.to_owned(), password.replace("\\\"", "\"")))
+}
+
+fn hash_password(call: &Call<'_>) -> Outcome {
+    let password = password_at(call, 0)?;
+    let salt =
+        getrandom::u32().map_err(|error| Exit::Software.because(format!("no random salt: {error}")))?;
+    call.output.banner("Will hash the password")?;
+    call.output.value(&PasswordHash::new(salt.to_le_bytes(), password.as_bytes()).to_string())
 }
 
 fn change(call: &Call<'_>, action: &str, detail: &str, fields: &Value) -> Outcome {
