@@ -323,8 +323,10 @@ first_user:
 auth_backends:
   # Where a name and password are looked up, until one accepts them: internal (the broker's users), http and ldap.
   order: [internal]
-  # How long an answer of a backend is used; 1 s to 24 h. Withdrawn access ends within this time.
+  # How long an answer of a backend is used; 1 s to 24 h, or 0 s without recheck. Withdrawn access ends within this time.
   cache: 60 s
+  # If false, an open connection keeps its login and its consumers, as in RabbitMQ, and causes no requests while it is idle.
+  recheck: true
   # The longest time for one request to a backend; 100 ms to 60 s.
   timeout: 5 s
   # A service with the protocol of RabbitMQ's HTTP backend.
@@ -343,7 +345,8 @@ auth_backends:
     authorities: ""
     # Where tags and permissions come from: backend, or internal (the broker's user of the same name).
     permissions: backend
-  # An LDAP directory. In DNs, filters and scopes, `{username}` stands for the user's name.
+  # An LDAP directory. In DNs, filters and scopes, `{username}` stands for the user's name. In DNs and filters,
+  # `{ad_domain}` and `{ad_user}` stand for the parts of a name of the form `DOMAIN\user`.
   ldap:
     # The servers, each as ldaps://HOST[:PORT] or ldap://HOST[:PORT]. They are tried in turn, and share the timeout.
     urls: []
@@ -477,6 +480,13 @@ policies: []
 #    apply_to: queues
 #    priority: 1
 #    definition: {max-length: 100000, overflow: drop-head, message-ttl: 60000}
+
+# How the broker treats the queue type in a declaration. [reload]
+declarations:
+  # The type of a new durable queue that names none, in virtual hosts without a default of their own: classic or quorum.
+  default_queue_type: classic
+  # If true, a client may declare an existing quorum queue as a classic one, as with RabbitMQ's relaxed checks.
+  relaxed_quorum_checks: false
 
 # Objects that the broker creates, if they are missing, at startup and at each reload. If an object already exists with
 # different properties, a reload rejects the file, whereas startup keeps the existing object and logs the difference.

@@ -29,5 +29,7 @@ install -D "$here/docker-entrypoint.sh" usr/local/bin/docker-entrypoint.sh
 
 # As in RabbitMQ's image, the container may run as any user.
 install -d -m 1777 tmp etc/rabbitmq etc/rabbitmq/conf.d var/lib/rabbitmq var/log/rabbitmq
+# As in RabbitMQ's image, a mount that hides this file keeps guest local.
+printf '%s\n' 'loopback_users.guest = false' 'log.console = true' >etc/rabbitmq/conf.d/10-defaults.conf
 printf '%s\n' root:x:0:0::/root:/bin/sh rabbitmq:x:999:999::/var/lib/rabbitmq:/bin/sh >etc/passwd
 printf '%s\n' root:x:0: rabbitmq:x:999: >etc/group

@@ -23,10 +23,10 @@ CONFIDENTIAL = {"console_client_id": "confidential", "console_client_secret": "a
 def open_console(make_node, new_tab):
     with ExitStack() as stack:
 
-        def open_console(client):
+        def open_console(client, token_seconds=3600):
             node, address = make_node("management: {trust_loopback: false}").start(), free_address()
             command = ["node", Path(__file__).with_name("provider.mjs"), provided("OIDC_PROVIDER"), address.split(":")[1], f"{node.http}/"]
-            provider = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
+            provider = stack.enter_context(subprocess.Popen([*command, str(token_seconds)], stdout=subprocess.PIPE, text=True))
             stack.callback(provider.kill)
             assert "listening\n" in provider.stdout
             issuer = {"issuer": f"http://{address}", "jwks_url": f"http://{address}/jwks", "scope_claim": "roles"}
@@ -65,7 +65,7 @@ def test_a_user_signs_on_and_returns_to_the_same_page(open_console, client):
 @pytest.mark.parametrize(
     ("client", "name", "reason"),
     [
-        (PUBLIC, "bob", "tag"),
+        (PUBLIC, "bob", 'ID token (it is valid, but its claim roles grants user "bob" no tag)'),
         (PUBLIC | {"audience": "other"}, "ann", "another audience"),
         (CONFIDENTIAL | {"console_client_secret": "wrong"}, "ann", "invalid_client"),
     ],
@@ -74,6 +74,16 @@ def test_a_failed_sign_on_says_why(open_console, client, name, reason):
     tab = open_console(client).open()
     sign_on(tab, name)
     expect(tab.page.get_by_role("dialog", name="Log in")).to_contain_text(reason)
+
+
+@pytest.mark.parametrize("client", [PUBLIC, CONFIDENTIAL], ids=["ID token", "access token"])
+def test_the_console_renews_its_token(open_console, client):
+    tab, tokens = open_console(client, token_seconds=4).open("queues"), set()
+    tab.page.on("request", lambda request: tokens.add(request.headers.get("authorization")))
+    sign_on(tab, "ann")
+    # Each page asks the broker, and the third token shows that a rotated refresh token is kept.
+    until(lambda: tab.page.reload() and tab.shows("ann") is not False and len(tokens - {None}) >= 3, "two renewals")
+    expect(tab.page.get_by_role("dialog")).to_have_count(0)
 
 
 def test_a_response_that_this_tab_has_not_asked_for_is_refused(open_console):

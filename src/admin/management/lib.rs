@@ -70,7 +70,7 @@ pub use metrics::MetricsError;
 pub use port::socket::ControlSocket;
 pub use port::startup::{Recovery, StartupServer};
 pub use port::websocket::{Protocol, WebSocketClients, WebSocketServer, WebSockets};
-pub use sessions::{SignOnProvider, SignOnStart, relaxed_logins};
+pub use sessions::{SignOnProof, SignOnProvider, SignOnStart, SignOnToken, relaxed_logins};
 
 use access::{Logins, check_virtual_host, identify};
 use axum::Router;

@@ -5,7 +5,7 @@ use crate::config::yaml::section::Shown;
 use std::collections::BTreeSet;
 
 /// Keys and sections that a running broker accepts. All others wait for the next start.
-const RELOADED: [&str; 39] = [
+const RELOADED: [&str; 40] = [
     "amqp_1_0",
     "authentication",
     "bridges.allowed_hosts",
@@ -15,6 +15,7 @@ const RELOADED: [&str; 39] = [
     "bridges.remotes",
     "bridges.routes",
     "cluster.peers",
+    "declarations",
     "journal.pending",
     "limits.bridges",
     "limits.channels_per_connection",

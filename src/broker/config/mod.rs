@@ -87,6 +87,8 @@ pub struct Config {
     pub users: Vec<User>,
     /// The user that a new broker starts with, instead of guest.
     pub first_user: Option<FirstUser>,
+    /// How the queue type in a declaration is treated.
+    pub declarations: fairlead_engine::DeclarationRules,
     /// Where passwords are checked.
     pub auth_backends: fairlead_backends::Settings,
     /// Whether a file contains users. Otherwise there is the built-in guest.
@@ -208,6 +210,11 @@ impl Config {
             journal: root.section("journal", Journal::read),
             authentication: root.section("authentication", Authentication::read),
             users: access::read_users(root),
+            declarations: root.section("declarations", |section| fairlead_engine::DeclarationRules {
+                quorum_by_default: section
+                    .required("default_queue_type", choice(&[("classic", false), ("quorum", true)])),
+                relaxed_quorum_checks: section.required("relaxed_quorum_checks", boolean),
+            }),
             first_user: root.section("first_user", FirstUser::read),
             auth_backends: root.section("auth_backends", access::backends::read),
             users_given: *root.place_of("users") != Place::BuiltIn,

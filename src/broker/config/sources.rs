@@ -71,7 +71,18 @@ impl Sources {
     /// # Errors
     /// The error lists everything that is wrong, each with its place, or says that a file cannot be read.
     pub fn config(self, overrides: &Overrides) -> Result<Config, ConfigError> {
-        let mut said: Option<Node> = overrides.rabbitmq.as_ref().map(|translation| translation.tree.clone());
+        let names_definitions = |tree: &Node| {
+            let is_file = |it: &node::Entry| {
+                it.key == "definitions"
+                    && matches!(&it.node.value, node::Value::Text(file) if !file.is_empty())
+            };
+            matches!(&tree.value, node::Value::Map(entries) if entries.iter().any(is_file))
+        };
+        let has_definitions = self.trees.iter().flatten().any(names_definitions);
+        let mut said = overrides
+            .rabbitmq
+            .as_ref()
+            .map(|it| if has_definitions { it.tree_beside_definitions() } else { it.tree.clone() });
         let mut problems = Vec::new();
         for tree in self.trees {
             match (tree, &mut said) {

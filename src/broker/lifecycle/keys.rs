@@ -5,9 +5,9 @@ use arc_swap::ArcSwapOption;
 use fairlead_engine::LogLimit;
 use fairlead_engine::auth::token::{Token, TokenVerifier};
 use fairlead_kernel::Time;
-use fairlead_management::{SignOnProvider, SignOnStart};
+use fairlead_management::{SignOnProof, SignOnProvider, SignOnStart, SignOnToken};
 use fairlead_tls::{Acceptor, TlsError};
-use fairlead_tokens::{Authorization, Issuer, Kind, SignOn, TokenError, Verifier, is_token};
+use fairlead_tokens::{Authorization, Issuer, Kind, Proof, SignOn, SignedOn, TokenError, Verifier, is_token};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::task::{block_in_place, spawn_blocking};
@@ -139,8 +139,14 @@ impl SignOnProvider for Keys {
         Ok(SignOnStart { url, state, verifier })
     }
 
-    fn finish(&self, redirect: &str, code_and_verifier: (String, String)) -> Result<String, String> {
-        self.with_sign_on(|sign_on| sign_on.finish(redirect, code_and_verifier, unix_seconds()))
+    fn finish(&self, redirect: &str, proof: SignOnProof) -> Result<SignOnToken, String> {
+        let proof = match proof {
+            SignOnProof::Code(code, verifier) => Proof::Code(code, verifier),
+            SignOnProof::Refresh(token) => Proof::Refresh(token),
+        };
+        let SignedOn { token, expires_in, refresh_token } =
+            self.with_sign_on(|sign_on| sign_on.finish(redirect, proof, unix_seconds()))?;
+        Ok(SignOnToken { token, expires_in, refresh_token })
     }
 }
 

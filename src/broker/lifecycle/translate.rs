@@ -80,6 +80,7 @@ pub fn settings(config: &Config) -> Settings {
         branches: limits.distributed_transactions,
         branch_bytes: limits.distributed_transaction_bytes,
         arriving_bytes: memory / 3,
+        declarations: config.declarations,
         awaits_definitions: !config.definitions.as_os_str().is_empty(),
         memory_limit: memory,
         spill_transient: config.memory.spill_transient,

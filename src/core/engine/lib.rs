@@ -40,7 +40,7 @@ pub use connections::{ConsumerDescription, Description, Endpoints, Entry, Sessio
 pub use fairlead_auth as auth;
 pub use management::{clients, details, fair_keys, operations, report, samples, search, streams};
 pub use model::explain;
-pub use model::{DeclaredHost, Settings};
+pub use model::{DeclarationRules, DeclaredHost, Settings};
 pub use queue::Addressed;
 pub use queue::REPLY_PREFIX;
 pub use runtime::LOW_ON_DISK;

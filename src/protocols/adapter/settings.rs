@@ -35,6 +35,7 @@ impl CommonSettings {
         transport: &Transport,
         user: &str,
         password: Option<&[u8]>,
+        vhost: &str,
     ) -> Result<Request, &'static str> {
         let mut sasl = Sasl::new(
             Profile::WithoutChallenges { amqplain: |_| None },
@@ -52,7 +53,9 @@ impl CommonSettings {
             None => sasl.skip(),
         };
         match step {
-            Ok(Step::Request(request)) => Ok(request),
+            Ok(Step::Request(Request::Authenticate { mechanism, user, secret, .. })) => {
+                Ok(Request::Authenticate { mechanism, user, secret, vhost: Some(vhost.to_owned()) })
+            }
             Err(SaslError::Required) => Err("login refused: expected a user name and a password"),
             Err(SaslError::NotOffered(_)) if !transport.takes_secrets(self.allow_plain) => Err(
                 "login refused: without TLS, passwords are accepted from the broker's machine only; see authentication.plain_without_tls",

@@ -16,6 +16,28 @@ pub enum LoginStep {
     Backend(Arc<dyn Backend>),
 }
 
+/// Where a login comes from. A service may decide by each part.
+#[derive(Clone, Copy, Debug)]
+pub struct LoginOrigin<'a> {
+    /// The client's address.
+    pub from: IpAddr,
+    /// The client's id, if its protocol has one.
+    pub client_id: Option<&'a str>,
+    /// The virtual host, if the protocol names it together with the login.
+    pub vhost: Option<&'a str>,
+    /// Whether the login is for the HTTP API, where it may start a session.
+    pub is_http: bool,
+}
+
+/// Whether a backend is usable.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackendStatus {
+    /// The backend's name in the configuration.
+    pub name: &'static str,
+    /// Why its last request has failed, if it has.
+    pub problem: Option<String>,
+}
+
 /// A service that checks passwords.
 pub trait Backend: Send + Sync {
     /// Checks a password. This blocks for a limited time unless the answer is cached.
@@ -26,18 +48,23 @@ pub trait Backend: Send + Sync {
         &self,
         name: &str,
         password: &[u8],
-        from: IpAddr,
-        client_id: Option<&str>,
+        origin: &LoginOrigin<'_>,
     ) -> Result<Arc<dyn Account>, LoginFault>;
 
     /// The account for a login that this or another node still confirms. `None` if the grant is another backend's.
     fn resume(&self, name: &str, grant: &Grant, from: IpAddr) -> Option<Arc<dyn Account>>;
+
+    /// The result of the last request. This sends no request.
+    fn status(&self) -> BackendStatus;
 }
 
-/// A login that a backend has accepted, and keeps checking for as long as it is in use.
+/// A login that a backend has accepted.
 pub trait Account: Debug + Send + Sync {
     /// What the user may do at the moment. `None` once the login is withdrawn.
     fn grant(&self) -> Option<Arc<Grant>>;
+
+    /// Whether the login, its virtual host and its consumers are checked again for as long as they are in use.
+    fn is_rechecked(&self) -> bool;
 
     /// For [`Permissions::Asked`]: whether the user may use a virtual host, or has a permission in it. This blocks for a
     /// limited time unless the answer is cached.

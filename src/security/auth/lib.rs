@@ -14,6 +14,7 @@ mod password_hash;
 pub mod rights;
 pub mod scram;
 pub mod token;
+pub mod variables;
 
 use crate::scram::ScramFault;
 use fairlead_kernel::session::{Mechanism, Transport};

@@ -144,7 +144,7 @@ pub fn of_request(request: &Request) -> Vec<Need<'_>> {
         Request::ListBindings { source, destination, key } => to_use_bindings(source, destination, key),
         Request::CheckPublish { exchange, key: Some(key) } => vec![Right::Write.topic(exchange, key)],
         Request::CheckPublish { exchange, key: None } => vec![Right::Write.exchange(exchange)],
-        Request::CheckSubscribe { queue, source } => {
+        Request::CheckSubscribe { queue, source, .. } => {
             let source = source.as_ref().map(|(exchange, key)| Right::Read.topic(exchange, key));
             Right::ALL.map(|right| right.queue(queue)).into_iter().chain(source).collect()
         }

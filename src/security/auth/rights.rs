@@ -33,10 +33,10 @@ pub struct Topic {
 }
 
 impl Topic {
-    /// Compiles the patterns for writing and reading, for one user in one virtual host.
+    /// Compiles the patterns for writing and reading, whose variables are filled in.
     #[must_use]
-    pub fn new(exchange: &str, patterns: [&str; 2], user: &str, vhost: &str) -> Topic {
-        let [write, read] = patterns.map(|pattern| Names::new(&expand(pattern, user, vhost)));
+    pub fn new(exchange: &str, patterns: [&str; 2]) -> Topic {
+        let [write, read] = patterns.map(Names::new);
         Topic { exchange: exchange.to_owned(), write, read }
     }
 }
@@ -70,38 +70,6 @@ impl Names {
     }
 }
 
-/// The variable for a client's id in a pattern.
-const CLIENT_ID: &str = "{client_id}";
-
-/// A pattern for exactly this text. Signs are written by their numbers, so that a name is never read as a pattern or as
-/// another variable.
-fn literal(text: &str) -> String {
-    let characters: String = text
-        .chars()
-        .map(|it| match it.is_ascii_alphanumeric() {
-            true => it.to_string(),
-            false => format!("\\x{{{:x}}}", u32::from(it)),
-        })
-        .collect();
-    format!("(?:{characters})")
-}
-
-/// Replaces `{client_id}`. Without an id, a pattern with that variable matches nothing.
-#[must_use]
-pub fn with_client_id(pattern: &str, id: Option<&str>) -> String {
-    match id {
-        Some(id) => pattern.replace(CLIENT_ID, &literal(id)),
-        None if pattern.contains(CLIENT_ID) => String::new(),
-        None => pattern.to_owned(),
-    }
-}
-
-/// Replaces `{username}` and `{vhost}`.
-#[must_use]
-pub fn expand(pattern: &str, user: &str, vhost: &str) -> String {
-    pattern.replace("{username}", &literal(user)).replace("{vhost}", &literal(vhost))
-}
-
 impl Rights {
     /// The patterns that allow everything.
     pub const EVERYTHING: [&str; 3] = [".*"; 3];
@@ -129,6 +97,12 @@ impl Rights {
     #[must_use]
     pub fn are_asked(&self) -> bool {
         matches!(self.0, Source::Asked(..))
+    }
+
+    /// Whether these rights come from a login whose open connections are not checked again.
+    #[must_use]
+    pub fn last_for(&self, account: &Arc<dyn Account>) -> bool {
+        matches!(&self.0, Source::Asked(own, _) if Arc::ptr_eq(own, account) && !own.is_rechecked())
     }
 
     /// Whether it is plain that nothing is refused, so that nobody has to ask.
@@ -180,7 +154,7 @@ mod tests {
 
     #[test]
     fn patterns_and_scopes_decide_alike() {
-        let topic = Topic::new("events", ["^{username}\\.", "^public\\."], "ann", "/");
+        let topic = Topic::new("events", ["^ann\\.", "^public\\."]);
         let patterns = Rights::of_patterns(["", "^(amq\\.default|events)$", "^(ann-|events$)"], vec![topic]);
         let scopes = "write:%2F/amq.default write:*/events/ann.* read:*/ann-* read:*/events/public.* configure:x/* tag:x";
         let scopes =
@@ -201,16 +175,6 @@ mod tests {
             (Read.topic("events", "#"), false),
         ] {
             assert_eq!([patterns.allows(&need), scopes.allows(&need)], [expected; 2], "{need}");
-        }
-    }
-
-    #[test]
-    fn a_name_in_a_topic_permission_is_text() {
-        for user in [".*", "a|b", "{vhost}", "b)|(b", "\\w", "é \n#", "[a-z]"] {
-            let topic = Topic::new("x", ["^{username}$", ""], user, "b");
-            let rights = Rights::of_patterns(Rights::EVERYTHING, vec![topic]);
-            assert!(rights.allows(&Write.topic("x", user)), "{user}");
-            assert!(!rights.allows(&Write.topic("x", "b")), "{user}");
         }
     }
 

@@ -4,6 +4,7 @@
 //! any string, and `%2F`, `%2A` and `%25` for a slash, a star and a percent sign.
 
 use crate::needs::{Need, Right};
+use crate::variables::scope_in_vhost;
 use fairlead_kernel::Time;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
@@ -84,8 +85,8 @@ impl Scope {
         let mut parts = parts.split('/');
         let (host, name, key) = (parts.next()?, parts.next()?, parts.next().unwrap_or("*"));
         let is_here = parts.next().is_none() && Wildcard::new(host).matches(vhost);
-        let pattern = |text: &str| Wildcard::new(&text.replace("{vhost}", &literal(vhost)));
-        is_here.then(|| Scope { right, name: pattern(name), key: pattern(key) })
+        let [name, key] = scope_in_vhost([name, key], vhost).filter(|_| is_here)?;
+        Some(Scope { right, name: Wildcard::new(&name), key: Wildcard::new(&key) })
     }
 
     pub(crate) fn has_any_key(&self) -> bool {

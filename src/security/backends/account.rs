@@ -1,7 +1,7 @@
 //! One login at a backend, with the answers that were given for it.
 
 use crate::gate::Gate;
-use crate::{Hidden, Outage};
+use crate::{Accepted, Hidden, Outage};
 use fairlead_auth::backend::{Account, Grant};
 use fairlead_auth::needs::Need;
 use fairlead_kernel::refusal::Resource;
@@ -15,13 +15,20 @@ use std::time::Instant;
 /// Clients choose the names and routing keys, so the number of answers needs a limit.
 const MAX_ANSWERS: usize = 1024;
 
-/// What makes two logins the same. A service may decide by the address and the client id.
+/// What a service sees of a login. Connections from different addresses share it, so that a password is checked once.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Login {
     pub(crate) name: String,
-    pub(crate) from: IpAddr,
     pub(crate) client_id: Option<String>,
+    pub(crate) vhost: Option<String>,
     pub(crate) proof: Proof,
+}
+
+impl Login {
+    /// The name and the password alone.
+    pub(crate) fn of_any_client(&self) -> Login {
+        Login { name: self.name.clone(), client_id: None, vhost: None, proof: self.proof.clone() }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -31,11 +38,17 @@ pub(crate) enum Proof {
     Session(Grant),
 }
 
-/// A question about a virtual host, or about one permission in it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Question {
     pub(crate) vhost: String,
-    pub(crate) permission: Option<Permission>,
+    pub(crate) subject: Subject,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Subject {
+    /// The use of the virtual host from this address.
+    Access(IpAddr),
+    Permission(Permission),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -46,38 +59,46 @@ pub(crate) struct Permission {
     pub(crate) key: Option<String>,
 }
 
-struct State {
-    grant: Option<Arc<Grant>>,
-    confirmed_at: Instant,
-    /// Each answer, and the value of `uses` when it was last used.
-    answers: HashMap<Question, (bool, u64)>,
-    uses: u64,
-    /// Whether an answer was dropped on which a connection may still rely.
-    has_forgotten: bool,
+struct Answer {
+    is_allowed: bool,
+    /// The value of `uses` when the answer was last used.
+    used: u64,
+    /// Whether a round has passed it over. It then counts only during an outage.
+    is_stale: bool,
 }
 
-pub(crate) struct CachedAccount {
-    login: Login,
+struct State {
+    /// `None` once the login is withdrawn.
+    accepted: Option<Arc<Accepted>>,
+    grant: Option<Arc<Grant>>,
+    confirmed_at: Instant,
+    answers: HashMap<Question, Answer>,
+    uses: u64,
+    /// The value of `uses` at the last round.
+    uses_at_round: u64,
+    /// Whether the last round has got no answer for this login.
+    is_unchecked: bool,
+}
+
+pub(crate) struct CachedLogin {
+    pub(crate) login: Login,
+    pub(crate) is_rechecked: bool,
     gate: Arc<Gate>,
     state: Mutex<State>,
 }
 
-impl fmt::Debug for CachedAccount {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.login.fmt(f)
-    }
-}
-
-impl CachedAccount {
-    pub(crate) fn new(login: Login, gate: &Arc<Gate>, grant: Grant, now: Instant) -> CachedAccount {
+impl CachedLogin {
+    pub(crate) fn new(login: Login, is_rechecked: bool, gate: &Arc<Gate>, now: Instant) -> CachedLogin {
         let state = State {
-            grant: Some(Arc::new(grant)),
+            accepted: None,
+            grant: None,
             confirmed_at: now,
             answers: HashMap::new(),
             uses: 0,
-            has_forgotten: false,
+            uses_at_round: 0,
+            is_unchecked: false,
         };
-        CachedAccount { login, gate: Arc::clone(gate), state: Mutex::new(state) }
+        CachedLogin { login, is_rechecked, gate: Arc::clone(gate), state: Mutex::new(state) }
     }
 
     /// When the service last accepted the login. `None` if it is withdrawn.
@@ -86,8 +107,68 @@ impl CachedAccount {
         state.grant.as_ref().map(|_| state.confirmed_at)
     }
 
-    pub(crate) fn confirm(&self, now: Instant) {
-        self.state.lock().confirmed_at = now;
+    /// Records the service's answer to the login. Returns whether the grant has changed.
+    pub(crate) fn record(&self, accepted: Option<Accepted>, now: Instant) -> bool {
+        let (state, grant) =
+            (&mut *self.state.lock(), accepted.as_ref().map(|it| Arc::new(it.grant.clone())));
+        (state.accepted, state.confirmed_at) = (accepted.map(Arc::new), now);
+        std::mem::replace(&mut state.grant, grant) != state.grant
+    }
+
+    /// Asks the service whether the login is still valid.
+    pub(crate) fn check_login(&self) -> Result<Option<Accepted>, Outage> {
+        let before = self.state.lock().accepted.clone();
+        match &self.login.proof {
+            Proof::Session(_) => Ok(before.as_deref().cloned()),
+            Proof::Password(password) => {
+                self.gate.ask(|service| service.log_in(&self.login, &password.0, before.as_deref()))
+            }
+        }
+    }
+
+    pub(crate) fn set_unchecked(&self, is_unchecked: bool) {
+        self.state.lock().is_unchecked = is_unchecked;
+    }
+
+    /// Whether connections have used an answer since the last round.
+    pub(crate) fn has_used_answers(&self) -> bool {
+        let state = self.state.lock();
+        state.uses > state.uses_at_round
+    }
+
+    pub(crate) fn forget_answers(&self) {
+        let state = &mut *self.state.lock();
+        (state.answers, state.uses_at_round) = (HashMap::new(), state.uses);
+    }
+
+    /// Asks the questions again that were used since the last round, and returns whether an answer has changed. What
+    /// the service does not answer stays as it is.
+    pub(crate) fn renew_answers(&self) -> (bool, Result<(), Outage>) {
+        let (grant, questions): (_, Vec<_>) = {
+            let state = &mut *self.state.lock();
+            let since = std::mem::replace(&mut state.uses_at_round, state.uses);
+            state.answers.retain(|_, answer| answer.is_allowed);
+            state.answers.values_mut().for_each(|answer| answer.is_stale |= answer.used <= since);
+            let used = state.answers.iter().filter(|(_, answer)| answer.used > since);
+            (state.grant.clone(), used.map(|(question, _)| question.clone()).collect())
+        };
+        let (Some(grant), mut has_changed, mut result) = (grant, false, Ok(())) else {
+            return (false, Ok(()));
+        };
+        for question in questions {
+            match self.ask(&grant, &question) {
+                Ok(is_allowed) => {
+                    if let Some(answer) = self.state.lock().answers.get_mut(&question) {
+                        (answer.is_allowed, answer.is_stale) = (is_allowed, false);
+                    }
+                    has_changed |= !is_allowed;
+                }
+                // Each further question would wait for the timeout as well.
+                Err(outage @ Outage::Silent(_)) => return (has_changed, Err(outage)),
+                Err(outage) => result = Err(outage),
+            }
+        }
+        (has_changed, result)
     }
 
     fn ask(&self, grant: &Grant, question: &Question) -> Result<bool, Outage> {
@@ -95,86 +176,66 @@ impl CachedAccount {
     }
 
     fn answer(&self, question: Question) -> bool {
-        let grant = {
+        let (grant, earlier) = {
             let state = &mut *self.state.lock();
             let Some(grant) = &state.grant else { return false };
             state.uses += 1;
-            if let Some((answer, used)) = state.answers.get_mut(&question) {
-                *used = state.uses;
-                return *answer;
+            let known = state.answers.get_mut(&question).map(|answer| {
+                answer.used = state.uses;
+                (answer.is_allowed, answer.is_stale)
+            });
+            match known {
+                Some((is_allowed, is_stale)) if !is_stale || state.is_unchecked => return is_allowed,
+                _ => (Arc::clone(grant), known.is_some_and(|(is_allowed, _)| is_allowed)),
             }
-            Arc::clone(grant)
         };
-        let Ok(answer) = self.ask(&grant, &question) else { return false };
+        let Ok(is_allowed) = self.ask(&grant, &question) else { return earlier };
         let state = &mut *self.state.lock();
         if state.answers.len() >= MAX_ANSWERS {
             let recent = state.uses.saturating_sub(MAX_ANSWERS as u64 / 2);
-            state.answers.retain(|_, (_, used)| *used > recent);
-            state.has_forgotten = true;
+            state.answers.retain(|_, answer| answer.used > recent);
         }
-        state.answers.insert(question, (answer, state.uses));
-        answer
-    }
-
-    /// Asks everything again, and calls `changed` if connections have to look at their permissions. What the service does not
-    /// answer stays as it is.
-    pub(crate) fn refresh(&self, now: Instant, mut changed: impl FnMut()) -> Result<(), Outage> {
-        let grant = match &self.login.proof {
-            Proof::Session(grant) => Some(grant.clone()),
-            Proof::Password(password) => self.gate.ask(|service| service.log_in(&self.login, &password.0))?,
-        };
-        let grant = grant.map(Arc::new);
-        let questions: Vec<_> = {
-            let state = &mut *self.state.lock();
-            if std::mem::take(&mut state.has_forgotten) || state.grant != grant {
-                changed();
-            }
-            (state.grant, state.confirmed_at) = (grant.clone(), now);
-            state.answers.keys().cloned().collect()
-        };
-        let (Some(grant), mut result) = (grant, Ok(())) else { return Ok(()) };
-        for question in questions {
-            match self.ask(&grant, &question) {
-                Ok(new) => {
-                    let old = self
-                        .state
-                        .lock()
-                        .answers
-                        .get_mut(&question)
-                        .map(|(answer, _)| std::mem::replace(answer, new));
-                    if old == Some(!new) {
-                        changed();
-                    }
-                }
-                // Each further question would wait for the timeout as well.
-                Err(outage @ Outage::Silent(_)) => return Err(outage),
-                Err(outage) => result = Err(outage),
-            }
+        // RabbitMQ applies a new permission at once.
+        if is_allowed || self.is_rechecked {
+            state.answers.insert(question, Answer { is_allowed, used: state.uses, is_stale: false });
         }
-        result
-    }
-
-    pub(crate) fn name(&self) -> &str {
-        &self.login.name
+        is_allowed
     }
 }
 
-impl Account for CachedAccount {
+/// A login as the connections from one address use it.
+pub(crate) struct AccountAt {
+    pub(crate) shared: Arc<CachedLogin>,
+    pub(crate) from: IpAddr,
+}
+
+impl fmt::Debug for AccountAt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.shared.login.fmt(f)
+    }
+}
+
+impl Account for AccountAt {
     fn grant(&self) -> Option<Arc<Grant>> {
-        self.state.lock().grant.clone()
+        self.shared.state.lock().grant.clone()
+    }
+
+    fn is_rechecked(&self) -> bool {
+        self.shared.is_rechecked
     }
 
     fn allows(&self, vhost: &str, need: Option<&Need<'_>>) -> bool {
-        let allows = |need: Option<&Need<'_>>, key: Option<&str>| {
-            let permission = need.map(|need| Permission {
+        let allows = |subject| self.shared.answer(Question { vhost: vhost.to_owned(), subject });
+        let Some(need) = need else { return allows(Subject::Access(self.from)) };
+        let permission = |key: Option<&str>| {
+            Subject::Permission(Permission {
                 right: need.right.name(),
                 is_queue: need.resource == Resource::Queue,
                 name: need.name.to_owned(),
                 key: key.map(str::to_owned),
-            });
-            self.answer(Question { vhost: vhost.to_owned(), permission })
+            })
         };
-        let key = need.and_then(|need| need.key).filter(|_| self.gate.service.checks_keys());
-        allows(need, None) && (key.is_none() || allows(need, key))
+        let key = need.key.filter(|_| self.shared.gate.service.checks_keys());
+        allows(permission(None)) && (key.is_none() || allows(permission(key)))
     }
 }

@@ -1,49 +1,73 @@
-//! The logins that one service has accepted.
+//! The logins that one service has accepted, and those that it has withdrawn.
 
-use crate::account::{CachedAccount, Login, Proof};
+use crate::account::{AccountAt, CachedLogin, Login, Proof};
 use crate::gate::Gate;
-use crate::{Hidden, Service};
+use crate::{Accepted, Hidden, Service, round};
 use fairlead_auth::LoginFault;
-use fairlead_auth::backend::{Account, Backend, Grant};
+use fairlead_auth::backend::{Account, Backend, BackendStatus, Grant, LoginOrigin};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The number of logins that are checked again at the same time.
-const REFRESH_THREADS: usize = 8;
 const MAX_NAME_BYTES: usize = 255;
 
 pub(crate) struct Cache {
     gate: Arc<Gate>,
     cache_time: Duration,
-    /// Every round removes the accounts that are not in use.
-    accounts: Mutex<HashMap<Login, Arc<CachedAccount>>>,
+    rechecks_connections: bool,
+    /// The key also says whether the login is checked again. Every round removes the logins that are not in use.
+    logins: Mutex<HashMap<(Login, bool), Arc<CachedLogin>>>,
+    /// When each login that was in use has last been refused. Its clients reconnect, and would lock the account.
+    withdrawn: Mutex<HashMap<Login, Instant>>,
 }
 
 impl Cache {
-    pub(crate) fn new(name: &'static str, service: Box<dyn Service>, cache_time: Duration) -> Cache {
-        Cache { gate: Arc::new(Gate::new(name, service)), cache_time, accounts: Mutex::default() }
+    pub(crate) fn new(
+        name: &'static str,
+        service: Box<dyn Service>,
+        cache_time: Duration,
+        recheck: bool,
+    ) -> Cache {
+        let (gate, logins, withdrawn) =
+            (Arc::new(Gate::new(name, service)), Mutex::default(), Mutex::default());
+        Cache { gate, cache_time, rechecks_connections: recheck, logins, withdrawn }
     }
 
-    /// An account that is in use must stay in the map, or nothing would check it again.
-    fn account(&self, login: Login, grant: Grant, now: Instant) -> Arc<CachedAccount> {
-        let mut accounts = self.accounts.lock();
-        if let Some(known) = accounts.get(&login).filter(|known| known.confirmed_at().is_some()) {
-            known.confirm(now);
-            return Arc::clone(known);
+    /// A login that is in use must stay in the map, or nothing would check it again.
+    fn accept(&self, key: (Login, bool), accepted: Accepted, now: Instant) -> Arc<CachedLogin> {
+        let mut logins = self.logins.lock();
+        let known = logins.get(&key).filter(|known| known.confirmed_at().is_some()).cloned();
+        let cached =
+            known.unwrap_or_else(|| Arc::new(CachedLogin::new(key.0.clone(), key.1, &self.gate, now)));
+        cached.record(Some(accepted), now);
+        logins.insert(key, Arc::clone(&cached));
+        cached
+    }
+
+    fn is_withdrawn(&self, login: &Login, now: Instant) -> bool {
+        let withdrawn = self.withdrawn.lock();
+        let is_recent =
+            |it: &Login| withdrawn.get(it).is_some_and(|at| now.duration_since(*at) < self.cache_time);
+        is_recent(login) || is_recent(&login.of_any_client())
+    }
+
+    /// Sets or removes the time of a login that was withdrawn.
+    fn update_withdrawn(&self, login: &Login, refused_at: Option<Instant>) {
+        let mut withdrawn = self.withdrawn.lock();
+        for login in [login.clone(), login.of_any_client()] {
+            if let (Some(_), Some(now)) = (withdrawn.remove(&login), refused_at) {
+                withdrawn.insert(login, now);
+            }
         }
-        let account = Arc::new(CachedAccount::new(login.clone(), &self.gate, grant, now));
-        accounts.insert(login, Arc::clone(&account));
-        account
     }
 
     pub(crate) fn log_in_at(
         &self,
         name: &str,
         password: &[u8],
-        (from, client_id): (IpAddr, Option<&str>),
+        origin: &LoginOrigin<'_>,
         now: Instant,
     ) -> Result<Arc<dyn Account>, LoginFault> {
         let refused = || LoginFault::BackendRefused(self.gate.name);
@@ -60,54 +84,63 @@ impl Cache {
         {
             return Err(refused());
         }
-        let login = Login {
-            name: name.to_owned(),
-            from,
-            client_id: client_id.map(str::to_owned),
-            proof: Proof::Password(Hidden(password.to_owned())),
-        };
-        let is_fresh = |known: &&Arc<CachedAccount>| {
-            known.confirmed_at().is_some_and(|at| now.duration_since(at) < self.cache_time)
-        };
-        if let Some(known) = self.accounts.lock().get(&login).filter(is_fresh) {
-            return Ok(Arc::<CachedAccount>::clone(known));
+        let [client_id, vhost] = [origin.client_id, origin.vhost]
+            .map(|part| part.filter(|_| self.gate.service.knows_clients()).map(str::to_owned));
+        let proof = Proof::Password(Hidden(password.to_owned()));
+        // Only a check ends a session of the console, which would otherwise outlive its login by hours.
+        let key = (
+            Login { name: name.to_owned(), client_id, vhost, proof },
+            self.rechecks_connections || origin.is_http,
+        );
+        let (known, from) = (
+            self.logins.lock().get(&key).and_then(|it| Some((Arc::clone(it), it.confirmed_at()?))),
+            origin.from,
+        );
+        if let Some((shared, _)) = known.clone().filter(|(_, at)| now.duration_since(*at) < self.cache_time) {
+            return Ok(Arc::new(AccountAt { shared, from }));
         }
-        match self.gate.ask(|service| service.log_in(&login, password)) {
-            Ok(grant) => Ok(self.account(login, grant.ok_or_else(refused)?, now)),
-            Err(outage) => Err(LoginFault::BackendUnavailable(self.gate.name, outage.into_reason())),
+        if self.is_withdrawn(&key.0, now) {
+            return Err(refused());
         }
+        // Other clients with a withdrawn password are refused while this one tries it.
+        self.update_withdrawn(&key.0, Some(now));
+        let accepted = self.gate.ask(|service| service.log_in(&key.0, password, None));
+        let accepted =
+            accepted.map_err(|it| LoginFault::BackendUnavailable(self.gate.name, it.into_reason()))?;
+        let Some(accepted) = accepted else {
+            if known.is_some() && self.rechecks_connections {
+                self.withdrawn.lock().insert(key.0, now);
+            }
+            return Err(refused());
+        };
+        self.update_withdrawn(&key.0, None);
+        let shared = self.accept(key, accepted, now);
+        if self.cache_time.is_zero() {
+            shared.forget_answers();
+        }
+        Ok(Arc::new(AccountAt { shared, from }))
     }
 
     /// Forgets the logins that are not in use, and checks the others again.
     pub(crate) fn refresh(&self, now: Instant, changed: &(impl Fn() + Sync)) {
+        self.withdrawn.lock().retain(|_, at| now.duration_since(*at) < 2 * self.cache_time);
         let in_use: Vec<_> = {
-            let mut accounts = self.accounts.lock();
-            accounts.retain(|_, account| Arc::strong_count(account) > 1 && account.confirmed_at().is_some());
-            accounts.values().cloned().collect()
+            let mut logins = self.logins.lock();
+            logins.retain(|_, cached| Arc::strong_count(cached) > 1 && cached.confirmed_at().is_some());
+            logins.values().cloned().collect()
         };
-        // One queue serves all threads, so that a login for which the service is slow delays no other.
-        let (waiting, failures) = (Mutex::new(in_use.iter()), Mutex::new(Vec::new()));
-        let check = || {
-            for account in std::iter::from_fn(|| waiting.lock().next()) {
-                let mut has_changed = false;
-                if let Err(outage) = account.refresh(now, || has_changed = true) {
-                    failures.lock().push((account.name(), outage));
-                }
-                if has_changed {
-                    changed();
-                }
-            }
-        };
-        std::thread::scope(|scope| {
-            for _ in 1..REFRESH_THREADS.min(in_use.len()) {
-                // Fewer threads only make the round longer.
-                let _ = std::thread::Builder::new().spawn_scoped(scope, check);
-            }
-            check();
-        });
-        let mut failures = failures.into_inner();
-        let (backend, logins) = (self.gate.name, failures.len());
-        if let Some((user, outage)) = failures.pop() {
+        let has_used_answers = in_use.iter().any(|cached| cached.has_used_answers());
+        let (rechecked, others): (Vec<_>, Vec<_>) =
+            in_use.into_iter().partition(|cached| cached.is_rechecked);
+        others.iter().for_each(|cached| cached.forget_answers());
+        let mut outcome = round::run(&rechecked, &|login| self.is_withdrawn(login, now), changed, now);
+        self.withdrawn.lock().extend(outcome.refused.into_iter().map(|login| (login, now)));
+        // Connections then look up what they still depend on, which tells the next round what is in use.
+        if has_used_answers {
+            changed();
+        }
+        let (backend, logins) = (self.gate.name, outcome.failures.len());
+        if let Some((user, outage)) = outcome.failures.pop() {
             let reason = outage.into_reason();
             return tracing::warn!(
                 backend,
@@ -117,8 +150,8 @@ impl Cache {
                 "logins could not be checked again, and keep their permissions"
             );
         }
-        if now.elapsed() > self.cache_time / 2 {
-            let (logins, seconds) = (in_use.len(), now.elapsed().as_secs());
+        if self.rechecks_connections && now.elapsed() > self.cache_time / 2 {
+            let (logins, seconds) = (rechecked.len(), now.elapsed().as_secs());
             tracing::warn!(
                 backend,
                 logins,
@@ -134,15 +167,25 @@ impl Backend for Cache {
         &self,
         name: &str,
         password: &[u8],
-        from: IpAddr,
-        client_id: Option<&str>,
+        origin: &LoginOrigin<'_>,
     ) -> Result<Arc<dyn Account>, LoginFault> {
-        self.log_in_at(name, password, (from, client_id), Instant::now())
+        self.log_in_at(name, password, origin, Instant::now())
     }
 
     fn resume(&self, name: &str, grant: &Grant, from: IpAddr) -> Option<Arc<dyn Account>> {
-        let login =
-            Login { name: name.to_owned(), from, client_id: None, proof: Proof::Session(grant.clone()) };
-        (grant.backend == self.gate.name).then(|| self.account(login, grant.clone(), Instant::now()) as _)
+        let login = Login {
+            name: name.to_owned(),
+            client_id: None,
+            vhost: None,
+            proof: Proof::Session(grant.clone()),
+        };
+        (grant.backend == self.gate.name).then(|| {
+            let accepted = Accepted { grant: grant.clone(), version: None };
+            Arc::new(AccountAt { shared: self.accept((login, true), accepted, Instant::now()), from }) as _
+        })
+    }
+
+    fn status(&self) -> BackendStatus {
+        BackendStatus { name: self.gate.name, problem: self.gate.problem() }
     }
 }

@@ -1,7 +1,8 @@
 //! Limits the requests to a service, so that one that hangs cannot use up the broker's threads.
 
 use crate::{Outage, Service};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Two services together stay well below tokio's 512 threads for blocking work.
@@ -11,13 +12,17 @@ pub(crate) struct Gate {
     pub(crate) name: &'static str,
     pub(crate) service: Box<dyn Service>,
     requests: AtomicUsize,
-    /// Whether the last request went unanswered, so that the log gets one line per outage.
-    is_silent: AtomicBool,
+    /// Why the last request has failed, if it has.
+    outage: Mutex<Option<Outage>>,
 }
 
 impl Gate {
     pub(crate) fn new(name: &'static str, service: Box<dyn Service>) -> Gate {
-        Gate { name, service, requests: AtomicUsize::new(0), is_silent: AtomicBool::new(false) }
+        Gate { name, service, requests: AtomicUsize::new(0), outage: Mutex::default() }
+    }
+
+    pub(crate) fn problem(&self) -> Option<String> {
+        self.outage.lock().clone().map(Outage::into_reason)
     }
 
     /// Sends a request, while the other tasks of the calling thread go on elsewhere.
@@ -42,7 +47,9 @@ impl Gate {
         } else {
             request(&*self.service)
         };
-        match (&result, self.is_silent.swap(matches!(result, Err(Outage::Silent(_))), Ordering::Relaxed)) {
+        let before = std::mem::replace(&mut *self.outage.lock(), result.as_ref().err().cloned());
+        // The log gets one line per outage.
+        match (&result, matches!(before, Some(Outage::Silent(_)))) {
             (Err(Outage::Silent(reason)), false) => {
                 tracing::error!(backend = self.name, reason, "a login backend is not responding")
             }

@@ -1,7 +1,7 @@
 //! The protocol of RabbitMQ's HTTP backend: each question is a request, and the body of its response is `allow` or `deny`.
 
-use crate::account::{Login, Question};
-use crate::{Hidden, HttpSettings, Method, Outage, Service};
+use crate::account::{Login, Question, Subject};
+use crate::{Accepted, Hidden, HttpSettings, Method, Outage, Service};
 use fairlead_auth::backend::{Grant, Permissions};
 
 use std::time::Duration;
@@ -104,24 +104,37 @@ fn outage(error: ureq::Error) -> Outage {
 }
 
 impl Service for Http {
-    fn log_in(&self, login: &Login, password: &str) -> Result<Option<Grant>, Outage> {
+    fn log_in(
+        &self,
+        login: &Login,
+        password: &str,
+        _: Option<&Accepted>,
+    ) -> Result<Option<Accepted>, Outage> {
         let permissions =
             if self.settings.permission_urls.is_some() { Permissions::Asked } else { Permissions::Internal };
         let mut parameters = vec![("username", login.name.as_str()), ("password", password)];
         parameters.extend(login.client_id.as_deref().map(|id| ("client_id", id)));
+        parameters.extend(login.vhost.as_deref().map(|vhost| ("vhost", vhost)));
         let tags = self.ask(&self.settings.user_url, &parameters)?;
-        Ok(tags.map(|tags| Grant { backend: NAME.to_owned(), tags, permissions }))
+        Ok(tags.map(|tags| Accepted {
+            grant: Grant { backend: NAME.to_owned(), tags, permissions },
+            version: None,
+        }))
     }
 
     fn allows(&self, login: &Login, grant: &Grant, question: &Question) -> Result<bool, Outage> {
         let Some((vhost_url, resource_url)) = &self.settings.permission_urls else { return Ok(false) };
-        let (vhost, tags, from) = (question.vhost.as_str(), grant.tags.join(" "), login.from.to_string());
+        let (vhost, tags) = (question.vhost.as_str(), grant.tags.join(" "));
         let (user, client_id) = (login.name.as_str(), login.client_id.as_deref());
         let mut parameters = vec![("username", user), ("vhost", vhost), ("tags", &tags)];
         parameters.extend(client_id.map(|id| ("client_id", id)));
-        let Some(permission) = &question.permission else {
-            parameters.push(("ip", &from));
-            return Ok(self.ask(vhost_url, &parameters)?.is_some());
+        let permission = match &question.subject {
+            Subject::Permission(permission) => permission,
+            Subject::Access(from) => {
+                let from = from.to_string();
+                parameters.push(("ip", &from));
+                return Ok(self.ask(vhost_url, &parameters)?.is_some());
+            }
         };
         parameters.extend([("name", permission.name.as_str()), ("permission", permission.right)]);
         let url = match (&permission.key, &self.settings.topic_url) {
@@ -141,5 +154,9 @@ impl Service for Http {
 
     fn checks_keys(&self) -> bool {
         self.settings.topic_url.is_some()
+    }
+
+    fn knows_clients(&self) -> bool {
+        true
     }
 }

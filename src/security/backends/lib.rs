@@ -1,19 +1,21 @@
 //! Checks logins and permissions with an HTTP service or an LDAP directory.
 //!
-//! A connection waits only for an answer that is not cached, and on a thread of its own. A background thread asks all
-//! questions in use again, so that withdrawn access ends, and keeps the previous answers while the service is away.
+//! A connection waits only for an answer that is not cached, and on a thread of its own. A background thread checks the
+//! logins and the answers that are in use again, so that withdrawn access ends, and keeps them while the service is away.
 //!
 //! - `settings`: the configuration.
 //! - `http`, `ldap`: the two kinds of service.
 //! - `gate`: limits the requests in progress.
 //! - `account`: one login with its cached answers.
 //! - `cache`: the logins of one service.
+//! - `round`: checks the logins in use again.
 
 mod account;
 mod cache;
 mod gate;
 mod http;
 mod ldap;
+mod round;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -26,6 +28,9 @@ use fairlead_auth::backend::{Grant, LoginStep};
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+/// Without a cache, a connection still keeps its permissions this long. Otherwise each publish could cost a request.
+const PERIOD_WITHOUT_CACHE: Duration = Duration::from_secs(30);
 
 /// Why a service has given no answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,22 +48,38 @@ impl Outage {
     }
 }
 
+/// A login that a service has accepted.
+#[derive(Clone, Debug)]
+struct Accepted {
+    grant: Grant,
+    /// The version of the user's entry, if the service can tell that the password is still valid without seeing it.
+    version: Option<ldap::EntryVersion>,
+}
+
 /// A service's protocol. Both functions block for at most the configured timeout.
 trait Service: Send + Sync {
-    /// `None` if the login is refused.
-    fn log_in(&self, login: &Login, password: &str) -> Result<Option<Grant>, Outage>;
+    /// `None` if the login is refused. `before` is the last answer, if the login is only checked again.
+    fn log_in(
+        &self,
+        login: &Login,
+        password: &str,
+        before: Option<&Accepted>,
+    ) -> Result<Option<Accepted>, Outage>;
 
     fn allows(&self, login: &Login, grant: &Grant, question: &Question) -> Result<bool, Outage>;
 
     /// Whether permissions may depend on routing keys.
     fn checks_keys(&self) -> bool;
+
+    /// Whether the service is told the client id and the virtual host of a login.
+    fn knows_clients(&self) -> bool;
 }
 
 /// The configured backends, in their order.
 pub struct Backends {
     /// `None` stands for the broker's own users.
     steps: Vec<Option<Arc<Cache>>>,
-    cache_time: Duration,
+    period: Duration,
 }
 
 impl Backends {
@@ -73,16 +94,17 @@ impl Backends {
                 Step::Http(http) => (http::NAME, Box::new(http::Http::new(http, settings.timeout)?)),
                 Step::Ldap(ldap) => (ldap::NAME, Box::new(ldap::Directory::new(ldap, settings.timeout)?)),
             };
-            Ok(Some(Arc::new(Cache::new(name, service, settings.cache))))
+            Ok(Some(Arc::new(Cache::new(name, service, settings.cache, settings.recheck))))
         };
         Ok(Backends {
             steps: settings.order.iter().map(open).collect::<Result<_, String>>()?,
-            cache_time: settings.cache,
+            // The other half is left for the round itself.
+            period: if settings.cache.is_zero() { PERIOD_WITHOUT_CACHE } else { settings.cache / 2 },
         })
     }
 
-    /// Starts to check the logins in use, and returns the steps for the engine. `changed` is called when some permission has
-    /// changed.
+    /// Starts to check the logins in use, and returns the steps for the engine. `changed` is called when connections
+    /// have to look up their permissions again.
     ///
     /// # Errors
     /// A thread cannot be started.
@@ -96,8 +118,7 @@ impl Backends {
                 loop {
                     let began = Instant::now();
                     cache.refresh(began, &changed);
-                    // The other half is left for the round itself.
-                    std::thread::sleep((self.cache_time / 2).saturating_sub(began.elapsed()));
+                    std::thread::sleep(self.period.saturating_sub(began.elapsed()));
                 }
             })?;
         }

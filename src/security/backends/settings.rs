@@ -21,6 +21,8 @@ pub struct Settings {
     pub order: Vec<Step>,
     /// How long an answer is used.
     pub cache: Duration,
+    /// Whether the logins and the consumers of open connections are checked again.
+    pub recheck: bool,
     /// The longest time for one question.
     pub timeout: Duration,
 }
@@ -78,10 +80,11 @@ pub struct HttpSettings {
     pub authorities: Option<PathBuf>,
 }
 
-/// How a user's entry in a directory is found. `{username}` stands for the name.
+/// How a user's entry in a directory is found. `{username}` stands for the name, and `{ad_domain}` and `{ad_user}` for
+/// the parts of a name of the form `DOMAIN\user`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UserLookup {
-    /// The DN is this pattern.
+    /// The name to bind with is this pattern. Active Directory also accepts names that are not DNs.
     Pattern(String),
     /// The entry is the only result of a search.
     Search {
@@ -113,4 +116,12 @@ pub struct LdapSettings {
     pub scopes: Vec<String>,
     /// Whether the broker's own users have the permissions instead.
     pub has_internal_permissions: bool,
+}
+
+impl UserLookup {
+    /// Whether the user's DN is known after a login.
+    #[must_use]
+    pub fn finds_dn(&self) -> bool {
+        !matches!(self, UserLookup::Pattern(pattern) if !pattern.contains('='))
+    }
 }

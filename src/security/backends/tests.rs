@@ -1,10 +1,10 @@
 //! The cache, with a service whose answers the tests set.
 
-use crate::account::{Login, Question};
+use crate::account::{Login, Question, Subject};
 use crate::cache::Cache;
-use crate::{Outage, Service};
+use crate::{Accepted, Outage, Service};
 use fairlead_auth::LoginFault;
-use fairlead_auth::backend::{Account, Grant, Permissions};
+use fairlead_auth::backend::{Account, Backend, Grant, LoginOrigin, Permissions};
 use fairlead_auth::needs::Right;
 use parking_lot::Mutex;
 use std::net::Ipv4Addr;
@@ -18,28 +18,34 @@ const CACHE_TIME: Duration = Duration::from_secs(60);
 struct Script {
     is_away: bool,
     refuses_logins: bool,
+    /// A queue or a client id.
     refused_name: &'static str,
     requests: usize,
 }
 
 impl Service for Arc<Mutex<Script>> {
-    fn log_in(&self, _: &Login, _: &str) -> Result<Option<Grant>, Outage> {
+    fn log_in(&self, login: &Login, _: &str, _: Option<&Accepted>) -> Result<Option<Accepted>, Outage> {
         let mut script = self.lock();
         script.requests += 1;
         let grant = Grant { backend: "test".to_owned(), tags: Vec::new(), permissions: Permissions::Asked };
         if script.is_away {
             Err(Outage::Silent("away".to_owned()))
         } else {
-            Ok((!script.refuses_logins).then_some(grant))
+            let is_refused = script.refuses_logins || login.client_id.as_deref() == Some(script.refused_name);
+            Ok((!is_refused).then_some(Accepted { grant, version: None }))
         }
     }
 
     fn allows(&self, login: &Login, _: &Grant, question: &Question) -> Result<bool, Outage> {
-        self.log_in(login, "")?;
-        Ok(question.permission.as_ref().is_none_or(|it| it.name != self.lock().refused_name))
+        self.log_in(login, "", None)?;
+        Ok(!matches!(&question.subject, Subject::Permission(it) if it.name == self.lock().refused_name))
     }
 
     fn checks_keys(&self) -> bool {
+        true
+    }
+
+    fn knows_clients(&self) -> bool {
         true
     }
 }
@@ -52,19 +58,43 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Fixture {
+        Fixture::with(CACHE_TIME, true)
+    }
+
+    fn with(cache_time: Duration, recheck: bool) -> Fixture {
         let script = Arc::<Mutex<Script>>::default();
         Fixture {
-            cache: Cache::new("test", Box::new(Arc::clone(&script)), CACHE_TIME),
+            cache: Cache::new("test", Box::new(Arc::clone(&script)), cache_time, recheck),
             script,
             now: Instant::now(),
         }
     }
 
     fn log_in(&self, password: &str) -> Result<Arc<dyn Account>, LoginFault> {
-        self.cache.log_in_at("ann", password.as_bytes(), (Ipv4Addr::LOCALHOST.into(), None), self.now)
+        self.log_in_from(password, 1, None)
     }
 
-    /// Runs the next round, and returns whether it reports a change.
+    fn log_in_from(
+        &self,
+        password: &str,
+        host: u8,
+        client_id: Option<&str>,
+    ) -> Result<Arc<dyn Account>, LoginFault> {
+        let origin = LoginOrigin {
+            from: Ipv4Addr::new(127, 0, 0, host).into(),
+            client_id,
+            vhost: None,
+            is_http: false,
+        };
+        self.cache.log_in_at("ann", password.as_bytes(), &origin, self.now)
+    }
+
+    /// The number of requests since the last call.
+    fn requests(&self) -> usize {
+        std::mem::take(&mut self.script.lock().requests)
+    }
+
+    /// Runs the next round, and returns whether connections have to look up their permissions.
     fn round(&mut self) -> bool {
         let changed = AtomicBool::new(false);
         self.now += CACHE_TIME / 2;
@@ -83,11 +113,13 @@ fn an_outage_refuses_what_is_new_and_keeps_what_is_in_use() {
     let account = fixture.log_in("secret").unwrap();
     assert!(may_read(&account, "orders"));
     fixture.script.lock().is_away = true;
-    assert!(!fixture.round() && !fixture.round());
+    fixture.round();
+    fixture.round();
+    assert_eq!(fixture.cache.status().problem.as_deref(), Some("away"));
     assert!(may_read(&account, "orders") && !may_read(&account, "invoices"));
     assert!(matches!(fixture.log_in("secret"), Err(LoginFault::BackendUnavailable(..))));
     fixture.script.lock().is_away = false;
-    assert!(may_read(&account, "invoices"));
+    assert!(may_read(&account, "invoices") && fixture.cache.status().problem.is_none());
 }
 
 #[test]
@@ -102,16 +134,62 @@ fn a_login_after_an_outage_does_not_hide_the_earlier_one_from_the_next_round() {
 }
 
 #[test]
-fn a_round_reports_changed_and_forgotten_answers() {
+fn a_round_renews_only_the_answers_in_use() {
     let mut fixture = Fixture::new();
     let account = fixture.log_in("secret").unwrap();
-    assert!(may_read(&account, "orders") && !fixture.round());
-    fixture.script.lock().refused_name = "orders";
-    assert!(may_read(&account, "orders") && fixture.round() && !may_read(&account, "orders"));
     assert!((0..5000).all(|number| may_read(&account, &number.to_string())));
-    fixture.script.lock().requests = 0;
-    assert!(fixture.round());
-    assert!(fixture.script.lock().requests <= 1025);
+    fixture.requests();
+    assert!(fixture.round() && fixture.requests() <= 1025);
+    assert!(may_read(&account, "4999") && fixture.round());
+    assert_eq!(fixture.requests(), 2, "the login and one answer");
+    fixture.script.lock().refused_name = "4998";
+    assert!(!may_read(&account, "4998"), "an answer that was not renewed is asked for again");
+    fixture.script.lock().is_away = true;
+    assert!(may_read(&account, "4997"), "it still counts during an outage");
+}
+
+#[test]
+fn a_changed_password_is_sent_once_for_all_addresses_and_reconnections() {
+    let mut fixture = Fixture::new();
+    let accounts: Vec<_> = (1..=6).map(|host| fixture.log_in_from("old", host, None).unwrap()).collect();
+    fixture.script.lock().refuses_logins = true;
+    fixture.requests();
+    assert!(fixture.round() && accounts.iter().all(|it| it.grant().is_none()));
+    assert!((1..=6).all(|host| fixture.log_in_from("old", host, None).is_err()));
+    assert_eq!(fixture.requests(), 1);
+    fixture.script.lock().refuses_logins = false;
+    assert!(fixture.log_in("new").is_ok());
+    fixture.now += CACHE_TIME;
+    assert!(fixture.log_in("old").is_ok(), "an account can be enabled again");
+}
+
+#[test]
+fn a_refused_client_id_spares_the_others_and_a_refused_password_is_sent_twice() {
+    let mut fixture = Fixture::new();
+    let ids: Vec<_> = (0..20).map(|number| number.to_string()).collect();
+    let accounts: Vec<_> = ids.iter().map(|id| fixture.log_in_from("old", 1, Some(id)).unwrap()).collect();
+    fixture.script.lock().refused_name = "7";
+    fixture.round();
+    assert_eq!(accounts.iter().filter(|it| it.grant().is_some()).count(), 19);
+    fixture.script.lock().refuses_logins = true;
+    fixture.requests();
+    assert!(fixture.round() && accounts.iter().all(|it| it.grant().is_none()));
+    assert!(ids.iter().all(|id| fixture.log_in_from("old", 1, Some(id)).is_err()));
+    assert_eq!(fixture.requests(), 2);
+}
+
+#[test]
+fn without_a_cache_each_login_is_asked_for_and_an_idle_one_is_not() {
+    let mut fixture = Fixture::with(Duration::ZERO, false);
+    let account = fixture.log_in("secret").unwrap();
+    fixture.script.lock().refused_name = "orders";
+    assert!(!may_read(&account, "orders"));
+    fixture.script.lock().refused_name = "";
+    assert!(may_read(&account, "orders") && may_read(&account, "orders"));
+    assert_eq!(fixture.requests(), 3);
+    assert!(fixture.round() && !fixture.round() && fixture.requests() == 0);
+    fixture.script.lock().refuses_logins = true;
+    assert!(fixture.log_in("secret").is_err() && account.grant().is_some());
 }
 
 #[test]

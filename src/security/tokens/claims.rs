@@ -1,6 +1,7 @@
 //! Finds the user and the scopes in the claims of a token.
 
 use crate::issuer::Issuer;
+use fairlead_auth::variables::level;
 use serde_json::Value;
 
 /// The longest claim that a variable stands for, in bytes.
@@ -47,14 +48,15 @@ pub(crate) fn scopes(claims: &Value, issuer: &Issuer) -> Vec<String> {
     direct
         .chain(aliased)
         .filter(|scope| !scope.is_empty())
-        .map(|scope| with_variables(scope, claims))
+        .filter_map(|scope| with_variables(scope, claims))
         .collect()
 }
 
 /// Replaces each `{CLAIM}` in the patterns of a permission. The value is percent-encoded, so that it is matched as plain text.
-fn with_variables(scope: &str, claims: &Value) -> String {
+/// In a routing key it is one level, and the result is `None` if it cannot be.
+fn with_variables(scope: &str, claims: &Value) -> Option<String> {
     let Some((right, mut rest)) = scope.split_once(':').filter(|(right, _)| *right != "tag") else {
-        return scope.to_owned();
+        return Some(scope.to_owned());
     };
     let mut result = format!("{right}:");
     while let Some((before, after)) = rest.split_once('{') {
@@ -64,6 +66,8 @@ fn with_variables(scope: &str, claims: &Value) -> String {
         let value = variable.and_then(|(name, behind)| Some((claims.get(name)?.as_str()?, behind)));
         match value.filter(|(value, _)| (1..=MAX_VARIABLE_BYTES).contains(&value.len())) {
             Some((value, behind)) => {
+                let is_in_key = result.matches('/').count() >= 2;
+                let value = if is_in_key { level(value)? } else { value.to_owned() };
                 result +=
                     &value.replace('%', "%25").replace('*', "%2A").replace('/', "%2F").replace('{', "%7B");
                 rest = behind;
@@ -74,5 +78,5 @@ fn with_variables(scope: &str, claims: &Value) -> String {
             }
         }
     }
-    result + rest
+    Some(result + rest)
 }

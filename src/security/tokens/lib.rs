@@ -20,7 +20,7 @@ mod tests;
 pub use issuer::{ALGORITHMS, Algorithm, DEFAULT_ALGORITHMS, Issuer, KeySource, Kind};
 pub use jwt::{MAX_TOKEN_BYTES, Token, is_token};
 
-pub use sign_on::{Authorization, ConsoleClient, SignOn};
+pub use sign_on::{Authorization, ConsoleClient, Proof, SignOn, SignedOn};
 
 use jwt::Jwt;
 use source::Source;

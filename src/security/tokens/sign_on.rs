@@ -2,7 +2,7 @@
 //!
 //! The browser keeps the state and the verifier, so the two steps may reach different nodes.
 
-use crate::issuer::{Issuer, KeySource};
+use crate::issuer::{Issuer, KeySource, Kind};
 use crate::{Verifier, fetch};
 use oauth2::basic::{
     BasicErrorResponse, BasicRevocationErrorResponse, BasicTokenIntrospectionResponse, BasicTokenType,
@@ -10,7 +10,8 @@ use oauth2::basic::{
 use oauth2::{
     AuthUrl, AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointNotSet, EndpointSet,
     ExtraTokenFields, HttpRequest, HttpResponse, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl,
-    RequestTokenError, Scope, StandardRevocableToken, StandardTokenResponse, TokenResponse, TokenUrl,
+    RefreshToken, RequestTokenError, Scope, StandardRevocableToken, StandardTokenResponse, TokenResponse,
+    TokenUrl,
 };
 use serde::{Deserialize, Serialize};
 use std::path::Path;
@@ -44,6 +45,24 @@ pub struct Authorization {
     pub state: String,
     /// The PKCE verifier.
     pub verifier: String,
+}
+
+/// What a browser gives for a token.
+pub enum Proof {
+    /// The provider's code, and the PKCE verifier.
+    Code(String, String),
+    /// The refresh token of an earlier response.
+    Refresh(String),
+}
+
+/// A token for the broker.
+pub struct SignedOn {
+    /// The token.
+    pub token: String,
+    /// The seconds until it expires.
+    pub expires_in: u64,
+    /// The proof for the next token, if the provider has issued one.
+    pub refresh_token: Option<String>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -133,43 +152,52 @@ impl<'a> SignOn<'a> {
         Ok(Authorization { url: url.into(), state: state.into_secret(), verifier: verifier.into_secret() })
     }
 
-    /// Exchanges a code for the access token, or for the ID token if only that is valid for the broker.
+    /// Exchanges a proof for the access token, or for the ID token if only that opens the console.
     ///
     /// # Errors
-    /// The provider refuses the code, or neither token is valid.
-    pub fn finish(
-        &self,
-        redirect: &str,
-        (code, verifier): (String, String),
-        now_seconds: u64,
-    ) -> Result<String, String> {
+    /// The provider refuses the proof, or neither token is of use.
+    pub fn finish(&self, redirect: &str, proof: Proof, now_seconds: u64) -> Result<SignedOn, String> {
         let client = self.client(redirect)?;
         let agent = fetch::agent("token_endpoint", client.token_uri(), self.authorities())?;
         let send = |request: HttpRequest| -> io::Result<HttpResponse> {
             let (head, body) = agent.run(request).map_err(ureq::Error::into_io)?.into_parts();
             Ok(HttpResponse::from_parts(head, fetch::limited(body.into_reader())?))
         };
-        let request = client
-            .exchange_code(AuthorizationCode::new(code))
-            .set_pkce_verifier(PkceCodeVerifier::new(verifier));
-        let response = request.request(&send).map_err(|error| match error {
+        let response = match proof {
+            Proof::Code(code, verifier) => client
+                .exchange_code(AuthorizationCode::new(code))
+                .set_pkce_verifier(PkceCodeVerifier::new(verifier))
+                .request(&send),
+            Proof::Refresh(token) => client.exchange_refresh_token(&RefreshToken::new(token)).request(&send),
+        };
+        let response = response.map_err(|error| match error {
             RequestTokenError::ServerResponse(refusal) => {
-                format!("the provider refused the code: {:.300}", refusal.to_string())
+                format!("the provider refused to issue a token: {:.300}", refusal.to_string())
             }
             RequestTokenError::Request(error) => format!("token_endpoint cannot be reached: {error}"),
             _ => "token_endpoint has sent an invalid response".to_owned(),
         })?;
-        let check = |token: &String| {
-            if let Some(refetch) = self.verifier.refetch(token.as_bytes(), now_seconds) {
-                refetch();
-            }
-            self.verifier.verify(token.as_bytes(), now_seconds).map(|_| token.clone())
-        };
-        check(response.access_token().secret()).or_else(|access| {
+        let check = |token: &String| Ok((token.clone(), self.check(token, now_seconds)?));
+        let (token, expires) = check(response.access_token().secret()).or_else(|access: String| {
             let id = response.extra_fields().id_token.as_ref().map_or(Err("there is none".to_owned()), check);
             id.map_err(|id| {
                 format!("the broker accepts neither the access token ({access}) nor the ID token ({id})")
             })
-        })
+        })?;
+        let refresh_token = response.refresh_token().map(|token| token.secret().clone());
+        Ok(SignedOn { token, expires_in: expires.saturating_sub(now_seconds), refresh_token })
+    }
+
+    /// Checks that a token opens the console, and returns when it expires.
+    fn check(&self, token: &str, now_seconds: u64) -> Result<u64, String> {
+        if let Some(refetch) = self.verifier.refetch(token.as_bytes(), now_seconds) {
+            refetch();
+        }
+        let token = self.verifier.verify(token.as_bytes(), now_seconds)?;
+        if token.kind == Kind::OAuth2 && !token.scopes.iter().any(|scope| scope.starts_with("tag:")) {
+            let claims = self.issuer.scope_claims.join(", ");
+            return Err(format!("it is valid, but its claim {claims} grants user {:?} no tag", token.user));
+        }
+        Ok(token.expires)
     }
 }

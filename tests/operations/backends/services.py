@@ -79,10 +79,14 @@ class HttpService(ThreadingHTTPServer):
 
 BASE = "dc=example"
 PEOPLE = f"ou=people,{BASE}"
+ROOT = f"cn=root,{BASE}"
 
 
 class Directory:
-    """Has the users in `names` and the account `cn=broker`, all with the password `secret`, and the groups in `groups`."""
+    """Has the users in `names` and the account `cn=broker`, all with the password `secret`, and the groups in `groups`.
+
+    Five wrong passwords lock an account.
+    """
 
     def __init__(self, folder, pair):
         self.root, self.folder, self.process = Path(provided("OPENLDAP")), folder, None
@@ -91,10 +95,11 @@ class Directory:
         self.environment = os.environ | {"LD_LIBRARY_PATH": ":".join(map(str, self.root.glob("**/lib/*-linux-gnu")))}
         schemas = "".join(f"include {self.root}/etc/ldap/schema/{name}.schema\n" for name in ["core", "cosine"])
         (folder / "slapd.conf").write_text(
-            f"{schemas}modulepath {self.root}/usr/lib/ldap\nmoduleload back_mdb\n"
+            f"{schemas}modulepath {self.root}/usr/lib/ldap\nmoduleload back_mdb\nmoduleload ppolicy\n"
             # A bind with a name and an empty password then succeeds, as it does in many directories.
             f"allow bind_anon_dn\nTLSCertificateFile {pair.certificate}\nTLSCertificateKeyFile {pair.key}\nsecurity simple_bind=1\n"
-            f"database mdb\nsuffix {BASE}\ndirectory {folder}\naccess to * by users read by anonymous auth\n"
+            f"database mdb\nsuffix {BASE}\ndirectory {folder}\nrootdn {ROOT}\nrootpw secret\n"
+            f"access to * by users read by anonymous auth\noverlay ppolicy\nppolicy_default cn=policy,{BASE}\n"
         )
 
     def entries(self):
@@ -104,8 +109,11 @@ class Directory:
         yield f"dn: {BASE}\nobjectClass: domain\ndc: example"
         yield f"dn: {PEOPLE}\nobjectClass: organizationalUnit\nou: people"
         yield f"dn: cn=broker,{BASE}\nobjectClass: person\ncn: broker\nsn: broker\nuserPassword: secret"
+        policy = "pwdAttribute: userPassword\npwdLockout: TRUE\npwdMaxFailure: 5\npwdLockoutDuration: 900"
+        yield f"dn: cn=policy,{BASE}\nobjectClass: device\nobjectClass: pwdPolicy\ncn: policy\n{policy}"
         for name in self.names:
-            yield f"dn: {dn(name)}\nobjectClass: account\nobjectClass: simpleSecurityObject\nuid: {name}\nuserPassword: secret"
+            classes = "objectClass: account\nobjectClass: simpleSecurityObject"
+            yield f"dn: {dn(name)}\n{classes}\nuid: {name}\nhost: {name}@corp.example\nuserPassword: secret"
         for group, members in self.groups.items():
             yield f"dn: cn={group},{BASE}\nobjectClass: groupOfNames\ncn: {group}\n" + "\n".join(f"member: {dn(name)}" for name in members)
 
@@ -125,6 +133,16 @@ class Directory:
 
         until(is_listening, "the start of slapd")
         return self
+
+    def tool(self, name, *words):
+        command = [self.root / "usr/bin" / name, "-H", f"ldaps://{self.tls}", "-x", "-D", ROOT, "-w", "secret", *words]
+        return subprocess.check_output(command, env=self.environment | {"LDAPTLS_REQCERT": "never"}, text=True)
+
+    def set_password(self, name, password):
+        self.tool("ldappasswd", "-s", password, f"uid={name},{PEOPLE}")
+
+    def is_locked(self, name):
+        return "pwdAccountLockedTime:" in self.tool("ldapsearch", "-LLL", "-b", f"uid={name},{PEOPLE}", "pwdAccountLockedTime")
 
     def close(self):
         if self.process:

@@ -1,6 +1,7 @@
 """Logins and permissions from a service with the protocol of RabbitMQ's HTTP backend."""
 
 import json
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -69,6 +70,10 @@ def conf(service, method):
     return f"auth_backends.1 = http\nauth_http.http_method = {method}\n{paths}"
 
 
+def cached(milliseconds):
+    return f"auth_backends.1 = cache\nauth_cache.cached_backend = http\nauth_cache.cache_ttl = {milliseconds}\n"
+
+
 def questions(service):
     # RabbitMQ also passes on what it knows about the client, which depends on its version.
     keys = {"username", "password", "vhost", "ip", "tags", "resource", "name", "permission", "routing_key"}
@@ -78,7 +83,7 @@ def questions(service):
 
 @pytest.mark.parametrize("method", ["get", "post"])
 def test_the_service_is_asked_each_question_once(make_node, service, method):
-    server = make_node(conf(service, method) + "auth_cache.cache_ttl = 3600000", kind=Server).start()
+    server = make_node(conf(service, method) + cached(3_600_000), kind=Server).start()
     work(server.port)
     work(server.port)
     asked = [(kind, it.get("permission"), it.get("name"), it.get("routing_key")) for kind, it in service.requests]
@@ -239,3 +244,79 @@ def test_every_question_about_an_mqtt_client_has_its_id(start, service):
         asked = [(kind, question) for kind, question in service.requests if question["client_id"] == client_id]
         assert {kind for kind, _ in asked} == {"user", "vhost", "resource", "topic"}
         assert {question["variable_map.client_id"] for kind, question in asked if kind == "topic"} == {client_id}
+
+
+def test_a_device_is_checked_as_rabbitmq_checks_it(start, service):
+    node, decide = start(), service.decide
+    queues = {"mqtt-subscription-d1qos1"}
+    service.decide = lambda kind, it: "deny" if it.get("resource") == "queue" and it["name"] not in queues else decide(kind, it)
+    Client(node).put("vhosts/tenant")
+    with Mqtt(node.port) as client:
+        assert client.connect("d1", user="tenant:ann", password="secret").reason == 0
+        assert client.subscribe("a/b") == [1]
+        assert service.requests[0] == ("user", {"username": "ann", "password": "secret", "client_id": "d1", "vhost": "tenant"})
+        rounds = count(service, "user")
+        until(lambda: count(service, "user") >= rounds + 4, "more rounds")
+        assert client.publish("a/b") == 0
+    assert {it["name"] for _, it in service.requests if it.get("resource") == "queue"} == queues
+
+
+def count(service, kind):
+    return sum(asked == kind for asked, _ in service.requests)
+
+
+def test_only_what_a_connection_depends_on_is_asked_again(start, service):
+    channel = channel_of(start(), "ann")
+    channel.basic_consume(channel.queue_declare("orders").method.queue, print)
+    for number in range(50):
+        channel.basic_publish("amq.topic", f"key.{number}", b"")
+
+    def last_rounds_are_idle():
+        service.requests.clear()
+        until(lambda: count(service, "user") >= 3, "three rounds")
+        return {(kind, it.get("permission")) for kind, it in service.requests} == {("user", None), ("vhost", None), ("resource", "read")}
+
+    until(last_rounds_are_idle, "rounds without the routing keys")
+    service.denied = {"key.7"}
+    assert is_forbidden(channel.basic_publish, "amq.topic", "key.7", b"")
+
+
+def test_the_stand_in_asks_at_each_login_and_not_for_idle_clients(make_node, service):
+    # The cache makes the rounds short. Without it, they are 30 s apart.
+    server = make_node(conf(service, "post") + cached(200), kind=Server).start()
+    idle, service.users["web"] = channel_of(server, "ann"), "management"
+    idle.basic_consume(idle.queue_declare("orders").method.queue, print)
+    idle.basic_publish("amq.topic", "key", b"")
+    service.requests.clear()
+    del service.users["ann"]
+    session = Session(server, "web", "secret")
+    until(lambda: count(service, "user") >= 6, "the rounds for a session of the console")
+    assert {it["username"] for _, it in service.requests} == {"web"}
+    service.denied = {"key"}
+    assert is_forbidden(idle.basic_publish, "amq.topic", "key", b"") and idle.connection.is_open
+    del service.users["web"]
+    until(lambda: session.status(server) == 401, "the end of the session")
+
+    server, service.users["ann"] = make_node(conf(service, "post"), kind=Server).start(), ""
+    connection, service.denied = server.connect(**login("ann")), {"orders"}
+    assert is_forbidden(connection.channel().queue_declare, "orders")
+    service.denied = set()
+    assert not is_forbidden(connection.channel().queue_declare, "orders")
+    del service.users["ann"]
+    assert is_refused(server, "ann")
+
+
+def test_an_unusable_backend_shows_in_health_a_metric_and_a_finding(start, service):
+    api = Client(node := start())
+
+    def report():
+        with urllib.request.urlopen(f"{node.http}/health/ready") as health, urllib.request.urlopen(f"{node.http}/metrics") as metrics:
+            return json.load(health), 'fairlead_login_backend_up{backend="http"} 1' in metrics.read().decode()
+
+    service.status = 500
+    assert is_refused(node, "ann")
+    health, is_up = report()
+    assert health["status"] == "degraded" and "login backend http" in json.dumps(health) and not is_up
+    until(lambda: "login_backend" in [finding["code"] for finding in api.get("findings")], "the finding")
+    service.status = 200
+    assert not is_refused(node, "ann") and report() == ({"status": "ok", "reasons": []}, True)

@@ -1,6 +1,7 @@
 """Logins and groups from a real OpenLDAP server, which accepts passwords only over TLS."""
 
 import json
+import socket
 from contextlib import closing
 
 import pika
@@ -11,7 +12,7 @@ from operations.backends.services import BASE, PEOPLE, Directory, is_refused, lo
 from operations.drop_in.server import Server
 from support.certificates import Authority
 from support.session import Session
-from support.waiting import pump_until, until
+from support.waiting import TIMEOUT, pump_until, until
 
 pytestmark = pytest.mark.extended
 
@@ -33,9 +34,9 @@ def directory(tmp_path, authority):
 
 @pytest.fixture
 def start(make_node, directory, authority):
-    def start(lookup=PATTERN, **more):
+    def start(lookup=PATTERN, cache="1 s", **more):
         ldap = {"urls": [f"ldaps://{directory.tls}"], "authorities": str(authority.file), "groups": GROUPS, "scopes": ["configure:*/{username}.*"]}
-        return make_node(json.dumps({"auth_backends": {"order": ["ldap", "internal"], "cache": "1 s", "ldap": ldap | lookup | more}})).start()
+        return make_node(json.dumps({"auth_backends": {"order": ["ldap", "internal"], "cache": cache, "ldap": ldap | lookup | more}})).start()
 
     return start
 
@@ -58,6 +59,43 @@ def test_groups_give_permissions_and_names_stay_text(start, lookup):
         assert is_refused(node, user, password), user
     assert is_refused(node, "ann ")
     assert not is_refused(node, "guest", "guest") and "unavailable" not in node.log()
+    assert node.log().count(f"cn=gone,{BASE}") == 1
+
+
+def stomp_login(node, host, password):
+    """The connection, if the login from this address succeeds."""
+    client = socket.create_connection(("127.0.0.1", node.port), TIMEOUT, source_address=(f"127.0.0.{host}", 0))
+    client.sendall(f"CONNECT\naccept-version:1.2\nhost:/\nlogin:ann\npasscode:{password}\n\n\0".encode())
+    return client if client.recv(999).startswith(b"CONNECTED") else client.close()
+
+
+@pytest.mark.parametrize("lookup", [PATTERN, SEARCH], ids=["pattern", "search"])
+def test_a_password_change_under_20_connections_locks_no_account(start, directory, lookup):
+    node = start(lookup, cache="4 s")
+    workers = [stomp_login(node, 10 + number % 6, "secret") for number in range(20)]
+    directory.set_password("ann", "changed")
+    for worker in workers:
+        with worker:
+            assert worker.recv(999).startswith(b"ERROR")
+    assert not any(stomp_login(node, 10 + number, "secret") for number in range(6))
+    assert not is_refused(node, "ann", "changed")
+
+
+def test_a_lockout_by_another_client_closes_no_connection(start, directory):
+    node = start(SEARCH)
+    channel, other = node.connect(**login("ann")).channel(), node.connect(**login("bob"))
+    assert not any(stomp_login(node, 10 + number, "wrong") for number in range(5)) and directory.is_locked("ann")
+    directory.set_password("bob", "changed")
+    with pytest.raises(pika.exceptions.ConnectionClosedByBroker, match="no longer accepts"):
+        pump_until(other, lambda: False, "a round after the lockout")
+    channel.queue_declare("shop.orders")
+
+
+def test_groups_are_refused_if_no_dn_is_known(make_node):
+    ldap = {"urls": ["ldap://127.0.0.1:1"], "user_dn": "{username}@corp.example", "groups": GROUPS}
+    node = make_node(json.dumps({"auth_backends": {"order": ["ldap"], "ldap": ldap}}))
+    node.spawn()
+    assert node.ended() == 2 and "no group could match" in node.log()
 
 
 def test_the_password_for_searches_may_be_in_a_file(start, tmp_path):
@@ -93,10 +131,11 @@ def test_rabbitmqs_keys_configure_the_directory(make_node, directory, authority)
         "port": directory.tls.split(":")[1],
         "use_ssl": "true",
         "ssl_options.cacertfile": authority.file,
-        "dn_lookup_attribute": "uid",
+        "dn_lookup_attribute": "host",
+        "user_dn_pattern": "${username}@corp.example",
         "dn_lookup_base": PEOPLE,
         "dn_lookup_bind.user_dn": SEARCH["bind_dn"],
         "dn_lookup_bind.password": "secret",
     }
     server = make_node("auth_backends.1 = ldap\n" + "".join(f"auth_ldap.{key} = {value}\n" for key, value in settings.items()), kind=Server).start()
-    assert may_declare(server, "bob", "anything") and is_refused(server, "guest", "guest")
+    assert may_declare(server, "bob", "anything") and is_refused(server, "guest", "guest") and is_refused(server, "bob@corp.example")

@@ -10,6 +10,8 @@ from support.waiting import TIMEOUT
 PROGRAMS = ["rabbitmq-server", "rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-plugins"]
 # Without these lines, the broker would listen on RabbitMQ's ports on all interfaces.
 LOOPBACK = "listeners.tcp.default = 127.0.0.1:0\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = 0\n"
+# The file conf.d/10-defaults.conf, which both images have.
+IMAGE_DEFAULTS = "loopback_users.guest = false\nlog.console = true\n"
 
 
 class Server(Node):
@@ -20,6 +22,7 @@ class Server(Node):
         for name in PROGRAMS:
             (self.folder / name).symlink_to(self.binary)
         (self.folder / "conf.d").mkdir()
+        (self.folder / "conf.d/10-defaults.conf").write_text(IMAGE_DEFAULTS)
         (self.folder / "rabbitmq.conf").write_text(LOOPBACK + conf)
         (self.folder / "plugins").write_text(f"[{plugins}].")
         # The path of a socket must be short.

@@ -2,6 +2,7 @@
 
 import json
 import re
+import socket
 import ssl
 import subprocess
 import urllib.error
@@ -15,9 +16,10 @@ from operations.drop_in.server import Server
 from support.certificates import Authority
 from support.client import Client
 from support.node import binary
-from support.waiting import until
+from support.waiting import TIMEOUT, until
 
 SAMPLES = sorted(Path(__file__).with_name("samples").iterdir())
+LOOKUP = "dn_lookup_bind.user_dn = uid=broker\ndn_lookup_bind.password = secret\ndn_lookup_base = dc=x\ndn_lookup_attribute = mail\n"
 SAVED_AS = {
     "Windows line endings": lambda text: text.replace("\n", "\r\n").encode(),
     "Notepad": lambda text: text.replace("\n", "\r\n").encode("utf-8-sig"),
@@ -46,6 +48,16 @@ def is_refused(server, **options):
     except (pika.exceptions.AMQPConnectionError, ssl.SSLError):
         return True
     return False
+
+
+def admits_guest_from_afar(server):
+    """The broker needs `proxy_protocol`, with which a client names its own address."""
+    start_ok = pika.frame.Method(0, pika.spec.Connection.StartOk({}, "PLAIN", "\0guest\0guest"))
+    with socket.create_connection(("127.0.0.1", server.port), TIMEOUT) as client:
+        client.sendall(b"PROXY TCP4 192.0.2.7 127.0.0.1 12345 5672\r\nAMQP\0\0\x09\x01")
+        client.recv(4096)
+        client.sendall(start_ok.marshal())
+        return isinstance(getattr(pika.frame.decode_frame(client.recv(4096))[1], "method", None), pika.spec.Connection.Tune)
 
 
 @pytest.mark.parametrize("sample", SAMPLES, ids=lambda path: path.stem)
@@ -113,6 +125,7 @@ def test_a_malformed_file_is_refused_with_its_line(tmp_path, content, expected):
         "credential_validator.min_length = 20",
         "default_pass = encrypted:abc",
         "default_queue_type = stream",
+        "ssl_cert_login_san_index = 1",
         "listeners.ssl.default = 5671",
         "listeners.tcp.other = 127.0.0.1:1",
     ],
@@ -168,11 +181,76 @@ def test_the_creator_of_a_virtual_host_may_use_it(make_node):
     assert not is_refused(server, virtual_host="made") and is_refused(server, virtual_host="other")
 
 
-@pytest.mark.parametrize(("key", "users"), [("load_definitions", ["ann"]), ("management.load_definitions", ["ann", "guest"])])
-def test_definitions_replace_the_default_user_unless_the_plugin_loads_them(make_node, tmp_path, key, users):
-    (file := tmp_path / "definitions.json").write_text(json.dumps({"users": [{"name": "ann", "password": "secret", "tags": ""}]}))
-    server = make_node(f"{key} = {file}", kind=Server).start()
-    assert [line.split()[0] for line in server.ctl("list_users").splitlines()] == users
+@pytest.mark.parametrize("key", ["load_definitions", "management.load_definitions", "definitions.local.path", "Erlang", "own file"])
+def test_there_is_no_default_user_beside_definitions(make_node, tmp_path, key):
+    users = [{"name": name, "password": "secret", "tags": ""} for name in ["ann", "bob"]]
+    (file := tmp_path / "definitions.json").write_text(json.dumps({"users": users}))
+    arguments = f'-rabbitmq_management load_definitions "{file}"' if key == "Erlang" else ""
+    server = make_node(f"{key} = {file}" if "definitions" in key else "", kind=Server, SERVER_ADDITIONAL_ERL_ARGS=arguments)
+    if key == "own file":
+        (own := tmp_path / "own.yaml").write_text(f"definitions: {file}")
+        server.environment |= {"FAIRLEAD_CONFIG": str(own), "RABBITMQ_DEFAULT_USER": "ann"}
+    assert server.start().ctl("list_users").splitlines() == ["ann\t[]", "bob\t[]"]
+
+
+@pytest.mark.parametrize(("conf", "has_defaults", "is_open"), [("", True, True), ("", False, False), ("loopback_users.guest = true", True, False)])
+def test_only_the_images_file_opens_guest(make_node, conf, has_defaults, is_open):
+    server = make_node(f"proxy_protocol = true\n{conf}", kind=Server)
+    if not has_defaults:
+        (server.folder / "conf.d/10-defaults.conf").unlink()
+    assert admits_guest_from_afar(server.start()) == is_open
+    assert ("guest may log in from other machines" in server.log()) == is_open
+
+
+def test_the_default_queue_type_decides_on_policies_and_declarations(make_node):
+    server = make_node("default_queue_type = quorum\nquorum_queue.property_equivalence.relaxed_checks_on_redeclaration = true", kind=Server).start()
+    server.ctl("set_policy", "failed", "^work", '{"dead-letter-exchange": "", "dead-letter-routing-key": "dead"}', "--apply-to", "quorum_queues")
+    channel = server.connect().channel()
+    channel.confirm_delivery()
+    for name in "work", "dead":
+        channel.queue_declare(name, durable=True)
+    channel.basic_publish("", "work", b"job")
+    channel.basic_reject(channel.basic_get("work")[0].delivery_tag, requeue=False)
+    until(lambda: channel.queue_declare("dead", passive=True).method.message_count == 1, "the dead letter")
+    for kind in "quorum", "classic":
+        channel.queue_declare("work", durable=True, arguments={"x-queue-type": kind})
+    with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="x-max-length"):
+        channel.queue_declare("work", durable=True, arguments={"x-queue-type": "classic", "x-max-length": 1})
+    server.ctl("add_vhost", "plain")
+    server.ctl("add_vhost", "classic", "--default-queue-type", "classic")
+    server.kill()
+    assert server.start().ctl("list_vhosts", "name", "default_queue_type").split() == ["/", "quorum", "classic", "classic", "plain", "quorum"]
+
+
+@pytest.mark.parametrize(
+    ("lines", "code", "expected"),
+    [
+        (f"{LOOKUP}user_dn_pattern = ${{username}}@corp.example", 0, '"(mail={username}@corp.example)"'),
+        (f"{LOOKUP}user_dn_pattern = *(${{ad_user}})", 0, r'"(mail=\\2a\\28{ad_user}\\29)"'),
+        ("user_dn_pattern = ${ad_user}@corp.example\nother_bind = as_user", 0, 'user_dn: "{ad_user}@corp.example"'),
+        ("user_bind_pattern = ${username}\nuser_dn_pattern = ${ad_user}\ndn_lookup_attribute = uid", 3, "differs from user_bind_pattern"),
+        ("user_bind_pattern = ${username}\nuser_dn_pattern = ${ad_user}\nother_bind = anon", 0, 'user_dn: "{username}"'),
+        ("user_dn_pattern = uid=${vhost}", 3, "auth_ldap.user_dn_pattern: the value"),
+        ("use_ssl = true\nssl_options.verify = verify_none", 3, "expected its CA in ssl_options.cacertfile"),
+    ],
+    ids=range(7),
+)
+def test_the_keys_of_ldap_take_effect_or_are_refused(tmp_path, lines, code, expected):
+    conf = "auth_backends.1 = ldap\n" + "".join(f"auth_ldap.{line}\n" for line in ["servers.1 = localhost", *lines.splitlines()])
+    result = convert(tmp_path, conf)
+    assert result[0] == code and expected in result[1], result
+
+
+def test_what_usual_services_configure(make_node, tmp_path):
+    legacy = "ssl = true\nport = 15671\nssl_opts.certfile = c.pem\nssl_opts.keyfile = k.pem\nssl_opts.cacertfile = ca.pem"
+    code, output, _ = convert(tmp_path, "".join(f"management.listener.{line}\n" for line in legacy.splitlines()))
+    assert code == 0 and 'http: "[::]:15671"' in output and 'certificate: "c.pem"' in output
+    assert "4:1: load_definitions: a directory" in make_node(f"load_definitions = {tmp_path}", kind=Server).refusal()
+    assert "RABBITMQ_PASSWORD" in make_node(kind=Server, PASSWORD="secret").refusal()
+    (advanced := tmp_path / "advanced.config").write_text("[{kernel, [{inet_dist_use_interface, {127,0,0,1}}, {list, [1]}]}].")
+    make_node(kind=Server, PASSWORD="secret", DEFAULT_PASS="secret", ADVANCED_CONFIG_FILE=advanced).start()
+    advanced.write_text("[{kernel, []}, {rabbit, [{loopback_users, [x]}]}].")
+    assert "Erlang syntax" in make_node(kind=Server, ADVANCED_CONFIG_FILE=advanced).refusal()
 
 
 def test_the_port_for_metrics_serves_nothing_else(make_node):

@@ -69,9 +69,11 @@ def test_a_volume_of_rabbitmq_is_refused_and_left_as_it_is(start, tmp_path):
     assert [(path.name, path.stat().st_uid) for path in volume.rglob("*")] == [("mnesia", 0), ("rabbit@host", 0), ("quorum", 0)]
 
 
-def test_guest_stays_local_if_the_file_says_so(start, tmp_path):
+@pytest.mark.parametrize("target", ["/etc/rabbitmq/rabbitmq.conf", "/etc/rabbitmq/conf.d", "/etc/rabbitmq"])
+def test_guest_stays_local_if_the_file_says_so_or_a_mount_hides_the_defaults(start, tmp_path, target):
     (file := tmp_path / "rabbitmq.conf").write_text("loopback_users.guest = true")
-    container = start(mounts={"/etc/rabbitmq/rabbitmq.conf": file})
+    (directory := tmp_path / "empty").mkdir()
+    container = start(mounts={target: file if target.endswith(".conf") else directory})
     container.await_log(STARTED)
     with pytest.raises(AssertionError, match="ACCESS_REFUSED"):
         container.pass_message()

@@ -182,27 +182,33 @@ def test_a_console_must_be_allowed_to_write_its_requests(broker, connect, name):
 @each_protocol
 def test_the_name_in_a_topic_permission_is_text(broker, connect, face, who, other):
     client = connect(face, broker, who)
-    client.publish("amq.topic", f"{who}.news")
+    if not set(who) & set("/+#"):
+        client.publish("amq.topic", who.replace(".", "/").replace("*", "+") + ".news")
     client.publish("amq.direct", f"{other}.news")
     assert outcome(client.publish, "amq.topic", f"{other}.news") == face.FORBIDDEN
 
 
 @each_protocol
+def test_a_name_with_a_dot_does_not_reach_into_the_topics_of_another_user(broker, connect, face):
+    assert outcome(connect(face, broker, "a.c").publish, "amq.topic", "a.c.news") == face.FORBIDDEN
+
+
+@each_protocol
 def test_the_virtual_host_in_a_topic_permission_is_text(broker, connect, name, face):
-    broker.admin("PUT", "vhosts", "v.+")
-    broker.add_user(name, "v.+")
-    broker.admin("PUT", "topic-permissions", "v.+", name, exchange="amq.topic", write="^{vhost}$", read="")
-    client = connect(face, broker, name, vhost="v.+")
-    client.publish("amq.topic", "v.+")
-    assert outcome(client.publish, "amq.topic", "very") == face.FORBIDDEN
+    broker.admin("PUT", "vhosts", "v.?")
+    broker.add_user(name, "v.?")
+    broker.admin("PUT", "topic-permissions", "v.?", name, exchange="amq.topic", write="^{vhost}$", read="")
+    client = connect(face, broker, name, vhost="v.?")
+    client.publish("amq.topic", "v/?")
+    assert outcome(client.publish, "amq.topic", "v") == face.FORBIDDEN
 
 
-@pytest.mark.parametrize("key", ["#", "abc.#"])
+@pytest.mark.parametrize("key", ["#", "abc.#", "a.c.#"])
 @each_face
 def test_a_topic_permission_restricts_the_keys_of_bindings(broker, connect, name, face, key):
     client = connect(face, broker, "a.c")
     client.declare_queue(name)
-    client.bind("amq.topic", name, "a.c.#")
+    client.bind("amq.topic", name, "a/c.#")
     assert outcome(client.bind, "amq.topic", name, key) == face.FORBIDDEN
     if hasattr(face, "bind_exchange"):
         assert outcome(connect(face, broker, "a.c").bind_exchange, "amq.topic", "amq.fanout", key) == face.FORBIDDEN

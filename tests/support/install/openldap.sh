@@ -1,8 +1,8 @@
 #!/bin/bash
-# Unpacks Debian's OpenLDAP server, and the libraries that the machine lacks, into the current directory. Installing the
+# Unpacks Debian's OpenLDAP server and tools, and the libraries that the machine lacks, into the current directory. Installing the
 # package would start it as a service.
 set -euo pipefail
-apt-get download slapd || { apt-get update && apt-get download slapd; }
+apt-get download slapd ldap-utils || { apt-get update && apt-get download slapd ldap-utils; }
 for library in $(dpkg-deb --field slapd_*.deb Depends | tr ',' '\n' | awk '$1 ~ /^lib/ { print $1 }'); do
   dpkg-query --status "$library" &>/dev/null || apt-get download "$library" || true
 done

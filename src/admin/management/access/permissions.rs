@@ -10,7 +10,7 @@ use axum::http::Method;
 use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
-use fairlead_engine::access::Principal;
+use fairlead_engine::access::{Principal, Purpose};
 use fairlead_engine::administration::Command;
 use fairlead_engine::auth::needs::{Need, Right};
 use fairlead_engine::events::Actor;
@@ -44,7 +44,7 @@ impl Caller {
         })
     }
 
-    fn permit(&self, state: &AppState, vhost: &str, needs: &[Need<'_>]) -> Result<Actor, Fault> {
+    fn permit(&self, state: &AppState, vhost: &str, needs: (&[Need<'_>], Purpose)) -> Result<Actor, Fault> {
         let by = self.as_manager(state, vhost)?;
         if let Some(principal) = self.restricted(&[ADMINISTRATOR]) {
             state.administration.permit(principal, &by, vhost, needs)?;
@@ -59,14 +59,16 @@ impl Caller {
 
     /// Checks that the caller may see the contents of this queue's messages, which always needs a login.
     pub(crate) fn permit_reading(&self, state: &AppState, vhost: &str, queue: &str) -> Result<Actor, Fault> {
-        self.permit(state, vhost, &[Right::Read.queue(queue)])
+        self.permit(state, vhost, (&[Right::Read.queue(queue)], Purpose::Inspect))
     }
 
     /// Checks that the caller may purge this queue.
     pub(crate) fn permit_purge(&self, state: &AppState, vhost: &str, queue: &str) -> Result<Actor, Fault> {
         match self.requester {
             Requester::LocalMachine => Ok(self.actor("")),
-            Requester::User(..) | Requester::AnonymousReader(_) => self.permit_reading(state, vhost, queue),
+            Requester::User(..) | Requester::AnonymousReader(_) => {
+                self.permit(state, vhost, (&[Right::Read.queue(queue)], Purpose::Change))
+            }
         }
     }
 }
@@ -104,7 +106,7 @@ impl Manager {
     /// Checks that the user may give this command.
     pub(crate) fn permit(&self, state: &AppState, command: &Command) -> Result<Actor, Fault> {
         match command.needs() {
-            Some((vhost, needs)) => self.0.permit(state, vhost, &needs),
+            Some((vhost, needs)) => self.0.permit(state, vhost, (&needs, Purpose::Change)),
             None => self.0.tagged(&[ADMINISTRATOR]),
         }
     }
@@ -132,7 +134,12 @@ pub(crate) async fn check_virtual_host(
     if let Some(principal) = caller.restricted(free)
         && let Some(vhost) = named_host(&mut parts).await?
     {
-        state.administration.permit(principal, &caller.actor(&principal.name), &vhost, &[])?;
+        state.administration.permit(
+            principal,
+            &caller.actor(&principal.name),
+            &vhost,
+            (&[], Purpose::Inspect),
+        )?;
     }
     Ok(next.run(Request::from_parts(parts, body)).await)
 }

@@ -39,6 +39,7 @@ pub(crate) enum Code {
     DeadLetters,
     ConfigurationRefused,
     CertificateExpires,
+    LoginBackend,
 }
 
 /// How urgent a finding is.
@@ -68,6 +69,7 @@ impl Code {
             | Code::NodeAway
             | Code::QueueDown
             | Code::MessagesUnreadable
+            | Code::LoginBackend
             | Code::DeadLettersLost => Severity::Critical,
             _ => Severity::Warning,
         }
@@ -151,6 +153,9 @@ impl Code {
                 "Correct the file. The previous configuration stays in effect until then."
             }
             Code::CertificateExpires => "Replace the certificate's files. The broker reloads them.",
+            Code::LoginBackend => {
+                "Start the directory or the service, or correct its address and CA under auth_backends."
+            }
         }
     }
 }

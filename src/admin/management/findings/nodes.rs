@@ -76,6 +76,13 @@ pub(super) fn of_this_node(state: &AppState, scan: &Scan) -> Vec<Symptom> {
     };
     let mut symptoms: Vec<_> =
         crate::health::not_ready(state).iter().filter_map(|it| of_reason(it.reason)).collect();
+    let backends = state.broker.reports().login_backends().into_iter();
+    let problems: Vec<_> = backends.filter_map(|it| Some(format!("{}: {}", it.name, it.problem?))).collect();
+    if !problems.is_empty() {
+        let summary =
+            format!("A login backend is unusable, so its users cannot log in: {}", problems.join("; "));
+        symptoms.push(Symptom::new(Code::LoginBackend, node(), summary, &[]));
+    }
     let refusal = state
         .options
         .configuration

@@ -55,7 +55,7 @@ pub(crate) async fn deliver(request: QueueRequest<Deliver>) -> Result<Json<Repor
         let (filters, heads) =
             (filters.with_state(&[EntryState::Delayed])?, Collect::Messages { offset: 0, length: 0 });
         let mut finder = Finder::open(&session, &queue, filters, heads, TIME)?;
-        session.connection.caller().permit(&[Right::Write.exchange("")])?;
+        session.connection.caller().permit(&[Right::Read.queue(&queue), Right::Write.exchange("")])?;
         finder.spare_held();
         let mut waiting = find_all(&mut session, &mut finder).await?;
         waiting.sort_unstable();

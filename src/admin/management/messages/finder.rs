@@ -4,7 +4,6 @@ use super::Failure;
 use super::filters::{Filters, encode_cursor, encode_until};
 use super::session::{Received, Session};
 use crate::answers::Fault;
-use fairlead_engine::auth::needs::Right;
 use fairlead_engine::operations::Operations;
 use fairlead_engine::search::{Collect, Filter, Found, Search};
 use fairlead_kernel::queue::{Cursor, EntryState};
@@ -43,7 +42,7 @@ impl Finder {
         collect: Collect,
         time: Duration,
     ) -> Result<Finder, Failure> {
-        session.connection.caller().permit(&[Right::Read.queue(queue)])?;
+        session.connection.caller().permit_browsing(queue)?;
         let id = Operations::searchable(&session.connection, queue)?;
         let (mut filter, from, epoch) = filters.decode(state).ok_or(Fault::StaleCursor)?;
         Ok(Finder {

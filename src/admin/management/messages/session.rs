@@ -7,7 +7,6 @@ use super::Failure;
 use crate::AppState;
 use crate::access::Manager;
 use crate::answers::Fault;
-use fairlead_engine::auth::needs::Right;
 use fairlead_engine::events::Actor;
 use fairlead_engine::search::{Discard, Found, FoundMessage, Search};
 use fairlead_engine::{Broker, Connection};
@@ -201,7 +200,7 @@ impl Session {
         queue: &str,
         selector: Option<Selector>,
     ) -> Result<u64, Failure> {
-        self.connection.caller().permit(&[Right::Read.queue(queue)])?;
+        self.connection.caller().permit_browsing(queue)?;
         let queue = queue.to_owned();
         let Reply::QueueDescribed(Some(found)) =
             self.ask(Request::DescribeQueue { name: queue.clone() }).await?

@@ -58,6 +58,10 @@ pub(crate) async fn metrics(
         Ok(of_memory) => families.extend(of_memory),
         Err(error) => return Scrape(Err(error)),
     }
+    match login_backends(&state) {
+        Ok(of_backends) => families.extend(of_backends),
+        Err(error) => return Scrape(Err(error)),
+    }
     match discards(&state) {
         Ok(discards) => families.extend(discards),
         Err(error) => return Scrape(Err(error)),
@@ -82,6 +86,15 @@ fn discards(state: &AppState) -> Result<Vec<MetricFamily>, MetricsError> {
         family.with_label_values(&[reason.name()]).inc_by(messages);
     }
     Ok(family.collect())
+}
+
+fn login_backends(state: &AppState) -> Result<Vec<MetricFamily>, MetricsError> {
+    let help = "0 while the last request to a login backend has failed, and 1 otherwise.";
+    let family = IntGaugeVec::new(Opts::new("fairlead_login_backend_up", help), &["backend"])?;
+    for backend in state.broker.reports().login_backends() {
+        family.with_label_values(&[backend.name]).set(backend.problem.is_none().into());
+    }
+    Ok(family.collect().into_iter().filter(|family| !family.get_metric().is_empty()).collect())
 }
 
 fn certificate_expiries(listeners: &Listeners) -> Result<Vec<MetricFamily>, MetricsError> {
@@ -322,10 +335,9 @@ fn name_and_help(counter: Counter) -> (&'static str, &'static str) {
         Counter::MetadataProposalsSkipped => {
             ("metadata_proposals_skipped", "Proposals of this node that changed nothing.")
         }
-        Counter::JournalWaits => (
-            "journal_waits",
-            "Times that a publisher was paused because of the journal's write backlog.",
-        ),
+        Counter::JournalWaits => {
+            ("journal_waits", "Times that a publisher was paused because of the journal's write backlog.")
+        }
     }
 }
 

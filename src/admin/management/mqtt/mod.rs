@@ -7,15 +7,13 @@ pub(crate) mod metrics;
 pub(crate) mod sessions;
 
 use fairlead_engine::report::QueueReport;
-use fairlead_kernel::settings::QueueSettings;
+use fairlead_kernel::settings::{QueueSettings, RESERVED_EXCHANGES};
 use fairlead_mqtt::describe_session;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 /// The names of a session's queues begin with this: those for its messages, its ledger and its will.
 const SESSION_PREFIX: &str = "mqtt-subscription-";
-/// The names of the exchanges that the adapter creates begin with this.
-const EXCHANGE_PREFIX: &str = "amq.mqtt.";
 
 /// Whether a session outlives its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -56,5 +54,5 @@ pub(crate) fn belongs_to_session(queue: &QueueReport) -> bool {
 
 /// Whether the adapter creates the exchange with this name when it needs it.
 pub(crate) fn is_internal_exchange(name: &str) -> bool {
-    name.starts_with(EXCHANGE_PREFIX)
+    name.starts_with(RESERVED_EXCHANGES)
 }

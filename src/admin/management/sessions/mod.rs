@@ -15,7 +15,7 @@ mod store;
 pub use handlers::relaxed_logins;
 pub(crate) use handlers::{add, is_public};
 pub(crate) use secrets::{HEADER, SessionId};
-pub use sign_on::{SignOnProvider, SignOnStart};
+pub use sign_on::{SignOnProof, SignOnProvider, SignOnStart, SignOnToken};
 pub(crate) use store::Login;
 
 use crate::AppState;

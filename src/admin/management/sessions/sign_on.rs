@@ -29,11 +29,19 @@ pub trait SignOnProvider: std::fmt::Debug + Send + Sync {
     /// The provider cannot be used.
     fn begin(&self, redirect: &str) -> Result<SignOnStart, String>;
 
-    /// Exchanges a code and its verifier for a token. This blocks.
+    /// Exchanges a proof for a token. This blocks.
     ///
     /// # Errors
-    /// The provider refuses the code, or its token is not valid.
-    fn finish(&self, redirect: &str, code_and_verifier: (String, String)) -> Result<String, String>;
+    /// The provider refuses the proof, or its token is not valid.
+    fn finish(&self, redirect: &str, proof: SignOnProof) -> Result<SignOnToken, String>;
+}
+
+/// What a browser gives for a token.
+pub enum SignOnProof {
+    /// The provider's code, and the PKCE verifier.
+    Code(String, String),
+    /// The refresh token of an earlier response.
+    Refresh(String),
 }
 
 /// Where to send the browser, and what it must keep until it returns.
@@ -58,15 +66,21 @@ struct SignOnRequest {
 #[derive(JsonSchema)]
 struct SignOnCode {
     redirect_uri: String,
-    code: String,
-    verifier: String,
+    code: Option<String>,
+    verifier: Option<String>,
+    /// Instead of `code` and `verifier`, the value of an earlier response.
+    refresh_token: Option<String>,
 }
 
 /// The result of a sign-on.
 #[derive(Serialize, JsonSchema)]
-struct SignOnToken {
+pub struct SignOnToken {
     /// A Bearer token for this API.
-    token: String,
+    pub token: String,
+    /// The seconds until the token expires.
+    pub expires_in: u64,
+    /// The proof for the next token, if the provider has issued one.
+    pub refresh_token: Option<String>,
 }
 
 impl FromFields for SignOnRequest {
@@ -77,8 +91,12 @@ impl FromFields for SignOnRequest {
 
 impl FromFields for SignOnCode {
     fn read(fields: &Fields) -> Result<Self, Fault> {
-        let (code, verifier) = (fields.needed_text("code")?, fields.needed_text("verifier")?);
-        Ok(SignOnCode { redirect_uri: fields.needed_text("redirect_uri")?, code, verifier })
+        let redirect_uri = fields.needed_text("redirect_uri")?;
+        if let Some(token) = fields.text("refresh_token")? {
+            return Ok(SignOnCode { redirect_uri, code: None, verifier: None, refresh_token: Some(token) });
+        }
+        let (code, verifier) = (Some(fields.needed_text("code")?), Some(fields.needed_text("verifier")?));
+        Ok(SignOnCode { redirect_uri, code, verifier, refresh_token: None })
     }
 }
 
@@ -96,7 +114,7 @@ impl Input for LargeBody<SignOnCode> {
 
 pub(super) fn add(routes: &mut Routes) {
     routes.post(&[BEGIN], begin, "Begin a single sign-on at the OpenID provider");
-    routes.post(&[FINISH], finish, "Exchange the OpenID provider's code for a token");
+    routes.post(&[FINISH], finish, "Exchange the OpenID provider's code or refresh token for a token");
 }
 
 async fn ask<T: Send + 'static>(
@@ -134,9 +152,9 @@ async fn finish(
     Extension(client): Extension<Client>,
     LargeBody(body, _): LargeBody<SignOnCode>,
 ) -> Answer<Json<SignOnToken>> {
-    let SignOnCode { redirect_uri, code, verifier } =
+    let SignOnCode { redirect_uri, code, verifier, refresh_token } =
         SignOnCode::read(&Fields::parse(&body.read(MAX_LOGIN_BYTES, 1).await?)?)?;
-    let token =
-        ask(&state, &client, move |provider| provider.finish(&redirect_uri, (code, verifier))).await?;
-    Ok(Json(SignOnToken { token }))
+    let by_code = || SignOnProof::Code(code.unwrap_or_default(), verifier.unwrap_or_default());
+    let proof = refresh_token.map_or_else(by_code, SignOnProof::Refresh);
+    ask(&state, &client, move |provider| provider.finish(&redirect_uri, proof)).await.map(Json)
 }

@@ -21,9 +21,12 @@ pub(in crate::config) fn read(section: &Section) -> Settings {
         "ldap" => ldap.take().map(Step::Ldap),
         _ => Some(Step::Internal),
     };
+    let recheck = section.required("recheck", boolean);
+    let shortest = Duration::from_secs(recheck.into());
     Settings {
+        recheck,
         order: names.into_iter().filter_map(step).collect(),
-        cache: section.required("cache", duration(Duration::from_secs(1)..=Duration::from_hours(24))),
+        cache: section.required("cache", duration(shortest..=Duration::from_hours(24))),
         timeout: section.required("timeout", duration(Duration::from_millis(100)..=Duration::from_secs(60))),
     }
 }
@@ -73,6 +76,10 @@ fn read_http(section: &Section, is_used: bool) -> Option<HttpSettings> {
     })
 }
 
+fn names_user(pattern: &str) -> bool {
+    pattern.contains("{username}") || pattern.contains("{ad_user}")
+}
+
 fn read_ldap(section: &Section, is_used: bool) -> Option<LdapSettings> {
     let urls = section.values("urls", text);
     check_use(section, "urls", !urls.is_empty(), is_used);
@@ -82,8 +89,8 @@ fn read_ldap(section: &Section, is_used: bool) -> Option<LdapSettings> {
     };
     let user_filter = section.required("user_filter", text);
     let user = match (non_empty(section, "user_dn"), non_empty(section, "user_base")) {
-        (Some(pattern), None) if pattern.contains("{username}") => Some(UserLookup::Pattern(pattern)),
-        (None, Some(base)) if user_filter.contains("{username}") => {
+        (Some(pattern), None) if names_user(&pattern) => Some(UserLookup::Pattern(pattern)),
+        (None, Some(base)) if names_user(&user_filter) => {
             Some(UserLookup::Search { base, filter: user_filter })
         }
         _ => None,
@@ -100,15 +107,21 @@ fn read_ldap(section: &Section, is_used: bool) -> Option<LdapSettings> {
         section.conflict(["bind_dn", "bind_password"], "expected both bind_dn and bind_password, or neither");
     }
     let group_filter = section.required("group_filter", text);
-    if !group_filter.contains("{dn}") && !group_filter.contains("{username}") {
+    if !group_filter.contains("{dn}") && !names_user(&group_filter) {
         section.fault(
             "group_filter",
             "every user would be in every group, expected {dn} or {username} in the filter",
         );
     }
-    let groups = section
+    let groups: Vec<_> = section
         .free("groups", |_, value| scopes(value)?.into_iter().map(checked).collect())
         .unwrap_or_default();
+    if !groups.is_empty()
+        && group_filter.contains("{dn}")
+        && user.as_ref().is_some_and(|user| !user.finds_dn())
+    {
+        section.fault("user_dn", "not a DN, so no group could match, expected user_base and user_filter, or a group_filter without {dn}");
+    }
     Some(LdapSettings {
         urls,
         start_tls: section.required("start_tls", boolean),

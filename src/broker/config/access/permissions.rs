@@ -4,7 +4,7 @@ use crate::config::yaml::section::Section;
 use crate::config::yaml::values::{integer, name, size, text};
 use fairlead_engine::access::{Holder, Limit};
 use fairlead_engine::administration::{Permission, TopicPermission};
-use fairlead_engine::auth::rights::expand;
+use fairlead_engine::auth::variables::expand;
 use fairlead_kernel::topology::check_pattern;
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
-//! The keys for limits, timeouts, memory, disk and the log.
+//! The keys for limits, timeouts, queue types, memory, disk and the log.
 
-use super::draft::Draft;
+use super::draft::{Draft, flag};
 use crate::config::machine_memory;
 
 const NUMBER: &str = "a whole number";
@@ -34,6 +34,11 @@ pub(super) fn translate(draft: &mut Draft) {
         draft.set("limits.message_size", size, &setting);
         draft.set("limits.incomplete_message_bytes", size.saturating_mul(2).max(256 << 20), &setting);
     }
+    draft.map("default_queue_type", "declarations.default_queue_type", "classic or quorum", |text| {
+        ["classic", "quorum"].into_iter().find(|kind| *kind == text)
+    });
+    let relaxed = "quorum_queue.property_equivalence.relaxed_checks_on_redeclaration";
+    draft.map(relaxed, "declarations.relaxed_quorum_checks", "true or false", flag);
     alarms(draft);
     log(draft);
 }
@@ -42,7 +47,9 @@ pub(super) fn translate(draft: &mut Draft) {
 fn alarms(draft: &mut Draft) {
     let percent = |text: &str| text.parse::<f64>().ok().map(|share| (share * 100.0).round() as i64);
     let relative = draft.take_as("vm_memory_high_watermark.relative", "a fraction such as 0.6", percent);
-    if let Some((size, setting)) = draft.take_as("vm_memory_high_watermark.absolute", SIZE, bytes) {
+    let absolute = draft.take_as("vm_memory_high_watermark.absolute", SIZE, bytes);
+    let relative = draft.unless(absolute.is_some(), "the absolute limit takes precedence", relative);
+    if let Some((size, setting)) = absolute {
         draft.set("memory.stop_publishers_above", size, &setting);
     } else if let Some((percent, setting)) = relative {
         draft.set("memory.stop_publishers_above", format!("{percent}%"), &setting);

@@ -1,6 +1,6 @@
 //! Finds the variables, files and data directory that `rabbitmq-server` would use in RabbitMQ's image.
 
-use super::conf::{Settings, about_file, lines, read_text};
+use super::conf::{Setting, Settings, about_file, lines, read_text};
 use super::erlang;
 use super::listeners::Ports;
 use crate::config::yaml::problem::{ConfigError, Place, Problem};
@@ -31,6 +31,9 @@ const KEYS: [(&str, &str); 16] = [
 /// The variables that name a file with the value of a key.
 const SECRET_FILES: [(&str, &str); 2] =
     [("RABBITMQ_DEFAULT_USER_FILE", "default_user"), ("RABBITMQ_DEFAULT_PASS_FILE", "default_pass")];
+const LOCAL_GUEST: &str = "loopback_users.guest";
+/// The file with which the image opens `guest` to other machines.
+const IMAGE_DEFAULTS: &str = "/10-defaults.conf";
 /// Every data directory of RabbitMQ has one of these entries.
 const RABBITMQ_DATA: [&str; 5] =
     ["cluster_nodes.config", "coordination", "msg_stores", "quorum", "schema.DAT"];
@@ -84,6 +87,7 @@ pub(super) fn read() -> Result<Container, ConfigError> {
     let variables = Variables::read()?;
     let mut settings = read_files(&variables)?;
     add_variables(&variables, &mut settings)?;
+    refuse_bitnami_user(&variables, &settings)?;
     Ok(Container {
         settings,
         ports: ports(&variables)?,
@@ -116,16 +120,60 @@ fn read_files(variables: &Variables) -> Result<Settings, ConfigError> {
         (None, None) => {}
     }
     if let Some(more) = variables.file("RABBITMQ_CONFIG_FILES", "/etc/rabbitmq/conf.d") {
+        let local_guest = settings.0.get(LOCAL_GUEST).filter(|it| it.value == "true").cloned();
         settings.read_path(if more.ends_with("*.conf") { more.parent().unwrap_or(&more) } else { &more })?;
+        // In RabbitMQ, the image's own file undoes this line of rabbitmq.conf.
+        let is_of_image = |it: &&mut Setting| matches!(&it.place, Place::File { file, .. } if file.ends_with(IMAGE_DEFAULTS));
+        if let Some((written, current)) = local_guest.zip(settings.0.get_mut(LOCAL_GUEST).filter(is_of_image))
+        {
+            *current = written;
+        }
     }
     Ok(settings)
+}
+
+/// Bitnami's image has other variables for the default user. Ignoring them would leave `guest` in that user's place.
+fn refuse_bitnami_user(variables: &Variables, settings: &Settings) -> Result<(), Problem> {
+    // A file of variables is often shared with the applications, which use these names too.
+    let keys = [
+        "default_user",
+        "default_pass",
+        "load_definitions",
+        "management.load_definitions",
+        "definitions.local.path",
+    ];
+    let names = ["RABBITMQ_USERNAME", "RABBITMQ_PASSWORD"];
+    match names.into_iter().find(|name| variables.get(name).is_some_and(|value| value != "guest")) {
+        Some(name)
+            if !keys.iter().any(|key| settings.0.contains_key(*key))
+                && variables.get("FAIRLEAD_CONFIG").is_none() =>
+        {
+            Err(Problem {
+                place: Place::Override(name),
+                key: String::new(),
+                message:
+                    "a variable of Bitnami's image, expected RABBITMQ_DEFAULT_USER and RABBITMQ_DEFAULT_PASS"
+                        .to_owned(),
+            })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether the code has the form `[{kernel,[...]}].`, which concerns only Erlang's runtime.
+fn has_only_kernel_settings(code: &str) -> bool {
+    let inner = code.strip_prefix("[{kernel,[").and_then(|rest| rest.strip_suffix("]}]."));
+    let depth = |depth: usize, it: char| {
+        if it == ']' { depth.checked_sub(1) } else { Some(depth + usize::from(it == '[')) }
+    };
+    inner.is_some_and(|inner| inner.chars().try_fold(0, depth) == Some(0))
 }
 
 fn refuse_erlang_terms(file: &Path) -> Result<(), Problem> {
     let text = read_text(file)?;
     let code: String =
         text.lines().flat_map(|line| line.split('%').next()).flat_map(str::split_whitespace).collect();
-    if ["", "[].", "[{rabbit,[]}]."].contains(&code.as_str()) {
+    if ["", "[].", "[{rabbit,[]}]."].contains(&code.as_str()) || has_only_kernel_settings(&code) {
         return Ok(());
     }
     Err(about_file(

@@ -8,6 +8,8 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 const HIDDEN: &str = "127.0.0.1:0";
 const ANY: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
 const METRICS_PORT: u16 = 15692;
+pub(super) const NO_PLUGIN: &str = "its plugin is not enabled";
+pub(super) const SWITCHED_OFF: &str = "the listeners of this kind are set to none";
 
 /// Which of the plugins with a port are enabled.
 #[derive(Clone, Copy)]
@@ -26,22 +28,15 @@ pub(super) type Listener = (SocketAddr, Setting);
 /// `other_tls` is a TLS listener for MQTT or STOMP, which uses the same `ssl_options` as AMQP.
 pub(super) fn translate(draft: &mut Draft, ports: Ports, other_tls: Option<&Listener>) {
     let (plain_is_off, tls_is_off) = (is_off(draft, "listeners.tcp"), is_off(draft, "listeners.ssl"));
-    match one_address(draft, "listeners.tcp.") {
-        _ if plain_is_off => draft.preset("listeners.amqp", HIDDEN),
-        Some(listener) => open(draft, "listeners.amqp", Some(&listener)),
-        None => {}
+    let (amqp, amqps) = (one_address(draft, "listeners.tcp."), one_address(draft, "listeners.ssl."));
+    let (amqp, amqps) =
+        (draft.unless(plain_is_off, SWITCHED_OFF, amqp), draft.unless(tls_is_off, SWITCHED_OFF, amqps));
+    if plain_is_off || amqp.is_some() {
+        open(draft, "listeners.amqp", amqp.as_ref());
     }
-    let amqps = one_address(draft, "listeners.ssl.").filter(|_| !tls_is_off);
-    let https = ip_and_port(draft, "management.ssl", 15671).filter(|_| ports.management);
-
-    if let Some((true, setting)) = draft.take_flag("management.listener.ssl") {
-        draft.refuse(&setting, "not supported; use the keys management.ssl.*");
-    }
-    let [legacy, current] =
-        ["management.listener", "management.tcp"].map(|prefix| ip_and_port(draft, prefix, 15672));
-    let http = legacy.or(current);
+    let (http, https) = management(draft, ports.management);
     if !ports.management || http.is_some() || https.is_some() {
-        open(draft, "listeners.http", http.as_ref().filter(|_| ports.management));
+        open(draft, "listeners.http", http.as_ref());
     }
     let is_private =
         |listener: Option<&Listener>| listener.is_some_and(|(address, _)| address.ip().is_loopback());
@@ -54,9 +49,36 @@ pub(super) fn translate(draft: &mut Draft, ports: Ports, other_tls: Option<&List
     draft.preset("listeners.websocket", "none");
 }
 
+/// The management listeners without and with TLS.
+fn management(draft: &mut Draft, is_enabled: bool) -> (Option<Listener>, Option<Listener>) {
+    if let Some((has_tls, setting)) = draft.take_flag("management.listener.ssl") {
+        draft.mark_used(&setting);
+        if has_tls && draft.peek("management.ssl.").next().is_some() {
+            draft.refuse(&setting, "a second TLS listener, expected only the keys management.ssl.*");
+        } else if has_tls {
+            draft.rename("management.listener.ssl_opts.", "management.ssl.");
+            draft.rename("management.listener.", "management.ssl.");
+            if draft.peek("management.listener.port").next().is_none() {
+                draft.refuse(&setting, "set without management.listener.port, expected both");
+            }
+        }
+    }
+    let [legacy, current, https] =
+        [("listener", 15672), ("tcp", 15672), ("ssl", 15671)].map(|(kind, port)| {
+            let listener = ip_and_port(draft, &format!("management.{kind}"), port);
+            draft.unless(!is_enabled, NO_PLUGIN, listener)
+        });
+    let current =
+        draft.unless(legacy.is_some(), "management.listener gives the only port without TLS", current);
+    (legacy.or(current), https)
+}
+
 /// Takes a key such as `listeners.tcp = none`.
 pub(super) fn is_off(draft: &mut Draft, key: &str) -> bool {
-    draft.take_as(key, "none", |it| (it == "none").then_some(())).is_some()
+    draft
+        .take_as(key, "none", |it| (it == "none").then_some(()))
+        .inspect(|((), it)| draft.mark_used(it))
+        .is_some()
 }
 
 pub(super) fn open(draft: &mut Draft, path: &str, listener: Option<&Listener>) {
@@ -84,13 +106,14 @@ pub(super) fn one_address(draft: &mut Draft, prefix: &str) -> Option<Listener> {
         };
         match &mut found {
             None => found = Some((address, setting)),
-            Some((first, _)) if *first == address => {}
+            Some((first, _)) if *first == address => draft.mark_used(&setting),
             Some((first, _))
                 if first.port() == address.port()
                     && first.ip().is_unspecified()
                     && address.ip().is_unspecified() =>
             {
                 first.set_ip(ANY);
+                draft.mark_used(&setting);
             }
             Some(_) => draft.refuse(&setting, "a second address, expected one for each kind of listener"),
         }
@@ -112,7 +135,10 @@ fn ip(text: &str) -> Option<IpAddr> {
 pub(super) fn ip_and_port(draft: &mut Draft, prefix: &str, default_port: u16) -> Option<Listener> {
     let ip = draft.take_as(&format!("{prefix}.ip"), "an IP address", ip);
     match (ip, draft.take_as(&format!("{prefix}.port"), "a port number", |text| text.parse().ok())) {
-        (ip, Some((port, setting))) => Some((SocketAddr::new(ip.map_or(ANY, |(ip, _)| ip), port), setting)),
+        (ip, Some((port, setting))) => {
+            ip.iter().for_each(|(_, setting)| draft.mark_used(setting));
+            Some((SocketAddr::new(ip.map_or(ANY, |(ip, _)| ip), port), setting))
+        }
         (Some((ip, setting)), None) => Some((SocketAddr::new(ip, default_port), setting)),
         (None, None) => None,
     }
@@ -120,7 +146,8 @@ pub(super) fn ip_and_port(draft: &mut Draft, prefix: &str, default_port: u16) ->
 
 fn metrics(draft: &mut Draft, is_enabled: bool, api_is_private: bool) {
     draft.map("prometheus.return_per_object_metrics", "metrics.per_object", "true or false", flag);
-    match ip_and_port(draft, "prometheus.tcp", METRICS_PORT) {
+    let listener = ip_and_port(draft, "prometheus.tcp", METRICS_PORT);
+    match draft.unless(!is_enabled, NO_PLUGIN, listener) {
         _ if !is_enabled => {}
         Some((address, setting)) if address.ip().is_loopback() && !api_is_private => {
             draft.refuse(
@@ -143,8 +170,14 @@ fn tls(draft: &mut Draft, amqps: Option<&Listener>, https: Option<&Listener>, ot
     open(draft, "tls.amqp", amqps);
     open(draft, "tls.http", https);
     for (name, path) in [("certfile", "tls.certificate"), ("keyfile", "tls.key")] {
-        let for_messaging = draft.take(&format!("ssl_options.{name}")).filter(|_| messaging.is_some());
-        let for_http = draft.take(&format!("management.ssl.{name}")).filter(|_| https.is_some());
+        let [for_messaging, for_http] =
+            [("ssl_options", messaging), ("management.ssl", https)].map(|(prefix, listener)| {
+                let file = draft.take(&format!("{prefix}.{name}")).map(|setting| ((), setting));
+                draft
+                    .unless(listener.is_none(), "there is no such TLS listener", file)
+                    .map(|((), setting)| setting)
+            });
+        for_http.iter().for_each(|setting| draft.mark_used(setting));
         match (for_messaging, for_http) {
             (Some(one), Some(other)) if one.value != other.value => {
                 draft.refuse(
@@ -160,6 +193,8 @@ fn tls(draft: &mut Draft, amqps: Option<&Listener>, https: Option<&Listener>, ot
         let versions = draft.take_all(prefix);
         if let Some(first) = versions.first().filter(|_| versions.iter().all(|it| it.value != "tlsv1.2")) {
             draft.refuse(first, "TLS 1.2 cannot be disabled, expected tlsv1.2 among the versions");
+        } else {
+            versions.iter().for_each(|it| draft.ignore(it, "TLS 1.2 and 1.3 are always offered"));
         }
     }
     client_certificates(draft);
@@ -172,7 +207,11 @@ fn client_certificates(draft: &mut Draft) {
         _ => None,
     });
     let required = draft.take_flag("ssl_options.fail_if_no_peer_cert");
-    let Some((true, verify)) = verify else { return };
+    verify.iter().for_each(|(_, setting)| draft.mark_used(setting));
+    let verify = verify.filter(|(is_on, _)| *is_on);
+    let required =
+        draft.unless(verify.is_none(), "without verify_peer, no client certificate is asked for", required);
+    let Some((_, verify)) = verify else { return };
     match draft.take("ssl_options.cacertfile") {
         Some(file) => draft.set("tls.client_authorities", file.value.as_str(), &file),
         None => return draft.refuse(&verify, "verify_peer without ssl_options.cacertfile, expected both"),
@@ -181,7 +220,10 @@ fn client_certificates(draft: &mut Draft) {
     let (is_required, setting) = required.unwrap_or((true, verify));
     draft.set("tls.require_client_certificate", is_required, &setting);
     draft.preset("tls.user_from", "subject");
-    let kind = draft.take("ssl_cert_login_san_type").map_or_else(|| "dns".to_owned(), |it| it.value);
+    let kind = draft
+        .take("ssl_cert_login_san_type")
+        .inspect(|it| draft.mark_used(it))
+        .map_or_else(|| "dns".to_owned(), |it| it.value);
     let expected = "distinguished_name, common_name or subject_alternative_name";
     draft.map("ssl_cert_login_from", "tls.user_from", expected, |text| match text {
         "distinguished_name" => Some("subject"),

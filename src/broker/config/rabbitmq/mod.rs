@@ -6,10 +6,11 @@
 //! - `environment`: finds the files, variables and data directory of a container.
 //! - `erlang`: reads the settings among Erlang's arguments.
 //! - `draft`: the translation in progress.
-//! - `broker`, `listeners`, `logins`, `protocols`: the keys that take effect.
+//! - `backends`, `broker`, `listeners`, `logins`, `protocols`: the keys that take effect.
 //! - `unused`: all other keys.
 //! - `render`: writes the result as YAML.
 
+mod backends;
 mod broker;
 mod conf;
 mod draft;
@@ -21,7 +22,7 @@ mod protocols;
 mod render;
 mod unused;
 
-use super::yaml::node::Node;
+use super::yaml::node::{Node, Value};
 use super::{ConfigError, Overrides, Problem};
 use conf::Settings;
 use draft::Draft;
@@ -48,7 +49,6 @@ impl Translation {
         let container = environment::read()?;
         let mut draft = Draft::new(container.settings);
         draft.preset("data_dir", container.data_dir.to_string_lossy().as_ref());
-        draft.preset("authentication.guest_from_anywhere", true);
         draft.preset("bridges.start_imported", true);
         let translation = Translation { pid_file: container.pid_file, ..translate(draft, container.ports) };
         if translation.refused.is_empty() {
@@ -78,6 +78,15 @@ impl Translation {
         Ok(translation)
     }
 
+    /// The values, for a broker that gets definitions from elsewhere. It has no default user then.
+    pub(super) fn tree_beside_definitions(&self) -> Node {
+        let mut tree = self.tree.clone();
+        if let Value::Map(entries) = &mut tree.value {
+            entries.retain(|entry| entry.key != "first_user");
+        }
+        tree
+    }
+
     /// The text of a `broker.yaml`, with comments about the keys that it leaves out.
     pub fn to_yaml(&self) -> String {
         render::document(self)
@@ -89,6 +98,7 @@ fn translate(mut draft: Draft, ports: listeners::Ports) -> Translation {
     let other_tls = protocols::translate(&mut draft, ports);
     listeners::translate(&mut draft, ports, other_tls.as_ref());
     logins::translate(&mut draft);
+    backends::translate(&mut draft);
     broker::translate(&mut draft);
     draft.finish()
 }

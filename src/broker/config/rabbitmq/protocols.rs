@@ -2,7 +2,9 @@
 
 use super::broker::{bytes, number};
 use super::draft::{Draft, flag, list};
-use super::listeners::{Listener, Ports, ip_and_port, is_off, one_address, open, open_or_default};
+use super::listeners::{
+    Listener, NO_PLUGIN, Ports, SWITCHED_OFF, ip_and_port, is_off, one_address, open, open_or_default,
+};
 
 /// The highest values of `mqtt.session_expiry`, `mqtt.in_flight` and `mqtt.packet_size`.
 const MAX_SESSION_SECONDS: i64 = 3650 * 86_400;
@@ -40,7 +42,7 @@ pub(super) fn translate(draft: &mut Draft, ports: Ports) -> Option<Listener> {
 
 fn ignore_plugin(draft: &mut Draft, name: &str) {
     for setting in draft.take_all(&format!("{name}.")) {
-        draft.ignore(&setting, "its plugin is not enabled");
+        draft.ignore(&setting, NO_PLUGIN);
     }
 }
 
@@ -54,14 +56,15 @@ fn websocket_listener(draft: &mut Draft, name: &str, default_port: u16) {
 
 /// Opens the ports of a protocol, and returns its TLS listener.
 fn listeners(draft: &mut Draft, name: &str, default_port: u16) -> Option<Listener> {
-    let [(plain_is_off, plain), (tls_is_off, tls)] = ["tcp", "ssl"].map(|kind| {
+    let [(plain_is_off, plain), (_, tls)] = ["tcp", "ssl"].map(|kind| {
         let key = format!("{name}.listeners.{kind}");
-        (is_off(draft, &key), one_address(draft, &format!("{key}.")))
+        let (is_off, listener) = (is_off(draft, &key), one_address(draft, &format!("{key}.")));
+        (is_off, draft.unless(is_off, SWITCHED_OFF, listener))
     });
     if !plain_is_off {
         open_or_default(draft, &format!("listeners.{name}"), plain.as_ref(), default_port);
     }
-    tls.filter(|_| !tls_is_off).inspect(|listener| open(draft, &format!("tls.{name}"), Some(listener)))
+    tls.inspect(|listener| open(draft, &format!("tls.{name}"), Some(listener)))
 }
 
 /// Fairlead has one setting for all protocols. On a port without a proxy, it would let clients claim any address.
@@ -75,7 +78,7 @@ fn proxy_protocol(draft: &mut Draft, name: &str) {
         (None, Some(setting)) => {
             draft.refuse(&setting, format!("it applies to all protocols, expected {key} = true as well"));
         }
-        _ => {}
+        (same, _) => same.iter().for_each(|(_, setting)| draft.mark_used(setting)),
     }
 }
 
@@ -97,7 +100,7 @@ fn certificate_logins(draft: &mut Draft, name: &str, tls: Option<&Listener>) {
                 format!("the mechanism EXTERNAL applies to all protocols, expected {key} = true"),
             );
         }
-        _ => {}
+        (same, _) => same.iter().for_each(|(_, setting)| draft.mark_used(setting)),
     }
 }
 
@@ -130,7 +133,8 @@ fn mqtt_anonymous_logins(draft: &mut Draft) {
             &setting,
             "logins without credentials are not supported, expected false; see docs/operating/rabbitmq-image.md",
         ),
-        Some((false, _)) => {
+        Some((false, setting)) => {
+            draft.mark_used(&setting);
             for setting in ["mqtt.default_user", "mqtt.default_pass"].map(|key| draft.take(key)).iter().flatten() {
                 draft.ignore(setting, "mqtt.allow_anonymous is false");
             }

@@ -7,7 +7,9 @@ const HARMLESS: &Table = &[
     (
         "it tunes the Erlang runtime or RabbitMQ's storage",
         "background_gc_* classic_queue.* credit_flow_* delegate_count distribution.* hipe_compile lazy_queue_* memory_monitor_interval
-         mirroring_* mnesia_* msg_store_* net_ticktime num_acceptors.* queue_explicit_gc_* queue_index_* quorum_* raft.*
+         mirroring_* mnesia_* msg_store_* net_ticktime num_acceptors.* queue_explicit_gc_* queue_index_* raft.*
+         quorum_cluster_size quorum_commands_soft_limit quorum_queue.compute_checksums quorum_queue.initial_cluster_size
+         quorum_queue.commands_soft_limit quorum_queue.continuous_membership_reconciliation.*
          ranch_connection_max=infinity reverse_dns_lookups socket_writer.* ssl_handshake_timeout initial_frame_max
          tcp_listen_options tcp_listen_options.* vm_memory_calculation_strategy vm_memory_high_watermark_paging_ratio
          channel_operation_timeout channel_tick_interval",
@@ -21,8 +23,8 @@ const HARMLESS: &Table = &[
          prometheus.path=/metrics prometheus.authentication.enabled=false prometheus.filter_aggregated_queue_metrics_pattern",
     ),
     (
-        "a single broker stores every durable queue in the same way",
-        "default_queue_type=classic default_queue_type=quorum queue_master_locator queue_leader_locator cluster_partition_handling
+        "it concerns only a cluster of RabbitMQ nodes",
+        "queue_master_locator queue_leader_locator cluster_partition_handling
          cluster_partition_handling.* cluster_keepalive_interval",
     ),
     ("it only changes what RabbitMQ displays", "cluster_name cluster_tags.* node_tags.* product.* motd_file management.http_log_dir"),
@@ -42,8 +44,8 @@ const HARMLESS: &Table = &[
     ("a chain may have up to six intermediate certificates", "ssl_options.depth management.ssl.depth"),
     (
         "no client certificate is asked for; the certificate file must contain the server's own chain",
-        "ssl_options.cacertfile management.ssl.cacertfile ssl_cert_login_* management.ssl.verify=verify_none
-         management.ssl.fail_if_no_peer_cert=false",
+        "ssl_options.cacertfile management.ssl.cacertfile ssl_cert_login_from ssl_cert_login_san_type
+         management.ssl.verify=verify_none management.ssl.fail_if_no_peer_cert=false",
     ),
     (
         "it asks for what the broker does anyway",
@@ -63,7 +65,10 @@ const HARMLESS: &Table = &[
         "auth_http.connection_timeout auth_ldap.log auth_ldap.idle_timeout auth_ldap.connection_pool_size auth_cache.cache_module
          auth_cache.cache_ttl auth_ldap.dn_lookup_base",
     ),
-    ("the backend's certificate is always verified", "auth_http.ssl_options.verify auth_ldap.ssl_options.verify"),
+    (
+        "it serves only the queries of advanced.config, and logins without a password",
+        "auth_ldap.other_bind auth_ldap.other_bind.* auth_ldap.group_lookup_base",
+    ),
     (
         "it tunes RabbitMQ's plugin",
         "mqtt.num_acceptors.* mqtt.tcp_listen_options mqtt.tcp_listen_options.* mqtt.durable_queue_type stomp.num_acceptors.*

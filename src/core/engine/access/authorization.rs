@@ -11,6 +11,7 @@ use crate::runtime::NEVER;
 use crate::topology::VirtualHost;
 use fairlead_auth::needs::{Need, Right};
 use fairlead_auth::rights::Rights;
+use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::settings::Reservation;
 use fairlead_kernel::{Refusal, Time};
 use std::sync::Arc;
@@ -29,6 +30,8 @@ pub(crate) struct Authorization {
     expires: Time,
     /// Whether the connection was told to close. It does not regain its rights.
     is_revoked: bool,
+    /// A queue of the connection, and the name under which its permissions are checked.
+    alias: Option<Arc<(String, String)>>,
 }
 
 impl Default for Authorization {
@@ -40,6 +43,7 @@ impl Default for Authorization {
             version: 0,
             expires: NEVER,
             is_revoked: false,
+            alias: None,
         }
     }
 }
@@ -82,7 +86,28 @@ impl Authorization {
     }
 
     pub(crate) fn check(&self, host: Option<&VirtualHost>, needs: &[Need<'_>]) -> Result<(), Refusal> {
-        check(&self.rights, host, needs)
+        match self.alias {
+            None => check(&self.rights, host, needs),
+            Some(_) => needs.iter().try_for_each(|need| check(&self.rights, host, &[self.with_alias(*need)])),
+        }
+    }
+
+    fn with_alias<'a>(&'a self, need: Need<'a>) -> Need<'a> {
+        match self.alias.as_deref() {
+            Some((queue, alias)) if need.resource == Resource::Queue && need.name == queue => {
+                Need { name: alias, ..need }
+            }
+            _ => need,
+        }
+    }
+
+    /// Checks the permissions for a queue under another name from now on, unless only its earlier name is permitted.
+    pub(crate) fn choose_alias(&mut self, queue: &str, alias: &str) {
+        let earlier = self.with_alias(Right::Read.queue(queue)).name;
+        let is_permitted =
+            |name: &&str| check(&self.rights, None, &Right::ALL.map(|it| it.queue(name))).is_ok();
+        let chosen = [alias, earlier, queue].into_iter().find(is_permitted).unwrap_or(alias);
+        self.alias = Some(Arc::new((queue.to_owned(), chosen.to_owned())));
     }
 
     #[inline]
@@ -131,24 +156,23 @@ impl Authorization {
         if token.is_some_and(|token| !access.logins.tokens().is_some_and(|it| it.trusts(token))) {
             return Err("the token's issuer is no longer trusted".to_owned());
         }
-        if self
-            .principal
-            .as_ref()
-            .and_then(|it| it.account.as_ref())
-            .is_some_and(|account| account.grant().is_none())
-        {
+        let account = self.principal.as_ref().and_then(|it| it.account.as_ref());
+        if account.is_some_and(|account| account.grant().is_none()) {
             return Err("the login backend no longer accepts the login".to_owned());
         }
         self.impersonates =
             self.principal.as_ref().is_some_and(|principal| access.has_tag(principal, "impersonator"));
+        // The virtual host and the consumers stay permitted, and the next publish asks the backend again.
+        if account.is_some_and(|account| self.rights.last_for(account)) {
+            return Ok(true);
+        }
         let rights = self.rights_in(access, host).map_err(|refusal| refusal.to_string())?;
         if Arc::ptr_eq(&rights, &self.rights) {
             return Ok(false);
         }
-        let needs: Vec<Need<'_>> = consumed.map(|queue| Right::Read.queue(queue)).collect();
-        check(&rights, None, &needs).map_err(|refusal| refusal.to_string())?;
-        for queue in &needs {
-            check_subscriptions((&self.rights, &rights), host, queue.name)
+        for queue in consumed {
+            check(&rights, None, &[self.with_alias(Right::Read.queue(queue))])
+                .and_then(|()| check_subscriptions((&self.rights, &rights), host, queue))
                 .map_err(|refusal| refusal.to_string())?;
         }
         self.rights = rights;

@@ -1,6 +1,6 @@
 //! Reports the patterns that apply to a user, and which of them decides a request. Nothing here is audited as a refusal.
 
-use super::{AccessControl, Principal, check};
+use super::{AccessControl, Principal, check, with_variables};
 use fairlead_auth::backend::Permissions;
 use fairlead_auth::needs::{Need, Right};
 use fairlead_auth::rights::Rights;
@@ -42,7 +42,8 @@ impl AccessControl {
     pub(crate) fn explain(&self, user: &str, vhost: &Arc<str>, need: Need<'_>) -> Decision {
         let principal = Principal::named(user);
         let Some(text) = self.rights_text(&principal.name, vhost) else { return Decision::NoPermissions };
-        let (rights, host) = (self.compile(text.clone()), self.hosts.host(vhost));
+        let (rights, host) =
+            (self.compile(with_variables(text.clone(), &principal, vhost)), self.hosts.host(vhost));
         let allowed = check(&rights, host.as_deref(), &[need]).is_ok();
         let ([configure, write, read], topics) = text;
         let topic = topics.into_iter().find(|topic| topic.exchange == need.name);

@@ -10,7 +10,7 @@ use crate::model::{
     ADMINISTRATOR, AdministeredChange, AdministeredState, Basis, Identity, PreviousPassword, Principal, User,
 };
 use crate::runtime::{LogLimit, Runtime, run_blocking};
-use fairlead_auth::backend::{Account, Grant, LoginStep, Permissions};
+use fairlead_auth::backend::{Account, BackendStatus, Grant, LoginOrigin, LoginStep, Permissions};
 use fairlead_auth::scram::{KeyCache, Keys, Salt, Verifiers, mac};
 use fairlead_auth::token::TokenVerifier;
 use fairlead_auth::{GUEST, LoginFault, Secret};
@@ -129,6 +129,12 @@ impl Logins {
         self.steps().iter().any(|step| matches!(step, LoginStep::Backend(_)))
     }
 
+    pub(crate) fn backend_statuses(&self) -> Vec<BackendStatus> {
+        let status =
+            |step: &LoginStep| if let LoginStep::Backend(it) = step { Some(it.status()) } else { None };
+        self.steps().iter().filter_map(status).collect()
+    }
+
     /// Sets the order of the backends. Only the first call has an effect.
     pub(crate) fn set_steps(&self, steps: Vec<LoginStep>) {
         self.steps.get_or_init(|| steps);
@@ -149,8 +155,8 @@ impl Logins {
         &self,
         name: &str,
         password: &[u8],
-        (from, transport): (IpAddr, &Transport),
-        client_id: Option<&str>,
+        origin: &LoginOrigin<'_>,
+        transport: &Transport,
     ) -> Result<Principal, LoginFault> {
         let settings = self.runtime.settings();
         settings.authentication.check_transport(transport)?;
@@ -160,7 +166,7 @@ impl Logins {
             let checked = match step {
                 LoginStep::Internal => self.check_internal_password(name, password, transport),
                 LoginStep::Backend(backend) => {
-                    backend.log_in(name, password, from, client_id).and_then(|it| self.admit(name, it))
+                    backend.log_in(name, password, origin).and_then(|it| self.admit(name, it))
                 }
             };
             match checked {

@@ -6,6 +6,7 @@
 //!
 //! - `logins`: verifies passwords, certificates and tokens
 //! - `authorization`: the permissions of a connection
+//! - `reserved`: the queues and exchanges that only their protocol may change
 //! - `explain`: the patterns behind a decision
 //! - `stamp`: ties an HTTP session to its password
 //! - `quota`: the resource limits of a connection
@@ -14,6 +15,7 @@ mod authorization;
 mod explain;
 mod logins;
 mod quota;
+pub(crate) mod reserved;
 mod stamp;
 
 pub(crate) use authorization::Authorization;
@@ -21,7 +23,7 @@ pub(crate) use logins::{Logins, is_password};
 pub(crate) use quota::Quota;
 
 use crate::metadata::Metadata;
-use crate::model::TopicPermission;
+use crate::model::{ADMINISTRATOR, TopicPermission};
 use crate::runtime::events::Actor;
 use crate::runtime::{Runtime, audit};
 use crate::topology::{VirtualHost, VirtualHosts};
@@ -29,7 +31,8 @@ use fairlead_auth::GUEST;
 use fairlead_auth::backend::Permissions;
 use fairlead_auth::failed_logins::FailedLogins;
 use fairlead_auth::needs::Need;
-use fairlead_auth::rights::{Rights, Topic, expand, with_client_id};
+use fairlead_auth::rights::{Rights, Topic};
+use fairlead_auth::variables::Variables;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::settings::ExchangeKind;
@@ -40,6 +43,7 @@ use std::sync::{Arc, LazyLock};
 
 pub use crate::model::{DeclaredAccess, Holder, Limit, Principal};
 pub use explain::Decision;
+pub use reserved::Purpose;
 pub use stamp::PasswordStamp;
 
 /// The most compiled rights that are kept for the next connection.
@@ -96,8 +100,7 @@ impl AccessControl {
         if let Some(known) = self.compiled.lock().get(&text) {
             return Arc::clone(known);
         }
-        let topics =
-            text.1.iter().map(|it| Topic::new(&it.exchange, [&it.write, &it.read], &it.user, &it.vhost));
+        let topics = text.1.iter().map(|it| Topic::new(&it.exchange, [&it.write, &it.read]));
         let rights = Arc::new(Rights::of_patterns(text.0.each_ref().map(String::as_str), topics.collect()));
         let mut compiled = self.compiled.lock();
         if compiled.len() >= COMPILED_MOST {
@@ -139,7 +142,8 @@ impl AccessControl {
                 Permissions::Internal => {}
             }
         }
-        self.rights_text(&principal.name, vhost).map(|text| self.compile(with_client(text, principal, vhost)))
+        self.rights_text(&principal.name, vhost)
+            .map(|text| self.compile(with_variables(text, principal, vhost)))
     }
 
     fn rights_text(&self, user: &Arc<str>, vhost: &Arc<str>) -> Option<RightsText> {
@@ -179,36 +183,49 @@ impl AccessControl {
         self.logins.administered_user(user).map(|user| !user.restricted).or(is_anonymous.then_some(true))
     }
 
+    /// Refuses a change to a reserved object, unless the user is an administrator.
+    pub(crate) fn check_reserved(
+        &self,
+        principal: &Principal,
+        host: Option<&VirtualHost>,
+        needs: &[Need<'_>],
+    ) -> Result<(), Refusal> {
+        let reserved = host.and_then(|host| {
+            let topology = host.topology();
+            needs.iter().find(|need| reserved::is_reserved(&topology, need))
+        });
+        match reserved {
+            Some(need) if !self.has_tag(principal, ADMINISTRATOR) => Err(reserved::refusal(need)),
+            _ => Ok(()),
+        }
+    }
+
     /// Check that a user without a connection may use a virtual host, and has these permissions in it.
     pub(crate) fn permit_in(
         &self,
         principal: &Principal,
         by: &Actor,
         vhost: &str,
-        needs: &[Need<'_>],
+        (needs, purpose): (&[Need<'_>], Purpose),
     ) -> Result<(), Refusal> {
         let checked = match (self.rights(principal, &vhost.into()), self.hosts.host(vhost)) {
             (None, _) => Err(Refusal::ForbiddenHost(vhost.to_owned())),
-            (Some(rights), host) => check(&rights, host.as_deref(), needs),
+            (Some(rights), host) => check(&rights, host.as_deref(), needs).and_then(|()| match purpose {
+                Purpose::Change => self.check_reserved(principal, host.as_deref(), needs),
+                Purpose::Inspect => Ok(()),
+            }),
         };
         checked.inspect_err(|refusal| audit::refusal(by, vhost, refusal))
     }
 }
 
-/// Replaces the variables that stand for a client with an id. Its patterns for names have the variables of topics too.
-fn with_client((mut names, mut topics): RightsText, principal: &Principal, vhost: &str) -> RightsText {
-    let client = principal.client.as_deref();
-    let key = client.and_then(|client| client.as_key.as_deref());
-    for pattern in &mut names {
-        *pattern = with_client_id(pattern, key.and(client).map(|client| &*client.name));
-        if client.is_some() {
-            *pattern = expand(pattern, &principal.name, vhost);
-        }
-    }
+fn with_variables((names, mut topics): RightsText, principal: &Principal, vhost: &str) -> RightsText {
+    let client_id = principal.client.as_ref().map(|client| &*client.name);
+    let variables = Variables { user: &principal.name, vhost, client_id };
     for pattern in topics.iter_mut().flat_map(|topic| [&mut topic.write, &mut topic.read]) {
-        *pattern = with_client_id(pattern, key);
+        *pattern = variables.in_keys(pattern);
     }
-    (names, topics)
+    (names.map(|pattern| variables.in_names(&pattern)), topics)
 }
 
 /// Check permissions. Keys count only at topic exchanges, and at those that do not exist yet.

@@ -58,9 +58,10 @@ pub struct PolicyReport {
 pub(super) fn virtual_hosts(services: &Services) -> Vec<VirtualHostReport> {
     let administered = services.metadata().load();
     let report = |name: &Arc<str>| {
-        let HostMetadata { description, tags, quorum_by_default, protected } =
-            administered.hosts.get(name).cloned().unwrap_or_default();
-        let default_queue_type = if quorum_by_default { QueueKind::Quorum } else { QueueKind::Classic };
+        let recorded = administered.hosts.get(name);
+        let is_quorum = HostMetadata::makes_quorum_queues(recorded, &services.runtime().settings());
+        let default_queue_type = if is_quorum { QueueKind::Quorum } else { QueueKind::Classic };
+        let HostMetadata { description, tags, protected, .. } = recorded.cloned().unwrap_or_default();
         VirtualHostReport { name: Arc::clone(name), description, tags, default_queue_type, protected }
     };
     services.hosts().load().keys().map(report).collect()

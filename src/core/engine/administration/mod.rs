@@ -49,6 +49,7 @@ use crate::session::{Connection, Sessions};
 use crate::store::PendingWrite;
 use crate::topology::MAX_NAMES;
 use fairlead_arguments::compatibility::Place;
+use fairlead_auth::backend::LoginOrigin;
 use fairlead_auth::needs::Need;
 use fairlead_auth::{LoginFault, Secret};
 use fairlead_kernel::Refusal;
@@ -139,7 +140,8 @@ impl Administration {
     ) -> Result<(Identity, Principal), LoginFault> {
         let by_token = self.services().logins().check_token(secret, transport, self.services().clock().now());
         let checked = by_token.unwrap_or_else(|| {
-            self.services().logins().check_password(name, secret, (from, transport), None)
+            let origin = LoginOrigin { from, client_id: None, vhost: None, is_http: true };
+            self.services().logins().check_password(name, secret, &origin, transport)
         });
         let principal = checked.inspect_err(|_| self.services().counters().add(Counter::LoginsRefused, 1))?;
         Ok((self.services().logins().identity_of(&principal), principal))
@@ -159,7 +161,7 @@ impl Administration {
         principal: &Principal,
         by: &Actor,
         vhost: &str,
-        needs: &[Need<'_>],
+        needs: (&[Need<'_>], crate::access::Purpose),
     ) -> Result<(), Refusal> {
         self.services().access().permit_in(principal, by, vhost, needs)
     }

@@ -14,6 +14,7 @@ use crate::services::Services;
 use crate::session::Connection;
 use crate::store::{PendingWrite, Snapshot, SnapshotError};
 use crate::transaction::BranchReport;
+use fairlead_auth::needs::Right;
 use fairlead_kernel::branch::BranchFault;
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::queue::StreamReport;
@@ -143,6 +144,7 @@ impl Operations {
     /// # Errors
     /// The queue does not exist, is a stream, or holds the messages of a delayed exchange.
     pub fn check_use(connection: &Connection, queue: &str, wanted: QueueUse) -> Result<(), Refusal> {
+        connection.caller().permit(&[Right::Read.queue(queue)])?;
         connection.caller().queue(queue)?.check_use(wanted)
     }
 

@@ -13,6 +13,7 @@ use crate::runtime::counters::Counter;
 use crate::services::Services;
 use crate::store::{JournalReport, outlives_restart};
 use crate::topology::VirtualHost;
+use fairlead_auth::backend::BackendStatus;
 use fairlead_journal::Space;
 use fairlead_kernel::Time;
 use fairlead_kernel::session::SettlementBounds;
@@ -395,6 +396,12 @@ impl Reports {
             .collect()
     }
 
+    /// Whether each configured login backend is usable.
+    #[must_use]
+    pub fn login_backends(&self) -> Vec<BackendStatus> {
+        self.services.logins().backend_statuses()
+    }
+
     /// Why the broker cannot take work, or not all of it. The list is empty if it can.
     pub fn not_ready(&self) -> Vec<NotReady> {
         let mut reasons = Vec::new();
@@ -418,6 +425,15 @@ impl Reports {
         }
         for detail in self.services.logins().tokens().map(|tokens| tokens.problems()).unwrap_or_default() {
             reasons.push(NotReady { keep_away: false, reason: "token_keys", detail });
+        }
+        for BackendStatus { name, problem } in self.login_backends() {
+            let detail = problem
+                .map(|problem| format!("the last request to the login backend {name} has failed: {problem}"));
+            reasons.extend(detail.map(|detail| NotReady {
+                keep_away: false,
+                reason: "login_backend",
+                detail,
+            }));
         }
         if let Some(detail) = self.disk_trouble() {
             reasons.push(NotReady { keep_away: false, reason: "disk_alarm", detail });

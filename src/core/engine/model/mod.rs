@@ -18,6 +18,6 @@ pub(crate) use decoding::{DecodeError, decode, decode_next};
 pub(crate) use encoding::{encode_compact, encode_named, write_compact, write_named};
 pub use explain::explain;
 pub(crate) use settings::DEFAULT_HOST;
-pub use settings::{DeclaredHost, Settings};
+pub use settings::{DeclarationRules, DeclaredHost, Settings};
 
 pub(crate) use place::{MAX_GROUPS, Place, group_of, replicated_id};

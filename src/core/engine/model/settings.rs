@@ -47,6 +47,8 @@ pub struct Settings {
     pub journal_pending: u64,
     /// Virtual hosts, with what is declared in them. `/` exists even if it is not listed.
     pub virtual_hosts: Vec<DeclaredHost>,
+    /// How the queue type in a declaration is treated.
+    pub declarations: DeclarationRules,
     /// Whether recovered queues wait for [`crate::Broker::definitions_applied`]. Only a start reads this.
     pub awaits_definitions: bool,
 }
@@ -72,9 +74,19 @@ impl Default for Settings {
             queue_memory: 16 << 20,
             journal_pending: 64 << 20,
             virtual_hosts: Vec::new(),
+            declarations: DeclarationRules::default(),
             awaits_definitions: false,
         }
     }
+}
+
+/// How the queue type in a declaration is treated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DeclarationRules {
+    /// Whether durable queues without a type become quorum queues, unless their virtual host has its own default.
+    pub quorum_by_default: bool,
+    /// Whether an existing quorum queue may be declared as a classic one.
+    pub relaxed_quorum_checks: bool,
 }
 
 /// A virtual host as the settings declare it.

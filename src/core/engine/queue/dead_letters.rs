@@ -21,6 +21,7 @@ use fairlead_kernel::effect::DeadLetter;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::{DiscardReason, would_cycle};
 use fairlead_kernel::router::Routable;
+use fairlead_kernel::settings::RESERVED_EXCHANGES;
 use fairlead_kernel::topology::Topology;
 use fairlead_kernel::{QueueId, Time};
 use std::collections::BTreeMap;
@@ -297,6 +298,11 @@ impl Queues {
             Vec::new()
         };
         let exchange = dead_letter.alternate.as_deref().unwrap_or(&message.exchange);
+        // Only the queue of a will leads there, as its alternate. A policy could name the exchange for any queue.
+        if dead_letter.alternate.is_none() && exchange.starts_with(RESERVED_EXCHANGES) {
+            scratch.targets.clear();
+            return Vec::new();
+        }
         self.queues_reached_internally(&source.host.topology(), exchange, message, &extra, scratch)
     }
 

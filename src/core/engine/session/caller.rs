@@ -1,6 +1,6 @@
 //! The identity of a connection's user, and the permission checks and audit lines that depend on it.
 
-use crate::access::{Authorization, Quota};
+use crate::access::{Authorization, Quota, reserved};
 use crate::connections::{Endpoints, Entry, IdClaim, ScopedName};
 use crate::model::{ADMINISTRATOR, Identity, explain};
 use crate::queue::QueueCell;
@@ -179,7 +179,30 @@ impl Caller {
     /// # Errors
     /// A permission is missing. The refusal is written to the audit log.
     pub fn permit(&self, needs: &[Need<'_>]) -> Result<(), Refusal> {
-        self.authorization.check(self.host.as_deref(), needs).map_err(|refusal| self.refused(refusal))
+        self.check(needs).map_err(|refusal| self.refused(refusal))
+    }
+
+    /// Checks that the user may look at a queue's messages over HTTP, which is also possible for a reserved queue.
+    ///
+    /// # Errors
+    /// The permission is missing. The refusal is written to the audit log.
+    pub fn permit_browsing(&self, queue: &str) -> Result<(), Refusal> {
+        let checked = self.authorization.check(self.host.as_deref(), &[Right::Read.queue(queue)]);
+        checked.map_err(|refusal| self.refused(refusal))
+    }
+
+    fn check(&self, needs: &[Need<'_>]) -> Result<(), Refusal> {
+        if !self.authorization.allows_everything() {
+            self.authorization.check(self.host.as_deref(), needs)?;
+        }
+        self.check_reserved(needs)
+    }
+
+    pub(super) fn check_reserved(&self, needs: &[Need<'_>]) -> Result<(), Refusal> {
+        match self.authorization.principal().filter(|_| self.client.is_none() && !needs.is_empty()) {
+            Some(principal) => self.services.access().check_reserved(principal, self.host.as_deref(), needs),
+            None => Ok(()),
+        }
     }
 
     /// Checks that the user may run an operation on the whole broker.
@@ -202,7 +225,7 @@ impl Caller {
     pub fn permit_any_key(&self, exchange: &str) -> Result<(), Refusal> {
         let need = Right::Write.exchange(exchange);
         if self.authorization.allows_any_key(&need) {
-            return Ok(());
+            return self.permit(&[need]);
         }
         Err(self
             .refused(Refusal::Forbidden(format!("{need}, which this operation needs for all routing keys,"))))
@@ -218,26 +241,25 @@ impl Caller {
             | Request::BindAlone(Binding { destination: Destination::Queue(queue), .. })
                 if self.is_reserved_for_others(queue) =>
             {
-                Err(self.refused(Refusal::Forbidden(format!(
-                    "access to queue '{queue}', which the broker keeps for clients of another protocol,"
-                ))))
+                Err(self.refused(reserved::refusal(&Right::Read.queue(queue))))
             }
-            _ if self.authorization.allows_everything() || self.trusted_session() == Some(session) => Ok(()),
+            _ if self.trusted_session() == Some(session) => Ok(()),
+            Request::Subscribe { queue, settings, .. } if settings.browse && settings.observer => {
+                self.permit_browsing(queue)
+            }
             // The AMQP 1.0 adapter tries such a binding for every subscriber, so a refusal is not worth an audit line.
             Request::Bind(it) if followed_exchange(&it.source, &it.key, &it.arguments).is_some() => {
-                self.authorization.check(self.host.as_deref(), &needs::to_bind(it))
+                self.check(&needs::to_bind(it))
             }
             _ => self.permit(&needs::of_request(request)),
         }
     }
 
+    /// Not even an administrator's client may take part in a reserved queue, because it would disturb the queue's own.
     fn is_reserved_for_others(&self, queue: &str) -> bool {
-        let is_reserved = |host: &Arc<VirtualHost>| {
-            host.topology().queue(queue).is_some_and(|it| it.settings().reservation.is_some())
-        };
         matches!(self.role, Role::Client)
             && self.client.is_none()
-            && self.host.as_ref().is_some_and(is_reserved)
+            && self.host.as_ref().is_some_and(|host| reserved::is_reserved_queue(&host.topology(), queue))
     }
 
     pub(super) fn trusted_session(&self) -> Option<SessionId> {

@@ -4,12 +4,14 @@
 //! throttled, including successful ones. This slows down guessing, but a client at that address can still log
 //! in with the correct password.
 
+use crate::model::DEFAULT_HOST;
 use crate::model::{Holder, Limit, Principal, explain};
 use crate::runtime::counters::Counter;
 use crate::runtime::events::{Actor, BrokerEvent};
 use crate::runtime::{Delayed, audit};
 use crate::session::caller::Caller;
 use crate::session::requests::Answer;
+use fairlead_auth::backend::LoginOrigin;
 use fairlead_auth::scram::{Exchange, ScramFault};
 use fairlead_auth::{LoginFault, for_log};
 use fairlead_kernel::session::{Event, Mechanism, Reply, ScramHash};
@@ -62,8 +64,12 @@ impl Authenticator<'_> {
         session: SessionId,
         mechanism: Mechanism,
         (user, secret): (&str, &[u8]),
+        vhost: Option<&str>,
         now: Time,
     ) -> Option<Event> {
+        // Many STOMP clients send the broker's address as their host, and get the default virtual host.
+        let vhost =
+            vhost.map(|it| if self.caller.services.hosts().host(it).is_some() { it } else { DEFAULT_HOST });
         let entry = Arc::clone(&self.caller.entry);
         let certified =
             entry.transport.certificate_user.as_deref().filter(|_| mechanism == Mechanism::External);
@@ -77,12 +83,10 @@ impl Authenticator<'_> {
         ) {
             Some(checked) => (checked, Duration::ZERO),
             None => self.in_turn(user, now, || {
-                self.caller.services.logins().check_password(
-                    user,
-                    secret,
-                    (entry.endpoints.peer.ip(), &entry.transport),
-                    client.as_ref().map(|client| &*client.name),
-                )
+                let client_id = client.as_ref().map(|client| &*client.name);
+                let origin =
+                    LoginOrigin { from: entry.endpoints.peer.ip(), client_id, vhost, is_http: false };
+                self.caller.services.logins().check_password(user, secret, &origin, &entry.transport)
             }),
         };
         let result = match checked {

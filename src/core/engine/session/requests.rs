@@ -169,9 +169,12 @@ impl Connection {
         if let Request::CloseSession { end, .. } = &mut request {
             *end = self.caller.effective_end(*end);
         }
+        if let Request::CheckSubscribe { queue, alias: Some(alias), .. } = &request {
+            self.caller.authorization.choose_alias(queue, alias);
+        }
         match request {
-            Request::Authenticate { mechanism, user, secret } => {
-                self.authenticator().authenticate(session, mechanism, (&user, &secret), now)
+            Request::Authenticate { mechanism, user, secret, vhost } => {
+                self.authenticator().authenticate(session, mechanism, (&user, &secret), vhost.as_deref(), now)
             }
             Request::ContinueScram { response } => {
                 self.authenticator().continue_scram(session, &response, now)

@@ -25,8 +25,12 @@ fn after_five_wrong_passwords_each_answer_waits_for_its_turn() {
     let now = broker.clock().now();
     let attempt = |user: &str, secret: &str| {
         let mut connection = Client::new_raw(&broker);
-        let login =
-            Request::Authenticate { mechanism: Mechanism::Plain, user: user.into(), secret: secret.into() };
+        let login = Request::Authenticate {
+            mechanism: Mechanism::Plain,
+            user: user.into(),
+            secret: secret.into(),
+            vhost: None,
+        };
         (connection.execute(ONE, login, now), connection)
     };
     let refused = Some(Event::Reply { session: ONE, result: Err(Refusal::LoginRefused) });
@@ -51,8 +55,12 @@ fn log_in(
 ) -> (Connection, Option<Event>) {
     let mut connection =
         broker.connect(Endpoints { peer: peer.parse().unwrap(), ..endpoints() }, now).unwrap();
-    let login =
-        Request::Authenticate { mechanism: Mechanism::Plain, user: user.into(), secret: secret.into() };
+    let login = Request::Authenticate {
+        mechanism: Mechanism::Plain,
+        user: user.into(),
+        secret: secret.into(),
+        vhost: None,
+    };
     let answer = connection.execute(ONE, login, now);
     (connection, answer)
 }

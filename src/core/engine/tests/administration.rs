@@ -287,7 +287,8 @@ fn a_deleted_virtual_host_takes_all_with_it_and_frees_its_name() {
     let mut elsewhere = Client::new(&broker);
     let mut inside = Client::new_raw(&broker);
     let now = elsewhere.now;
-    let login = Request::Authenticate { mechanism: Mechanism::Plain, user: "a".into(), secret: vec![] };
+    let login =
+        Request::Authenticate { mechanism: Mechanism::Plain, user: "a".into(), secret: vec![], vhost: None };
     inside.execute(ONE, login, now);
     inside.execute(ONE, Request::OpenVirtualHost { name: "orders".into() }, now);
     let mut one = publish("", "q", "x");

@@ -12,6 +12,7 @@ pub(crate) mod formats;
 mod leaving;
 mod memory;
 mod publishing;
+mod reserved;
 mod scram;
 mod settings;
 mod storage;
@@ -197,6 +198,7 @@ impl Client {
             mechanism: Mechanism::Plain,
             user: user.to_owned(),
             secret: b"guest".to_vec(),
+            vhost: None,
         };
         client.ask(login).unwrap();
         client.ask(Request::OpenVirtualHost { name: "/".to_owned() }).unwrap();

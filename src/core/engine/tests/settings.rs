@@ -16,6 +16,7 @@ fn login(connection: &mut Connection, user: &str, secret: &str, now: Time) -> Re
         mechanism: Mechanism::Plain,
         user: user.to_owned(),
         secret: secret.as_bytes().to_vec(),
+        vhost: None,
     };
     match connection.execute(SessionId(0), request, now) {
         Some(Event::Reply { result, .. }) => result,

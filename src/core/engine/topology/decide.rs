@@ -3,6 +3,7 @@
 //! The caller commits the commands, locally or through the cluster, and `queue::apply` applies them. A dry
 //! run uses this step alone.
 
+use crate::model::HostMetadata;
 use crate::model::{AdministeredState, Holder, Limit, Settings};
 use fairlead_kernel::refusal::{BadBinding, Bound, Resource};
 use fairlead_kernel::session::Request;
@@ -164,13 +165,20 @@ impl Decider<'_> {
         settings: &'s QueueSettings,
     ) -> Cow<'s, QueueSettings> {
         const TYPE: &str = "x-queue-type";
+        if self.settings.declarations.relaxed_quorum_checks
+            && settings.kind == QueueKind::Classic
+            && let Some(queue) =
+                self.topology.queue(name).filter(|it| it.settings().kind == QueueKind::Quorum)
+        {
+            return Cow::Owned(with_compared_arguments(queue.settings(), settings));
+        }
         let may_be_quorum = settings.durable
             && !settings.auto_delete
             && settings.exclusive.is_none()
             && settings.reservation.is_none()
             && settings.order == Order::Fifo;
         let applies = may_be_quorum
-            && self.administered.hosts.get(self.vhost).is_some_and(|host| host.quorum_by_default)
+            && HostMetadata::makes_quorum_queues(self.administered.hosts.get(self.vhost), self.settings)
             && settings
                 .arguments
                 .iter()
@@ -225,4 +233,21 @@ impl Decider<'_> {
         }
         Ok(None)
     }
+}
+
+/// The settings of a quorum queue, with those arguments of a classic declaration that RabbitMQ's relaxed checks compare.
+fn with_compared_arguments(existing: &QueueSettings, declared: &QueueSettings) -> QueueSettings {
+    const COMPARED: [&str; 7] = [
+        "x-dead-letter-exchange",
+        "x-dead-letter-routing-key",
+        "x-expires",
+        "x-max-length",
+        "x-max-length-bytes",
+        "x-message-ttl",
+        "x-single-active-consumer",
+    ];
+    let is_compared = |argument: &&Argument| COMPARED.contains(&argument.name.as_str());
+    let kept = existing.arguments.iter().filter(|argument| !is_compared(argument));
+    let arguments = kept.chain(declared.arguments.iter().filter(is_compared)).cloned().collect();
+    QueueSettings { arguments, exclusive: declared.exclusive, ..existing.clone() }
 }

@@ -20,6 +20,8 @@ pub enum Request {
         user: String,
         /// The password.
         secret: Vec<u8>,
+        /// The virtual host that the client will open, if its protocol names that together with the login.
+        vhost: Option<String>,
     },
     /// Begin a login by SCRAM. The answer is a challenge for session 0.
     BeginScram {
@@ -360,6 +362,8 @@ pub enum Request {
     CheckSubscribe {
         /// The queue's name.
         queue: String,
+        /// Another name under which the connection may be permitted to use the queue, now and later.
+        alias: Option<String>,
         /// The exchange and the binding key, if a binding is to be checked too.
         source: Option<(String, String)>,
     },
@@ -389,8 +393,6 @@ pub enum Request {
 pub struct ClientId {
     /// The id as the client has sent it.
     pub name: std::sync::Arc<str>,
-    /// The id as a word of a routing key. If it cannot be one, permission patterns that contain the id match nothing.
-    pub as_key: Option<Box<str>>,
 }
 
 /// The connections that a claim of a client id ends.

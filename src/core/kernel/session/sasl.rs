@@ -284,7 +284,12 @@ impl Sasl {
         };
         let scram = |hash| Some(Request::BeginScram { hash, nonce: nonce?, response: response.to_vec() });
         let authenticate = |mechanism, (user, secret): (&str, &[u8])| {
-            Some(Request::Authenticate { mechanism, user: user.to_owned(), secret: secret.to_vec() })
+            Some(Request::Authenticate {
+                mechanism,
+                user: user.to_owned(),
+                secret: secret.to_vec(),
+                vhost: None,
+            })
         };
         match mechanism {
             SaslMechanism::Plain => authenticate(Mechanism::Plain, plain(response)?),

@@ -106,6 +106,9 @@ pub const NODE_ARGUMENT: &str = "x-queue-node";
 /// The argument with which a browser reads the keys from the first to the second item of a list, in their order.
 pub const KEY_RANGE: &str = "x-key-range";
 
+/// The names of the exchanges that the broker creates for the state of a protocol begin with this.
+pub const RESERVED_EXCHANGES: &str = "amq.mqtt.";
+
 /// Why the broker has created a queue for a client. Only that client's protocol may consume from it or bind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reservation {

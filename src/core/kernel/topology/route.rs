@@ -10,6 +10,7 @@ use crate::delay::{EXCHANGE_DELAY, exchange_delay};
 use crate::ids::QueueId;
 use crate::refusal::{Bound, Refusal, Resource};
 use crate::router::{Matches, Routable, STEPS_MAX};
+use crate::settings::RESERVED_EXCHANGES;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ pub struct Targets {
     /// Why a delayed exchange has refused the last message, and the name of that exchange.
     refused: Option<Box<(String, Arc<str>)>>,
     /// Set while the broker itself publishes, because there is then no client to receive a refusal.
-    ignores_invalid_delay: bool,
+    is_internal: bool,
 }
 
 impl Targets {
@@ -133,9 +134,9 @@ impl Topology {
         targets: &mut Targets,
     ) -> Option<Routed> {
         let found = self.exchanges.get(exchange)?;
-        targets.ignores_invalid_delay = true;
+        targets.is_internal = true;
         let routed = self.route_from(found, message, None, targets);
-        targets.ignores_invalid_delay = false;
+        targets.is_internal = false;
         routed
     }
 
@@ -150,7 +151,7 @@ impl Topology {
     ) -> Option<Routed> {
         let before = targets.queues.len();
         let dependency = if first.name.is_empty() {
-            self.default_route(message, &mut targets.queues);
+            self.default_route(message, !targets.is_internal, &mut targets.queues);
             Dependency::Queue(
                 message.keys.first().and_then(|key| self.queues.get(*key)).map(|queue| queue.id),
             )
@@ -160,7 +161,7 @@ impl Topology {
         let mut matches = Matches::new(&mut targets.queues);
         let mut observed = Vec::new();
         if !first.name.is_empty() {
-            let checks_delay = !targets.ignores_invalid_delay;
+            let checks_delay = !targets.is_internal;
             targets.refused =
                 self.walk(first, message, (avoided, checks_delay), &mut matches, &mut observed).err();
             if targets.refused.is_some() {
@@ -226,9 +227,9 @@ impl Topology {
                 match self.exchanges.get(name) {
                     Some(_) if name.is_empty() => {
                         matches.volatile = true;
-                        self.default_route(message, matches.queues);
+                        self.default_route(message, false, matches.queues);
                     }
-                    Some(next) if !seen.contains(name) => {
+                    Some(next) if !seen.contains(name) && !name.starts_with(RESERVED_EXCHANGES) => {
                         exchange = next;
                         break;
                     }
@@ -262,8 +263,10 @@ impl Topology {
     }
 
     /// Route by the default exchange: to the queue whose name is the key.
-    fn default_route(&self, message: &Routable<'_>, queues: &mut Vec<QueueId>) {
+    fn default_route(&self, message: &Routable<'_>, is_direct: bool, queues: &mut Vec<QueueId>) {
         let named = message.keys.iter().filter_map(|key| self.queues.get(*key));
+        // The engine checks who publishes to a reserved queue, which it cannot do for a dead letter or an alternate.
+        let named = named.filter(|queue| is_direct || queue.settings.reservation.is_none());
         // A holding queue would pass the message to its exchange, to which the publisher may have no access.
         queues
             .extend(named.filter(|queue| queue.settings.delayed_exchange().is_none()).map(|queue| queue.id));

@@ -8,7 +8,7 @@ use crate::connection::{RECEIVE_MAXIMUM, TOPIC_ALIASES};
 use crate::fault::reason;
 use crate::session::queues::{self, EXPIRES, HAS_LEDGER, HAS_WITHDRAWN, OWNER, Part, argument_of};
 use crate::session::{CONSUMER, MAIN, Queue, Will};
-use crate::topic::{Filter, swapped};
+use crate::topic::Filter;
 use fairlead_kernel::session::{ClaimScope, ClientId, Reply, Request, Transport};
 use fairlead_kernel::settings::{Binding, ExchangeKind, QueueSettings};
 use fairlead_kernel::{Refusal, SessionId, Value};
@@ -83,13 +83,11 @@ pub(crate) async fn connect(engine: Engine, mut hello: Hello) -> Result<(), Faul
 }
 
 async fn log_in(engine: &Engine, hello: &Hello) -> Result<(), Fault> {
-    let name = engine.with(|state| Arc::clone(&state.client_id));
-    let client =
-        Arc::new(ClientId { as_key: (!name.contains(['+', '#', '/'])).then(|| swapped(&name).into()), name });
+    let client = Arc::new(ClientId { name: engine.with(|state| Arc::clone(&state.client_id)) });
     let is_user =
         engine.ask(Request::Identify { client, user: hello.user.clone() }).await? == Reply::UserFound(true);
     let (vhost, user) = hello.user.rsplit_once(':').filter(|_| !is_user).unwrap_or(("/", &hello.user));
-    let login = engine.settings.common.login(&hello.transport, user, hello.password.as_deref());
+    let login = engine.settings.common.login(&hello.transport, user, hello.password.as_deref(), vhost);
     let login = login.map_err(|text| Fault::new(reason::BAD_LOGIN, text))?;
     let Reply::Authenticated { user } = engine.state.ask(SessionId(0), login).await? else {
         return Err(Refusal::LoginRefused.into());
@@ -120,9 +118,13 @@ async fn claim(engine: &Engine, name: &str) -> Result<(), Fault> {
                 return Err(Fault::unavailable("a newer connection has claimed the client id"));
             }
             Err(Refusal::Locked(_)) if scope == ClaimScope::OwnUser => {
-                // The filters of a temporary session are not known here, so it could have any.
-                if find(engine, name).await?.is_none() {
+                // A session that ends with its connection stores no will, and a temporary one no filters. Both could be any.
+                let found = find(engine, name).await?;
+                if found.is_none() {
                     engine.check(name, Some("#")).await.map_err(of_another_user)?;
+                }
+                if found.is_none_or(|found| queues::may_end_with_connection(&found.settings)) {
+                    engine.check_publish("#").await.map_err(of_another_user)?;
                 }
                 scope = ClaimScope::AllUsers;
             }
@@ -136,7 +138,8 @@ fn of_another_user(refusal: Refusal) -> Fault {
     Fault::new(reason, format!("the client id belongs to another user: {text}"))
 }
 
-/// Reads a stored session. It fails if the session is another user's, and this one may not read all of it.
+/// Reads a stored session. It fails if the session is another user's, and this one may not read all of it or
+/// publish its will.
 async fn find(engine: &Engine, name: &str) -> Result<Option<Found>, Fault> {
     let Some(queue) = engine.describe(name).await? else { return Ok(None) };
     let bindings = engine.bindings(name).await?.into_iter();
@@ -151,6 +154,7 @@ async fn find(engine: &Engine, name: &str) -> Result<Option<Found>, Fault> {
         for (_, filter, _) in &found.subscriptions {
             subscribe::check(engine, name, filter).await.map_err(of_another_user)?;
         }
+        will::check_earlier(engine).await.map_err(of_another_user)?;
     }
     Ok(Some(found))
 }

@@ -78,8 +78,13 @@ impl Engine {
 
     /// Checks that the user may use a queue, and bind it with `key`.
     async fn check(&self, queue: &str, key: Option<&str>) -> Result<(), Refusal> {
+        self.check_as(queue, None, key).await
+    }
+
+    /// The same for a queue whose permissions may be given under another name.
+    async fn check_as(&self, queue: &str, alias: Option<String>, key: Option<&str>) -> Result<(), Refusal> {
         let source = key.map(|key| (self.settings.exchange.clone(), key.to_owned()));
-        self.ask_as_user(Request::CheckSubscribe { queue: queue.to_owned(), source }).await.map(drop)
+        self.ask_as_user(Request::CheckSubscribe { queue: queue.to_owned(), alias, source }).await.map(drop)
     }
 
     async fn check_publish(&self, key: &str) -> Result<(), Refusal> {

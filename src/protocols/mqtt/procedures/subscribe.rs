@@ -92,7 +92,16 @@ fn request_retained(engine: &Engine, filter: &Filter, options: Options, is_new: 
 
 /// Checks the permissions for a subscription of the session with this `queue`.
 pub(super) async fn check(engine: &Engine, queue: &str, filter: &Filter) -> Result<(), Refusal> {
-    engine.check(queue, Some(&filter.key)).await?;
+    check_as(engine, queue, None, filter).await
+}
+
+async fn check_as(
+    engine: &Engine,
+    queue: &str,
+    alias: Option<String>,
+    filter: &Filter,
+) -> Result<(), Refusal> {
+    engine.check_as(queue, alias, Some(&filter.key)).await?;
     match &filter.shared_queue {
         Some(shared) => engine.check(shared, None).await,
         None => Ok(()),
@@ -140,7 +149,7 @@ async fn add_batch(engine: &Engine, batch: &[Requested]) -> Vec<Result<bool, Fau
             results.push(Err(invalid_filter()));
             continue;
         };
-        let result = admit(engine, &queue, filter, count).await;
+        let result = admit(engine, &queue, (filter, options.qos), count).await;
         if let Ok(is_new) = result {
             count += usize::from(is_new);
             admitted.push((filter, *options));
@@ -161,7 +170,12 @@ async fn add_batch(engine: &Engine, batch: &[Requested]) -> Vec<Result<bool, Fau
 }
 
 /// Checks that a session with `count` subscriptions may have this one. Returns whether it is new.
-async fn admit(engine: &Engine, queue: &str, filter: &Filter, count: usize) -> Result<bool, Fault> {
+async fn admit(
+    engine: &Engine,
+    queue: &str,
+    (filter, qos): (&Filter, u8),
+    count: usize,
+) -> Result<bool, Fault> {
     filter.check_supported()?;
     let is_new = engine.with(|state| state.filters.get(filter).is_none());
     if is_new && count >= engine.settings.subscriptions as usize {
@@ -171,7 +185,10 @@ async fn admit(engine: &Engine, queue: &str, filter: &Filter, count: usize) -> R
         );
         return Err(Fault::new(reason::QUOTA_EXCEEDED, text));
     }
-    check(engine, queue, filter).await?;
+    // Permissions that were written for RabbitMQ know a temporary queue by the QoS of the subscription.
+    let is_stored = engine.with(|state| state.queue.as_ref().is_some_and(|queue| queue.is_durable));
+    let alias = (!is_stored).then(|| engine.name(if qos == 0 { Part::Temporary } else { Part::Stored }));
+    check_as(engine, queue, alias, filter).await?;
     Ok(is_new)
 }
 

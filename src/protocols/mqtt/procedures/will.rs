@@ -5,7 +5,7 @@
 
 use super::{Engine, for_storage, retained};
 use crate::Fault;
-use crate::session::queues::{self, Part, RETAINED, RETAINING_EXCHANGE, WILL_DELAY, argument_of};
+use crate::session::queues::{self, Part, RETAINED, RETAINING_EXCHANGE, WILL_DELAY, WILL_KEY, argument_of};
 use crate::session::{WILL_KEEPER, Will};
 use fairlead_kernel::session::{OwnedPublish, Request};
 use fairlead_kernel::settings::{Destination, ExchangeKind};
@@ -30,7 +30,7 @@ pub(super) async fn park(engine: &Engine, will: &mut Will) -> Result<(), Fault> 
     // A will whose session has expired may still be waiting.
     engine.delete(&queue, false).await?;
     let seconds = if will.delay == 0 { AFTER_CRASH } else { will.delay.min(expiry) };
-    engine.ensure(&queue, queues::for_will(exchange, seconds, will.delay)).await?;
+    engine.ensure(&queue, queues::for_will(exchange, seconds, will)).await?;
     engine.keep(WILL_KEEPER, &queue).await?;
     will.is_parked = true;
     // Its time to live begins when it is published.
@@ -45,6 +45,13 @@ pub(super) async fn discard(engine: &Engine) -> Result<(), Refusal> {
         Err(Refusal::NotFound(..)) => Ok(()),
         Err(refusal) => Err(refusal),
     }
+}
+
+/// Checks that the user may publish the will that an earlier connection has left. A takeover publishes or discards it.
+pub(super) async fn check_earlier(engine: &Engine) -> Result<(), Refusal> {
+    let Some(queue) = engine.describe(&engine.name(Part::Will)).await? else { return Ok(()) };
+    // Earlier versions did not record the key, so it could be any.
+    engine.check_publish(argument_of(&queue.settings, WILL_KEY).and_then(Value::as_text).unwrap_or("#")).await
 }
 
 /// Publishes the will that an earlier connection has left, unless it has a delay and the session is resumed.

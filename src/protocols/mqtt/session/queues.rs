@@ -4,6 +4,7 @@
 
 use crate::codec::control::Options;
 use crate::connection::Settings;
+use crate::session::Will;
 use crate::topic::Filter;
 use fairlead_kernel::Value;
 use fairlead_kernel::extensions::{ExchangeExtensions, Extensions};
@@ -30,6 +31,8 @@ pub(crate) const HAS_LEDGER: &str = "x-mqtt-ledger";
 pub(crate) const HAS_WITHDRAWN: &str = "x-mqtt-withdrawn";
 /// The delay of a will in seconds.
 pub(crate) const WILL_DELAY: &str = "x-mqtt-will-delay";
+/// The routing key of a will.
+pub(crate) const WILL_KEY: &str = "x-mqtt-will-key";
 const OPTIONS: &str = "x-mqtt-subscription-opts";
 
 /// What a queue stores for its client.
@@ -88,6 +91,11 @@ fn milliseconds(seconds: u32) -> u64 {
     (u64::from(seconds.max(1)) * 1000).min(EXPIRY_MAX.unsigned_abs())
 }
 
+/// Whether the queue of a stored session may belong to a connection that has set its expiry interval to zero.
+pub(crate) fn may_end_with_connection(settings: &QueueSettings) -> bool {
+    settings.limits.expires == Some(milliseconds(0))
+}
+
 /// The queue of a session or a shared subscription. It is durable if it has an `expiry`, in seconds.
 pub(crate) fn for_messages(settings: &Settings, expiry: Option<u32>, owner: Option<&str>) -> QueueSettings {
     let limits = Limits {
@@ -110,11 +118,12 @@ pub(crate) fn for_ledger(expiry: u32) -> QueueSettings {
 }
 
 /// The queue that passes a will to `exchange` when it is deleted, or has been without its client for `seconds`.
-pub(crate) fn for_will(exchange: &str, seconds: u32, delay: u32) -> QueueSettings {
+pub(crate) fn for_will(exchange: &str, seconds: u32, will: &Will) -> QueueSettings {
     let mut queue =
         queue(Reservation::State, Limits { expires: Some(milliseconds(seconds)), ..Limits::default() });
     queue.alternate = Some(exchange.to_owned());
-    queue.arguments.push(argument(WILL_DELAY, Value::Int64(delay.into())));
+    queue.arguments.push(argument(WILL_DELAY, Value::Int64(will.delay.into())));
+    queue.arguments.push(argument(WILL_KEY, Value::Text(will.publish.message.routing_key.to_string())));
     queue
 }
 

@@ -148,8 +148,9 @@ impl Connection {
         let heartbeats = (number("heart-beat", sent)?, number("heart-beat", expected)?);
         let (user, password) =
             (head.get("login").unwrap_or_default(), head.get("passcode").filter(|it| !it.is_empty()));
-        let login = self.settings.common.login(&self.peer.transport, user, password.map(str::as_bytes))?;
         let host = head.get("host").unwrap_or("/").to_owned();
+        let login =
+            self.settings.common.login(&self.peer.transport, user, password.map(str::as_bytes), &host)?;
         self.run(Then::Connected { heartbeats }, |engine| procedures::connect(engine, login, host));
         Ok(())
     }

@@ -1,15 +1,22 @@
 //! Checks a password by binding to a directory as its user, and derives the scopes from the user's groups.
+//!
+//! - `names`: fills in the patterns for DNs and filters.
+//! - `version`: tells whether a login is still valid without its password.
+
+mod names;
+mod version;
+
+pub(crate) use version::EntryVersion;
 
 use crate::account::{Login, Question};
-use crate::{LdapSettings, Outage, Service, UserLookup};
+use crate::{Accepted, LdapSettings, Outage, Service, UserLookup};
 use fairlead_auth::backend::{Grant, Permissions};
-use fairlead_auth::token::{literal, tags_of_scopes};
-use ldap3::{
-    Ldap, LdapConnAsync, LdapConnSettings, LdapError, Scope, SearchEntry, SearchOptions, dn_escape,
-    ldap_escape,
-};
+use fairlead_auth::token::tags_of_scopes;
+use fairlead_auth::variables::scope_of_user;
+use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, Scope, SearchEntry, SearchOptions};
+use parking_lot::Mutex;
 use rustls::{ClientConfig, RootCertStore};
-
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -29,6 +36,8 @@ pub(crate) struct Directory {
     timeout: Duration,
     /// The index of the server that has last answered.
     preferred: AtomicUsize,
+    /// The groups that the log has reported as missing.
+    missing_groups: Mutex<HashSet<String>>,
 }
 
 impl Directory {
@@ -46,7 +55,8 @@ impl Directory {
         let user_filter =
             if let UserLookup::Search { filter, .. } = &settings.user { Some(filter) } else { None };
         for (key, filter) in [("user_filter", user_filter), ("group_filter", Some(&settings.group_filter))] {
-            if filter.is_some_and(|filter| ldap3::parse_filter(fill(filter, "name", "dn")).is_err()) {
+            let filled = filter.and_then(|filter| names::filter(filter, r"domain\name", "dn"));
+            if filled.is_some_and(|filter| ldap3::parse_filter(filter).is_err()) {
                 return Err(format!("ldap.{key}: invalid filter, expected one such as (uid={{username}})"));
             }
         }
@@ -60,10 +70,21 @@ impl Directory {
             .then(|| tls_config(settings))
             .transpose()
             .map_err(|error| format!("ldap.authorities: {error}"))?;
-        Ok(Directory { settings: settings.clone(), tls, timeout, preferred: AtomicUsize::new(0) })
+        Ok(Directory {
+            settings: settings.clone(),
+            tls,
+            timeout,
+            preferred: AtomicUsize::new(0),
+            missing_groups: Mutex::default(),
+        })
     }
 
-    async fn log_in_at(&self, url: &str, name: &str, password: &str) -> Result<Option<Grant>, LdapError> {
+    async fn log_in_at(
+        &self,
+        url: &str,
+        (name, password): (&str, &str),
+        before: Option<&EntryVersion>,
+    ) -> Result<Option<Accepted>, LdapError> {
         let mut options = LdapConnSettings::new().set_starttls(self.settings.start_tls);
         if let Some(tls) = &self.tls {
             options = options.set_config(Arc::clone(tls));
@@ -71,11 +92,24 @@ impl Directory {
         let (connection, mut ldap) = LdapConnAsync::with_settings(options, url).await?;
         tokio::spawn(connection.drive());
         let Some(dn) = self.find_user(&mut ldap, name).await? else { return Ok(None) };
-        let bound = ldap.simple_bind(&dn, password).await?;
-        if REFUSALS.contains(&bound.rc) {
-            return Ok(None);
+        let mut version = self.read_version(&mut ldap, &dn).await?;
+        let holds = |now: &Option<EntryVersion>| {
+            before.zip(now.as_ref()).is_some_and(|(before, now)| before.holds_at(now))
+        };
+        let mut is_bound = false;
+        if !holds(&version) {
+            let bound = ldap.simple_bind(&dn, password).await?;
+            is_bound = !REFUSALS.contains(&bound.rc);
+            if is_bound {
+                bound.success()?;
+            } else if before.is_none() || !holds(&self.read_version(&mut ldap, &dn).await?) {
+                // Otherwise another client has caused a lockout just before the bind.
+                return Ok(None);
+            }
         }
-        bound.success()?;
+        if !is_bound {
+            version = before.cloned();
+        }
         let (tags, permissions) = match self.settings.has_internal_permissions {
             true => (Vec::new(), Permissions::Internal),
             false => self
@@ -85,7 +119,17 @@ impl Directory {
         };
         // The answer is complete, whether or not the server hears the goodbye.
         let _ = ldap.unbind().await;
-        Ok(Some(Grant { backend: NAME.to_owned(), tags, permissions }))
+        Ok(Some(Accepted { grant: Grant { backend: NAME.to_owned(), tags, permissions }, version }))
+    }
+
+    /// `None` without an account for searches, or if that cannot read the entry.
+    async fn read_version(&self, ldap: &mut Ldap, dn: &str) -> Result<Option<EntryVersion>, LdapError> {
+        if self.settings.searcher.is_none() || !self.settings.user.finds_dn() {
+            return Ok(None);
+        }
+        self.bind_searcher(ldap).await?;
+        let mut found = ldap.search(dn, Scope::Base, "(objectClass=*)", EntryVersion::attributes()).await?;
+        Ok(found.0.pop().and_then(|entry| EntryVersion::of(&SearchEntry::construct(entry))))
     }
 
     async fn bind_searcher(&self, ldap: &mut Ldap) -> Result<(), LdapError> {
@@ -97,9 +141,10 @@ impl Directory {
 
     async fn find_user(&self, ldap: &mut Ldap, name: &str) -> Result<Option<String>, LdapError> {
         let (base, filter) = match &self.settings.user {
-            UserLookup::Pattern(pattern) => return Ok(Some(fill(pattern, &dn_escape(name), ""))),
-            UserLookup::Search { base, filter } => (base, fill(filter, &ldap_escape(name), "")),
+            UserLookup::Pattern(pattern) => return Ok(names::bind_name(pattern, name)),
+            UserLookup::Search { base, filter } => (base, names::filter(filter, name, "")),
         };
+        let Some(filter) = filter else { return Ok(None) };
         self.bind_searcher(ldap).await?;
         let found = ldap
             .with_search_options(SearchOptions::new().sizelimit(2))
@@ -118,21 +163,26 @@ impl Directory {
         if !self.settings.groups.is_empty() {
             self.bind_searcher(ldap).await?;
         }
-        let filter = fill(&self.settings.group_filter, &ldap_escape(name), &ldap_escape(dn));
-        for (group, granted) in &self.settings.groups {
-            let found = ldap.search(group, Scope::Base, &filter, NO_ATTRIBUTES).await?;
-            if found.1.rc != NO_SUCH_OBJECT && !found.success()?.0.is_empty() {
-                scopes.extend(granted);
+        if let Some(filter) = names::filter(&self.settings.group_filter, name, dn) {
+            for (group, granted) in &self.settings.groups {
+                let found = ldap.search(group, Scope::Base, &filter, NO_ATTRIBUTES).await?;
+                if found.1.rc == NO_SUCH_OBJECT {
+                    self.report_missing(group);
+                } else if !found.success()?.0.is_empty() {
+                    scopes.extend(granted);
+                }
             }
         }
-        let with_name = |scope: &String| {
-            if scope.starts_with("tag:") {
-                scope.clone()
-            } else {
-                scope.replace("{username}", &literal(name))
-            }
-        };
-        Ok(scopes.into_iter().map(with_name).collect())
+        Ok(scopes.into_iter().filter_map(|scope| scope_of_user(scope, name)).collect())
+    }
+
+    fn report_missing(&self, group: &str) {
+        if self.missing_groups.lock().insert(group.to_owned()) {
+            tracing::warn!(
+                group,
+                "a group of auth_backends.ldap.groups does not exist or cannot be read, so it grants nothing"
+            );
+        }
     }
 }
 
@@ -144,13 +194,14 @@ fn tls_config(settings: &LdapSettings) -> Result<Arc<ClientConfig>, Box<dyn std:
     Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
 }
 
-/// Replaces both variables in one pass, so that a name is never read as a variable.
-fn fill(pattern: &str, name: &str, dn: &str) -> String {
-    pattern.split("{username}").map(|part| part.replace("{dn}", dn)).collect::<Vec<_>>().join(name)
-}
-
 impl Service for Directory {
-    fn log_in(&self, login: &Login, password: &str) -> Result<Option<Grant>, Outage> {
+    fn log_in(
+        &self,
+        login: &Login,
+        password: &str,
+        before: Option<&Accepted>,
+    ) -> Result<Option<Accepted>, Outage> {
+        let before = before.and_then(|it| it.version.as_ref());
         // A runtime of its own ends with the request, and takes the connection with it.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| Outage::Failed(error.to_string()))?;
@@ -159,9 +210,9 @@ impl Service for Directory {
         for index in (first..urls.len()).chain(0..first) {
             let (url, share) = (&urls[index], self.timeout / urls.len() as u32);
             result = match runtime.block_on(async {
-                tokio::time::timeout(share, self.log_in_at(url, &login.name, password)).await
+                tokio::time::timeout(share, self.log_in_at(url, (&login.name, password), before)).await
             }) {
-                Ok(Ok(grant)) => Ok(grant),
+                Ok(Ok(accepted)) => Ok(accepted),
                 Ok(Err(error @ LdapError::LdapResult { .. })) => {
                     Err(Outage::Failed(format!("{url}: {error}")))
                 }
@@ -183,6 +234,10 @@ impl Service for Directory {
     }
 
     fn checks_keys(&self) -> bool {
+        false
+    }
+
+    fn knows_clients(&self) -> bool {
         false
     }
 }

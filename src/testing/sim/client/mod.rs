@@ -128,7 +128,7 @@ pub(crate) fn open_session(broker: &Arc<Broker>, now: Time) -> Checked<Connectio
         .connect(endpoints(), now)
         .map_err(|refusal| violated("service", format!("no connection: {refusal:?}")))?;
     let (user, secret) = ("guest".to_owned(), b"guest".to_vec());
-    let login = Request::Authenticate { mechanism: Mechanism::Plain, user, secret };
+    let login = Request::Authenticate { mechanism: Mechanism::Plain, user, secret, vhost: None };
     let host = Request::OpenVirtualHost { name: "/".to_owned() };
     for request in [login, host, Request::OpenSession] {
         if let Some(Event::Reply { result: Err(refusal), .. }) = connection.execute(SESSION, request, now) {

@@ -1,5 +1,7 @@
 """Logins, virtual hosts, permissions, and the protection of sessions from other users."""
 
+from urllib.parse import quote
+
 import pika
 import pytest
 
@@ -107,6 +109,28 @@ def test_patterns_can_name_the_client_id_and_the_user(connect, login, name):
     topics = [f"devices/{name}.1/a", f"users/{keywords['user']}", f"devices/{name}/1/a", f"devices/{name}x1/a", "users/guest"]
     assert client.subscribe(*topics) == [1, 1, 0x87, 0x87, 0x87]
     assert [client.publish(topic) for topic in topics] == [0, 0, 0x87, 0x87, 0x87]
+
+
+@pytest.mark.parametrize(
+    ("user", "own", "foreign"), [("{}.lee", "{}.lee", "{}/lee"), ("*", "*", "+"), ("+", None, "+"), ("#", None, "#"), ("{}/lee", None, "{}/lee")]
+)
+def test_a_user_name_is_one_level_of_a_topic(connect, broker, name, user, own, foreign):
+    path = quote(user := user.format(name), safe="")
+    broker.api.put(f"users/{path}", password="secret", tags="")
+    broker.api.put(f"permissions/%2F/{path}", **ALL)
+    restrict(broker, path, write=r"^home\.{username}(\.|$)", read=r"^home\.{username}(\.|$)")
+    client = connect(user=user, password="secret")
+    assert client.subscribe(f"home/{foreign.format(name)}") == [0x87]
+    if own:
+        assert client.subscribe(f"home/{own.format(name)}/#") == [1] and client.publish(f"home/{own.format(name)}/door") == 0
+
+
+@pytest.mark.parametrize("stored", [False, True])
+def test_a_takeover_needs_the_permission_to_publish_the_will(connect, login, name, stored):
+    sensor = connect(name, stored=stored, will={"topic": f"{name}/gone"})
+    assert connect.refused(name, **login({"write": "^other$"})).reason == 0x87
+    assert sensor.ping()
+    connect(name, **login({"write": f"^{name}" if stored else ".*"}))
 
 
 @pytest.mark.parametrize(("client_id", "level"), [("+", "+"), ("#", "#"), ("a/b", "a/b"), (".*", "other"), ("a|.*", "other")])

@@ -49,8 +49,17 @@ export const remove = (url) => ({ method: 'DELETE', url });
 
 const credentials = () => [sessionStorage.getItem(TOKEN_KEY), localStorage.getItem(SECRET_KEY)];
 
+/** Requests wait for `renew`, which may replace the token before it expires. */
+export const tokenRenewal = { renew: async () => {} };
+
 /** Returns a successful response, or throws an `ApiError`. @param {Request} request @param {AbortSignal} [signal] */
-export async function respond({ method, url, body }, signal) {
+export async function respond(request, signal) {
+  await tokenRenewal.renew();
+  return respondAtOnce(request, signal);
+}
+
+/** The same with the current credentials. @param {Request} request @param {AbortSignal} [signal] */
+export async function respondAtOnce({ method, url, body }, signal) {
   const [token, secret] = credentials();
   const headers = new Headers({ 'X-Fairlead-Names': 'prefixed' });
   if (token) headers.set('Authorization', `Bearer ${token}`);

@@ -1,6 +1,17 @@
 // The login, and what it allows. The broker enforces all rules; these checks only explain them in advance.
 
-import { apiEvents, get, post, remove, SECRET_KEY, send, TOKEN_KEY } from './api.js';
+import {
+  apiEvents,
+  get,
+  post,
+  readJson,
+  remove,
+  respondAtOnce,
+  SECRET_KEY,
+  send,
+  TOKEN_KEY,
+  tokenRenewal,
+} from './api.js';
 import { redraw } from './dom.js';
 import { polling, refreshAll } from './poll.js';
 
@@ -62,7 +73,10 @@ function mayMatch(pattern, name) {
   }
 }
 
+const RENEWAL_KEY = `fairlead.renewal:${location.pathname}`;
+
 function forgetCredentials() {
+  sessionStorage.removeItem(RENEWAL_KEY);
   localStorage.removeItem(SECRET_KEY);
   sessionStorage.removeItem(TOKEN_KEY);
 }
@@ -90,6 +104,7 @@ export async function logIn(username, password) {
 /** @param {string} token */
 export async function logInWithToken(token) {
   if (!/^[!-~]+$/.test(token)) throw new Error('A token has only printable ASCII characters and no spaces.');
+  sessionStorage.removeItem(RENEWAL_KEY);
   sessionStorage.setItem(TOKEN_KEY, token);
   await resume();
 }
@@ -118,11 +133,44 @@ export async function finishSignOn() {
   if (!code)
     throw new Error(`The provider refused the sign-on: ${response.get('error_description') ?? response.get('error')}`);
   /** @type {Api.SignOnToken} */
-  const { token } = await send(
+  const signedOn = await send(
     post('session/sign-on/token', { redirect_uri: redirectUri(), code, verifier: begun.verifier }),
   );
-  await logInWithToken(token);
+  keep(signedOn);
+  await resume();
 }
+
+/** Stores a token, and plans its renewal for the middle of its life. @param {Api.SignOnToken} signedOn */
+function keep({ token, expires_in, refresh_token }) {
+  sessionStorage.setItem(TOKEN_KEY, token);
+  const due = Date.now() + expires_in * 500;
+  sessionStorage.setItem(RENEWAL_KEY, JSON.stringify(refresh_token ? { refresh_token, due } : {}));
+}
+
+/** The milliseconds between attempts while the provider issues no token. The old one serves until it expires. */
+const RETRY_AFTER = 10_000;
+/** @type {Promise<void> | undefined} */
+let renewing;
+
+async function renewIfDue() {
+  const { refresh_token, due } = JSON.parse(sessionStorage.getItem(RENEWAL_KEY) ?? '{}');
+  if (!refresh_token || Date.now() < due) return;
+  const attempt = JSON.stringify({ refresh_token, due: Date.now() + RETRY_AFTER });
+  sessionStorage.setItem(RENEWAL_KEY, attempt);
+  const request = post('session/sign-on/token', { redirect_uri: redirectUri(), refresh_token });
+  const renewed = await respondAtOnce(request).then(readJson, () => undefined);
+  // The user may have logged out meanwhile. A provider may let the same refresh token serve again.
+  if (renewed && sessionStorage.getItem(RENEWAL_KEY) === attempt)
+    keep({ ...renewed, refresh_token: renewed.refresh_token ?? refresh_token });
+}
+
+// A refresh token may be valid only once, so all requests wait for the same renewal.
+tokenRenewal.renew = () => {
+  renewing ??= renewIfDue().finally(() => {
+    renewing = undefined;
+  });
+  return renewing;
+};
 
 export async function logOut() {
   // Without its secret the session is unusable, even if the broker cannot be reached.

@@ -30,6 +30,9 @@ pub(super) fn put(
         quorum_by_default: default_queue_type
             .map_or(before.quorum_by_default, |kind| kind == QueueKind::Quorum),
         protected: protected.unwrap_or(before.protected),
+        classic_by_default: default_queue_type.map_or(before.classic_by_default, |kind| {
+            kind == QueueKind::Classic && view.settings.declarations.quorum_by_default
+        }),
     };
     let outcome = outcome((!is_new).then_some(&before), Some(&after));
     // A virtual host that was only in the configuration file is recorded too.

@@ -5,7 +5,7 @@ use crate::administration::Outcome;
 use crate::administration::check::{PERMISSIONS_MOST, Subject};
 use crate::administration::fault::Thing;
 use crate::model::{AdministeredChange, Holder, Limit, TopicPermission};
-use fairlead_auth::rights::expand;
+use fairlead_auth::variables::expand;
 
 /// The most topic permissions of a user in a virtual host.
 const MAX_TOPICS: usize = 100;

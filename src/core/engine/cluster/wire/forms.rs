@@ -24,6 +24,8 @@ pub(crate) enum RequestForm {
         mechanism: Mechanism,
         user: String,
         secret: Vec<u8>,
+        #[serde(skip)]
+        vhost: Option<String>,
     },
     BeginScram {
         hash: ScramHash,
@@ -223,6 +225,7 @@ pub(crate) enum RequestForm {
     #[serde(skip)]
     CheckSubscribe {
         queue: String,
+        alias: Option<String>,
         source: Option<(String, String)>,
     },
     #[serde(skip)]

@@ -131,6 +131,7 @@ pub(super) fn internal_queue<'c>(caller: &'c Caller, message: &MessageView<'_>) 
 fn find_target_queue(name: &str, batch: &Batch<'_, '_>) -> Result<FoundQueues, Refusal> {
     if batch.caller.client.is_none() {
         batch.caller.permit(&[Right::Write.exchange("")])?;
+        batch.caller.check_reserved(&[Right::Write.queue(name)])?;
     }
     let cell = batch
         .topology

@@ -86,7 +86,7 @@ fn a_client_without_an_initial_response_gets_a_challenge() {
         client.control(0, &SecureOk { response: Some(b"\0ann\0secret") });
         assert_eq!(client.sent()[0].1, Tune::CODE);
         let (mechanism, user, secret) = (Mechanism::Plain, "ann".to_owned(), b"secret".to_vec());
-        assert_eq!(client.requests, [Request::Authenticate { mechanism, user, secret }]);
+        assert_eq!(client.requests, [Request::Authenticate { mechanism, user, secret, vhost: None }]);
     }
     let mut client = TestClient::begun(SaslMechanism::Plain);
     client.sent_behind_header();

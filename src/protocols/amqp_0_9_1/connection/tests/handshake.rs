@@ -144,6 +144,7 @@ fn each_mechanism_reads_its_own_form_of_response() {
             mechanism: Mechanism::Plain,
             user: user.to_owned(),
             secret: secret.to_vec(),
+            vhost: None,
         }]
     };
     assert_eq!(login(LOCAL_PEER, "PLAIN", b"ignored\0me\0secret").0, plain("me", b"secret"));
