@@ -1,6 +1,7 @@
 """A real RabbitMQ with its management plugin, on free loopback ports and in a directory of its own."""
 
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -10,6 +11,9 @@ from types import SimpleNamespace
 
 from support import provided
 from support.waiting import until
+
+# The second text replaces the first if the log goes to the console.
+STARTED = re.compile("completed with|startup complete")
 
 
 def debian():
@@ -41,10 +45,11 @@ def process_group(command, **options):
 
 
 @contextmanager
-def running(folder, conda=None, more_plugins=(), more_settings=""):
+def running(folder, conda=None, more_plugins=(), more_settings="", variables=None):
     """Runs the RabbitMQ of a conda environment, or Debian's.
 
     Yields its AMQP `port`, its `http` address, `ctl` for rabbitmqctl, `tool` for any of its commands, and `kill_and_start`.
+    `variables`, named without the prefix RABBITMQ_, may replace its files and thereby its ports.
     """
     server = (conda / "lib/rabbitmq" if conda else debian()) / "sbin/rabbitmq-server"
     path = f"{conda}/bin:{os.environ['PATH']}" if conda else os.environ["PATH"]
@@ -66,6 +71,8 @@ def running(folder, conda=None, more_plugins=(), more_settings=""):
         "CTL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1}",
         "SERVER_ADDITIONAL_ERL_ARGS": "+sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}",
     }
+    arguments = f"{settings['SERVER_ADDITIONAL_ERL_ARGS']} {(variables or {}).get('SERVER_ADDITIONAL_ERL_ARGS', '')}"
+    settings |= (variables or {}) | {"SERVER_ADDITIONAL_ERL_ARGS": arguments}
     environment = {"PATH": path, "HOME": str(folder), "ERL_EPMD_ADDRESS": "127.0.0.1", "ERL_EPMD_PORT": str(mapper)}
     environment |= {f"RABBITMQ_{key}": str(value) for key, value in settings.items()}
 
@@ -85,7 +92,7 @@ def running(folder, conda=None, more_plugins=(), more_settings=""):
         def kill_and_start():
             life.close()
             process = life.enter_context(process_group([server], stdout=life.enter_context(log.open("wb")), **options))
-            until(lambda: "completed with" in log.read_text() or process.poll() is not None, "RabbitMQ's start", 180, pause=0.2)
+            until(lambda: STARTED.search(log.read_text()) or process.poll() is not None, "RabbitMQ's start", 180, pause=0.2)
             assert process.poll() is None, log.read_text()
 
         kill_and_start()

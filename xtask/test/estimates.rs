@@ -31,7 +31,7 @@ const MINUTES: &[(&str, usize)] = &[
     ("amqp_1_0-long", 10),
     ("console-long", 10),
     ("differential", 10),
-    ("drop_in-long", 10),
+    ("drop_in-long", 20),
     ("libraries-long", 10),
     ("monitoring", 10),
     ("release", 10),

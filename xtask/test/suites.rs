@@ -120,7 +120,8 @@ const AMQP_1_0_CONFORMANCE: Suite =
 pub static ALL: &[Suite] = &[
     Suite::new("rust", Runner::Cargo, &[(Core, &[TestBuild])]).in_parts(2),
     QPID_PYTHON,
-    pytest("console", "console", &[(Extended, &[Python, QpidPython, Browser])]).in_parts(2),
+    pytest("console", "console", &[(Extended, &[Python, QpidPython, Browser]), (Long, &[Keycloak])])
+        .in_parts(2),
     pytest("differential", "protocols/differential", &[(Long, &[Python, Proton, RabbitMq])]),
     pytest(
         "security",
@@ -161,7 +162,7 @@ pub static ALL: &[Suite] = &[
     pytest(
         "drop_in",
         "operations/drop_in",
-        &[(Core, &[Python]), (Extended, &[Images, Runc]), (Long, &[RabbitMq, Testcontainers])],
+        &[(Core, &[Python]), (Extended, &[Images, Runc, OpenLdap]), (Long, &[RabbitMq, Testcontainers])],
     ),
     pytest(
         "backends",

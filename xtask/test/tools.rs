@@ -111,6 +111,7 @@ const MICROMAMBA: Need = Need {
 
 /// The version of axe-core, which checks the accessibility of the console.
 const AXE: &str = "4.14.1";
+const KEYCLOAK: &str = "26.4.7";
 const OIDC_PROVIDER: &str = "8.8.1";
 /// The version of Testcontainers for Java.
 const TESTCONTAINERS: &str = "2.0.5";
@@ -205,6 +206,8 @@ pub enum Tool {
     ReleaseTools,
     /// A minimal Debian system with systemd, and runc to boot it.
     DebianRoot,
+    /// An OpenID provider.
+    Keycloak,
     /// An LDAP server.
     OpenLdap,
     /// A container runtime.
@@ -284,6 +287,9 @@ impl Tool {
                 installer.virtualenv("api-tools", "tests/operations/management/api_tools/requirements.txt")
             }
             Tool::OpenLdap => machine::with_apt(|| installer.script("openldap", "")),
+            Tool::Keycloak => need(&JAVA, logs)
+                .and_then(|()| need(&JAVA_17, logs))
+                .and_then(|()| installer.script("keycloak", KEYCLOAK)),
             Tool::Runc => need(&RUNC, logs),
             Tool::StompClients => installer.clients("stomp-clients"),
             Tool::MqttClients => installer.clients("mqtt-clients").and_then(|()| {
@@ -352,6 +358,7 @@ pub fn variables(root: &Path) -> Vec<(Tool, &'static str, PathBuf)> {
             "OIDC_PROVIDER",
             at("oidc-provider").join(OIDC_PROVIDER).join("node_modules/oidc-provider"),
         ),
+        (Keycloak, "KEYCLOAK", at("keycloak").join(KEYCLOAK).join(format!("keycloak-{KEYCLOAK}"))),
         (OpenLdap, "OPENLDAP", at("openldap")),
         (Browser, "PLAYWRIGHT", at("playwright")),
         (PreviousOperator, "PREVIOUS_OPERATOR", at("earlier-operator").join(PREVIOUS_RELEASE)),
