@@ -561,17 +561,14 @@ impl Queues {
 
     /// Ticks the queues that wait for memory for their deliveries, as far as there is some.
     fn serve_waiting(&self, now: Time) {
-        for _ in 0..TURN {
-            let Some((id, room)) = self.delivery_budget.next_waiting(self.runtime.memory(), now) else {
-                return;
-            };
-            let Some(cell) = self.serving(id) else { continue };
+        self.delivery_budget.serve_waiting(self.runtime.memory(), (TURN, now), |id, room| {
+            let Some(cell) = self.serving(id) else { return };
             // A deleted queue has nothing to do.
             let _ = self.step(&cell, now, |q| {
                 q.turn.effects.allowance.extend(room.bytes, room.largest);
                 q.queue.tick(&mut q.turn)
             });
-        }
+        });
     }
 
     /// When [`Queues::run_due`] next has work.

@@ -153,14 +153,51 @@ impl DeliveryBudget {
         !self.has_waiting.swap(true, Ordering::Relaxed)
     }
 
-    /// Takes the queue that has waited longest, with the bytes that it may use. `None` if there is no room.
-    pub(crate) fn next_waiting(&self, memory: &Memory, now: Time) -> Option<(QueueId, Room)> {
-        let room =
-            self.has_waiting().then(|| self.room_after_waiting(memory, now)).filter(|room| room.bytes > 0)?;
-        let mut waiting = self.waiting.lock();
-        let queue = waiting.in_order.pop_front()?;
-        waiting.all.remove(&queue);
+    /// Offers the room to at most `most` queues, from the one that has waited longest on, and to each of them once.
+    pub(crate) fn serve_waiting(
+        &self,
+        memory: &Memory,
+        (most, now): (usize, Time),
+        mut serve: impl FnMut(QueueId, Room),
+    ) {
+        if !self.has_waiting() {
+            return;
+        }
+        let count = self.waiting.lock().in_order.len().min(most);
+        for _ in 0..count {
+            let room = self.room_after_waiting(memory, now);
+            let Some(queue) = (room.bytes > 0).then(|| self.waiting.lock().pop()).flatten() else { break };
+            serve(queue, room);
+        }
+        // A queue whose message is too large has lined up again. As the first in line, it would wake this task at once.
+        let waiting = self.waiting.lock();
         self.has_waiting.store(!waiting.all.is_empty(), Ordering::Relaxed);
-        Some((queue, room))
+    }
+}
+
+impl WaitingQueues {
+    fn pop(&mut self) -> Option<QueueId> {
+        let queue = self.in_order.pop_front()?;
+        self.all.remove(&queue);
+        Some(queue)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::Settings;
+
+    #[test]
+    fn a_queue_that_cannot_use_the_room_is_offered_it_once_and_wakes_no_task() {
+        let (budget, memory, mut offers) = (DeliveryBudget::default(), Memory::new(&Settings::default()), 0);
+        assert!(budget.add_waiting(QueueId(1)));
+        budget.serve_waiting(&memory, (64, Time(1)), |queue, _| {
+            offers += 1;
+            assert!(!budget.add_waiting(queue));
+        });
+        assert!(offers == 1 && budget.has_waiting());
+        budget.serve_waiting(&memory, (64, Time(1)), |_, _| {});
+        assert!(!budget.has_waiting());
     }
 }
