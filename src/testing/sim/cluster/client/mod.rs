@@ -305,6 +305,11 @@ impl Client {
                 _ => Ok(()),
             },
             Event::Blocked { .. } | Event::Unblocked => Ok(()),
+            // A real client would lose its channel. This one goes on, because the engine leaves that to the adapter.
+            Event::PublishRefused { refusal: Refusal::Unavailable(_), .. } if !context.model.at_peace => {
+                context.witness.note("told of a lost publish", format_args!("client {}", self.number));
+                Ok(())
+            }
             Event::Close { reason } if may_disconnect(context) && !context.model.at_peace => {
                 context.witness.note("closed", format_args!("client {}, {reason:?}", self.number));
                 self.closed = true;
