@@ -1,9 +1,10 @@
 """Logins and permissions from a service with the protocol of RabbitMQ's HTTP backend."""
 
 import json
+import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pika
@@ -304,6 +305,23 @@ def test_the_stand_in_asks_at_each_login_and_not_for_idle_clients(make_node, ser
     assert not is_forbidden(connection.channel().queue_declare, "orders")
     del service.users["ann"]
     assert is_refused(server, "ann")
+
+
+@pytest.mark.long
+def test_1000_idle_devices_cause_no_request_with_the_stand_ins_defaults(make_node, service):
+    settings = conf(service, "post") + "mqtt.listeners.tcp.default = " + (address := cluster.free_address())
+    server = make_node(settings, "rabbitmq_management,rabbitmq_mqtt", kind=Server).start()
+    with ExitStack() as stack:
+        devices = []
+        for number in range(1000):
+            devices.append(device := stack.enter_context(Mqtt(int(address.split(":")[1]))))
+            assert device.connect(f"d{number}", user="ann", password="secret").reason == 0
+            assert device.subscribe(f"commands/{number}") == [1] and device.publish(f"readings/{number}") in (0, 0x10)
+        service.requests.clear()
+        # The absence of requests is the result, so the test waits for two rounds of 30 s.
+        end = time.monotonic() + 65
+        until(lambda: service.requests or time.monotonic() > end, "two rounds", deadline=90, pause=0.5)
+        assert service.requests == [] and all(device.ping() for device in devices) and "login backend" not in server.log()
 
 
 def test_an_unusable_backend_shows_in_health_a_metric_and_a_finding(start, service):
