@@ -483,7 +483,8 @@ policies: []
 
 # How the broker treats the queue type in a declaration. [reload]
 declarations:
-  # The type of a new durable queue that names none, in virtual hosts without a default of their own: classic or quorum.
+  # The type of a new durable queue that names none: classic or quorum. A virtual host keeps the value with which the
+  # API or an import has first recorded it, until its own `default_queue_type` is changed.
   default_queue_type: classic
   # If true, a client may declare an existing quorum queue as a classic one, as with RabbitMQ's relaxed checks.
   relaxed_quorum_checks: false

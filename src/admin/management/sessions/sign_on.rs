@@ -92,11 +92,12 @@ impl FromFields for SignOnRequest {
 impl FromFields for SignOnCode {
     fn read(fields: &Fields) -> Result<Self, Fault> {
         let redirect_uri = fields.needed_text("redirect_uri")?;
-        if let Some(token) = fields.text("refresh_token")? {
-            return Ok(SignOnCode { redirect_uri, code: None, verifier: None, refresh_token: Some(token) });
+        let (code, verifier) = (fields.text("code")?, fields.text("verifier")?);
+        let refresh_token = fields.text("refresh_token")?;
+        if refresh_token.is_none() {
+            fields.needed_text("code").and_then(|_| fields.needed_text("verifier"))?;
         }
-        let (code, verifier) = (Some(fields.needed_text("code")?), Some(fields.needed_text("verifier")?));
-        Ok(SignOnCode { redirect_uri, code, verifier, refresh_token: None })
+        Ok(SignOnCode { redirect_uri, code, verifier, refresh_token })
     }
 }
 

@@ -70,16 +70,13 @@ pub(crate) struct HostMetadata {
     /// Whether a deletion is refused. Cluster format 2.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) protected: bool,
-    /// Whether such queues stay classic although the broker's default is quorum. Only a broker with that default sets it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) classic_by_default: bool,
 }
 
 impl HostMetadata {
-    /// Whether durable queues that name no type become quorum queues.
+    /// Whether durable queues that name no type become quorum queues. A virtual host takes over the broker's default
+    /// when it is first recorded.
     pub(crate) fn makes_quorum_queues(host: Option<&HostMetadata>, settings: &Settings) -> bool {
-        let by_broker = settings.declarations.quorum_by_default;
-        host.map_or(by_broker, |host| host.quorum_by_default || by_broker && !host.classic_by_default)
+        host.map_or(settings.declarations.quorum_by_default, |host| host.quorum_by_default)
     }
 }
 

@@ -83,7 +83,7 @@ impl Default for Settings {
 /// How the queue type in a declaration is treated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeclarationRules {
-    /// Whether durable queues without a type become quorum queues, unless their virtual host has its own default.
+    /// Whether durable queues without a type become quorum queues in new virtual hosts.
     pub quorum_by_default: bool,
     /// Whether an existing quorum queue may be declared as a classic one.
     pub relaxed_quorum_checks: bool,

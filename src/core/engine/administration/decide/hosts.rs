@@ -23,16 +23,14 @@ pub(super) fn put(
         return Err(subject.too_many(HOSTS_MOST));
     }
     let recorded = view.state.hosts.get(name);
-    let before = recorded.cloned().unwrap_or_default();
+    let quorum_by_default = HostMetadata::makes_quorum_queues(recorded, view.settings);
+    let before = HostMetadata { quorum_by_default, ..recorded.cloned().unwrap_or_default() };
     let after = HostMetadata {
         description: description.unwrap_or(&before.description).to_owned(),
         tags: tags.unwrap_or(&before.tags).to_vec(),
         quorum_by_default: default_queue_type
             .map_or(before.quorum_by_default, |kind| kind == QueueKind::Quorum),
         protected: protected.unwrap_or(before.protected),
-        classic_by_default: default_queue_type.map_or(before.classic_by_default, |kind| {
-            kind == QueueKind::Classic && view.settings.declarations.quorum_by_default
-        }),
     };
     let outcome = outcome((!is_new).then_some(&before), Some(&after));
     // A virtual host that was only in the configuration file is recorded too.
