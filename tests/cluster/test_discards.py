@@ -209,10 +209,12 @@ def test_publishes_for_an_absent_node_are_counted_and_its_observers_do_no_harm(m
     nodes[0].terminate()
     with pytest.raises(pika.exceptions.NackError):
         host.send()
-    host.send(2, channel=host.plain)
+    with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="is down"):
+        host.send(1, channel=host.plain)
+        host.plain.queue_declare("kept", passive=True)
     host.send(1, "amq.fanout")
     host.nodes = nodes[1:]
-    host.has_discarded(unavailable=2, observer_copy=1)
+    host.has_discarded(unavailable=1, observer_copy=1)
 
 
 @pytest.mark.extended

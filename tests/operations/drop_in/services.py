@@ -110,7 +110,7 @@ SERVICES = {
     "a log level in Erlang's arguments": Service(
         STATUS, ADMIN | {"LOG_LEVEL": "error", "SERVER_ADDITIONAL_ERL_ARGS": "-rabbit log [{console,[{level,error}]}]"}, client=AS_ADMIN
     ),
-    "an empty directory for all files": Service(files={"/etc/rabbitmq": VOLUME}),
+    "an empty directory for all files": Service(variables=ADMIN, files={"/etc/rabbitmq": VOLUME}, client=AS_ADMIN),
     "secrets in files": Service(
         ["rabbitmq-diagnostics", "check_port_connectivity"],
         {"DEFAULT_USER_FILE": "/run/secrets/user", "DEFAULT_PASS_FILE": "/run/secrets/password"},
