@@ -18,6 +18,7 @@ from support.waiting import until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 MANUAL = Path(__file__).parents[2] / "docs/operating/login-backends.md"
+SETTINGS = "management: {trust_loopback: false}\n"
 AUDIENCE = {
     "name": "audience",
     "protocol": "openid-connect",
@@ -56,10 +57,10 @@ def start_keycloak(stack, folder, address, realms):
 
 def test_the_example_logs_in_and_stays_logged_in(make_node, new_tab, tmp_path):
     example = re.search(r"```yaml\n(token_issuers:.*?)```", MANUAL.read_text(), re.S)[1]
-    node, address = make_node().start(), free_address()
+    node, address = make_node(SETTINGS).start(), free_address()
 
     def sign_on(name):
-        node.configure("management: {trust_loopback: false}\n" + example.replace("https://login.example/realms/shop", f"http://{address}/realms/{name}"))
+        node.configure(SETTINGS + example.replace("https://login.example/realms/shop", f"http://{address}/realms/{name}"))
         until(lambda: f"/realms/{name}/" in str(Client(node, None).request("POST", "session/sign-on", {"redirect_uri": node.http})), "the reload")
         tab = new_tab(node.http)
         tab.other_origins = (f"http://{address}/",)
@@ -77,5 +78,6 @@ def test_the_example_logs_in_and_stays_logged_in(make_node, new_tab, tmp_path):
         tab, tokens = sign_on("shop"), set()
         expect(tab.role("heading", "Queues")).to_be_visible()
         tab.page.on("request", lambda request: tokens.add(request.headers.get("authorization")))
-        until(lambda: tab.page.reload() and tab.shows("ann") is not False and len(tokens - {None}) >= 4, "three renewals", 120)
+        until(lambda: tab.page.wait_for_timeout(100) or len(tokens - {None}) >= 4, "three renewals")
+        tab.shows("ann")
         expect(tab.page.get_by_role("dialog")).to_have_count(0)

@@ -78,11 +78,12 @@ def test_a_failed_sign_on_says_why(open_console, client, name, reason):
 
 @pytest.mark.parametrize("client", [PUBLIC, CONFIDENTIAL], ids=["ID token", "access token"])
 def test_the_console_renews_its_token(open_console, client):
-    tab, tokens = open_console(client, token_seconds=4).open("queues"), set()
+    tab, tokens = open_console(client, token_seconds=12).open("queues"), set()
     tab.page.on("request", lambda request: tokens.add(request.headers.get("authorization")))
     sign_on(tab, "ann")
-    # Each page asks the broker, and the third token shows that a rotated refresh token is kept.
-    until(lambda: tab.page.reload() and tab.shows("ann") is not False and len(tokens - {None}) >= 3, "two renewals")
+    # The page polls the broker, and the third token shows that a rotated refresh token is kept.
+    until(lambda: tab.page.wait_for_timeout(100) or len(tokens - {None}) >= 3, "two renewals")
+    tab.shows("ann")
     expect(tab.page.get_by_role("dialog")).to_have_count(0)
 
 

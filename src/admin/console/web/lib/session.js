@@ -149,18 +149,19 @@ function keep({ token, expires_in, refresh_token }) {
 
 /** The milliseconds between attempts while the provider issues no token. The old one serves until it expires. */
 const RETRY_AFTER = 10_000;
+let retryAt = 0;
 /** @type {Promise<void> | undefined} */
 let renewing;
 
 async function renewIfDue() {
-  const { refresh_token, due } = JSON.parse(sessionStorage.getItem(RENEWAL_KEY) ?? '{}');
-  if (!refresh_token || Date.now() < due) return;
-  const attempt = JSON.stringify({ refresh_token, due: Date.now() + RETRY_AFTER });
-  sessionStorage.setItem(RENEWAL_KEY, attempt);
+  const stored = sessionStorage.getItem(RENEWAL_KEY);
+  const { refresh_token, due } = JSON.parse(stored ?? '{}');
+  if (!refresh_token || Date.now() < Math.max(due, retryAt)) return;
   const request = post('session/sign-on/token', { redirect_uri: redirectUri(), refresh_token });
   const renewed = await respondAtOnce(request).then(readJson, () => undefined);
+  retryAt = renewed ? 0 : Date.now() + RETRY_AFTER;
   // The user may have logged out meanwhile. A provider may let the same refresh token serve again.
-  if (renewed && sessionStorage.getItem(RENEWAL_KEY) === attempt)
+  if (renewed && sessionStorage.getItem(RENEWAL_KEY) === stored)
     keep({ ...renewed, refresh_token: renewed.refresh_token ?? refresh_token });
 }
 
