@@ -171,6 +171,7 @@ impl Contents {
             let [front] = &mut self.levels[..] else { return false };
             tail.into_iter().for_each(|tail| front.append(tail));
             let number = front.number;
+            self.levels.reserve_exact(1);
             self.levels.push(PriorityLevel::new(number));
             self.split = true;
         }
