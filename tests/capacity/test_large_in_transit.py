@@ -6,9 +6,10 @@ import time
 import pytest
 
 from capacity import holders
-from capacity.full_size import LONG, SMALL_LIMIT
+from capacity.full_size import DEFAULT_LIMIT, LONG, SMALL_LIMIT
 from capacity.steps import declare, drain, fill, uniform
 from support.memory import MIB
+from support.steps import depth
 
 pytestmark = LONG
 LARGEST = SMALL_LIMIT // 4 - MIB
@@ -43,6 +44,18 @@ def test_bridges_wait_for_full_targets(deploy, remote_end, protocol, bridges, me
         drain(deployment, fill(deployment, uniform(others, 100, 100)), others)
         pod.api.delete("policies/%2F/full")
         deployment.until(lambda: all(pod.queue(target)["messages"] >= messages for target in targets), "all messages are moved", 300)
+
+
+def test_two_bridges_push_the_largest_messages(deploy, make_node):
+    remote = make_node().start()
+    with deploy(DEFAULT_LIMIT) as deployment:
+        sources, channel = declare(deployment, 2), remote.channel()
+        fill(deployment, uniform(sources, 4, 120 * MIB))
+        for source in sources:
+            channel.queue_declare(source, durable=True)
+            target = {"queue": source, "remote": {"urls": [f"amqp://guest:guest@127.0.0.1:{remote.port}"]}}
+            deployment.pod(0).api.put(f"bridges/%2F/{source}", **{"from": {"queue": source}, "to": target})
+        deployment.until(lambda: all(depth(channel, source) == 2 for source in sources), "all messages are moved", 300)
 
 
 def test_eight_consumers_get_the_largest_messages_at_once(deploy):

@@ -1,6 +1,6 @@
 //! An end in this broker: an engine connection that no list shows, with the rights of the bridge's owner.
 
-use crate::pump::end::{Cause, Depth, End, Event, Failure, Peer, Product, Request, Room};
+use crate::pump::end::{Cause, Depth, End, Event, Failure, Peer, Product, Request, Room, size_of_message};
 use crate::route::{Arguments, PRIORITY};
 use fairlead_amqp_0_9_1::translate::{
     Declared, declared_binding, declared_exchange, declared_queue, exchange_type_of,
@@ -8,7 +8,7 @@ use fairlead_amqp_0_9_1::translate::{
 use fairlead_engine::access::Principal;
 use fairlead_engine::auth::needs::Right;
 use fairlead_engine::events::Actor;
-use fairlead_engine::{Broker, Connection, RouteFilter, explain};
+use fairlead_engine::{BridgeBuffers, Broker, Connection, RouteFilter, explain};
 use fairlead_kernel::message::HeaderValue;
 use fairlead_kernel::refusal::{Bound, Resource};
 use fairlead_kernel::session::{self as engine, CloseReason, Outcome, Publish, Reply, SessionEnd, Unsettled};
@@ -61,6 +61,8 @@ pub struct LocalEnd {
     accepted: Vec<Unsettled>,
     outgoing: VecDeque<Arc<Message>>,
     published: u64,
+    /// The deliveries of the last poll, which count as in transit until a remote target has encoded its copies.
+    handed_over: BridgeBuffers,
 }
 
 fn failure(refusal: &Refusal) -> Failure {
@@ -126,6 +128,7 @@ impl LocalEnd {
             accepted: Vec::new(),
             outgoing: VecDeque::new(),
             published: 0,
+            handed_over: BridgeBuffers::default(),
         })
     }
 
@@ -306,6 +309,8 @@ impl LocalEnd {
         room: &mut Room,
         events: &mut Vec<Event>,
     ) -> Result<(), Failure> {
+        let mut taken = 0;
+        self.broker.memory().update_output(&mut self.handed_over, 0);
         if !room.is_full() {
             self.connection.delivered(now);
         }
@@ -323,6 +328,7 @@ impl LocalEnd {
                     None => it.message.to_shared(),
                 };
                 room.take(&message);
+                taken += size_of_message(&message) as u64;
                 self.unsettled.push_back(Unsettled {
                     queue: it.queue,
                     sequence: it.sequence,
@@ -331,6 +337,7 @@ impl LocalEnd {
                 self.early_deliveries.as_mut().unwrap_or(&mut *events).push(Event::Delivery(message));
                 if room.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             });
+            self.broker.memory().update_output(&mut self.handed_over, taken);
             // With more credit, a blocked bridge would also hold a large message of the share for deliveries.
             if room.is_full() { self.connection.count_encoded() } else { self.connection.delivered(now) }
         }
