@@ -227,6 +227,9 @@ pub enum Unavailable {
     /// The operation cannot be done while a queue moves into a group, or with deliveries from before its move.
     #[error("a queue is moving into a group, or has just moved; try again")]
     Moving,
+    /// A permission could not be checked. This never travels between nodes.
+    #[error("the login backend did not respond; try again")]
+    LoginBackend,
 }
 
 /// The name of an exchange's kind or of a flag. The alias keeps serde from borrowing it.

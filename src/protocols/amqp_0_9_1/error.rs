@@ -160,14 +160,12 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
         Refusal::TooMany { bound, limit } => too_many(*bound, *limit, vhost, user),
         Refusal::Unavailable(Unavailable::Format(_)) => (Code::PreconditionFailed, refusal.to_string()),
         Refusal::Unavailable(Unavailable::Node(_)) => (Code::NotFound, refusal.to_string()),
-        Refusal::Unavailable(
-            Unavailable::Majority | Unavailable::NotJoined | Unavailable::Leader | Unavailable::Requeued,
-        ) => (Code::ResourceError, refusal.to_string()),
         Refusal::Invalid(text) => (Code::PreconditionFailed, format!("{text} in vhost '{vhost}'")),
         Refusal::Unsupported(text) => (Code::NotImplemented, format!("{text} in vhost '{vhost}'")),
         Refusal::SeveralNodes | Refusal::UnknownNode(_) => (Code::PreconditionFailed, refusal.to_string()),
         Refusal::Unavailable(Unavailable::Drained) => (Code::ConnectionForced, forced_closure("drained")),
         Refusal::Unavailable(Unavailable::Moving) => (Code::ConnectionForced, forced_closure("queue moved")),
+        Refusal::Unavailable(_) => (Code::ResourceError, refusal.to_string()),
         Refusal::ShuttingDown => (Code::ConnectionForced, forced_closure("shutdown")),
     };
     Fault::new(code, text)

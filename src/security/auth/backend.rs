@@ -67,8 +67,13 @@ pub trait Account: Debug + Send + Sync {
     fn is_rechecked(&self) -> bool;
 
     /// For [`Permissions::Asked`]: whether the user may use a virtual host, or has a permission in it. This blocks for a
-    /// limited time unless the answer is cached.
-    fn allows(&self, vhost: &str, need: Option<&Need<'_>>) -> bool;
+    /// limited time unless the answer is cached. `None` if the backend gives no answer.
+    fn answer(&self, vhost: &str, need: Option<&Need<'_>>) -> Option<bool>;
+
+    /// Like [`Account::answer`], but a missing answer refuses.
+    fn allows(&self, vhost: &str, need: Option<&Need<'_>>) -> bool {
+        self.answer(vhost, need) == Some(true)
+    }
 }
 
 /// What a backend says about a user. Nodes exchange this for the sessions of the HTTP API.

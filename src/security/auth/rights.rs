@@ -99,6 +99,13 @@ impl Rights {
         matches!(self.0, Source::Asked(..))
     }
 
+    /// Whether a refusal of these permissions may only mean that a backend has given no answer.
+    #[must_use]
+    pub fn are_undecided<'a>(&self, mut needs: impl Iterator<Item = Need<'a>>) -> bool {
+        let Source::Asked(account, vhost) = &self.0 else { return false };
+        needs.all(|need| account.answer(vhost, Some(&need)) != Some(false))
+    }
+
     /// Whether these rights come from a login whose open connections are not checked again.
     #[must_use]
     pub fn last_for(&self, account: &Arc<dyn Account>) -> bool {

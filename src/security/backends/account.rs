@@ -101,7 +101,7 @@ impl CachedLogin {
         CachedLogin { login, is_rechecked, gate: Arc::clone(gate), state: Mutex::new(state) }
     }
 
-    /// When the service last accepted the login. `None` if it is withdrawn.
+    /// When the service last accepted the password. `None` if it is withdrawn.
     pub(crate) fn confirmed_at(&self) -> Option<Instant> {
         let state = self.state.lock();
         state.grant.as_ref().map(|_| state.confirmed_at)
@@ -111,8 +111,16 @@ impl CachedLogin {
     pub(crate) fn record(&self, accepted: Option<Accepted>, now: Instant) -> bool {
         let (state, grant) =
             (&mut *self.state.lock(), accepted.as_ref().map(|it| Arc::new(it.grant.clone())));
-        (state.accepted, state.confirmed_at) = (accepted.map(Arc::new), now);
+        if accepted.as_ref().is_some_and(|it| it.has_checked_password) {
+            state.confirmed_at = now;
+        }
+        state.accepted = accepted.map(Arc::new);
         std::mem::replace(&mut state.grant, grant) != state.grant
+    }
+
+    /// Whether the login is checked again without its password.
+    pub(crate) fn has_version(&self) -> bool {
+        self.state.lock().accepted.as_ref().is_some_and(|it| it.version.is_some())
     }
 
     /// Asks the service whether the login is still valid.
@@ -136,7 +144,13 @@ impl CachedLogin {
         state.uses > state.uses_at_round
     }
 
+    /// Drops the answers between two rounds. Connections still depend on them, so the next round must see their use.
     pub(crate) fn forget_answers(&self) {
+        self.state.lock().answers = HashMap::new();
+    }
+
+    /// Ends a round for a login that is not checked again.
+    pub(crate) fn expire_answers(&self) {
         let state = &mut *self.state.lock();
         (state.answers, state.uses_at_round) = (HashMap::new(), state.uses);
     }
@@ -175,21 +189,21 @@ impl CachedLogin {
         self.gate.ask(|service| service.allows(&self.login, grant, question))
     }
 
-    fn answer(&self, question: Question) -> bool {
+    fn answer(&self, question: Question) -> Option<bool> {
         let (grant, earlier) = {
             let state = &mut *self.state.lock();
-            let Some(grant) = &state.grant else { return false };
+            let Some(grant) = &state.grant else { return Some(false) };
             state.uses += 1;
             let known = state.answers.get_mut(&question).map(|answer| {
                 answer.used = state.uses;
                 (answer.is_allowed, answer.is_stale)
             });
             match known {
-                Some((is_allowed, is_stale)) if !is_stale || state.is_unchecked => return is_allowed,
+                Some((is_allowed, is_stale)) if !is_stale || state.is_unchecked => return Some(is_allowed),
                 _ => (Arc::clone(grant), known.is_some_and(|(is_allowed, _)| is_allowed)),
             }
         };
-        let Ok(is_allowed) = self.ask(&grant, &question) else { return earlier };
+        let Ok(is_allowed) = self.ask(&grant, &question) else { return earlier.then_some(true) };
         let state = &mut *self.state.lock();
         if state.answers.len() >= MAX_ANSWERS {
             let recent = state.uses.saturating_sub(MAX_ANSWERS as u64 / 2);
@@ -199,7 +213,7 @@ impl CachedLogin {
         if is_allowed || self.is_rechecked {
             state.answers.insert(question, Answer { is_allowed, used: state.uses, is_stale: false });
         }
-        is_allowed
+        Some(is_allowed)
     }
 }
 
@@ -224,7 +238,7 @@ impl Account for AccountAt {
         self.shared.is_rechecked
     }
 
-    fn allows(&self, vhost: &str, need: Option<&Need<'_>>) -> bool {
+    fn answer(&self, vhost: &str, need: Option<&Need<'_>>) -> Option<bool> {
         let allows = |subject| self.shared.answer(Question { vhost: vhost.to_owned(), subject });
         let Some(need) = need else { return allows(Subject::Access(self.from)) };
         let permission = |key: Option<&str>| {
@@ -236,6 +250,6 @@ impl Account for AccountAt {
             })
         };
         let key = need.key.filter(|_| self.shared.gate.service.checks_keys());
-        allows(permission(None)) && (key.is_none() || allows(permission(key)))
+        Some(allows(permission(None))? && (key.is_none() || allows(permission(key))?))
     }
 }

@@ -108,7 +108,8 @@ impl Cache {
         let accepted =
             accepted.map_err(|it| LoginFault::BackendUnavailable(self.gate.name, it.into_reason()))?;
         let Some(accepted) = accepted else {
-            if known.is_some() && self.rechecks_connections {
+            // Otherwise this may be a lockout by another client, which the next round tells from a new password.
+            if known.is_some_and(|(known, _)| !known.has_version()) && self.rechecks_connections {
                 self.withdrawn.lock().insert(key.0, now);
             }
             return Err(refused());
@@ -132,7 +133,7 @@ impl Cache {
         let has_used_answers = in_use.iter().any(|cached| cached.has_used_answers());
         let (rechecked, others): (Vec<_>, Vec<_>) =
             in_use.into_iter().partition(|cached| cached.is_rechecked);
-        others.iter().for_each(|cached| cached.forget_answers());
+        others.iter().for_each(|cached| cached.expire_answers());
         let mut outcome = round::run(&rechecked, &|login| self.is_withdrawn(login, now), changed, now);
         self.withdrawn.lock().extend(outcome.refused.into_iter().map(|login| (login, now)));
         // Connections then look up what they still depend on, which tells the next round what is in use.
@@ -150,7 +151,7 @@ impl Cache {
                 "logins could not be checked again, and keep their permissions"
             );
         }
-        if self.rechecks_connections && now.elapsed() > self.cache_time / 2 {
+        if self.rechecks_connections && !self.cache_time.is_zero() && now.elapsed() > self.cache_time / 2 {
             let (logins, seconds) = (rechecked.len(), now.elapsed().as_secs());
             tracing::warn!(
                 backend,
@@ -180,7 +181,7 @@ impl Backend for Cache {
             proof: Proof::Session(grant.clone()),
         };
         (grant.backend == self.gate.name).then(|| {
-            let accepted = Accepted { grant: grant.clone(), version: None };
+            let accepted = Accepted { grant: grant.clone(), version: None, has_checked_password: true };
             Arc::new(AccountAt { shared: self.accept((login, true), accepted, Instant::now()), from }) as _
         })
     }

@@ -119,6 +119,7 @@ impl Service for Http {
         Ok(tags.map(|tags| Accepted {
             grant: Grant { backend: NAME.to_owned(), tags, permissions },
             version: None,
+            has_checked_password: true,
         }))
     }
 

@@ -54,6 +54,8 @@ struct Accepted {
     grant: Grant,
     /// The version of the user's entry, if the service can tell that the password is still valid without seeing it.
     version: Option<ldap::EntryVersion>,
+    /// Whether the service has seen the password. Only then may new logins rely on this answer.
+    has_checked_password: bool,
 }
 
 /// A service's protocol. Both functions block for at most the configured timeout.
@@ -94,7 +96,9 @@ impl Backends {
                 Step::Http(http) => (http::NAME, Box::new(http::Http::new(http, settings.timeout)?)),
                 Step::Ldap(ldap) => (ldap::NAME, Box::new(ldap::Directory::new(ldap, settings.timeout)?)),
             };
-            Ok(Some(Arc::new(Cache::new(name, service, settings.cache, settings.recheck))))
+            // Groups are read only with a login, so nothing else would notice that a user has left one.
+            let recheck = settings.recheck || matches!(step, Step::Ldap(ldap) if !ldap.groups.is_empty());
+            Ok(Some(Arc::new(Cache::new(name, service, settings.cache, recheck))))
         };
         Ok(Backends {
             steps: settings.order.iter().map(open).collect::<Result<_, String>>()?,

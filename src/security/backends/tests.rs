@@ -32,7 +32,7 @@ impl Service for Arc<Mutex<Script>> {
             Err(Outage::Silent("away".to_owned()))
         } else {
             let is_refused = script.refuses_logins || login.client_id.as_deref() == Some(script.refused_name);
-            Ok((!is_refused).then_some(Accepted { grant, version: None }))
+            Ok((!is_refused).then_some(Accepted { grant, version: None, has_checked_password: true }))
         }
     }
 
@@ -190,6 +190,14 @@ fn without_a_cache_each_login_is_asked_for_and_an_idle_one_is_not() {
     assert!(fixture.round() && !fixture.round() && fixture.requests() == 0);
     fixture.script.lock().refuses_logins = true;
     assert!(fixture.log_in("secret").is_err() && account.grant().is_some());
+}
+
+#[test]
+fn a_later_login_does_not_hide_from_the_round_that_answers_were_used() {
+    let mut fixture = Fixture::with(Duration::ZERO, false);
+    let account = fixture.log_in("secret").unwrap();
+    assert!(may_read(&account, "orders") && fixture.log_in("secret").is_ok());
+    assert!(fixture.round());
 }
 
 #[test]

@@ -141,6 +141,10 @@ class Directory:
     def set_password(self, name, password):
         self.tool("ldappasswd", "-s", password, f"uid={name},{PEOPLE}")
 
+    def modify(self, dn, attribute, value):
+        (file := self.folder / "change.ldif").write_text(f"dn: {dn}\nchangetype: modify\nreplace: {attribute}\n{attribute}: {value}\n")
+        self.tool("ldapmodify", "-f", file)
+
     def is_locked(self, name):
         return "pwdAccountLockedTime:" in self.tool("ldapsearch", "-LLL", "-b", f"uid={name},{PEOPLE}", "pwdAccountLockedTime")
 

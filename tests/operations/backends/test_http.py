@@ -262,6 +262,23 @@ def test_a_device_is_checked_as_rabbitmq_checks_it(start, service):
     assert {it["name"] for _, it in service.requests if it.get("resource") == "queue"} == queues
 
 
+def test_an_outage_removes_no_stored_subscription(make_node, service):
+    settings = backends(service)
+    settings["auth_backends"] |= {"cache": "0 s", "recheck": False}
+    node, decide, session = make_node(json.dumps(settings)).start(), service.decide, {"user": "ann", "password": "secret", "stored": True}
+    with Mqtt(node.port) as device:
+        assert device.connect("device", **session).reason == 0 and device.subscribe("a/b") == [1]
+        device.disconnect()
+    with Mqtt(node.port) as sender:
+        assert sender.connect("sender", user="ann", password="secret").reason == 0 and sender.publish("a/b", b"kept") == 0
+    service.decide = lambda kind, question: "busy" if kind == "topic" else decide(kind, question)
+    with Mqtt(node.port) as device:
+        assert device.connect("device", **session).reason == 0x88
+    service.decide = decide
+    with Mqtt(node.port) as device:
+        assert device.connect("device", **session).reason == 0 and device.receive().payload == b"kept"
+
+
 def count(service, kind):
     return sum(asked == kind for asked, _ in service.requests)
 

@@ -2,6 +2,7 @@
 
 import json
 import socket
+import time
 from contextlib import closing
 
 import pika
@@ -34,9 +35,10 @@ def directory(tmp_path, authority):
 
 @pytest.fixture
 def start(make_node, directory, authority):
-    def start(lookup=PATTERN, cache="1 s", **more):
+    def start(lookup=PATTERN, cache="1 s", recheck=True, **more):
         ldap = {"urls": [f"ldaps://{directory.tls}"], "authorities": str(authority.file), "groups": GROUPS, "scopes": ["configure:*/{username}.*"]}
-        return make_node(json.dumps({"auth_backends": {"order": ["ldap", "internal"], "cache": cache, "ldap": ldap | lookup | more}})).start()
+        backends = {"order": ["ldap", "internal"], "cache": cache, "recheck": recheck, "ldap": ldap | lookup | more}
+        return make_node(json.dumps({"auth_backends": backends})).start()
 
     return start
 
@@ -85,10 +87,34 @@ def test_a_lockout_by_another_client_closes_no_connection(start, directory):
     node = start(SEARCH)
     channel, other = node.connect(**login("ann")).channel(), node.connect(**login("bob"))
     assert not any(stomp_login(node, 10 + number, "wrong") for number in range(5)) and directory.is_locked("ann")
+    until(lambda: is_refused(node, "ann"), "the end of the cache time")
     directory.set_password("bob", "changed")
     with pytest.raises(pika.exceptions.ConnectionClosedByBroker, match="no longer accepts"):
         pump_until(other, lambda: False, "a round after the lockout")
     channel.queue_declare("shop.orders")
+
+
+def test_an_open_connection_does_not_keep_an_expired_password_valid(start, directory):
+    directory.set_password("ann", "secret")
+    node = start(SEARCH)
+    with node.connect(**login("ann")):
+        directory.modify(f"cn=policy,{BASE}", "pwdMaxAge", 1)
+        until(lambda: is_refused(node, "ann"), "the refusal of a new login")
+
+
+def test_a_lock_by_an_administrator_closes_the_connection(start, directory):
+    connection = start(SEARCH).connect(**login("ann"))
+    directory.modify(f"uid=ann,{PEOPLE}", "pwdAccountLockedTime", time.strftime("%Y%m%d%H%M%SZ", time.gmtime()))
+    with pytest.raises(pika.exceptions.ConnectionClosedByBroker, match="no longer accepts"):
+        pump_until(connection, lambda: False, "the end of the connection")
+
+
+def test_leaving_a_group_ends_its_access_without_recheck(start, directory):
+    channel = start(recheck=False).connect(**login("ann")).channel()
+    channel.basic_consume(channel.queue_declare("shop.orders").method.queue, print)
+    directory.modify(f"cn=shop,{BASE}", "member", f"uid=bob,{PEOPLE}")
+    with pytest.raises(pika.exceptions.ConnectionClosedByBroker, match="read access"):
+        pump_until(channel.connection, lambda: False, "the end of the connection")
 
 
 def test_groups_are_refused_if_no_dn_is_known(make_node):

@@ -86,10 +86,12 @@ impl Authorization {
     }
 
     pub(crate) fn check(&self, host: Option<&VirtualHost>, needs: &[Need<'_>]) -> Result<(), Refusal> {
-        match self.alias {
-            None => check(&self.rights, host, needs),
-            Some(_) => needs.iter().try_for_each(|need| check(&self.rights, host, &[self.with_alias(*need)])),
-        }
+        needs.iter().try_for_each(|need| check(&self.rights, host, &[self.with_alias(*need)]))
+    }
+
+    /// See [`Rights::are_undecided`].
+    pub(crate) fn are_undecided(&self, needs: &[Need<'_>]) -> bool {
+        self.rights.are_undecided(needs.iter().map(|need| self.with_alias(*need)))
     }
 
     fn with_alias<'a>(&'a self, need: Need<'a>) -> Need<'a> {

@@ -17,7 +17,7 @@ use fairlead_auth::needs;
 use fairlead_auth::needs::{Need, Right};
 use fairlead_journal::Position;
 use fairlead_kernel::QueueId;
-use fairlead_kernel::refusal::{Bound, Resource};
+use fairlead_kernel::refusal::{Bound, Resource, Unavailable};
 use fairlead_kernel::session::{
     ClaimMode, ClaimScope, ClientId, Event, Outcome, Publish, Request, SessionEnd,
 };
@@ -225,7 +225,7 @@ impl Caller {
     pub fn permit_any_key(&self, exchange: &str) -> Result<(), Refusal> {
         let need = Right::Write.exchange(exchange);
         if self.authorization.allows_any_key(&need) {
-            return self.permit(&[need]);
+            return self.check_reserved(&[need]).map_err(|refusal| self.refused(refusal));
         }
         Err(self
             .refused(Refusal::Forbidden(format!("{need}, which this operation needs for all routing keys,"))))
@@ -250,6 +250,14 @@ impl Caller {
             // The AMQP 1.0 adapter tries such a binding for every subscriber, so a refusal is not worth an audit line.
             Request::Bind(it) if followed_exchange(&it.source, &it.key, &it.arguments).is_some() => {
                 self.check(&needs::to_bind(it))
+            }
+            // A refusal removes a stored subscription, which an outage of a backend must not do.
+            Request::CheckSubscribe { .. } => {
+                let needs = needs::of_request(request);
+                self.check(&needs).map_err(|refusal| match self.authorization.are_undecided(&needs) {
+                    true => Unavailable::LoginBackend.into(),
+                    false => self.refused(refusal),
+                })
             }
             _ => self.permit(&needs::of_request(request)),
         }

@@ -119,7 +119,11 @@ impl Directory {
         };
         // The answer is complete, whether or not the server hears the goodbye.
         let _ = ldap.unbind().await;
-        Ok(Some(Accepted { grant: Grant { backend: NAME.to_owned(), tags, permissions }, version }))
+        Ok(Some(Accepted {
+            grant: Grant { backend: NAME.to_owned(), tags, permissions },
+            version,
+            has_checked_password: is_bound,
+        }))
     }
 
     /// `None` without an account for searches, or if that cannot read the entry.

@@ -11,7 +11,9 @@ const MODIFICATION: [&str; 3] = ["modifyTimestamp", "entryCSN", "uSNChanged"];
 /// These end an account without a modification.
 const EXPIRY: [&str; 2] = ["accountExpires", "pwdEndTime"];
 /// These record wrong passwords. A bind would fail during a lockout, and before it would reset the count of guesses.
-const LOCKOUT: [&str; 3] = ["pwdAccountLockedTime", "pwdFailureTime", "lockoutTime"];
+const FAILURES: [&str; 2] = ["pwdFailureTime", "lockoutTime"];
+/// Without failures, this shows that an administrator has locked the account.
+const LOCK: [&str; 1] = ["pwdAccountLockedTime"];
 /// The values of Active Directory's times that mean never.
 const NEVER: [&str; 2] = ["0", "9223372036854775807"];
 /// The value of `pwdAccountLockedTime` with which an administrator disables an account.
@@ -26,7 +28,7 @@ pub(crate) struct EntryVersion {
 
 impl EntryVersion {
     pub(super) fn attributes() -> Vec<&'static str> {
-        [&CREDENTIALS[..], &MODIFICATION, &EXPIRY, &LOCKOUT].concat()
+        [&CREDENTIALS[..], &MODIFICATION, &EXPIRY, &FAILURES, &LOCK].concat()
     }
 
     /// `None` if only a bind can tell.
@@ -36,10 +38,9 @@ impl EntryVersion {
             let all = names.iter().filter_map(of_name).flat_map(|(_, values)| values);
             all.filter(|value| !NEVER.contains(&value.as_str())).cloned().collect()
         };
-        let (modification, lockout) = (values(&MODIFICATION), values(&LOCKOUT));
-        let is_telling =
-            !modification.is_empty() && values(&EXPIRY).is_empty() && lockout.iter().all(|it| it != DISABLED);
-        let has_failures = !lockout.is_empty();
+        let (modification, has_failures) = (values(&MODIFICATION), !values(&FAILURES).is_empty());
+        let is_disabled = values(&LOCK).iter().any(|time| time == DISABLED || !has_failures);
+        let is_telling = !modification.is_empty() && values(&EXPIRY).is_empty() && !is_disabled;
         is_telling.then(|| EntryVersion { credentials: values(&CREDENTIALS), modification, has_failures })
     }
 

@@ -1,5 +1,6 @@
 //! Finds the queues of a publish in the topology, if the route cache does not have them.
 
+use crate::access::reserved;
 use crate::queue::{InternalQueue, QueueCell, Scratch};
 use crate::runtime::counters::Counter;
 use crate::runtime::run_blocking;
@@ -11,7 +12,6 @@ use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::queue::Volume;
 use fairlead_kernel::router::{Routable, STEPS_MAX};
 use fairlead_kernel::session::Publish;
-
 use fairlead_kernel::topology::RouteMemo;
 use fairlead_kernel::{MessageView, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,8 +106,7 @@ pub(crate) fn find_queues(
 
 /// Refuses a message that names a reserved queue. It would damage the state of a protocol, or match no subscription.
 fn refuse_reserved_queues(cells: &[Arc<QueueCell>], batch: &Batch<'_, '_>) -> Result<(), Refusal> {
-    let reservation = |name: &str| batch.topology.queue(name)?.settings().reservation;
-    match cells.iter().find(|cell| reservation(&cell.name).is_some()) {
+    match cells.iter().find(|cell| reserved::is_reserved_queue(&batch.topology, &cell.name)) {
         Some(cell) => Err(Refusal::Forbidden(format!("publishing to the reserved queue '{}'", cell.name))),
         None => Ok(()),
     }
