@@ -77,6 +77,8 @@ tls:
   # If true, AMQP, MQTT and STOMP clients that connect over TLS without a certificate are rejected. This requires
   # client_authorities. It does not disable the ports without TLS.
   require_client_certificate: false
+  # The most certificates that a client may send between its own and one of client_authorities, from 0 to 6.
+  max_intermediates: 6
   # The part of a client certificate that gives the user name for the EXTERNAL mechanism: common_name, subject (such as
   # "CN=ann,O=Shop"), dns, email or uri. The last three select the first subject alternative name of that type.
   user_from: common_name
@@ -89,6 +91,10 @@ data_dir: ./fairlead-data
 # queues and bindings. At each startup, the broker creates the missing objects and applies the changes made to the file
 # since the last import. If a file is set, the built-in user `guest` does not exist. If empty, nothing is imported.
 definitions: ""
+
+# If true, a definitions file that has not changed since its last import is not imported again. Users, permissions and
+# other objects that were deleted since then stay deleted.
+skip_unchanged_definitions: false
 
 # Clustering joins several brokers into one; see docs/clusters.md. A data directory belongs either to a standalone
 # broker or to a cluster node, and cannot be used for both.
@@ -269,7 +275,8 @@ authentication:
   required: true
   # The SASL mechanisms that are offered to clients, in order of preference. EXTERNAL is offered only to clients with a
   # certificate. SCRAM-SHA-512, SCRAM-SHA-256 and SCRAM-SHA-1 (not in AMQP 0-9-1) do not send the password.
-  # PLAIN and AMQPLAIN (AMQP 0-9-1 only) send the password. ANONYMOUS logs any client in as `guest`.
+  # PLAIN and AMQPLAIN (AMQP 0-9-1 only) send the password. ANONYMOUS logs any client in as `guest`, with full
+  # access if there is no such user.
   mechanisms: [EXTERNAL, SCRAM-SHA-256, SCRAM-SHA-1, PLAIN, AMQPLAIN]
   # If true, remote clients may send passwords without TLS. Clients on the broker's machine may always do so.
   plain_without_tls: false

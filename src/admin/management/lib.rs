@@ -62,7 +62,9 @@ mod to_json;
 
 pub use api::RABBITMQ_VERSION;
 pub use cluster::Cluster;
-pub use definitions::{DefinitionsError, Imported, check_definitions, create_first_user, import_at_start};
+pub use definitions::{
+    DefinitionsError, Imported, check_definitions, create_first_user, delete_default_guest, import_at_start,
+};
 pub use events::record_audit_event;
 pub use health::checks::Listeners;
 pub use life::Life;

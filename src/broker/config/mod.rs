@@ -73,6 +73,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// The file of definitions that is imported at a start; empty for none.
     pub definitions: PathBuf,
+    /// Whether a file of definitions that has been imported before is skipped.
+    pub skip_unchanged_definitions: bool,
     /// Limits for times.
     pub timeouts: Timeouts,
     /// Limits for amounts.
@@ -111,6 +113,8 @@ pub struct Config {
     pub mqtt: Mqtt,
     /// Bridges to other brokers.
     pub bridges: Bridges,
+    /// Whether it is based on RabbitMQ's configuration.
+    pub is_drop_in: bool,
     /// The files that it was read from.
     pub files: Vec<FileVersion>,
     effective: Effective,
@@ -201,6 +205,7 @@ impl Config {
             token_issuers: root.items("token_issuers", &["issuer"], access::token_issuers::read),
             data_dir: root.required("data_dir", text).into(),
             definitions: root.required("definitions", text).into(),
+            skip_unchanged_definitions: root.required("skip_unchanged_definitions", boolean),
             timeouts: root.section("timeouts", Timeouts::read),
             bridges: root.section("bridges", |section| Bridges::read(section, limits.bridges)),
             limits,
@@ -224,6 +229,7 @@ impl Config {
             management: root.section("management", Management::read),
             policies: declared::policies::read_policies(root, &topology.vhosts),
             topology,
+            is_drop_in: false,
             files: Vec::new(),
             effective: Effective::new(),
         };

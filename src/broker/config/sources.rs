@@ -71,18 +71,7 @@ impl Sources {
     /// # Errors
     /// The error lists everything that is wrong, each with its place, or says that a file cannot be read.
     pub fn config(self, overrides: &Overrides) -> Result<Config, ConfigError> {
-        let names_definitions = |tree: &Node| {
-            let is_file = |it: &node::Entry| {
-                it.key == "definitions"
-                    && matches!(&it.node.value, node::Value::Text(file) if !file.is_empty())
-            };
-            matches!(&tree.value, node::Value::Map(entries) if entries.iter().any(is_file))
-        };
-        let has_definitions = self.trees.iter().flatten().any(names_definitions);
-        let mut said = overrides
-            .rabbitmq
-            .as_ref()
-            .map(|it| if has_definitions { it.tree_beside_definitions() } else { it.tree.clone() });
+        let mut said = overrides.rabbitmq.as_ref().map(|it| it.tree_beside(self.trees.iter().flatten()));
         let mut problems = Vec::new();
         for tree in self.trees {
             match (tree, &mut said) {
@@ -100,7 +89,8 @@ impl Sources {
         }
         overrides.apply(&mut tree);
         let config = from_tree(&tree)?;
-        Ok(Config { files: self.files, ..config })
+        overrides.rabbitmq.iter().try_for_each(|translation| translation.check_against(&config))?;
+        Ok(Config { files: self.files, is_drop_in: overrides.rabbitmq.is_some(), ..config })
     }
 }
 

@@ -1,8 +1,8 @@
 //! The configuration of TLS.
 
 use crate::config::yaml::section::Section;
-use crate::config::yaml::values::{address, boolean, choice, text};
-use fairlead_tls::{Settings, UserFrom};
+use crate::config::yaml::values::{address, boolean, choice, integer, text};
+use fairlead_tls::{MAX_INTERMEDIATES, Settings, UserFrom};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -40,6 +40,7 @@ impl Tls {
         let [mqtt, stomp] = ["mqtt", "stomp"].map(|key| super::listeners::optional_address(section, key));
         let on_plain_port = section.required("on_plain_port", boolean);
         let require_client_certificate = section.required("require_client_certificate", boolean);
+        let max_intermediates = section.required("max_intermediates", integer(0..=MAX_INTERMEDIATES));
         let user_from = section.required("user_from", choice(&USER_FROM));
         for (name, is_given, needed, file) in [
             ("certificate", certificate.is_some(), "key", &key),
@@ -64,6 +65,7 @@ impl Tls {
             key: key?,
             client_authorities,
             require_client_certificate,
+            max_intermediates,
             user_from,
         };
         Some(Tls { settings, amqp: amqp?, http: http?, mqtt, stomp, on_plain_port })

@@ -1,10 +1,10 @@
 //! Imports the definitions file that the configuration names.
 
 use super::StartError;
-use crate::config::FirstUser;
+use crate::config::Config;
 use fairlead_bridge::Bridges;
 use fairlead_engine::Broker;
-use fairlead_management::{DefinitionsError, check_definitions, import_at_start};
+use fairlead_management::{DefinitionsError, check_definitions, delete_default_guest, import_at_start};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,13 +28,23 @@ pub(super) fn check(file: &Path) -> Result<Vec<String>, StartError> {
     with_file(file, || check_definitions(file))
 }
 
-/// Creates the configured first user, if that is due.
-pub(super) fn create_first_user(
-    user: &FirstUser,
-    is_drop_in: bool,
+/// Creates the configured first user, if that is due. A list of users replaces the default one of an earlier start.
+pub(super) fn update_first_user(
+    config: &Config,
     (broker, bridges): (&Broker, &Bridges),
 ) -> Result<(), StartError> {
-    let salt = is_drop_in.then(getrandom::u32).transpose().map_err(StartError::Randomness)?;
+    let Some(user) = &config.first_user else {
+        let is_replaced =
+            config.is_drop_in && config.users_given && config.definitions.as_os_str().is_empty();
+        if is_replaced
+            && delete_default_guest(broker.administration())
+                .map_err(|it| StartError::FirstUser(Box::new(it)))?
+        {
+            tracing::info!(target: "audit", audit = "change", "default user guest deleted, because the configuration lists users");
+        }
+        return Ok(());
+    };
+    let salt = config.is_drop_in.then(getrandom::u32).transpose().map_err(StartError::Randomness)?;
     let created =
         fairlead_management::create_first_user(broker.administration(), bridges, &user.definitions(salt));
     if created.map_err(|error| StartError::FirstUser(Box::new(error)))? {
@@ -45,12 +55,12 @@ pub(super) fn create_first_user(
 
 /// Imports the file before clients come, and then lets the recovered queues act. `node` is empty for a single broker.
 pub(super) fn import(
-    file: &Path,
+    (file, skips_unchanged): (&Path, bool),
     (broker, bridges): (&Broker, &Bridges),
     node: &str,
 ) -> Result<(), StartError> {
     with_file(file, || {
-        let imported = import_at_start(broker.administration(), bridges, file, node)?;
+        let imported = import_at_start(broker.administration(), bridges, file, node, skips_unchanged)?;
         broker.definitions_applied();
         let (file, made, unchanged) = (file.display(), imported.made.len(), imported.unchanged);
         tracing::info!(target: "audit", audit = "change", %file, made, unchanged, "definitions imported");
@@ -75,13 +85,13 @@ pub(super) fn import(
 
 /// The same on a node, once it has joined. The majority may be away for a while, so a failure is not the end.
 pub(super) async fn import_when_joined(
-    file: PathBuf,
+    (file, skips_unchanged): (PathBuf, bool),
     (broker, bridges): (Arc<Broker>, Arc<Bridges>),
     node: String,
 ) {
     loop {
         broker.joined().await;
-        match block_in_place(|| import(&file, (&broker, &bridges), &node)) {
+        match block_in_place(|| import((&file, skips_unchanged), (&broker, &bridges), &node)) {
             Ok(()) => return,
             Err(error) => tracing::error!("{error}; the node is not ready and will retry the import"),
         }

@@ -282,11 +282,9 @@ async fn serve(
 ) -> Result<(), StartError> {
     let config = current.config();
     let cluster = node.map(|node| node.finish_start(config, broker, bridges));
-    if let Some(user) = &config.first_user {
-        definitions::create_first_user(user, current.overrides.rabbitmq.is_some(), (broker, bridges))?;
-    }
+    definitions::update_first_user(config, (broker, bridges))?;
     if cluster.is_none() {
-        definitions::import(&config.definitions, (broker, bridges), "")?;
+        definitions::import((&config.definitions, config.skip_unchanged_definitions), (broker, bridges), "")?;
     }
     warn_if_open(config);
     config.warnings().iter().take(reload::MOST_LINES).for_each(|warning| tracing::warn!("{warning}"));
@@ -510,7 +508,7 @@ fn http_options(
         configuration: current.status(),
         life: Arc::clone(life),
         sign_on: Some(Arc::<Keys>::clone(&current.keys)),
-        is_drop_in: current.overrides.rabbitmq.is_some(),
+        is_drop_in: current.config().is_drop_in,
         trust: current.trust(),
     }
 }

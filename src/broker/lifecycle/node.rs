@@ -148,7 +148,7 @@ impl RunningNode {
             lists_all_nodes,
         ));
         let import = super::definitions::import_when_joined(
-            config.definitions.clone(),
+            (config.definitions.clone(), config.skip_unchanged_definitions),
             (Arc::clone(broker), Arc::clone(bridges)),
             self.node.status().name,
         );

@@ -129,6 +129,8 @@ pub struct Authentication {
     pub disabled: bool,
     /// Whether ANONYMOUS is accepted as [`GUEST`].
     pub anonymous: bool,
+    /// Whether ANONYMOUS works only where the user [`GUEST`] exists and may log in, as in RabbitMQ.
+    pub anonymous_needs_guest: bool,
     /// Whether PLAIN without TLS is accepted from other machines.
     pub plain_without_tls: bool,
     /// Whether [`GUEST`] may log in from other machines.

@@ -30,6 +30,8 @@ pub struct Settings {
     pub client_authorities: Option<PathBuf>,
     /// Whether AMQP clients without a certificate are turned away.
     pub require_client_certificate: bool,
+    /// The most intermediate authorities between a client's certificate and one of `client_authorities`.
+    pub max_intermediates: usize,
     /// Which name in a client's certificate is its user.
     pub user_from: UserFrom,
 }
@@ -163,9 +165,7 @@ impl Configs {
     fn new(files: &Files, settings: &Settings) -> Result<Configs, TlsError> {
         let expiry = files.certificate.certificates()?.iter().filter_map(|der| names::expiry(der)).min();
         let pair = files.certificate.with_key(&files.key)?;
-        let verifier = |authorities: &PemFile| {
-            Verifier::new(authorities.authorities()?, settings.require_client_certificate).map(Arc::new)
-        };
+        let verifier = |authorities: &PemFile| Verifier::new(authorities, settings).map(Arc::new);
         let verifier = files.authorities.as_ref().map(verifier).transpose()?;
         let config = |has_p384: bool, verifier: Option<&Arc<Verifier>>| {
             let mut provider = Arc::unwrap_or_clone(provider());

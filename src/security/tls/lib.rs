@@ -23,6 +23,7 @@ pub use mutual::Mutual;
 pub use names::UserFrom;
 pub use pem::PemFile;
 pub use stream::Stream;
+pub use verifier::MAX_INTERMEDIATES;
 
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::{CipherSuite, NamedGroup};

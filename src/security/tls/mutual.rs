@@ -27,6 +27,7 @@ impl Mutual {
             key: identity.key.clone(),
             client_authorities: Some(authorities.clone()),
             require_client_certificate: true,
+            max_intermediates: crate::MAX_INTERMEDIATES,
             user_from: UserFrom::CommonName,
         })?;
         let client = ClientSettings { authorities: Some(authorities), identity: Some(identity) };

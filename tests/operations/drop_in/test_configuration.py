@@ -101,7 +101,7 @@ def test_a_converted_file_starts_a_broker(tmp_path, make_node):
         ("default_pass =", ":1:1: default_pass: no value"),
         ("default_pass = $(NOT_SET)", 'the environment variable "NOT_SET" is not set'),
         ("[{rabbit, []}].", ":1:1: Erlang syntax"),
-        ("default_permissions.read = (", ":1:1: first_user.read: "),
+        ("default_permissions.configure = (", ":1:1: first_user.configure: "),
         ("\n\nheartbeat = 100000", ":3:1: timeouts.heartbeat: "),
         ("#" * 2_000_000, "at most 1 MiB"),
     ],

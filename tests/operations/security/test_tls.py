@@ -93,6 +93,17 @@ def test_kinds_of_keys_behind_an_intermediate_authority(start, connect, authorit
     connect(Amqp091, broker, "", tls=True, pair=intermediate.issue("CN=admin", **key), mechanism="EXTERNAL")
 
 
+def test_a_chain_may_be_as_long_as_the_setting_says(start, authority, tmp_path):
+    broker = start(tls={"client_authorities": authority.file, "max_intermediates": 0})
+    direct = authority.issue("CN=admin")
+    direct.certificate.write_bytes(direct.certificate.read_bytes() + authority.file.read_bytes())
+    with broker.greeted(authority.context(direct)) as raw:
+        assert "EXTERNAL" in raw.offered
+    with pytest.raises(TURNED_AWAY):
+        broker.greeted(authority.context(Authority(tmp_path, "intermediate", authority).issue("CN=admin")))
+    broker.logged("expected at most 0 (tls.max_intermediates)")
+
+
 def test_a_key_that_does_not_fit_stops_the_start(tmp_path, authority):
     key = authority.server().key
     broker = Broker(tmp_path / "broker", authority, tls={"key": key})

@@ -108,7 +108,7 @@ pub fn check_definitions(file: &std::path::Path) -> Result<Vec<String>, Definiti
 }
 
 /// Creates what a file has and the broker has not, and applies what the file has changed since `node` last imported it.
-/// `node` is empty for a single broker.
+/// `node` is empty for a single broker. With `skips_unchanged`, a file that has not changed does nothing.
 ///
 /// # Errors
 /// The file is wrong in itself. Nothing has changed then.
@@ -117,8 +117,9 @@ pub fn import_at_start(
     bridges: &Bridges,
     file: &std::path::Path,
     node: &str,
+    skips_unchanged: bool,
 ) -> Result<Imported, DefinitionsError> {
-    Ok(startup::import(administration, bridges, &file::text(&read_file(file)?)?, node)?)
+    Ok(startup::import(administration, bridges, &file::text(&read_file(file)?)?, node, skips_unchanged)?)
 }
 
 /// Imports the definitions of a first user, unless the broker has a user or has done so before. Returns whether it has.
@@ -130,13 +131,20 @@ pub fn create_first_user(
     bridges: &Bridges,
     text: &str,
 ) -> Result<bool, DefinitionsError> {
-    // No node has a name with a space.
-    const IMPORTER: &str = "first user";
-    let is_due = administration.users().is_empty() && !startup::has_imported(administration, IMPORTER);
+    let is_due =
+        administration.users().is_empty() && !startup::has_imported(administration, startup::FIRST_USER);
     if is_due {
-        startup::import(administration, bridges, text, IMPORTER)?;
+        startup::import(administration, bridges, text, startup::FIRST_USER, false)?;
     }
     Ok(is_due)
+}
+
+/// Deletes a first user `guest` that still has its default password. Returns whether there was one.
+///
+/// # Errors
+/// The change cannot be stored.
+pub fn delete_default_guest(administration: &Administration) -> Result<bool, DefinitionsError> {
+    Ok(startup::delete_default_guest(administration)?)
 }
 
 /// An import over HTTP overwrites what exists, and is all or nothing.

@@ -13,6 +13,7 @@ use fairlead_kernel::settings::NODE_ARGUMENT;
 use futures::future::try_join_all;
 use futures_lite::future::block_on;
 use std::cell::Cell;
+use std::collections::HashSet;
 
 /// The memory of one queue, exchange or binding in the copy, with its line in the report and without its arguments.
 const OBJECT_BYTES: usize = 800;
@@ -88,15 +89,24 @@ impl Plan {
     ) -> Result<Plan, Fault> {
         let (existing, mut trial) = (Existing::of(administration), administration.trial());
         let mut plan = Plan { forecast, ..Plan::default() };
+        let mut overwritten = HashSet::new();
         definitions.for_each(|Entry { place, fields, size, commands, left_out }| {
             let mut bytes = left_out.iter().map(|line| 200 + 4 * line.len()).sum::<usize>() + commands.len();
             plan.report.left_out.extend(left_out);
             for command in commands {
-                let difference = existing.difference(&command, administration, &mut trial);
+                let mut difference = existing.difference(&command, administration, &mut trial);
                 if difference != Difference::None {
                     bytes += OBJECT_BYTES + 2 * size.bytes + 48 * size.values;
                 }
-                let overwrite = rules.overwrite(&command, fields);
+                let mut overwrite = rules.overwrite(&command, fields);
+                // The last entry for a user or a permission counts, even if it equals what the broker had before.
+                if let Some(key) = access_key(&command) {
+                    if overwritten.contains(&key) {
+                        (difference, overwrite) = (Difference::Changed, Step::Apply);
+                    } else if difference == Difference::Changed && overwrite != Step::Skip {
+                        overwritten.insert(key);
+                    }
+                }
                 let create = if difference == Difference::New && administration.names_unknown_node(&command) {
                     plan.report.left_out.push(format!(
                         "{NODE_ARGUMENT} of {}: the cluster has no such node",
@@ -175,6 +185,15 @@ impl Plan {
         })?;
         execute(&mut batch)?;
         Ok(last.take())
+    }
+}
+
+/// What identifies the user or the permission that a command sets.
+fn access_key(command: &Command) -> Option<String> {
+    match command {
+        Command::PutUser { .. } | Command::PutPermission(_) => Some(subject(command)),
+        Command::PutTopicPermission(topic) => Some(format!("{} {}", subject(command), topic.exchange)),
+        _ => None,
     }
 }
 

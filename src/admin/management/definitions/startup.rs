@@ -15,13 +15,15 @@ use crate::api::{Fields, subject};
 use fairlead_bridge::Bridges;
 use fairlead_bridge::service::Owner;
 use fairlead_engine::administration::{self, Administration, AnnotationKey, Command};
-use fairlead_engine::auth::Secret;
+use fairlead_engine::auth::{GUEST, Secret};
 use fairlead_kernel::refusal::Unavailable;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The name of the digest of the whole file.
 const WHOLE_FILE: &str = "file";
+/// Stands for the node in the import of the first user. No node has a name with a space.
+pub(super) const FIRST_USER: &str = "first user";
 
 /// Digests by the names of entries.
 type Digests = BTreeMap<Arc<str>, Arc<str>>;
@@ -30,6 +32,8 @@ struct AtStartup<'a> {
     administration: &'a Administration,
     /// Empty if no import was recorded.
     before: Digests,
+    /// Whether an entry without a digest is new. Otherwise another node or an earlier release may have imported it.
+    is_history_known: bool,
     now: Digests,
     /// The entries of the last command.
     last: Vec<Arc<str>>,
@@ -41,7 +45,7 @@ impl AtStartup<'_> {
     fn note(&mut self, name: String, digest: String) -> bool {
         let name: Arc<str> = name.into();
         let is_changed =
-            !self.before.is_empty() && self.before.get(&name).is_none_or(|before| **before != *digest);
+            self.is_history_known && self.before.get(&name).is_none_or(|before| **before != *digest);
         self.last.push(Arc::clone(&name));
         self.now.insert(name, digest.into());
         is_changed
@@ -119,20 +123,45 @@ pub(super) fn has_imported(administration: &Administration, node: &str) -> bool 
     !administration.annotations(&topic_of(node)).is_empty()
 }
 
+/// Deletes `guest` if it was the first user and still has the password `guest`. Returns whether it has.
+pub(super) fn delete_default_guest(administration: &Administration) -> Result<bool, Fault> {
+    let name = format!("password of {GUEST}");
+    let record = administration.annotations(&topic_of(FIRST_USER)).into_keys().find(|key| *key.name == name);
+    let is_default = administration.users().iter().any(|user| *user.name == *GUEST && !user.of_configuration)
+        && administration.has_secret(GUEST, &Secret::Password(GUEST.into()));
+    let Some(record) = record.filter(|_| is_default) else { return Ok(false) };
+    administer(administration, Command::DeleteUser { name: GUEST.to_owned() }, None)?;
+    // A user of that name whom an administrator creates later must stay.
+    administer(administration, Command::Annotate(vec![(record, None)]), None)?;
+    Ok(true)
+}
+
 pub(super) fn import(
     administration: &Administration,
     bridges: &Bridges,
     text: &str,
     node: &str,
+    skips_unchanged: bool,
 ) -> Result<Imported, Fault> {
     let topic = topic_of(node);
     let before: Digests =
         administration.annotations(&topic).into_iter().map(|(key, digest)| (key.name, digest)).collect();
-    let mut rules =
-        AtStartup { administration, before, now: Digests::new(), last: Vec::new(), failures: Vec::new() };
+    let whole: Arc<str> = administration.fingerprint(text.as_bytes()).into();
+    if skips_unchanged && before.get(WHOLE_FILE) == Some(&whole) {
+        return Ok(Imported::default());
+    }
+    let is_history_known =
+        !before.is_empty() || (node.is_empty() && has_imported(administration, FIRST_USER));
+    let mut rules = AtStartup {
+        administration,
+        before,
+        is_history_known,
+        now: Digests::new(),
+        last: Vec::new(),
+        failures: Vec::new(),
+    };
     let definitions = Definitions::parse(text, None)?;
     let mut plan = Plan::new(administration, &definitions, &mut rules, None)?;
-    let whole: Arc<str> = administration.fingerprint(text.as_bytes()).into();
     // A file that was imported before cannot be wrong in itself.
     if !rules.failures.is_empty() && rules.before.get(WHOLE_FILE) != Some(&whole) {
         check_on_empty_broker(administration, &definitions, &rules.failures)?;

@@ -9,7 +9,7 @@ use crate::config::yaml::problem::{Place, Problem};
 use std::collections::BTreeMap;
 
 /// The place of values that no key has asked for.
-const PRESET: Place = Place::Override("RabbitMQ's default");
+pub(super) const PRESET: Place = Place::Override("RabbitMQ's default");
 
 pub(super) struct Draft {
     remaining: Settings,

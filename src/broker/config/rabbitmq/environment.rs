@@ -72,7 +72,12 @@ impl Variables {
 
     /// An empty variable counts as not set, because Compose passes those that are undefined on its host as empty.
     fn get(&self, name: &str) -> Option<String> {
-        env::var(name).ok().into_iter().chain(self.0.get(name).cloned()).find(|value| !value.is_empty())
+        // RabbitMQ also reads these without their prefix. Ignoring them would leave `guest` in the default user's place.
+        let short = name
+            .strip_prefix("RABBITMQ_")
+            .filter(|it| ["DEFAULT_USER", "DEFAULT_PASS", "DEFAULT_VHOST"].contains(it));
+        let values = [env::var(name).ok(), self.0.get(name).cloned(), short.and_then(|it| env::var(it).ok())];
+        values.into_iter().flatten().find(|value| !value.is_empty())
     }
 
     /// The path in a variable, or else the default if that exists.

@@ -2,6 +2,7 @@
 
 use super::conf::Setting;
 use super::draft::{Draft, flag};
+use fairlead_tls::MAX_INTERMEDIATES;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 /// Fairlead always opens its ports. One that RabbitMQ would not open is hidden on a random port of the loopback interface.
@@ -219,6 +220,9 @@ fn client_certificates(draft: &mut Draft) {
     // Since version 26, Erlang requires a certificate unless it is told not to.
     let (is_required, setting) = required.unwrap_or((true, verify));
     draft.set("tls.require_client_certificate", is_required, &setting);
+    draft.map("ssl_options.depth", "tls.max_intermediates", "a number from 0 to 255", |text| {
+        text.parse::<u8>().ok().map(|depth| i64::from(depth).min(MAX_INTERMEDIATES as i64))
+    });
     draft.preset("tls.user_from", "subject");
     let kind = draft
         .take("ssl_cert_login_san_type")

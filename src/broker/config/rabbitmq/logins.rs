@@ -13,6 +13,7 @@ pub(super) fn translate(draft: &mut Draft) {
         flag(it).map(|it| !it)
     });
     mechanisms(draft);
+    draft.map("definitions.skip_if_unchanged", "skip_unchanged_definitions", "true or false", flag);
     let keys = ["management.load_definitions", "definitions.local.path", "load_definitions"];
     let files: Vec<_> = keys.into_iter().filter_map(|key| draft.take(key)).collect();
     match files.last() {
@@ -64,6 +65,7 @@ fn first_user(draft: &mut Draft) {
         draft.copy(key, &format!("first_user.{field}"));
     }
     draft.copy("default_vhost", "first_user.vhost");
+    refuse_swapped_permissions(draft);
     for right in ["configure", "write", "read"] {
         draft.copy(&format!("default_permissions.{right}"), &format!("first_user.{right}"));
     }
@@ -77,4 +79,18 @@ fn first_user(draft: &mut Draft) {
         }
     }
     draft.set_from_all("first_user.tags", list(tags), &given);
+}
+
+/// RabbitMQ applies the pattern for reading to writing, and the reverse. Either choice could grant access that the
+/// administrator does not expect.
+fn refuse_swapped_permissions(draft: &mut Draft) {
+    let [read, write] = ["default_permissions.read", "default_permissions.write"]
+        .map(|key| draft.peek(key).find(|it| it.key == key && it.value != ".*").cloned());
+    if read.as_ref().map(|it| &it.value) != write.as_ref().map(|it| &it.value)
+        && let Some(setting) = read.or(write)
+    {
+        let reason = "RabbitMQ swaps the patterns for read and write, expected the same for both; \
+                      a definitions file can give the user different ones";
+        draft.refuse(&setting, reason);
+    }
 }

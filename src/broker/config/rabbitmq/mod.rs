@@ -23,7 +23,7 @@ mod render;
 mod unused;
 
 use super::yaml::node::{Node, Value};
-use super::{ConfigError, Overrides, Problem};
+use super::{Config, ConfigError, Mechanism, Overrides, Problem};
 use conf::Settings;
 use draft::Draft;
 use std::path::PathBuf;
@@ -78,19 +78,46 @@ impl Translation {
         Ok(translation)
     }
 
-    /// The values, for a broker that gets definitions from elsewhere. It has no default user then.
-    pub(super) fn tree_beside_definitions(&self) -> Node {
+    /// The values, for a broker that also reads these files of its own. Definitions there replace the default user, and
+    /// a list of users replaces it unless RabbitMQ's settings describe it.
+    pub(super) fn tree_beside<'a>(&self, files: impl Iterator<Item = &'a Node> + Clone) -> Node {
+        let has = |key, is_set: fn(&Value) -> bool| {
+            files.clone().filter_map(|file| entry(file, key)).any(|it| is_set(&it.value))
+        };
+        let is_described = entry(&self.tree, "first_user").is_some_and(|user| {
+            ["name", "password"].iter().filter_map(|key| entry(user, key)).any(|it| it.place != draft::PRESET)
+        });
+        let is_replaced = has("definitions", |it| matches!(it, Value::Text(file) if !file.is_empty()))
+            || has("users", |_| true) && !has("first_user", |_| true) && !is_described;
         let mut tree = self.tree.clone();
-        if let Value::Map(entries) = &mut tree.value {
+        if let (Value::Map(entries), true) = (&mut tree.value, is_replaced) {
             entries.retain(|entry| entry.key != "first_user");
         }
         tree
+    }
+
+    /// Refuses the ignored keys that the broker's own settings have made relevant.
+    pub(super) fn check_against(&self, config: &Config) -> Result<(), ConfigError> {
+        let is_anonymous = config.authentication.mechanisms.contains(&Mechanism::Anonymous);
+        match self.ignored.iter().find(|it| is_anonymous && it.key == "anonymous_login_user") {
+            Some(ignored) => {
+                let message =
+                    "ANONYMOUS always logs a client in as guest, expected only one of them".to_owned();
+                Err(Problem { message, ..ignored.clone() }.into())
+            }
+            None => Ok(()),
+        }
     }
 
     /// The text of a `broker.yaml`, with comments about the keys that it leaves out.
     pub fn to_yaml(&self) -> String {
         render::document(self)
     }
+}
+
+fn entry<'a>(map: &'a Node, key: &str) -> Option<&'a Node> {
+    let Value::Map(entries) = &map.value else { return None };
+    entries.iter().find(|entry| entry.key == key).map(|entry| &entry.node)
 }
 
 fn translate(mut draft: Draft, ports: listeners::Ports) -> Translation {

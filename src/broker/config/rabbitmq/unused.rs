@@ -30,8 +30,8 @@ const HARMLESS: &Table = &[
     ("it only changes what RabbitMQ displays", "cluster_name cluster_tags.* node_tags.* product.* motd_file management.http_log_dir"),
     ("the feature is always available", "deprecated_features.permit.*=true"),
     (
-        "unchanged definitions are always skipped",
-        "definitions.skip_if_unchanged definitions.hashing.* definitions.import_backend=local_filesystem",
+        "definitions come from a file, whose changes the broker detects by itself",
+        "definitions.hashing.* definitions.import_backend=local_filesystem",
     ),
     ("hashes of every algorithm are accepted", "password_hashing_module"),
     ("ANONYMOUS is not offered", "anonymous_login_user anonymous_login_pass"),
@@ -41,10 +41,9 @@ const HARMLESS: &Table = &[
          ssl_options.reuse_sessions ssl_options.bypass_pem_cache ssl_options.log_* management.ssl.ciphers.* management.ssl.honor_*
          management.ssl.secure_renegotiate management.ssl.client_renegotiation",
     ),
-    ("a chain may have up to six intermediate certificates", "ssl_options.depth management.ssl.depth"),
     (
         "no client certificate is asked for; the certificate file must contain the server's own chain",
-        "ssl_options.cacertfile management.ssl.cacertfile ssl_cert_login_from ssl_cert_login_san_type
+        "ssl_options.cacertfile management.ssl.cacertfile ssl_cert_login_from ssl_cert_login_san_type ssl_options.depth management.ssl.depth
          management.ssl.verify=verify_none management.ssl.fail_if_no_peer_cert=false",
     ),
     (

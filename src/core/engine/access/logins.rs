@@ -85,7 +85,11 @@ impl Logins {
                 self.check_internal_step().and(user).and_then(|user| self.known_user(user, transport)),
             );
         }
-        match self.runtime.settings().authentication.let_in(mechanism, name).transpose() {
+        let authentication = &self.runtime.settings().authentication;
+        match authentication.let_in(mechanism, name).transpose() {
+            Some(Ok(name)) if authentication.anonymous_needs_guest && !authentication.disabled => {
+                Some(self.known_user(&name, transport))
+            }
             Some(let_in) => Some(let_in.map(|name| Principal::named(&name))),
             None => self.check_token(secret, transport, now),
         }

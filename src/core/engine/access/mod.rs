@@ -179,7 +179,9 @@ impl AccessControl {
         if settings.authentication.users.contains_key(user) {
             return Some(!settings.access.permissions.contains_key(user));
         }
-        let is_anonymous = user == GUEST && settings.authentication.anonymous;
+        let is_anonymous = user == GUEST
+            && settings.authentication.anonymous
+            && !settings.authentication.anonymous_needs_guest;
         self.logins.administered_user(user).map(|user| !user.restricted).or(is_anonymous.then_some(true))
     }
 

@@ -60,6 +60,7 @@ impl Authority {
             key,
             client_authorities,
             require_client_certificate: false,
+            max_intermediates: fairlead_tls::MAX_INTERMEDIATES,
             user_from: UserFrom::default(),
         }
     }

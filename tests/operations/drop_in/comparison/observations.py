@@ -102,8 +102,8 @@ def of_devices(user, password):
         yield "logs in over STOMP", over_stomp(user, password)
 
 
-def of_certificates(authority, pair):
-    for name, context in [("without a certificate", authority.context()), ("with a certificate", authority.context(pair))]:
+def of_certificates(authority, pairs):
+    for name, context in [("without a certificate", authority.context()), *((f"with {it}", authority.context(pairs[it])) for it in pairs)]:
         logins = {"EXTERNAL": pika.credentials.ExternalCredentials()}
         logins |= {user: pika.PlainCredentials(user, password) for user, password in [("app", "secret"), ("guest", "guest")]}
         for login, credentials in logins.items():
@@ -115,12 +115,12 @@ def of_certificates(authority, pair):
                     connection.close()
 
 
-def observe(authority, pair):
+def observe(authority, pairs):
     """Everything that has succeeded."""
     seen, vhosts = {}, set()
     for user, password in LOGINS:
         seen |= {f"{user}:{password} {what}": value for what, value in [*of_login(user, password, vhosts), *of_devices(user, password)]}
     seen |= {f"without credentials {what}": value for what, value in of_devices(None, None)}
     if is_open(5671):
-        seen |= dict(of_certificates(authority, pair))
+        seen |= dict(of_certificates(authority, pairs))
     return {what: value for what, value in seen.items() if value}

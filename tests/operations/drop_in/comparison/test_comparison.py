@@ -80,7 +80,8 @@ def questions(service):
 @pytest.mark.parametrize("name", SETUPS)
 def test_clients_observe_the_same(make_node, tmp_path, name):
     setup, authority = SETUPS[name], Authority(tmp_path)
-    server_pair, client_pair = authority.server(), authority.issue("CN=ann", [x509.DNSName("app")])
+    server_pair, signers = authority.server(), {"a certificate": authority, "a chain": Authority(tmp_path, "intermediate", authority)}
+    client_pairs = {kind: signer.issue("CN=ann", [x509.DNSName("app")]) for kind, signer in signers.items()}
     words = {"FOLDER": tmp_path, "AUTHORITY": authority.file, "CERTIFICATE": server_pair.certificate, "KEY": server_pair.key}
     for word, content in [("DEFINITIONS", DEFINITIONS), ("WITH_GUEST", WITH_GUEST)]:
         words[word] = tmp_path / f"{word.lower()}.json"
@@ -93,11 +94,11 @@ def test_clients_observe_the_same(make_node, tmp_path, name):
         variables = write_files(tmp_path / "etc", setup, words)
 
         server = make_node(kind=Server, **variables).start()
-        ours, our_questions = observe(authority, client_pair), questions(service)
+        ours, our_questions = observe(authority, client_pairs), questions(service)
         server.kill()
         (peer := tmp_path / "peer").mkdir()
         with rabbitmq.running(peer, Path(provided("RABBITMQ")) / "4.2.5/environment", variables=variables):
-            theirs, their_questions = observe(authority, client_pair), questions(service)
+            theirs, their_questions = observe(authority, client_pairs), questions(service)
 
     assert ours, "no login works, so the setup shows nothing"
     for pattern in setup.stricter:
@@ -105,8 +106,5 @@ def test_clients_observe_the_same(make_node, tmp_path, name):
         assert withheld, f"the difference {pattern} is gone"
         theirs = {what: value for what, value in theirs.items() if what not in withheld}
     differences = {what: (ours.get(what), theirs.get(what)) for what in ours | theirs if ours.get(what) != theirs.get(what)}
-    for pattern in setup.different:
-        assert any(re.search(pattern, what) for what in differences), f"the difference {pattern} is gone"
-        differences = {what: values for what, values in differences.items() if not re.search(pattern, what)}
     assert not differences, f"Fairlead and RabbitMQ: {differences}"
     assert our_questions == their_questions, f"only ours: {our_questions - their_questions}\nonly theirs: {their_questions - our_questions}"
