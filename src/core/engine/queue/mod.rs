@@ -132,7 +132,7 @@ impl Queues {
             store,
             hosts: Arc::clone(hosts),
             remote,
-            registry: QueueRegistry::default(),
+            registry: QueueRegistry::counted_in(runtime.memory().queue_overhead()),
             led: QueueRegistry::default(),
             proxy_queue: cell::ProxyQueue::new(*runtime.readers()),
             closing: ClosingQueues::default(),

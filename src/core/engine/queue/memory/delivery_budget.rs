@@ -20,6 +20,8 @@ pub(crate) const UNSETTLED_GROUP: u64 = 32;
 const FEW_UNSETTLED: u64 = 1000;
 /// Milliseconds without any room after which the consumers that hold the share count as stalled.
 const STALLED_AFTER: u64 = 1000;
+/// The further milliseconds that the largest messages wait, because a consumer that is only slow would pile them up.
+const LARGEST_WAIT: u64 = 4000;
 /// Thousands of consumers can each hold one message beyond their windows. Once deliveries are well above their share,
 /// a message with more bytes than this therefore counts as large.
 const LARGE_WHEN_FULL: u32 = 4 << 10;
@@ -69,7 +71,7 @@ impl DeliveryBudget {
     #[inline]
     fn room(&self, memory: &Memory) -> u64 {
         let is_full = memory.process().level() >= MemoryLevel::High || memory.used() > memory.stop_above();
-        let share = memory.limit() / if is_full { 64 } else { 8 };
+        let share = if is_full { memory.limit() / 64 } else { memory.delivery_share() };
         share.saturating_sub(held(memory))
     }
 
@@ -90,7 +92,10 @@ impl DeliveryBudget {
         let most = self.stalled_bytes.load(Ordering::Relaxed) + memory.limit() / 16;
         let has_memory = memory.process().level() < MemoryLevel::High && held < most;
         // Within the share, a message has at most a quarter of the limit, which gives the same total.
-        let largest = if room > 0 { u64::MAX } else { (memory.limit() / 8 * 3).saturating_sub(held) };
+        let mut largest = if room > 0 { u64::MAX } else { (memory.limit() / 8 * 3).saturating_sub(held) };
+        if room == 0 && now < Time(stalled_at).after_milliseconds(LARGEST_WAIT) {
+            largest = largest.min(memory.limit() / 64);
+        }
         Room { bytes: room.max(u64::from(has_memory && largest > 0 && stalled_at <= now.0)), largest }
     }
 
@@ -121,7 +126,7 @@ impl DeliveryBudget {
             max_unsettled: up_to(bound / 4 * 3).max(up_to(bound).clamp(UNSETTLED_GROUP, FEW_UNSETTLED)),
             read_ahead: match room {
                 0 => 1,
-                _ if memory.is_short() || room < memory.limit() / 16 => SHORT_READ_AHEAD,
+                _ if memory.is_short() || room < memory.delivery_share() / 2 => SHORT_READ_AHEAD,
                 _ => READ_AHEAD,
             },
             loads_index: !runtime.pressure().memory(),

@@ -38,6 +38,9 @@ pub struct Memory {
     bridges: bridges::BridgeBudget,
     limit: AtomicU64,
     page_out_above: AtomicU64,
+    /// What the queues of this broker take whether or not they have messages.
+    queue_overhead: MemoryAccount,
+    delivery_share: AtomicU64,
     stop_above: AtomicU64,
     arriving_most: AtomicU64,
     /// Whether publishers were stopped only just now.
@@ -100,11 +103,25 @@ impl Memory {
         self.process.sample(self.account(Holder::Deliveries).bytes())
     }
 
-    /// Above this much message memory, queues leave what they can to the journal.
+    pub(crate) fn queue_overhead(&self) -> &MemoryAccount {
+        &self.queue_overhead
+    }
+
+    /// The bytes of deliveries in transit above which large messages wait.
+    #[inline]
+    pub(crate) fn delivery_share(&self) -> u64 {
+        self.delivery_share.load(Ordering::Relaxed)
+    }
+
+    /// Above this much message memory, queues leave what they can to the journal. Thousands of queues lower it, because
+    /// their small allocations keep the allocator from returning what an eviction has freed.
     #[inline]
     pub(crate) fn evict_above(&self) -> u64 {
         let mark = self.page_out_above.load(Ordering::Relaxed);
-        if self.process.level() == MemoryLevel::Ample { mark } else { mark / 4 }
+        if self.process.level() > MemoryLevel::Ample {
+            return mark / 4;
+        }
+        mark - self.queue_overhead.bytes().min(mark / 2)
     }
 
     /// Whether queues are being evicted, or soon will be.
@@ -144,6 +161,8 @@ impl Memory {
         self.limit.store(settings.memory_limit, Ordering::Relaxed);
         self.process.set_marks(settings.memory_limit, settings.memory_stop_above);
         self.page_out_above.store(settings.memory_page_out_above, Ordering::Relaxed);
+        self.delivery_share
+            .store(settings.delivery_memory.unwrap_or(settings.memory_limit / 8), Ordering::Relaxed);
         self.stop_above.store(settings.memory_stop_above, Ordering::Relaxed);
         self.arriving_most.store(settings.arriving_bytes, Ordering::Relaxed);
     }
@@ -197,6 +216,15 @@ pub(crate) const COPY_OVERHEAD: u64 = 256;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn queues_take_up_to_half_of_the_paging_threshold() {
+        let memory = Memory::new(&Settings { memory_page_out_above: 1000, ..Settings::default() });
+        memory.queue_overhead().change(300);
+        assert_eq!(memory.evict_above(), 700);
+        memory.queue_overhead().change(300);
+        assert_eq!(memory.evict_above(), 500);
+    }
 
     #[test]
     fn the_alarm_ends_well_below_the_mark() {

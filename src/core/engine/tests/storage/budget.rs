@@ -213,8 +213,9 @@ fn large_deliveries_wait_for_their_share_but_not_for_stalled_consumers() {
     assert!(third.receive().0.is_empty() && getter.receive().0.is_empty());
     assert!(pod.in_transit() < LIMIT / 8 + 300_000);
     assert_eq!(pod.drain("small").len(), 1);
-    // The first two never read, and after a second that no longer holds the others up.
+    // The first two never read, and after five seconds that no longer holds the others up.
     for client in [&mut third, &mut getter, &mut first, &mut second] {
+        (0..25).for_each(|_| pod.pass_time());
         assert_eq!(pod.receive_all(client).len(), 1);
     }
     assert_eq!(pod.in_transit(), 0);
