@@ -1,5 +1,6 @@
 """`cluster.adopt`: the data directory of a single broker becomes the first node of a cluster."""
 
+import json
 import shutil
 import time
 
@@ -42,6 +43,28 @@ def test_a_single_broker_becomes_three_nodes(members):
     empty[0].api.delete("queues/%2F/new")
     adopter.restart(None)
     check_furnished(together(*nodes)[0], definitions)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("is_changed", [False, True])
+def test_an_adopted_broker_keeps_the_history_of_its_definitions_file(members, tmp_path, is_changed):
+    def write(**tags):
+        users = [{"name": name, "password": "guest", "tags": tag} for name, tag in {"guest": "administrator", **tags}.items()]
+        (tmp_path / "definitions.json").write_text(json.dumps({"users": users}))
+
+    settings, single = {"definitions": str(tmp_path / "definitions.json"), "skip_unchanged_definitions": True}, members.make(kind=Node)
+    write(ann="administrator", bob="administrator")
+    single.configure(json.dumps(settings))
+    Client(single.start()).delete("users/bob")
+    single.kill()
+    if is_changed:
+        write(ann="management")
+    nodes = members.planned(3, adopt=True)
+    for node in nodes:
+        node.settings |= settings
+    hand_over(single.folder / "data", nodes[0])
+    users = Client(together(*start(*nodes))[0]).get("users")
+    assert {it["name"]: it["tags"] for it in users} == {"guest": ["administrator"], "ann": ["management" if is_changed else "administrator"]}
 
 
 @pytest.mark.extended

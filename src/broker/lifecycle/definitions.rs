@@ -4,6 +4,7 @@ use super::StartError;
 use crate::config::Config;
 use fairlead_bridge::Bridges;
 use fairlead_engine::Broker;
+use fairlead_engine::auth::GUEST;
 use fairlead_management::{DefinitionsError, check_definitions, delete_default_guest, import_at_start};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,17 +34,15 @@ pub(super) fn update_first_user(
     config: &Config,
     (broker, bridges): (&Broker, &Bridges),
 ) -> Result<(), StartError> {
-    let Some(user) = &config.first_user else {
-        let is_replaced =
-            config.is_drop_in && config.users_given && config.definitions.as_os_str().is_empty();
-        if is_replaced
-            && delete_default_guest(broker.administration())
-                .map_err(|it| StartError::FirstUser(Box::new(it)))?
-        {
-            tracing::info!(target: "audit", audit = "change", "default user guest deleted, because the configuration lists users");
-        }
-        return Ok(());
-    };
+    let is_replaced = config.is_drop_in
+        && config.users_given
+        && config.first_user.as_ref().is_none_or(|it| it.name() != GUEST);
+    if is_replaced
+        && delete_default_guest(broker.administration()).map_err(|it| StartError::FirstUser(Box::new(it)))?
+    {
+        tracing::info!(target: "audit", audit = "change", "default user guest deleted, because the configuration lists users");
+    }
+    let Some(user) = &config.first_user else { return Ok(()) };
     let salt = config.is_drop_in.then(getrandom::u32).transpose().map_err(StartError::Randomness)?;
     let created =
         fairlead_management::create_first_user(broker.administration(), bridges, &user.definitions(salt));

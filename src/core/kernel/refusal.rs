@@ -229,6 +229,7 @@ pub enum Unavailable {
     Moving,
     /// A permission could not be checked. This never travels between nodes.
     #[error("the login backend did not respond; try again")]
+    #[serde(skip)]
     LoginBackend,
 }
 

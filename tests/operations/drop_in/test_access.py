@@ -49,6 +49,18 @@ def test_a_list_of_users_removes_guest(make_node, has_run):
     assert with_own_file(server, "users: []").start().ctl("list_users").split() == (["ann", "[]"] if has_run else [])
 
 
+@pytest.mark.parametrize("beside", ["definitions", "a default user"])
+def test_a_list_of_users_removes_guest_beside_other_users(make_node, beside):
+    server = make_node(kind=Server).start()
+    server.ctl("add_vhost", "stored")
+    server.kill()
+    if beside == "definitions":
+        add_definitions(server, queues=[])
+    else:
+        server.environment["RABBITMQ_DEFAULT_USER"] = "app"
+    assert is_refused(with_own_file(server, "users: []").start(), "guest", "guest")
+
+
 def test_the_default_user_may_be_given_without_the_prefix(make_node):
     server = make_node(kind=Server)
     server.environment |= {"DEFAULT_USER": "app", "DEFAULT_PASS": "secret"}

@@ -220,6 +220,7 @@ def test_topic_permissions_limits_and_owners_hold(node, api):
     assert "'other'" in user.refused(403, "POST", "exchanges/%2F/amq.topic/publish", routing_key="own", payload="", properties=hidden)
     fill(node, "private", 1, exclusive=True)
     assert "exclusive" in user.refused(400, "POST", "queues/%2F/private/browse")
+    assert "exclusive" in user.refused(400, "DELETE", "queues/%2F/private/contents")
     fill(node, "a", 2)
     api.put("vhost-limits/%2F/max-bytes", value=1)
     assert "bytes" in user.refused(400, "POST", PUBLISH, routing_key="a", payload="")

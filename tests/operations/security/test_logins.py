@@ -12,6 +12,7 @@ from pika import data, spec
 from operations.security.broker import PASSWORD, basic, bearer, user
 from operations.security.faces import DONE, Amqp010, outcome, round_trip
 from support.raw import decode_method
+from support.waiting import until
 
 SCRAM = ["SCRAM-SHA-512", "SCRAM-SHA-256", "SCRAM-SHA-1"]
 ELSEWHERE = "192.0.2.1"
@@ -92,6 +93,21 @@ def test_scram_accepts_a_replaced_password_during_its_overlap(broker, connect, n
     assert [outcome(connect, Amqp010, broker, name, password, **way) for password in (PASSWORD, "new")] == [DONE, DONE]
     broker.admin("PUT", "users", name, previous_password_seconds=0)
     assert outcome(connect, Amqp010, broker, name, PASSWORD, **way) == Amqp010.NO_LOGIN
+
+
+def test_a_user_that_leaves_the_file_leaves_nothing_behind(start):
+    broker = start()
+    broker.add_user("svc", tags="administrator")
+    users = broker.settings["users"]
+    broker.settings["users"] = [*users, user("svc", password="another")]
+    broker.reload()
+    broker.logged("stored user replaced by the configuration")
+    broker.settings["users"] = users
+    broker.reload()
+    until(lambda: [it["name"] for it in broker.admin("GET", "users")] == ["admin"], "the reload")
+    assert broker.request("GET", "/api/whoami", headers=basic("svc"))[0] == 401
+    broker.admin("PUT", "users", "svc", password=PASSWORD, tags="")
+    assert broker.admin("GET", "users", "svc", "permissions") == []
 
 
 def test_mechanisms_that_must_be_listed(start, connect):

@@ -128,3 +128,17 @@ def test_loopback_without_a_login(start, connect):
     assert broker.request("DELETE", "/api/queues/%2F/orders")[0] == 401
     for path in ("users", "permissions", "topic-permissions", "user-limits", "vhosts/%2F/topic-permissions"):
         assert broker.request("GET", f"/api/{path}")[0] == 401, path
+
+
+def test_only_an_administrator_takes_messages_from_anothers_exclusive_queue_by_qmf(start, connect):
+    broker = start()
+    broker.add_user("bob")
+    owner = connect(Amqp091, broker, "admin")
+    owner.channel.queue_declare("private", exclusive=True)
+    owner.declare_queue("own")
+    owner.publish("", "private", count=2)
+    console = connect(Qmf, broker, "bob")
+    assert DONE not in (outcome(console.purge, "private"), outcome(console.move, "private", "own"))
+    assert owner.get("private") == b"body"
+    connect(Qmf, broker, "admin").purge("private")
+    assert owner.get("private") is None

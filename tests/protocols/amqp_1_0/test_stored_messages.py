@@ -9,6 +9,8 @@ from proton import Delivery, Described, Message, symbol
 
 from protocols.amqp_1_0.peer import SELECTOR
 from protocols.amqp_1_0.sections import DATA, DELIVERY_ANNOTATIONS, FOOTER, HEADER, SEQUENCE, VALUE, section
+from support.mqtt import Mqtt
+from support.steps import depth, wait_depth
 from support.waiting import until
 
 # A broker that encoded these again would shorten the symbolic descriptors and the wide forms.
@@ -134,3 +136,15 @@ def test_the_qmf_agent_answers_a_request_with_a_map_body(peer, queue):
     query = {"_what": "OBJECT", "_schema_id": {"_class_name": "broker"}}
     peer.publish("/exchanges/qmf.default.direct/broker", Message(body=query, reply_to=queue, properties={"qmf.opcode": "_query_request"}))
     assert [found["_schema_id"]["_class_name"] for found in peer.receiver(queue).receive().message.body] == ["broker"]
+
+
+def test_the_qmf_agent_sends_no_response_to_a_reserved_queue(node, connect):
+    with Mqtt(node.port) as device:
+        assert device.connect("device", stored=True).reason == 0
+    peer, channel, query = connect(node), node.channel(), {"_what": "OBJECT", "_schema_id": {"_class_name": "broker"}}
+    channel.queue_declare("own")
+    for queue in ("mqtt-subscription-deviceqos1", "own"):
+        request = Message(body=query, reply_to=f"/queues/{queue}", properties={"qmf.opcode": "_query_request"})
+        peer.publish("/exchanges/qmf.default.direct/broker", request)
+    wait_depth(channel, "own", 1)
+    assert depth(channel, "mqtt-subscription-deviceqos1") == 0

@@ -75,13 +75,16 @@ pub(super) fn alike_exchanges(left: &ExchangeSettings, right: &ExchangeSettings)
 
 impl Existing {
     pub(super) fn of(administration: &Administration) -> Existing {
-        let permissions = administration.permissions().into_iter();
+        let users: HashMap<_, _> =
+            administration.users().into_iter().map(|it| (Arc::clone(&it.name), it)).collect();
+        // A new user does not get the permissions that an earlier one has left.
+        let permissions =
+            administration.permissions().into_iter().filter(|it| users.contains_key(it.user.as_str()));
         let by_name = |policies: Vec<PolicyReport>| {
             policies.into_iter().map(|it| (key(&it.vhost, &it.definition.name), it)).collect()
         };
         Existing {
             hosts: administration.virtual_hosts().into_iter().map(|it| (Arc::clone(&it.name), it)).collect(),
-            users: administration.users().into_iter().map(|it| (Arc::clone(&it.name), it)).collect(),
             permissions: permissions.map(|it| (key(&it.vhost, &it.user), it)).collect(),
             policies: by_name(administration.policies()),
             operator_policies: by_name(administration.operator_policies()),
@@ -90,6 +93,7 @@ impl Existing {
             configured: administration.configured_access(),
             topics: administration.topic_permissions().into_iter().map(|it| (topic_key(&it), it)).collect(),
             limits: administration.limits(),
+            users,
         }
     }
 

@@ -20,8 +20,12 @@ use fairlead_kernel::refusal::Unavailable;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The beginning of the topic of every importer's annotations.
+const TOPICS: &str = "definitions/";
 /// The name of the digest of the whole file.
 const WHOLE_FILE: &str = "file";
+/// Stands for the node in the imports of a single broker.
+const SINGLE_BROKER: &str = "";
 /// Stands for the node in the import of the first user. No node has a name with a space.
 pub(super) const FIRST_USER: &str = "first user";
 
@@ -116,7 +120,21 @@ impl Rules for AtStartup<'_> {
 }
 
 fn topic_of(node: &str) -> Arc<str> {
-    format!("definitions/{node}/").into()
+    format!("{TOPICS}{node}/").into()
+}
+
+fn digests_of(administration: &Administration, topic: &str) -> Digests {
+    administration.annotations(topic).into_iter().map(|(key, digest)| (key.name, digest)).collect()
+}
+
+/// The history for a node without its own: that of an importer of the same file, or else that of a single broker that the
+/// cluster has just adopted.
+fn inherited(administration: &Administration, whole: &str) -> Digests {
+    let mut files = administration.annotations(TOPICS);
+    files.retain(|key, _| *key.name == *WHOLE_FILE && key.topic != topic_of(FIRST_USER));
+    let same = files.iter().find(|(_, digest)| ***digest == *whole).map(|(key, _)| key);
+    let adopted = files.keys().next().filter(|key| files.len() == 1 && key.topic == topic_of(SINGLE_BROKER));
+    same.or(adopted).map(|key| digests_of(administration, &key.topic)).unwrap_or_default()
 }
 
 pub(super) fn has_imported(administration: &Administration, node: &str) -> bool {
@@ -144,14 +162,16 @@ pub(super) fn import(
     skips_unchanged: bool,
 ) -> Result<Imported, Fault> {
     let topic = topic_of(node);
-    let before: Digests =
-        administration.annotations(&topic).into_iter().map(|(key, digest)| (key.name, digest)).collect();
+    let recorded = digests_of(administration, &topic);
     let whole: Arc<str> = administration.fingerprint(text.as_bytes()).into();
+    let is_new_node = recorded.is_empty() && ![SINGLE_BROKER, FIRST_USER].contains(&node);
+    let before = if is_new_node { inherited(administration, &whole) } else { recorded.clone() };
     if skips_unchanged && before.get(WHOLE_FILE) == Some(&whole) {
+        record(administration, &topic, &recorded, &before)?;
         return Ok(Imported::default());
     }
     let is_history_known =
-        !before.is_empty() || (node.is_empty() && has_imported(administration, FIRST_USER));
+        !before.is_empty() || (node == SINGLE_BROKER && has_imported(administration, FIRST_USER));
     let mut rules = AtStartup {
         administration,
         before,
@@ -177,7 +197,7 @@ pub(super) fn import(
     import.run(&definitions, &mut rules, &mut plan.report)?;
     plan.report.failed = rules.failures.iter().map(|(place, fault)| place.fault(fault).to_string()).collect();
     rules.now.insert(WHOLE_FILE.into(), whole);
-    record(administration, &topic, &rules.before, &rules.now)?;
+    record(administration, &topic, &recorded, &rules.now)?;
     Ok(plan.report)
 }
 

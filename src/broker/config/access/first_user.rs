@@ -30,6 +30,11 @@ impl FirstUser {
         Some(FirstUser { name, password: section.required_secret("password", secret), tags, vhost, patterns })
     }
 
+    /// The user's name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
     /// The user, the virtual host and the permission, in the format of a definitions file. With a salt, the password is
     /// given as RabbitMQ's hash, which an export can contain.
     pub fn definitions(&self, salt: Option<u32>) -> String {

@@ -30,7 +30,7 @@ use crate::topology::{VirtualHost, VirtualHosts};
 use fairlead_auth::GUEST;
 use fairlead_auth::backend::Permissions;
 use fairlead_auth::failed_logins::FailedLogins;
-use fairlead_auth::needs::Need;
+use fairlead_auth::needs::{Need, Right};
 use fairlead_auth::rights::{Rights, Topic};
 use fairlead_auth::variables::Variables;
 use fairlead_kernel::Refusal;
@@ -213,12 +213,25 @@ impl AccessControl {
         let checked = match (self.rights(principal, &vhost.into()), self.hosts.host(vhost)) {
             (None, _) => Err(Refusal::ForbiddenHost(vhost.to_owned())),
             (Some(rights), host) => check(&rights, host.as_deref(), needs).and_then(|()| match purpose {
-                Purpose::Change => self.check_reserved(principal, host.as_deref(), needs),
+                Purpose::Change => self
+                    .check_reserved(principal, host.as_deref(), needs)
+                    .and_then(|()| host.iter().try_for_each(|host| check_not_exclusive(host, needs))),
                 Purpose::Inspect => Ok(()),
             }),
         };
         checked.inspect_err(|refusal| audit::refusal(by, vhost, refusal))
     }
+}
+
+/// Refuses to take messages from a queue that belongs to a connection.
+fn check_not_exclusive(host: &VirtualHost, needs: &[Need<'_>]) -> Result<(), Refusal> {
+    let topology = host.topology();
+    let is_locked =
+        |name| topology.queue(name).is_some_and(|it| it.is_locked_for(fairlead_kernel::ConnectionId(0)));
+    needs
+        .iter()
+        .find(|need| **need == Right::Read.queue(need.name) && is_locked(need.name))
+        .map_or(Ok(()), |need| Err(Refusal::Locked(need.name.to_owned())))
 }
 
 fn with_variables((names, mut topics): RightsText, principal: &Principal, vhost: &str) -> RightsText {

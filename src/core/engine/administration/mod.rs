@@ -250,6 +250,12 @@ impl Administration {
         listings::virtual_hosts(self.services())
     }
 
+    /// The stored users that a user of the configuration file hides. [`Command::DeleteUser`] deletes such a one.
+    pub fn hidden_users(&self) -> Vec<String> {
+        let is_stored = |name: &&String| self.services().logins().administered_user(name).is_some();
+        self.services().settings().authentication.users.keys().filter(is_stored).cloned().collect()
+    }
+
     /// All users, by name.
     pub fn users(&self) -> Vec<UserReport> {
         listings::users(self.services())

@@ -88,7 +88,8 @@ pub(crate) struct User {
     pub(crate) hash: Option<PasswordHash>,
     /// Data for SCRAM. Users who were created with a hash have none before their first login.
     pub(crate) verifiers: Option<Arc<Verifiers>>,
-    /// Whether this is the built-in guest. It does not exist where a configuration file names users.
+    /// Whether this is the built-in guest, or a user whom a file's user has replaced. Neither exists where a configuration
+    /// file names users.
     pub(crate) built_in: bool,
     /// Whether the user may do only what permissions allow. That is false for the built-in guest, and for users of
     /// releases that did not enforce permissions, as long as they never had any.

@@ -218,6 +218,22 @@ impl Caller {
             .refused(Refusal::Forbidden(format!("{what}, which requires the user tag '{ADMINISTRATOR}',"))))
     }
 
+    /// Checks that the user may take a queue's messages without consuming them.
+    ///
+    /// # Errors
+    /// The permission is missing, or the queue is another connection's and the user is not an administrator.
+    pub fn permit_taking(&self, queue: &str) -> Result<(), Refusal> {
+        self.permit(&[Right::Read.queue(queue)])?;
+        match self.queue(queue) {
+            Err(locked @ Refusal::Locked(_))
+                if !self.authorization.allows_operations(self.services.access()) =>
+            {
+                Err(self.refused(locked))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Checks that the user may publish to an exchange with any routing key.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! Messages that the broker itself publishes, such as management events. They are routed like a client's.
 
+use crate::access::reserved::is_reserved_queue;
 use crate::queue::{QueueCell, Scratch};
 use crate::runtime::counters::Counter;
 use crate::services::Services;
@@ -48,6 +49,9 @@ pub(crate) fn publish_own(
         let routed = host.topology().route(&message.exchange, &routable, &mut scratch.targets);
         let queues = services.queues().load();
         let found = scratch.targets.queues().iter().filter_map(|id| queues.get(id).cloned());
+        // A client chooses the address of a response.
+        let found = found
+            .filter(|cell| !message.exchange.is_empty() || !is_reserved_queue(&host.topology(), &cell.name));
         let cells: Vec<Arc<QueueCell>> = routed.map(|_| found.collect()).unwrap_or_default();
         let expires = time_to_live.map_or(Time(0), |time| now.after_milliseconds(time));
         let priority = reader.priority(&message.head);

@@ -60,7 +60,7 @@ impl AgentTask {
     }
 
     async fn operate(&mut self, queue: &str, operation: &Operation) -> Outcome {
-        self.connection.caller().permit(&[Right::Read.queue(queue)])?;
+        self.connection.caller().permit_taking(queue)?;
         match &operation.to {
             Some(Destination::Queue(name)) => self.connection.caller().permit(&[Right::Write.queue(name)])?,
             Some(Destination::Exchange(name)) => self.connection.caller().permit_any_key(name)?,

@@ -95,13 +95,30 @@ pub(super) fn put(
     user.previous.take_if(|_| overlap_seconds == Some(0));
     user.tags = tags.map_or(user.tags, Into::into);
     let outcome = outcome(before, Some(&user));
-    Ok(with_change(
+    let (outcome, mut changes) = with_change(
         outcome,
         AdministeredChange::User(name.into(), Arc::new(User { built_in: false, ..user })),
-    ))
+    );
+    if before.is_none() {
+        // A user of this name who has left the configuration file must not pass its permissions on.
+        let hosts = view
+            .state
+            .permissions
+            .keys()
+            .filter(|(_, user)| **user == *name)
+            .map(|(host, _)| Arc::clone(host));
+        changes.extend(hosts.map(|host| AdministeredChange::NoPermission(host, name.into())));
+    }
+    Ok((outcome, changes))
 }
 
 pub(super) fn delete(view: View<'_>, name: &str) -> Decided {
+    if view.settings.authentication.users.contains_key(name) && view.state.user(view.settings, name).is_some()
+    {
+        // The stored permissions stay, because they may be what restricts the file's user.
+        let replaced = User { built_in: true, restricted: true, ..User::default() };
+        return Ok((DELETED, vec![AdministeredChange::User(name.into(), Arc::new(replaced))]));
+    }
     check_not_configured(view, name)?;
     view.check_user(name)?;
     Ok((DELETED, vec![AdministeredChange::NoUser(name.into())]))
