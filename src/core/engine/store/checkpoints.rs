@@ -225,17 +225,26 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
             &none,
             crate::store::records::administration::parts(&self.state.administered()),
         )?;
-        let (mut replicas, mut snapshots) = (Vec::new(), Vec::new());
+        let (mut replicas, mut unchanged, mut saved) = (Vec::new(), Vec::new(), Ok(()));
         self.state.visit_replicas(&mut |log, state, queues| {
             replicas.push(log.checkpoint(state));
-            let take = |cell| self.state.with_log(cell, |queue, log| snapshot(store, queue, log));
-            snapshots.extend(queues.iter().map(|(id, cell)| (*id, take(cell))));
+            for (id, cell) in queues {
+                if saved.is_err() {
+                    return;
+                }
+                // Thousands of snapshots would take tens of megabytes, so only those wait that may need a read.
+                match self.state.with_log(cell, |queue, log| snapshot(store, queue, log)) {
+                    QueueSnapshot::Unchanged(from) => unchanged.push((*id, from)),
+                    snapshot => saved = save_queue(&mut checkpoint, *id, snapshot, old),
+                }
+            }
         });
+        saved?;
         for (stream, from, parts) in replicas {
             checkpoint.stream(stream, from, &none, parts)?;
         }
-        for (id, snapshot) in snapshots {
-            save_queue(&mut checkpoint, id, snapshot, old)?;
+        for (id, from) in unchanged {
+            save_queue(&mut checkpoint, id, QueueSnapshot::Unchanged(from), old)?;
         }
         for (id, cell) in self.state.queues().into_iter().filter(|(id, _)| group_of(*id).is_none()) {
             let snapshot = loop {

@@ -98,9 +98,11 @@ impl Memory {
         ProcessGauge::is_due_after(bytes) && self.sample()
     }
 
-    /// See [`ProcessGauge::sample`].
+    /// See [`ProcessGauge::sample`]. Thousands of queues make caches shrink earlier, because their small allocations keep
+    /// the allocator from returning memory quickly.
     pub(super) fn sample(&self) -> bool {
-        self.process.sample(self.account(Holder::Deliveries).bytes())
+        let for_queues = self.queue_overhead.bytes().min(self.limit() / 8);
+        self.process.sample(self.account(Holder::Deliveries).bytes() + for_queues)
     }
 
     pub(crate) fn queue_overhead(&self) -> &MemoryAccount {
@@ -113,15 +115,11 @@ impl Memory {
         self.delivery_share.load(Ordering::Relaxed)
     }
 
-    /// Above this much message memory, queues leave what they can to the journal. Thousands of queues lower it, because
-    /// their small allocations keep the allocator from returning what an eviction has freed.
+    /// Above this much message memory, queues leave what they can to the journal.
     #[inline]
     pub(crate) fn evict_above(&self) -> u64 {
         let mark = self.page_out_above.load(Ordering::Relaxed);
-        if self.process.level() > MemoryLevel::Ample {
-            return mark / 4;
-        }
-        mark - self.queue_overhead.bytes().min(mark / 2)
+        if self.process.level() == MemoryLevel::Ample { mark } else { mark / 4 }
     }
 
     /// Whether queues are being evicted, or soon will be.
@@ -218,12 +216,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn queues_take_up_to_half_of_the_paging_threshold() {
-        let memory = Memory::new(&Settings { memory_page_out_above: 1000, ..Settings::default() });
-        memory.queue_overhead().change(300);
-        assert_eq!(memory.evict_above(), 700);
-        memory.queue_overhead().change(300);
-        assert_eq!(memory.evict_above(), 500);
+    fn many_queues_make_caches_shrink_earlier_up_to_a_bound() {
+        for (process, overhead, level) in
+            [(500, 0, MemoryLevel::Ample), (500, 100, MemoryLevel::Tight), (470, 900, MemoryLevel::Ample)]
+        {
+            let memory =
+                Memory::new(&Settings { memory_limit: 1000, memory_stop_above: 500, ..Settings::default() });
+            memory.process.set_probe(Box::new(move || Some(process)));
+            memory.queue_overhead().change(overhead);
+            memory.sample();
+            assert_eq!(memory.process.level(), level);
+        }
     }
 
     #[test]

@@ -42,15 +42,21 @@ impl PageList {
     }
 
     pub(crate) fn push_back(&mut self, page: StoredPage) {
-        let pages = self.0.get_or_insert_default();
-        pages.bytes += page.memory();
-        pages.list.push_back(page);
+        self.make_room(&page).push_back(page);
     }
 
     pub(crate) fn push_front(&mut self, page: StoredPage) {
-        let pages = self.0.get_or_insert_default();
-        pages.bytes += page.memory();
-        pages.list.push_front(page);
+        self.make_room(&page).push_front(page);
+    }
+
+    /// The list grows by a quarter, because its unused capacity is in no account.
+    fn make_room(&mut self, page: &StoredPage) -> &mut VecDeque<StoredPage> {
+        let Pages { list, bytes, .. } = &mut **self.0.get_or_insert_default();
+        *bytes += page.memory();
+        if list.len() == list.capacity() {
+            list.reserve_exact(1 + list.len() / 4);
+        }
+        list
     }
 
     pub(crate) fn pop_front(&mut self) -> Option<StoredPage> {
