@@ -60,6 +60,16 @@ def amqp_0_10(queue: str) -> list[bytes]:
     return [b"AMQP\1\1\0\x0a", start_ok, tune_ok + opening, attach, b"".join([command_point, subscribe, credit_mode, *flows])]
 
 
+def resumable(queue: str) -> list[bytes]:
+    """The frames of an AMQP 0-10 consumer whose session has the queue's name and a timeout of 120 s."""
+    frames, name = amqp_0_10(queue), queue.encode()
+    attach, timeout = (
+        struct.pack(">BBHxBH4x", 0x0F, 0, len(body) + 12, 0, 0) + body
+        for body in (b"\2\1\1\0" + struct.pack(">H", len(name)) + name, b"\2\5\1\0" + struct.pack(">I", 120))
+    )
+    return [*frames[:3], attach, timeout + frames[4]]
+
+
 def stomp(queue: str) -> list[bytes]:
     connect = encode("CONNECT", {"accept-version": "1.2", "host": "/", "login": "guest", "passcode": "guest"})
     return [connect, encode("SUBSCRIBE", {"destination": f"/amq/queue/{queue}", "id": "0", "ack": "client-individual"})]

@@ -1,6 +1,5 @@
 """Large messages on their way out: through bridges, to many consumers at once, and into sessions that are resumable."""
 
-import struct
 import time
 
 import pytest
@@ -74,21 +73,11 @@ def test_eight_consumers_get_the_largest_messages_at_once(deploy):
         assert deployment.finish() == [LARGEST] * len(ledgers)
 
 
-def resumable(queue):
-    """The frames of an AMQP 0-10 consumer whose session has the queue's name and a timeout of 120 s."""
-    frames, name = holders.amqp_0_10(queue), queue.encode()
-    attach, timeout = (
-        struct.pack(">BBHxBH4x", 0x0F, 0, len(body) + 12, 0, 0) + body
-        for body in (b"\2\1\1\0" + struct.pack(">H", len(name)) + name, b"\2\5\1\0" + struct.pack(">I", 120))
-    )
-    return [*frames[:3], attach, timeout + frames[4]]
-
-
 def test_detached_sessions_leave_memory_for_other_consumers(deploy):
     with deploy(SMALL_LIMIT) as deployment:
         queues, others = declare(deployment, 20), declare(deployment, 1, "other")
         fill(deployment, uniform(queues, 20, 15 * MIB))
         for queue in queues:
-            deployment.run(holders.hold, deployment.pod(0), resumable, queue, 15 * MIB)
+            deployment.run(holders.hold, deployment.pod(0), holders.resumable, queue, 15 * MIB)
         assert "memory.limit" in deployment.pod(0).log()
         drain(deployment, fill(deployment, uniform(others, 3, 15 * MIB)), others)

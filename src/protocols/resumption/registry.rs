@@ -22,10 +22,14 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
 use tokio::task::AbortHandle;
 
 /// The id of a session in its own handle to the engine, where it is the only one.
 pub const ONLY_SESSION: SessionId = SessionId(0);
+
+/// How often a detached session is checked for withdrawn access.
+const ACCESS_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The name of a session, unique for its user. Spec: AMQP 0-10, class `session`, field `name` of `attach`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -365,14 +369,8 @@ impl SessionRegistry {
         inner.kept.add(&name.user);
         let timeout = kept.session.timeout();
         self.broker.counters().add(Counter::SessionsDetached, 1);
-        let (this, of, number) = (Arc::downgrade(self), Arc::clone(name), inner.last);
-        let timer = tokio::spawn(async move {
-            tokio::time::sleep(timeout).await;
-            if let Some(this) = this.upgrade() {
-                this.expire(&of, number);
-            }
-        });
-        let holder = Holder::Detached { kept, number, timer: timer.abort_handle() };
+        let (number, timer) = (inner.last, self.start_timer(name, inner.last, &kept));
+        let holder = Holder::Detached { kept, number, timer };
         inner.names.insert(Arc::clone(name), holder);
         if let Some(withheld) = self.may_log() {
             let (user, name, seconds) = (&*name.user, name.for_log(), timeout.as_secs());
@@ -381,8 +379,34 @@ impl SessionRegistry {
         None
     }
 
-    /// Ends a detached session after its time, unless a connection has it by now.
-    fn expire(&self, name: &Arc<SessionName>, number: u64) {
+    /// Starts the task that ends a detached session at its timeout, or when its user loses access.
+    fn start_timer(
+        self: &Arc<Self>,
+        name: &Arc<SessionName>,
+        number: u64,
+        kept: &StoredSession,
+    ) -> AbortHandle {
+        let (this, of, timeout) = (Arc::downgrade(self), Arc::clone(name), kept.session.timeout());
+        let (mut access, broker) = (kept.engine.watch_access(), Arc::clone(&self.broker));
+        let timer = tokio::spawn(async move {
+            let withdrawal = async {
+                while !access.is_withdrawn(broker.clock().now()) {
+                    tokio::time::sleep(ACCESS_CHECK_INTERVAL).await;
+                }
+            };
+            let reason = match tokio::time::timeout(timeout, withdrawal).await {
+                Ok(()) => "its user has lost access",
+                Err(_) => "not resumed before its timeout",
+            };
+            if let Some(this) = this.upgrade() {
+                this.expire(&of, number, reason);
+            }
+        });
+        timer.abort_handle()
+    }
+
+    /// Ends a detached session after its time or its access, unless a connection has it by now.
+    fn expire(&self, name: &Arc<SessionName>, number: u64, reason: &str) {
         let mut inner = self.inner.lock();
         let is_it = |holder: &Holder| matches!(holder, Holder::Detached { number: of, .. } if *of == number);
         if !inner.names.get(name).is_some_and(is_it) {
@@ -394,7 +418,7 @@ impl SessionRegistry {
         self.broker.counters().add(Counter::SessionsExpired, 1);
         if let Some(withheld) = self.may_log() {
             let (user, name) = (&*name.user, name.for_log());
-            tracing::info!(user, %name, withheld, "session ended: not resumed before its timeout");
+            tracing::info!(user, %name, withheld, "session ended: {reason}");
         }
         self.end_session(*kept);
     }

@@ -9,8 +9,9 @@ import time
 import pytest
 from pika import data, spec
 
+from capacity.holders import hold, resumable
 from operations.security.broker import PASSWORD, basic, bearer, user
-from operations.security.faces import DONE, Amqp010, outcome, round_trip
+from operations.security.faces import DONE, Amqp010, Amqp091, outcome, round_trip
 from support.raw import decode_method
 from support.waiting import until
 
@@ -108,6 +109,33 @@ def test_a_user_that_leaves_the_file_leaves_nothing_behind(start):
     assert broker.request("GET", "/api/whoami", headers=basic("svc"))[0] == 401
     broker.admin("PUT", "users", "svc", password=PASSWORD, tags="")
     assert broker.admin("GET", "users", "svc", "permissions") == []
+
+
+def test_a_replaced_user_does_not_return_without_the_list(start):
+    broker = start()
+    broker.add_user("svc")
+    broker.settings["users"].append(user("svc"))
+    broker.reload()
+    broker.logged("stored user replaced by the configuration")
+    broker.add_user("root", tags="administrator")
+    del broker.settings["users"]
+    broker.reload()
+    until(lambda: [it["name"] for it in broker.request("GET", "/api/users", headers=basic("root"))[1]] == ["root"], "only the stored user")
+
+
+@pytest.mark.parametrize("withdrawn", ["users/guest", "permissions/%2F/guest"])
+def test_a_detached_session_ends_with_its_access(start, connect, withdrawn):
+    broker = start()
+    broker.admin("PUT", "users", "guest", password="guest", tags="")
+    broker.permit("guest")
+    owner = connect(Amqp091, broker, "admin")
+    owner.declare_queue("orders")
+    owner.publish("", "orders")
+    hold(broker, resumable, "orders", 1)
+    broker.logged("session detached; keeping it for resumption")
+    assert broker.request("DELETE", f"/api/{withdrawn}", headers=basic("admin"))[0] < 300
+    broker.logged("session ended: its user has lost access")
+    assert until(lambda: owner.get("orders"), "the return of the message") == b"body"
 
 
 def test_mechanisms_that_must_be_listed(start, connect):

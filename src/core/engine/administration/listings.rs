@@ -70,7 +70,6 @@ pub(super) fn virtual_hosts(services: &Services) -> Vec<VirtualHostReport> {
 pub(super) fn users(services: &Services) -> Vec<UserReport> {
     let settings = services.settings();
     let of_file = &settings.authentication.users;
-    let with_guest = settings.authentication.built_in_guest;
     let is_unrestricted = |name: &str| services.access().is_unrestricted(name) == Some(true);
     let declared = of_file.iter().map(|(name, user)| {
         let password_hash = match user.secret {
@@ -92,7 +91,7 @@ pub(super) fn users(services: &Services) -> Vec<UserReport> {
     let made = administered
         .users
         .iter()
-        .filter(|(name, user)| (with_guest || !user.built_in) && !of_file.contains_key(&***name));
+        .filter(|(name, user)| user.exists(&settings) && !of_file.contains_key(&***name));
     let made = made.map(|(name, user)| UserReport {
         name: Arc::clone(name),
         tags: Arc::clone(&user.tags),

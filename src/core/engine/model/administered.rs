@@ -88,8 +88,7 @@ pub(crate) struct User {
     pub(crate) hash: Option<PasswordHash>,
     /// Data for SCRAM. Users who were created with a hash have none before their first login.
     pub(crate) verifiers: Option<Arc<Verifiers>>,
-    /// Whether this is the built-in guest, or a user whom a file's user has replaced. Neither exists where a configuration
-    /// file names users.
+    /// Whether this is the built-in guest, or a user whom a file's user has replaced. See [`User::exists`].
     pub(crate) built_in: bool,
     /// Whether the user may do only what permissions allow. That is false for the built-in guest, and for users of
     /// releases that did not enforce permissions, as long as they never had any.
@@ -101,6 +100,11 @@ pub(crate) struct User {
 }
 
 impl User {
+    /// A replaced user has no password, and never exists again.
+    pub(crate) fn exists(&self, settings: &Settings) -> bool {
+        !self.built_in || (settings.authentication.built_in_guest && self.verifiers.is_some())
+    }
+
     /// The previous password, if it is still valid.
     pub(crate) fn previous_password(&self, now: Time) -> Option<&PreviousPassword> {
         self.previous.as_ref().filter(|previous| now.0 / 1_000_000_000 < previous.expires_at)
@@ -296,7 +300,7 @@ impl AdministeredState {
 
     /// The user with this name. The built-in guest does not exist if the configuration file defines users.
     pub(crate) fn user(&self, settings: &Settings, name: &str) -> Option<&Arc<User>> {
-        self.users.get(name).filter(|user| settings.authentication.built_in_guest || !user.built_in)
+        self.users.get(name).filter(|user| user.exists(settings))
     }
 
     /// The value of a limit, or [`NO_LIMIT`]. The configuration file takes precedence.

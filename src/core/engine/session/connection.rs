@@ -360,6 +360,19 @@ impl Connection {
         self.renew_access(now);
     }
 
+    /// Watches the access of a session handle that is being detached.
+    #[must_use]
+    pub fn watch_access(&self) -> super::AccessWatch {
+        let Caller { services, host, authorization, .. } = &self.caller;
+        let consumed = self.subscriptions.queue_names(services.queues(), None).map(str::to_owned).collect();
+        super::AccessWatch {
+            services: Arc::clone(services),
+            host: host.clone(),
+            authorization: authorization.clone(),
+            consumed,
+        }
+    }
+
     /// Makes the internal connection act for a client that has sent it a message. It takes that client's
     /// rights, or none if the client is unknown, and events name that client.
     pub fn act_for(&mut self, connection: ConnectionId) {

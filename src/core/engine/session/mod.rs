@@ -9,6 +9,7 @@
 //! - `dispatcher`: the interface through which a cluster takes over requests
 //! - `internal`: messages that the broker itself publishes
 
+mod access_watch;
 mod arriving;
 mod caller;
 mod connection;
@@ -26,6 +27,7 @@ mod routed_transactions;
 mod table;
 mod transactions;
 
+pub use access_watch::AccessWatch;
 pub use caller::Caller;
 pub use connection::Connection;
 pub(crate) use consume::subscriptions::Consumer;
