@@ -1,9 +1,10 @@
-//! Imports the definitions file that the configuration names.
+//! Brings the stored users and definitions into line with the configuration.
 
 use super::StartError;
 use crate::config::Config;
 use fairlead_bridge::Bridges;
 use fairlead_engine::Broker;
+use fairlead_engine::administration::Command;
 use fairlead_engine::auth::GUEST;
 use fairlead_management::{DefinitionsError, check_definitions, delete_default_guest, import_at_start};
 use std::path::{Path, PathBuf};
@@ -50,6 +51,26 @@ pub(super) fn update_first_user(
         tracing::info!(target: "audit", audit = "change", "first user created");
     }
     Ok(())
+}
+
+/// Deletes the stored users whose names the configuration has taken over, once a node has joined its cluster. Otherwise
+/// the removal of a user from the file would bring back an earlier password and earlier tags.
+pub(super) fn delete_hidden_users(broker: &Arc<Broker>) {
+    let broker = Arc::clone(broker);
+    tokio::spawn(async move {
+        broker.joined().await;
+        for user in broker.administration().hidden_users() {
+            match broker.administration().administer(Command::DeleteUser { name: user.clone() }, None).await {
+                Ok(_) => {
+                    tracing::info!(target: "audit", audit = "change", user, "stored user replaced by the configuration")
+                }
+                Err(fault) => tracing::warn!(
+                    user,
+                    "the configuration hides a stored user, which could not be deleted: {fault}"
+                ),
+            }
+        }
+    });
 }
 
 /// Imports the file before clients come, and then lets the recovered queues act. `node` is empty for a single broker.

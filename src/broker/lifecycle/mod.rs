@@ -4,9 +4,8 @@
 //! for signals. SIGHUP makes it read the configuration again. SIGTERM and SIGINT stop it: it stops accepting
 //! clients, notifies the connected clients, waits a limited time for them to close, and exits.
 //!
-//! - `definitions`: imports a file of definitions.
+//! - `definitions`: imports a file of definitions, and updates the stored users.
 //! - `drop_in`: the additions for `rabbitmq-server`.
-//! - `hidden_users`: deletes stored users that the configuration replaces.
 //! - `file_limit`: raises the limit of open files.
 //! - `keys`: keeps certificates and the keys of token issuers current.
 //! - `management`: starts the QMF agent and the optional listeners.
@@ -23,7 +22,6 @@
 mod definitions;
 mod drop_in;
 mod file_limit;
-mod hidden_users;
 mod keys;
 mod management;
 mod node;
@@ -288,7 +286,7 @@ async fn serve(
     if cluster.is_none() {
         definitions::import((&config.definitions, config.skip_unchanged_definitions), (broker, bridges), "")?;
     }
-    hidden_users::delete(broker);
+    definitions::delete_hidden_users(broker);
     warn_if_open(config);
     config.warnings().iter().take(reload::MOST_LINES).for_each(|warning| tracing::warn!("{warning}"));
     broker.set_token_verifier(Arc::<Keys>::clone(&current.keys));

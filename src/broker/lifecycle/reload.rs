@@ -159,7 +159,7 @@ impl<'a> CurrentConfig<'a> {
         service.sessions.set_detached_limits(translate::detached_limits(&new));
         self.status.set_message_size(translate::message_size(&new));
         self.trust.send_replace(translate::trust(&new));
-        super::hidden_users::delete(&service.broker);
+        super::definitions::delete_hidden_users(&service.broker);
         let known = self.config.warnings();
         new.warnings().difference(&known).take(MOST_LINES).for_each(|warning| tracing::warn!("{warning}"));
         let lines = Config::difference(&self.config, &new);
