@@ -1,6 +1,7 @@
 """Large messages on their way out: through bridges, to many consumers at once, and into sessions that are resumable."""
 
 import time
+from contextlib import closing
 
 import pytest
 
@@ -8,6 +9,7 @@ from capacity import holders
 from capacity.full_size import DEFAULT_LIMIT, LONG, SMALL_LIMIT
 from capacity.steps import declare, drain, fill, uniform
 from support.memory import MIB
+from support.node import Node
 from support.steps import depth
 
 pytestmark = LONG
@@ -45,10 +47,9 @@ def test_bridges_wait_for_full_targets(deploy, remote_end, protocol, bridges, me
         deployment.until(lambda: all(pod.queue(target)["messages"] >= messages for target in targets), "all messages are moved", 300)
 
 
-def test_two_bridges_push_the_largest_messages(deploy, make_node):
-    remote = make_node().start()
-    with deploy(DEFAULT_LIMIT) as deployment:
-        sources, channel = declare(deployment, 2), remote.channel()
+def test_two_bridges_push_the_largest_messages(deploy, tmp_path):
+    with closing(Node(tmp_path / "remote")) as remote, deploy(DEFAULT_LIMIT) as deployment:
+        sources, channel = declare(deployment, 2), remote.start().channel()
         fill(deployment, uniform(sources, 4, 120 * MIB))
         for source in sources:
             channel.queue_declare(source, durable=True)

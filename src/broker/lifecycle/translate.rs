@@ -83,8 +83,7 @@ pub fn settings(config: &Config) -> Settings {
         declarations: config.declarations,
         awaits_definitions: !config.definitions.as_os_str().is_empty(),
         memory_limit: memory,
-        // The node of a consumer holds what all nodes have sent to it.
-        delivery_memory: config.cluster.as_ref().map(|_| memory / 16),
+        shares_consumers: config.cluster.is_some(),
         spill_transient: config.memory.spill_transient,
         memory_stop_above: stop_above,
         memory_page_out_above: config.memory.page_out_above.bytes(memory).min(stop_above),

@@ -33,8 +33,8 @@ pub struct Settings {
     pub arriving_bytes: u64,
     /// The bytes that the whole process may use. Buffers without a setting of their own get shares of it.
     pub memory_limit: u64,
-    /// The bytes of deliveries in transit above which large messages wait. `None` is an eighth of the limit.
-    pub delivery_memory: Option<u64>,
+    /// Whether other nodes also deliver to this broker's consumers, so that its own deliveries get smaller shares.
+    pub shares_consumers: bool,
     /// Whether transient messages go to disk when memory is short.
     pub spill_transient: bool,
     /// Bytes of messages above which publishers are stopped.
@@ -70,7 +70,7 @@ impl Default for Settings {
             branch_bytes: 256 << 20,
             arriving_bytes: 1 << 30,
             memory_limit: 4 << 30,
-            delivery_memory: None,
+            shares_consumers: false,
             spill_transient: true,
             memory_stop_above: 1 << 30,
             memory_page_out_above: 512 << 20,

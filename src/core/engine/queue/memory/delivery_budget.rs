@@ -11,9 +11,6 @@ use parking_lot::Mutex;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// The bytes of the memory limit for each delivery that is not settled. It takes about a tenth of them, in its queue
-/// and in its connection.
-const LIMIT_PER_UNSETTLED: u64 = 1024;
 /// Unsettled deliveries are counted in groups of this size, and each queue may always have one group.
 pub(crate) const UNSETTLED_GROUP: u64 = 32;
 /// The last quarter of the unsettled deliveries is reserved for queues that have fewer than this.
@@ -113,8 +110,7 @@ impl DeliveryBudget {
     #[inline]
     pub(crate) fn allowance(&self, runtime: &Runtime, own_unsettled: u64) -> Allowance {
         let (memory, room) = (runtime.memory(), self.room(runtime.memory()));
-        let (bound, unsettled) =
-            (memory.limit() / LIMIT_PER_UNSETTLED, self.unsettled.load(Ordering::Relaxed));
+        let (bound, unsettled) = (memory.max_unsettled(), self.unsettled.load(Ordering::Relaxed));
         let up_to = |bound: u64| own_unsettled + bound.saturating_sub(unsettled);
         let is_overdrawn = room == 0 && held(memory) > memory.limit() / 16 * 3;
         Allowance {

@@ -41,6 +41,7 @@ pub struct Memory {
     /// What the queues of this broker take whether or not they have messages.
     queue_overhead: MemoryAccount,
     delivery_share: AtomicU64,
+    max_unsettled: AtomicU64,
     stop_above: AtomicU64,
     arriving_most: AtomicU64,
     /// Whether publishers were stopped only just now.
@@ -115,6 +116,12 @@ impl Memory {
         self.delivery_share.load(Ordering::Relaxed)
     }
 
+    /// The most deliveries of all queues that are not settled. They take about a tenth of the limit.
+    #[inline]
+    pub(crate) fn max_unsettled(&self) -> u64 {
+        self.max_unsettled.load(Ordering::Relaxed)
+    }
+
     /// Above this much message memory, queues leave what they can to the journal.
     #[inline]
     pub(crate) fn evict_above(&self) -> u64 {
@@ -159,8 +166,10 @@ impl Memory {
         self.limit.store(settings.memory_limit, Ordering::Relaxed);
         self.process.set_marks(settings.memory_limit, settings.memory_stop_above);
         self.page_out_above.store(settings.memory_page_out_above, Ordering::Relaxed);
-        self.delivery_share
-            .store(settings.delivery_memory.unwrap_or(settings.memory_limit / 8), Ordering::Relaxed);
+        // The node of a consumer holds what all nodes have sent to it, and keeps several records of each delivery.
+        let (part, limit_per_unsettled) = if settings.shares_consumers { (16, 4096) } else { (8, 1024) };
+        self.delivery_share.store(settings.memory_limit / part, Ordering::Relaxed);
+        self.max_unsettled.store(settings.memory_limit / limit_per_unsettled, Ordering::Relaxed);
         self.stop_above.store(settings.memory_stop_above, Ordering::Relaxed);
         self.arriving_most.store(settings.arriving_bytes, Ordering::Relaxed);
     }
