@@ -89,7 +89,6 @@ impl AsciiChart {
 
     /// Adds a line for a histogram.
     #[must_use]
-    #[allow(clippy::needless_pass_by_value, reason = "openraft passes it by value")]
     pub fn add(mut self, name: &str, histogram: Histogram) -> AsciiChart {
         self.0.push(format!("{name}: {}", histogram.percentile_stats()));
         self
