@@ -11,8 +11,10 @@ use parking_lot::Mutex;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// Unsettled deliveries are counted in groups of this size, and each queue may always have one group.
-pub(crate) const UNSETTLED_GROUP: u64 = 32;
+/// Unsettled deliveries are counted in groups of this size, so that most steps leave the shared count alone.
+pub(crate) const UNSETTLED_GROUP: u64 = 8;
+/// The unsettled deliveries that each queue may have, however many the others have.
+const LEAST_UNSETTLED: u64 = 32;
 /// The last quarter of the unsettled deliveries is reserved for queues that have fewer than this.
 const FEW_UNSETTLED: u64 = 1000;
 /// Milliseconds without any room after which the consumers that hold the share count as stalled.
@@ -112,6 +114,7 @@ impl DeliveryBudget {
         let (memory, room) = (runtime.memory(), self.room(runtime.memory()));
         let (bound, unsettled) = (memory.max_unsettled(), self.unsettled.load(Ordering::Relaxed));
         let up_to = |bound: u64| own_unsettled + bound.saturating_sub(unsettled);
+        let least = memory.for_deliveries(LEAST_UNSETTLED);
         let is_overdrawn = room == 0 && held(memory) > memory.limit() / 16 * 3;
         Allowance {
             large_above: if is_overdrawn { LARGE_WHEN_FULL } else { LARGE_MESSAGE },
@@ -119,7 +122,7 @@ impl DeliveryBudget {
             // Steps run at the same time, and each would find the same room. Larger messages line up for one thread.
             largest: memory.limit() / 16,
             is_open: Self::is_open(memory),
-            max_unsettled: up_to(bound / 4 * 3).max(up_to(bound).clamp(UNSETTLED_GROUP, FEW_UNSETTLED)),
+            max_unsettled: up_to(bound / 4 * 3).max(up_to(bound).clamp(least, FEW_UNSETTLED)),
             read_ahead: match room {
                 0 => 1,
                 _ if memory.is_short() || room < memory.delivery_share() / 2 => SHORT_READ_AHEAD,

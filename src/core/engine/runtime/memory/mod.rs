@@ -42,6 +42,7 @@ pub struct Memory {
     queue_overhead: MemoryAccount,
     delivery_share: AtomicU64,
     max_unsettled: AtomicU64,
+    shares_consumers: AtomicBool,
     stop_above: AtomicU64,
     arriving_most: AtomicU64,
     /// Whether publishers were stopped only just now.
@@ -113,13 +114,21 @@ impl Memory {
     /// The bytes of deliveries in transit above which large messages wait.
     #[inline]
     pub(crate) fn delivery_share(&self) -> u64 {
-        self.delivery_share.load(Ordering::Relaxed)
+        self.for_deliveries(self.delivery_share.load(Ordering::Relaxed))
     }
 
     /// The most deliveries of all queues that are not settled. They take about a tenth of the limit.
     #[inline]
     pub(crate) fn max_unsettled(&self) -> u64 {
-        self.max_unsettled.load(Ordering::Relaxed)
+        self.for_deliveries(self.max_unsettled.load(Ordering::Relaxed))
+    }
+
+    /// What a bound on deliveries allows now. A node cannot wait until its own memory is nearly full, because the
+    /// consumer's node holds what all nodes have sent, and probably has as little room.
+    #[inline]
+    pub(crate) fn for_deliveries(&self, bound: u64) -> u64 {
+        let is_tight = self.process.level() > MemoryLevel::Ample;
+        if is_tight && self.shares_consumers.load(Ordering::Relaxed) { bound / 4 } else { bound }
     }
 
     /// Above this much message memory, queues leave what they can to the journal.
@@ -170,6 +179,7 @@ impl Memory {
         let (part, limit_per_unsettled) = if settings.shares_consumers { (16, 4096) } else { (8, 1024) };
         self.delivery_share.store(settings.memory_limit / part, Ordering::Relaxed);
         self.max_unsettled.store(settings.memory_limit / limit_per_unsettled, Ordering::Relaxed);
+        self.shares_consumers.store(settings.shares_consumers, Ordering::Relaxed);
         self.stop_above.store(settings.memory_stop_above, Ordering::Relaxed);
         self.arriving_most.store(settings.arriving_bytes, Ordering::Relaxed);
     }
@@ -235,6 +245,23 @@ mod tests {
             memory.queue_overhead().change(overhead);
             memory.sample();
             assert_eq!(memory.process.level(), level);
+        }
+    }
+
+    #[test]
+    fn only_a_node_delivers_less_while_its_memory_is_tight() {
+        let memory_limit = 1 << 20;
+        for (shares_consumers, process, bounds) in [
+            (false, 650 << 10, (128 << 10, 1024)),
+            (true, 0, (64 << 10, 256)),
+            (true, 650 << 10, (16 << 10, 64)),
+        ] {
+            let settings =
+                Settings { memory_limit, memory_stop_above: 1, shares_consumers, ..Settings::default() };
+            let memory = Memory::new(&settings);
+            memory.process.set_probe(Box::new(move || Some(process)));
+            memory.sample();
+            assert_eq!((memory.delivery_share(), memory.max_unsettled()), bounds);
         }
     }
 
