@@ -344,10 +344,8 @@ impl Journal {
         }
     }
 
-    fn reader_of(&self, position: u64) -> Option<Reader> {
-        let segment = self.shared.table.read().find(position).cloned()?;
-        let file = segment.file.clone()?;
-        Some(Reader::new(file, segment.name(), segment.first, segment.first + segment.size))
+    pub(crate) fn reader_of(&self, position: u64) -> Option<Reader> {
+        self.shared.table.read().find(position)?.reader()
     }
 
     fn read_waiting(&self, position: u64) -> Option<Bytes> {
@@ -369,7 +367,10 @@ impl Journal {
         let table = self.shared.table.read();
         let more = |live: u64| (live > 0).then(|| live + 1);
         table.find(position.0).is_some_and(|segment| {
-            segment.counts.live.fetch_update(Ordering::AcqRel, Ordering::Acquire, more).is_ok()
+            let is_shared =
+                segment.counts.live.fetch_update(Ordering::AcqRel, Ordering::Acquire, more).is_ok();
+            segment.counts.measured.fetch_add(is_shared.into(), Ordering::Relaxed);
+            is_shared
         })
     }
 

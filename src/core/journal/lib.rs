@@ -42,6 +42,7 @@ pub use segments::LiveCounts;
 pub use segments::copy::KeptSegments;
 pub use segments::export::{ExportedFile, JournalExport};
 pub use segments::keeper::Keeper;
+pub use segments::measurement::{Measured, Measurement, SegmentUsage};
 pub use statistics::Statistics;
 pub use writer::batch::Part;
 pub use writer::pause::Pause;

@@ -83,7 +83,7 @@ pub struct Statistics {
     pub spare_segments: u64,
     /// The number of live records.
     pub live_records: u64,
-    /// An estimate of their bytes, by the average size in each segment.
+    /// Their bytes. Releases since the last measurement of a segment count with its average size.
     pub live_bytes: u64,
     /// Bytes of records in all segments.
     pub used_bytes: u64,

@@ -231,7 +231,7 @@ impl Broker {
         maintenance::serve_upkeep(&self.services);
     }
 
-    /// Writes a checkpoint or compacts a segment, if one is due. Returns whether it did.
+    /// Writes a checkpoint, or compacts or measures a segment, if that is due. Returns whether it did.
     ///
     /// # Errors
     /// A record cannot be read.

@@ -5,7 +5,7 @@
 //! before it is recorded. Recovery may therefore apply a change twice, which is harmless, but never misses
 //! one. An unchanged queue keeps its previous snapshot.
 
-use super::compaction::Compactor;
+use super::compaction::{Compactor, measurement};
 use super::queue_log::Log;
 use super::{ADMINISTERED, CATALOGUE, Store, message_records};
 use crate::model::group_of;
@@ -118,7 +118,10 @@ impl Store {
             Space::Enough => EVERY / 4 * 3,
             Space::Low | Space::Full => EVERY - EVERY / 64,
         };
-        next + early >= due || !self.checkpoint_requests.lock().is_empty()
+        // Settlements and compaction may empty many segments while they write almost nothing.
+        let frees_much =
+            self.journal.bytes_kept_by_checkpoint() > self.checkpoint_bytes.load(Ordering::Relaxed) * TIMES;
+        next + early >= due || frees_much || !self.checkpoint_requests.lock().is_empty()
     }
 
     /// Brings the next checkpoint forward, because this many delayed entries have left memory.
@@ -147,7 +150,7 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
         Maintenance { store, state }
     }
 
-    /// Do one thing that is due: make a checkpoint, or copy what lives in one segment. Returns false if
+    /// Do one thing that is due: make a checkpoint, or compact or measure one segment. Returns false if
     /// nothing was due. This is for a thread that may block.
     ///
     /// # Errors
@@ -164,7 +167,7 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
         }
         match store.segment_to_copy(now) {
             Some(segment) => Compactor::new(&self.state).compact(store, segment, now).map(|()| true),
-            None => Ok(false),
+            None => measurement::measure_next(store, &self.state, now),
         }
     }
 
@@ -195,6 +198,7 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
         requests.into_iter().for_each(|request| _ = request.send(end));
         store.copied.lock().clear();
         let size = end.0 - from.0;
+        store.checkpoint_bytes.store(size, Ordering::Relaxed);
         store.checkpoint_at.store(end.0 + EVERY.max(size * TIMES), Ordering::Relaxed);
         tracing::debug!(bytes = size, "checkpoint created");
         Ok(true)

@@ -49,7 +49,7 @@ pub use waiting_for_disk::{NotOnDisk, PendingWrite};
 
 use crate::model::{DEFAULT_HOST, encode_named};
 use crate::runtime::outbox::Outbox;
-use compaction::EmptyingSegments;
+use compaction::{EmptyingSegments, measurement};
 use fairlead_cluster_api::NodeId;
 use fairlead_cluster_api::replication::OnDisk;
 use fairlead_journal::{Events, Journal, Need, Part, Position, ReadError, Record, Space, StreamId};
@@ -177,6 +177,8 @@ pub(crate) struct Store {
     prepared: PreparedBranches,
     /// A checkpoint is due when the journal has reached this position.
     checkpoint_at: AtomicU64,
+    /// The bytes that were appended during the last checkpoint.
+    checkpoint_bytes: AtomicU64,
     /// Pages and records of deleted queues, which the newest checkpoint still names. Rank: leaf.
     left: Mutex<ReleasedPages>,
     /// Callers that wait for a checkpoint which begins after their request. Rank: leaf.
@@ -185,6 +187,8 @@ pub(crate) struct Store {
     copied: Mutex<BTreeSet<u64>>,
     /// Segments that may become empty by themselves. Rank: leaf.
     emptying: Mutex<EmptyingSegments>,
+    /// Rank: before all others.
+    measurements: Mutex<measurement::Schedule>,
     /// Set by simulations only; see [`Broker::interrupt_changes`](crate::Broker::interrupt_changes).
     interrupt: OnceLock<Interrupt>,
 }
@@ -226,10 +230,12 @@ impl Store {
             group_commit: GroupCommit::default(),
             prepared,
             checkpoint_at: AtomicU64::new(checkpoint_at),
+            checkpoint_bytes: AtomicU64::new(0),
             left: Mutex::default(),
             checkpoint_requests: Mutex::default(),
             copied: Mutex::default(),
             emptying: Mutex::default(),
+            measurements: Mutex::default(),
             interrupt: OnceLock::new(),
         }
     }

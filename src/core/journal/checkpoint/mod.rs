@@ -77,8 +77,8 @@ impl Journal {
             first: segment.first,
             size: segment.size,
             end: if segment.state == State::Sealed { segment.end } else { 0 },
-            ever_live: segment.counts.ever_live.load(Ordering::Relaxed),
-            ever_live_bytes: segment.counts.ever_live_bytes.load(Ordering::Relaxed),
+            measured: segment.counts.measured.load(Ordering::Relaxed),
+            measured_bytes: segment.counts.measured_bytes.load(Ordering::Relaxed),
         };
         table.iter().map(entry).collect()
     }
@@ -178,9 +178,7 @@ impl Checkpoint {
         let replay_start = self.journal.shared.replay_start.load(Ordering::Acquire);
         let table = self.journal.shared.table.read();
         let segment = table.find(position);
-        segment.is_some_and(|segment| {
-            segment.state == State::Sealed && segment.end <= replay_start && segment.is_sparse()
-        })
+        segment.is_some_and(|segment| segment.is_before(replay_start) && segment.is_sparse())
     }
 
     /// The existing segments, and those that were recycled since the checkpoint began, in order.

@@ -31,10 +31,10 @@ pub struct SegmentEntry {
     pub size: u64,
     /// Where its records end; 0 if it was still being written.
     pub end: u64,
-    /// The number of records that were live when they were appended.
-    pub ever_live: u64,
+    /// See [`UsageCounts::measured`](crate::segments::UsageCounts::measured).
+    pub measured: u64,
     /// Bytes of these records.
-    pub ever_live_bytes: u64,
+    pub measured_bytes: u64,
 }
 
 /// A root that is not durable yet.
@@ -86,8 +86,8 @@ impl Root {
         put(self.begin);
         put(self.segments.len() as u64);
         for segment in &self.segments {
-            let SegmentEntry { sequence, first, size, end, ever_live, ever_live_bytes } = *segment;
-            [sequence, first, size, end, ever_live, ever_live_bytes].into_iter().for_each(&mut put);
+            let SegmentEntry { sequence, first, size, end, measured, measured_bytes } = *segment;
+            [sequence, first, size, end, measured, measured_bytes].into_iter().for_each(&mut put);
         }
         put(self.streams.len() as u64);
         for (id, stream) in &self.streams {
@@ -110,8 +110,8 @@ impl Root {
                 first: numbers.next()?,
                 size: numbers.next()?,
                 end: numbers.next()?,
-                ever_live: numbers.next()?,
-                ever_live_bytes: numbers.next()?,
+                measured: numbers.next()?,
+                measured_bytes: numbers.next()?,
             });
         }
         for _ in 0..numbers.count(4)? {
@@ -134,7 +134,7 @@ impl Root {
     fn is_possible(&self) -> bool {
         let segments = self.segments.iter().all(|segment| {
             let limit = segment.first.checked_add(segment.size);
-            limit.is_some_and(|limit| segment.end <= limit) && segment.ever_live_bytes <= segment.size
+            limit.is_some_and(|limit| segment.end <= limit) && segment.measured_bytes <= segment.size
         });
         let earlier = |position: &u64| *position > 0 && *position < self.position;
         let streams = self.streams.values().all(|stream| {
@@ -184,7 +184,7 @@ mod tests {
     fn a_root_is_read_as_it_was_written_and_no_prefix_is_one() {
         let stream = StreamCheckpoint { replay_from: 7, parts: vec![1, 2], live: vec![(0, 3), (64, 9)] };
         let segment =
-            SegmentEntry { sequence: 4, first: 64, size: 128, end: 0, ever_live: 2, ever_live_bytes: 80 };
+            SegmentEntry { sequence: 4, first: 64, size: 128, end: 0, measured: 2, measured_bytes: 80 };
         let root = Root {
             position: 99,
             parts: vec![5],

@@ -202,8 +202,8 @@ fn table_of(chain: &Chain) -> SegmentTable {
             state: State::Absent,
             file: None,
             counts: Arc::new(UsageCounts {
-                ever_live: AtomicU64::new(entry.ever_live),
-                ever_live_bytes: AtomicU64::new(entry.ever_live_bytes),
+                measured: AtomicU64::new(entry.measured),
+                measured_bytes: AtomicU64::new(entry.measured_bytes),
                 ..UsageCounts::default()
             }),
         });
@@ -259,7 +259,7 @@ fn replay_all(
                 return Ok(());
             }
             if header.live && header.position > chain.root.position {
-                count_ever_live(table, header);
+                count_appended(table, header);
             }
             if header.position < chain.root.replay_from(StreamId(header.stream)) {
                 return Ok(());
@@ -276,10 +276,10 @@ fn replay_all(
     Ok((recovered, live))
 }
 
-fn count_ever_live(table: &RwLock<SegmentTable>, header: &RecordHeader) {
+fn count_appended(table: &RwLock<SegmentTable>, header: &RecordHeader) {
     if let Some(segment) = table.read().find(header.position) {
-        segment.counts.ever_live.fetch_add(1, Ordering::Relaxed);
-        segment.counts.ever_live_bytes.fetch_add(header.space(), Ordering::Relaxed);
+        segment.counts.measured.fetch_add(1, Ordering::Relaxed);
+        segment.counts.measured_bytes.fetch_add(header.space(), Ordering::Relaxed);
     }
 }
 

@@ -97,6 +97,18 @@ impl Reader {
         Ok(decode_record(self.bytes(position, RECORD_HEADER + length)?, position))
     }
 
+    /// The payload length in the header at a position. The checksum is not verified. `None` if there is no header.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn length(&mut self, position: u64) -> Result<Option<usize>, ReadError> {
+        let left = self.limit.saturating_sub(position);
+        match self.bytes(position, RECORD_HEADER).map(|header| peek_length(header, position)) {
+            Ok(length) => Ok(length.ok().filter(|length| (RECORD_HEADER + length) as u64 <= left)),
+            Err(source) => Err(self.io()(source)),
+        }
+    }
+
     /// Whether a batch after `position` says that `position` was durable.
     fn was_durable(&mut self, position: u64, epoch: u32) -> io::Result<bool> {
         let end = self.limit.min(position + BATCH_MOST + BATCH_HEADER as u64);

@@ -1,16 +1,14 @@
 //! Compaction: live records are moved out of segments that are mostly dead.
 //!
 //! If less than half of a sealed segment is live, its owners append the live records again, and release the
-//! old ones. The segment is recycled once the copies are durable. So if records have about the same size, old
-//! records retain at most about twice their own size. How much is live is an estimate: a release names a
-//! position, but no size, so the number of live records is multiplied by the average size.
+//! old ones. The segment is recycled once the copies are durable. So old records retain at most twice their own
+//! size, provided that the owners [measure](super::measurement) the segments.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use crate::ids::SegmentId;
 use crate::journal::Journal;
-use crate::segments::State;
 
 impl Journal {
     /// The segments to copy from, those with the least to copy first. They are sealed, need not be replayed,
@@ -20,14 +18,31 @@ impl Journal {
         let replay_start = self.shared.replay_start.load(Ordering::Acquire);
         let table = self.shared.table.read();
         let sparse = table.iter().filter(|segment| {
-            segment.state == State::Sealed
-                && segment.end <= replay_start
+            segment.is_before(replay_start)
                 && segment.counts.live.load(Ordering::Acquire) > 0
                 && segment.is_sparse()
         });
         let mut sparse: Vec<_> = sparse.map(|segment| (segment.counts.live_bytes(), segment.id.0)).collect();
         sparse.sort_unstable();
         sparse.into_iter().map(|(_, id)| SegmentId(id)).collect()
+    }
+
+    /// The bytes of the segments that only the parts of unchanged streams keep. Another checkpoint would free them.
+    #[must_use]
+    pub fn bytes_kept_by_checkpoint(&self) -> u64 {
+        let shared = &*self.shared;
+        // The parts of the previous checkpoint may still be pinned.
+        if shared.checkpointing.load(Ordering::Acquire) || !shared.superseded.lock().is_empty() {
+            return 0;
+        }
+        let replay_start = shared.replay_start.load(Ordering::Acquire);
+        let table = shared.table.read();
+        let kept = table.iter().filter(|segment| {
+            segment.is_before(replay_start)
+                && segment.counts.live.load(Ordering::Acquire) == 0
+                && segment.counts.pinned.load(Ordering::Acquire) > 0
+        });
+        kept.map(|segment| segment.size).sum()
     }
 
     /// The number of live records in a segment.

@@ -6,6 +6,7 @@
 //!
 //! - `keeper.rs`: recycles unreferenced segments, and prepares new ones.
 //! - `compaction.rs`: finds segments with few live records.
+//! - `measurement.rs`: finds out how many bytes of a segment are live.
 //! - `copy.rs`: copies a running journal for a backup.
 //! - `export.rs`: lets a backup read a running journal at its own pace.
 
@@ -13,6 +14,7 @@ pub(crate) mod compaction;
 pub(crate) mod copy;
 pub(crate) mod export;
 pub(crate) mod keeper;
+pub(crate) mod measurement;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,26 +66,25 @@ pub struct UsageCounts {
     pub exports: AtomicU64,
     /// Everything before this position must be durable before the segment may be recycled.
     pub released_at: AtomicU64,
-    /// The number of records that were live when they were appended.
-    pub ever_live: AtomicU64,
-    /// Bytes of these records.
-    pub ever_live_bytes: AtomicU64,
+    /// What `live` would be if nothing had been released since the segment was begun or last measured.
+    pub measured: AtomicU64,
+    /// The bytes of those records. A shared record counts once.
+    pub measured_bytes: AtomicU64,
 }
 
 impl UsageCounts {
     /// Count one more live record with this many bytes.
     pub fn add_live(&self, bytes: u64) {
         self.live.fetch_add(1, Ordering::Relaxed);
-        self.ever_live.fetch_add(1, Ordering::Relaxed);
-        self.ever_live_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.measured.fetch_add(1, Ordering::Relaxed);
+        self.measured_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// An estimate of the live bytes: the number of live records times the average size of all that were ever
-    /// live.
+    /// The live bytes. They are exact until a record is released, which is assumed to have the average size.
     pub fn live_bytes(&self) -> u64 {
-        let (live, ever_live) = (self.live.load(Ordering::Relaxed), self.ever_live.load(Ordering::Relaxed));
-        let bytes = u128::from(self.ever_live_bytes.load(Ordering::Relaxed));
-        u64::try_from(bytes * u128::from(live) / u128::from(ever_live.max(1))).unwrap_or(u64::MAX)
+        let (live, measured) = (self.live.load(Ordering::Relaxed), self.measured.load(Ordering::Relaxed));
+        let bytes = u128::from(self.measured_bytes.load(Ordering::Relaxed));
+        u64::try_from(bytes * u128::from(live) / u128::from(measured.max(1))).unwrap_or(u64::MAX)
     }
 }
 
@@ -128,6 +129,16 @@ impl Segment {
         }
     }
 
+    /// A reader of the segment's file, if it is begun.
+    pub fn reader(&self) -> Option<Reader> {
+        Some(Reader::new(self.file.clone()?, self.name(), self.first, self.first + self.size))
+    }
+
+    /// Whether the segment is full, and recovery would not replay it.
+    pub fn is_before(&self, replay_start: u64) -> bool {
+        self.state == State::Sealed && self.end <= replay_start
+    }
+
     /// Whether less than half of the segment is live.
     pub fn is_sparse(&self) -> bool {
         self.counts.live_bytes().saturating_mul(2) < self.end.saturating_sub(self.first)
@@ -140,8 +151,7 @@ impl Segment {
 
     /// Whether the journal itself no longer needs the segment.
     fn is_obsolete(&self, durable: u64, replay_start: u64) -> bool {
-        self.state == State::Sealed
-            && self.end <= replay_start
+        self.is_before(replay_start)
             && self.counts.pinned.load(Ordering::Acquire) == 0
             && self.counts.live.load(Ordering::Acquire) == 0
             && self.counts.released_at.load(Ordering::Acquire) <= durable

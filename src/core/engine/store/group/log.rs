@@ -214,6 +214,11 @@ impl GroupLog {
             as u64
     }
 
+    /// The live records of the entries that are not applied yet.
+    pub(in crate::store) fn records(&self) -> impl Iterator<Item = u64> {
+        self.unapplied.iter().flat_map(|logged| logged.stored.records(&logged.stored.positions))
+    }
+
     /// The index of the last entry that the log no longer has.
     pub(crate) fn purged_index(&self) -> Option<u64> {
         self.purged.map(|purged| purged.index)

@@ -68,3 +68,67 @@ fn what_administrators_change_while_a_checkpoint_begins_is_so_after_a_crash() {
     assert_eq!((queues(&after).len(), after.broker.administration().virtual_hosts().len()), (0, 1));
     assert_eq!(made.load(Ordering::Relaxed), 5);
 }
+
+/// Maintains the journal for some seconds, and returns its live and its used bytes.
+fn settled_bytes(opened: &mut Opened, now: &mut fairlead_kernel::Time) -> (u64, u64) {
+    for _ in 0..200 {
+        while opened.broker.maintain_storage(*now).unwrap() {
+            sync(opened);
+        }
+        opened.keeper.step().unwrap();
+        *now = now.after_milliseconds(100);
+    }
+    let report = opened.broker.reports().journal().unwrap();
+    (report.live_bytes, report.used_bytes)
+}
+
+#[test]
+fn small_waiting_messages_do_not_keep_consumed_large_ones() {
+    // The longer queue is in pages. A restart loses whatever was not stored with the checkpoint.
+    for (per_file, is_restarted) in [(3, false), (3, true), (200, false), (200, true)] {
+        let disk = Disk::new(1, 1 << 30);
+        let mut opened = open(&disk);
+        let mut client = Client::new(&opened.broker);
+        declare(&mut opened, &mut client, "files");
+        declare(&mut opened, &mut client, "audit");
+        let (file, line) = ("f".repeat(400_000), "a".repeat(100));
+        for _ in 0..50 {
+            client.publish(&[persistent("", "files", &file)]);
+            client.publish(&vec![persistent("", "audit", &line); per_file]);
+            sync(&mut opened);
+        }
+        assert_eq!(drain(&mut opened, "files").len(), 50);
+        opened.broker.checkpoint().unwrap();
+        sync(&mut opened);
+        if is_restarted {
+            opened = open(&disk.killed());
+        }
+        let (live, used) = settled_bytes(&mut opened, &mut client.now);
+        let lines = 50 * per_file as u64;
+        assert!((100 * lines..300 * lines).contains(&live), "{live} live bytes for {lines} lines");
+        assert!(used < (4 << 20) + 2 * live, "{used} bytes are used for {live}");
+        assert_eq!(drain(&mut opened, "audit"), vec![line; lines as usize]);
+    }
+}
+
+#[test]
+fn the_snapshots_of_idle_queues_do_not_keep_empty_segments() {
+    let disk = Disk::new(1, 1 << 30);
+    let mut opened = open(&disk);
+    let mut client = Client::new(&opened.broker);
+    declare(&mut opened, &mut client, "files");
+    let file = "f".repeat(500_000);
+    for name in (0..10).map(|number| format!("idle{number}")) {
+        declare(&mut opened, &mut client, &name);
+        client.publish(&[persistent("", &name, "once")]);
+        assert_eq!(drain(&mut opened, &name), ["once"]);
+        opened.broker.checkpoint().unwrap();
+        client.publish(&vec![persistent("", "files", &file); 4]);
+        sync(&mut opened);
+    }
+    opened.broker.checkpoint().unwrap();
+    sync(&mut opened);
+    assert_eq!(drain(&mut opened, "files").len(), 40);
+    let (live, used) = settled_bytes(&mut opened, &mut client.now);
+    assert!(live == 0 && used < 4 << 20, "{used} bytes are used for {live}");
+}

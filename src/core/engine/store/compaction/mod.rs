@@ -1,9 +1,11 @@
-//! Compaction: copies live records out of mostly dead segments, so that the segments can be deleted. If
-//! messages have similar sizes, an old message retains at most about twice its size on disk.
+//! Compaction: copies live records out of mostly dead segments, so that the segments can be deleted. An
+//! old message then retains at most twice its size on disk. [`measurement`] finds out which segments are mostly dead.
 //!
 //! A message whose entry is in memory is copied under its queue's lock, with a record of its previous
 //! position. Messages in pages are copied with their page. Recovery still reads the old copies, so they are
 //! released only after a checkpoint refers to the new copies.
+
+pub(super) mod measurement;
 
 use super::queue_log::QueueLog;
 use super::shared_bodies::SHARE_FROM;
