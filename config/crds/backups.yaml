@@ -258,6 +258,10 @@ spec:
                     description: When the backup began. It contains every message that was confirmed before.
                     format: date-time
                     type: string
+                  verified:
+                    description: Whether the stored backup was read back and checked as a restore would check it.
+                    nullable: true
+                    type: boolean
                 required:
                 - bytes
                 - name

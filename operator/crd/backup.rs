@@ -171,6 +171,9 @@ pub struct CompleteBackup {
     pub started_at: Time,
     /// The size of the backup in bytes.
     pub bytes: i64,
+    /// Whether the stored backup was read back and checked as a restore would check it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verified: Option<bool>,
 }
 
 fn six_hours() -> i32 {

@@ -20,6 +20,7 @@ def crash(shop):
 
 def back_up(deployment, backups, name):
     backups.create(deployment.node, "--name", name, "--source", "shop/nightly", "--keep", 1, *deployment.backup_options())
+    assert backups.result("verify", "--name", name)["verified"]
 
 
 def new_location(shop):

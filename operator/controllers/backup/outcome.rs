@@ -15,6 +15,7 @@ pub struct Success {
     pub name: String,
     started_at: Time,
     bytes: i64,
+    verified: Option<bool>,
     /// Why older backups could not be deleted, or why another backup may be the right one to restore.
     pub warning: Option<String>,
     other_data: Option<OtherData>,
@@ -62,7 +63,7 @@ impl Success {
     /// The backup as the status describes it. The API server keeps only whole seconds.
     pub fn backup(&self) -> CompleteBackup {
         let started_at = Time(Timestamp::from_second(self.started_at.0.as_second()).unwrap_or_default());
-        CompleteBackup { name: self.name.clone(), started_at, bytes: self.bytes }
+        CompleteBackup { name: self.name.clone(), started_at, bytes: self.bytes, verified: self.verified }
     }
 }
 

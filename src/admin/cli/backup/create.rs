@@ -1,4 +1,5 @@
-//! `fairlead backup create`: copies the exports of all brokers to the storage, and then writes the manifest.
+//! `fairlead backup create`: copies the exports of all brokers to the storage, reads them back, and then writes
+//! the manifest.
 
 use super::LOCATION_HELP;
 use super::identity::OtherData;
@@ -7,6 +8,7 @@ use super::outcome::{Failure, Outcome, Reason, printable, shortened};
 use super::repository::Repository;
 use super::source::{Export, Source};
 use super::transfer::Transfer;
+use super::verify::check_stored;
 use crate::api::Target;
 use clap::Args;
 use serde::Serialize;
@@ -126,8 +128,11 @@ fn existing(repository: &Repository, name: &str, own: &Header) -> Result<Option<
         return Err(Reason::NameInUse.because(message));
     }
     repository.check_parts(name, &manifest)?;
+    if !manifest.verified {
+        check_stored(repository, (name, &manifest), Box::new(|| Ok(())))?;
+    }
     eprintln!("the backup {name} is already complete");
-    Ok(Some(manifest.summary(name)))
+    Ok(Some(Summary { verified: true, ..manifest.summary(name) }))
 }
 
 impl Attempt<'_> {
@@ -143,8 +148,12 @@ impl Attempt<'_> {
         let manifest = self.upload(&mut exports, files).and_then(|files| {
             let (header, parts) = (self.header.clone(), self.parts.clone());
             let (broker_version, nodes) = (source.version.clone(), source.nodes);
-            let manifest = Manifest { header, started_at, broker_version, nodes, parts, files };
-            self.repository.check_parts(self.name, &manifest).map(|()| manifest)
+            let manifest =
+                Manifest { header, started_at, broker_version, nodes, parts, files, verified: true };
+            self.repository.check_parts(self.name, &manifest)?;
+            let interruption = self.interruption.clone();
+            check_stored(self.repository, (self.name, &manifest), Box::new(move || interruption.check()))
+                .map(|()| manifest)
         });
         let manifest = manifest.inspect_err(|failure| {
             exports.clear();
@@ -189,11 +198,14 @@ impl Attempt<'_> {
         let (mut all, mut first_number) = (Vec::new(), 0);
         for mut files in lists {
             let parts = Vec::from_iter(manifest::parts_of(&files));
-            let checksums = transfer.run(&parts, |index, part| {
+            let checksums = transfer.run(&parts, |part| {
                 self.interruption.check()?;
                 let bytes = exports[0].read(part)?;
                 let checksum = manifest::checksum(&bytes);
-                storage.put(&format!("{directory}/{}", manifest::part_name(first_number + index)), bytes)?;
+                storage.put(
+                    &format!("{directory}/{}", manifest::part_name(first_number + part.number)),
+                    bytes,
+                )?;
                 Ok(checksum)
             })?;
             parts.iter().zip(checksums).for_each(|(part, checksum)| files[part.file].sha256.push(checksum));

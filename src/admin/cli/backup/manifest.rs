@@ -43,7 +43,7 @@ impl Header {
     }
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Manifest {
     #[serde(flatten)]
     pub(super) header: Header,
@@ -55,10 +55,13 @@ pub(super) struct Manifest {
     /// The directory with the parts.
     pub(super) parts: String,
     pub(super) files: Vec<File>,
+    /// Whether the stored parts were read back and checked before this was written. Earlier releases did not do that.
+    #[serde(default)]
+    pub(super) verified: bool,
 }
 
 /// A file of a snapshot, or of the copies of a cluster's nodes.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct File {
     pub(super) path: String,
     /// The number of stored bytes.
@@ -73,6 +76,8 @@ pub(super) struct File {
 /// The place of a part in a list of files.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Part {
+    /// The index of the part among those of all the files.
+    pub(super) number: usize,
     pub(super) file: usize,
     pub(super) offset: u64,
     pub(super) length: u64,
@@ -88,6 +93,8 @@ pub(super) struct Summary {
     pub(super) broker_version: String,
     pub(super) source: String,
     pub(super) data_id: Option<String>,
+    #[serde(default)]
+    pub(super) verified: bool,
 }
 
 /// Whether a text is safe as one component of a path or an object key.
@@ -119,10 +126,12 @@ pub(super) fn part_name(number: usize) -> String {
 }
 
 pub(super) fn parts_of(files: &[File]) -> impl Iterator<Item = Part> {
-    files.iter().enumerate().flat_map(|(file, &File { length, .. })| {
-        let offsets = (0..length).step_by(PART_BYTES as usize);
-        offsets.map(move |offset| Part { file, offset, length: PART_BYTES.min(length - offset) })
-    })
+    let places = files.iter().enumerate().flat_map(|(file, &File { length, .. })| {
+        (0..length)
+            .step_by(PART_BYTES as usize)
+            .map(move |offset| (file, offset, PART_BYTES.min(length - offset)))
+    });
+    places.enumerate().map(|(number, (file, offset, length))| Part { number, file, offset, length })
 }
 
 pub(super) fn damaged(name: &str, cause: impl std::fmt::Display) -> Failure {
@@ -182,6 +191,7 @@ impl Manifest {
             broker_version: self.broker_version.clone(),
             source: self.header.source.clone(),
             data_id: self.header.data_id.clone(),
+            verified: self.verified,
         }
     }
 }

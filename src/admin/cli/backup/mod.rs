@@ -2,6 +2,9 @@
 //! docs/decisions/0027-backups-to-object-storage.md explains the design.
 //!
 //! - `create`, `restore`: the two directions
+//! - `verify`: checks a backup as a restore would
+//! - `choice`: chooses the backup to read
+//! - `stored_files`: reads the files of a backup without a copy on disk
 //! - `source`: finds the brokers, and reads their exports
 //! - `repository`: finds and deletes the backups in a location
 //! - `identity`: tells the backups of different data apart
@@ -10,6 +13,7 @@
 //! - `transfer`: copies parts concurrently, and shows the progress
 //! - `outcome`: the result of a command, and the reasons for failures
 
+mod choice;
 mod create;
 mod identity;
 mod manifest;
@@ -18,7 +22,9 @@ mod repository;
 mod restore;
 mod source;
 mod storage;
+mod stored_files;
 mod transfer;
+mod verify;
 
 pub use restore::UNFINISHED_RESTORE;
 
@@ -31,10 +37,11 @@ use restore::Restore;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use verify::Verify;
 
 const LOCATION_HELP: &str = "s3://BUCKET/PREFIX, or a directory";
 
-/// Create, list or restore backups.
+/// Create, list, verify or restore backups.
 #[derive(Args, Debug)]
 pub struct Backup {
     /// Print JSON instead of a table or a sentence
@@ -58,6 +65,13 @@ enum Action {
     List {
         #[arg(help = LOCATION_HELP)]
         location: String,
+    },
+    /// Read a stored backup, and check it as a restore would
+    Verify {
+        #[command(flatten)]
+        verify: Verify,
+        #[command(flatten)]
+        result: ResultFile,
     },
     /// Build the data directory of a single broker from a backup
     Restore {
@@ -83,6 +97,9 @@ impl Backup {
                 self.finish("created", create.run(), result.result_file.as_deref())
             }
             Action::List { location } => self.list(location),
+            Action::Verify { verify, result } => {
+                self.finish("verified", verify.run(), result.result_file.as_deref())
+            }
             Action::Restore { restore, result } => {
                 self.finish("restored", restore.run(), result.result_file.as_deref())
             }
@@ -108,7 +125,7 @@ impl Backup {
             return Ok(format!("{}\n", Value::Array(rows)));
         }
         Ok(table::render(
-            &["name", "started_at", "bytes", "nodes", "broker_version", "source", "data_id"],
+            &["name", "started_at", "bytes", "nodes", "broker_version", "source", "data_id", "verified"],
             &rows,
         ))
     }

@@ -1,12 +1,16 @@
 //! Finds and deletes the backups in a location. A backup is complete if it has a valid manifest and all its parts.
 
-use super::manifest::{self, Header, MANIFEST, Manifest, OWNER, PARTS_PREFIX, Summary, damaged, is_name};
+use super::manifest::{
+    self, Header, MANIFEST, Manifest, OWNER, PARTS_PREFIX, Part, Summary, damaged, is_name,
+};
 use super::outcome::{Failure, Reason, printable};
 use super::storage::{self, Storage};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+#[derive(Clone)]
 pub(super) struct Repository {
-    pub(super) storage: Box<dyn Storage>,
+    pub(super) storage: Arc<dyn Storage>,
 }
 
 /// The backups that have a manifest.
@@ -55,8 +59,8 @@ impl Repository {
     /// Checks that all parts exist and have their sizes, without reading them.
     pub(super) fn check_parts(&self, name: &str, manifest: &Manifest) -> Result<(), Failure> {
         let stored = BTreeMap::from_iter(self.storage.list(&format!("{name}/{}", manifest.parts))?.objects);
-        for (number, part) in manifest::parts_of(&manifest.files).enumerate() {
-            let (key, expected) = (manifest::part_name(number), part.length);
+        for part in manifest::parts_of(&manifest.files) {
+            let (key, expected) = (manifest::part_name(part.number), part.length);
             match stored.get(&key) {
                 None => return Err(damaged(name, format!("part {key} is missing"))),
                 Some(size) if *size != expected => {
@@ -66,6 +70,22 @@ impl Repository {
             }
         }
         Ok(())
+    }
+
+    /// Reads one part of a backup, and compares its checksum.
+    pub(super) fn read_part(
+        &self,
+        (name, manifest): (&str, &Manifest),
+        part: Part,
+    ) -> Result<Vec<u8>, Failure> {
+        let key = manifest::part_name(part.number);
+        let bytes = self.storage.get(&format!("{name}/{}/{key}", manifest.parts))?;
+        let bytes = bytes.ok_or_else(|| damaged(name, format!("part {key} is missing")))?;
+        let expected = &manifest.files[part.file].sha256[(part.offset / manifest::PART_BYTES) as usize];
+        if bytes.len() as u64 != part.length || manifest::checksum(&bytes) != *expected {
+            return Err(damaged(name, format!("the checksum of part {key} does not match")));
+        }
+        Ok(bytes)
     }
 
     pub(super) fn inventory(&self) -> Result<Inventory, Failure> {

@@ -4,17 +4,18 @@
 //! A broker refuses a data directory that has the staging directory, so it is created first and deleted last.
 
 use super::LOCATION_HELP;
-use super::identity;
+use super::choice::Choice;
 use super::manifest::{self, Manifest, damaged};
-use super::outcome::{Failure, Outcome, Reason, printable, shortened};
+use super::outcome::{Failure, Outcome, Reason, printable};
 use super::repository::Repository;
 use super::storage;
 use super::transfer::Transfer;
+use super::verify::{check_journal, journals, refusal};
 use crate::journal::{READERS, progress};
 use clap::Args;
 use fairlead_engine::cluster::{MergeError, merge_backup};
 use fairlead_engine::{JOURNAL_FOLDER, mark_as_copy};
-use fairlead_journal::{Backend, Error, Folder, ReadOnlyFolder, Stopped};
+use fairlead_journal::{Backend, Folder, ReadOnlyFolder, Stopped};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -34,12 +35,8 @@ pub(super) struct Restore {
     /// The data directory to create; it must be new or empty
     #[arg(value_name = "DATA_DIRECTORY")]
     directory: PathBuf,
-    /// The backup to restore [default: the newest complete one]
-    #[arg(long)]
-    name: Option<String>,
-    /// Choose the newest backup of this source, as shown by `list`
-    #[arg(long, value_name = "LABEL", conflicts_with = "name")]
-    source: Option<String>,
+    #[command(flatten)]
+    choice: Choice,
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Failure + use<> {
@@ -64,7 +61,7 @@ fn remove_tree(path: &Path) -> Result<(), Failure> {
 
 impl Restore {
     pub(super) fn run(&self) -> Result<Outcome, Failure> {
-        self.name.as_deref().map(manifest::check_name).transpose()?;
+        self.choice.check()?;
         let location = storage::canonical(&self.location)?;
         let (directory, staging) = (&self.directory, self.directory.join(UNFINISHED_RESTORE));
         fs::create_dir_all(directory).map_err(failed("create", directory))?;
@@ -100,13 +97,8 @@ impl Restore {
         let receipt = fs::read(directory.join(RECEIPT)).ok();
         let receipt = receipt.and_then(|bytes| serde_json::from_slice::<Outcome>(&bytes).ok());
         if let Some(outcome) = receipt.filter(|_| directory.join(JOURNAL_FOLDER).exists()) {
-            let is_asked =
-                |asked: &Option<String>, found: &String| asked.as_ref().is_none_or(|it| it == found);
             let backup = &outcome.backup;
-            if outcome.location != location
-                || !is_asked(&self.name, &backup.name)
-                || !is_asked(&self.source, &backup.source)
-            {
+            if outcome.location != location || !self.choice.allows(backup) {
                 return refuse(format!(
                     "was restored from the backup {} in {}",
                     backup.name, outcome.location
@@ -126,22 +118,19 @@ impl Restore {
 
     fn restore(&self, location: String, work: &Path) -> Result<Outcome, Failure> {
         let repository = Repository::open(&self.location)?;
-        let (name, warning) =
-            self.name.clone().map_or_else(|| self.newest(&repository), |name| Ok((name, None)))?;
-        warning.iter().for_each(|warning| eprintln!("warning: {warning}"));
-        let manifest = repository.manifest(&name)?.ok_or_else(|| {
-            Reason::BackupNotFound.because(format!("{location} has no complete backup with the name {name}"))
-        })?;
-        repository.check_parts(&name, &manifest)?;
+        let (name, manifest, warning) = self.choice.find(&repository)?;
         let outcome = Outcome { backup: manifest.summary(&name), location, warning, other_data: None };
         check_space(work, outcome.backup.bytes)?;
         let (copy, merged) = (work.join("copy"), work.join("merged"));
         download(&repository, (&name, &manifest), &copy)?;
         let journal = if manifest.nodes == 0 {
-            check_journal(&name, &copy.join(JOURNAL_FOLDER), true)?;
+            eprintln!("checking the journal");
+            let backend = ReadOnlyFolder::new(copy.join(JOURNAL_FOLDER));
+            check_journal(&backend, &manifest, JOURNAL_FOLDER)
+                .map_err(|error| refusal(&name, JOURNAL_FOLDER, &error))?;
             copy.join(JOURNAL_FOLDER)
         } else {
-            merge(&name, &copy, &merged)?;
+            merge((&name, &manifest), &copy, &merged)?;
             merged.join(JOURNAL_FOLDER)
         };
         mark_as_copy(&journal).map_err(failed("mark", &journal))?;
@@ -155,38 +144,6 @@ impl Restore {
         sync(&self.directory)?;
         eprintln!("any stored bridges will start paused; `fairlead ctl bridges resume --all` starts them");
         Ok(outcome)
-    }
-
-    /// The name of the backup to restore by default, and a warning about that choice.
-    fn newest(&self, repository: &Repository) -> Result<(String, Option<String>), Failure> {
-        let inventory = repository.inventory()?;
-        let is_wanted = |source: &String| self.source.as_ref().is_none_or(|wanted| wanted == source);
-        let unusable =
-            inventory.unusable.iter().filter(|(_, it)| it.as_ref().is_none_or(|it| is_wanted(&it.source)));
-        let mut failures = unusable.map(|(failure, _)| failure);
-        // A backup that a newer version has written is probably the newest, so an older one must be chosen by name.
-        if let Some(failure) = failures.clone().find(|failure| failure.reason == Reason::BackupUnsupported) {
-            return Err(failure
-                .reason
-                .because(format!("{}; --name chooses another backup", failure.message)));
-        }
-        let Some(newest) = inventory.complete.iter().rfind(|backup| is_wanted(&backup.source)) else {
-            let of = self.source.as_ref().map(|source| format!(" of {source}")).unwrap_or_default();
-            let none = format!("{} has no complete backup{of}", repository.storage.location());
-            return Err(failures
-                .next_back()
-                .cloned()
-                .unwrap_or_else(|| Reason::BackupNotFound.because(none)));
-        };
-        inventory.warn_about_unusable();
-        let wanted = Vec::from_iter(inventory.complete.iter().filter(|backup| is_wanted(&backup.source)));
-        // A rule may archive only large objects, so the archived backup can be the newer one.
-        let archived = failures.rfind(|failure| failure.reason == Reason::BackupArchived);
-        let archived = archived.map(|it| format!("a backup of unknown age was skipped: {}", it.message));
-        Ok((
-            newest.name.clone(),
-            identity::check_default(newest, &wanted)?.or(archived).as_deref().map(shortened),
-        ))
     }
 }
 
@@ -219,14 +176,8 @@ fn download(
         })?;
     }
     let parts = Vec::from_iter(manifest::parts_of(&manifest.files));
-    let checksums = Vec::from_iter(manifest.files.iter().flat_map(|file| &file.sha256));
-    Transfer::new("downloaded", manifest.summary(name).bytes).run(&parts, |number, part| {
-        let (key, path) = (manifest::part_name(number), &paths[part.file]);
-        let bytes = repository.storage.get(&format!("{name}/{}/{key}", manifest.parts))?;
-        let bytes = bytes.ok_or_else(|| damaged(name, format!("part {key} is missing")))?;
-        if bytes.len() as u64 != part.length || manifest::checksum(&bytes) != *checksums[number] {
-            return Err(damaged(name, format!("the checksum of part {key} does not match")));
-        }
+    Transfer::new("downloaded", manifest.summary(name).bytes).run(&parts, |part| {
+        let (bytes, path) = (repository.read_part((name, manifest), part)?, &paths[part.file]);
         let file = File::options().write(true).open(path);
         // Syncing each part limits the dirty pages, which count against a container's memory.
         let written =
@@ -236,24 +187,11 @@ fn download(
     directories.into_iter().try_for_each(sync)
 }
 
-/// Checks that this version can open a journal, and optionally every checksum of its records.
-fn check_journal(name: &str, journal: &Path, every_record: bool) -> Result<(), Failure> {
-    let refuse = |error: &Error| match error {
-        Error::Version { .. } => Reason::BackupUnsupported
-            .because(format!("the backup {name} needs a newer version of Fairlead: {error}")),
-        _ => damaged(name, error),
-    };
-    let stopped = Stopped::open(&ReadOnlyFolder::new(journal)).map_err(|error| refuse(&error))?;
-    if !every_record {
-        return Ok(());
-    }
-    eprintln!("checking the journal");
-    stopped.verify().faults.first().map_or(Ok(()), |error| Err(refuse(error)))
-}
-
-fn merge(name: &str, copies: &Path, target: &Path) -> Result<(), Failure> {
-    for copy in fs::read_dir(copies).map_err(failed("list", copies))? {
-        check_journal(name, &copy.map_err(failed("list", copies))?.path().join(JOURNAL_FOLDER), false)?;
+fn merge((name, manifest): (&str, &Manifest), copies: &Path, target: &Path) -> Result<(), Failure> {
+    // The merge verifies every record too, but cannot tell a newer format from damage.
+    for journal in journals(manifest) {
+        Stopped::open(&ReadOnlyFolder::new(copies.join(journal)))
+            .map_err(|error| refusal(name, journal, &error))?;
     }
     merge_backup(copies, target, READERS, &mut progress()).map(drop).map_err(|error| match error {
         MergeError::Backup { cause, .. } => damaged(name, cause),

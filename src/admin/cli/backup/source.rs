@@ -226,7 +226,7 @@ impl Export {
         files.map_err(|error| self.broker.failure(&error))
     }
 
-    pub(super) fn read(&self, Part { file, offset, length }: Part) -> Result<Vec<u8>, Failure> {
+    pub(super) fn read(&self, Part { file, offset, length, .. }: Part) -> Result<Vec<u8>, Failure> {
         let (api, path) = (&self.broker.api, format!("{}/data?file={file}&offset={offset}", self.path));
         let bytes = retried(|| api.get_bytes(&path, length)).map_err(|error| self.broker.failure(&error))?;
         if bytes.len() as u64 != length {

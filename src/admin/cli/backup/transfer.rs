@@ -22,11 +22,11 @@ impl Transfer {
         Transfer { verb, copied: 0, total, show: Box::new(progress()) }
     }
 
-    /// Calls `copy` with the index of each part, and returns the results in order. The first failure ends the work.
+    /// Calls `copy` with each part, and returns the results in order. The first failure ends the work.
     pub(super) fn run<T: Send>(
         &mut self,
         parts: &[Part],
-        copy: impl Fn(usize, Part) -> Result<T, Failure> + Sync,
+        copy: impl Fn(Part) -> Result<T, Failure> + Sync,
     ) -> Result<Vec<T>, Failure> {
         let (next, (sender, results)) = (AtomicUsize::new(0), mpsc::channel());
         let mut done = thread::scope(|scope| {
@@ -36,8 +36,7 @@ impl Transfer {
                     loop {
                         let index = next.fetch_add(1, Ordering::Relaxed);
                         let Some(part) = parts.get(index) else { return };
-                        let result =
-                            copy(index, *part).inspect_err(|_| next.store(parts.len(), Ordering::Relaxed));
+                        let result = copy(*part).inspect_err(|_| next.store(parts.len(), Ordering::Relaxed));
                         // The receiver outlives the threads.
                         let _ = sender.send(result.map(|value| (index, value)));
                     }

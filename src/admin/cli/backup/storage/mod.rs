@@ -13,6 +13,7 @@ mod settings;
 use super::outcome::{Failure, Reason};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 const LOCATION_BYTES: usize = 700;
 
@@ -24,7 +25,7 @@ pub(super) struct Listing {
     pub(super) objects: Vec<(String, u64)>,
 }
 
-pub(super) trait Storage: Sync {
+pub(super) trait Storage: Send + Sync {
     /// The location, for messages and results.
     fn location(&self) -> String;
 
@@ -83,10 +84,10 @@ pub(super) fn canonical(location: &str) -> Result<String, Failure> {
     })
 }
 
-pub(super) fn open(location: &str) -> Result<Box<dyn Storage>, Failure> {
+pub(super) fn open(location: &str) -> Result<Arc<dyn Storage>, Failure> {
     Ok(match parse(location)? {
-        Location::Bucket { bucket, prefix } => Box::new(bucket::Bucket::open(bucket, prefix)?),
-        Location::Directory(path) => Box::new(directory::Directory(path)),
+        Location::Bucket { bucket, prefix } => Arc::new(bucket::Bucket::open(bucket, prefix)?),
+        Location::Directory(path) => Arc::new(directory::Directory(path)),
     })
 }
 
