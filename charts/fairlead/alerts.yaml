@@ -56,6 +56,13 @@ groups:
         annotations:
           summary: "{{ $value }} publishers on {{ or $labels.pod $labels.instance }} are waiting for disk writes"
           runbook: docs/operating/alerts.md#fairleaddiskslow
+      - alert: FairleadDiskStalled
+        expr: fairlead_journal_unsynced_seconds >= 10
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ or $labels.pod $labels.instance }} does not respond"
+          runbook: docs/operating/alerts.md#fairleaddiskstalled
       - alert: FairleadMessagesUnreadable
         expr: increase(fairlead_journal_read_errors_total[15m]) > 0
         labels: {severity: critical}

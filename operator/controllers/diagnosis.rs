@@ -57,6 +57,12 @@ pub async fn ask_broker(cluster: &BrokerCluster, broker: &Broker, pod: &str, fin
                 "MemoryAlarm",
                 "it is short of memory: consume messages, or increase spec.resources.limits.memory",
             ),
+            "disk_stalled" => {
+                let message =
+                    format!("the volume of pod '{pod}' does not respond: check the storage and its node");
+                findings.report(Health::degraded("DiskStalled", message));
+                continue;
+            }
             _ => continue,
         };
         findings.report(Health::degraded(reason, format!("pod '{pod}' blocks publishers, because {cause}")));

@@ -4,8 +4,7 @@ import itertools
 import re
 import shutil
 import signal
-import subprocess
-from contextlib import contextmanager
+import time
 from pathlib import Path
 
 import pika
@@ -14,6 +13,7 @@ import pytest
 from cluster.members import PERSISTENT, start, together
 from cluster.replicas import are_current, leader_of
 from cluster.test_backup import as_single_broker
+from support.disks import damage, hanging_disk, journal_files
 from support.steps import get_bodies, get_one
 from support.waiting import pump_until, until
 
@@ -74,39 +74,11 @@ def peak_memory(node):
     return int(re.search(r"VmHWM:\s*(\d+) kB", Path(f"/proc/{node.process.pid}/status").read_text())[1]) << 10
 
 
-def journal_files(node):
-    return [path for path in (node.folder / "data/journal").rglob("*") if path.is_file()]
-
-
-def damage(node, text):
-    """Overwrites this text wherever the node's journal has it."""
-    places = [(path, found.start()) for path in journal_files(node) for found in re.finditer(text, path.read_bytes())]
-    for path, offset in places:
-        with open(path, "r+b") as file:
-            file.seek(offset)
-            file.write(b"#" * len(text))
-    assert places
-
-
 def fill(path):
     """Writes a file until its file system is full."""
     with open(path, "wb", buffering=0) as file, pytest.raises(OSError, match="No space left"):
         for _ in range(1024):
             file.write(bytes(MIB))
-
-
-@contextmanager
-def hanging_disk(node):
-    """No sync of the node returns meanwhile."""
-    calls, pid = "fsync,fdatasync", node.process.pid
-    command = ["strace", "-qq", "-f", "-o", "/dev/null", "-e", f"trace={calls}", "-e", f"inject={calls}:delay_enter=600s", "-p", str(pid)]
-    with subprocess.Popen(command) as tracer:
-        try:
-            threads = Path(f"/proc/{pid}/task")
-            until(lambda: all("TracerPid:\t0" not in it.read_text() for it in threads.glob("*/status")), "strace has attached")
-            yield
-        finally:
-            tracer.kill()
 
 
 @pytest.fixture
@@ -165,6 +137,26 @@ def test_a_hanging_disk_does_not_stop_the_other_replicas(nodes, role):
         # A leader retains 256 MiB of entries while it sends a snapshot.
         assert max(map(peak_memory, nodes)) < 450 * MIB
     check_replica(victim, others, range(100))
+
+
+@pytest.mark.parametrize("leads_metadata", [True, False])
+def test_every_node_names_the_disk_that_hangs(nodes, leads_metadata):
+    leader = with_queue(nodes)[0].status()["leader"]
+    victim = next(node for node in nodes if (node.name == leader) == leads_metadata)
+    channel = next(node for node in nodes if node is not victim).channel()
+
+    def findings(node):
+        return {(it["code"], it["object"]["name"]) for it in node.api.get("findings") if it["code"] in ("disk_stalled", "no_majority")}
+
+    with hanging_disk(victim):
+        started = time.monotonic()
+        publish(channel, [0])
+        until(lambda: all(findings(node) == {("disk_stalled", f"fairlead@{victim.name}")} for node in nodes), "all nodes name the disk")
+        print(f"all nodes named the disk after {time.monotonic() - started:.1f} s")
+        assert all(("disk_stalled" if node is victim else "peer_disk_stalled") in node.reasons() for node in nodes)
+        publish(channel, [1])
+    until(lambda: not any(findings(node) or node.reasons() for node in nodes), "the reports end")
+    consume(channel, [0, 1])
 
 
 def test_a_leader_that_cannot_read_a_message_is_replaced(nodes):

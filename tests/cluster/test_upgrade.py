@@ -53,7 +53,7 @@ def use_across(home, other, name):
 
 def check_format(node, older, before):
     """What an old node cannot read is refused until the last one is upgraded."""
-    expected = before if older else 15
+    expected = before if older else 16
     until(lambda: (node.status()["cluster_format"], sorted(node.status()["format_waits_for"])) == (expected, older), "the format")
     assert all(name in node.ctl("status").splitlines()[-1] for name in older)
     for path, body in {

@@ -153,7 +153,7 @@ pub static ALL: &[Suite] = &[
         "shop",
         &[(Extended, &[Python, QpidPython, Proton]), (Long, &[RabbitMq, PreviousRelease])],
     ),
-    pytest("durability", "storage/durability", &[(Core, &[Python]), (Extended, &[QpidPython])]),
+    pytest("durability", "storage/durability", &[(Core, &[Python]), (Extended, &[QpidPython, Strace])]),
     pytest(
         "libraries",
         "clients/libraries",

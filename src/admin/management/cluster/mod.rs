@@ -105,6 +105,9 @@ impl Cluster {
                 "another node has an alarm, which blocks publishers to its queues and replicas",
             );
         }
+        for alarm in self.broker.node_alarms().iter().filter(|it| it.is_stalled) {
+            add(false, "peer_disk_stalled", &format!("the disk of node {} does not respond", alarm.node));
+        }
         if status
             .nodes
             .iter()

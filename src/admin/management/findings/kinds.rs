@@ -14,6 +14,7 @@ const HOUR: u64 = 3600;
 pub(crate) enum Code {
     MemoryAlarm,
     DiskAlarm,
+    DiskStalled,
     NoMajority,
     NodeAway,
     QueueDown,
@@ -40,6 +41,7 @@ pub(crate) enum Code {
     ConfigurationRefused,
     CertificateExpires,
     LoginBackend,
+    ClockAhead,
 }
 
 /// How urgent a finding is.
@@ -65,6 +67,7 @@ impl Code {
         match self {
             Code::MemoryAlarm
             | Code::DiskAlarm
+            | Code::DiskStalled
             | Code::NoMajority
             | Code::NodeAway
             | Code::QueueDown
@@ -101,6 +104,10 @@ impl Code {
                 "Start consumers for the largest queues, purge them, or give the broker more memory."
             }
             Code::DiskAlarm => "Start consumers for the largest queues, purge them, or enlarge the disk.",
+            Code::DiskStalled => {
+                "Check the volume and its connection to the machine. Restarting the broker does not help."
+            }
+            Code::ClockAhead => "Check that the system clock is right, and restart the broker.",
             Code::NoMajority => "Start the missing nodes, or repair the network between them.",
             Code::NodeAway => {
                 "Start the node. If it is gone for good, remove it with `fairlead ctl cluster forget`."

@@ -171,7 +171,13 @@ pub(crate) async fn all(
     let is_visible = |object: &Object| object.vhost.as_deref().is_some_and(|vhost| visible.includes(vhost));
     let is_shown = |it: &&Finding| match it.object.vhost {
         Some(_) => is_visible(&it.object),
-        None => sees_all || matches!(it.code, Code::MemoryAlarm | Code::DiskAlarm | Code::NoMajority),
+        None => {
+            sees_all
+                || matches!(
+                    it.code,
+                    Code::MemoryAlarm | Code::DiskAlarm | Code::DiskStalled | Code::NoMajority
+                )
+        }
     };
     let shown: Vec<_> = findings.tracker.findings().into_iter().filter(is_shown).collect();
     paging.list(

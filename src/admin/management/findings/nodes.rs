@@ -12,6 +12,9 @@ use fairlead_engine::counters::Counter;
 const CERTIFICATE_NOTICE: u64 = 14 * 86_400;
 const MEMORY_ALARM: &str = "Publishers are blocked, because the broker is short of memory.";
 const DISK_ALARM: &str = "Publishers are blocked, because the disk is almost full.";
+const DISK_STALLED: &str = "The disk does not respond, so nothing can be stored on it.";
+/// The broker's clock is reported from this many seconds ahead of the system clock.
+const CLOCK_NOTICE: u64 = 2;
 
 /// The counters of lost messages in the previous round.
 #[derive(Default)]
@@ -50,6 +53,8 @@ pub(super) fn not_joined(state: &AppState) -> Symptom {
 pub(super) fn of_this_node(state: &AppState, scan: &Scan) -> Vec<Symptom> {
     let node = || Object::node(&state.options.node);
     let largest = |index: usize| scan.largest[index].iter().map(|(_, queue)| queue.clone()).collect();
+    let reasons = crate::health::not_ready(state);
+    let is_stalled = reasons.iter().any(|it| it.reason == "disk_stalled");
     let of_reason = |reason: &str| match reason {
         "memory_alarm" => {
             let overview = state.source.own_overview();
@@ -66,7 +71,12 @@ pub(super) fn of_this_node(state: &AppState, scan: &Scan) -> Vec<Symptom> {
                     .with_related(largest(1)),
             )
         }
-        "no_majority" | "cut_off" => Some(Symptom::new(
+        "disk_stalled" => {
+            let evidence = state.source.journal().map(|it| ("unsynced_seconds", it.unsynced_seconds as u64));
+            Some(Symptom::new(Code::DiskStalled, node(), DISK_STALLED, evidence.as_slice()))
+        }
+        // A node whose disk hangs cannot renew its lease, and the advice about the network would mislead.
+        "no_majority" | "cut_off" if !is_stalled => Some(Symptom::new(
             Code::NoMajority,
             node(),
             "The node cannot reach a majority of its cluster.",
@@ -74,8 +84,13 @@ pub(super) fn of_this_node(state: &AppState, scan: &Scan) -> Vec<Symptom> {
         )),
         _ => None,
     };
-    let mut symptoms: Vec<_> =
-        crate::health::not_ready(state).iter().filter_map(|it| of_reason(it.reason)).collect();
+    let mut symptoms: Vec<_> = reasons.iter().filter_map(|it| of_reason(it.reason)).collect();
+    let ahead = state.broker.clock().lead().as_secs_f64().round() as u64;
+    if ahead >= CLOCK_NOTICE {
+        let summary =
+            format!("The broker's clock is {ahead} s ahead of the system clock, which was set back.");
+        symptoms.push(Symptom::new(Code::ClockAhead, node(), summary, &[("ahead_seconds", ahead)]));
+    }
     let backends = state.broker.reports().login_backends().into_iter();
     let problems: Vec<_> = backends.filter_map(|it| Some(format!("{}: {}", it.name, it.problem?))).collect();
     if !problems.is_empty() {
@@ -112,13 +127,14 @@ pub(super) fn of_certificates(state: &AppState, listeners: &Listeners, now: u64)
 pub(super) fn of_other_nodes(state: &AppState) -> Vec<Symptom> {
     let mut symptoms = Vec::new();
     for (name, is_up) in cluster::other_nodes(state) {
-        let (memory, disk) = cluster::alarm_of(state, &name)
+        let (memory, disk, is_stalled) = cluster::alarm_of(state, &name)
             .filter(|_| is_up)
-            .map_or((false, false), |it| (it.memory, it.disk));
+            .map_or((false, false, false), |it| (it.memory, it.disk, it.is_stalled));
         let all = [
             (!is_up, Code::NodeAway, "The node is unavailable."),
             (memory, Code::MemoryAlarm, MEMORY_ALARM),
             (disk, Code::DiskAlarm, DISK_ALARM),
+            (is_stalled, Code::DiskStalled, DISK_STALLED),
         ];
         let present = all.into_iter().filter(|(is_present, ..)| *is_present);
         symptoms

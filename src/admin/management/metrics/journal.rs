@@ -23,6 +23,7 @@ pub(crate) fn families(journal: &JournalReport) -> Vec<MetricFamily> {
     ];
     let gauges = [
         ("pending_bytes", "Bytes waiting to be written to disk.", journal.pending_bytes as f64),
+        ("unsynced_seconds", "Age of the oldest write that is not synced.", journal.unsynced_seconds),
         (
             "waiting_connections",
             "Connections that are paused until the journal's write backlog shrinks.",
@@ -34,7 +35,7 @@ pub(crate) fn families(journal: &JournalReport) -> Vec<MetricFamily> {
             journal.durable_position as f64,
         ),
         ("live_records", "Records that are still needed.", journal.live_records as f64),
-        ("live_bytes", "Approximate size of the records that are still needed.", journal.live_bytes as f64),
+        ("live_bytes", "Size of the records that are still needed.", journal.live_bytes as f64),
         ("used_bytes", "Bytes of all records, needed or not.", journal.used_bytes as f64),
         ("live_ratio", "Share of the records' bytes that is still needed.", live_ratio),
         ("recovery_seconds", "Time that recovery took to read the journal.", journal.recovery_seconds),

@@ -17,11 +17,10 @@ use crate::management::Reports;
 use crate::management::operations::Operations;
 use crate::model::{AdministeredState, Settings};
 use crate::queue::{Eviction, NoRemoteQueues, RemoteQueues};
-use crate::runtime::{Alarms, Clock, Janitor, LogLimit, Runtime};
+use crate::runtime::{Alarms, Clock, ClockSteps, DiskState, Janitor, LogLimit, Runtime};
 use crate::services::Services;
 use crate::session::{LocalDispatcher, Sessions};
 use crate::store::Store;
-use fairlead_journal::Space;
 use fairlead_kernel::Time;
 use fairlead_kernel::message::HeadReaders;
 use std::sync::Arc;
@@ -129,15 +128,17 @@ impl Broker {
     /// Does the work that is due at `now`. Returns when to call again, which may be immediately.
     pub fn run_due(&self, now: Time) -> Option<Time> {
         let services = &*self.services;
-        let (disk, free_and_threshold) = services
-            .store()
-            .map_or((Space::Enough, (0, 0)), |store| (store.space(), store.free_bytes_and_mark()));
+        let disk = services.store().map_or(DiskState::NONE, |store| {
+            store.check_unsynced(now);
+            // The publishers of a node continue, because the other replicas confirm their messages.
+            let is_stalled = store.is_stalled() && self.node().is_none();
+            DiskState { space: store.space(), free_and_threshold: store.free_bytes_and_mark(), is_stalled }
+        });
         let eviction = services.queues().free_memory_if_short();
-        let alarms = Alarms::new(services.runtime(), disk, free_and_threshold).update(
-            now,
-            eviction == Eviction::Pending,
-            |event| services.connections().send_to_all(event),
-        );
+        let alarms =
+            Alarms::new(services.runtime(), disk).update(now, eviction == Eviction::Pending, |event| {
+                services.connections().send_to_all(event)
+            });
         if services.access().take_change() {
             services.connections().wake_all();
         }
@@ -158,22 +159,20 @@ impl Broker {
 
     /// Run what is due, for as long as the broker lives.
     pub async fn run_janitor(self: Arc<Self>) {
+        let (runtime, mut steps) = (self.services.runtime(), ClockSteps::default());
         loop {
-            let now = self.services.runtime().clock().now();
-            match self.run_due(now) {
-                Some(next) if next <= now => tokio::task::yield_now().await,
-                Some(next) => {
-                    // A sleep does not notice a step of the wall clock, which can make delayed messages due.
-                    let has_delayed = self.services.runtime().delay_budget().used() > 0;
-                    let next = if has_delayed { next.min(now.after_milliseconds(1000)) } else { next };
-                    let sleep =
-                        tokio::time::sleep_until(self.services.runtime().clock().instant(next).into());
-                    tokio::select! {
-                        () = sleep => {}
-                        () = self.services.runtime().janitor().woken() => {}
-                    }
-                }
-                None => self.services.runtime().janitor().woken().await,
+            let now = runtime.clock().now();
+            steps.check(runtime.clock(), now);
+            // Nothing wakes this task when the disk hangs, or when a step of the wall clock makes delayed messages due.
+            let latest = now.after_milliseconds(1000);
+            let next = self.run_due(now).map_or(latest, |next| next.min(latest));
+            if next <= now {
+                tokio::task::yield_now().await;
+                continue;
+            }
+            tokio::select! {
+                () = tokio::time::sleep_until(runtime.clock().instant(next).into()) => {}
+                () = runtime.janitor().woken() => {}
             }
         }
     }

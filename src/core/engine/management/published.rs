@@ -438,6 +438,10 @@ impl Reports {
         if let Some(detail) = self.disk_trouble() {
             reasons.push(NotReady { keep_away: false, reason: "disk_alarm", detail });
         }
+        if let Some(store) = self.services.store().filter(|store| store.is_stalled()) {
+            let detail = format!("the disk has not synced a write for {} s", store.unsynced_for().as_secs());
+            reasons.push(NotReady { keep_away: false, reason: "disk_stalled", detail });
+        }
         reasons
     }
 

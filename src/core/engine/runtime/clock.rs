@@ -9,6 +9,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// How often a clock in use is compared with the wall clock, and the smallest step that it follows.
 const STEP_PRECISION: Duration = Duration::from_millis(10);
+/// The smallest step of the wall clock that is logged.
+const LOGGED_STEP: Duration = Duration::from_secs(1);
 
 fn wall_clock() -> Time {
     Time(0).after(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
@@ -115,6 +117,21 @@ impl Clock {
         self.compare_at.store(monotonic.after(STEP_PRECISION).0, Ordering::Relaxed);
     }
 
+    /// How far the wall clock is ahead of monotonic time, in nanoseconds. `None` for a simulated clock, and if this
+    /// thread was preempted between the readings.
+    fn wall_offset(&self) -> Option<i64> {
+        let (before, wall) = (self.monotonic(), wall_clock());
+        let is_exact = self.simulated.is_none() && self.monotonic().since(before) < STEP_PRECISION;
+        is_exact.then(|| wall.0.wrapping_sub(before.0).cast_signed())
+    }
+
+    /// How far this clock is ahead of the wall clock, because that was set back.
+    #[must_use]
+    pub fn lead(&self) -> Duration {
+        let stepped = self.stepped.load(Ordering::Relaxed);
+        Duration::from_nanos(self.wall_offset().map_or(0, |offset| stepped.saturating_sub_signed(offset)))
+    }
+
     /// The time at which the clock was created.
     #[must_use]
     pub fn started(&self) -> Time {
@@ -134,6 +151,39 @@ impl Clock {
         let mixed = (state ^ (state >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
         mixed ^ (mixed >> 31)
+    }
+}
+
+/// Logs the steps of the wall clock.
+#[derive(Debug, Default)]
+pub(crate) struct ClockSteps {
+    offset: i64,
+    check_at: Time,
+}
+
+impl ClockSteps {
+    pub(crate) fn check(&mut self, clock: &Clock, now: Time) {
+        let Some(offset) = (now >= self.check_at).then(|| clock.wall_offset()).flatten() else { return };
+        self.check_at = now.after(LOGGED_STEP / 2);
+        let before = std::mem::replace(&mut self.offset, offset);
+        let step = Duration::from_nanos(offset.abs_diff(before));
+        if step < LOGGED_STEP {
+            return;
+        }
+        let (seconds, broker_ahead_seconds) =
+            (step.as_secs_f64().round(), clock.lead().as_secs_f64().round());
+        if offset > before {
+            tracing::warn!(
+                seconds,
+                "the system clock was set forward; expiry times and delays may end early"
+            );
+        } else {
+            tracing::warn!(
+                seconds,
+                broker_ahead_seconds,
+                "the system clock was set back; the broker ignores that until it restarts"
+            );
+        }
     }
 }
 
@@ -161,6 +211,9 @@ mod tests {
         clock.follow(clock.started());
         assert!(clock.now() >= later);
         assert!(clock.instant(later) <= Instant::now());
+        // A reading is discarded if the thread is preempted.
+        let lead = (0..1000).map(|_| clock.lead()).max().unwrap();
+        assert_eq!(lead.as_secs_f64().round(), 3600.0);
     }
 
     #[test]

@@ -17,6 +17,7 @@ pub mod outbox;
 mod pressure;
 
 pub(crate) use blocking::{BoxFuture, run_blocking};
+pub(crate) use clock::ClockSteps;
 pub use clock::{Clock, ClockHand};
 pub(crate) use delays::Delayed;
 pub(crate) use discards::{Account, DiscardTotals};
@@ -27,7 +28,7 @@ pub(crate) use janitor::{Deadline, Janitor, NEVER};
 pub use log_limit::LogLimit;
 pub use memory::{BridgeBuffers, BridgeWindow, LOW_ON_MEMORY, MemoryLevel, MemoryProbe};
 pub(crate) use memory::{COPY_OVERHEAD, Charge, Holder, Memory, MemoryAccount, OVERHEAD};
-pub(crate) use pressure::Alarms;
+pub(crate) use pressure::{Alarms, DiskState};
 pub use pressure::{LOW_ON_DISK, NodeAlarm};
 
 use crate::model::Settings;

@@ -1,7 +1,7 @@
-//! Back-pressure on publishers. Its causes are message memory, low disk space, and a backlog of unwritten
-//! records.
+//! Back-pressure on publishers. Its causes are message memory, low disk space, a disk that hangs, and a backlog of
+//! unwritten records.
 //!
-//! The first two causes raise alarms. The timer task announces alarms, so that notifications are ordered and
+//! The first three causes raise alarms. The timer task announces alarms, so that notifications are ordered and
 //! every client receives the reason. A write backlog lasts only for a few syncs. During it, the broker stops
 //! reading from connections that have unwritten records, and does not notify them.
 
@@ -20,11 +20,14 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 pub const LOW_ON_DISK: &str = "low on disk";
 /// The reason given to clients when memory and disk are low.
 const LOW_ON_BOTH: &str = "low on memory & disk";
+/// The reason given to clients when the disk hangs.
+pub(crate) const DISK_STALLED: &str = "the disk does not respond";
 
 /// Bits of the flags: the present alarms.
 const MEMORY: u8 = 1;
 const LOW: u8 = 2;
 const FULL: u8 = 4;
+const STALLED: u8 = 8;
 /// Milliseconds after a memory alarm in which it does not end for a little room.
 const SETTLING: u64 = 1000;
 /// Milliseconds between two checks in that time of whether consumers still free memory.
@@ -41,6 +44,8 @@ pub struct NodeAlarm {
     pub memory: bool,
     /// Whether the node is low on disk space.
     pub disk: bool,
+    /// Whether the node's disk hangs. That blocks no publishers, because the other replicas continue.
+    pub is_stalled: bool,
 }
 
 /// The present alarms, and the bound for records that wait for the disk.
@@ -101,20 +106,21 @@ impl Pressure {
     /// Why publishers are stopped, if they are.
     pub(crate) fn reason(&self) -> Option<&'static str> {
         match (self.memory(), self.disk()) {
-            (false, Space::Enough) => None,
+            (false, Space::Enough) => self.has(STALLED).then_some(DISK_STALLED),
             (true, Space::Enough) => Some(LOW_ON_MEMORY),
             (false, Space::Low | Space::Full) => Some(LOW_ON_DISK),
             (true, Space::Low | Space::Full) => Some(LOW_ON_BOTH),
         }
     }
 
-    fn set(&self, memory: bool, disk: Space) {
+    fn set(&self, memory: bool, disk: Space, is_stalled: bool) {
         let disk = match disk {
             Space::Enough => 0,
             Space::Low => LOW,
             Space::Full => FULL,
         };
-        self.flags.store((u8::from(memory) * MEMORY) | disk, Ordering::Relaxed);
+        self.flags
+            .store((u8::from(memory) * MEMORY) | disk | (u8::from(is_stalled) * STALLED), Ordering::Relaxed);
     }
 
     pub(crate) fn node_alarms(&self) -> Vec<NodeAlarm> {
@@ -136,17 +142,31 @@ impl Pressure {
     }
 }
 
+/// What the alarms need to know of the disk.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DiskState {
+    pub(crate) space: Space,
+    /// The free bytes, and the threshold below which publishers are blocked.
+    pub(crate) free_and_threshold: (u64, u64),
+    /// Whether publishers are to be blocked because the disk hangs.
+    pub(crate) is_stalled: bool,
+}
+
+impl DiskState {
+    /// The state of a broker without a journal.
+    pub(crate) const NONE: DiskState =
+        DiskState { space: Space::Enough, free_and_threshold: (0, 0), is_stalled: false };
+}
+
 /// Raises and clears the memory and disk alarms.
 pub(crate) struct Alarms<'a> {
     runtime: &'a Runtime,
-    disk: Space,
-    /// The disk's free bytes, and the threshold below which publishers are blocked.
-    free_and_threshold: (u64, u64),
+    disk: DiskState,
 }
 
 impl<'a> Alarms<'a> {
-    pub(crate) fn new(runtime: &'a Runtime, disk: Space, free_and_threshold: (u64, u64)) -> Self {
-        Alarms { runtime, disk, free_and_threshold }
+    pub(crate) fn new(runtime: &'a Runtime, disk: DiskState) -> Self {
+        Alarms { runtime, disk }
     }
 
     /// Updates the alarms, and passes the event for all clients to `announce` if they have changed. Returns when to
@@ -160,8 +180,8 @@ impl<'a> Alarms<'a> {
             && if stopped { !(settling && self.consumers_wait(now)) } else { !is_leaving };
         let process_alarm_at = self.process_alarm_at(now);
         let memory = of_messages || process_alarm_at.is_some_and(|at| at <= now);
-        let (disk_before, disk) = (self.runtime.pressure().disk(), self.disk);
-        self.runtime.pressure().set(memory, disk);
+        let (disk_before, disk) = (self.runtime.pressure().disk(), self.disk.space);
+        self.runtime.pressure().set(memory, disk, self.disk.is_stalled);
         if memory != stopped {
             self.log_memory(memory, now);
         }
@@ -246,7 +266,7 @@ impl<'a> Alarms<'a> {
     }
 
     fn log_disk(&self, before: Space, space: Space) {
-        let (free, mark) = self.free_and_threshold;
+        let (free, mark) = self.disk.free_and_threshold;
         if before == Space::Enough {
             self.runtime.counters().add(Counter::DiskAlarms, 1);
         }
@@ -276,7 +296,7 @@ mod tests {
             (false, Space::Full, Some("low on disk")),
             (true, Space::Full, Some("low on memory & disk")),
         ] {
-            pressure.set(memory, disk);
+            pressure.set(memory, disk, false);
             assert_eq!(pressure.reason(), reason);
             assert_eq!((pressure.memory(), pressure.disk()), (memory, disk));
         }

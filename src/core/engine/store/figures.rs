@@ -21,6 +21,7 @@ impl Store {
             sync_seconds: sync_seconds(&statistics),
             batch_bytes: batch_bytes(&statistics),
             pending_bytes: statistics.pending,
+            unsynced_seconds: self.unsynced_for().as_secs_f64(),
             waiting_connections: self.durability_waits.paused() as u64,
             durable_position: statistics.durable.0,
             active_segments: statistics.active_segments,
@@ -80,6 +81,8 @@ pub struct JournalReport {
     pub batch_bytes: Distribution,
     /// Bytes that wait for the disk.
     pub pending_bytes: u64,
+    /// How long the oldest of them has waited.
+    pub unsynced_seconds: f64,
     /// Connections that are not read until less waits for the disk.
     pub waiting_connections: u64,
     /// The position before which everything is on disk.
@@ -92,7 +95,7 @@ pub struct JournalReport {
     pub spare_segments: u64,
     /// Records that are still needed.
     pub live_records: u64,
-    /// About how many bytes these records have.
+    /// The bytes of these records.
     pub live_bytes: u64,
     /// Bytes of all records in the segments, needed or not.
     pub used_bytes: u64,

@@ -5,6 +5,7 @@
 //! and topologies from the records.
 //! - `queue_log`, `message_writer`, `shared_bodies`, `recorded_position`: appending records
 //! - `waiting_for_disk`: responses that wait for a disk write
+//! - `unsynced`: noticing a disk that hangs
 //! - `reading`: reading messages that are only on disk
 //! - `checkpoints`, `compaction`: limiting recovery time and disk usage, for the broker's `live_state`
 //! - `records`: the encoding of records
@@ -28,6 +29,7 @@ mod recovered_queue;
 mod recovery;
 mod shared_bodies;
 mod snapshot;
+mod unsynced;
 mod waiting_for_disk;
 
 pub(crate) use checkpoints::Maintenance;
@@ -67,6 +69,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 use tokio::sync::{Notify, oneshot};
+use unsynced::UnsyncedWrites;
 use waiting_for_disk::DurabilityWaits;
 
 /// The journal's folder inside the data folder.
@@ -173,6 +176,8 @@ pub(crate) struct Store {
     /// The position of the catalogue's last record.
     changed: AtomicU64,
     durability_waits: Arc<DurabilityWaits>,
+    /// Rank: leaf.
+    unsynced: Mutex<UnsyncedWrites>,
     group_commit: GroupCommit,
     prepared: PreparedBranches,
     /// A checkpoint is due when the journal has reached this position.
@@ -227,6 +232,7 @@ impl Store {
             node: Mutex::default(),
             changed: AtomicU64::new(0),
             durability_waits,
+            unsynced: Mutex::default(),
             group_commit: GroupCommit::default(),
             prepared,
             checkpoint_at: AtomicU64::new(checkpoint_at),

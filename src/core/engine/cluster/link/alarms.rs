@@ -1,14 +1,16 @@
 //! Resource alarms across nodes.
 //!
 //! Each node reports its alarm to the others. They stop reading the connections that publish to that node, and notify
-//! their clients, just as the node does with its own publishers.
+//! their clients, just as the node does with its own publishers. A disk that hangs is only reported.
 
 use super::nodes::Nodes;
 use super::peer::Peer;
-use crate::cluster::format::NINTH_FORMAT;
+use crate::cluster::format::{NINTH_FORMAT, SIXTEENTH_FORMAT};
 use crate::cluster::wire::{Alarm, Record};
+use crate::model::Place;
 use crate::runtime::outbox::Outbox;
-use crate::runtime::{LOW_ON_DISK, LOW_ON_MEMORY, NodeAlarm, Runtime};
+use crate::runtime::{LOW_ON_DISK, LOW_ON_MEMORY, NodeAlarm};
+use crate::services::Services;
 use crate::session::Connection;
 use fairlead_journal::Space;
 use fairlead_kernel::ConnectionId;
@@ -22,6 +24,9 @@ pub(crate) struct LinkAlarms {
     received: Option<(Arc<str>, Alarm)>,
     /// This node's alarm as the peer knows it.
     sent: Option<Alarm>,
+    is_peer_stalled: bool,
+    /// Whether the peer was told that this node's disk hangs.
+    has_sent_stall: bool,
     /// The connections that `received` has blocked.
     blocked: BTreeMap<ConnectionId, Arc<Outbox>>,
 }
@@ -41,6 +46,10 @@ impl Peer {
             drop(alarms);
             self.make_room(0);
         }
+    }
+
+    pub(crate) fn set_stalled(&self, is_stalled: bool) {
+        self.alarms.lock().is_peer_stalled = is_stalled;
     }
 
     /// Has a publisher's client notified if an alarm is what blocks it.
@@ -63,8 +72,10 @@ impl Peer {
 }
 
 /// Sends this node's alarm to the nodes that do not know it, and publishes theirs for the HTTP API.
-pub(crate) fn exchange(nodes: &Nodes, runtime: &Runtime) {
-    let pressure = runtime.pressure();
+pub(crate) fn exchange(nodes: &Nodes, services: &Services) {
+    let pressure = services.runtime().pressure();
+    let is_stalled =
+        nodes.format >= SIXTEENTH_FORMAT && services.store().is_some_and(|store| store.is_stalled());
     let own = match (pressure.disk(), pressure.memory()) {
         (Space::Low | Space::Full, _) => Some(Alarm::Disk),
         (Space::Enough, is_low) => is_low.then_some(Alarm::Memory),
@@ -73,17 +84,18 @@ pub(crate) fn exchange(nodes: &Nodes, runtime: &Runtime) {
         if std::mem::replace(&mut peer.alarms.lock().sent, own) != own {
             peer.send(Record::Alarm(own));
         }
+        if std::mem::replace(&mut peer.alarms.lock().has_sent_stall, is_stalled) != is_stalled {
+            peer.send(Record::DiskStalled(is_stalled));
+        }
     }
-    let others = nodes.node_peers().filter_map(|peer| peer.alarm());
-    pressure.set_node_alarms(
-        others
-            .map(|(node, alarm)| NodeAlarm {
-                node,
-                memory: alarm == Alarm::Memory,
-                disk: alarm == Alarm::Disk,
-            })
-            .collect(),
-    );
+    let others = nodes.node_peers().filter_map(|peer| {
+        let Place::Node(node) = peer.place else { return None };
+        let (alarm, is_stalled) = (peer.alarm().map(|(_, alarm)| alarm), peer.alarms.lock().is_peer_stalled);
+        let (memory, disk) = (alarm == Some(Alarm::Memory), alarm == Some(Alarm::Disk));
+        let node = nodes.names.get(&node).filter(|_| alarm.is_some() || is_stalled)?;
+        Some(NodeAlarm { node: Arc::clone(node), memory, disk, is_stalled })
+    });
+    pressure.set_node_alarms(others.collect());
 }
 
 impl Connection {

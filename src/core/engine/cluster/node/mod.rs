@@ -113,7 +113,7 @@ impl Parts {
         nodes.node_peers().for_each(|peer| peer.run_due(services, now));
         self.addresses.exchange(&nodes, cluster.is_drained.load(Ordering::SeqCst));
         self.comparison.exchange(&nodes, &services.settings());
-        crate::cluster::link::alarms::exchange(&nodes, services.runtime());
+        crate::cluster::link::alarms::exchange(&nodes, services);
         clients.suspended.wake_due(now);
         self.server.backup.run_due(now);
         let has_departures = cluster.links.departures.tend(&cluster.links, services, now);

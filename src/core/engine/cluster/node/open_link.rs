@@ -81,6 +81,7 @@ impl OpenLink {
                 services.queues().deleted_queue_traffic().set_deleted_traffic(self.node, *deleted);
             }
             Record::Alarm(alarm) => peer.set_alarm(cluster.nodes().names.get(&self.node).cloned().zip(alarm)),
+            Record::DiskStalled(is_stalled) => peer.set_stalled(is_stalled),
             Record::Addresses(addresses) => peer.addresses.lock().received = addresses,
             Record::Digests(digests) => peer.digests.lock().received = Some(digests),
             Record::Group(group, message) => {

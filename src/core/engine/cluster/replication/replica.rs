@@ -151,7 +151,7 @@ impl Replica {
     ) -> Result<(), String> {
         let before = self.log.memory();
         let position = self.log.append(entries, on_disk)?;
-        self.steering.note_write(scope, position);
+        self.steering.note_write(position);
         scope.node.services.runtime().note_intake(self.log.memory().saturating_sub(before));
         Ok(())
     }

@@ -53,8 +53,8 @@ pub(super) struct Steering {
     /// The replica does not begin to lead before this time.
     paused_until: Time,
     next_request: Time,
-    /// The oldest write that was not on disk when it was last checked, and its time.
-    unsynced: Option<(Position, Time)>,
+    /// The replica's last write. A group that has nothing to sync stays where it is.
+    last_write: Option<Position>,
     has_slow_disk: bool,
     preferred_since: Option<Time>,
     partitioned_since: Option<Time>,
@@ -76,7 +76,7 @@ impl Steering {
             matched: BTreeMap::new(),
             paused_until: Time(0),
             next_request: Time(0),
-            unsynced: None,
+            last_write: None,
             has_slow_disk: false,
             preferred_since: None,
             partitioned_since: None,
@@ -131,20 +131,14 @@ impl Steering {
         self.paused_until = self.paused_until.max(time);
     }
 
-    pub(super) fn note_write(&mut self, scope: Scope<'_>, position: Position) {
-        self.forget_synced(scope);
-        self.unsynced.get_or_insert((position, scope.now));
-    }
-
-    fn forget_synced(&mut self, scope: Scope<'_>) {
-        self.unsynced.take_if(|(position, _)| {
-            scope.node.services.store().is_none_or(|store| store.is_durable(*position))
-        });
+    pub(super) fn note_write(&mut self, position: Position) {
+        self.last_write = Some(position);
     }
 
     fn check_disk(&mut self, scope: Scope<'_>) {
-        self.forget_synced(scope);
-        let is_slow = self.unsynced.is_some_and(|(_, since)| scope.now.since(since) >= SLOW_SYNC);
+        let is_slow = scope.node.services.store().zip(self.last_write).is_some_and(|(store, position)| {
+            !store.is_durable(position) && store.check_unsynced(scope.now) >= SLOW_SYNC
+        });
         if is_slow && !self.has_slow_disk {
             tracing::warn!(
                 group = scope.group.id().0,

@@ -78,6 +78,8 @@ pub(crate) enum Record {
     Group(GroupId, GroupMessage),
     /// The digests of the sender's configuration. Cluster format 9.
     Digests(Digests),
+    /// Whether the sender's disk hangs. Cluster format 16.
+    DiskStalled(bool),
 }
 
 /// The resource that a node is short of.

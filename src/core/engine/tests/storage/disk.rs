@@ -310,3 +310,25 @@ fn dead_letters_of_many_that_expire_at_once_wait_for_the_disk() {
     }
     assert_eq!(client.counts_without_walking("q").0, 0);
 }
+
+#[test]
+fn a_disk_that_hangs_blocks_publishers_until_it_responds() {
+    let disk = Disk::new(1, 2 << 20);
+    let mut opened = open(&disk, options());
+    let mut client = opened.client();
+    assert_eq!(publish_persistent(&mut client, 0, 1), []);
+    let start = opened.broker.clock().now();
+    for second in 0..=10 {
+        assert_eq!((opened.broker.blocked(), reasons(&opened.broker)), (None, vec![]));
+        opened.broker.run_due(start.after(Duration::from_secs(second)));
+    }
+    assert_eq!(reasons(&opened.broker), ["disk_stalled"]);
+    assert_eq!(opened.broker.reports().journal().unwrap().unsynced_seconds, 10.0);
+    assert_eq!(client.receive().1, [Event::Blocked { reason: "the disk does not respond" }]);
+
+    opened.write();
+    opened.broker.run_due(start.after(Duration::from_secs(11)));
+    let (_, events) = client.receive();
+    assert!(confirmed(&events) == 1 && events.contains(&Event::Unblocked), "{events:?}");
+    assert_eq!((opened.broker.blocked(), reasons(&opened.broker)), (None, vec![]));
+}

@@ -1,0 +1,59 @@
+"""A single broker whose disk hangs, or fills with messages of very different sizes."""
+
+import json
+import re
+import urllib.request
+
+import pika
+import pytest
+
+from support.client import Client
+from support.disks import hanging_disk
+from support.steps import get_bodies, get_one
+from support.waiting import TIMEOUT, pump_until, until
+
+PERSISTENT = pika.BasicProperties(delivery_mode=2)
+MIB = 1 << 20
+
+
+def metric(node, name):
+    with urllib.request.urlopen(f"{node.http}/metrics", timeout=TIMEOUT) as response:
+        return float(re.search(rf"^fairlead_journal_{name} (\S+)$", response.read().decode(), re.MULTILINE)[1])
+
+
+def test_small_waiting_messages_do_not_keep_consumed_large_ones(make_node, how):
+    node = make_node(json.dumps({"journal": {"segment_size": "8 MiB", "spare_segments": 0}})).start()
+    channel, lines = node.channel(), [b"%0100d" % number for number in range(600)]
+    for queue in "files", "audit":
+        channel.queue_declare(queue, durable=True)
+    for first in range(0, len(lines), 3):
+        channel.basic_publish("", "files", bytes(MIB), PERSISTENT)
+        for line in lines[first : first + 3]:
+            channel.basic_publish("", "audit", line, PERSISTENT)
+        get_one(channel, "files")
+    node.restart(how)
+    # The journal keeps what a start would replay, which is up to 64 MiB.
+    until(lambda: metric(node, "used_bytes") < 80 * MIB, "the consumed messages are gone")
+    until(lambda: metric(node, "live_bytes") < 200 * len(lines), "the live bytes are measured")
+    assert metric(node, "live_bytes") > 100 * len(lines)
+    assert get_bodies(node.channel(), "audit", len(lines)) == lines
+
+
+@pytest.mark.extended
+def test_a_disk_that_hangs_is_reported_until_it_responds(node, queue):
+    api, channel, notices = Client(node), node.channel(confirms=False), []
+    channel.connection.add_on_connection_blocked_callback(lambda _, frame: notices.append(frame.method.reason))
+    channel.connection.add_on_connection_unblocked_callback(lambda *_: notices.append("unblocked"))
+
+    def reports():
+        return [it["reason"] for it in node.ask("/health/ready")["reasons"]], [it["code"] for it in api.get("findings")]
+
+    with hanging_disk(node):
+        channel.basic_publish("", queue, b"waits", PERSISTENT)
+        assert pump_until(channel.connection, lambda: notices, "connection.blocked") == ["the disk does not respond"]
+        until(lambda: reports() == (["disk_stalled"], ["disk_stalled"]), "health and the findings name the disk")
+        assert metric(node, "unsynced_seconds") >= 10
+        assert "the disk does not respond" in node.log()
+    pump_until(channel.connection, lambda: notices[-1] == "unblocked", "connection.unblocked")
+    until(lambda: reports() == ([], []) and metric(node, "unsynced_seconds") == 0, "the reports end")
+    assert get_one(channel, queue).body == b"waits"
