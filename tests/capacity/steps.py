@@ -1,5 +1,6 @@
 """The steps from which scenarios are built: declare queues, fill them, and drain them against the ledger."""
 
+import time
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
@@ -48,3 +49,9 @@ def drain(deployment: Deployment, ledger: Ledger, queues: Sequence[str], is_orde
         deployment.run(lambda: Consumer(pod, receipts, queues, prefetch).consume(depth))
         receipts.check_complete()
         deployment.until(lambda: observer.depth(queues) == 0, "the queues are empty", TIMEOUT)
+
+
+def stall(deployment: Deployment, seconds: float) -> None:
+    """Lets a load act for a while, and fails as soon as a pod is killed."""
+    end = time.monotonic() + seconds
+    deployment.until(lambda: time.monotonic() > end, f"a stall of {seconds} s")

@@ -1,13 +1,12 @@
 """Large messages on their way out: through bridges, to many consumers at once, and into sessions that are resumable."""
 
-import time
 from contextlib import closing
 
 import pytest
 
 from capacity import holders
 from capacity.full_size import DEFAULT_LIMIT, LONG, SMALL_LIMIT
-from capacity.steps import declare, drain, fill, uniform
+from capacity.steps import declare, drain, fill, stall, uniform
 from support.memory import MIB
 from support.node import Node
 from support.steps import depth
@@ -22,11 +21,6 @@ def add_bridges(pod, pairs, remote_end, protocol):
     for source, target in pairs:
         ends = {"from": {"queue": source}, "to": {"queue": target}}
         pod.api.put(f"bridges/%2F/{source}", **{name: end | (remote if name == remote_end else {}) for name, end in ends.items()})
-
-
-def stall(deployment, seconds):
-    end = time.monotonic() + seconds
-    deployment.until(lambda: time.monotonic() > end, f"a stall of {seconds} s")
 
 
 @pytest.mark.parametrize(

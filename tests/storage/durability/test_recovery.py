@@ -1,4 +1,4 @@
-"""A broker that is still reading its journal answers HTTP, and stops at once on SIGTERM."""
+"""A broker that is still reading its journal answers HTTP, and stops at once on SIGTERM. It starts even if its memory is full."""
 
 import fcntl
 import http.client
@@ -9,6 +9,8 @@ from contextlib import closing, contextmanager
 import pika
 import pytest
 
+from support.client import Client
+from support.memory import MemoryLimit
 from support.node import HTTP_ADDRESS
 from support.waiting import TIMEOUT, until
 
@@ -62,3 +64,24 @@ def test_a_stop_does_not_wait_for_the_journal(killed, queue):
         killed.terminate()
     assert "Broker stopped before it had read its journal" in killed.log()
     assert killed.start().queue(queue)["messages_ready"] == MESSAGES
+
+
+@pytest.mark.long
+def test_a_broker_starts_although_its_queues_take_all_of_its_memory(node):
+    channel, queues = node.channel(confirms=False), [f"urgent{number}" for number in range(100)]
+    for queue in queues:
+        # A queue with priorities keeps an entry for each message in memory.
+        channel.queue_declare(queue, durable=True, arguments={"x-max-priority": 2})
+        channel.queue_bind(queue, "amq.fanout")
+    for _ in range(12_000):
+        channel.basic_publish("amq.fanout", "", b"", pika.BasicProperties(delivery_mode=2))
+    channel.confirm_delivery()
+    channel.basic_publish("amq.fanout", "", b"", pika.BasicProperties(delivery_mode=2))
+    node.memory_limit = MemoryLimit(None, "the configuration has a limit that the stored messages exceed")
+    node.configure("memory: {limit: 64 MiB}")
+    node.restart(signal.SIGKILL)
+    until(lambda: "memory_alarm" in [it["reason"] for it in node.ask("/health/ready")["reasons"]], "the alarm")
+    assert node.queue(queues[0])["messages"] == 12_001
+    for queue in queues:
+        Client(node).delete(f"queues/%2F/{queue}/contents")
+    until(lambda: not node.ask("/health/ready")["reasons"], "the end of the alarm")

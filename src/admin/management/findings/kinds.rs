@@ -150,7 +150,7 @@ impl Code {
             Code::StreamUnlimited => {
                 "Set max-age or max-length-bytes in a policy, before the disk alarm stops all publishers."
             }
-            Code::IdsForgotten => "Raise max-deduplication-ids, or shorten the window.",
+            Code::IdsForgotten => "Shorten the window, or raise max-deduplication-ids or the memory limit.",
             Code::Unroutable => "Check the publishers' routing keys. Add a binding or an alternate exchange.",
             Code::DeadLetterExchange => "Declare the dead-letter target, and bind a queue to it.",
             Code::DeadLetters => {

@@ -19,7 +19,7 @@ use crate::queue::placement::{Owner, Placement};
 use crate::queue::scratch::{KEEP, Scratch};
 use crate::runtime::counters::Counter;
 use crate::runtime::outbox::Outbox;
-use crate::runtime::{Deadline, Runtime};
+use crate::runtime::{Charge, Deadline, Runtime};
 use crate::store::Log;
 use crate::topology::VirtualHost;
 use fairlead_kernel::command::Command;
@@ -34,6 +34,9 @@ use fairlead_kernel::{ConnectionId, QueueId, Refusal, Sequence, SessionId, Time}
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The bytes of a deduplication id, with its part of the unused capacity.
+const ID_BYTES: u64 = 64;
 
 /// A consumer's slot, and the outbox for its deliveries.
 type Link = (Slot, Arc<Outbox>);
@@ -69,6 +72,8 @@ struct Inner {
     memory: i64,
     /// The unsettled deliveries that the broker has counted for this queue.
     unsettled: u64,
+    /// The queue's deduplication ids in the account of all queues.
+    ids: Charge,
     evictability: Evictability,
     /// A number that grows with each message that the queue takes, as of the start of the present step.
     intake: u64,
@@ -255,6 +260,7 @@ impl QueueCell {
             queues
                 .delivery_budget
                 .replace_unsettled(std::mem::replace(&mut inner.unsettled, unsettled), unsettled);
+            inner.ids.set(queues.runtime.memory().ids(), inner.queue.known_ids() * ID_BYTES);
             if inner.evictability.note_memory(memory) {
                 queues.evictor.add(Stage::Evict, self);
             }
@@ -384,6 +390,7 @@ impl Inner {
             waiting: Vec::new(),
             memory: 0,
             unsettled: 0,
+            ids: Charge::default(),
             intake: 0,
             evictability: Evictability::default(),
             log,

@@ -47,11 +47,12 @@ struct Attempt {
 }
 
 impl Queues {
-    /// Whether dead letters have to wait: for the disk, for the end of a move, or because this node may not know all
-    /// bindings.
+    /// Whether dead letters have to wait: for the disk, for memory, for the end of a move, or because this node may not
+    /// know all bindings.
     pub(super) fn dead_letters_wait(&self) -> bool {
         let most = self.runtime.pressure().pending_most().saturating_mul(BEHIND);
         self.store.as_ref().is_some_and(|store| store.is_behind(most))
+            || self.runtime.memory().holds_back_letters()
             || self.remote.is_cut_off()
             || !self.closing.enter().is_empty()
     }
@@ -65,7 +66,7 @@ impl Queues {
     /// Send dead letters that earlier turns have left. Returns true if there are more.
     pub(crate) fn send_left_dead_letters(&self, now: Time) -> bool {
         let closing = self.closing.enter();
-        if self.remote.is_cut_off() || !closing.is_empty() {
+        if self.remote.is_cut_off() || !closing.is_empty() || self.runtime.memory().holds_back_letters() {
             return false;
         }
         let sources: Vec<Arc<QueueCell>> = {

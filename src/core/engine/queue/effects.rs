@@ -50,6 +50,9 @@ pub(super) fn note_effects(cell: &Arc<QueueCell>, queues: &Queues, scratch: &mut
     if effects.more {
         queues.runtime.janitor().schedule(cell.id(), &cell.deadline, Time(0));
     } else if let Some(deadline) = effects.deadline {
+        // An expired message that waits for memory would make the queue due again at once.
+        let is_held = effects.allowance.lacks_bytes && deadline <= now;
+        let deadline = if is_held { now.after_milliseconds(ENTRIES_RETRY) } else { deadline };
         queues.runtime.janitor().schedule(cell.id(), &cell.deadline, deadline);
     }
     if !effects.discarded.is_empty() {

@@ -2,13 +2,18 @@
 //! queues that wait for their next messages.
 
 use crate::queue::Queues;
-use crate::queue::cell::QueueCell;
+use crate::queue::cell::{LockedQueue, QueueCell};
 use crate::runtime::MEMORY_RETRY;
 use crate::store::Store;
 use fairlead_kernel::Time;
+use fairlead_kernel::effect::Fetch;
 use fairlead_kernel::queue::{ReadAhead, ReadSource, StreamRead};
+use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// A read of more bytes than this has a single large message, and waits for room even while memory is ample.
+const LARGE_READ: u64 = 1 << 20;
 
 /// Serves the requests of streams' readers.
 pub(crate) struct StreamPager<'a> {
@@ -16,33 +21,65 @@ pub(crate) struct StreamPager<'a> {
     pub(super) queues: &'a Queues,
 }
 
+/// A request whose messages are chosen, so that their size is known.
+struct PlannedRead {
+    cell: Arc<QueueCell>,
+    read: StreamRead,
+    /// `None` if the page cannot be read.
+    plan: Option<(Vec<Fetch>, ReadAhead)>,
+    bytes: u64,
+}
+
 impl StreamPager<'_> {
     /// Serves requests until the storage is closed. This blocks its thread.
     pub(crate) fn serve(&self) {
-        while let Some((cell, read)) = self.queues.stream_reads.wait() {
-            // The size of the messages is unknown until they are read, so no memory was reserved for them.
-            let memory = self.queues.runtime.memory();
-            while memory.is_short()
-                && self
-                    .queues
-                    .delivery_budget
-                    .room_after_waiting(memory, self.queues.runtime.clock().now())
-                    .bytes
-                    == 0
-                && !self.queues.stream_reads.closed_within(Duration::from_millis(MEMORY_RETRY))
-            {}
-            self.answer(&cell, &read, || self.queues.runtime.clock().now());
+        let (requests, mut waiting) = (&self.queues.stream_reads, Vec::new());
+        loop {
+            let request = if waiting.is_empty() { requests.wait() } else { requests.next() };
+            let is_idle = request.is_none();
+            waiting.extend(request.map(|request| self.plan(request)));
+            match self.first_with_room(&waiting) {
+                Some(index) => self.answer(waiting.remove(index), || self.queues.runtime.clock().now()),
+                None if is_idle && requests.closed_within(Duration::from_millis(MEMORY_RETRY)) => return,
+                None => {}
+            }
         }
     }
 
     /// Serves the next request. Returns false if there is none.
     pub(crate) fn serve_next(&self, now: Time) -> bool {
-        self.queues.stream_reads.next().map(|(cell, read)| self.answer(&cell, &read, || now)).is_some()
+        self.queues.stream_reads.next().map(|request| self.answer(self.plan(request), || now)).is_some()
     }
 
-    fn answer(&self, cell: &Arc<QueueCell>, read: &StreamRead, now: impl FnOnce() -> Time) {
-        let buffer = self.read(cell, read);
-        if !self.queues.step(cell, now(), |q| q.queue.stream_read(read, buffer, &mut q.turn)) {
+    fn plan(&self, (cell, read): (Arc<QueueCell>, StreamRead)) -> PlannedRead {
+        let plan = match &read.source {
+            ReadSource::Entries(entries) => Some(read.plan(entries)),
+            ReadSource::Page(position) => {
+                self.store.read_page(*position).ok().map(|page| read.plan(&page.entries))
+            }
+        };
+        let bytes = plan.iter().flat_map(|(fetches, _)| fetches).map(|fetch| u64::from(fetch.length)).sum();
+        PlannedRead { cell, read, plan, bytes }
+    }
+
+    fn first_with_room(&self, waiting: &[PlannedRead]) -> Option<usize> {
+        let (memory, clock) = (self.queues.runtime.memory(), self.queues.runtime.clock());
+        let room = LazyCell::new(|| self.queues.delivery_budget.room_after_waiting(memory, clock.now()));
+        waiting.iter().position(|it| {
+            (it.bytes <= LARGE_READ && !memory.is_short()) || (room.bytes > 0 && it.bytes <= room.largest)
+        })
+    }
+
+    fn answer(&self, PlannedRead { cell, read, plan, bytes }: PlannedRead, now: impl FnOnce() -> Time) {
+        let buffer = plan.map(|(fetches, buffer)| self.read(&cell, &fetches, buffer));
+        let receive = |q: &mut LockedQueue<'_>| {
+            if bytes > LARGE_READ {
+                // In the reader's buffer, it would not count against the room for the next read.
+                q.turn.effects.allowance.grant(1);
+            }
+            q.queue.stream_read(&read, buffer, &mut q.turn)
+        };
+        if !self.queues.step(&cell, now(), receive) {
             let (queue, vhost) = (&*cell.name, &**cell.host.name());
             tracing::error!(
                 queue,
@@ -52,15 +89,11 @@ impl StreamPager<'_> {
         }
     }
 
-    fn read(&self, cell: &QueueCell, read: &StreamRead) -> Option<ReadAhead> {
-        let (fetches, mut buffer) = match &read.source {
-            ReadSource::Entries(entries) => read.plan(entries),
-            ReadSource::Page(position) => read.plan(&self.store.read_page(*position).ok()?.entries),
-        };
-        let lost = self.store.read_messages((cell.host.name(), &cell.name), &fetches, |messages| {
+    fn read(&self, cell: &QueueCell, fetches: &[Fetch], mut buffer: ReadAhead) -> ReadAhead {
+        let lost = self.store.read_messages((cell.host.name(), &cell.name), fetches, |messages| {
             messages.iter().for_each(|(sequence, message)| buffer.push(*sequence, message));
         });
         lost.iter().for_each(|fetch| buffer.end_before(fetch.sequence));
-        Some(buffer)
+        buffer
     }
 }

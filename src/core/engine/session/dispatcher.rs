@@ -75,6 +75,9 @@ pub(crate) trait Dispatcher: std::fmt::Debug + Send + Sync {
     /// Returns credit to a consumer of another node's queue.
     fn grant(&self, _connection: ConnectionId, _owner: Owner, _consumer: ConsumerId, _bytes: u64) {}
 
+    /// Tells other nodes that the client has taken their large answers to Gets.
+    fn report_read_gets(&self, _connection: ConnectionId) {}
+
     /// Whether the connection has published to a node that may have no capacity left.
     fn has_published(&self) -> bool {
         false

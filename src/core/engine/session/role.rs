@@ -40,6 +40,12 @@ impl Role {
         matches!(self, Role::Client | Role::Unlisted)
     }
 
+    /// Whether requests are refused while memory is nearly full. Another node has checked its own memory for a forwarded
+    /// request, and the broker must be able to start.
+    pub(crate) fn is_refused_for_memory(&self) -> bool {
+        !self.is_forwarded() && (self.has_login() || self.actor().is_some())
+    }
+
     /// The group that a forwarded connection works in.
     #[inline]
     pub(crate) fn group(&self) -> Option<GroupId> {

@@ -144,6 +144,12 @@ impl Dispatcher for Client {
         self.visits.tell(connection, owner.place, ToGuest::Credit(consumer, bytes));
     }
 
+    fn report_read_gets(&self, connection: ConnectionId) {
+        for place in self.handle.take_large_gets() {
+            self.visits.tell(connection, place, ToGuest::Credit(ConsumerId(0), 0));
+        }
+    }
+
     fn has_published(&self) -> bool {
         !self.publishing.used.lock().is_empty()
     }

@@ -5,7 +5,7 @@ use crate::cluster::wire::held::is_browsed;
 use crate::model::Place;
 use crate::runtime::outbox::Outbox;
 use crate::session::Answer;
-use fairlead_kernel::effect::{DeliveryBatch, Slot};
+use fairlead_kernel::effect::{DeliveryBatch, Run, Slot};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{CloseReason, Event, Reply};
 use fairlead_kernel::{ConsumerId, Refusal, Sequence, SessionId};
@@ -32,6 +32,8 @@ struct State {
     generations: BTreeMap<Place, u16>,
     /// The consumers whose drains other places have not completed yet.
     draining: BTreeSet<(SessionId, ConsumerId)>,
+    /// The places that count their large answers to Gets until the client has taken them.
+    large_gets: BTreeSet<Place>,
     /// Why the connection is being closed.
     disconnected_for: Option<Refusal>,
 }
@@ -117,10 +119,17 @@ impl ClientHandle {
 
     /// Passes deliveries on. `is_reply` says that they are the answer to a Get.
     pub(crate) fn deliver(&self, place: Place, batch: &mut DeliveryBatch, is_reply: bool) {
+        if is_reply && batch.runs().iter().any(Run::is_large_get) {
+            self.state.lock().large_gets.insert(place);
+        }
         self.outbox.deliver(batch).into_iter().flatten().for_each(std::task::Waker::wake);
         if is_reply {
             self.conclude(place, Outcome::Answered(Ok(Reply::Done)));
         }
+    }
+
+    pub(crate) fn take_large_gets(&self) -> BTreeSet<Place> {
+        std::mem::take(&mut self.state.lock().large_gets)
     }
 
     pub(crate) fn tell(&self, event: Event) {

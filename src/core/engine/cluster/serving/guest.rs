@@ -6,10 +6,12 @@
 
 use crate::cluster::client::context::ClientContext;
 use crate::cluster::client::forwarded::Forwarded;
+use crate::cluster::format::SIXTEENTH_FORMAT;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::wire::held::{HeldDeliveries, Removal, is_browsed};
 use crate::cluster::wire::{FromGuest, Reader, Record, ToGuest, held};
 use crate::queue::QueueCell;
+use crate::runtime::Charge;
 use crate::services::Services;
 use crate::session::{Caller, Connection, Consumer, Role};
 use crate::transaction::{SettlementsByQueue, outcome_after};
@@ -32,6 +34,8 @@ pub(crate) struct Guest {
     refused: BTreeMap<SessionId, Refusal>,
     /// For a guest of a group: the highest sequence of each queue that it has delivered since it was last asked.
     delivered: Option<BTreeMap<QueueId, Sequence>>,
+    /// Large answers to Gets that the client has not taken. `None` if its node is too old to report that.
+    unread_gets: Option<Charge>,
     ended: bool,
 }
 
@@ -64,6 +68,7 @@ impl Guest {
             held: BTreeMap::new(),
             refused: BTreeMap::new(),
             delivered,
+            unread_gets: (clients.cluster.nodes().format >= SIXTEENTH_FORMAT).then(Charge::default),
             ended: false,
         }
     }
@@ -102,6 +107,7 @@ impl Guest {
                     self.end(SessionEnd::InOrder, now);
                 }
             }
+            ToGuest::Credit(_, 0) => self.unread_gets.iter_mut().for_each(Charge::clear),
             ToGuest::Credit(consumer, bytes) => {
                 let services = self.connection.caller().shared_services();
                 if let Some(consumer) = self.connection.subscriptions().get_mut(consumer) {
@@ -263,6 +269,10 @@ impl Guest {
             connection.taken_events().walk_run(run, |_| ());
             return;
         }
+        if let Some(unread) = self.unread_gets.as_mut().filter(|_| run.is_large_get()) {
+            // The answer is copied into a response, and that into a link's frame.
+            unread.set(connection.caller().outbox().account(), unread.bytes() + 2 * run.cost);
+        }
         let (id, taken_events) = (connection.id(), connection.taken_events());
         let mut highest = None;
         peer.write(|writer| {
@@ -316,7 +326,7 @@ impl Guest {
     }
 
     pub(crate) fn end(&mut self, end: SessionEnd, now: Time) {
-        self.ended = true;
+        (self.ended, self.unread_gets) = (true, None);
         let held = self.take_held(SessionId(0), SessionId(u16::MAX));
         self.connection.end(&held, end, now);
     }

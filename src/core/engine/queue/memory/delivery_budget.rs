@@ -129,6 +129,8 @@ impl DeliveryBudget {
                 _ => READ_AHEAD,
             },
             loads_index: !runtime.pressure().memory(),
+            sends_letters: !memory.holds_back_letters(),
+            adds_ids: memory.has_room_for_ids(),
             lacks_bytes: false,
             lacks_entries: false,
         }

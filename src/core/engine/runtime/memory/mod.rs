@@ -40,6 +40,10 @@ pub struct Memory {
     page_out_above: AtomicU64,
     /// What the queues of this broker take whether or not they have messages.
     queue_overhead: MemoryAccount,
+    /// An estimate of the part of message memory that deduplication ids take.
+    ids: MemoryAccount,
+    /// The least message memory since dead letters found it above the threshold. 0 if it is not above.
+    before_letters: AtomicU64,
     delivery_share: AtomicU64,
     max_unsettled: AtomicU64,
     shares_consumers: AtomicBool,
@@ -109,6 +113,33 @@ impl Memory {
 
     pub(crate) fn queue_overhead(&self) -> &MemoryAccount {
         &self.queue_overhead
+    }
+
+    pub(crate) fn ids(&self) -> &MemoryAccount {
+        &self.ids
+    }
+
+    /// Neither consumers nor a purge can free deduplication ids, so they must not suffice to raise the alarm.
+    #[inline]
+    pub(crate) fn has_room_for_ids(&self) -> bool {
+        self.ids.bytes() < self.stop_above() / 2
+    }
+
+    /// Whether dead letters have to wait, because their targets keep them in memory and no alarm blocks them. Letters that
+    /// only replace their originals continue, because they may be the way out of an alarm.
+    #[inline]
+    pub(crate) fn holds_back_letters(&self) -> bool {
+        let (used, mark, before) =
+            (self.used(), self.stop_above(), self.before_letters.load(Ordering::Relaxed));
+        let least = match before {
+            _ if used <= mark => 0,
+            0 => used,
+            before => before.min(used),
+        };
+        if least != before {
+            self.before_letters.store(least, Ordering::Relaxed);
+        }
+        least > 0 && (used > least + mark / 8 || self.process.level() >= MemoryLevel::Critical)
     }
 
     /// The bytes of deliveries in transit above which large messages wait.
@@ -262,6 +293,24 @@ mod tests {
             memory.process.set_probe(Box::new(move || Some(process)));
             memory.sample();
             assert_eq!((memory.delivery_share(), memory.max_unsettled()), bounds);
+        }
+    }
+
+    #[test]
+    fn dead_letters_wait_when_memory_keeps_growing_above_the_threshold() {
+        let memory = Memory::new(&Settings { memory_stop_above: 800, ..Settings::default() });
+        for (used, waits) in [
+            (800, false),
+            (2000, false),
+            (1000, false),
+            (1100, false),
+            (1101, true),
+            (1100, false),
+            (0, false),
+            (3000, false),
+        ] {
+            memory.change(used - memory.used().cast_signed());
+            assert_eq!(memory.holds_back_letters(), waits, "at {used}");
         }
     }
 

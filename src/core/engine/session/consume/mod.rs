@@ -93,7 +93,7 @@ impl Consuming<'_> {
     ) -> Result<Arc<ConsumerSettings>, Refusal> {
         let (caller, settings) = (self.caller, Arc::new(settings));
         // A new leader must restore the consumers of other nodes whatever its memory.
-        if !caller.role.is_forwarded() {
+        if caller.role.is_refused_for_memory() {
             caller.services.runtime().check_memory(MemoryLevel::Exhausted)?;
         }
         let window = self.sessions.open(session).window.as_ref().map(|(window, _)| Arc::clone(window));

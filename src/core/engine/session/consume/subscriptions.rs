@@ -110,6 +110,8 @@ pub(crate) struct Subscriptions {
     cancelled: Vec<(SessionId, ConsumerId)>,
     /// The consumers that may have credit to return, so that idle consumers cost nothing.
     credit_due: Vec<ConsumerId>,
+    /// Whether the large answer to a Get was encoded since credit was last returned.
+    has_large_get: bool,
     /// Whether all deliveries are stopped because the connection is closing.
     is_leaving: bool,
     /// The number of consumers and gets so far, up to 255. With only one, settlements need not be told apart.
@@ -245,6 +247,7 @@ impl Subscriptions {
         returns_credit: bool,
         account: &MemoryAccount,
     ) -> Option<&Consumer> {
+        self.has_large_get |= run.is_large_get();
         let index = self.index(run.consumer?)?;
         let consumer = &mut self.consumers[index];
         let was_due = consumer.is_credit_due();
@@ -274,6 +277,9 @@ impl Subscriptions {
     /// Returns the credit for sent bytes, in portions of at least half a window.
     #[inline]
     pub(crate) fn return_credit(&mut self, caller: &Caller, dispatcher: &dyn Dispatcher, now: Time) {
+        if std::mem::take(&mut self.has_large_get) {
+            dispatcher.report_read_gets(caller.id);
+        }
         for id in self.credit_due.drain(..) {
             let index = self.consumers.binary_search_by_key(&id, |consumer| consumer.id).ok();
             let Some(consumer) = index.map(|at| &mut self.consumers[at]).filter(|it| it.is_credit_due())

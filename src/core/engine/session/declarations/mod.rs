@@ -127,8 +127,7 @@ impl Declarations<'_> {
                 | Request::BindAlone(_)
                 | Request::ReplaceBindings { .. }
         );
-        // The node of a forwarded request has checked its own memory, and every node has the whole topology.
-        if adds && !decision.commands.is_empty() && !self.caller.role.is_forwarded() {
+        if adds && !decision.commands.is_empty() && self.caller.role.is_refused_for_memory() {
             services.runtime().check_memory(MemoryLevel::Critical)?;
         }
         Ok(decision)

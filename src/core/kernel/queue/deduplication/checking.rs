@@ -16,6 +16,9 @@ use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+/// The ids that a queue may remember however many the other queues have.
+const LEAST_IDS: u64 = 256;
+
 /// A set of ids that are not known yet. It is small and short-lived, so a part of the digest serves as the hash.
 #[derive(Debug, Default)]
 struct PendingIds(HashTable<Id>);
@@ -209,7 +212,11 @@ impl Queue {
     }
 
     fn announce<L: CommandLog, W>(&mut self, ids: Vec<Option<Id>>, turn: &mut Turn<'_, L, W>) {
-        if let Some(retention) = self.retention().filter(|_| ids.iter().any(Option::is_some)) {
+        if let Some(mut retention) = self.retention().filter(|_| ids.iter().any(Option::is_some)) {
+            if !turn.effects.allowance.adds_ids {
+                // The bound is logged, so that all replicas forget the same ids.
+                retention.max_ids = retention.max_ids.min(self.known_ids().max(LEAST_IDS));
+            }
             let proposed = &mut self.lead_ids(turn).proposed;
             ids.iter().flatten().for_each(|id| proposed.insert(*id));
             self.log_ids(

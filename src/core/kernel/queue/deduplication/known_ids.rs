@@ -148,7 +148,7 @@ impl KnownIds {
         while self.list.pop_front_if(|known| known.is_forgotten()).is_some() {
             self.first = self.first.wrapping_add(1);
         }
-        let is_oversized = self.list.is_empty() && self.list.capacity() > MAX_EXCESS;
+        let is_oversized = self.list.capacity() > 4 * self.list.len() + MAX_EXCESS;
         if is_oversized || self.list.len() > 2 * self.index.len() + MAX_EXCESS {
             let list = std::mem::take(self).list;
             list.into_iter().filter(|known| !known.is_forgotten()).for_each(|known| self.push(known));

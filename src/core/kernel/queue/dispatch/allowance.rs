@@ -25,7 +25,11 @@ pub struct Allowance {
     pub read_ahead: usize,
     /// Whether the queue may load pages of entries for a feature that looks beyond its front.
     pub loads_index: bool,
-    /// Set by the queue if `large_bytes`, `largest` or `is_open` has held a message back.
+    /// Whether expired messages may become dead letters.
+    pub sends_letters: bool,
+    /// Whether the queue may remember more deduplication ids than it does now.
+    pub adds_ids: bool,
+    /// Set by the queue if `large_bytes`, `largest`, `is_open` or `sends_letters` has held a message back.
     pub lacks_bytes: bool,
     /// Set by the queue if `max_unsettled` or `loads_index` has held something back.
     pub lacks_entries: bool,
@@ -41,6 +45,8 @@ impl Default for Allowance {
             max_unsettled: u64::MAX,
             read_ahead: READ_AHEAD,
             loads_index: true,
+            sends_letters: true,
+            adds_ids: true,
             lacks_bytes: false,
             lacks_entries: false,
         }
@@ -64,6 +70,12 @@ impl Allowance {
     pub(crate) fn admits_any(&mut self) -> bool {
         self.lacks_bytes |= !self.is_open;
         self.is_open
+    }
+
+    /// Whether an expired message may become a dead letter.
+    pub(crate) fn admits_letter(&mut self) -> bool {
+        self.lacks_bytes |= !self.sends_letters;
+        self.sends_letters
     }
 
     /// Whether a message of this size may go, provided that [`Allowance::admits_any`].

@@ -435,6 +435,13 @@ impl DeliveryBatch {
 }
 
 impl Run {
+    /// Whether this is the answer to a Get with a [large](crate::queue::LARGE_MESSAGE) message.
+    #[inline]
+    #[must_use]
+    pub fn is_large_get(&self) -> bool {
+        self.consumer.is_none() && self.cost > u64::from(crate::queue::LARGE_MESSAGE)
+    }
+
     /// A delivery of this run, without a message yet.
     #[must_use]
     pub fn delivery<'a>(&self) -> Delivery<'a> {

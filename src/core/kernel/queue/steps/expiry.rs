@@ -121,9 +121,10 @@ impl Queue {
     ) -> bool {
         let entry = self.state.contents.at(entry_index);
         // A dead letter is a copy, also of a message that many queues share. Reading a message reserves its bytes.
-        let is_copied = self.state.limits.dead_letter_exchange.is_some()
-            && !matches!(entry.location, MessageLocation::Stored);
+        let is_letter = self.state.limits.dead_letter_exchange.is_some();
+        let is_copied = is_letter && !matches!(entry.location, MessageLocation::Stored);
         self.may_expire(1)
+            && (!is_letter || turn.effects.allowance.admits_letter())
             && (!is_copied || turn.effects.allowance.reserve(entry.size))
             && self.expire_at_once(entry_index, turn)
     }

@@ -111,6 +111,7 @@ impl Reader {
             until,
             not_before: self.not_before,
             bytes,
+            is_early: !self.ahead.is_empty(),
         }
     }
 

@@ -129,7 +129,7 @@ impl Readers {
                     self.buffered < SHARED_READS * allowance.read_ahead && allowance.large_bytes > 0;
                 let wants_more = match reader.ahead.as_slices() {
                     ([], []) => dispatch.consumers.at(*index).is_some_and(|consumer| consumer.can_take()),
-                    ([only], []) => has_room && only.memory() <= 4 * LARGE_READ,
+                    ([only], []) => has_room && !only.precedes_large && only.memory() <= 4 * LARGE_READ,
                     _ => false,
                 };
                 let wants_more = wants_more && (reader.failed_reads == 0 || reader.ahead.is_empty());
@@ -157,7 +157,7 @@ impl Readers {
         self.buffered = self.buffered.saturating_sub(read.wanted.bytes);
         let Some(reader) = self.get_mut(read.slot) else { return true };
         reader.is_reading = false;
-        let Some(buffer) = buffer.filter(|buffer| buffer.end > buffer.from) else {
+        let Some(buffer) = buffer.filter(|buffer| buffer.end > buffer.from || buffer.precedes_large) else {
             reader.failed_reads = reader.failed_reads.saturating_add(1);
             // The reader first gets the messages before the unreadable one.
             return reader.failed_reads < READ_ATTEMPTS || !reader.ahead.is_empty();

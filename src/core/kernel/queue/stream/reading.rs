@@ -36,27 +36,34 @@ pub(super) struct Wanted {
     /// The first sequence that is not durable.
     pub(super) until: Sequence,
     pub(super) not_before: Time,
-    /// The last message may exceed this.
+    /// The last message may exceed this. A message that is longer by itself is read alone, when the reader needs it.
     pub(super) bytes: usize,
+    /// Whether the reader still has earlier messages.
+    pub(super) is_early: bool,
 }
 
 impl StreamRead {
     /// Chooses the messages to read among the entries of the source, and returns an empty buffer for them.
     #[must_use]
     pub fn plan(&self, entries: &[SavedEntry]) -> (Vec<Fetch>, ReadAhead) {
-        let Wanted { from, until, not_before, bytes } = self.wanted;
-        let (mut fetches, mut planned, mut end) = (Vec::new(), 0, from);
+        let Wanted { from, until, not_before, bytes, is_early } = self.wanted;
+        let (mut fetches, mut planned, mut buffer) = (Vec::new(), 0, ReadAhead::new(from));
         for entry in &entries[entries.partition_point(|entry| entry.sequence < from)..] {
             if planned >= bytes || entry.sequence >= until {
                 break;
             }
-            end = Sequence(entry.sequence.0 + 1);
             if let (true, SavedMessage::Stored { length }) = (entry.expires >= not_before, &entry.message) {
+                // Each reader would keep its own copy for as long as its client works on the earlier messages.
+                if *length as usize > bytes && (is_early || planned > 0) {
+                    buffer.precedes_large = true;
+                    break;
+                }
                 fetches.push(Fetch { sequence: entry.sequence, position: entry.position, length: *length });
                 planned += *length as usize + FETCH_COST;
             }
+            buffer.end = Sequence(entry.sequence.0 + 1);
         }
-        (fetches, ReadAhead::new(from, end))
+        (fetches, buffer)
     }
 }
 
@@ -66,12 +73,14 @@ pub struct ReadAhead {
     pub(super) from: Sequence,
     /// The sequence after the last entry that the buffer covers.
     pub(super) end: Sequence,
+    /// Whether the next message is too large to be read ahead. The buffer may then be empty.
+    pub(super) precedes_large: bool,
     messages: DeliveryBatch,
     cursor: DeliveryCursor,
 }
 
 impl ReadAhead {
-    fn new(from: Sequence, end: Sequence) -> ReadAhead {
+    fn new(from: Sequence) -> ReadAhead {
         let mut messages = DeliveryBatch::default();
         messages.begin(Run {
             queue: QueueId(0),
@@ -84,7 +93,7 @@ impl ReadAhead {
             count: 0,
             cost: 0,
         });
-        ReadAhead { from, end, messages, cursor: DeliveryCursor::default() }
+        ReadAhead { from, end: from, precedes_large: false, messages, cursor: DeliveryCursor::default() }
     }
 
     /// Adds a message. Messages must be added in the order of their sequences.
@@ -94,7 +103,7 @@ impl ReadAhead {
 
     /// Ends the buffer before a message that cannot be read, so that the reader does not skip that message.
     pub fn end_before(&mut self, sequence: Sequence) {
-        self.end = self.end.min(sequence);
+        (self.end, self.precedes_large) = (self.end.min(sequence), false);
     }
 
     /// Passes the next message to `take`, and removes it if that returns true. Returns `None` at the end.
