@@ -210,8 +210,8 @@ pub(crate) struct Connections {
     described: Notify,
     /// Bytes of messages that have not arrived completely, over all connections.
     arriving: AtomicU64,
-    /// The connection that was last told to close because of these bytes. Rank: above `open`.
-    closing_for_memory: Mutex<Option<Arc<Entry>>>,
+    /// The connections that were told to close because of these bytes, and still hold some. Rank: above `open`.
+    closing_for_memory: Mutex<Vec<Arc<Entry>>>,
     /// Whether the broker is shutting down.
     draining: AtomicBool,
     pub(crate) large_senders: large_senders::LargeSenders,
@@ -317,13 +317,13 @@ impl Connections {
     fn close_largest_sender(&self, total: u64, most: u64) {
         let share = |entry: &Arc<Entry>| entry.arriving.load(Ordering::Relaxed);
         let mut closing = self.closing_for_memory.lock();
-        if total.saturating_sub(closing.as_ref().map_or(0, share)) <= most {
+        closing.retain(|entry| share(entry) > 0);
+        if total.saturating_sub(closing.iter().map(share).sum()) <= most {
             return;
         }
-        let others =
-            self.all().into_iter().filter(|entry| closing.as_ref().is_none_or(|it| it.id != entry.id));
+        let others = self.all().into_iter().filter(|entry| closing.iter().all(|it| it.id != entry.id));
         let Some(largest) = others.max_by_key(share) else { return };
-        *closing = Some(Arc::clone(&largest));
+        closing.push(Arc::clone(&largest));
         drop(closing);
         largest.outbox.send_urgently(Event::Close { reason: CloseReason::ArrivingMessages(most) });
     }
