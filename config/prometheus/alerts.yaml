@@ -57,7 +57,7 @@ groups:
           summary: "{{ $value }} publishers on {{ or $labels.pod $labels.instance }} are waiting for disk writes"
           runbook: docs/operating/alerts.md#fairleaddiskslow
       - alert: FairleadDiskStalled
-        expr: fairlead_journal_unsynced_seconds >= 10
+        expr: fairlead_journal_unsynced_seconds >= 8 and fairlead_disk_alarm == 0
         for: 1m
         labels: {severity: critical}
         annotations:

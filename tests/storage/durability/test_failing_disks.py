@@ -52,7 +52,7 @@ def test_a_disk_that_hangs_is_reported_until_it_responds(node, queue):
         channel.basic_publish("", queue, b"waits", PERSISTENT)
         assert pump_until(channel.connection, lambda: notices, "connection.blocked") == ["the disk does not respond"]
         until(lambda: reports() == (["disk_stalled"], ["disk_stalled"]), "health and the findings name the disk")
-        assert metric(node, "unsynced_seconds") >= 10
+        assert metric(node, "unsynced_seconds") >= 8
         assert "the disk does not respond" in node.log()
     pump_until(channel.connection, lambda: notices[-1] == "unblocked", "connection.unblocked")
     until(lambda: reports() == ([], []) and metric(node, "unsynced_seconds") == 0, "the reports end")

@@ -5,8 +5,8 @@ use fairlead_journal::{Position, Space};
 use fairlead_kernel::Time;
 use std::time::Duration;
 
-/// The disk counts as stalled from this age on.
-const STALLED_AFTER: Duration = Duration::from_secs(10);
+/// The disk counts as stalled from this age on. With the intervals of the checks, findings then follow within 15 s.
+const STALLED_AFTER: Duration = Duration::from_secs(8);
 /// A longer time between two checks means that the process was paused or the clock was stepped.
 const LONGEST_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -16,6 +16,7 @@ pub(super) struct UnsyncedWrites {
     end: u64,
     age: Duration,
     checked_at: Time,
+    is_stalled: bool,
 }
 
 impl UnsyncedWrites {
@@ -32,19 +33,18 @@ impl UnsyncedWrites {
 impl Store {
     /// Updates and returns the age. It must be called at least once per second.
     pub(crate) fn check_unsynced(&self, now: Time) -> Duration {
-        let next = self.journal.next();
-        // Writes that wait for free space have their own alarm.
-        let durable = if self.space() == Space::Full { next } else { self.durable() };
+        let (next, durable, is_full) = (self.journal.next(), self.durable(), self.space() == Space::Full);
         let mut writes = self.unsynced.lock();
-        let before = writes.age;
         writes.update(durable, next, now);
-        let age = writes.age;
+        // Writes that wait for free space have their own alarm.
+        let (age, is_stalled) = (writes.age, writes.age >= STALLED_AFTER && !is_full);
+        let was_stalled = std::mem::replace(&mut writes.is_stalled, is_stalled);
         drop(writes);
-        match (before >= STALLED_AFTER, age >= STALLED_AFTER) {
+        match (was_stalled, is_stalled) {
             (false, true) => {
                 tracing::warn!(seconds = age.as_secs(), "the disk does not respond: a write is not synced")
             }
-            (true, false) => tracing::info!(seconds = before.as_secs(), "the disk responds again"),
+            (true, false) => tracing::info!("the disk responds again"),
             _ => {}
         }
         age
@@ -56,7 +56,7 @@ impl Store {
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
-        self.unsynced_for() >= STALLED_AFTER
+        self.unsynced.lock().is_stalled
     }
 }
 

@@ -163,6 +163,11 @@ fn a_full_disk_confirms_nothing_loses_nothing_and_goes_on_when_there_is_room() {
     }
     opened.look();
     assert_eq!((opened.broker.blocked(), reasons(&opened.broker)), (Some(LOW_ON_DISK), vec!["disk_alarm"]));
+    // Leaders hand over by the age of the writes, but a full disk is not reported as one that hangs.
+    let start = opened.broker.clock().now();
+    (0..=12).for_each(|second| _ = opened.broker.run_due(start.after(Duration::from_secs(second))));
+    assert!(opened.broker.reports().journal().unwrap().unsynced_seconds >= 10.0);
+    assert_eq!(reasons(&opened.broker), ["disk_alarm"]);
     told += confirmed(&client.receive().1);
     assert!(told < published, "what is not on disk is not confirmed");
     assert!(opened.broker.reports().journal().unwrap().pending_bytes > 0);
@@ -318,16 +323,16 @@ fn a_disk_that_hangs_blocks_publishers_until_it_responds() {
     let mut client = opened.client();
     assert_eq!(publish_persistent(&mut client, 0, 1), []);
     let start = opened.broker.clock().now();
-    for second in 0..=10 {
+    for second in 0..=8 {
         assert_eq!((opened.broker.blocked(), reasons(&opened.broker)), (None, vec![]));
         opened.broker.run_due(start.after(Duration::from_secs(second)));
     }
     assert_eq!(reasons(&opened.broker), ["disk_stalled"]);
-    assert_eq!(opened.broker.reports().journal().unwrap().unsynced_seconds, 10.0);
+    assert_eq!(opened.broker.reports().journal().unwrap().unsynced_seconds, 8.0);
     assert_eq!(client.receive().1, [Event::Blocked { reason: "the disk does not respond" }]);
 
     opened.write();
-    opened.broker.run_due(start.after(Duration::from_secs(11)));
+    opened.broker.run_due(start.after(Duration::from_secs(9)));
     let (_, events) = client.receive();
     assert!(confirmed(&events) == 1 && events.contains(&Event::Unblocked), "{events:?}");
     assert_eq!((opened.broker.blocked(), reasons(&opened.broker)), (None, vec![]));
