@@ -118,7 +118,7 @@ def test_no_container_restarts_beside_a_growing_backlog_and_a_rolling_update(pla
         for _ in range(20):
             backlog.grow()
         note_restarts()
-        cluster.change(config=REMOTE_GUEST | {"memory": {"queue": "17 MiB"}})
+        cluster.namespace.kubectl("annotate", "brokercluster", "cluster", "fairlead.dev/restart=1")
         update = pool.submit(cluster.until_restarted, before)
         # At most 3 GB, so that the backlog fits on the volumes.
         for _ in range(40):
