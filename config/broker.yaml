@@ -267,6 +267,12 @@ journal:
   # connections that have messages waiting, until the disk catches up. Their clients are not notified. `auto` is a
   # sixteenth of memory.limit, and at most 64 MiB. [reload]
   pending: auto
+  # The amount per second that a background scrub reads, to find damage before a message is needed; up to 16 GiB. 0
+  # turns the scrub off.
+  scrub_rate: 4 MiB
+  # The minimum time from the beginning of one pass of the scrub to that of the next; 1 s to 720 h. The first pass
+  # begins a minute after startup, or after this time if it is shorter.
+  scrub_interval: 1 h
 
 # How clients authenticate. [reload]
 authentication:

@@ -15,6 +15,8 @@ from kubernetes.replicas import Cluster, eventually
 from operations.bridges.parts import Relay
 from shop.application import Shop
 from shop.backlog import Backlog
+from shop.clients import Pika
+from shop.services import Consumer
 from support import ROOT, provided
 from support.client import Client
 
@@ -114,6 +116,7 @@ def test_no_container_restarts_beside_a_growing_backlog_and_a_rolling_update(pla
 
     with deployment(cluster) as service, closing(Shop(service)) as shop, ThreadPoolExecutor(1) as pool:
         shop.open()
+        shop.add_consumer(Consumer, Pika, "receipts")
         backlog, before = Backlog(service), cluster.uids()
         for _ in range(20):
             backlog.grow()

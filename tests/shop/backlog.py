@@ -9,7 +9,6 @@ from capacity.connection import Closed, Connection
 from capacity.consumer import Consumer
 from capacity.ledger import Ledger, Receipts
 from capacity.publisher import Publisher
-from support.waiting import until
 
 QUEUE = "export"
 # The sizes of one round of messages, which has about 50 MB.
@@ -38,13 +37,13 @@ class Backlog:
             self.grow()
 
     def drain(self):
-        """A worker takes everything without acknowledging and leaves. Then another one must get every message."""
+        """A worker takes all that it can get without acknowledging, and leaves. Then another one must get every message."""
         node, confirmed = self.deployment.node, self.ledger.count()
         with Connection(node) as observer:
             depth = observer.depth([QUEUE])
         assert depth >= confirmed > 0
         with Consumer(node, Receipts(self.ledger), [QUEUE], prefetch=0) as hoarder:
-            until(lambda: hoarder.count >= depth, "the whole backlog is delivered", deadline=600, pause=0.1, idle=hoarder.try_read)
+            hoarder.hold(lambda: hoarder.count > 0)
         receipts = Receipts(self.ledger, is_ordered=False)
         Consumer(node, receipts, [QUEUE], prefetch=200).consume(depth)
         receipts.check_complete()

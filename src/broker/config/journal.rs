@@ -3,8 +3,10 @@
 
 use crate::config::yaml::section::Section;
 use crate::config::yaml::units::show_bytes;
-use crate::config::yaml::values::{automatic, integer, size};
+use crate::config::yaml::values::{automatic, duration, integer, size};
 use fairlead_journal::Options;
+use std::ops::RangeInclusive;
+use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
@@ -16,8 +18,9 @@ const SEGMENT_SIZE: (u64, u64) = (8 * MIB, 128 * MIB);
 const SPARE_SEGMENTS: u64 = 4;
 const KEEP_FREE: u64 = 256 * MIB;
 const STOP_BELOW: u64 = GIB;
+const SCRUB_INTERVAL: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(30 * 86_400);
 
-/// The section `journal`. `None` stands for `auto`. All values except the count are in bytes.
+/// The section `journal`. `None` stands for `auto`. Sizes are in bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Journal {
     /// The size of a segment file.
@@ -30,6 +33,10 @@ pub struct Journal {
     pub stop_publishers_below: Option<u64>,
     /// How much may wait for the disk while publishers are still read.
     pub pending: Option<u64>,
+    /// The bytes per second that the scrub reads. 0 turns it off.
+    pub scrub_rate: u64,
+    /// The least time between the beginnings of two passes of the scrub.
+    pub scrub_interval: Duration,
 }
 
 impl Journal {
@@ -40,6 +47,8 @@ impl Journal {
             keep_free: section.required("keep_free", automatic(size(0..=TIB))),
             stop_publishers_below: section.required("stop_publishers_below", automatic(size(0..=16 * TIB))),
             pending: section.required("pending", automatic(size(MIB..=64 * GIB))),
+            scrub_rate: section.required("scrub_rate", size(0..=16 * GIB)),
+            scrub_interval: section.required("scrub_interval", duration(SCRUB_INTERVAL)),
         };
         if let (Some(keep), Some(stop)) = (journal.keep_free, journal.stop_publishers_below)
             && stop < keep
@@ -75,6 +84,8 @@ impl Journal {
             spares_most: self.spare_segments.map_or_else(spares, |count| count as usize),
             keep_free,
             low_below,
+            scrub_rate: self.scrub_rate,
+            scrub_interval: self.scrub_interval,
             ..Options::default()
         }
     }
@@ -90,6 +101,8 @@ mod tests {
         keep_free: None,
         stop_publishers_below: None,
         pending: None,
+        scrub_rate: 0,
+        scrub_interval: Duration::ZERO,
     };
 
     #[track_caller]

@@ -126,15 +126,35 @@ pub enum ReadError {
         /// What should be there, and what was found.
         expected: String,
     },
+    /// The disk has refused to read the record several times, although it reads other data.
+    #[error("{file} is unreadable at offset {offset}: {source}")]
+    BadSector {
+        /// The name of the file.
+        file: String,
+        /// The offset in the file.
+        offset: u64,
+        /// The system's error.
+        source: io::Error,
+    },
     /// No segment has this position. The record was released, or never appended.
     #[error("no segment contains position {0}")]
     NotFound(Position),
 }
 
+impl ReadError {
+    /// Whether the record's place on the disk is damaged, so that only another copy of the record can help.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        matches!(self, ReadError::Corrupt { .. } | ReadError::BadSector { .. })
+    }
+}
+
 impl From<ReadError> for Error {
     fn from(error: ReadError) -> Self {
         match error {
-            ReadError::Io { file, source } => Self::Io { action: "reading", file, source },
+            ReadError::Io { file, source } | ReadError::BadSector { file, source, .. } => {
+                Self::Io { action: "reading", file, source }
+            }
             ReadError::Corrupt { file, offset, expected } => Self::Corrupt { file, offset, expected },
             ReadError::NotFound(position) => Self::Missing {
                 file: "a segment".to_owned(),

@@ -199,22 +199,29 @@ pub fn decode_record(bytes: &[u8], position: u64) -> Result<(RecordHeader, &[u8]
     if expected != found {
         return Err(Fault::Checksum { expected, found });
     }
+    Ok((decode_header(&header)?, payload))
+}
+
+/// The fields of a record header, whatever its checksum is.
+///
+/// # Errors
+/// The class or the flags are unknown.
+#[inline]
+pub fn decode_header(bytes: &[u8; RECORD_HEADER]) -> Result<RecordHeader, Fault> {
     let (flags, class) = (bytes[29], bytes[30]);
     let unknown = Fault::Unknown { class, flags };
     if flags > 1 || bytes[31] != 0 {
         return Err(unknown);
     }
-    let class = Class::of(class).ok_or(unknown)?;
-    let header = RecordHeader {
+    Ok(RecordHeader {
         length: u32_at(bytes, 0),
-        position,
+        position: u64_at(bytes, 8),
         stream: u64_at(bytes, 16),
         epoch: u32_at(bytes, 24),
         kind: bytes[28],
         live: flags & 1 == 1,
-        class,
-    };
-    Ok((header, payload))
+        class: Class::of(class).ok_or(unknown)?,
+    })
 }
 
 /// What a batch header says of everything before it.

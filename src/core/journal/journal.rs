@@ -19,6 +19,7 @@ use crate::ids::{Kind, Position, StreamId};
 use crate::options::Options;
 use crate::recovery::scan::Reader;
 use crate::segments::keeper::FilePool;
+use crate::segments::scrub::with_retries;
 use crate::segments::{LiveCounts, SegmentTable, State};
 use crate::statistics::{Statistics, WriterStatistics};
 use crate::writer::append_buffer::AppendBuffer;
@@ -120,6 +121,8 @@ pub(crate) struct Shared {
     pub free_bytes: AtomicU64,
     /// The number of reads that failed.
     pub read_errors: AtomicU64,
+    /// The bytes that the scrub has checked.
+    pub scrubbed: AtomicU64,
     pub failed: AtomicBool,
     pub closed: AtomicBool,
     pub writer_statistics: Mutex<WriterStatistics>,
@@ -279,13 +282,13 @@ impl Journal {
     /// memory. For others this blocks, so call it on a thread that may block.
     ///
     /// The position must be that of a record that was appended since the journal was opened, or given back by
-    /// opening it. A released record may be found damaged, because its segment is used again.
+    /// opening it. Damage marks the record's segment; see [`Journal::damaged_segments`].
     ///
     /// # Errors
     /// The disk fails, the record is damaged, or no record has this position. Other records may still be readable.
     pub fn read(&self, position: Position) -> Result<Bytes, ReadError> {
         self.find_and_read(position).inspect_err(|error| match error {
-            ReadError::Io { .. } | ReadError::Corrupt { .. } => {
+            ReadError::Io { .. } | ReadError::Corrupt { .. } | ReadError::BadSector { .. } => {
                 self.shared.read_errors.fetch_add(1, Ordering::Relaxed);
             }
             // The record was released meanwhile, or its copy was.
@@ -301,7 +304,25 @@ impl Journal {
             return Ok(payload);
         }
         let segment = self.shared.table.read().find(at).cloned().ok_or(ReadError::NotFound(position))?;
-        segment.read(at)
+        segment.read(at).map_err(|error| match error {
+            // The file was used again during the read.
+            _ if self.shared.table.read().find(at).is_none() => ReadError::NotFound(position),
+            error => segment.note_if_damage(error),
+        })
+    }
+
+    /// Like [`Journal::read`], but tries again if the disk refuses.
+    ///
+    /// # Errors
+    /// Those of [`Journal::read`]. A refusal is [`ReadError::BadSector`] if it concerns only this place.
+    pub fn read_with_retries(&self, position: Position) -> Result<Bytes, ReadError> {
+        with_retries(|| self.read(position)).map_err(|error| {
+            let segment = self.shared.table.read().find(position.0).cloned();
+            match segment {
+                Some(segment) => segment.diagnose(position.0, error),
+                None => error,
+            }
+        })
     }
 
     /// Give the payloads of many records to `each`, in the order in which the positions are given. This does

@@ -35,6 +35,13 @@ pub struct Options {
     /// With fewer free bytes, the space is [`crate::Space::Low`]. It is enough again when a sixteenth more is
     /// free.
     pub low_below: u64,
+    /// The bytes per second at which the owner should [scrub](crate::Journal::scrub) the journal. 0 is never.
+    pub scrub_rate: u64,
+    /// The least time from the beginning of one pass of the scrub to that of the next.
+    pub scrub_interval: Duration,
+    /// Whether opening skips whatever is damaged or missing, and reports it to [`Replay::skipped`](crate::Replay::skipped).
+    /// The journal can then only be read, so the backend must discard changes.
+    pub salvages: bool,
     /// Shows how far opening has come.
     pub progress: Progress,
 }
@@ -52,6 +59,9 @@ impl Default for Options {
             spare_for: Duration::from_secs(60),
             keep_free: 256 << 20,
             low_below: 1 << 30,
+            scrub_rate: 4 << 20,
+            scrub_interval: Duration::from_secs(3600),
+            salvages: false,
             progress: Progress::default(),
         }
     }

@@ -93,6 +93,8 @@ pub struct Statistics {
     pub free_bytes: u64,
     /// Reads that failed or found damage since the journal was opened.
     pub read_errors: u64,
+    /// The bytes that the scrub has checked.
+    pub scrubbed_bytes: u64,
     /// How long opening took.
     pub recovery: Duration,
     /// Records that opening gave back, without checkpoints.
@@ -112,6 +114,7 @@ impl Statistics {
             durable: Position(shared.durable.load(Ordering::Acquire)),
             active_segments: 0,
             sealed_segments: 0,
+            scrubbed_bytes: shared.scrubbed.load(Ordering::Relaxed),
             spare_segments: shared.spare_files.load(Ordering::Relaxed),
             live_records: 0,
             live_bytes: 0,

@@ -105,6 +105,8 @@ pub enum DropReason {
     Moved,
     /// The store can no longer read the message.
     Unreadable,
+    /// The store has found that no replica can read the message.
+    Lost,
 }
 
 /// What a returned delivery means for its message.

@@ -1,7 +1,7 @@
 //! `fairlead-sim`: runs seeds, or one of them with its trace.
 
 use clap::Parser;
-use fairlead_sim::cluster::devices;
+use fairlead_sim::cluster::{damage, devices};
 use fairlead_sim::{Bug, Ran, Seed, Summary, bridge, cluster, run, streams};
 use std::cell::Cell;
 use std::fmt::Debug;
@@ -28,7 +28,10 @@ struct Arguments {
     /// Run clusters with MQTT and STOMP clients only.
     #[arg(long, conflicts_with_all = ["cluster", "bridge", "streams"])]
     devices: bool,
-    /// Number of seeds [default: 10,000 for single brokers, 200 for devices, 1,000 for each other kind].
+    /// Run clusters with damaged records on every replica only.
+    #[arg(long, conflicts_with_all = ["cluster", "bridge", "streams", "devices", "bug"])]
+    damage: bool,
+    /// Number of seeds [default: 10,000 for single brokers, 200 for devices, 100 for damage, 1,000 for each other kind].
     #[arg(long)]
     seeds: Option<u64>,
     /// The first seed.
@@ -163,7 +166,8 @@ fn main() -> ExitCode {
         before(panic);
     }));
     let is_unspecific = arguments.seeds.is_none() && arguments.seed.is_none() && arguments.bug.is_none();
-    let has_kind = arguments.cluster || arguments.bridge || arguments.streams || arguments.devices;
+    let has_kind =
+        arguments.cluster || arguments.bridge || arguments.streams || arguments.devices || arguments.damage;
     let runs_all = is_unspecific && !has_kind;
     let mut holds = true;
     if !has_kind {
@@ -192,6 +196,11 @@ fn main() -> ExitCode {
         let bug = bug_of(&arguments, &devices::Bug::ALL.map(|(bug, _)| bug));
         let (run, add) = (&|number, keep| devices::run(number, bug, keep), cluster::Counts::add);
         holds &= Simulation { name: "seeds of devices", flags: "--devices --seed", seeds: 200, run, add }
+            .holds(&arguments);
+    }
+    if arguments.damage || (runs_all && (holds || arguments.all)) {
+        let (run, add) = (&damage::run, cluster::Counts::add);
+        holds &= Simulation { name: "seeds of damage", flags: "--damage --seed", seeds: 100, run, add }
             .holds(&arguments);
     }
     if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -28,7 +28,8 @@ impl Choice {
             && self.source.as_ref().is_none_or(|source| *source == backup.source)
     }
 
-    /// The name and the manifest of a complete backup, and the warning about this choice that was printed.
+    /// The name and the manifest of a backup, and the warning about this choice that was printed. A backup that is
+    /// chosen by its name may lack parts.
     pub(super) fn find(
         &self,
         repository: &Repository,
@@ -40,7 +41,6 @@ impl Choice {
             let location = repository.storage.location();
             Reason::BackupNotFound.because(format!("{location} has no complete backup with the name {name}"))
         })?;
-        repository.check_parts(&name, &manifest)?;
         Ok((name, manifest, warning))
     }
 

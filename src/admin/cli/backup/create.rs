@@ -85,7 +85,7 @@ impl Create {
         let pruned = self.keep.map_or(Ok(()), |keep| repository.prune(inventory?, &backup, keep.get()));
         let warning = pruned.err().map(|it| shortened(&format!("cannot delete old backups: {}", it.message)));
         warning.iter().for_each(|warning| eprintln!("warning: {warning}"));
-        Ok(Outcome { backup, location: repository.storage.location(), warning, other_data })
+        Ok(Outcome { backup, location: repository.storage.location(), warning, other_data, skipped: None })
     }
 
     fn find_or_create(

@@ -144,12 +144,16 @@ impl Backup {
                     .because(format!("cannot write the result to {}: {error}", file.display()))
             })
         });
-        let Outcome { backup, location, .. } = result?;
+        let Outcome { backup, location, skipped, .. } = result?;
         written?;
         if self.json {
             return Ok(json);
         }
         let (name, bytes, time, source) = (backup.name, backup.bytes, backup.started_at, backup.source);
-        Ok(format!("{done} the backup {name} in {location}: {bytes} bytes of {source}, as of {time}\n"))
+        let without = skipped.map(|it| format!(", without the contents of {} damaged places", it.places));
+        let without = without.unwrap_or_default();
+        Ok(format!(
+            "{done} the backup {name} in {location}: {bytes} bytes of {source}, as of {time}{without}\n"
+        ))
     }
 }

@@ -21,6 +21,17 @@ pub(super) struct Outcome {
     pub(super) warning: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) other_data: Option<OtherData>,
+    /// What a restore has left out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) skipped: Option<SkippedTotals>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct SkippedTotals {
+    /// The number of damaged places.
+    pub(super) places: usize,
+    /// The messages that are known to be lost.
+    pub(super) messages: u64,
 }
 
 /// The kinds of failure. docs/reference/command-line.md describes them.

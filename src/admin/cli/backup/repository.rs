@@ -78,14 +78,24 @@ impl Repository {
         (name, manifest): (&str, &Manifest),
         part: Part,
     ) -> Result<Vec<u8>, Failure> {
+        let (bytes, damage) = self.read_part_as_it_is((name, manifest), part)?;
+        damage.map_or(Ok(bytes), Err)
+    }
+
+    /// Reads what the storage has of a part, and says what is wrong with that.
+    pub(super) fn read_part_as_it_is(
+        &self,
+        (name, manifest): (&str, &Manifest),
+        part: Part,
+    ) -> Result<(Vec<u8>, Option<Failure>), Failure> {
         let key = manifest::part_name(part.number);
-        let bytes = self.storage.get(&format!("{name}/{}/{key}", manifest.parts))?;
-        let bytes = bytes.ok_or_else(|| damaged(name, format!("part {key} is missing")))?;
+        let Some(mut bytes) = self.storage.get(&format!("{name}/{}/{key}", manifest.parts))? else {
+            return Ok((Vec::new(), Some(damaged(name, format!("part {key} is missing")))));
+        };
         let expected = &manifest.files[part.file].sha256[(part.offset / manifest::PART_BYTES) as usize];
-        if bytes.len() as u64 != part.length || manifest::checksum(&bytes) != *expected {
-            return Err(damaged(name, format!("the checksum of part {key} does not match")));
-        }
-        Ok(bytes)
+        let is_intact = bytes.len() as u64 == part.length && manifest::checksum(&bytes) == *expected;
+        bytes.truncate(part.length as usize);
+        Ok((bytes, (!is_intact).then(|| damaged(name, format!("the checksum of part {key} does not match")))))
     }
 
     pub(super) fn inventory(&self) -> Result<Inventory, Failure> {

@@ -6,16 +6,16 @@
 use super::LOCATION_HELP;
 use super::choice::Choice;
 use super::manifest::{self, Manifest, damaged};
-use super::outcome::{Failure, Outcome, Reason, printable};
+use super::outcome::{Failure, Outcome, Reason, SkippedTotals, printable};
 use super::repository::Repository;
 use super::storage;
 use super::transfer::Transfer;
 use super::verify::{check_journal, journals, refusal};
-use crate::journal::{READERS, progress};
+use crate::journal::{READERS, describe_skipped, progress};
 use clap::Args;
-use fairlead_engine::cluster::{MergeError, merge_backup};
+use fairlead_engine::cluster::{MergeError, Skipped, merge_backup, salvage_queues};
 use fairlead_engine::{JOURNAL_FOLDER, mark_as_copy};
-use fairlead_journal::{Backend, Folder, ReadOnlyFolder, Stopped};
+use fairlead_journal::{Backend, Error, Folder, ReadOnlyFolder, Stopped};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -37,6 +37,9 @@ pub(super) struct Restore {
     directory: PathBuf,
     #[command(flatten)]
     choice: Choice,
+    /// Restore what can be read and list the rest, instead of failing for a damaged backup
+    #[arg(long)]
+    skip_damaged: bool,
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Failure + use<> {
@@ -119,20 +122,23 @@ impl Restore {
     fn restore(&self, location: String, work: &Path) -> Result<Outcome, Failure> {
         let repository = Repository::open(&self.location)?;
         let (name, manifest, warning) = self.choice.find(&repository)?;
-        let outcome = Outcome { backup: manifest.summary(&name), location, warning, other_data: None };
-        check_space(work, outcome.backup.bytes)?;
+        // Each record has a checksum of its own, by which the intact ones of a damaged part are found.
+        let uses_damaged_parts = self.skip_damaged || manifest.nodes > 0;
+        if !uses_damaged_parts {
+            repository.check_parts(&name, &manifest)?;
+        }
+        let backup = manifest.summary(&name);
+        check_space(work, backup.bytes)?;
         let (copy, merged) = (work.join("copy"), work.join("merged"));
-        download(&repository, (&name, &manifest), &copy)?;
-        let journal = if manifest.nodes == 0 {
-            eprintln!("checking the journal");
-            let backend = ReadOnlyFolder::new(copy.join(JOURNAL_FOLDER));
-            check_journal(&backend, &manifest, JOURNAL_FOLDER)
-                .map_err(|error| refusal(&name, JOURNAL_FOLDER, &error))?;
-            copy.join(JOURNAL_FOLDER)
-        } else {
-            merge((&name, &manifest), &copy, &merged)?;
-            merged.join(JOURNAL_FOLDER)
-        };
+        download(&repository, (&name, &manifest), &copy, uses_damaged_parts)?;
+        let (directory, skipped) = self.build((&name, &manifest), &copy, &merged)?;
+        skipped.iter().for_each(|skipped| eprintln!("{}", describe_skipped(skipped)));
+        let messages = skipped.iter().filter_map(|it| it.messages).sum();
+        let skipped = (!skipped.is_empty()).then_some(SkippedTotals { places: skipped.len(), messages });
+        let (journal, outcome) = (
+            directory.join(JOURNAL_FOLDER),
+            Outcome { backup, location, warning, other_data: None, skipped },
+        );
         mark_as_copy(&journal).map_err(failed("mark", &journal))?;
         let receipt = self.directory.join(RECEIPT);
         let written =
@@ -144,6 +150,39 @@ impl Restore {
         sync(&self.directory)?;
         eprintln!("any stored bridges will start paused; `fairlead ctl bridges resume --all` starts them");
         Ok(outcome)
+    }
+
+    /// Checks the downloaded `copy`. Returns the directory with the journal to use, and what that lacks.
+    fn build<'p>(
+        &self,
+        (name, manifest): (&str, &Manifest),
+        copy: &'p Path,
+        target: &'p Path,
+    ) -> Result<(&'p Path, Vec<Skipped>), Failure> {
+        if manifest.nodes > 0 {
+            check_formats((name, manifest), copy)?;
+            let merged = merge_backup(copy, target, self.skip_damaged, READERS, &mut progress());
+            return Ok((target, merged.map_err(|error| failure_of(name, error))?.skipped));
+        }
+        eprintln!("checking the journal");
+        let journal = copy.join(JOURNAL_FOLDER);
+        let Err(error) = check_journal(&ReadOnlyFolder::new(&journal), manifest, JOURNAL_FOLDER) else {
+            return Ok((copy, Vec::new()));
+        };
+        if !self.skip_damaged || matches!(error, Error::Version { .. }) {
+            return Err(refusal(name, JOURNAL_FOLDER, &error));
+        }
+        let salvaged = salvage_queues(&journal, target, false, READERS, &mut progress());
+        let (mut skipped, cause) =
+            (salvaged.map_err(|error| failure_of(name, error))?.skipped, error.to_string());
+        // A salvage takes damage at the very end for an incomplete write.
+        if !skipped.iter().any(|it| it.cause.ends_with(&cause)) {
+            skipped.push(Skipped {
+                cause: format!("records that may have been needed: {cause}"),
+                ..Skipped::default()
+            });
+        }
+        Ok((target, skipped))
     }
 }
 
@@ -161,6 +200,7 @@ fn download(
     repository: &Repository,
     (name, manifest): (&str, &Manifest),
     target: &Path,
+    uses_damaged_parts: bool,
 ) -> Result<(), Failure> {
     let paths = Vec::from_iter(manifest.files.iter().map(|file| target.join(&file.path)));
     let directories = BTreeSet::from_iter(paths.iter().filter_map(|path| path.parent()));
@@ -177,7 +217,14 @@ fn download(
     }
     let parts = Vec::from_iter(manifest::parts_of(&manifest.files));
     Transfer::new("downloaded", manifest.summary(name).bytes).run(&parts, |part| {
-        let (bytes, path) = (repository.read_part((name, manifest), part)?, &paths[part.file]);
+        let ((bytes, damage), path) =
+            (repository.read_part_as_it_is((name, manifest), part)?, &paths[part.file]);
+        match damage {
+            Some(damage) if uses_damaged_parts && path.extension().is_some_and(|it| it == "segment") => {
+                eprintln!("warning: {}", printable(&damage.message));
+            }
+            damage => damage.map_or(Ok(()), Err)?,
+        }
         let file = File::options().write(true).open(path);
         // Syncing each part limits the dirty pages, which count against a container's memory.
         let written =
@@ -187,19 +234,25 @@ fn download(
     directories.into_iter().try_for_each(sync)
 }
 
-fn merge((name, manifest): (&str, &Manifest), copies: &Path, target: &Path) -> Result<(), Failure> {
-    // The merge verifies every record too, but cannot tell a newer format from damage.
+/// A merge cannot tell a newer format from damage.
+fn check_formats((name, manifest): (&str, &Manifest), copies: &Path) -> Result<(), Failure> {
     for journal in journals(manifest) {
-        Stopped::open(&ReadOnlyFolder::new(copies.join(journal)))
-            .map_err(|error| refusal(name, journal, &error))?;
+        if let Err(error @ Error::Version { .. }) = Stopped::open(&ReadOnlyFolder::new(copies.join(journal)))
+        {
+            return Err(refusal(name, journal, &error));
+        }
     }
-    merge_backup(copies, target, READERS, &mut progress()).map(drop).map_err(|error| match error {
+    Ok(())
+}
+
+fn failure_of(name: &str, error: MergeError) -> Failure {
+    match error {
         MergeError::Backup { cause, .. } => damaged(name, cause),
         MergeError::Target(_) | MergeError::Write(_) => {
             let is_full =
                 ["disk is full", "No space left"].iter().any(|words| error.to_string().contains(words));
             let reason = if is_full { Reason::DataDirectoryFull } else { Reason::DataDirectoryError };
-            reason.because(format!("cannot merge the copies of the nodes: {error}"))
+            reason.because(format!("cannot write the data directory: {error}"))
         }
-    })
+    }
 }

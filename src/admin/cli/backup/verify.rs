@@ -26,9 +26,16 @@ impl Verify {
         self.choice.check()?;
         let repository = Repository::open(&self.location)?;
         let (name, manifest, warning) = self.choice.find(&repository)?;
+        repository.check_parts(&name, &manifest)?;
         check_stored(&repository, (&name, &manifest), Box::new(|| Ok(())))?;
         let backup = Summary { verified: true, ..manifest.summary(&name) };
-        Ok(Outcome { backup, location: repository.storage.location(), warning, other_data: None })
+        Ok(Outcome {
+            backup,
+            location: repository.storage.location(),
+            warning,
+            other_data: None,
+            skipped: None,
+        })
     }
 }
 

@@ -1,8 +1,9 @@
 //! The commands that create a data directory: `snapshot`, `merge` and `salvage`.
 
-use super::{Failure, READERS, StoppedJournal};
+use super::{Failure, READERS};
 use crate::api::{Api, Target};
-use fairlead_engine::cluster::{Merged, merge_backup, salvage_queues};
+use fairlead_engine::cluster::{Merged, Skipped, merge_backup, salvage_queues};
+use fairlead_journal::{Backend, ReadOnlyFolder};
 use serde_json::json;
 use std::io::Write;
 use std::path::Path;
@@ -49,36 +50,49 @@ pub(crate) fn progress() -> impl FnMut(&str) {
 }
 
 pub(super) fn merge(
-    backup: &Path,
-    directory: &Path,
+    (backup, directory): (&Path, &Path),
+    skips_damage: bool,
     json: bool,
     out: &mut impl Write,
 ) -> Result<u8, Failure> {
-    let merged = merge_backup(backup, directory, READERS, &mut progress())?;
-    write_merged(&format!("merged the copies of {} nodes", merged.nodes), (merged, directory), json, out)
+    let merged = merge_backup(backup, directory, skips_damage, READERS, &mut progress())?;
+    write_merged(&format!("merged the copies of {} nodes", merged.nodes), (&merged, directory), json, out)
 }
 
-/// `source` stays open, so that its node cannot start meanwhile.
 pub(super) fn salvage(
-    source: &StoppedJournal,
-    directory: &Path,
+    (journal, directory): (&Path, &Path),
     replicated: bool,
+    json: bool,
     out: &mut impl Write,
 ) -> Result<u8, Failure> {
-    let merged = salvage_queues(&source.folder, directory, replicated, READERS, &mut progress())
-        .map_err(Failure::Salvage)?;
+    // The lock keeps the journal's broker from starting meanwhile.
+    let locked = ReadOnlyFolder::new(journal).lock();
+    let _lock = locked.map_err(|source| Failure::Journal { folder: journal.to_owned(), source })?;
+    let merged =
+        salvage_queues(journal, directory, replicated, READERS, &mut progress()).map_err(Failure::Salvage)?;
     let action =
         if replicated { "copied the local and replicated queues" } else { "copied the local queues" };
-    write_merged(action, (merged, directory), source.json, out)
+    write_merged(action, (&merged, directory), json, out)
+}
+
+/// One line about something that could not be read. Names are quoted, so they cannot control a terminal.
+pub(crate) fn describe_skipped(Skipped { vhost, queue, messages, cause }: &Skipped) -> String {
+    let what = messages.map_or("records".to_owned(), |count| format!("{count} messages"));
+    match vhost.as_ref().zip(queue.as_ref()) {
+        Some((vhost, queue)) => {
+            format!("skipped: {what} of queue {queue:?} in virtual host {vhost:?}: {cause}")
+        }
+        None => format!("skipped: {cause}"),
+    }
 }
 
 fn write_merged(
     action: &str,
-    (merged, directory): (Merged, &Path),
+    (merged, directory): (&Merged, &Path),
     json: bool,
     out: &mut impl Write,
 ) -> Result<u8, Failure> {
-    let Merged { queues, messages, prepared_branches, .. } = merged;
+    let Merged { queues, messages, prepared_branches, recovered, skipped, .. } = merged;
     if json {
         writeln!(out, "{}", json!(merged))?;
     } else {
@@ -87,6 +101,13 @@ fn write_merged(
             "{action} into {}: {queues} queues, {messages} messages, {prepared_branches} prepared branches",
             directory.display()
         )?;
+        if *recovered > 0 {
+            writeln!(
+                out,
+                "{recovered} of the messages were recovered from other replicas, or without their entries"
+            )?;
+        }
+        skipped.iter().try_for_each(|skipped| writeln!(out, "{}", describe_skipped(skipped)))?;
     }
     Ok(0)
 }

@@ -1,6 +1,6 @@
 //! `fairlead journal`: inspects or copies a broker's journal. `verify`, `dump` and `stats` read the data
 //! directory of a stopped broker and change nothing. `snapshot` lets a running broker copy its data, and
-//! `merge` and `salvage` build a single broker's directory from the data of a cluster.
+//! `merge` and `salvage` build a single broker's directory from the backup of a cluster or from a damaged one.
 
 mod copies;
 
@@ -8,7 +8,7 @@ use super::api::{CtlError, Target};
 use super::table;
 use super::{FindDataDir, USAGE};
 use clap::{Args, Subcommand};
-pub(crate) use copies::progress;
+pub(crate) use copies::{describe_skipped, progress};
 use copies::{merge, salvage, snapshot};
 use fairlead_amqp_0_9_1::translate::HEAD_READER;
 use fairlead_engine::cluster::MergeError;
@@ -63,11 +63,14 @@ enum Action {
         backup: PathBuf,
         /// The data directory to create; it must be new or empty
         directory: PathBuf,
+        /// List the messages that no copy can supply, instead of failing
+        #[arg(long)]
+        skip_damaged: bool,
         /// Print JSON instead of a sentence
         #[arg(long)]
         json: bool,
     },
-    /// Build the data directory of a single broker from the local queues of a cluster node that cannot start
+    /// Copy everything readable of a broker or node that cannot start into a new data directory, and list the rest
     Salvage {
         /// The data directory to create; it must be new or empty
         directory: PathBuf,
@@ -159,10 +162,12 @@ impl Journal {
             Action::Dump(place) => place.opened(find_data_dir).and_then(|stopped| stopped.dump(&mut out)),
             Action::Stats(place) => place.opened(find_data_dir).and_then(|stopped| stopped.stats(&mut out)),
             Action::Snapshot { folder, target, json } => snapshot(&folder, &target, json, &mut out),
-            Action::Merge { backup, directory, json } => merge(&backup, &directory, json, &mut out),
+            Action::Merge { backup, directory, skip_damaged, json } => {
+                merge((&backup, &directory), skip_damaged, json, &mut out)
+            }
             Action::Salvage { directory, replicated, place } => place
-                .opened(find_data_dir)
-                .and_then(|stopped| salvage(&stopped, &directory, replicated, &mut out)),
+                .journal(find_data_dir)
+                .and_then(|journal| salvage((&journal, &directory), replicated, place.json, &mut out)),
         };
         match done.and_then(|code| Ok(out.flush().map(|()| code)?)) {
             Ok(code) => ExitCode::from(code),
@@ -180,7 +185,7 @@ fn verify(place: Place, find_data_dir: FindDataDir<'_>, out: &mut impl Write) ->
     let json = place.json;
     match place.opened(find_data_dir) {
         Ok(looked) => looked.verify(out),
-        // The end of the journal or its checkpoint is damaged, so nothing else can be reported.
+        // A header or the checkpoint is damaged, so nothing else can be reported.
         Err(Failure::Journal { folder, source }) if is_damage(&source) => {
             if json {
                 writeln!(out, "{}", json!({ "folder": folder, "faults": [fault_json(&source)] }))?;
@@ -201,11 +206,13 @@ struct StoppedJournal {
 }
 
 impl Place {
+    fn journal(&self, find_data_dir: FindDataDir<'_>) -> Result<PathBuf, Failure> {
+        let folder = find_data_dir(self.data_dir.clone()).map_err(Failure::Config)?.join(JOURNAL_FOLDER);
+        if folder.is_dir() { Ok(folder) } else { Err(Failure::NoJournal(folder)) }
+    }
+
     fn opened(self, find_data_dir: FindDataDir<'_>) -> Result<StoppedJournal, Failure> {
-        let folder = find_data_dir(self.data_dir).map_err(Failure::Config)?.join(JOURNAL_FOLDER);
-        if !folder.is_dir() {
-            return Err(Failure::NoJournal(folder));
-        }
+        let folder = self.journal(find_data_dir)?;
         let failed = |source| Failure::Journal { folder: folder.clone(), source };
         let stopped = Folder::new(&folder).and_then(|backend| Stopped::open(&backend)).map_err(failed)?;
         Ok(StoppedJournal { folder, stopped, json: self.json })

@@ -217,9 +217,17 @@ pub(crate) async fn status(
 ) -> Answer<Json<fairlead_api::cluster::Cluster>> {
     caller.check_sees_all()?;
     let cluster = of(&state)?;
-    let status = cluster.node.status();
+    let mut status = cluster.node.status();
     // The hash takes the longer the more is declared.
     let (engine, groups) = (cluster.engine.clone(), cluster.engine.groups());
+    let is_stalled = crate::health::not_ready(&state).iter().any(|it| it.reason == "disk_stalled");
+    for node in &mut status.nodes {
+        let is_own = node.name == status.name;
+        if (is_own && is_stalled) || alarm_of(&state, &full_name(&node.name)).is_some_and(|it| it.is_stalled)
+        {
+            node.problem.get_or_insert_with(|| "its disk does not respond".to_owned());
+        }
+    }
     let own = status.name.clone();
     let read = move || {
         // A move that ends in between is still counted, so the queues never seem to be done too early.

@@ -42,6 +42,8 @@ pub(crate) enum Code {
     CertificateExpires,
     LoginBackend,
     ClockAhead,
+    JournalDamaged,
+    DamageRepaired,
 }
 
 /// How urgent a finding is.
@@ -80,7 +82,10 @@ impl Code {
 
     pub(super) fn timing(self) -> Timing {
         match self {
-            Code::ReaderOvertaken | Code::MessagesUnreadable | Code::DeadLettersLost => Timing::Event(HOUR),
+            Code::ReaderOvertaken
+            | Code::MessagesUnreadable
+            | Code::DamageRepaired
+            | Code::DeadLettersLost => Timing::Event(HOUR),
             Code::LimitRefuses
             | Code::IdsForgotten
             | Code::LimitDrops
@@ -91,6 +96,7 @@ impl Code {
             | Code::NoConsumers
             | Code::ConsumersStalled
             | Code::Redeliveries
+            | Code::JournalDamaged
             | Code::BridgeStopped => Timing::Lasting(MINUTE),
             // Its rule covers a minute. The second round rules out a minute that began in the middle of one burst.
             Code::FallingBehind | Code::DeliveryLimited => Timing::Lasting(1),
@@ -115,7 +121,12 @@ impl Code {
             Code::QueueDown => {
                 "Start the queue's node, or a majority of its replicas. `fairlead ctl cluster status` names them."
             }
-            Code::MessagesUnreadable => "Read the log for the damaged file, and check the disk.",
+            Code::MessagesUnreadable | Code::DamageRepaired => {
+                "Read the log for the damaged file, and check the disk."
+            }
+            Code::JournalDamaged => {
+                "Start all nodes, and free disk space. If a local queue has a damaged page, use `fairlead journal salvage`."
+            }
             Code::DeadLettersLost => "Bind a queue with enough room to each dead-letter exchange.",
             Code::QueuePaused => "Resume the queue with `fairlead ctl queues resume`.",
             Code::DeliveryLimited => {

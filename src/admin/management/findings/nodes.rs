@@ -16,9 +16,9 @@ const DISK_STALLED: &str = "The disk does not respond, so nothing can be stored 
 /// The broker's clock is reported from this many seconds ahead of the system clock.
 const CLOCK_NOTICE: u64 = 2;
 
-/// The counters of lost messages in the previous round.
+/// The counters of lost and repaired messages in the previous round.
 #[derive(Default)]
-pub(super) struct Losses([u64; 2]);
+pub(super) struct Losses([u64; 3]);
 
 impl Losses {
     pub(super) fn symptoms(&mut self, state: &AppState) -> impl Iterator<Item = Symptom> + use<> {
@@ -26,12 +26,13 @@ impl Losses {
         let now = [
             count(Counter::MessagesUnreadable),
             count(Counter::DeadLettersDropped) + count(Counter::DeadLettersRefused),
+            count(Counter::MessagesRepaired),
         ];
         let (before, node) = (std::mem::replace(&mut self.0, now), || Object::node(&state.options.node));
         let unreadable = Symptom::event(
             Code::MessagesUnreadable,
             node,
-            "Stored messages could not be read.",
+            "Stored messages could not be read, and were lost.",
             now[0] - before[0],
         );
         let lost = Symptom::event(
@@ -40,7 +41,9 @@ impl Losses {
             "Dead letters reached no queue and were lost.",
             now[1] - before[1],
         );
-        unreadable.into_iter().chain(lost)
+        let summary = "Stored messages were damaged, and were repaired from other copies.";
+        let repaired = Symptom::event(Code::DamageRepaired, node, summary, now[2] - before[2]);
+        unreadable.into_iter().chain(lost).chain(repaired)
     }
 }
 
@@ -90,6 +93,10 @@ pub(super) fn of_this_node(state: &AppState, scan: &Scan) -> Vec<Symptom> {
         let summary =
             format!("The broker's clock is {ahead} s ahead of the system clock, which was set back.");
         symptoms.push(Symptom::new(Code::ClockAhead, node(), summary, &[("ahead_seconds", ahead)]));
+    }
+    if let Some(segments) = state.source.journal().map(|it| it.damaged_segments).filter(|count| *count > 0) {
+        let summary = "The journal has damaged files that could not be emptied yet.";
+        symptoms.push(Symptom::new(Code::JournalDamaged, node(), summary, &[("segments", segments)]));
     }
     let backends = state.broker.reports().login_backends().into_iter();
     let problems: Vec<_> = backends.filter_map(|it| Some(format!("{}: {}", it.name, it.problem?))).collect();

@@ -302,6 +302,9 @@ fn name_and_help(counter: Counter) -> (&'static str, &'static str) {
         Counter::MessagesUnreadable => {
             ("messages_unreadable", "Messages lost because they could not be read from disk.")
         }
+        Counter::MessagesRepaired => {
+            ("messages_repaired", "Damaged messages that were restored from another replica or from memory.")
+        }
         Counter::DelayedDue => ("delayed_messages_due", "Delayed messages that have become due."),
         Counter::DelayedLateness => {
             ("delayed_lateness_microseconds", "Total time by which delayed messages became ready late.")

@@ -166,6 +166,8 @@ fn config() -> Config {
         api_channel_size: Some(2048),
         // A follower that applies slowly stops acknowledging entries.
         state_machine_channel_size: Some(16),
+        // Nothing reads these statistics, which would take 140 KiB per group.
+        log_stage_capacity: Some(16),
         ..Config::default()
     }
 }

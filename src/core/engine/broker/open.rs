@@ -74,6 +74,7 @@ impl Broker {
             next_queue,
             next_transaction,
             found,
+            skipped: _,
         } = recover(backend, options, fatal, readers, clock.now())?;
         if queues.groups.values().any(RecoveredGroup::has_queues) {
             return Err(OpenError::Replicas);

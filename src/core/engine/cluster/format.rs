@@ -30,7 +30,8 @@ pub(crate) const THIRTEENTH_FORMAT: u32 = 13;
 const FOURTEENTH_FORMAT: u32 = 14;
 /// The format that adds client ids, reserved queues, and last-value queues by routing key.
 pub(crate) const FIFTEENTH_FORMAT: u32 = 15;
-/// The format in which nodes report a disk that hangs, and that a client has taken the large answer to a Get.
+/// The format in which nodes repair each other's messages, count the disk space of streams, and report a disk that
+/// hangs.
 pub(crate) const SIXTEENTH_FORMAT: u32 = 16;
 
 /// The format that the type of a new exchange or queue needs, and the name of that feature.

@@ -25,6 +25,7 @@ mod settings;
 mod transaction;
 mod wire;
 
+pub use crate::store::group::Skipped;
 pub use backup::{BACKUP_MANIFEST, BackupError, Export, MergeError, Merged, merge_backup, salvage_queues};
 pub use group::placement::member_name;
 pub use link::addresses::NodeAddresses;

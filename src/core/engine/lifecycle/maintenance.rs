@@ -1,21 +1,23 @@
-//! Runs checkpoints and compaction on the broker's state.
+//! Runs checkpoints, compaction and repairs on the broker's state.
 
 use crate::model::AdministeredState;
 use crate::model::group_of;
 use crate::queue::{QueueCell, Scratch};
+use crate::runtime::counters::Counter;
 use crate::services::Services;
 use crate::store::ReplicaVisitor;
+use crate::store::damage::RepairOutcome;
 use crate::store::{CatalogueItem, LiveState, Log, Maintenance, durable_items, outlives_restart};
 use crate::topology::VirtualHost;
 use fairlead_kernel::queue::Queue;
-use fairlead_kernel::{QueueId, Time};
+use fairlead_kernel::{QueueId, Sequence, Time};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How often the journal is checked for work that is due.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(crate) struct Running<'a>(&'a Services);
+pub(crate) struct Running<'a>(pub(crate) &'a Services);
 
 /// `None` without a journal, and until the recovered queues are registered.
 pub(crate) fn maintenance(services: &Services) -> Option<Maintenance<'_, Running<'_>>> {
@@ -27,13 +29,13 @@ pub(crate) fn maintenance(services: &Services) -> Option<Maintenance<'_, Running
 pub(crate) fn serve_upkeep(services: &Services) {
     while services.store().is_some() && !services.queues().read_requests().closed_within(CHECK_INTERVAL) {
         while let Some(maintenance) = maintenance(services) {
-            let result = maintenance.maintain_storage(services.clock().now());
-            if !result
-                .inspect_err(|error| tracing::error!(%error, "journal maintenance failed"))
-                .unwrap_or(false)
-            {
-                break;
+            match maintenance.maintain_storage(services.clock().now()) {
+                Ok(true) => continue,
+                // The repair of the segment reports damage.
+                Err(error) if !error.is_damage() => tracing::error!(%error, "journal maintenance failed"),
+                Ok(false) | Err(_) => {}
             }
+            break;
         }
     }
 }
@@ -87,6 +89,41 @@ impl LiveState for Running<'_> {
 
     fn step(&self, queue: &Self::Queue, now: Time, step: impl FnOnce(&mut Queue, &mut Log)) {
         Scratch::with(|scratch| queue.enter(self.0.queues(), scratch, now, |q| step(q.queue, q.turn.log)));
+    }
+
+    fn keep_pace_with_disk(&self) {
+        self.0.queues().keep_pace_with_disk();
+    }
+
+    fn report_repair(&self, id: QueueId, first: Sequence, messages: u64, outcome: RepairOutcome) {
+        let (cell, counters, sequence) = (self.0.queues().get(id), self.0.counters(), first.0);
+        let (queue, vhost) = cell.as_ref().map_or(("", ""), |cell| (&*cell.name, &**cell.host.name()));
+        match outcome {
+            RepairOutcome::FromMemory | RepairOutcome::FromReplica => {
+                counters.add(Counter::MessagesRepaired, messages);
+                let from = if outcome == RepairOutcome::FromMemory { "memory" } else { "another replica" };
+                tracing::warn!(queue, vhost, sequence, messages, from, "damaged messages are repaired");
+            }
+            RepairOutcome::Lost => {
+                counters.add(Counter::MessagesUnreadable, messages);
+                tracing::error!(
+                    queue,
+                    vhost,
+                    sequence,
+                    messages,
+                    "messages are lost: no copy can be read from disk"
+                );
+            }
+            RepairOutcome::LostEverywhere => {
+                tracing::warn!(
+                    queue,
+                    vhost,
+                    sequence,
+                    messages,
+                    "another node has reported damaged messages as lost"
+                );
+            }
+        }
     }
 
     fn next_numbers(&self) -> (u64, u64) {

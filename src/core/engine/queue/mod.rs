@@ -58,6 +58,7 @@ use crate::queue::figures::traffic::DeletedQueueTraffic;
 use crate::queue::memory::delivery_budget::DeliveryBudget;
 use crate::queue::memory::eviction::Evictor;
 use crate::queue::paging::ReadRequests;
+use crate::queue::paging::postponed::PostponedReads;
 use crate::runtime::counters::Counter;
 use crate::runtime::outbox::Outbox;
 use crate::runtime::{Charge, Holder, Janitor, LogLimit, MEMORY_RETRY, Runtime, run_blocking};
@@ -116,6 +117,7 @@ pub(crate) struct Queues {
     searching: Mutex<()>,
     read_requests: ReadRequests,
     stream_reads: ReadRequests<StreamRead>,
+    postponed: PostponedReads,
     /// Recovered queues that must not act until all their settings are applied. Rank: leaf.
     paused: Mutex<Vec<Arc<QueueCell>>>,
 }
@@ -150,6 +152,7 @@ impl Queues {
             searching: Mutex::default(),
             read_requests: ReadRequests::new(),
             stream_reads: ReadRequests::new(),
+            postponed: PostponedReads::default(),
             paused: Mutex::default(),
         }
     }
@@ -207,6 +210,10 @@ impl Queues {
         &self.read_requests
     }
 
+    pub(crate) fn postponed_reads(&self) -> &PostponedReads {
+        &self.postponed
+    }
+
     /// A request for stored messages, which reserves their memory.
     pub(crate) fn read_request_for(&self, fetches: Vec<Fetch>) -> ReadRequest {
         let bytes = fetches.iter().map(|fetch| u64::from(fetch.length)).sum();
@@ -247,7 +254,7 @@ impl Queues {
     /// Blocks while far more waits for the disk than pauses publishers. One batch or transaction can write that much if
     /// it reaches many queues. No queue may be locked.
     #[inline]
-    fn keep_pace_with_disk(&self) {
+    pub(crate) fn keep_pace_with_disk(&self) {
         let (memory, pending) = (self.runtime.memory(), self.runtime.pressure().pending_most());
         let bound = pending.saturating_mul(if memory.used() > memory.evict_above() { 2 } else { 3 });
         // A simulation, which has no process to measure, runs the journal's writer on this thread.

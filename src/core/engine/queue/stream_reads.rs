@@ -3,8 +3,9 @@
 
 use crate::queue::Queues;
 use crate::queue::cell::{LockedQueue, QueueCell};
+use crate::queue::paging::postponed::{Obstacle, Read};
 use crate::runtime::MEMORY_RETRY;
-use crate::store::Store;
+use crate::store::{Condition, Store};
 use fairlead_kernel::Time;
 use fairlead_kernel::effect::Fetch;
 use fairlead_kernel::queue::{ReadAhead, ReadSource, StreamRead};
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A read of more bytes than this has a single large message, and waits for room even while memory is ample.
-const LARGE_READ: u64 = 1 << 20;
+const ONE_LARGE_MESSAGE: u64 = 1 << 20;
 
 /// Serves the requests of streams' readers.
 pub(crate) struct StreamPager<'a> {
@@ -66,14 +67,22 @@ impl StreamPager<'_> {
         let (memory, clock) = (self.queues.runtime.memory(), self.queues.runtime.clock());
         let room = LazyCell::new(|| self.queues.delivery_budget.room_after_waiting(memory, clock.now()));
         waiting.iter().position(|it| {
-            (it.bytes <= LARGE_READ && !memory.is_short()) || (room.bytes > 0 && it.bytes <= room.largest)
+            (it.bytes <= ONE_LARGE_MESSAGE && !memory.is_short())
+                || (room.bytes > 0 && it.bytes <= room.largest)
         })
     }
 
     fn answer(&self, PlannedRead { cell, read, plan, bytes }: PlannedRead, now: impl FnOnce() -> Time) {
-        let buffer = plan.map(|(fetches, buffer)| self.read(&cell, &fetches, buffer));
+        let (buffer, obstacle) = match (plan, &read.source) {
+            (Some((fetches, buffer)), _) => self.read(&cell, &fetches, buffer),
+            (None, ReadSource::Page(page)) => (None, Some(Obstacle::Page(*page))),
+            (None, ReadSource::Entries(_)) => (None, None),
+        };
+        if let Some(obstacle) = obstacle.filter(|it| it.awaits_repair(self.queues, self.store, &cell)) {
+            return self.queues.postponed.add(&cell, obstacle, Read::Stream(read));
+        }
         let receive = |q: &mut LockedQueue<'_>| {
-            if bytes > LARGE_READ {
+            if bytes > ONE_LARGE_MESSAGE {
                 // In the reader's buffer, it would not count against the room for the next read.
                 q.turn.effects.allowance.grant(1);
             }
@@ -89,11 +98,19 @@ impl StreamPager<'_> {
         }
     }
 
-    fn read(&self, cell: &QueueCell, fetches: &[Fetch], mut buffer: ReadAhead) -> ReadAhead {
-        let lost = self.store.read_messages((cell.host.name(), &cell.name), fetches, |messages| {
+    /// Fills the buffer up to the first unreadable message, which it also returns. Lost messages are skipped.
+    fn read(
+        &self,
+        cell: &QueueCell,
+        fetches: &[Fetch],
+        mut buffer: ReadAhead,
+    ) -> (Option<ReadAhead>, Option<Obstacle>) {
+        let mut unread = self.store.read_messages((cell.host.name(), &cell.name), fetches, |messages| {
             messages.iter().for_each(|(sequence, message)| buffer.push(*sequence, message));
         });
-        lost.iter().for_each(|fetch| buffer.end_before(fetch.sequence));
-        buffer
+        unread.retain(|fetch| self.store.condition_of(fetch.position) != Condition::Lost);
+        let first = unread.into_iter().min_by_key(|fetch| fetch.sequence);
+        first.inspect(|fetch| buffer.end_before(fetch.sequence));
+        (Some(buffer), first.map(|fetch| Obstacle::Message(fetch.position)))
     }
 }

@@ -71,6 +71,8 @@ counters! {
     BranchesTimedOut,
     /// Messages lost because the disk did not give them back.
     MessagesUnreadable,
+    /// Damaged messages that were restored from another replica or from memory.
+    MessagesRepaired,
     /// Queues declared anew.
     QueuesCreated,
     /// Queues deleted.

@@ -42,6 +42,7 @@ use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::{ConnectionId, Refusal, Time};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
 
 /// A generous estimate of the bytes that a new queue or connection takes.
@@ -57,6 +58,7 @@ pub(crate) struct Runtime {
     events: Events,
     memory: Memory,
     delay_budget: DelayBudget,
+    has_format_16: AtomicBool,
     pressure: Pressure,
     readers: HeadReaders,
     settings: ArcSwap<Settings>,
@@ -73,6 +75,7 @@ impl Runtime {
             events: Events::default(),
             memory: Memory::new(settings),
             delay_budget: DelayBudget::default(),
+            has_format_16: AtomicBool::new(true),
             pressure: Pressure::new(settings.journal_pending),
             readers,
             settings: ArcSwap::from_pointee(settings.clone()),
@@ -104,6 +107,16 @@ impl Runtime {
     #[inline]
     pub(crate) fn memory(&self) -> &Memory {
         &self.memory
+    }
+
+    /// False while a node of the cluster can neither repair messages nor count the disk space of streams.
+    #[inline]
+    pub(crate) fn has_format_16(&self) -> bool {
+        self.has_format_16.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_has_format_16(&self, has_format: bool) {
+        self.has_format_16.store(has_format, Ordering::Relaxed);
     }
 
     #[inline]

@@ -21,7 +21,7 @@ pub const LOW_ON_DISK: &str = "low on disk";
 /// The reason given to clients when memory and disk are low.
 const LOW_ON_BOTH: &str = "low on memory & disk";
 /// The reason given to clients when the disk hangs.
-pub(crate) const DISK_STALLED: &str = "the disk does not respond";
+const DISK_STALLED: &str = "the disk does not respond";
 
 /// Bits of the flags: the present alarms.
 const MEMORY: u8 = 1;
@@ -34,6 +34,8 @@ const SETTLING: u64 = 1000;
 const CHECK_INTERVAL: u64 = 50;
 /// Milliseconds for which publishers are paused silently while the process's memory is high. Evictions usually end that.
 const PAUSE_BEFORE_ALARM: u64 = 3000;
+/// The further milliseconds if it is high only with the deliveries in transit, which leave as their consumers read.
+const PAUSE_FOR_DELIVERIES: u64 = 7000;
 
 /// The resource alarm of another node of the cluster. A node that is short of both resources reports its disk.
 #[derive(Clone, Debug)]
@@ -208,13 +210,16 @@ impl<'a> Alarms<'a> {
     fn process_alarm_at(&self, now: Time) -> Option<Time> {
         let (process, stored) = (self.runtime.memory().process(), &self.runtime.pressure().process_alarm_at);
         let before = Some(Time(stored.load(Ordering::Relaxed))).filter(|at| at.0 != 0);
+        let is_raised = self.runtime.pressure().memory();
         let at = match before {
-            Some(at) if at <= now => Some(at).filter(|_| !process.has_recovered()),
+            Some(at) if at <= now && is_raised => Some(at).filter(|_| !process.has_recovered()),
             _ if process.level() < MemoryLevel::High => None,
             _ => before.or(Some(now.after_milliseconds(PAUSE_BEFORE_ALARM))),
         };
         stored.store(at.map_or(0, |at| at.0), Ordering::Relaxed);
-        at
+        let waits = !is_raised
+            && process.is_high_only_with(self.runtime.memory().account(Holder::Deliveries).bytes());
+        at.map(|at| if waits { at.after_milliseconds(PAUSE_FOR_DELIVERIES) } else { at })
     }
 
     /// Lets the publishers that wait for memory check again, if that is due. Returns when it is due next.

@@ -103,7 +103,7 @@ impl Arriving {
                 .is_some_and(|it| it.is_behind(services.runtime().pressure().pending_most()))
                 || memory.account(Holder::Forwarding).bytes() > memory.limit() / 32);
         // Returned messages wait for no share, so only the senders can be stopped when too many are unread.
-        let is_held = is_held || memory.account(Holder::Deliveries).bytes() > memory.limit() / 8 * 3;
+        let is_held = is_held || memory.account(Holder::Deliveries).bytes() > memory.max_deliveries();
         let share = if self.bytes < MEDIUM_BYTES { share(memory) / 2 * 3 } else { share(memory) };
         let (excess, senders) = (
             memory.account(Holder::Arriving).bytes().saturating_sub(share),

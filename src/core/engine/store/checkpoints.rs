@@ -5,7 +5,9 @@
 //! before it is recorded. Recovery may therefore apply a change twice, which is harmless, but never misses
 //! one. An unchanged queue keeps its previous snapshot.
 
-use super::compaction::{Compactor, measurement};
+use super::compaction::{self, Compactor, measurement};
+use super::damage::examination::Examiner;
+use super::damage::schedule::{Rounds, Scrub};
 use super::queue_log::Log;
 use super::{ADMINISTERED, CATALOGUE, Store, message_records};
 use crate::model::group_of;
@@ -13,7 +15,9 @@ use crate::model::{DEFAULT_HOST, encode_named};
 use crate::store::live_state::LiveState;
 use crate::store::records::catalogue::CatalogueItem;
 use crate::store::records::{entries, ids};
-use fairlead_journal::{Checkpoint, CheckpointError, LiveCounts, Position, ReadError, Space, StreamId};
+use fairlead_journal::{
+    Checkpoint, CheckpointError, DamagedSegment, LiveCounts, Position, ReadError, Space, StreamId,
+};
 use fairlead_kernel::QueueId;
 use fairlead_kernel::Time;
 use fairlead_kernel::queue::{Queue, ReleasedPages, StoredPage};
@@ -32,6 +36,15 @@ const DELAYED_ENTRY_BYTES: u64 = 256;
 
 /// Durable items of a virtual host in one part of a checkpoint.
 const ITEMS_A_PART: usize = 1024;
+
+/// When each kind of maintenance is due next.
+#[derive(Debug, Default)]
+pub(super) struct Schedules {
+    pub(super) compaction: compaction::Schedule,
+    pub(super) measurements: measurement::Schedule,
+    repairs: Rounds,
+    scrub: Scrub,
+}
 
 /// What a checkpoint saves of a queue.
 enum QueueSnapshot {
@@ -79,7 +92,7 @@ fn snapshot(store: &Store, queue: &Queue, log: &mut Log) -> QueueSnapshot {
             number,
             part,
             &journaled.parts,
-            |message| (u32::try_from(queue.size_of(message)).unwrap_or(u32::MAX), queue.key_of(message)),
+            |message| (queue.entry_size(message), queue.key_of(message)),
         ));
     }
     parts.extend(ids::encode(queue));
@@ -139,7 +152,7 @@ impl Store {
     }
 }
 
-/// Writes checkpoints and starts compactions. Its methods block.
+/// Writes checkpoints, and starts compactions and repairs. Its methods block.
 pub(crate) struct Maintenance<'a, L> {
     store: &'a Store,
     state: L,
@@ -150,24 +163,54 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
         Maintenance { store, state }
     }
 
-    /// Do one thing that is due: make a checkpoint, or compact or measure one segment. Returns false if
-    /// nothing was due. This is for a thread that may block.
+    /// Do one thing that is due: make a checkpoint, or repair, compact, measure or scrub one segment. Returns false
+    /// if nothing was due. This is for a thread that may block.
     ///
     /// # Errors
     /// A segment cannot be read. It stays.
     pub(crate) fn maintain_storage(&self, now: Time) -> Result<bool, ReadError> {
         let store = self.store;
         if store.is_checkpoint_due() {
-            return match self.checkpoint() {
-                Ok(made) => Ok(made),
-                Err(CheckpointError::Read(error)) => Err(error),
-                // The journal has failed or is closed.
-                Err(CheckpointError::Refused(_)) => Ok(false),
-            };
+            return self.try_checkpoint();
         }
-        match store.segment_to_copy(now) {
-            Some(segment) => Compactor::new(&self.state).compact(store, segment, now).map(|()| true),
-            None => measurement::measure_next(store, &self.state, now),
+        let damaged = store.schedules.lock().repairs.next(store, now);
+        if let Some(segment) = damaged {
+            return self.repair(&segment, now).map(|()| true);
+        }
+        if let Some(segment) = store.segment_to_copy(now) {
+            return Compactor::new(&self.state).compact(store, segment, now).map(|()| true);
+        }
+        Ok(measurement::measure_next(store, &self.state, now)?
+            || store.schedules.lock().scrub.advance(&store.journal, now))
+    }
+
+    /// Replaces the unreadable messages of a damaged segment, and frees the segment if it then has none left.
+    fn repair(&self, segment: &DamagedSegment, now: Time) -> Result<(), ReadError> {
+        let (store, journal) = (self.store, &self.store.journal);
+        let has_room = journal.space() == Space::Enough;
+        if has_room {
+            journal.end_segment(segment.id);
+        }
+        let is_readable = Examiner { store, state: &self.state, now }.examine(segment.id);
+        let copies = is_readable && has_room && journal.live_records(segment.id) > 0;
+        if copies {
+            Compactor::new(&self.state).compact(store, segment.id, now)?;
+        }
+        if segment.is_read_by_recovery {
+            self.forget_snapshots();
+        }
+        if copies || segment.is_read_by_recovery {
+            self.try_checkpoint()?;
+        }
+        Ok(())
+    }
+
+    fn try_checkpoint(&self) -> Result<bool, ReadError> {
+        match self.checkpoint() {
+            Ok(made) => Ok(made),
+            Err(CheckpointError::Read(error)) => Err(error),
+            // The journal has failed or is closed.
+            Err(CheckpointError::Refused(_)) => Ok(false),
         }
     }
 
@@ -196,7 +239,7 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
         old.messages.into_iter().for_each(|(position, count)| store.release_some(position, count));
         // A caller that has gone needs no answer.
         requests.into_iter().for_each(|request| _ = request.send(end));
-        store.copied.lock().clear();
+        store.schedules.lock().compaction.copied.clear();
         let size = end.0 - from.0;
         store.checkpoint_bytes.store(size, Ordering::Relaxed);
         store.checkpoint_at.store(end.0 + EVERY.max(size * TIMES), Ordering::Relaxed);

@@ -33,6 +33,9 @@ impl Store {
             recovery_seconds: statistics.recovery.as_secs_f64(),
             recovery_records: statistics.recovery_records,
             read_errors: statistics.read_errors,
+            scrubbed_bytes: statistics.scrubbed_bytes,
+            damaged_segments: self.journal.damaged_segments().len() as u64,
+            damage_found: self.repairs.damage_found(),
             free_bytes: statistics.free_bytes,
             free_mark: self.journal.options().low_below,
         }
@@ -105,6 +108,12 @@ pub struct JournalReport {
     pub recovery_records: u64,
     /// Reads of messages that failed, or found damage, since the start.
     pub read_errors: u64,
+    /// The bytes that the scrub has checked since the start.
+    pub scrubbed_bytes: u64,
+    /// The segments that have damage, and are still needed.
+    pub damaged_segments: u64,
+    /// The segments in which damage was found since the start.
+    pub damage_found: u64,
     /// Free bytes of the disk.
     pub free_bytes: u64,
     /// Free bytes below which publishers are stopped.

@@ -1,11 +1,12 @@
-//! The interface through which checkpoints and compaction reach the running broker.
+//! The interface through which checkpoints, compaction and repairs reach the running broker.
 
 use crate::model::AdministeredState;
+use crate::store::damage::RepairOutcome;
 use crate::store::group::{GroupLog, GroupState};
 use crate::store::queue_log::Log;
 use crate::store::records::catalogue::CatalogueItem;
 use fairlead_kernel::queue::Queue;
-use fairlead_kernel::{QueueId, Time};
+use fairlead_kernel::{QueueId, Sequence, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -27,6 +28,12 @@ pub(crate) trait LiveState {
 
     /// Locks a queue to change it, and updates its statistics afterwards.
     fn step(&self, queue: &Self::Queue, now: Time, step: impl FnOnce(&mut Queue, &mut Log));
+
+    /// Blocks while too much waits for the disk. No queue may be locked.
+    fn keep_pace_with_disk(&self) {}
+
+    /// Tells operators what has become of damaged messages of a queue, from this sequence on.
+    fn report_repair(&self, _queue: QueueId, _first: Sequence, _messages: u64, _outcome: RepairOutcome) {}
 
     /// A queue id and a transaction number. The journal has recorded no higher ones.
     fn next_numbers(&self) -> (u64, u64);

@@ -8,6 +8,7 @@
 //! - `unsynced`: noticing a disk that hangs
 //! - `reading`: reading messages that are only on disk
 //! - `checkpoints`, `compaction`: limiting recovery time and disk usage, for the broker's `live_state`
+//! - `damage`: finding damage, and repairing or salvaging what it has hit
 //! - `records`: the encoding of records
 //! - `recovery`, `recovered_queue`: replaying the journal at startup
 //! - `group`: the replicas of queue groups
@@ -16,6 +17,7 @@
 
 mod checkpoints;
 mod compaction;
+pub(crate) mod damage;
 mod figures;
 pub(crate) mod group;
 mod group_commit;
@@ -36,6 +38,7 @@ pub(crate) use checkpoints::Maintenance;
 pub use figures::{Distribution, JournalReport};
 pub(crate) use live_state::{LiveState, ReplicaVisitor};
 pub(crate) use queue_log::Log;
+pub(crate) use reading::Condition;
 pub(crate) use recorded_position::{await_with_recorded_position, recorded_so_far, with_recorded_position};
 pub(crate) use records::catalogue::{CatalogueItem, durable_items, outlives_restart};
 pub use records::describe::{Described, Describer, Detail};
@@ -51,7 +54,8 @@ pub use waiting_for_disk::{NotOnDisk, PendingWrite};
 
 use crate::model::{DEFAULT_HOST, encode_named};
 use crate::runtime::outbox::Outbox;
-use compaction::{EmptyingSegments, measurement};
+use checkpoints::Schedules;
+use damage::Repairs;
 use fairlead_cluster_api::NodeId;
 use fairlead_cluster_api::replication::OnDisk;
 use fairlead_journal::{Events, Journal, Need, Part, Position, ReadError, Record, Space, StreamId};
@@ -64,7 +68,7 @@ use group_commit::GroupCommit;
 use parking_lot::Mutex;
 use records::prepared_branches::PreparedBranches;
 use shared_bodies::RecordedBodies;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
@@ -83,8 +87,9 @@ const CATALOGUE: StreamId = StreamId(0);
 /// The stream of what administrators have made that no topology holds. No queue has that number.
 const ADMINISTERED: StreamId = StreamId(u64::MAX);
 
-/// The stream of transient messages that did not fit into memory, and of the pages of queues that are not durable. Its
-/// records have the kinds of a queue's stream and are all live. No client waits for them, and a start releases them.
+/// The stream of transient messages that did not fit into memory, of the pages of queues that are not durable, and of
+/// the replacements of damaged messages. Its records have the kinds of a queue's stream and are all live. No client
+/// waits for them, and a start releases them.
 const SPILLED: StreamId = StreamId(u64::MAX - 1);
 
 /// Kinds of records, by stream. A number never gets another meaning.
@@ -188,12 +193,9 @@ pub(crate) struct Store {
     left: Mutex<ReleasedPages>,
     /// Callers that wait for a checkpoint which begins after their request. Rank: leaf.
     checkpoint_requests: Mutex<Vec<oneshot::Sender<Position>>>,
-    /// Segments that were copied since the last checkpoint. Rank: leaf.
-    copied: Mutex<BTreeSet<u64>>,
-    /// Segments that may become empty by themselves. Rank: leaf.
-    emptying: Mutex<EmptyingSegments>,
-    /// Rank: before all others.
-    measurements: Mutex<measurement::Schedule>,
+    /// Only the thread that maintains the journal takes this lock. Rank: before all others.
+    schedules: Mutex<Schedules>,
+    repairs: Repairs,
     /// Set by simulations only; see [`Broker::interrupt_changes`](crate::Broker::interrupt_changes).
     interrupt: OnceLock<Interrupt>,
 }
@@ -239,9 +241,8 @@ impl Store {
             checkpoint_bytes: AtomicU64::new(0),
             left: Mutex::default(),
             checkpoint_requests: Mutex::default(),
-            copied: Mutex::default(),
-            emptying: Mutex::default(),
-            measurements: Mutex::default(),
+            schedules: Mutex::default(),
+            repairs: Repairs::default(),
             interrupt: OnceLock::new(),
         }
     }
@@ -401,6 +402,10 @@ impl Store {
     /// Whether the record at that position is on disk.
     pub(crate) fn is_durable(&self, position: Position) -> bool {
         position < self.journal.durable()
+    }
+
+    pub(crate) fn repairs(&self) -> &Repairs {
+        &self.repairs
     }
 
     /// How much room there is on the disk.

@@ -240,7 +240,8 @@ impl Log {
 
     /// Reads a page that its queue is about to load.
     pub(crate) fn read_page(&mut self, page: u64) -> Result<Vec<SavedEntry>, String> {
-        let page = self.journal_mut().ok_or("the queue is not stored")?.store.read_page(page)?;
+        let page = self.journal_mut().ok_or("the queue is not stored")?.store.read_page(page);
+        let page = page.map_err(|error| error.to_string())?;
         self.page_loaded(&page);
         Ok(page.entries)
     }
@@ -258,6 +259,23 @@ impl Log {
         pages.append(&mut log.journaled.old_pages);
         messages.append(&mut log.journaled.old_messages);
         log.store.release_after_checkpoint(pages, messages);
+    }
+
+    /// Gives a page a new place. The `old` records of its messages are released after the next checkpoint. Returns false
+    /// if the queue no longer has the page.
+    pub(super) fn replace_page(
+        &mut self,
+        queue: &mut Queue,
+        page: u64,
+        to: PagePlace,
+        old: Vec<(u64, u64)>,
+    ) -> bool {
+        let Some(log) = self.journal_mut().filter(|_| queue.page_moved(page, to)) else { return false };
+        log.journaled.changed = true;
+        log.journaled.old_pages.push(page);
+        log.journaled.old_messages.extend(old);
+        log.release(queue);
+        true
     }
 
     /// The records of a queue that has some in the journal.

@@ -11,12 +11,24 @@ use fairlead_kernel::{MessageView, Sequence};
 use std::fmt::Display;
 use std::ops::Range;
 
-/// How often a read is tried when the disk refuses it, before its messages count as lost.
-const TRIES: usize = 3;
-
 /// A queue gets its messages whenever this many bytes are read. So they are still in the processor's cache,
 /// and consumers work while the rest is read.
 const GROUP_BYTES: usize = 64 << 10;
+
+/// A message, and its body if that is not in the same record.
+pub(super) type WholeMessage<'a> = (&'a StoredMessage<'a>, &'a [Bytes]);
+
+/// What a read of a message finds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Condition {
+    Readable,
+    /// No copy of the message could be read, and its loss is already reported.
+    Lost,
+    /// The message's place on the disk is damaged, and its repair has not ended.
+    Damaged,
+    /// The message has moved or gone, or the whole disk refuses to read.
+    Unavailable,
+}
 
 impl Store {
     /// Read messages and pass them to `take`, a group at a time. Returns those that cannot be read.
@@ -34,15 +46,11 @@ impl Store {
             lost.push(*fetch);
         };
         let mut remaining = fetches.iter();
-        let positions = fetches.iter().map(|fetch| Position(fetch.position));
-        self.journal.visit_each(positions, |position, payload| {
+        self.visit_payloads(fetches.iter().map(|fetch| fetch.position), |_, payload| {
             let Some(fetch) = remaining.next() else { return };
-            let added = match payload {
-                Err(ReadError::Io { .. }) => self.read_with_retries(position).map(|it| group.add(fetch, &it)),
-                payload => payload.map(|it| group.add(fetch, it)),
-            };
-            if let Err(error) = added {
-                lose(fetch, &error);
+            match payload {
+                Ok(payload) => group.add(fetch, payload),
+                Err(error) => lose(fetch, &error),
             }
             if group.bytes.len() >= GROUP_BYTES || remaining.len() == 0 {
                 group.pass_on(self, &mut take, &mut lose);
@@ -51,15 +59,64 @@ impl Store {
         lost
     }
 
+    /// Passes the messages at these positions to `each`, with their indexes.
+    pub(super) fn visit_messages(
+        &self,
+        positions: impl IntoIterator<Item = u64>,
+        mut each: impl FnMut(usize, Result<WholeMessage<'_>, ReadError>),
+    ) {
+        let mut index = 0;
+        self.visit_payloads(positions, |position, payload| {
+            let read = payload.and_then(|payload| {
+                let message = StoredMessage::decode(payload).ok_or(ReadError::NotFound(position))?;
+                Ok((message.read_body(|part| self.journal.read_with_retries(part))?, message))
+            });
+            match read {
+                Ok((body, message)) => each(index, Ok((&message, &body))),
+                Err(error) => each(index, Err(error)),
+            }
+            index += 1;
+        });
+    }
+
+    /// Reads the records of messages. A message that was repaired is read from its replacement.
+    #[inline]
+    fn visit_payloads(
+        &self,
+        positions: impl IntoIterator<Item = u64>,
+        mut each: impl FnMut(Position, Result<&[u8], ReadError>),
+    ) {
+        let replacements = self.repairs.replacements();
+        let positions = positions.into_iter().map(|position| Position(replacements.place_of(position)));
+        self.journal.visit_each(positions, |position, payload| match payload {
+            Err(ReadError::Io { .. }) => match self.journal.read_with_retries(position) {
+                Ok(payload) => each(position, Ok(&payload)),
+                Err(error) => each(position, Err(error)),
+            },
+            payload => each(position, payload),
+        });
+    }
+
+    /// Reads a message to find out why an earlier read has failed.
+    pub(crate) fn condition_of(&self, position: u64) -> Condition {
+        let mut condition = Condition::Unavailable;
+        self.visit_messages([position], |_, read| match read {
+            Ok((message, _)) if message.is_lost => condition = Condition::Lost,
+            Ok(_) => condition = Condition::Readable,
+            Err(error) if error.is_damage() => condition = Condition::Damaged,
+            Err(_) => {}
+        });
+        condition
+    }
+
     /// Reads a page of queue entries.
-    pub(crate) fn read_page(&self, position: u64) -> Result<Page, String> {
-        let payload = self.read_with_retries(Position(position)).map_err(|error| error.to_string())?;
-        decode_page(&payload, self.opened_at)
-            .ok_or_else(|| format!("expected a page of entries at position {position}"))
+    pub(crate) fn read_page(&self, position: u64) -> Result<Page, ReadError> {
+        let payload = self.journal.read_with_retries(Position(position))?;
+        decode_page(&payload, self.opened_at).ok_or(ReadError::NotFound(Position(position)))
     }
 
     /// Reads the entries of a run, in the order of their sequences.
-    pub(crate) fn read_run(&self, run: &StoredRun) -> Result<Page, String> {
+    pub(crate) fn read_run(&self, run: &StoredRun) -> Result<Page, ReadError> {
         let mut all = Page::default();
         for (position, suspect_until) in &run.pages {
             let Page { mut entries, parts } = self.read_page(*position)?;
@@ -69,18 +126,6 @@ impl Store {
         }
         all.entries.sort_unstable_by_key(|entry| entry.sequence);
         Ok(all)
-    }
-
-    /// Read a record, and try again if the disk refuses. Damage is not tried again.
-    fn read_with_retries(&self, position: Position) -> Result<Bytes, ReadError> {
-        let mut read = self.journal.read(position);
-        for _ in 1..TRIES {
-            if !matches!(read, Err(ReadError::Io { .. })) {
-                break;
-            }
-            read = self.journal.read(position);
-        }
-        read
     }
 }
 
@@ -117,7 +162,8 @@ impl Group {
                 lose(&fetch, &format_args!("expected a message at position {}", fetch.position));
                 continue;
             };
-            match message.read_body(|position| store.read_with_retries(position)) {
+            match message.read_body(|position| store.journal.read_with_retries(position)) {
+                Ok(_) if message.is_lost => lose(&fetch, &"the message was lost earlier"),
                 Ok(parts) => others.push((fetch.sequence, message, parts)),
                 Err(error) => lose(&fetch, &error),
             }

@@ -6,15 +6,13 @@ use crate::model::decode;
 use crate::store::queue_log::{JournaledRecords, Log, QueueLog};
 use crate::store::records::entries::SavedItem;
 use crate::store::records::fields::Fields;
-use crate::store::records::fields::word;
 use crate::store::records::message::StoredMessage;
 use crate::store::records::transaction_parts::SavedPart;
 use crate::store::records::{entries, ids, transaction_parts};
-use crate::store::{Store, kind};
+use crate::store::{Store, kind, message_records};
 use bytes::Bytes;
 use fairlead_journal::{Error, Journal, LiveCounts, Position, ReadError, Rejected, Stored};
-use fairlead_kernel::command::{Activation, NewEntry};
-use fairlead_kernel::command::{Attempt, Command, DropReason, SequenceRange, push_sequence};
+use fairlead_kernel::command::{Activation, Attempt, Command, DropReason, SequenceRange, push_sequence};
 use fairlead_kernel::queue::{Backlog, Queue, SavedEntry, SavedMessage, StoredPage};
 use fairlead_kernel::{Sequence, Time};
 use std::collections::{BTreeMap, HashMap};
@@ -30,6 +28,8 @@ pub(crate) struct RecoveredQueue {
     open: BTreeMap<u64, Part>,
     /// Parts of long bodies whose message has not come yet.
     parts: HashMap<u64, Bytes>,
+    /// Why a salvage has gone on without a page.
+    pub(super) skipped_page: Option<String>,
 }
 
 /// A queue's part of a transaction that has not ended. Its end says which sequences the entries get. Entries
@@ -62,7 +62,8 @@ impl RecoveredQueue {
         // Bodies are left on disk.
         queue.set_memory_budget(0);
         let journaled = JournaledRecords { changed: true, ..JournaledRecords::default() };
-        RecoveredQueue { queue, backlog: None, journaled, open: BTreeMap::new(), parts: HashMap::new() }
+        let (open, parts) = Default::default();
+        RecoveredQueue { queue, backlog: None, journaled, open, parts, skipped_page: None }
     }
 
     /// Hold the messages that a transaction is to settle.
@@ -174,34 +175,24 @@ impl RecoveredQueue {
     }
 
     /// Applies a command of a replicated queue, which takes over the records of its messages.
+    ///
+    /// # Errors
+    /// A page cannot be read. The command is applied to the other entries.
     pub(crate) fn apply_command(
         &mut self,
         command: &Command<'_>,
         (positions, parts): (&[u64], &HashMap<u64, Box<[u64]>>),
         live: &mut LiveCounts,
     ) -> Result<(), Rejected> {
-        self.queue.load_pages_for(command, |page| read_page(page, &mut self.journaled, live))?;
+        let loaded = self.queue.load_pages_for(command, |page| read_page(page, &mut self.journaled, live));
         self.journaled.add_all(positions, parts);
         match *command {
             Command::TxPart { transaction, entries, accepted } => {
                 let part = self.open.entry(transaction).or_default();
                 part.accepted.extend_from_slice(accepted);
                 for (entry, position) in entries.iter().zip(positions.iter().copied()) {
-                    let (place, length) =
-                        (part.entries.len() as u64, word(self.queue.size_of(&entry.message) as usize));
-                    let NewEntry { expires, due, priority, .. } = *entry;
-                    let saved = SavedEntry {
-                        sequence: Sequence(place),
-                        expires,
-                        due,
-                        priority,
-                        delivery_count: 0,
-                        redelivered: false,
-                        position,
-                        is_spilled: false,
-                        key: self.queue.key_of(&entry.message),
-                        message: SavedMessage::Stored { length },
-                    };
+                    let place = part.entries.len() as u64;
+                    let saved = self.queue.saved_form(Sequence(place), entry, position);
                     part.entries.push(PartEntry { place, position, saved: Some(saved), message: None });
                 }
             }
@@ -216,7 +207,43 @@ impl RecoveredQueue {
             _ => self.queue.apply(command, positions),
         }
         self.release(live);
-        Ok(())
+        loaded
+    }
+
+    /// Like [`RecoveredQueue::apply_command`], if some of the messages are damaged. Their bytes must not stay in memory,
+    /// from where they would be delivered.
+    pub(crate) fn apply_with_damage(
+        &mut self,
+        command: &Command<'_>,
+        (positions, parts): (&[u64], &HashMap<u64, Box<[u64]>>),
+        is_damaged: impl Fn(u64) -> bool,
+        live: &mut LiveCounts,
+    ) -> Result<(), Rejected> {
+        match *command {
+            Command::Enqueue { first, entries } => {
+                for ((entry, position), first) in entries.iter().zip(positions).zip((first.0..).map(Sequence))
+                {
+                    let (entries, positions) = (std::slice::from_ref(entry), std::slice::from_ref(position));
+                    if is_damaged(*position) {
+                        self.journaled.add_all(positions, parts);
+                        // A wrong time of expiry could remove the message from all replicas.
+                        let saved = self.queue.saved_form(first, entry, *position);
+                        self.queue.restore_entry(&SavedEntry { expires: Time(0), ..saved });
+                        self.queue.restore_next(Sequence(first.0 + 1));
+                    } else {
+                        self.apply_command(&Command::Enqueue { first, entries }, (positions, parts), live)?;
+                    }
+                }
+                Ok(())
+            }
+            // The entry keeps its message without the new annotations.
+            Command::Annotate { .. } => {
+                let records = positions.iter().flat_map(|message| message_records(*message, parts));
+                records.for_each(|record| release(live, record));
+                Ok(())
+            }
+            _ => self.apply_command(command, (positions, parts), live),
+        }
     }
 
     /// Apply a record that concerns open transactions. Returns `None` if it is not understood.
@@ -272,7 +299,14 @@ impl RecoveredQueue {
 
     /// Loads the pages that have entries which a record names.
     fn load_pages_for(&mut self, record: &Stored<'_>, live: &LiveCounts) -> Result<(), Rejected> {
-        let (queue, read) = (&mut self.queue, |page| read_page(page, &mut self.journaled, live));
+        let read = |page| match read_page(page, &mut self.journaled, live) {
+            Err(Rejected(cause)) if live.is_salvaging() => {
+                self.skipped_page = Some(cause);
+                Ok(Vec::new())
+            }
+            read => read,
+        };
+        let queue = &mut self.queue;
         let ids_after =
             |bytes| record.payload.get(bytes..).and_then(|ids| ranges(Fields(ids))).unwrap_or_default();
         match record.kind {
@@ -383,19 +417,9 @@ impl RecoveredQueue {
     /// is.
     fn saved(&self, stored: &StoredMessage<'_>, length: u64, position: u64) -> SavedEntry {
         // Queues count sizes differently, but each byte of a body counts in all of them.
-        let size = self.queue.size_of(&stored.entry(&[]).message) + length;
-        SavedEntry {
-            sequence: stored.sequence,
-            expires: stored.expires,
-            due: stored.due,
-            priority: stored.priority,
-            delivery_count: 0,
-            redelivered: false,
-            position,
-            is_spilled: false,
-            key: self.queue.key_of(&stored.entry(&[]).message),
-            message: SavedMessage::Stored { length: u32::try_from(size).unwrap_or(u32::MAX) },
-        }
+        let saved = self.queue.saved_form(stored.sequence, &stored.entry(&[]), position);
+        let length = u32::try_from(u64::from(saved.stored_length()) + length).unwrap_or(u32::MAX);
+        SavedEntry { message: SavedMessage::Stored { length }, ..saved }
     }
 
     fn entry(&mut self, record: Stored<'_>, live: &mut LiveCounts) -> Option<u64> {

@@ -4,6 +4,7 @@
 //! such as the messages of a deleted queue or the parts of an incomplete message, are released.
 //! `recovered_queue` applies the records of queues.
 
+use super::damage::salvage::SkippedRecords;
 use super::group::{RecoveredGroup, RecoveredGroups};
 use super::recovered_queue::{RecoveredQueue, release, release_stored_page, unknown};
 use crate::model::{AdministeredChange, AdministeredState, decode};
@@ -19,7 +20,7 @@ use bytes::Bytes;
 use fairlead_cluster_api::RunId;
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_journal::{
-    Backend, Journal, Keeper, LiveCounts, Options, ReadOnlyFolder, Rejected, Replay, Stopped, Stored,
+    Backend, Damage, Journal, Keeper, LiveCounts, Options, ReadOnlyFolder, Rejected, Replay, Stopped, Stored,
     StreamId, Writer,
 };
 use fairlead_kernel::message::HeadReaders;
@@ -45,6 +46,8 @@ pub(crate) struct Recovered {
     /// Higher than the number of any transaction that was ever recorded.
     pub(crate) next_transaction: u64,
     pub(crate) found: fairlead_journal::Recovered,
+    /// What [`recover_copy`] could not read.
+    pub(crate) skipped: SkippedRecords,
 }
 
 /// The queues that a start has recovered, with their open transactions.
@@ -110,21 +113,19 @@ pub(crate) fn recover(
     recover_with(backend, options, fatal, Recovery::new(readers, now))
 }
 
-/// Reads the copy of a node's journal. Each replica applies its whole log, committed or not.
+/// Reads whatever is left of a journal, without changing it. Each replica applies its whole log, committed or not.
 ///
 /// # Errors
-/// The journal's errors.
+/// The directory cannot be read, is in use, or has a newer format.
 pub(crate) fn recover_copy(
     backend: ReadOnlyFolder,
     readers: HeadReaders,
     now: Time,
-) -> Result<(Arc<Store>, RecoveredQueues), fairlead_journal::Error> {
-    let mut recovery = Recovery::new(readers, now);
+) -> Result<Recovered, fairlead_journal::Error> {
+    let mut recovery = Recovery { skipped: Some(SkippedRecords::default()), ..Recovery::new(readers, now) };
     recovery.groups.apply_whole_logs();
-    let recovered = recover_with(Arc::new(backend), Options::default(), Box::new(|_| ()), recovery)?;
-    let mut queues = recovered.queues;
-    queues.note_recorded(recovered.hosts);
-    Ok((recovered.store, queues))
+    let options = Options { salvages: true, ..Options::default() };
+    recover_with(Arc::new(backend), options, Box::new(|_| ()), recovery)
 }
 
 fn recover_with(
@@ -183,6 +184,7 @@ fn recover_with(
         next_queue: recovery.last_queue + 1,
         next_transaction: recovery.last_transaction + 1,
         found: opened.recovered,
+        skipped: recovery.skipped.unwrap_or_default(),
     })
 }
 
@@ -237,6 +239,8 @@ struct Recovery {
     old_pages: Vec<u64>,
     /// The node that owns the journal.
     node: Option<fairlead_cluster_api::NodeId>,
+    /// Only in a salvage.
+    skipped: Option<SkippedRecords>,
 }
 
 impl Recovery {
@@ -257,6 +261,7 @@ impl Recovery {
             ended: 0,
             old_pages: Vec::new(),
             node: None,
+            skipped: None,
         }
     }
 }
@@ -315,6 +320,9 @@ impl Replay for Recovery {
         if RecoveredGroups::owns(record.stream) {
             return self.groups.replay(record, live, &mut self.old_pages);
         }
+        if record.live && self.skipped.is_some() {
+            self.add_if_undeclared(QueueId(record.stream.0));
+        }
         match self.queues.get_mut(&QueueId(record.stream.0)) {
             Some(queue) => {
                 let transaction = queue.replay(record, live)?;
@@ -326,7 +334,23 @@ impl Replay for Recovery {
         Ok(())
     }
 
+    fn damaged(&mut self, damage: Damage<'_>, live: &mut LiveCounts) -> Result<(), fairlead_journal::Error> {
+        // No record has this kind, so its other fields are probably zeros too.
+        let record = damage.record.filter(|record| record.kind.0 != 0);
+        if !damage.is_needed || record.is_some_and(|record| self.groups.replay_damaged(record, live)) {
+            return Ok(());
+        }
+        let Some(skipped) = &mut self.skipped else { return Err(damage.error) };
+        skipped.add_record(record.map(|record| record.stream), &damage.error);
+        Ok(())
+    }
+
+    fn skipped(&mut self, stream: Option<StreamId>, error: fairlead_journal::Error) {
+        self.skipped.iter_mut().for_each(|skipped| skipped.add(stream, &error));
+    }
+
     fn finished(&mut self, live: &mut LiveCounts) {
+        Vec::from_iter(self.early.keys().copied()).into_iter().for_each(|id| self.add_if_undeclared(id));
         for part in self.early.drain().flat_map(|(_, parts)| parts) {
             if super::records::ids::is_one(&part) {
                 continue;
@@ -481,7 +505,14 @@ impl Recovery {
     /// they settle, before anybody else can get it and before it can expire.
     fn hand_over_parts(&mut self, store: &Store) -> Result<(), fairlead_journal::Error> {
         for queue in self.queues.values_mut().filter(|queue| !queue.queue.is_gone()) {
-            queue.hand_over_parts(&store.journal)?;
+            let (stream, handed_over) = (StreamId(queue.queue.id().0), queue.hand_over_parts(&store.journal));
+            match &mut self.skipped {
+                Some(skipped) => {
+                    handed_over.err().iter().for_each(|error| skipped.add_record(Some(stream), error));
+                    queue.skipped_page.iter().for_each(|cause| skipped.add_index(Some(stream), cause));
+                }
+                None => handed_over?,
+            }
             let holds = |number: &u64| self.prepared.contains_key(number) || self.committed.contains(number);
             let holding: Vec<u64> = queue.open_transactions().filter(holds).collect();
             holding.into_iter().for_each(|number| queue.hold_for(number));
@@ -502,6 +533,17 @@ impl Recovery {
         }
         self.queues.insert(id, queue);
         Ok(())
+    }
+
+    /// Lets a salvage keep the messages of a queue whose declaration may have been among the skipped records.
+    fn add_if_undeclared(&mut self, id: QueueId) {
+        if !self.queues.contains_key(&id)
+            && self.skipped.as_ref().is_some_and(|it| it.may_lack_declarations())
+        {
+            let settings = QueueSettings { durable: true, ..QueueSettings::default() };
+            // Without the parts of its checkpoint, the queue's messages are searched for.
+            let _ = self.add_queue(id, &format!("salvaged-{}", id.0).into(), &settings);
+        }
     }
 
     fn is_emptying(&self, host: &str, id: QueueId) -> bool {

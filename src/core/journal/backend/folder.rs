@@ -2,6 +2,8 @@
 
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io::{self, IoSlice, Read, Write};
+use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,13 +11,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use rustix::fs::Advice;
 
 use super::direct::{Appended, Direct, Staging};
 use super::{Backend, File};
 use crate::error::Error;
+use crate::writer::aligned::BLOCK;
 
 /// The file whose lock keeps a second process out. It has the process id of the first one.
-const LOCK: &str = "lock";
+pub(super) const LOCK: &str = "lock";
 /// The most slices that one system call takes.
 const MAX_SLICES: usize = 1024;
 
@@ -111,6 +115,14 @@ impl File for RealFile {
 
     fn append_blocks(&self, blocks: &[u8], offset: u64) -> io::Result<bool> {
         self.direct()?.map_or(Ok(false), |direct| direct.write_blocks(blocks, offset))
+    }
+
+    fn drop_cache(&self, offsets: Range<u64>) {
+        // The system keeps the pages that the range covers only in part.
+        let block = BLOCK as u64;
+        let (start, end) = (offsets.start / block * block, offsets.end.next_multiple_of(block));
+        // This is only advice, and a read is correct without it.
+        let _ = rustix::fs::fadvise(&self.file, start, NonZeroU64::new(end - start), Advice::DontNeed);
     }
 
     fn sync_data(&self) -> io::Result<()> {

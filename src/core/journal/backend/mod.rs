@@ -9,6 +9,7 @@ mod read_only;
 pub mod simulated;
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,6 +55,9 @@ pub trait File: Send + Sync {
     fn append_blocks(&self, _blocks: &[u8], _offset: u64) -> io::Result<bool> {
         Ok(false)
     }
+
+    /// Asks the system to forget its copy of these bytes, so that the next read gets them from the disk.
+    fn drop_cache(&self, _offsets: Range<u64>) {}
 
     /// Make sure that everything written is on the disk.
     ///

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use crate::backend::{Backend, File, read_full};
 use crate::checkpoint::root::Root;
 use crate::error::Error;
-use crate::format::{Class, HeaderFault, SEGMENT_HEADER, SegmentHeader, VERSION};
-use crate::recovery::scan::{Reader, Until, Walked, lost_its_header, walk};
+use crate::format::{BatchState, Class, HeaderFault, SEGMENT_HEADER, SegmentHeader, VERSION};
+use crate::recovery::scan::{Met, Reader, Until, Walked, lost_its_header, walk, walk_past_damage};
 use crate::segments::{file_name, parse_file_name};
 
 /// A segment that was begun.
@@ -34,7 +34,7 @@ impl FoundSegment {
 
     /// Check that the file is as long as its header says. A file gets its full length before its header is
     /// written. So a shorter one has lost its end, and what was there cannot be told from a torn end.
-    fn check_length(&self) -> Result<(), Error> {
+    pub fn check_length(&self) -> Result<(), Error> {
         let length = self.file.length().map_err(Error::io("reading", &self.name))?;
         if length >= self.header.size {
             return Ok(());
@@ -52,9 +52,11 @@ pub(crate) struct Chain {
     pub not_begun: BTreeMap<u64, Arc<dyn File>>,
     /// For such files that have another header: the number in it. It is that of the segment before the file
     /// was recycled.
-    numbers: BTreeMap<u64, u64>,
+    pub numbers: BTreeMap<u64, u64>,
     /// What was found at the end of the last segment.
     pub tail: Option<Walked>,
+    /// Whether the last segment has damage before that end.
+    pub has_damaged_tail: bool,
     /// The newest checkpoint's root; an empty one if there is none.
     pub root: Root,
 }
@@ -63,26 +65,47 @@ impl Chain {
     /// Read all headers, read through the last segment, and load the newest root.
     ///
     /// # Errors
-    /// Something is damaged or has a newer format, or the disk fails.
+    /// A header or the root is damaged, something has a newer format, or the disk fails.
     pub fn read(backend: &dyn Backend) -> Result<Self, Error> {
-        let (segments, not_begun, numbers) = Default::default();
-        let mut chain = Self { segments, not_begun, numbers, tail: None, root: Root::default() };
+        let mut chain = Self::of_headers(backend)?;
+        if let Some((_, last)) = chain.segments.last_key_value() {
+            last.check_length()?;
+        }
+        let root = chain.find_tail(Until::Torn)?;
+        chain.root = chain.load_root(root)?;
+        chain.check_what_is_not_begun()?;
+        Ok(chain)
+    }
+
+    /// The files of a folder, without the tail and the root.
+    pub fn of_headers(backend: &dyn Backend) -> Result<Self, Error> {
+        let (segments, not_begun, numbers, root) = Default::default();
+        let mut chain = Self { segments, not_begun, numbers, tail: None, has_damaged_tail: false, root };
         for name in backend.list().map_err(Error::io("listing", "the directory"))? {
             if let Some(sequence) = parse_file_name(&name) {
                 chain.add(backend, sequence, name)?;
             }
         }
-        if let Some((_, last)) = chain.segments.last_key_value() {
-            last.check_length()?;
-            let from = last.header.first + SEGMENT_HEADER;
-            let epoch = Some(last.header.epoch);
-            let tail: Walked = walk(&mut last.reader(), from, epoch, Until::Torn, |_, _| Ok(()))?;
-            let root = if tail.root > 0 { tail.root } else { last.header.root };
-            chain.tail = Some(tail);
-            chain.root = chain.load_root(root)?;
-        }
-        chain.check_what_is_not_begun()?;
         Ok(chain)
+    }
+
+    /// Reads through the last segment, and returns the position of the newest root.
+    pub fn find_tail(&mut self, until: Until) -> Result<u64, Error> {
+        let Some((_, last)) = self.segments.last_key_value() else { return Ok(0) };
+        let (from, mut root) = (last.header.first + SEGMENT_HEADER, last.header.root);
+        let tail = walk_past_damage(&mut last.reader(), from, Some(last.header.epoch), until, |met| {
+            match met {
+                Met::Gap { .. } => self.has_damaged_tail = true,
+                // The damage may have hidden a root.
+                Met::Record(header, payload) if self.has_damaged_tail && header.class == Class::Batch => {
+                    root = root.max(BatchState::decode(payload).unwrap_or_default().root);
+                }
+                Met::Record(..) => {}
+            }
+            Ok(())
+        })?;
+        self.tail = Some(tail);
+        Ok(root.max(tail.root))
     }
 
     fn add(&mut self, backend: &dyn Backend, sequence: u64, name: String) -> Result<(), Error> {
@@ -109,7 +132,7 @@ impl Chain {
 
     /// Check files that have no matching header. The one or two files after the last segment may be prepared
     /// ones, unless the first of them has durable records. Any other such file is a damaged segment.
-    fn check_what_is_not_begun(&self) -> Result<(), Error> {
+    pub fn check_what_is_not_begun(&self) -> Result<(), Error> {
         let (after, first, epoch) = match (self.segments.last_key_value(), &self.tail) {
             (Some((sequence, last)), Some(tail)) => (sequence + 1, last.limit(), tail.epoch),
             _ => (0, 0, 0),
@@ -147,7 +170,7 @@ impl Chain {
             || self.root.streams.values().flat_map(|stream| &stream.live).any(|(first, _)| in_it(*first))
     }
 
-    fn load_root(&self, position: u64) -> Result<Root, Error> {
+    pub fn load_root(&self, position: u64) -> Result<Root, Error> {
         if position == 0 {
             return Ok(Root::default());
         }
@@ -219,7 +242,8 @@ impl Chain {
     /// Where the records of a segment end, by the next segment, the last checkpoint, or what was found at the
     /// end.
     pub fn end(&self, sequence: u64) -> Option<u64> {
-        if let Some(next) = self.segments.get(&(sequence + 1)) {
+        // A header that a salvage has reconstructed lacks the end of the previous segment.
+        if let Some(next) = self.segments.get(&(sequence + 1)).filter(|next| next.header.previous_end > 0) {
             return Some(next.header.previous_end);
         }
         if self.segments.last_key_value().is_some_and(|(last, _)| *last == sequence) {
@@ -232,14 +256,18 @@ impl Chain {
             .map(|entry| entry.end)
     }
 
+    /// The existing segments that have records from the root's replay position on, in order.
+    pub fn after_checkpoint(&self) -> Vec<&FoundSegment> {
+        let start = self.root.replay_start();
+        self.segments.values().filter(|segment| segment.limit() > start).collect()
+    }
+
     /// The segments to replay, in order.
     ///
     /// # Errors
     /// A segment is missing.
     pub fn to_replay(&self) -> Result<Vec<&FoundSegment>, Error> {
-        let start = self.root.replay_start();
-        let segments: Vec<&FoundSegment> =
-            self.segments.values().filter(|segment| segment.limit() > start).collect();
+        let (start, segments) = (self.root.replay_start(), self.after_checkpoint());
         let missing = |sequence: u64| Error::Missing {
             file: file_name(sequence),
             why: format!("records from position {start} on must be replayed"),
@@ -263,24 +291,22 @@ impl Chain {
         Ok(segments)
     }
 
-    /// Read through a segment, from its first record or from a position in it.
+    /// Read through a segment.
     ///
     /// # Errors
     /// Something is damaged, the disk fails, or `visit` returns an error.
     pub fn walk(
         &self,
         segment: &FoundSegment,
-        from: Option<u64>,
         visit: impl FnMut(&crate::format::RecordHeader, &[u8]) -> Result<(), Error>,
     ) -> Result<Walked, Error> {
-        let start = from.unwrap_or(segment.header.first + SEGMENT_HEADER);
-        let epoch = from.is_none().then_some(segment.header.epoch);
         let until = self.end(segment.header.sequence).map_or(Until::Torn, Until::End);
-        walk(&mut segment.reader(), start, epoch, until, visit)
+        let SegmentHeader { first, epoch, .. } = segment.header;
+        walk(&mut segment.reader(), first + SEGMENT_HEADER, Some(epoch), until, visit)
     }
 }
 
 /// The error for a segment whose header is damaged.
-fn without_header(sequence: u64) -> Error {
+pub(crate) fn without_header(sequence: u64) -> Error {
     Error::Corrupt { file: file_name(sequence), offset: 0, expected: HeaderFault::None.to_string() }
 }

@@ -6,11 +6,15 @@
 //!
 //! - `chain.rs`: the segments of a directory, and how they follow each other.
 //! - `scan.rs`: reads the records of a segment.
+//! - `replaying.rs`: gives the checkpoint and the records to their owners.
+//! - `salvage.rs`: finds what is left of a damaged directory.
 //! - `stopped.rs`: inspects a journal without opening it.
 //! - `progress.rs`: reports the progress of recovery.
 
 pub(crate) mod chain;
 pub(crate) mod progress;
+mod replaying;
+mod salvage;
 pub(crate) mod scan;
 pub(crate) mod stopped;
 
@@ -24,12 +28,12 @@ use parking_lot::{Condvar, Mutex, RwLock};
 use crate::backend::Backend;
 use crate::checkpoint::root::NewRoot;
 use crate::error::{Error, Rejected};
-use crate::format::{Class, RecordHeader, SEGMENT_HEADER, VERSION};
+use crate::format::{RecordHeader, SEGMENT_HEADER, VERSION};
 use crate::ids::{Kind, Position, SegmentId, StreamId};
 use crate::journal::{Events, Journal, Shared};
 use crate::options::Options;
 use crate::recovery::chain::Chain;
-use crate::recovery::progress::Progress;
+use crate::recovery::replaying::replay_all;
 use crate::segments::keeper::{FilePool, Keeper, UNFINISHED};
 use crate::segments::{LiveCounts, Segment, SegmentTable, State, UsageCounts, file_name};
 use crate::statistics::WriterStatistics;
@@ -64,6 +68,17 @@ impl<'a> Stored<'a> {
     }
 }
 
+/// Durable bytes that are not a valid record.
+#[derive(Debug)]
+pub struct Damage<'a> {
+    /// The place of the damage, and what was expected there.
+    pub error: Error,
+    /// The record that the bytes seem to be, if they look like exactly one. Any part of it may be wrong.
+    pub record: Option<Stored<'a>>,
+    /// Whether the bytes may have had a record that has to be replayed.
+    pub is_needed: bool,
+}
+
 /// Takes the streams back when a journal is opened. First come all parts of checkpoints, stream by stream, in
 /// their order. Then come the records in the order of their positions.
 pub trait Replay {
@@ -79,6 +94,18 @@ pub trait Replay {
     /// # Errors
     /// The owner does not understand the record. The journal is then not opened.
     fn record(&mut self, record: Stored<'_>, live: &mut LiveCounts) -> Result<(), Rejected>;
+
+    /// Take damage that lies among the records. If it seems to be a live record, that is in `live` already. The journal
+    /// marks the segment as damaged.
+    ///
+    /// # Errors
+    /// The owner cannot do without the bytes. The journal is then not opened.
+    fn damaged(&mut self, damage: Damage<'_>, _live: &mut LiveCounts) -> Result<(), Error> {
+        Err(damage.error)
+    }
+
+    /// Note that a salvage has skipped a part of a checkpoint or a record. `None` is anything of any stream.
+    fn skipped(&mut self, _stream: Option<StreamId>, _error: Error) {}
 
     /// Called after the last record. Release what nobody needs.
     fn finished(&mut self, _live: &mut LiveCounts) {}
@@ -126,11 +153,19 @@ impl Journal {
         options.check()?;
         let lock = backend.lock()?;
         let began = backend.now();
-        let chain = Chain::read(&*backend)?;
+        let chain = if options.salvages {
+            let (chain, faults) = salvage::read_chain(&*backend)?;
+            faults.into_iter().for_each(|fault| replay.skipped(None, fault));
+            chain
+        } else {
+            Chain::read(&*backend)?
+        };
         make_durable(&*backend, &chain)?;
         let table = Arc::new(RwLock::new(table_of(&chain)));
-        let (mut recovered, live) = replay_all(&chain, &table, replay, &options.progress)?;
-        restore_live_counts(&mut table.write(), &live)?;
+        let (mut recovered, live) = replay_all(&chain, &table, replay, &options)?;
+        if !options.salvages {
+            restore_live_counts(&mut table.write(), &live)?;
+        }
         let (cursor, active) = continue_at(&chain, &options, &table);
         recovered.end = Position(active.as_ref().map_or(0, |active| active.end));
         let file_pool = file_pool_of(&*backend, &chain, &options)?;
@@ -149,13 +184,15 @@ impl Journal {
             root: Mutex::new(Arc::new(NewRoot { root: chain.root, superseded: Vec::new() })),
             superseded: Mutex::new(Vec::new()),
             checkpointing: AtomicBool::new(false),
-            copies: AtomicU64::new(0),
+            // A salvage does not know which segments are needed, so it keeps all of them.
+            copies: AtomicU64::new(options.salvages.into()),
             spare_files: AtomicU64::new(0),
             blocked: AtomicBool::new(false),
             space: AtomicU8::new(0),
             // Ask now, so that nobody sees zero before the keeper has checked.
             free_bytes: AtomicU64::new(backend.free_bytes().unwrap_or(0)),
             read_errors: AtomicU64::new(0),
+            scrubbed: AtomicU64::new(0),
             failed: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             writer_statistics: Mutex::new(WriterStatistics::new()?),
@@ -225,69 +262,11 @@ fn table_of(chain: &Chain) -> SegmentTable {
     table
 }
 
-fn rejected(position: u64) -> impl Fn(Rejected) -> Error {
-    move |Rejected(reason)| Error::Rejected { position: Position(position), reason }
-}
-
-/// Give back checkpoints, then records. Returns how many live records each segment has.
-fn replay_all(
-    chain: &Chain,
-    table: &Arc<RwLock<SegmentTable>>,
-    replay: &mut dyn Replay,
-    progress: &Progress,
-) -> Result<(Recovered, LiveCounts), Error> {
-    let mut live = LiveCounts::new(Arc::clone(table));
-    for (stream, checkpoint) in &chain.root.streams {
-        checkpoint.live.iter().for_each(|(first, count)| live.add_to_segment(*first, *count));
-        for part in &checkpoint.parts {
-            let (_, payload) = chain.read_record(*part, Class::Part)?;
-            replay.checkpoint(*stream, payload).map_err(rejected(*part))?;
-        }
-    }
-    let epoch = chain.tail.map_or(1, |tail| tail.epoch + 1);
-    let mut recovered = Recovered { end: Position(0), epoch, records: 0, bytes: 0, took: Duration::ZERO };
-    let start = chain.root.replay_start();
-    let segments = chain.to_replay()?;
-    let begin = segments.first().map_or(start, |segment| segment.header.first.max(start));
-    progress.begin(chain.tail.map_or(0, |tail| tail.end.saturating_sub(begin)));
-    for segment in segments {
-        let from = (start > segment.header.first + SEGMENT_HEADER).then_some(start);
-        let walked = chain.walk(segment, from, |header, payload| {
-            if header.class != Class::Owner {
-                // Reported once for each batch, which is often enough.
-                progress.reached(header.position.saturating_sub(begin));
-                return Ok(());
-            }
-            if header.live && header.position > chain.root.position {
-                count_appended(table, header);
-            }
-            if header.position < chain.root.replay_from(StreamId(header.stream)) {
-                return Ok(());
-            }
-            if header.live {
-                live.add(Position(header.position), 1);
-            }
-            recovered.records += 1;
-            replay.record(Stored::of(header, payload), &mut live).map_err(rejected(header.position))
-        })?;
-        recovered.bytes += walked.end.saturating_sub(from.unwrap_or(segment.header.first));
-    }
-    replay.finished(&mut live);
-    Ok((recovered, live))
-}
-
-fn count_appended(table: &RwLock<SegmentTable>, header: &RecordHeader) {
-    if let Some(segment) = table.read().find(header.position) {
-        segment.counts.measured.fetch_add(1, Ordering::Relaxed);
-        segment.counts.measured_bytes.fetch_add(header.space(), Ordering::Relaxed);
-    }
-}
-
 /// Give everything back as opening would, without beginning an epoch, and return what is missing. Damage is
 /// not reported here, because reading through all segments reports it.
 pub(crate) fn dry_run(chain: &Chain, replay: &mut dyn Replay) -> Vec<Error> {
     let table = Arc::new(RwLock::new(table_of(chain)));
-    match replay_all(chain, &table, replay, &Progress::default()) {
+    match replay_all(chain, &table, replay, &Options::default()) {
         Ok((_, live)) => missing(&mut table.write(), &live).collect(),
         Err(Error::Corrupt { .. } | Error::Io { .. }) => Vec::new(),
         Err(

@@ -11,7 +11,7 @@ use crate::backend::{File, read_full};
 use crate::error::{Error, ReadError};
 use crate::format::{
     ALIGNMENT, BATCH_HEADER, BATCH_MOST, BatchState, Class, Fault, RECORD_HEADER, RecordHeader,
-    SEGMENT_HEADER, decode_record, peek_length,
+    SEGMENT_HEADER, decode_header, decode_record, peek_length, space,
 };
 
 /// Bytes to read at a time when reading through a segment.
@@ -74,10 +74,10 @@ impl Reader {
     fn move_window(&mut self, position: u64, length: usize) -> io::Result<()> {
         let ahead = usize::try_from(self.limit.saturating_sub(position)).unwrap_or(usize::MAX);
         self.window.resize(length.max(self.read_ahead.min(ahead)), 0);
-        let filled = read_full(&*self.file, &mut self.window, position - self.first)?;
-        self.window.truncate(filled);
+        let filled = read_full(&*self.file, &mut self.window, position - self.first);
+        self.window.truncate(*filled.as_ref().unwrap_or(&0));
         self.window_at = position;
-        Ok(())
+        filled.map(drop)
     }
 
     /// The record at a position.
@@ -109,9 +109,9 @@ impl Reader {
         }
     }
 
-    /// Whether a batch after `position` says that `position` was durable.
-    fn was_durable(&mut self, position: u64, epoch: u32) -> io::Result<bool> {
-        let end = self.limit.min(position + BATCH_MOST + BATCH_HEADER as u64);
+    /// Whether a batch within `reach` bytes after `position` says that `position` was durable.
+    fn was_durable(&mut self, position: u64, epoch: u32, reach: u64) -> io::Result<bool> {
+        let end = self.limit.min((position + BATCH_HEADER as u64).saturating_add(reach));
         let mut at = position;
         while at + BATCH_HEADER as u64 <= end {
             let bytes = self.bytes(at, BATCH_HEADER)?;
@@ -129,6 +129,32 @@ impl Reader {
             at += ALIGNMENT;
         }
         Ok(false)
+    }
+
+    /// The first valid record of this epoch or a later one after the damaged record at `position`, and before `end`.
+    fn next_record(&mut self, position: u64, end: u64, epoch: u32) -> io::Result<Option<u64>> {
+        // The record's own length comes first, because its payload may contain something that looks like a record.
+        let stated = peek_length(self.bytes(position, RECORD_HEADER)?, position).ok();
+        let stated = stated.map(|length| position + space(length)).filter(|next| *next <= end);
+        for at in stated.into_iter().chain((position + ALIGNMENT..end).step_by(ALIGNMENT as usize)) {
+            if Some(at) != stated && self.bytes(at, RECORD_HEADER)?.len() < RECORD_HEADER {
+                break;
+            }
+            if at == end || self.record(at)?.is_ok_and(|(header, _)| header.epoch >= epoch) {
+                return Ok(Some(at));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The header and the payload of a damaged record, if the header says that it ends exactly at `end`.
+    fn unverified(&mut self, position: u64, end: u64) -> io::Result<Option<Found<'_>>> {
+        let header = self.bytes(position, RECORD_HEADER)?.first_chunk().and_then(|it| decode_header(it).ok());
+        let Some(header) = header.filter(|it| it.position == position && position + it.space() == end) else {
+            return Ok(None);
+        };
+        let payload = self.bytes(position + RECORD_HEADER as u64, header.length as usize)?;
+        Ok((payload.len() == header.length as usize).then_some((header, payload)))
     }
 
     fn io(&self) -> impl FnOnce(io::Error) -> ReadError + use<> {
@@ -159,6 +185,8 @@ pub enum Until {
     End(u64),
     /// To the last record that is whole.
     Torn,
+    /// To the last valid record, however much damage precedes it. This reads the whole file.
+    LastValid,
 }
 
 /// Give the records from a position on to `visit`, including batch headers.
@@ -170,20 +198,34 @@ pub fn walk(
     from: u64,
     epoch: Option<u32>,
     until: Until,
-    mut visit: impl FnMut(&RecordHeader, &[u8]) -> Result<(), Error>,
+    visit: impl FnMut(&RecordHeader, &[u8]) -> Result<(), Error>,
 ) -> Result<Walked, Error> {
+    let (walked, damage) = walk_to_damage(reader, from, epoch, until, visit)?;
+    damage.map_or(Ok(walked), |damage| Err(damage.into()))
+}
+
+/// Like [`walk`], but returns the damage at which it has stopped.
+///
+/// # Errors
+/// The disk fails, or `visit` returns an error.
+pub fn walk_to_damage(
+    reader: &mut Reader,
+    from: u64,
+    mut epoch: Option<u32>,
+    until: Until,
+    mut visit: impl FnMut(&RecordHeader, &[u8]) -> Result<(), Error>,
+) -> Result<(Walked, Option<ReadError>), Error> {
     let mut walked = Walked { end: from, epoch: epoch.unwrap_or_default(), root: 0 };
-    let mut epoch = epoch;
     loop {
         let at = walked.end;
         if let Until::End(end) = until
             && at >= end
         {
-            return Ok(walked);
+            return Ok((walked, None));
         }
-        let io = reader.io();
-        let fault = match reader.record(at).map_err(io)? {
-            Ok((header, payload)) => {
+        let fault = match reader.record(at) {
+            Err(source) => return Err(reader.io()(source).into()),
+            Ok(Ok((header, payload))) => {
                 let expected = epoch.unwrap_or(header.epoch);
                 let raises = header.class == Class::Batch && header.epoch > expected;
                 if header.epoch == expected || raises {
@@ -198,18 +240,48 @@ pub fn walk(
                 }
                 Fault::Epoch { expected, found: header.epoch }
             }
-            Err(fault) => fault,
+            Ok(Err(fault)) => fault,
         };
-        match until {
-            Until::End(_) => return Err(reader.corrupt(at, fault.to_string()).into()),
-            Until::Torn => {
-                let io = reader.io();
-                if reader.was_durable(at, walked.epoch).map_err(io)? {
-                    return Err(reader.corrupt(at, fault.to_string()).into());
-                }
-                return Ok(walked);
-            }
-        }
+        let is_damage = match until {
+            Until::End(_) => Ok(true),
+            Until::Torn => reader.was_durable(at, walked.epoch, BATCH_MOST),
+            Until::LastValid => reader.was_durable(at, walked.epoch, u64::MAX),
+        };
+        let damage = is_damage.map_err(reader.io())?.then(|| reader.corrupt(at, fault.to_string()));
+        return Ok((walked, damage));
+    }
+}
+
+/// What [`walk_past_damage`] finds.
+pub enum Met<'a> {
+    /// A valid record.
+    Record(&'a RecordHeader, &'a [u8]),
+    /// Bytes up to the next valid record. They have a record if they look like exactly one.
+    Gap { position: u64, error: ReadError, record: Option<Found<'a>> },
+}
+
+/// Like [`walk`], but continues at the next valid record after damage.
+///
+/// # Errors
+/// The disk fails, or `visit` returns an error.
+pub fn walk_past_damage(
+    reader: &mut Reader,
+    mut from: u64,
+    mut epoch: Option<u32>,
+    until: Until,
+    mut visit: impl FnMut(Met<'_>) -> Result<(), Error>,
+) -> Result<Walked, Error> {
+    let (mut root, mut last_epoch) = (0, 0);
+    let limit = if let Until::End(end) = until { end } else { reader.limit };
+    loop {
+        let record = |header: &RecordHeader, payload: &[u8]| visit(Met::Record(header, payload));
+        let (walked, damage) = walk_to_damage(reader, from, epoch.take(), until, record)?;
+        (root, last_epoch) = (root.max(walked.root), last_epoch.max(walked.epoch));
+        let Some(error) = damage else { return Ok(Walked { root, epoch: last_epoch, ..walked }) };
+        let position = walked.end;
+        from = reader.next_record(position, limit, last_epoch).map_err(reader.io())?.unwrap_or(limit);
+        let io = reader.io();
+        visit(Met::Gap { position, error, record: reader.unverified(position, from).map_err(io)? })?;
     }
 }
 
@@ -220,5 +292,5 @@ pub fn walk(
 pub fn lost_its_header(file: Arc<dyn File>, name: &str, first: u64, epoch: u32) -> Result<bool, ReadError> {
     let mut reader = Reader::new(file, name.to_owned(), first, u64::MAX);
     let io = reader.io();
-    reader.was_durable(first + SEGMENT_HEADER, epoch).map_err(io)
+    reader.was_durable(first + SEGMENT_HEADER, epoch, BATCH_MOST).map_err(io)
 }

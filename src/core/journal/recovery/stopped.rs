@@ -64,7 +64,7 @@ impl Stopped {
     /// Lock the folder, and find the end of its log.
     ///
     /// # Errors
-    /// A process uses the folder, its end or its checkpoint is damaged, or the disk fails.
+    /// A process uses the folder, a header or its checkpoint is damaged, or the disk fails.
     pub fn open(backend: &dyn Backend) -> Result<Self, Error> {
         let lock = backend.lock()?;
         Ok(Self { chain: Chain::read(backend)?, _lock: lock })
@@ -104,7 +104,7 @@ impl Stopped {
             batches: 0,
             payload_bytes: 0,
         };
-        let walked = self.chain.walk(segment, None, |header, payload| {
+        let walked = self.chain.walk(segment, |header, payload| {
             match header.class {
                 Class::Owner => {
                     report.records += 1;
@@ -135,7 +135,7 @@ impl Stopped {
     pub fn dump(&self, mut visit: impl FnMut(Stored<'_>) -> ControlFlow<()>) -> Result<(), Error> {
         let mut going = ControlFlow::Continue(());
         for segment in self.chain.segments.values() {
-            self.chain.walk(segment, None, |header, payload| {
+            self.chain.walk(segment, |header, payload| {
                 if header.class == Class::Owner && going.is_continue() {
                     going = visit(Stored::of(header, payload));
                 }

@@ -12,7 +12,7 @@ use crate::journal::Journal;
 
 impl Journal {
     /// The segments to copy from, those with the least to copy first. They are sealed, need not be replayed,
-    /// and less than half of each is live.
+    /// and less than half of each is live. Damaged segments are left out, because they need a repair first.
     #[must_use]
     pub fn victims(&self) -> Vec<SegmentId> {
         let replay_start = self.shared.replay_start.load(Ordering::Acquire);
@@ -21,6 +21,7 @@ impl Journal {
             segment.is_before(replay_start)
                 && segment.counts.live.load(Ordering::Acquire) > 0
                 && segment.is_sparse()
+                && !segment.is_damaged()
         });
         let mut sparse: Vec<_> = sparse.map(|segment| (segment.counts.live_bytes(), segment.id.0)).collect();
         sparse.sort_unstable();

@@ -52,13 +52,13 @@ pub struct Measured {
 }
 
 impl Journal {
-    /// The usage of each segment with live records, oldest first.
+    /// The usage of each intact segment with live records, oldest first.
     #[must_use]
     pub fn usage(&self) -> Vec<SegmentUsage> {
         let usage = |segment: &Segment| {
             let live = segment.counts.live.load(Ordering::Acquire);
             let unmeasured = segment.counts.measured.load(Ordering::Relaxed).abs_diff(live);
-            (live > 0).then_some(SegmentUsage { id: segment.id, live, unmeasured })
+            (live > 0 && !segment.is_damaged()).then_some(SegmentUsage { id: segment.id, live, unmeasured })
         };
         self.shared.table.read().iter().filter_map(usage).collect()
     }

@@ -7,6 +7,7 @@
 //! - `keeper.rs`: recycles unreferenced segments, and prepares new ones.
 //! - `compaction.rs`: finds segments with few live records.
 //! - `measurement.rs`: finds out how many bytes of a segment are live.
+//! - `scrub.rs`: finds damage before a record is needed, and lists the damaged segments.
 //! - `copy.rs`: copies a running journal for a backup.
 //! - `export.rs`: lets a backup read a running journal at its own pace.
 
@@ -15,16 +16,18 @@ pub(crate) mod copy;
 pub(crate) mod export;
 pub(crate) mod keeper;
 pub(crate) mod measurement;
+pub(crate) mod scrub;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-use crate::backend::File;
+use crate::backend::{File, read_full};
 use crate::error::ReadError;
+use crate::format::SEGMENT_HEADER;
 use crate::ids::{Position, SegmentId};
 use crate::recovery::scan::Reader;
 
@@ -70,6 +73,8 @@ pub struct UsageCounts {
     pub measured: AtomicU64,
     /// The bytes of those records. A shared record counts once.
     pub measured_bytes: AtomicU64,
+    /// The first damage that was found in the segment.
+    pub damage: OnceLock<String>,
 }
 
 impl UsageCounts {
@@ -115,18 +120,49 @@ impl Segment {
 
     /// The payload of a record in this segment.
     pub fn read(&self, position: u64) -> Result<Bytes, ReadError> {
-        let file = self.file.clone().ok_or(ReadError::NotFound(Position(position)))?;
-        let name = self.name();
-        let mut reader = Reader::for_one_record(file, name.clone(), self.first, self.first + self.size);
-        let found = reader.record(position).map_err(|source| ReadError::Io { file: name.clone(), source })?;
-        match found {
+        let mut reader = self.reader().ok_or(ReadError::NotFound(Position(position)))?;
+        reader.plan(position, None);
+        match reader.record(position).map_err(|source| ReadError::Io { file: self.name(), source })? {
             Ok((_, payload)) => Ok(Bytes::copy_from_slice(payload)),
-            Err(fault) => Err(ReadError::Corrupt {
-                file: name,
-                offset: position - self.first,
-                expected: fault.to_string(),
-            }),
+            Err(fault) => Err(self.corrupt(position, fault.to_string())),
         }
+    }
+
+    /// The error for unexpected bytes at a position.
+    pub fn corrupt(&self, position: u64, expected: String) -> ReadError {
+        ReadError::Corrupt { file: self.name(), offset: position - self.first, expected }
+    }
+
+    /// Marks the segment as damaged if the error says so, and returns the error.
+    pub fn note_if_damage(&self, error: ReadError) -> ReadError {
+        if error.is_damage() {
+            self.counts.damage.get_or_init(|| error.to_string());
+        }
+        error
+    }
+
+    /// Finds out whether a repeated refusal to read concerns only this position, and then marks the segment as damaged.
+    pub fn diagnose(&self, position: u64, error: ReadError) -> ReadError {
+        self.note_if_damage(match error {
+            ReadError::Io { file, source } if self.read_header().is_ok() => {
+                ReadError::BadSector { file, offset: position - self.first, source }
+            }
+            error => error,
+        })
+    }
+
+    /// The first bytes of the file, from the disk instead of a cache.
+    pub fn read_header(&self) -> Result<[u8; SEGMENT_HEADER as usize], ReadError> {
+        let file = self.file.as_ref().ok_or(ReadError::NotFound(Position(self.first)))?;
+        let mut bytes = [0; SEGMENT_HEADER as usize];
+        file.drop_cache(0..SEGMENT_HEADER);
+        read_full(&**file, &mut bytes, 0).map_err(|source| ReadError::Io { file: self.name(), source })?;
+        Ok(bytes)
+    }
+
+    /// Whether damage was found in the segment.
+    pub fn is_damaged(&self) -> bool {
+        self.counts.damage.get().is_some()
     }
 
     /// A reader of the segment's file, if it is begun.
@@ -229,11 +265,13 @@ pub struct LiveCounts {
     counts: BTreeMap<u64, u64>,
     /// The first position and the size of the segment that was last asked for.
     last: (u64, u64),
+    /// Whether every change succeeds, because a salvage has skipped records.
+    pub(crate) is_ignored: bool,
 }
 
 impl LiveCounts {
     pub(crate) fn new(table: Arc<RwLock<SegmentTable>>) -> Self {
-        Self { table, counts: BTreeMap::new(), last: (0, 0) }
+        Self { table, counts: BTreeMap::new(), last: (0, 0), is_ignored: false }
     }
 
     fn segment(&mut self, position: Position) -> Option<u64> {
@@ -249,7 +287,7 @@ impl LiveCounts {
     /// Count this many more live records in the segment of that position.
     pub fn add(&mut self, position: Position, records: u64) {
         let segment = self.segment(position);
-        debug_assert!(segment.is_some(), "no segment contains position {position}");
+        debug_assert!(segment.is_some() || self.is_ignored, "no segment contains position {position}");
         if let Some(first) = segment {
             *self.counts.entry(first).or_default() += records;
         }
@@ -260,20 +298,26 @@ impl LiveCounts {
     #[must_use]
     pub fn share(&mut self, position: Position) -> bool {
         let segment = self.segment(position);
-        segment.is_some_and(|first| {
-            self.add_to_segment(first, 1);
-            true
-        })
+        segment.inspect(|first| self.add_to_segment(*first, 1)).is_some() || self.is_ignored
     }
 
     /// Count this many fewer live records. False if there were fewer; then nothing changes.
     #[must_use]
     pub fn release(&mut self, position: Position, records: u64) -> bool {
+        if self.is_ignored {
+            return true;
+        }
         let Some(first) = self.segment(position) else { return false };
         let Some(count) = self.counts.get_mut(&first) else { return false };
         let Some(left) = count.checked_sub(records) else { return false };
         *count = left;
         true
+    }
+
+    /// Whether these are the counts of a [salvage](crate::Options::salvages), which nothing depends on.
+    #[must_use]
+    pub fn is_salvaging(&self) -> bool {
+        self.is_ignored
     }
 
     /// For each segment with live records: a position in it, and how many it has.

@@ -134,6 +134,14 @@ impl AppendBuffer {
         self.open_batch();
     }
 
+    /// Leaves the rest of this segment unused, if records still go to it.
+    pub fn end_segment(&mut self, segment: SegmentId) {
+        if self.cursor.sequence == segment.0 {
+            self.closed.extend(self.open.take());
+            self.cursor.next = self.cursor.first + self.cursor.size;
+        }
+    }
+
     fn open_batch(&mut self) -> &mut Batch {
         let cursor = &mut self.cursor;
         let pending = &mut self.pending;

@@ -1,9 +1,9 @@
 //! The logged state of a queue as plain data.
 
 use super::{IdChange, OriginChange, Part, Queue, StreamChange};
-use crate::command::Command;
+use crate::command::{Command, NewEntry};
 use crate::ids::{QueueId, Sequence, Time};
-use crate::message::{HeadReaders, Message};
+use crate::message::{HeadReaders, Message, MessageView};
 use crate::queue::entries::contents::Contents;
 use crate::queue::entries::entry::{Entry, REDELIVERED, SPILLED};
 use crate::queue::entries::message_memory::view;
@@ -45,6 +45,14 @@ pub struct SavedEntry {
     pub key: u64,
     /// Where the message is.
     pub message: SavedMessage,
+}
+
+impl SavedEntry {
+    /// The bytes that the entry counts, or 0 if it has its message.
+    #[must_use]
+    pub fn stored_length(&self) -> u32 {
+        if let SavedMessage::Stored { length } = self.message { length } else { 0 }
+    }
 }
 
 /// Everything that the log has made of a queue. With the later commands it gives the same state as the whole
@@ -113,6 +121,29 @@ impl Queue {
         snapshot.stream.iter().for_each(|saved| queue.apply(&Command::Stream(saved), &[]));
         queue.restore_next(snapshot.next);
         queue
+    }
+
+    /// The entry that this queue would make of a new message that only the store has.
+    #[must_use]
+    pub fn saved_form(&self, sequence: Sequence, entry: &NewEntry<'_>, position: u64) -> SavedEntry {
+        SavedEntry {
+            sequence,
+            expires: entry.expires,
+            due: entry.due,
+            priority: entry.priority,
+            delivery_count: 0,
+            redelivered: false,
+            position,
+            is_spilled: false,
+            key: self.key_of(&entry.message),
+            message: SavedMessage::Stored { length: self.entry_size(&entry.message) },
+        }
+    }
+
+    /// The bytes that the entry of a new message counts.
+    #[must_use]
+    pub fn entry_size(&self, message: &MessageView<'_>) -> u32 {
+        self.state.contents.entry_size(message)
     }
 
     /// Add a saved entry at the end, ready or delayed. Only for a queue that is being restored.

@@ -137,6 +137,11 @@ impl Machine {
         self.disks = empty_disks(random);
     }
 
+    /// The disk with the journal of the queues.
+    pub fn queue_disk(&self) -> &Disk {
+        &self.disks[QUEUES]
+    }
+
     fn backend(&self, disk: usize) -> Arc<Watched> {
         let witness = &self.witness;
         let (seen, lies) = match disk {
@@ -162,7 +167,10 @@ impl Machine {
         let (of_engine, of_layer) = (Arc::clone(&exit), Arc::clone(&exit));
         let storage = Storage {
             backend: self.backend(QUEUES),
-            options: journal_options(),
+            options: fairlead_journal::Options {
+                scrub_interval: Duration::from_secs(if plan.scrubs_often { 1 } else { 3600 }),
+                ..journal_options()
+            },
             clock: Clock::simulated(&hand, random.below(u64::MAX)),
             fatal: Box::new(move |error| *of_engine.lock() = Some(Exit::Failed(error.to_string()))),
         };

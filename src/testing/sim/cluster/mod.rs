@@ -3,6 +3,7 @@
 
 mod bug;
 mod client;
+pub mod damage;
 pub mod devices;
 mod drills;
 mod faults;

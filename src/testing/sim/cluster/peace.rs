@@ -91,17 +91,17 @@ impl World {
     }
 
     /// Replace all clients by a new one on each node.
-    fn replace_clients(&mut self) -> Checked<Vec<u64>> {
+    pub fn replace_clients(&mut self) -> Checked<Vec<u64>> {
         (0..self.plan.nodes).for_each(|node| self.disconnect_all(node));
         (0..self.plan.nodes).filter_map(|node| self.connect(node).transpose()).collect()
     }
 
-    fn queues_by_node(&self) -> Vec<BTreeSet<usize>> {
+    pub fn queues_by_node(&self) -> Vec<BTreeSet<usize>> {
         let reports = self.processes().map(|(_, process)| process.broker.reports().queues());
         reports.map(|queues| queues.iter().filter_map(|queue| queue_named(&queue.name)).collect()).collect()
     }
 
-    fn with_answers(
+    pub fn with_answers(
         &mut self,
         clients: &[u64],
         work: impl Fn(&mut Client, &mut Context<'_>) -> Checked,

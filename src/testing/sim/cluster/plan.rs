@@ -54,6 +54,8 @@ pub(crate) struct Plan {
     pub fault_one_in: u64,
     /// Whether the scenarios of `drills` follow the actions, which are then few.
     pub has_drills: bool,
+    /// Whether the journals are scrubbed every second. Otherwise that begins after a minute.
+    pub scrubs_often: bool,
 }
 
 impl Plan {
@@ -93,6 +95,7 @@ impl Plan {
             actions: 300 + random.below(500),
             fault_one_in: 25 + random.below(75),
             has_drills: false,
+            scrubs_often: false,
         };
         let replicates = nodes > 2 && plan.replicate == Replicate::Durable && plan.outdated.is_none();
         let has_drills = is_harsh && replicates && seed % 7 == 3;

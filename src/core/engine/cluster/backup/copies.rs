@@ -4,16 +4,16 @@ use super::COPY_PREFIX;
 use super::manifest::Manifest;
 use crate::cluster::map::Map;
 use crate::store::group::CopyError;
-use crate::store::{JOURNAL_FOLDER, RecoveredQueues, SnapshotError, Store, recover_copy};
+use crate::store::{JOURNAL_FOLDER, Recovered, SnapshotError, recover_copy};
 use fairlead_cluster_api::NodeId;
-use fairlead_journal::{ReadOnlyFolder, Stopped};
+use fairlead_journal::ReadOnlyFolder;
 use fairlead_kernel::Time;
 use fairlead_kernel::message::HeadReaders;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 /// Why a backup was not merged.
 #[derive(Debug, thiserror::Error)]
@@ -87,33 +87,28 @@ pub(super) fn find(backup: &Path) -> Result<(Map, Vec<NodeCopy>), MergeError> {
 }
 
 impl NodeCopy {
-    /// Verifies every checksum of the journal, and reads its queues. The copy is not changed.
-    pub(super) fn open(
-        &self,
-        readers: HeadReaders,
-        now: Time,
-    ) -> Result<(Arc<Store>, RecoveredQueues), MergeError> {
+    /// Reads what is left of the journal. The copy is not changed.
+    pub(super) fn open(&self, readers: HeadReaders, now: Time) -> Result<Recovered, MergeError> {
         let folder = self.folder.join(JOURNAL_FOLDER);
-        let backend = ReadOnlyFolder::new(&folder);
-        let report = Stopped::open(&backend).map_err(|error| fault(&folder, error))?.verify();
-        if let Some(error) = report.faults.first() {
-            return Err(fault(&folder, error));
+        let mut recovered = recover_copy(ReadOnlyFolder::new(&folder), readers, now)
+            .map_err(|error| fault(&folder, error))?;
+        let (end, expected) = (recovered.found.end.0, self.manifest.position);
+        let cause = format!(
+            "the journal ends at position {end}, expected {expected}: it is damaged, was changed, or belongs to \
+             another copy"
+        );
+        match end.cmp(&expected) {
+            Ordering::Greater => return Err(fault(&folder, cause)),
+            Ordering::Less => recovered.skipped.add_record(None, &cause),
+            Ordering::Equal => {}
         }
-        let (end, expected) = (report.end.0, self.manifest.position);
-        if end != expected {
-            let cause = format!(
-                "the journal ends at position {end}, expected {expected}: it is damaged, was changed, or belongs \
-                 to another copy"
-            );
-            return Err(fault(&folder, cause));
-        }
-        let (store, queues) = recover_copy(backend, readers, now).map_err(|error| fault(&folder, error))?;
-        if store.node() != Some(self.manifest.node) {
+        let is_unknown = recovered.skipped.may_lack_declarations();
+        if recovered.store.node().map_or(!is_unknown, |node| node != self.manifest.node) {
             return Err(fault(
                 &folder,
                 format!("the journal does not belong to node {}", self.manifest.name),
             ));
         }
-        Ok((store, queues))
+        Ok(recovered)
     }
 }

@@ -10,7 +10,8 @@
 //! - `export`: offers a copy to a client instead of writing it to the node's disk
 //! - `copies`: finds, checks and opens the copies
 //! - `merge`: builds the data directory of a single broker from them
-//! - `salvage`: does the same with the local queues of one node that cannot start
+//! - `outcome`: what such a directory contains, and what it lacks
+//! - `salvage`: does the same with what is left of one journal
 
 mod absence;
 pub(super) mod coordinator;
@@ -18,6 +19,7 @@ mod copies;
 mod export;
 mod manifest;
 mod merge;
+mod outcome;
 pub(super) mod participant;
 mod salvage;
 
@@ -25,7 +27,8 @@ pub use coordinator::BackupError;
 pub use copies::MergeError;
 pub use export::Export;
 pub use manifest::BACKUP_MANIFEST;
-pub use merge::{Merged, merge_backup};
+pub use merge::merge_backup;
+pub use outcome::Merged;
 pub use salvage::salvage_queues;
 
 /// A node's copy is in the subdirectory whose name is this prefix followed by the node's name.

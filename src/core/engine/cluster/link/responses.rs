@@ -4,6 +4,7 @@ use super::handle::{ClientHandle, tag_sequence};
 use super::mailbox::Outcome;
 use super::peer::Peer;
 use super::{Fate, Links};
+use crate::cluster::wire::calls::Returned;
 use crate::cluster::wire::{FromGuest, Reader, Record, unreadable};
 use crate::queue::KEEP;
 use crate::services::Services;
@@ -49,7 +50,11 @@ impl Responses<'_> {
             Record::Return(number, result) => {
                 // The caller may have given up.
                 if let Some(caller) = peer.with(|state| state.calls.remove(&number)).flatten() {
-                    drop(caller.send(result));
+                    drop(
+                        caller.send(
+                            result.map(|returned| Returned { data: messages.rest.to_vec(), ..returned }),
+                        ),
+                    );
                 }
             }
             _ => return Err(unreadable("expected a response")),

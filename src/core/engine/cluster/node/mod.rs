@@ -101,6 +101,7 @@ impl Parts {
         clients.transactions.held.run_due(node, &clients.transactions, now);
         cluster.groups.run_due(services, now);
         cluster.ticks.send_replace(now);
+        self.replicas.run_due(node, now);
         self.planning.propose_layout(cluster);
         if self.has_blocked.swap(false, Ordering::SeqCst) && self.blocking_reason().is_none() {
             services.connections().wake_all();

@@ -146,8 +146,13 @@ impl SnapshotSource for Sending {
     fn next_chunk(&mut self) -> Boxed<Result<Option<Bytes>, String>> {
         let chunk = run_blocking(|| self.writer.next_chunk());
         self.host.with(|replica, scope| match &chunk {
-            Err(TransferError::Unreadable(reason)) => replica.steering.note_damage(scope, reason),
-            Err(TransferError::Failed(_)) => replica.steering.retention.note_chunk(0, scope.now),
+            // A damaged record is repaired before one of the next attempts.
+            Err(TransferError::Unreadable(error))
+                if !error.is_damage() || !scope.node.services.runtime().has_format_16() =>
+            {
+                replica.steering.note_damage(scope, &error.to_string());
+            }
+            Err(_) => replica.steering.retention.note_chunk(0, scope.now),
             Ok(chunk) => {
                 replica.steering.retention.note_chunk(chunk.as_ref().map_or(0, Bytes::len), scope.now);
                 scope.group.waker().wake_by_ref();
@@ -180,7 +185,7 @@ impl Receiving {
         );
         // A replacement starts empty, so it needs space for the snapshot alone.
         let reason = match error {
-            TransferError::Unreadable(reason) => reason,
+            TransferError::Unreadable(error) => &error.to_string(),
             TransferError::Failed(_) if is_crowded && is_repeated => {
                 "its old messages and a snapshot do not fit on the disk together"
             }

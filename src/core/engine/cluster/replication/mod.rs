@@ -5,6 +5,7 @@
 //! - `member`: this node's part in one group, with the task that drives its source and its replica
 //! - `replica`, `host`, `steering`: this node's copy of a group, its interface to Raft, and its maintenance
 //! - `retention`: the memory of the groups' logs
+//! - `repair`: gets damaged records from the other replicas
 //! - `leader`: the work of a leader
 //! - `progress`, `report`: the state of the groups for operators
 
@@ -12,6 +13,7 @@ mod host;
 pub(super) mod leader;
 mod member;
 mod progress;
+mod repair;
 mod replica;
 pub(super) mod report;
 mod retention;
@@ -33,6 +35,7 @@ use fairlead_kernel::Time;
 use member::Member;
 use parking_lot::Mutex;
 use progress::CommitTimes;
+use repair::Repairer;
 use report::{GroupReport, ReplicaHashes, group_report};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,6 +45,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 pub(crate) struct Replicas {
     members: ArcSwap<BTreeMap<GroupId, Arc<Member>>>,
     context: Arc<ReplicaContext>,
+    repairer: Repairer,
 }
 
 /// What all members of this node share.
@@ -62,7 +66,7 @@ impl Replicas {
         let (links, metadata_version, commit_times, is_leaving, not_handed_over) = Default::default();
         let context =
             ReplicaContext { server, links, metadata_version, commit_times, is_leaving, not_handed_over };
-        Replicas { members: ArcSwap::default(), context: Arc::new(context) }
+        Replicas { members: ArcSwap::default(), context: Arc::new(context), repairer: Repairer::default() }
     }
 
     /// Starts a member for each new group. `recovered` are the replicas of the journal.
@@ -86,6 +90,11 @@ impl Replicas {
     /// Call this before the broker shows anything of that version.
     pub(crate) fn set_metadata_version(&self, version: u64) {
         self.context.metadata_version.store(version, Ordering::SeqCst);
+    }
+
+    /// Begins the repairs that are due.
+    pub(crate) fn run_due(&self, node: &Node, now: Time) {
+        self.repairer.run_due(node, now);
     }
 
     pub(crate) fn led_branches(&self) -> u64 {

@@ -1,14 +1,16 @@
-//! Executes the operator requests that another node sends for this node's queues.
+//! Executes the operator requests and the repair requests that another node sends for this node's queues.
 
 use crate::cluster::link::peer::Peer;
 use crate::cluster::wire::Record;
 use crate::cluster::wire::calls::{Call, Returned};
+use crate::lifecycle::maintenance::Running;
 use crate::management::LocalOperations;
 use crate::management::operations::Operated;
 use crate::management::search::Found;
 use crate::management::{fair_keys, streams};
-use crate::runtime::BoxFuture;
+use crate::runtime::{BoxFuture, run_blocking};
 use crate::services::Services;
+use crate::store::damage::exchange::{self, RepairRequest};
 use fairlead_kernel::Refusal;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -67,6 +69,7 @@ impl PendingReturns {
             Call::Clients(query) => {
                 Ok(Returned { clients: Some(Box::new(query.answer(services))), ..Returned::default() })
             }
+            Call::Repair(request) => return supply(services, peer, number, &request),
             // `Serving` executes these.
             Call::Transaction(_) | Call::Backup(..) | Call::Copy(_) | Call::Flush(_) => return,
         };
@@ -92,4 +95,14 @@ impl PendingReturns {
             false
         });
     }
+}
+
+/// Sends the entries or messages that another replica cannot read.
+fn supply(services: &Services, peer: &Peer, number: u64, request: &RepairRequest) {
+    let supplied = run_blocking(|| exchange::supply(services.store()?, &Running(services), request));
+    let (answer, data) = supplied.unzip();
+    peer.write(|writer| {
+        writer.records(&data.unwrap_or_default());
+        Record::Return(number, Ok(Returned { repair: answer.map(Box::new), ..Returned::default() }))
+    });
 }

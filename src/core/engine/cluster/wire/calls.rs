@@ -8,6 +8,7 @@ use crate::management::fair_keys::KeyReports;
 use crate::management::operations::Operation;
 use crate::management::search::{Discard, Found, Search};
 use crate::management::streams::StreamRequest;
+use crate::store::damage::exchange::{RepairAnswer, RepairRequest};
 use crate::store::group::QueueCommand;
 use fairlead_kernel::queue::StreamReport;
 use fairlead_kernel::{QueueId, Sequence};
@@ -45,6 +46,8 @@ pub(crate) enum Call {
     Stream(QueueId, StreamRequest),
     /// Cluster format 15.
     ClaimClientId(IdClaim),
+    /// Cluster format 16.
+    Repair(RepairRequest),
 }
 
 /// The result of a call.
@@ -64,6 +67,11 @@ pub(crate) struct Returned {
     pub(crate) keys: Option<Box<KeyReports>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) stream: Option<Box<StreamReport>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) repair: Option<Box<RepairAnswer>>,
+    /// The bytes that the record has in place of messages.
+    #[serde(skip)]
+    pub(crate) data: Vec<u8>,
 }
 
 impl Returned {

@@ -4,6 +4,7 @@
 use super::Filter;
 use crate::queue::QueueCell;
 use crate::services::Services;
+use fairlead_journal::ReadError;
 use fairlead_kernel::effect::Fetch;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::{Ahead, Cursor, SavedEntry, SavedMessage, Seen};
@@ -108,7 +109,7 @@ impl<'a> Scan<'a> {
         })
     }
 
-    fn try_look_ahead(&mut self) -> Result<bool, String> {
+    fn try_look_ahead(&mut self) -> Result<bool, ReadError> {
         let ids = self.filter.ids.as_ref();
         if let Some(ids) = ids {
             let Some(next) = ids.range(self.ahead..).next() else { return Ok(false) };

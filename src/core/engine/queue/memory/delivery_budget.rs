@@ -37,7 +37,7 @@ pub(crate) struct DeliveryBudget {
     has_waiting: AtomicBool,
     /// When the share will have been used up for too long, in nanoseconds. 0 if there was room at the last check.
     stalled_at: AtomicU64,
-    /// The bytes of deliveries when the share was found to be used up.
+    /// The least bytes of deliveries since the share was found to be used up. Only these can belong to stalled consumers.
     stalled_bytes: AtomicU64,
 }
 
@@ -88,10 +88,10 @@ impl DeliveryBudget {
             (0, stalled_at) => stalled_at,
         };
         self.stalled_at.store(stalled_at, Ordering::Relaxed);
-        let most = self.stalled_bytes.load(Ordering::Relaxed) + memory.limit() / 16;
+        let most = self.stalled_bytes.fetch_min(held, Ordering::Relaxed).min(held) + memory.limit() / 16;
         let has_memory = memory.process().level() < MemoryLevel::High && held < most;
         // Within the share, a message has at most a quarter of the limit, which gives the same total.
-        let mut largest = if room > 0 { u64::MAX } else { (memory.limit() / 8 * 3).saturating_sub(held) };
+        let mut largest = if room > 0 { u64::MAX } else { memory.max_deliveries().saturating_sub(held) };
         if room == 0 && now < Time(stalled_at).after_milliseconds(LARGEST_WAIT) {
             largest = largest.min(memory.limit() / 64);
         }
@@ -131,6 +131,7 @@ impl DeliveryBudget {
             loads_index: !runtime.pressure().memory(),
             sends_letters: !memory.holds_back_letters(),
             adds_ids: memory.has_room_for_ids(),
+            changes_size_rule: runtime.has_format_16(),
             lacks_bytes: false,
             lacks_entries: false,
         }

@@ -44,8 +44,6 @@ pub struct Memory {
     ids: MemoryAccount,
     /// The least message memory since dead letters found it above the threshold. 0 if it is not above.
     before_letters: AtomicU64,
-    delivery_share: AtomicU64,
-    max_unsettled: AtomicU64,
     shares_consumers: AtomicBool,
     stop_above: AtomicU64,
     arriving_most: AtomicU64,
@@ -142,16 +140,28 @@ impl Memory {
         least > 0 && (used > least + mark / 8 || self.process.level() >= MemoryLevel::Critical)
     }
 
-    /// The bytes of deliveries in transit above which large messages wait.
+    /// The bytes of deliveries in transit above which large messages wait. The node of a consumer holds what all
+    /// nodes have sent to it.
     #[inline]
     pub(crate) fn delivery_share(&self) -> u64 {
-        self.for_deliveries(self.delivery_share.load(Ordering::Relaxed))
+        self.for_deliveries(if self.shares_consumers() { self.limit() / 16 } else { self.limit() / 8 })
     }
 
-    /// The most deliveries of all queues that are not settled. They take about a tenth of the limit.
+    /// The most bytes of deliveries in transit: their share, and one message of the largest size.
+    pub(crate) fn max_deliveries(&self) -> u64 {
+        self.limit() / 8 * 3
+    }
+
+    /// The most deliveries of all queues that are not settled. They take about a tenth of the limit, because the
+    /// node of a consumer keeps several records of each.
     #[inline]
     pub(crate) fn max_unsettled(&self) -> u64 {
-        self.for_deliveries(self.max_unsettled.load(Ordering::Relaxed))
+        self.for_deliveries(if self.shares_consumers() { self.limit() / 4096 } else { self.limit() / 1024 })
+    }
+
+    #[inline]
+    fn shares_consumers(&self) -> bool {
+        self.shares_consumers.load(Ordering::Relaxed)
     }
 
     /// What a bound on deliveries allows now. A node cannot wait until its own memory is nearly full, because the
@@ -159,7 +169,7 @@ impl Memory {
     #[inline]
     pub(crate) fn for_deliveries(&self, bound: u64) -> u64 {
         let is_tight = self.process.level() > MemoryLevel::Ample;
-        if is_tight && self.shares_consumers.load(Ordering::Relaxed) { bound / 4 } else { bound }
+        if is_tight && self.shares_consumers() { bound / 4 } else { bound }
     }
 
     /// Above this much message memory, queues leave what they can to the journal.
@@ -206,10 +216,6 @@ impl Memory {
         self.limit.store(settings.memory_limit, Ordering::Relaxed);
         self.process.set_marks(settings.memory_limit, settings.memory_stop_above);
         self.page_out_above.store(settings.memory_page_out_above, Ordering::Relaxed);
-        // The node of a consumer holds what all nodes have sent to it, and keeps several records of each delivery.
-        let (part, limit_per_unsettled) = if settings.shares_consumers { (16, 4096) } else { (8, 1024) };
-        self.delivery_share.store(settings.memory_limit / part, Ordering::Relaxed);
-        self.max_unsettled.store(settings.memory_limit / limit_per_unsettled, Ordering::Relaxed);
         self.shares_consumers.store(settings.shares_consumers, Ordering::Relaxed);
         self.stop_above.store(settings.memory_stop_above, Ordering::Relaxed);
         self.arriving_most.store(settings.arriving_bytes, Ordering::Relaxed);

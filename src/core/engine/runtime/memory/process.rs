@@ -90,6 +90,12 @@ impl ProcessGauge {
         LEVELS[usize::from(self.level.load(Ordering::Relaxed)).min(LEVELS.len() - 1)]
     }
 
+    /// Whether the process is at [`MemoryLevel::High`] only because of these bytes.
+    pub(crate) fn is_high_only_with(&self, bytes: u64) -> bool {
+        self.level() == MemoryLevel::High
+            && self.bytes().saturating_sub(bytes) < self.marks[1].load(Ordering::Relaxed)
+    }
+
     /// Whether the process is at least halfway down from [`MemoryLevel::High`] to [`MemoryLevel::Tight`].
     pub(crate) fn has_recovered(&self) -> bool {
         self.bytes() <= self.marks[0].load(Ordering::Relaxed).midpoint(self.marks[1].load(Ordering::Relaxed))

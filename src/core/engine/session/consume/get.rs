@@ -19,7 +19,7 @@ pub(crate) struct Get {
     pub(crate) acknowledge: bool,
 }
 
-/// The requests of a connection that wait until there is memory for their large messages.
+/// The requests of a connection that wait for memory for their large messages, or for a repair.
 #[derive(Debug, Default)]
 pub(crate) struct WaitingGets(Vec<Get>);
 
@@ -54,7 +54,8 @@ impl WaitingGets {
     }
 }
 
-/// Puts the next message into the outbox. [`Got::Waiting`] means that there is no memory for it.
+/// Puts the next message into the outbox. [`Got::Waiting`] means that there is no memory for it, or that it is
+/// being repaired.
 fn get_message(caller: &Caller, get: &Get, now: Time) -> Result<Got, Refusal> {
     let (cell, queues) = (caller.queue_for_session(get.session, &get.queue)?, caller.services.queues());
     cell.check_use(QueueUse::Get)?;
@@ -81,6 +82,8 @@ fn get_message(caller: &Caller, get: &Get, now: Time) -> Result<Got, Refusal> {
             Got::Found => caller.services.counters().add(Counter::Got, 1),
             Got::Empty => caller.services.counters().add(Counter::GotEmpty, 1),
             Got::Waiting if is_withheld => {}
+            Got::Waiting
+                if read_request.as_ref().is_some_and(|it| queues.postponed_reads().contains(&cell, it)) => {}
             // Either expired messages are in the way, and each step removes some, or the message is only on disk.
             // The client has to wait for it anyway, so it is read here.
             Got::Waiting => {

@@ -85,8 +85,7 @@ pub(in crate::store) fn measure_next(
     state: &impl LiveState,
     now: Time,
 ) -> Result<bool, ReadError> {
-    // Only the thread that maintains the journal takes this lock.
-    let (mut schedule, space) = (store.measurements.lock(), store.journal.space());
+    let (schedule, space) = (&mut store.schedules.lock().measurements, store.journal.space());
     if now < schedule.not_before {
         return Ok(false);
     }

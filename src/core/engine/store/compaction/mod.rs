@@ -5,20 +5,21 @@
 //! position. Messages in pages are copied with their page. Recovery still reads the old copies, so they are
 //! released only after a checkpoint refers to the new copies.
 
+pub(super) mod contents;
 pub(super) mod measurement;
 
 use super::queue_log::QueueLog;
 use super::shared_bodies::SHARE_FROM;
 use super::{SPILLED, Store, if_present, kind, message_records};
 use crate::store::live_state::LiveState;
-use crate::store::records::entries;
 use crate::store::records::entries::Page;
 use crate::store::records::message::{BodyAt, StoredMessage, WHOLE_BODY};
 use bytes::Bytes;
-use fairlead_journal::{Kind, Part, Position, ReadError, SegmentId, Space, StreamId};
-use fairlead_kernel::queue::{Queue, StoredPage};
+use contents::{Owner, SegmentContents};
+use fairlead_journal::{Kind, Part, ReadError, SegmentId, Space, StreamId};
+use fairlead_kernel::queue::{Queue, SavedEntry};
 use fairlead_kernel::{Sequence, Time};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -28,22 +29,13 @@ const EMPTYING_FOR: Duration = Duration::from_secs(1);
 /// Few are less than this part of them.
 const FEW: u64 = 8;
 
-/// The live records of segments that are mostly dead, and since when there are about so many.
-pub(super) type EmptyingSegments = BTreeMap<SegmentId, (u64, Time)>;
-
-/// A live message in a segment that is to be deleted.
-struct LiveMessage<'q, Q> {
-    cell: &'q Q,
-    of: Owner,
-}
-
-/// What holds a live message.
-#[derive(Clone, Copy)]
-enum Owner {
-    /// An entry of the queue.
-    Entry(Sequence),
-    /// A transaction that has not ended.
-    Transaction(u64),
+/// Decides which segment is copied next.
+#[derive(Debug, Default)]
+pub(super) struct Schedule {
+    /// The live records of segments that are mostly dead, and since when there are about so many.
+    emptying: BTreeMap<SegmentId, (u64, Time)>,
+    /// Segments that were copied since the last checkpoint.
+    pub(super) copied: BTreeSet<SegmentId>,
 }
 
 /// Bodies that are copied out of a segment. One that several messages share is copied once.
@@ -76,85 +68,44 @@ impl<'a, L: LiveState> Compactor<'a, L> {
     /// Copy what lives in a segment to the end of the journal, so that the segment can be deleted.
     pub(super) fn compact(&self, store: &Store, segment: SegmentId, now: Time) -> Result<(), ReadError> {
         let Some(range) = store.journal.range_of(segment) else { return Ok(()) };
-        let queues = self.state.queues();
-        let mut living = BTreeMap::new();
-        let mut pages = Vec::new();
-        for (_, cell) in &queues {
-            let _ = self.state.with_log(cell, |queue, log| {
-                let QueueLog { journaled, stream, .. } = log.journal_mut()?;
-                let within = |position: &u64| range.contains(position);
-                let has_part = |message: &u64| {
-                    journaled.parts.get(message).is_some_and(|parts| parts.iter().any(within))
-                };
-                let touched = |stored_page: &&StoredPage| {
-                    within(&stored_page.page)
-                        || stored_page.stored.iter().any(|(position, _)| within(position))
-                };
-                pages.extend(
-                    queue
-                        .stored_pages()
-                        .chain(queue.delayed_pages())
-                        .filter(touched)
-                        .map(|it| ((*stream, cell), it.page)),
-                );
-                for (sequence, position) in queue.stored_within(1..u64::MAX) {
-                    if within(&position) || has_part(&position) {
-                        let of = Owner::Entry(sequence);
-                        living.insert(position, LiveMessage { cell, of });
-                    }
-                }
-                for (number, part) in queue.open_transactions() {
-                    let stored = part.positions.iter().filter(|position| **position != 0);
-                    for position in stored.filter(|it| within(it) || has_part(it)) {
-                        let of = Owner::Transaction(number);
-                        living.insert(*position, LiveMessage { cell, of });
-                    }
-                }
-                Some(())
-            });
-        }
-        let messages = living.len();
-        let mut bodies = Bodies { from: range.clone(), copied: HashMap::new() };
-        let mut failed = Ok(());
-        let mut owners = living.values();
+        let SegmentContents { queues, messages, pages } = SegmentContents::collect(self.state, &range);
+        let mut bodies = Bodies { from: range, copied: HashMap::new() };
+        let (mut owners, mut failed) = (messages.iter(), Ok(()));
         // The messages are close together, so many are read at once.
-        store.journal.read_each(living.keys().copied().map(Position), |position, payload| {
-            if let (Some(living), Ok(())) = (owners.next(), &failed) {
-                failed = self.copy_message(store, (position.0, living), payload, &mut bodies, now);
-            }
+        store.visit_messages(messages.keys().copied(), |_, read| {
+            let (Some((from, (queue, owner))), Ok(())) = (owners.next(), &failed) else { return };
+            // A message that is not there has been settled meanwhile.
+            failed = if_present(read).map(|read| {
+                let Some((message, body)) = read else { return };
+                let copied = MessageToCopy { from: *from, message, body };
+                self.copy_message(&queues[*queue].1, *owner, &copied, &mut bodies, now);
+            });
         });
         failed?;
-        for (cell, page) in pages {
-            self.copy_page(store, cell, page, &mut bodies)?;
+        for (queue, stream, page) in pages {
+            self.copy_page(store, (stream, &queues[queue].1), page, &mut bodies)?;
         }
-        tracing::debug!(messages, "compaction copied a segment's messages");
+        tracing::debug!(messages = messages.len(), "compaction copied a segment's messages");
         Ok(())
     }
 
     /// Copy a message that was read from its old place.
     fn copy_message(
         &self,
-        store: &Store,
-        (position, living): (u64, &LiveMessage<'_, L::Queue>),
-        payload: Result<Bytes, ReadError>,
+        cell: &L::Queue,
+        owner: Owner,
+        copied: &MessageToCopy<'_>,
         bodies: &mut Bodies,
         now: Time,
-    ) -> Result<(), ReadError> {
-        // A message that is not there has been settled meanwhile.
-        let Some(payload) = if_present(payload)? else { return Ok(()) };
-        let Some(message) = StoredMessage::decode(&payload) else { return Ok(()) };
-        let Some(body) = if_present(message.read_body(|position| store.journal.read(position)))? else {
-            return Ok(());
-        };
-        let copied = MessageToCopy { from: position, message: &message, body: &body };
-        self.state.step(living.cell, now, |queue, log| {
+    ) {
+        self.state.step(cell, now, |queue, log| {
             let Some(log) = log.journal_mut() else { return };
-            match living.of {
-                Owner::Entry(sequence) => log.relocate_message(queue, sequence, &copied, bodies),
-                Owner::Transaction(number) => log.relocate_part(queue, number, &copied, bodies),
+            match owner {
+                Owner::Entry(sequence) => log.relocate_message(queue, sequence, copied, bodies),
+                Owner::Transaction(number) => log.relocate_part(queue, number, copied, bodies),
             }
         });
-        Ok(())
+        self.state.keep_pace_with_disk();
     }
 
     /// Write a page again, with copies of those of its messages that are in the segment.
@@ -166,10 +117,7 @@ impl<'a, L: LiveState> Compactor<'a, L> {
         bodies: &mut Bodies,
     ) -> Result<(), ReadError> {
         // A page that is not there was read into memory, or is gone.
-        let Some(payload) = if_present(store.journal.read(Position(page)))? else { return Ok(()) };
-        let Some(Page { mut entries, mut parts }) = entries::decode_page(&payload, store.opened_at) else {
-            return Ok(());
-        };
+        let Some(Page { mut entries, mut parts }) = if_present(store.read_page(page))? else { return Ok(()) };
         let (mut old, mut new) = (Vec::new(), Vec::new());
         let mut failed = None;
         for entry in &mut entries {
@@ -178,7 +126,7 @@ impl<'a, L: LiveState> Compactor<'a, L> {
                 continue;
             }
             let stream = if entry.is_spilled { SPILLED } else { stream };
-            match store.copy_message_of_page(stream, entry.position, bodies) {
+            match store.copy_message_of_page(stream, entry, bodies) {
                 // The journal takes no more records.
                 Ok((0, _)) => return Ok(()),
                 Ok((position, at)) => {
@@ -192,6 +140,7 @@ impl<'a, L: LiveState> Compactor<'a, L> {
                 }
                 Err(error) => failed = Some(error),
             }
+            self.state.keep_pace_with_disk();
         }
         if let Some(error) = failed {
             new.into_iter().for_each(|position| store.release(position));
@@ -199,18 +148,8 @@ impl<'a, L: LiveState> Compactor<'a, L> {
             return if matches!(error, ReadError::NotFound(_)) { Ok(()) } else { Err(error) };
         }
         let Some(place) = store.append_page(stream, &entries, &parts) else { return Ok(()) };
-        let to = place.page;
-        let old = store.count_by_segment(old);
-        let taken = self.state.with_log(cell, |queue, log| {
-            let journaled = log.journaled_mut()?;
-            journaled.changed = true;
-            queue.page_moved(page, place).then(|| {
-                journaled.old_pages.push(page);
-                journaled.old_messages.extend(old);
-            })?;
-            log.journal_mut().map(|log| log.release(queue))
-        });
-        if taken.is_none() {
+        let (to, old) = (place.page, store.count_by_segment(old));
+        if !self.state.with_log(cell, |queue, log| log.replace_page(queue, page, place, old)) {
             // The page was read meanwhile, or its queue is gone. The copies are not needed.
             new.into_iter().chain([to]).for_each(|position| store.release(position));
         }
@@ -225,7 +164,7 @@ impl Store {
     /// they are left alone unless space is low.
     pub(super) fn segment_to_copy(&self, now: Time) -> Option<SegmentId> {
         let victims = self.journal.victims();
-        let mut emptying = self.emptying.lock();
+        let Schedule { emptying, copied } = &mut self.schedules.lock().compaction;
         emptying.retain(|segment, _| victims.contains(segment));
         let mut stays = |segment: &SegmentId| {
             let live = self.journal.live_records(*segment);
@@ -235,21 +174,24 @@ impl Store {
             }
             now.since(*since) >= EMPTYING_FOR || self.journal.space() != Space::Enough
         };
-        victims.into_iter().find(|segment| stays(segment) && self.copied.lock().insert(segment.0))
+        victims.into_iter().find(|segment| stays(segment) && copied.insert(*segment))
     }
 
-    /// Copy a message of a page.
+    /// Copy a message of a page. The copy has the entry's sequence, by which a salvage finds it without the page.
     fn copy_message_of_page(
         &self,
         stream: StreamId,
-        from: u64,
+        entry: &SavedEntry,
         bodies: &mut Bodies,
     ) -> Result<(u64, Box<[u64]>), ReadError> {
-        let payload = self.journal.read(Position(from))?;
-        let message = StoredMessage::decode(&payload).ok_or(ReadError::NotFound(Position(from)))?;
-        let body = message.read_body(|position| self.journal.read(position))?;
-        let copied = MessageToCopy { from, message: &message, body: &body };
-        Ok(self.append_copy((stream, kind::COPY), (message.sequence, message.transaction), &copied, bodies))
+        let (from, mut result) = (entry.position, Ok((0, Box::default())));
+        self.visit_messages([from], |_, read| {
+            result = read.map(|(message, body)| {
+                let copied = MessageToCopy { from, message, body };
+                self.append_copy((stream, kind::COPY), (entry.sequence, 0), &copied, bodies)
+            });
+        });
+        result
     }
 
     /// Append a copy of a message. Returns its position, or 0 if the journal takes no more records, and the
@@ -264,7 +206,9 @@ impl Store {
         let MessageToCopy { from, message, body } = copied;
         let length = message.body().len() + body.iter().map(Bytes::len).sum::<usize>();
         let before = if message.parts.is_empty() { &[*from][..] } else { &message.parts };
-        if let Some(at) = bodies.reusable_body(before).filter(|at| self.refer_to(at)) {
+        // The record at `from` may be the damaged one that this message has replaced.
+        let reusable = (!message.parts.is_empty()).then(|| bodies.body_elsewhere(before)).flatten();
+        if let Some(at) = bodies.copied.get(before).cloned().or(reusable).filter(|at| self.refer_to(at)) {
             let place = BodyAt::Shared { at: &at, length: length as u64 };
             let payload = message.moved(sequence, transaction, place);
             return (self.append_live(stream, kind, &[Part::Slice(&payload)]), at);
@@ -291,10 +235,9 @@ impl Store {
 }
 
 impl Bodies {
-    /// Where a body is that needs no new copy, because it has one or is in another segment.
-    fn reusable_body(&self, before: &[u64]) -> Option<Box<[u64]>> {
-        let elsewhere = || (!before.iter().any(|part| self.from.contains(part))).then(|| before.into());
-        self.copied.get(before).cloned().or_else(elsewhere)
+    /// Where a body is that needs no new copy, because it is in another segment.
+    fn body_elsewhere(&self, before: &[u64]) -> Option<Box<[u64]>> {
+        (!before.iter().any(|part| self.from.contains(part))).then(|| before.into())
     }
 }
 

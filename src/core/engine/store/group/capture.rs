@@ -1,6 +1,7 @@
 //! The entries of a queue at one moment, which can be read while the queue goes on changing.
 
 use crate::store::{Log, Store};
+use fairlead_journal::ReadError;
 use fairlead_kernel::queue::{IdChange, OriginChange, Part, Queue, SavedEntry, StoredRun, StreamChange};
 use fairlead_kernel::{QueueId, Sequence};
 use std::collections::{HashMap, VecDeque};
@@ -45,8 +46,15 @@ impl QueueCapture {
         }
     }
 
+    /// Leaves out the entries of the page at this position.
+    pub(super) fn forget_page(&mut self, position: u64) {
+        self.pages.retain(|(_, page, _)| *page != position);
+        self.runs.iter_mut().for_each(|run| run.pages.retain(|(page, _)| *page != position));
+        self.runs.retain(|run| !run.pages.is_empty());
+    }
+
     /// The entry with the next sequence. This blocks if it has to read a page.
-    pub(super) fn next_entry(&mut self, store: &Store) -> Result<Option<SavedEntry>, String> {
+    pub(super) fn next_entry(&mut self, store: &Store) -> Result<Option<SavedEntry>, ReadError> {
         if let Some(run) = self
             .runs
             .pop_front_if(|run| self.in_memory.front().is_none_or(|entry| run.first <= entry.sequence))

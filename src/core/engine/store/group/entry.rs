@@ -15,7 +15,7 @@ use crate::store::records::fields::Fields;
 use crate::store::records::message::{self, BodyAt};
 use fairlead_cluster_api::RunId;
 use fairlead_kernel::command::{Activation, Attempt, Command, DropReason, NewEntry, SequenceRange};
-use fairlead_kernel::message::{Body, HeadReaders};
+use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::queue::{IdChange, OriginChange, Queue, StreamChange};
 use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::{QueueId, Sequence, Time};
@@ -293,24 +293,26 @@ impl QueueCommand {
     }
 }
 
-/// Appends a message with its length and its body.
+/// Appends a message with its length, and with its body if that is `Here`.
 pub(super) fn put_message(out: &mut Vec<u8>, entry: &NewEntry<'_>, body: BodyAt<'_>) {
+    put_with_length(out, |out| match body {
+        BodyAt::Here => message::encode_whole(out, entry),
+        BodyAt::Parts(_) | BodyAt::Shared { .. } => message::encode(out, Sequence(0), 0, entry, body),
+    });
+}
+
+/// Appends what `put` writes, preceded by its length.
+#[inline]
+pub(in crate::store) fn put_with_length(out: &mut Vec<u8>, put: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.extend_from_slice(&[0; 8]);
-    message::encode(out, Sequence(0), 0, entry, body);
-    match (body, entry.message.body) {
-        (BodyAt::Here, Body::Slice(slice)) => out.extend_from_slice(slice),
-        (BodyAt::Here, Body::Segments(segments)) => {
-            segments.iter().for_each(|segment| out.extend_from_slice(segment))
-        }
-        (BodyAt::Parts(_) | BodyAt::Shared { .. }, _) => {}
-    }
+    put(out);
     let length = (out.len() - start - 8) as u64;
     out[start..start + 8].copy_from_slice(&length.to_le_bytes());
 }
 
 /// Takes a length, and then that many bytes, from the front of `rest`.
-pub(super) fn take_message<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub(in crate::store) fn take_message<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let mut fields = Fields(rest);
     let length = usize::try_from(fields.long()?).ok()?;
     let message = fields.take(length)?;

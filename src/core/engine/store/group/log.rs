@@ -391,7 +391,7 @@ impl GroupLog {
 impl Store {
     /// Appends a message whose encoding, `bytes`, includes its body. Returns its position, and those of its
     /// body if that needs records of its own.
-    pub(super) fn append_whole_message(
+    pub(in crate::store) fn append_whole_message(
         &self,
         (stream, kind): (StreamId, Kind),
         message: &StoredMessage<'_>,

@@ -2,20 +2,23 @@
 //!
 //! The messages are written as copies, and one checkpoint at the end names them, as for a replica's snapshot.
 
-use super::capture::QueueCapture;
 use super::copied_bodies::CopiedBodies;
-use super::entry::{QueueHead, put_message, take_message};
+use super::entry::QueueHead;
+use super::source_queue::{Item, SourceQueue, Spare};
 use super::transfer::{Records, store_message};
 use crate::model::AdministeredState;
-use crate::store::records::message::{BodyAt, StoredMessage};
+use crate::store::reading::WholeMessage;
+use crate::store::records::message::encode_whole;
 use crate::store::{CatalogueItem, LiveState, Log, Maintenance, ReplicaVisitor, Store, recover};
-use fairlead_journal::{Folder, Options, Position, ReadError, Step, Writer};
+use fairlead_journal::{Folder, Options, ReadError, Step, Writer};
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::command::{Command, NewEntry, SequenceRange};
 use fairlead_kernel::message::HeadReaders;
-use fairlead_kernel::queue::{Backlog, Part, Queue, SavedEntry, SavedMessage};
+use fairlead_kernel::queue::{Part, Queue, SavedEntry};
 use fairlead_kernel::{QueueId, Sequence, Time};
 use parking_lot::Mutex;
+use serde::Serialize;
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -28,17 +31,33 @@ const QUEUE_MEMORY: usize = 16 << 20;
 /// How many entries of a queue are read together.
 const BATCH: usize = 1024;
 
-/// A queue in a journal that is only read.
-pub(crate) struct SourceQueue {
-    store: Arc<Store>,
-    capture: QueueCapture,
-    backlog: Option<Backlog>,
+/// Something that a new journal lacks, because it could not be read.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Skipped {
+    /// The virtual host of the queue.
+    pub vhost: Option<String>,
+    /// The queue that is concerned, if that is known.
+    pub queue: Option<String>,
+    /// The number of lost messages, if that is known.
+    pub messages: Option<u64>,
+    /// The place, and what is wrong there.
+    pub cause: String,
 }
 
-impl SourceQueue {
-    pub(crate) fn new(store: &Arc<Store>, (queue, mut log): (Queue, Log), backlog: Option<Backlog>) -> Self {
-        SourceQueue { store: Arc::clone(store), capture: QueueCapture::of(&queue, &mut log), backlog }
+impl Skipped {
+    pub(crate) fn in_queue(head: &QueueHead, messages: Option<u64>, cause: String) -> Skipped {
+        Skipped { vhost: Some(head.host.to_string()), queue: Some(head.name.to_string()), messages, cause }
     }
+}
+
+/// What became of a queue's messages.
+#[derive(Default)]
+pub(crate) struct Copied {
+    pub(crate) messages: u64,
+    /// Those of them that have come from another replica, or from a search of the journal.
+    pub(crate) recovered: u64,
+    /// The number of lost messages in each damaged place, and the cause.
+    pub(crate) lost: Vec<(u64, String)>,
 }
 
 /// Why a queue was not copied.
@@ -124,14 +143,14 @@ impl MergedJournal {
         self.contents.catalogue.entry(Arc::clone(host)).or_default().extend(items);
     }
 
-    /// Adds a queue under a new id, and returns the number of its messages. Its parts of the `committed`
+    /// Adds a queue under a new id, without the messages that cannot be read. Its parts of the `committed`
     /// transactions take effect, and other parts are dropped unless they belong to a prepared branch.
     pub(crate) fn add_queue(
         &mut self,
         (head, is_emptying): (&QueueHead, bool),
         source: Option<SourceQueue>,
         committed: &BTreeSet<u64>,
-    ) -> Result<u64, CopyError> {
+    ) -> Result<Copied, CopyError> {
         let id = QueueId(self.contents.queues.len() as u64 + 1);
         let item = if is_emptying { CatalogueItem::EmptyingQueue } else { CatalogueItem::Queue };
         let backlog = source.as_ref().and_then(|source| source.backlog);
@@ -145,12 +164,14 @@ impl MergedJournal {
         queue.set_memory_budget(QUEUE_MEMORY);
         let mut log = Log::new(&self.output.store, &queue);
         log.journaled_mut().into_iter().for_each(|journaled| journaled.changed = true);
-        let mut target = Target { output: &mut self.output, queue, log, messages: 0 };
+        let (output, copied) = (&mut self.output, Copied::default());
+        let mut target =
+            Target { output, queue, log, copied, next: Sequence(0), is_losing: false, unlisted: 0 };
         if let Some(source) = source {
             target.copy(source, committed, &self.branches)?;
         }
         self.contents.queues.push(Mutex::new((target.queue, target.log)));
-        Ok(target.messages)
+        Ok(target.copied)
     }
 
     /// Writes the checkpoint, and waits until everything is on disk. The journal does not record a graceful
@@ -184,9 +205,10 @@ impl Output {
             self.sync()?;
         }
         self.buffer.clear();
-        put_message(&mut self.buffer, entry, BodyAt::Here);
-        let bytes = take_message(&mut &self.buffer[..]).unwrap_or_default();
-        Ok(store_message(&self.store, &mut self.bodies, queue, bytes).map_err(|error| error.to_string())?.1)
+        encode_whole(&mut self.buffer, entry);
+        Ok(store_message(&self.store, &mut self.bodies, queue, &self.buffer)
+            .map_err(|error| error.to_string())?
+            .1)
     }
 }
 
@@ -195,17 +217,23 @@ struct Target<'a> {
     output: &'a mut Output,
     queue: Queue,
     log: Log,
-    messages: u64,
+    copied: Copied,
+    /// The sequence after the last entry.
+    next: Sequence,
+    /// Whether the last message was lost. The next one is then listed with it.
+    is_losing: bool,
+    /// The number of messages that were found although their pages are lost.
+    unlisted: u64,
 }
 
 impl Target<'_> {
     fn copy(
         &mut self,
-        SourceQueue { store, mut capture, .. }: SourceQueue,
+        mut source: SourceQueue,
         committed: &BTreeSet<u64>,
         branches: &BTreeMap<u64, u64>,
     ) -> Result<(), CopyError> {
-        let mut parts = std::mem::take(&mut capture.transactions);
+        let mut parts = std::mem::take(&mut source.capture.transactions);
         // The branches come first, so that the entries which they settle are not moved to pages.
         for (number, part) in parts.iter().filter_map(|(old, part)| Some((*branches.get(old)?, part))) {
             self.prepare(number, part)?;
@@ -215,61 +243,104 @@ impl Target<'_> {
         let settled: BTreeSet<u64> =
             parts.iter().flat_map(|(_, part)| &part.accepted).flat_map(sequences).collect();
         loop {
-            let entries = std::iter::from_fn(|| capture.next_entry(&store).transpose());
-            let kept =
-                entries.filter(|entry| !entry.as_ref().is_ok_and(|it| settled.contains(&it.sequence.0)));
-            let batch: Vec<_> = kept.take(BATCH).collect::<Result<_, _>>().map_err(CopyError::Read)?;
+            let items = std::iter::from_fn(|| source.next_item().transpose());
+            let kept = items.filter(|item| !item.as_ref().is_ok_and(|it| settled.contains(&it.sequence.0)));
+            let batch: Result<Vec<_>, _> = kept.take(BATCH).collect();
+            let batch = batch.map_err(|error| CopyError::Read(error.to_string()))?;
             if batch.is_empty() {
                 break;
             }
-            self.copy_entries(&store, batch)?;
+            self.copy_batch(&source, &batch)?;
         }
+        let missing =
+            source.lost_pages.iter().map(|page| page.messages).sum::<u64>().saturating_sub(self.unlisted);
+        self.copied
+            .lost
+            .extend(source.lost_pages.first().filter(|_| missing > 0).map(|it| (missing, it.cause.clone())));
+        let capture = source.capture;
         // The committed messages of a stream must not arrive before its clock.
         capture.stream.iter().for_each(|saved| self.queue.apply(&Command::Stream(saved), &[]));
-        let mut next = capture.next;
+        self.next = self.next.max(capture.next);
         for entry in parts.iter().flat_map(|(_, part)| &part.entries).map(|entry| entry.view()) {
-            let length = u32::try_from(self.queue.size_of(&entry.message)).unwrap_or(u32::MAX);
-            let saved = SavedEntry {
-                sequence: next,
-                expires: entry.expires,
-                due: entry.due,
-                priority: entry.priority,
-                delivery_count: 0,
-                redelivered: false,
-                position: 0,
-                is_spilled: false,
-                key: self.queue.key_of(&entry.message),
-                message: SavedMessage::Stored { length },
-            };
-            self.add(saved, &entry)?;
-            next = Sequence(next.0 + 1);
+            self.add(self.queue.saved_form(self.next, &entry, 0), &entry)?;
         }
-        self.queue.restore_next(next);
+        self.queue.restore_next(self.next);
         capture.ids.iter().for_each(|ids| self.queue.apply(&Command::Ids(ids), &[]));
         Ok(())
     }
 
-    fn copy_entries(&mut self, source: &Store, entries: Vec<SavedEntry>) -> Result<(), CopyError> {
-        let positions: Vec<_> = entries.iter().map(|entry| Position(entry.position)).collect();
-        let (mut entries, mut result) = (entries.into_iter(), Ok(()));
-        let unreadable = |error: ReadError| CopyError::Read(error.to_string());
-        source.journal.visit_each(positions, |position, payload| {
-            let (Some(saved), Ok(())) = (entries.next(), &result) else { return };
-            let message =
-                payload.and_then(|it| StoredMessage::decode(it).ok_or(ReadError::NotFound(position)));
-            result = message.map_err(unreadable).and_then(|message| {
-                let body = message.read_body(|part| source.journal.read(part)).map_err(unreadable)?;
-                self.add(saved, &message.entry(&body))
-            });
+    fn copy_batch(&mut self, source: &SourceQueue, batch: &[Item]) -> Result<(), CopyError> {
+        let range = (batch[0].sequence, batch[batch.len() - 1].sequence);
+        let (in_replicas, mut result) = (LazyCell::new(|| source.in_replicas(range)), Ok(()));
+        // No record has position 0.
+        let positions = batch.iter().map(|item| item.own.as_ref().map_or(0, |entry| entry.position));
+        source.store.visit_messages(positions, |index, read| {
+            let (item, Ok(())) = (&batch[index], &result) else { return };
+            result = match read {
+                Ok(message) => self.add_item(source, item, item.own.as_ref(), message),
+                Err(error) => {
+                    self.recover(source, item, in_replicas.get(&item.sequence).map_or(&[], |it| it), &error)
+                }
+            };
         });
         result
     }
 
+    /// Copies a message from the first other place where it can be read, or lists it as lost.
+    fn recover(
+        &mut self,
+        source: &SourceQueue,
+        item: &Item,
+        others: &[Spare],
+        error: &ReadError,
+    ) -> Result<(), CopyError> {
+        for spare in item.spare.iter().chain(others) {
+            let mut result = None;
+            spare.store.visit_messages([spare.position], |_, read| {
+                let entry = item.own.as_ref().or(spare.entry.as_ref());
+                result = read.ok().map(|message| self.add_item(source, item, entry, message));
+            });
+            if let Some(result) = result {
+                self.copied.recovered += 1;
+                self.unlisted += u64::from(item.own.is_none() && source.is_in_lost_page(item.sequence));
+                return result;
+            }
+        }
+        // A message without an entry of its own is counted with its page.
+        if item.own.is_some() {
+            match self.copied.lost.last_mut() {
+                Some((count, _)) if self.is_losing => *count += 1,
+                _ => self.copied.lost.push((1, format!("from sequence {} on: {error}", item.sequence.0))),
+            }
+            self.is_losing = true;
+        }
+        Ok(())
+    }
+
+    fn add_item(
+        &mut self,
+        source: &SourceQueue,
+        item: &Item,
+        saved: Option<&SavedEntry>,
+        (message, body): WholeMessage<'_>,
+    ) -> Result<(), CopyError> {
+        self.is_losing = false;
+        // Its broker has reported that loss.
+        if message.is_lost {
+            return Ok(());
+        }
+        let entry = message.entry(body);
+        let saved = saved.cloned().unwrap_or_else(|| self.queue.saved_form(item.sequence, &entry, 0));
+        let expires = if source.is_declared { saved.expires } else { Time(0) };
+        self.add(SavedEntry { expires, ..saved }, &entry)
+    }
+
     fn add(&mut self, saved: SavedEntry, entry: &NewEntry<'_>) -> Result<(), CopyError> {
         let position = self.write(entry)?;
+        self.next = Sequence(saved.sequence.0 + 1);
         self.queue.restore_entry(&SavedEntry { position, ..saved });
         self.log.after_step(&mut self.queue);
-        self.messages += 1;
+        self.copied.messages += 1;
         Ok(())
     }
 

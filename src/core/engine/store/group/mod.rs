@@ -12,6 +12,7 @@
 //! - `describe`: the records in words, for `fairlead journal dump`
 //! - `capture`, `transfer`: copy the queues of a replica to another one
 //! - `copied_bodies`: shares the bodies that copied queues have in common
+//! - `source_queue`: a captured queue, and the other copies of its messages
 //! - `merging`: copies captured queues into the journal of a single broker
 
 mod capture;
@@ -24,6 +25,7 @@ mod log;
 mod merging;
 mod open_entry;
 mod recovery;
+mod source_queue;
 mod state;
 mod transactions;
 mod transfer;
@@ -31,11 +33,14 @@ mod transfer;
 pub(crate) use capture::QueueCapture;
 pub(super) use describe::GroupDescriber;
 pub(crate) use entry::{Conversation, Header, Item, QueueCommand, QueueHead};
+pub(super) use entry::{put_with_length, take_message};
 pub(crate) use log::{GroupLog, StoredMessages};
-pub(crate) use merging::{CopyError, MergedJournal, SourceQueue};
+pub use merging::Skipped;
+pub(crate) use merging::{CopyError, MergedJournal};
 pub(crate) use open_entry::{OpenEntry, SHARED_IN_LONG_ENTRIES};
 pub(crate) use recovery::RecoveredGroup;
 pub(super) use recovery::RecoveredGroups;
+pub(crate) use source_queue::SourceQueue;
 pub(crate) use state::{GroupState, QueueState, ReplicaQueues};
 pub(crate) use transactions::{BranchRecord, Decision, GroupTransactions, TransactionItem, Verdict};
 pub(crate) use transfer::{SnapshotReader, SnapshotWriter, TransferError};

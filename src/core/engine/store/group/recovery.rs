@@ -6,7 +6,7 @@ use super::log::{EntryRecord, GroupLog, LogChange, LogEntry, SavedReplica, Store
 use super::state::{GroupState, ReplicaQueues};
 use super::{group_of_stream, kind};
 use crate::model::{decode, decode_next, group_of};
-use crate::store::records::message::{BodyAt, StoredMessage};
+use crate::store::records::message::{BodyAt, StoredMessage, lost_message};
 use crate::store::recovered_queue::{RecoveredQueue, release, unknown};
 use crate::store::{Log, Store};
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use fairlead_kernel::command::Command;
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::queue::Queue;
 use fairlead_kernel::{QueueId, Time};
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 /// The replicas that recovery has found so far.
@@ -37,6 +37,8 @@ pub(crate) struct RecoveredGroup {
     queues: BTreeMap<QueueId, RecoveredQueue>,
     unapplied: VecDeque<LogEntry>,
     next: NextEntry,
+    /// The positions of the damaged records that were replayed.
+    unreadable: HashSet<u64>,
     is_damaged: bool,
 }
 
@@ -58,7 +60,9 @@ struct Replaying<'a> {
     now: Time,
     live: &'a mut LiveCounts,
     old_pages: &'a mut Vec<u64>,
-    result: Result<(), Rejected>,
+    unreadable: &'a HashSet<u64>,
+    /// Set if a page cannot be read, so that the queues may differ from those of the other replicas.
+    is_damaged: &'a mut bool,
 }
 
 impl ReplicaQueues for Replaying<'_> {
@@ -69,8 +73,15 @@ impl ReplicaQueues for Replaying<'_> {
     fn apply(&mut self, id: QueueId, command: &Command<'_>, positions: &[u64], stored: &StoredMessages) {
         if let Command::Delete = command {
             self.queues.remove(&id).into_iter().for_each(|mut queue| queue.delete(self.live, self.old_pages));
-        } else if let (Some(queue), Ok(())) = (self.queues.get_mut(&id), &self.result) {
-            self.result = queue.apply_command(command, (positions, &stored.parts), self.live);
+        } else if let Some(queue) = self.queues.get_mut(&id) {
+            let (records, unreadable) = ((positions, &stored.parts), self.unreadable);
+            let is_damaged = |message| stored.records(&[message]).any(|record| unreadable.contains(&record));
+            let applied = if !unreadable.is_empty() && positions.iter().copied().any(is_damaged) {
+                queue.apply_with_damage(command, records, is_damaged, self.live)
+            } else {
+                queue.apply_command(command, records, self.live)
+            };
+            *self.is_damaged |= applied.is_err();
         }
     }
 
@@ -147,6 +158,23 @@ impl RecoveredGroups {
         Ok(())
     }
 
+    /// Replays a damaged record if it seems to be a message of a group, and returns whether it has. The entry that follows
+    /// confirms that, and has what else the queue needs. Another replica supplies the message later.
+    pub(in crate::store) fn replay_damaged(&mut self, record: Stored<'_>, live: &mut LiveCounts) -> bool {
+        let group = group_of_stream(record.stream).and_then(|group| self.groups.get_mut(&group));
+        let Some(group) = group.filter(|_| record.live && matches!(record.kind, kind::MESSAGE | kind::BODY))
+        else {
+            return false;
+        };
+        group.unreadable.insert(record.position.0);
+        // The entry of a message that cannot be decoded gets default values, and about the right size.
+        let mut blank = lost_message();
+        blank.resize(blank.len().max(record.payload.len()), 0);
+        let is_usable = record.kind == kind::BODY || StoredMessage::decode(record.payload).is_some();
+        let payload = if is_usable { record.payload } else { &blank };
+        group.replay(Stored { payload, ..record }, live).is_some()
+    }
+
     fn change(
         &mut self,
         id: GroupId,
@@ -174,14 +202,14 @@ impl RecoveredGroups {
                     now: self.now,
                     live,
                     old_pages,
-                    result: Ok(()),
+                    unreadable: &group.unreadable,
+                    is_damaged: &mut group.is_damaged,
                 };
                 while let Some(logged) =
                     group.unapplied.pop_front_if(|logged| logged.entry.id.index <= through)
                 {
                     group.state.apply(&logged, &mut queues).map_err(Rejected)?;
                 }
-                return queues.result;
             }
         }
         Ok(())
@@ -207,10 +235,17 @@ impl RecoveredGroups {
         if let Some(Err(Rejected(reason))) = self.whole_logs {
             return Err(fairlead_journal::Error::Rejected { position: journal.durable(), reason });
         }
-        self.groups
-            .values_mut()
-            .flat_map(|group| group.queues.values_mut())
-            .try_for_each(|queue| queue.hand_over_parts(journal))?;
+        for group in self.groups.values_mut() {
+            // A leader would send such an entry to the other replicas.
+            let mut waiting = group.unapplied.iter().flat_map(|it| it.stored.records(&it.stored.positions));
+            if let Some(position) = waiting.find(|record| group.unreadable.contains(record)) {
+                journal.read(Position(position))?;
+            }
+            let handed_over = group.queues.values_mut().try_for_each(|queue| queue.hand_over_parts(journal));
+            group.is_damaged |=
+                handed_over.is_err() || group.queues.values().any(|it| it.skipped_page.is_some());
+            handed_over.or_else(|error| if journal.options().salvages { Ok(()) } else { Err(error) })?;
+        }
         Ok(self.groups)
     }
 }
@@ -224,6 +259,7 @@ impl RecoveredGroup {
             queues: BTreeMap::new(),
             unapplied: VecDeque::new(),
             next: NextEntry::default(),
+            unreadable: HashSet::new(),
             is_damaged: false,
         }
     }

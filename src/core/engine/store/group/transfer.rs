@@ -6,7 +6,7 @@
 
 use super::capture::QueueCapture;
 use super::copied_bodies::CopiedBodies;
-use super::entry::{Ranges, put_message, sequence_ranges, stored_ranges, take_message};
+use super::entry::{Ranges, put_message, put_with_length, sequence_ranges, stored_ranges, take_message};
 use super::state::GroupState;
 use crate::model::{decode, decode_next, encode_named, write_named};
 use crate::runtime::Runtime;
@@ -52,8 +52,8 @@ pub(super) enum Step {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TransferError {
     /// This node cannot read its own replica.
-    #[error("{0}")]
-    Unreadable(String),
+    #[error(transparent)]
+    Unreadable(#[from] ReadError),
     #[error("{0}")]
     Failed(String),
 }
@@ -61,12 +61,6 @@ pub(crate) enum TransferError {
 impl From<&str> for TransferError {
     fn from(reason: &str) -> Self {
         TransferError::Failed(reason.to_owned())
-    }
-}
-
-impl From<ReadError> for TransferError {
-    fn from(error: ReadError) -> Self {
-        TransferError::Unreadable(error.to_string())
     }
 }
 
@@ -144,11 +138,11 @@ impl SnapshotWriter {
         let lacks_from = self.inventory.get(&queue.id).copied().unwrap_or(Sequence(0));
         let (mut entries, mut positions, mut bytes) = (Vec::new(), Vec::new(), out.len());
         while bytes < CHUNK_BYTES
-            && let Some(entry) = queue.next_entry(&self.store).map_err(TransferError::Unreadable)?
+            && let Some(entry) = queue.next_entry(&self.store)?
         {
             bytes += ENTRY_BYTES;
             if let (true, SavedMessage::Stored { length }) = (entry.sequence >= lacks_from, &entry.message) {
-                positions.push(Position(entry.position));
+                positions.push(entry.position);
                 bytes += *length as usize;
             }
             entries.push(SavedEntry { position: 0, ..entry });
@@ -157,20 +151,11 @@ impl SnapshotWriter {
             return Ok(false);
         }
         put(out, &Step::Entries);
-        let page = encode_page(&entries, &HashMap::new());
-        out.extend_from_slice(&(page.len() as u64).to_le_bytes());
-        out.extend_from_slice(&page);
+        put_with_length(out, |out| out.extend(encode_page(&entries, &HashMap::new())));
         let mut result = Ok(true);
-        self.store.journal.visit_each(positions, |position, payload| {
-            let written = payload.and_then(|payload| {
-                let message = StoredMessage::decode(payload).ok_or(ReadError::NotFound(position))?;
-                let body = message.read_body(|position| self.store.journal.read(position))?;
-                put_message(out, &message.entry(&body), BodyAt::Here);
-                Ok(())
-            });
-            if let Err(error) = written {
-                result = Err(error.into());
-            }
+        self.store.visit_messages(positions, |_, read| match read {
+            Ok((message, body)) => put_with_length(out, |out| message.encode_whole(out, body)),
+            Err(error) => result = Err(error.into()),
         });
         result
     }
@@ -350,9 +335,7 @@ fn share_message(
     old: &mut QueueCapture,
     sequence: Sequence,
 ) -> Result<Records, TransferError> {
-    while let Some(entry) =
-        old.next_entry(store).map_err(TransferError::Unreadable)?.filter(|entry| entry.sequence <= sequence)
-    {
+    while let Some(entry) = old.next_entry(store)?.filter(|entry| entry.sequence <= sequence) {
         if entry.sequence == sequence
             && store.refer_to(&message_records(entry.position, &old.parts).collect::<Vec<_>>())
         {

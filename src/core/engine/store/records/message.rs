@@ -13,7 +13,7 @@
 //! Bit 2: the body was recorded with another queue's copy of the message. The parts say where: that message's
 //! record, or the parts of its body if that is above [`WHOLE_BODY`]. The body's length follows them, in 8
 //! bytes. Bit 3: the message is not persistent. Bit 4: the message was published with a due time, which
-//! precedes the exchange in 8 bytes.
+//! precedes the exchange in 8 bytes. Bit 5: the message is lost, and this empty one only keeps its entry's place.
 
 use super::fields::{Fields, word};
 use crate::model::{decode, encode_named};
@@ -34,6 +34,11 @@ const TRANSIENT: u8 = 8;
 
 /// The flag of a message that has a due time.
 const DELAYED: u8 = 16;
+
+/// The flag of a record that stands for a message of which no copy could be read.
+const LOST: u8 = 32;
+/// The offset of the flags in a record.
+const FLAGS_AT: usize = 33;
 
 /// The place of a message's body.
 #[derive(Clone, Copy, Debug)]
@@ -88,6 +93,24 @@ pub(crate) fn encode(
     out.extend_from_slice(message.head);
     out.extend_from_slice(&overlay);
     parts.iter().copied().chain(shared).for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
+}
+
+/// Encodes a message with its body.
+pub(crate) fn encode_whole(out: &mut Vec<u8>, entry: &NewEntry<'_>) {
+    encode(out, Sequence(0), 0, entry, BodyAt::Here);
+    match entry.message.body {
+        Body::Slice(slice) => out.extend_from_slice(slice),
+        Body::Segments(segments) => segments.iter().for_each(|segment| out.extend_from_slice(segment)),
+    }
+}
+
+/// The record that stands for a lost message.
+pub(crate) fn lost_message() -> Vec<u8> {
+    let message = MessageView { persistent: true, ..MessageView::EMPTY };
+    let mut out = Vec::new();
+    encode_whole(&mut out, &NewEntry { message, expires: Time(0), due: Time(0), priority: 0 });
+    out[FLAGS_AT] |= LOST;
+    out
 }
 
 /// This cannot fail: it is plain data of known types.
@@ -174,6 +197,8 @@ pub(crate) struct StoredMessage<'a> {
     pub(crate) parts: Vec<u64>,
     /// The length of a body that was recorded with another queue's copy. `parts` says where it is.
     pub(crate) shared: Option<u64>,
+    /// Whether the record only stands for a message that is lost.
+    pub(crate) is_lost: bool,
     origin: Origin,
     persistent: bool,
     publisher: ConnectionId,
@@ -189,7 +214,7 @@ impl<'a> StoredMessage<'a> {
         let mut fields = Fields(payload);
         let front = Front::decode(&mut fields)?;
         let flags = front.flags;
-        let origin = Origin::from_byte(flags & !(SHARED | TRANSIENT | DELAYED))?;
+        let origin = Origin::from_byte(flags & !(SHARED | TRANSIENT | DELAYED | LOST))?;
         let due = Time(if flags & DELAYED == 0 { 0 } else { fields.long()? });
         let exchange = fields.text(front.exchange.into())?;
         let routing_key = fields.text(front.routing_key.into())?;
@@ -210,6 +235,7 @@ impl<'a> StoredMessage<'a> {
             overlay,
             parts,
             shared,
+            is_lost: flags & LOST != 0,
             origin,
             persistent: flags & TRANSIENT == 0,
             publisher: front.publisher,
@@ -224,7 +250,15 @@ impl<'a> StoredMessage<'a> {
     pub(crate) fn moved(&self, sequence: Sequence, from: u64, body: BodyAt<'_>) -> Vec<u8> {
         let mut out = Vec::new();
         encode(&mut out, sequence, from, &self.entry(&[]), body);
+        out[FLAGS_AT] |= u8::from(self.is_lost) * LOST;
         out
+    }
+
+    /// Encodes the message with its body. `segments` has the body if that is in parts.
+    pub(crate) fn encode_whole(&self, out: &mut Vec<u8>, segments: &[Bytes]) {
+        let start = out.len();
+        encode_whole(out, &self.entry(segments));
+        out[start + FLAGS_AT] |= u8::from(self.is_lost) * LOST;
     }
 
     /// Read a body that is not in this record. `read` returns the payload of the record at a position.
@@ -359,7 +393,11 @@ mod tests {
             let mut plain = PlainMessages::default();
             assert!(plain.decode(&first).is_some());
             let expected = StoredMessage::decode(&second).filter(|it| {
-                it.overlay.is_none() && it.parts.is_empty() && it.shared.is_none() && it.due.0 == 0
+                it.overlay.is_none()
+                    && it.parts.is_empty()
+                    && it.shared.is_none()
+                    && it.due.0 == 0
+                    && !it.is_lost
             });
             assert_eq!(
                 plain.decode(&second).map(owned),

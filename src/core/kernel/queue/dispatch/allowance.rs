@@ -8,7 +8,7 @@ pub const LARGE_MESSAGE: u32 = 64 << 10;
 /// The bytes to ask the store for at a time: enough for one read, and little beside a queue's memory budget.
 pub const READ_AHEAD: usize = 1 << 20;
 
-/// The limits of one step. The default allows everything.
+/// The limits of one step. The default sets no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Allowance {
     /// A message with more bytes than this is large in this step.
@@ -29,6 +29,8 @@ pub struct Allowance {
     pub sends_letters: bool,
     /// Whether the queue may remember more deduplication ids than it does now.
     pub adds_ids: bool,
+    /// Whether every replica of a stream understands a change of what its size limit counts.
+    pub changes_size_rule: bool,
     /// Set by the queue if `large_bytes`, `largest`, `is_open` or `sends_letters` has held a message back.
     pub lacks_bytes: bool,
     /// Set by the queue if `max_unsettled` or `loads_index` has held something back.
@@ -47,6 +49,7 @@ impl Default for Allowance {
             loads_index: true,
             sends_letters: true,
             adds_ids: true,
+            changes_size_rule: false,
             lacks_bytes: false,
             lacks_entries: false,
         }

@@ -93,6 +93,8 @@ pub(crate) struct Contents {
     pub(crate) shared_bytes: usize,
     /// Only if whole messages count, not only bodies: the readers that tell their sizes.
     pub(crate) whole: Option<Box<HeadReaders>>,
+    /// Whether new entries count the disk space of their messages. Only a stream's do.
+    pub(crate) counts_stored: bool,
 }
 
 impl Contents {
@@ -150,7 +152,7 @@ impl Contents {
                     continue;
                 }
                 let is_in_memory = position == 0 || self.has_room_for(&entry.message);
-                let size = u32::try_from(self.size_of(&entry.message)).unwrap_or(u32::MAX);
+                let size = self.entry_size(&entry.message);
                 self.expiring += u64::from(entry.expires.0 != 0);
                 self.unstored_bytes += if position == 0 { u64::from(size) } else { 0 };
                 bytes += u64::from(size);
@@ -289,6 +291,13 @@ impl Contents {
             Some(readers) => whole_size(readers, message).into(),
             None => message.body.len() as u64,
         }
+    }
+
+    /// The bytes that the entry of a new message counts. Unlike [`Contents::size_of`], the rule for this can change.
+    #[inline]
+    pub(crate) fn entry_size(&self, message: &MessageView<'_>) -> u32 {
+        let size = if self.counts_stored { stored_size(message) } else { self.size_of(message) };
+        u32::try_from(size).unwrap_or(u32::MAX)
     }
 
     /// Whether the message that dispatch would try next is only in the store.
@@ -550,6 +559,14 @@ impl Contents {
 
 fn flags_of(saved: &SavedEntry) -> u8 {
     (u8::from(saved.redelivered) * REDELIVERED) | (u8::from(saved.is_spilled) * SPILLED)
+}
+
+/// The disk space of a message, to within a few bytes.
+fn stored_size(message: &MessageView<'_>) -> u64 {
+    /// The header of a record, the fixed fields of a message, its padding and its entry in a page.
+    const OVERHEAD: usize = 92;
+    let names = message.exchange.len() + message.routing_key.len();
+    (OVERHEAD + names + message.head.len() + message.body.len()) as u64
 }
 
 fn whole_size(readers: &HeadReaders, message: &MessageView<'_>) -> u32 {

@@ -3,12 +3,12 @@
 //!
 //! Dispatch never assumes that a message is in memory.
 
-use crate::command::{Command, CommandLog, DropReason, count_of, push_sequence};
+use crate::command::{Command, CommandLog, DropReason, NewEntry, count_of, push_sequence};
 use crate::effect::Fetch;
-use crate::ids::Sequence;
-use crate::message::MessageView;
+use crate::ids::{Sequence, Time};
+use crate::message::{Message, MessageView};
 use crate::queue::entries::entry::{Entry, FETCHING, MessageLocation};
-use crate::queue::{DiscardReason, Queue, QueueGone, SharedWindows, Turn};
+use crate::queue::{DiscardReason, Queue, QueueGone, SavedEntry, SavedMessage, SharedWindows, Turn};
 use std::num::NonZeroUsize;
 use std::ops::Range;
 
@@ -72,6 +72,27 @@ impl Queue {
         fetches: &[Fetch],
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
+        self.drop_stored(fetches, DropReason::Unreadable, turn)
+    }
+
+    /// Like [`Queue::lost`], for messages whose loss the store has already established and counted.
+    ///
+    /// # Errors
+    /// [`QueueGone`] if the queue is deleted.
+    pub fn lost_everywhere<L: CommandLog, W: SharedWindows>(
+        &mut self,
+        fetches: &[Fetch],
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<(), QueueGone> {
+        self.drop_stored(fetches, DropReason::Lost, turn)
+    }
+
+    fn drop_stored<L: CommandLog, W: SharedWindows>(
+        &mut self,
+        fetches: &[Fetch],
+        reason: DropReason,
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<(), QueueGone> {
         self.check_exists()?;
         let mut ids = Vec::new();
         for Fetch { sequence, position, .. } in fetches {
@@ -87,9 +108,11 @@ impl Queue {
             }
         }
         if !ids.is_empty() {
-            self.seldom_counters.get_or_insert_default().unreadable += count_of(&ids);
+            if reason == DropReason::Unreadable {
+                self.seldom_counters.get_or_insert_default().unreadable += count_of(&ids);
+            }
             turn.effects.discard(DiscardReason::Unreadable, count_of(&ids));
-            self.commit(&Command::Drop { ids: &ids, reason: DropReason::Unreadable }, turn);
+            self.commit(&Command::Drop { ids: &ids, reason }, turn);
         }
         self.dispatch(turn);
         self.finish(turn);
@@ -113,6 +136,19 @@ impl Queue {
     /// Where the store has an entry's message. `None` if it has not, or there is no such entry.
     pub fn position_of(&mut self, sequence: Sequence) -> Option<u64> {
         self.position_mut(sequence).copied().filter(|position| *position != 0)
+    }
+
+    /// An entry with its message, if that is in memory.
+    pub fn in_memory(&mut self, sequence: Sequence) -> Option<NewEntry<'_>> {
+        let found = self.state.contents.find(sequence);
+        let contents = &self.state.contents;
+        let Some(entry_index) = found else {
+            let &SavedEntry { ref message, expires, due, priority, .. } = contents.delayed(sequence)?;
+            let SavedMessage::Here(message) = message else { return None };
+            return Some(NewEntry { message: Message::view(message), expires, due, priority });
+        };
+        let Entry { expires, priority, .. } = *contents.at(entry_index);
+        Some(NewEntry { message: contents.message(entry_index)?, expires, due: Time(0), priority })
     }
 
     fn position_mut(&mut self, sequence: Sequence) -> Option<&mut u64> {

@@ -46,6 +46,18 @@ pub(super) struct Logged {
     offsets: BTreeMap<Arc<str>, StoredOffset>,
     /// For each stream that a bridge copies: the sequence that its last copied message had there.
     copied: BTreeMap<u64, Sequence>,
+    /// `None` until a release with cluster format 16 has run the stream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    size_rule: Option<SizeRule>,
+}
+
+/// What a stream's new messages count towards its limit on bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum SizeRule {
+    /// Their bodies, as in earlier releases, for as long as the stream has this limit.
+    Bodies(u64),
+    /// Their disk space.
+    Stored,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +68,8 @@ pub(super) enum Change {
     Offset(Arc<str>, Option<StoredOffset>),
     /// Replaces the whole state.
     Restore(Logged),
+    /// Cluster format 16.
+    SizeRule(SizeRule),
 }
 
 /// The contents of a [`Command::Stream`](crate::command::Command::Stream). A log stores it without interpreting it.
@@ -79,6 +93,7 @@ pub(super) struct History {
     /// The offsets that this leader has proposed, until they are applied.
     proposed_offsets: BTreeMap<Arc<str>, Option<StoredOffset>>,
     proposed_copies: BTreeMap<u64, Sequence>,
+    proposed_size_rule: Option<SizeRule>,
 }
 
 impl History {
@@ -95,7 +110,25 @@ impl History {
                 };
             }
             Change::Restore(logged) => self.logged = logged.clone(),
+            Change::SizeRule(rule) => self.logged.size_rule = Some(*rule),
         }
+    }
+
+    pub(super) fn counts_stored(&self) -> bool {
+        self.logged.size_rule == Some(SizeRule::Stored)
+    }
+
+    /// Returns the change of the size rule that is due, which the caller must commit. An upgrade must not remove
+    /// messages, so a stream of an earlier release counts bodies until its `limit` changes.
+    pub(super) fn propose_size_rule(&mut self, limit: Option<u64>, is_new: bool) -> Option<StreamChange> {
+        let rule = match (self.proposed_size_rule.or(self.logged.size_rule), limit) {
+            (Some(SizeRule::Stored), _) => return None,
+            (Some(SizeRule::Bodies(known)), Some(limit)) if known == limit => return None,
+            (None, Some(limit)) if !is_new => SizeRule::Bodies(limit),
+            _ => SizeRule::Stored,
+        };
+        self.proposed_size_rule = Some(rule);
+        Some(StreamChange(Change::SizeRule(rule)))
     }
 
     pub(super) fn saved(&self) -> StreamChange {
@@ -160,6 +193,7 @@ impl History {
     pub(super) fn resign(&mut self) {
         self.proposed_offsets.clear();
         self.proposed_copies.clear();
+        self.proposed_size_rule = None;
     }
 
     pub(super) fn hash(&self) -> u64 {

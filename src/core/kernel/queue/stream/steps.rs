@@ -31,7 +31,11 @@ impl Queue {
     pub(crate) fn apply_to_stream(&mut self, command: Option<&Command<'_>>, first: Sequence) {
         let Queue { stream: Some(stream), state, .. } = self else { return };
         match command {
-            Some(Command::Stream(change)) => return stream.history.apply(change),
+            Some(Command::Stream(change)) => {
+                stream.history.apply(change);
+                state.contents.counts_stored = stream.history.counts_stored();
+                return;
+            }
             Some(Command::Delete) => return **stream = super::Stream::default(),
             Some(Command::Enqueue { entries, .. }) => {
                 let ids = entries.iter().filter_map(|entry| entry.message.origin_id());
@@ -65,7 +69,11 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> bool {
         let id_of = |entry: &NewEntry<'_>| entry.message.origin_id().filter(is_copy);
-        if self.stream.is_none() || entries.iter().all(|entry| id_of(entry).is_none()) {
+        if self.stream.is_none() {
+            return false;
+        }
+        self.update_size_rule(turn);
+        if entries.iter().all(|entry| id_of(entry).is_none()) {
             return false;
         }
         let mut batch = Vec::new();
@@ -110,10 +118,23 @@ impl Queue {
 
     /// Ends a step: applies the retention, stores the offsets that are due, and frees memory.
     pub(crate) fn finish_stream<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
+        self.update_size_rule(turn);
         let deadlines = [self.trim(turn), self.store_offsets(turn), self.ids_expire_at()];
         turn.effects.deadline = deadlines.into_iter().flatten().min();
         if let Some(stream) = &mut self.stream {
             stream.readers.evict(&mut self.state.contents, stream.budget);
+        }
+    }
+
+    fn update_size_rule<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
+        let is_new = self.proposed == Sequence(1);
+        // A paused stream may not have the limits of its policies yet.
+        let may_change = turn.effects.allowance.changes_size_rule && (is_new || !self.paused);
+        let stream = self.stream.as_mut().filter(|_| may_change && !self.deleting && !self.state.deleted);
+        if let Some(change) =
+            stream.and_then(|it| it.history.propose_size_rule(self.state.limits.max_bytes, is_new))
+        {
+            self.commit(&Command::Stream(&change), turn);
         }
     }
 

@@ -1,20 +1,23 @@
 //! Loads messages that are only in the journal back into their queues.
 //!
 //! A queue step requests its next messages, and the requests are queued here. A blocking thread reads the
-//! messages and passes them to the queue, which delivers them. Unreadable messages are lost, and the loss is
-//! logged.
+//! messages and passes them to the queue, which delivers them. A replicated queue waits for the repair of a damaged
+//! record. Other unreadable messages are lost, and the loss is logged.
+
+pub(super) mod postponed;
 
 use crate::queue::Queues;
 use crate::queue::cell::{LockedQueue, QueueCell};
 use crate::queue::scratch::Scratch;
 use crate::runtime::counters::Counter;
 use crate::runtime::{Charge, run_blocking};
-use crate::store::{Page, Store};
+use crate::store::{Condition, Page, Store};
 use fairlead_kernel::Sequence;
 use fairlead_kernel::Time;
 use fairlead_kernel::command::push_sequence;
 use fairlead_kernel::effect::{Fetch, Slot};
 use parking_lot::{Condvar, Mutex};
+use postponed::{Obstacle, Read};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -126,31 +129,38 @@ impl Pager<'_> {
         }
     }
 
-    fn read_page(&self, cell: &QueueCell, page: u64) -> Result<Page, String> {
+    /// Reads a page and passes it to `take`, or `None` if it is lost. The `request` waits if the page is being repaired.
+    fn with_page(
+        &self,
+        (cell, page): (&Arc<QueueCell>, u64),
+        request: fn(u64) -> ReadRequest,
+        now: Time,
+        take: impl FnOnce(&mut LockedQueue<'_>, Option<&Page>),
+    ) {
         let read = self.store.read_page(page);
         if let Err(error) = &read {
             let (queue, vhost) = (&*cell.name, &**cell.host.name());
             // If somebody else was quicker, the queue knows it.
-            tracing::warn!(error, queue, vhost, "cannot read a page of queue entries");
+            tracing::warn!(%error, queue, vhost, "cannot read a page of queue entries");
+            if Obstacle::Page(page).awaits_repair(self.queues, self.store, cell) {
+                return self.queues.postponed.add(cell, Obstacle::Page(page), Read::Page(request(page)));
+            }
         }
-        read
+        self.give_to_queue(cell, now, |q| take(q, read.as_ref().ok()));
     }
 
     fn fetch_delayed_page(&self, cell: &Arc<QueueCell>, page: u64, now: Time) {
-        let read = self.read_page(cell, page).ok();
-        self.give_to_queue(cell, now, |q| {
-            read.iter()
-                .filter(|_| q.queue.run_beginning_with(page).is_some())
-                .for_each(|read| q.turn.log.page_loaded(read));
+        self.with_page((cell, page), ReadRequest::DelayedPage, now, |q, read| {
+            if let (Some(read), Some(_)) = (read, q.queue.run_beginning_with(page)) {
+                q.turn.log.page_loaded(read);
+            }
             // This fails only if the queue was deleted meanwhile, and the entries are then not needed.
-            let _ = q.queue.delayed_page_loaded(page, read.as_ref().map(|read| &*read.entries), &mut q.turn);
+            let _ = q.queue.delayed_page_loaded(page, read.map(|read| &*read.entries), &mut q.turn);
         });
     }
 
     fn fetch_page(&self, cell: &Arc<QueueCell>, page: u64, now: Time) {
-        let read = self.read_page(cell, page);
-        self.give_to_queue(cell, now, |q| {
-            let read = read.as_ref().ok();
+        self.with_page((cell, page), ReadRequest::Page, now, |q, read| {
             if let (Some(read), true) = (read, q.queue.next_page() == Some(page)) {
                 q.turn.log.page_loaded(read);
             }
@@ -168,7 +178,12 @@ impl Pager<'_> {
                 let before = unreadable(q);
                 q.evictability.note_read(self.queues.runtime.clock().now());
                 step(q);
-                unreadable(q) - before
+                // A leader that cannot read resigns, and the other replicas keep the messages.
+                if q.turn.log.open_entry().is_some_and(|it| it.is_damaged()) {
+                    0
+                } else {
+                    unreadable(q) - before
+                }
             });
             self.queues.follow_up(scratch, now);
             unreadable
@@ -211,11 +226,29 @@ impl Pager<'_> {
         }
     }
 
-    /// Have the queue go on without messages that cannot be read.
-    pub(crate) fn continue_without(&self, cell: &Arc<QueueCell>, lost: &[Fetch], now: Time) {
+    /// Have the queue go on without messages that cannot be read, unless they can be repaired. This blocks.
+    pub(crate) fn continue_without(&self, cell: &Arc<QueueCell>, unread: &[Fetch], now: Time) {
+        let (queues, mut lost, mut unreadable) = (self.queues, Vec::new(), Vec::new());
+        for fetch in unread.iter().copied() {
+            let obstacle = Obstacle::Message(fetch.position);
+            if obstacle.awaits_repair(queues, self.store, cell) {
+                queues.postponed.add(cell, obstacle, Read::Message(fetch));
+                continue;
+            }
+            match self.store.condition_of(fetch.position) {
+                Condition::Readable => {
+                    queues.read_requests.add(Arc::clone(cell), queues.read_request_for(vec![fetch]));
+                }
+                Condition::Lost => lost.push(fetch),
+                Condition::Damaged | Condition::Unavailable => unreadable.push(fetch),
+            }
+        }
         self.give_to_queue(cell, now, |q| {
             // If the queue was deleted meanwhile, nobody misses the messages.
-            let _ = q.queue.lost(lost, &mut q.turn);
+            if !lost.is_empty() {
+                let _ = q.queue.lost_everywhere(&lost, &mut q.turn);
+            }
+            let _ = q.queue.lost(&unreadable, &mut q.turn);
         });
     }
 
