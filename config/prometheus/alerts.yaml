@@ -64,11 +64,19 @@ groups:
           summary: "The disk of {{ or $labels.pod $labels.instance }} does not respond"
           runbook: docs/operating/alerts.md#fairleaddiskstalled
       - alert: FairleadMessagesUnreadable
-        expr: increase(fairlead_journal_read_errors_total[15m]) > 0
+        expr: increase(fairlead_messages_unreadable_total[15m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ or $labels.pod $labels.instance }} cannot read messages from its disk"
           runbook: docs/operating/alerts.md#fairleadmessagesunreadable
+      - alert: FairleadJournalDamaged
+        expr: >-
+          (increase(fairlead_journal_damage_found_total[15m]) > 0 or increase(fairlead_journal_read_errors_total[15m]) > 0
+          or fairlead_journal_damaged_segments > 0) unless increase(fairlead_messages_unreadable_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ or $labels.pod $labels.instance }} has returned damaged data"
+          runbook: docs/operating/alerts.md#fairleadjournaldamaged
       - alert: FairleadDeadLettersLost
         expr: increase(fairlead_messages_dead_letters_refused_total[15m]) > 0
         labels: {severity: warning}

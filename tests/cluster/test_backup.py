@@ -22,9 +22,9 @@ from support.waiting import TIMEOUT, until
 LOCAL = {"x-queue-type": "quorum", "x-quorum-initial-group-size": 1}
 
 
-def merge(backup, target, code=0):
+def merge(backup, target, *options, code=0):
     """What `fairlead journal merge --json` prints, or its error."""
-    command = [binary(), "journal", "merge", "--json", backup, target]
+    command = [binary(), "journal", "merge", "--json", *options, backup, target]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT)
     assert ended.returncode == code, ended.stderr
     return ended.stderr if code else json.loads(ended.stdout)
@@ -107,7 +107,8 @@ def flip(path, words):
 
 
 def damage_journal(copy):
-    flip(next(path for path in sorted(copy.glob("journal/*.segment")) if b"longlong" in path.read_bytes()), b"longlong")
+    """Damages the message of the local queue, which no other node has."""
+    flip(next(path for path in sorted(copy.glob("journal/*.segment")) if b"kept" in path.read_bytes()), b"kept")
 
 
 def replace(path, other):

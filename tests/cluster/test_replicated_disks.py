@@ -159,17 +159,6 @@ def test_every_node_names_the_disk_that_hangs(nodes, leads_metadata):
     consume(channel, [0, 1])
 
 
-def test_a_leader_that_cannot_read_a_message_is_replaced(nodes):
-    victim, *others = with_queue(nodes)
-    channel = others[0].channel()
-    publish(channel, range(200), 100_000)
-    damage(victim, b"<message 50>")
-    consume(channel, range(100), 100_000)
-    victim.logs("replica is damaged")
-    victim.logs("caught up from a snapshot")
-    check_replica(victim, others, range(100, 200), 100_000)
-
-
 def test_a_follower_that_cannot_read_a_message_does_not_drop_it_when_it_leads(nodes):
     victim, first, second = with_queue(nodes, leader=1)
     publish(first.channel(), range(200), 100_000)
@@ -180,15 +169,17 @@ def test_a_follower_that_cannot_read_a_message_does_not_drop_it_when_it_leads(no
     damage(victim, b"<message 50>")
     first.kill()
     consume(together(victim, second.start())[1].channel(), range(201), 100_000)
-    victim.logs("replica is damaged")
+    victim.logs("damaged messages are repaired")
 
 
 def test_a_node_whose_journal_is_damaged_at_startup_is_replaced(nodes):
     victim, *others = with_queue(nodes)
     channel = others[0].channel()
+    victim.channel().queue_declare("<declaration>", durable=True, arguments={"x-quorum-initial-group-size": 1})
     publish(channel, range(100))
     victim.kill()
-    damage(victim, b"<message 50>")
+    # A replica can get a message from the others, but not a declaration.
+    damage(victim, b"<declaration>")
     victim.spawn()
     assert victim.ended() != 0
     victim.logs("journal", "damaged")
@@ -196,7 +187,7 @@ def test_a_node_whose_journal_is_damaged_at_startup_is_replaced(nodes):
 
     shutil.rmtree(victim.folder / "data")
     until(lambda: others[0].states()[victim.name] == "down", "the node is declared down")
-    others[0].ctl("forget", victim.name)
+    others[0].ctl("forget", victim.name, "--redeclare")
     check_replica(victim.start(), others, range(200))
 
 

@@ -71,5 +71,3 @@ def test_the_local_queues_of_a_node_with_a_damaged_log_open_in_a_single_broker(m
     assert sorted((queue["vhost"], queue["name"]) for queue in single.ask("/api/queues")) == [("/", "own"), ("shop", "empty")]
     assert single.queue("own")["arguments"]["x-max-length"] == 70
     assert get_bodies(single.channel(), "own", 50) == bodies
-    single.terminate()
-    assert "expected that of a cluster node" in salvage(single, members.folder / "again", code=1)

@@ -9,12 +9,14 @@ from cluster.members import PERSISTENT, Members, start, together
 from cluster.replicas import are_current
 from monitoring.prometheus import ALERTS, Prometheus, waiting_times
 from support.client import Client
+from support.disks import damage
 from support.waiting import until
 
 EXPECTED = {
     ("FairleadMemoryAlarm", "memory"),
     ("FairleadDiskAlarm", "disk"),
     ("FairleadMessagesUnreadable", "damaged"),
+    ("FairleadJournalDamaged", "repaired"),
     ("FairleadDeadLettersLost", "dead-letters"),
     ("FairleadBrokerDown", "c2"),
     ("FairleadBrokerDown", "c3"),
@@ -28,12 +30,13 @@ CONFIGURATIONS = {
     "memory": {"memory": {"stop_publishers_above": "1 MiB", "spill_transient": False}},
     "disk": {"journal": {"stop_publishers_below": "16 TiB"}},
     "damaged": {"memory": {"queue": "64 KiB"}},
+    "repaired": {"journal": {"scrub_interval": "1 s"}},
     "dead-letters": {},
 }
 
 
 def configuration(settings):
-    """Small segments keep the files of eight brokers small."""
+    """Small segments keep the files of nine brokers small."""
     return json.dumps(settings | {"journal": {"segment_size": "8 MiB", **settings.get("journal", {})}})
 
 
@@ -50,11 +53,15 @@ def read_a_damaged_message(node):
     channel.queue_declare("long", durable=True)
     for body in [bytes(16 * 1024)] * 20 + [marker + bytes(16 * 1024)]:
         channel.basic_publish("", "long", body, PERSISTENT)
-    (segment,) = (path for path in node.folder.glob("data/journal/*.segment") if marker in path.read_bytes())
-    with open(segment, "r+b") as file:
-        file.seek(file.read().index(marker))
-        file.write(marker.upper())
+    damage(node, marker)
     channel.basic_consume("long", lambda *_: None, auto_ack=True)
+
+
+def damage_a_message_that_is_in_memory(node):
+    channel = node.channel()
+    channel.queue_declare("short", durable=True)
+    channel.basic_publish("", "short", b"the message to repair", PERSISTENT)
+    damage(node, b"the message to repair")
 
 
 def lose_a_dead_letter(node):
@@ -76,7 +83,7 @@ def test_every_alert_with_a_short_wait_has_a_fault():
 
 
 def test_alerts_fire_for_the_affected_brokers_and_clear(make_node, tmp_path_factory):
-    # Two alerts stay active for 15 minutes after an event. test_rules.py checks that time, which is shortened here.
+    # Three alerts stay active for 15 minutes after an event. test_rules.py checks that time, which is shortened here.
     rules = ALERTS.read_text().replace("_total[15m]", "_total[30s]")
     nodes = {name: make_node(configuration(settings)).start() for name, settings in CONFIGURATIONS.items()}
     with Members(tmp_path_factory.mktemp("cluster")) as members, Prometheus(members.folder / "prometheus", [{"job_name": "all"}], rules) as server:
@@ -88,6 +95,7 @@ def test_alerts_fire_for_the_affected_brokers_and_clear(make_node, tmp_path_fact
 
         fill_memory(nodes["memory"])
         read_a_damaged_message(nodes["damaged"])
+        damage_a_message_that_is_in_memory(nodes["repaired"])
         lose_a_dead_letter(nodes["dead-letters"])
         c2.kill()
         c3.kill()

@@ -41,7 +41,8 @@ def series(name, target, **labels):
 def healthy_broker(target):
     """A value is a constant, or a function of the minute."""
     zero = """memory_alarm disk_alarm journal_waiting_connections journal_read_errors_total messages_dead_letters_refused_total
-        journal_unsynced_seconds configuration_refused distributed_transactions_in_doubt groups_without_leader cluster_cut_off"""
+        journal_unsynced_seconds configuration_refused distributed_transactions_in_doubt groups_without_leader cluster_cut_off
+        messages_unreadable_total journal_damage_found_total journal_damaged_segments"""
     return {
         **{series(name, target): 0 for name in zero.split()},
         **{series(name, target): 1 for name in ("up", "cluster_has_leader", "cluster_joined")},
@@ -152,8 +153,12 @@ CASES = [
     Case("DiskSlow", broker("journal_waiting_connections", 2), 5, "warning", "2 publishers on broker-0 are waiting for disk writes"),
     Case("DiskStalled", broker("journal_unsynced_seconds", 30), 1, "critical", "The disk of broker-0 does not respond"),
     Case(
-        "MessagesUnreadable", broker("journal_read_errors_total", 1), 0, "critical",
+        "MessagesUnreadable", broker("messages_unreadable_total", 1), 0, "critical",
         "broker-0 cannot read messages from its disk", clears_within=16,
+    ),
+    Case(
+        "JournalDamaged", broker("journal_damage_found_total", 1), 0, "warning",
+        "The disk of broker-0 has returned damaged data", clears_within=16,
     ),
     Case(
         "DeadLettersLost", broker("messages_dead_letters_refused_total", 1), 0, "warning",

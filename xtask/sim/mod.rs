@@ -25,7 +25,8 @@ pub enum SimError {
 /// Run seeds of the simulation.
 #[derive(Args)]
 pub struct Arguments {
-    /// What `fairlead-sim` takes: `--cluster`, `--devices`, `--streams`, `--seeds N`, `--from S`, `--seed X --trace`, `--twice`.
+    /// What `fairlead-sim` takes: `--cluster`, `--devices`, `--damage`, `--streams`, `--seeds N`, `--from S`,
+    /// `--seed X --trace`, `--twice`.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }

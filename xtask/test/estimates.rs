@@ -17,13 +17,14 @@ const DEFAULT: usize = 3;
 const MINUTES: &[(&str, usize)] = &[
     // About 80 tests of up to 8 minutes, so that a job has at most two of them.
     ("capacity-long", 400),
-    ("cluster-long", 160),
+    ("cluster-long", 180),
     ("kubernetes", 140),
     ("bridges-long", 90),
     ("cluster_simulation-long", 60),
     ("device_simulation", 60),
     ("shop-long", 50),
     ("management-long", 40),
+    ("damage_simulation", 20),
     ("durability-long", 20),
     ("mqtt-long", 20),
     ("object_storage", 20),

@@ -13,6 +13,8 @@ pub enum Scenario {
     Cluster,
     /// A cluster with MQTT and STOMP clients.
     Devices,
+    /// A cluster with damaged records on every replica.
+    Damage,
     /// A broker with streams and a delayed exchange.
     Streams,
 }
@@ -24,6 +26,7 @@ impl Scenario {
             Scenario::Broker => None,
             Scenario::Cluster => Some("--cluster"),
             Scenario::Devices => Some("--devices"),
+            Scenario::Damage => Some("--damage"),
             Scenario::Streams => Some("--streams"),
         }
     }
@@ -34,6 +37,7 @@ impl Scenario {
             Scenario::Broker => (200, 10_000),
             Scenario::Cluster => (8, 2_000),
             Scenario::Devices => (0, 1_000),
+            Scenario::Damage => (0, 300),
             Scenario::Streams => (0, 5_000),
         };
         let all = if tier == Tier::Long { extended..long } else { 0..extended };
@@ -56,6 +60,7 @@ mod tests {
             ("simulation", 10_000),
             ("cluster_simulation", 2_000),
             ("device_simulation", 1_000),
+            ("damage_simulation", 300),
             ("stream_simulation", 5_000),
         ] {
             let mut next = 0;

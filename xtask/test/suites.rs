@@ -262,6 +262,8 @@ pub static ALL: &[Suite] = &[
     Suite::new("cluster_simulation", Runner::Simulation(Scenario::Cluster), SIMULATION).load(Load::Compute),
     Suite::new("device_simulation", Runner::Simulation(Scenario::Devices), LONG_SIMULATION)
         .load(Load::Compute),
+    Suite::new("damage_simulation", Runner::Simulation(Scenario::Damage), LONG_SIMULATION)
+        .load(Load::Compute),
     Suite::new("stream_simulation", Runner::Simulation(Scenario::Streams), LONG_SIMULATION)
         .load(Load::Compute),
     Suite::new("fuzz", Runner::Fuzz, &[(Long, &[Fuzzer])]).load(Load::Compute),

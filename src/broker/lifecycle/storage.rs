@@ -120,8 +120,8 @@ pub fn advice_for(error: &Error) -> &'static str {
     match error {
         Error::Locked { .. } => "stop the broker that uses it, or give this broker its own data_dir",
         Error::Corrupt { .. } | Error::Missing { .. } => {
-            "nothing was changed: run `fairlead journal verify` to list the damage, or replace the \
-             directory with a snapshot"
+            "nothing was changed: run `fairlead journal verify` to list the damage, and `fairlead journal \
+             salvage` to copy what is readable, or restore a backup"
         }
         Error::Version { .. } => "nothing was changed: start the version that wrote it, or a later one",
         Error::Rejected { .. } => {

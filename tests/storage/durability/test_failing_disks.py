@@ -39,6 +39,20 @@ def test_small_waiting_messages_do_not_keep_consumed_large_ones(make_node, how):
     assert get_bodies(node.channel(), "audit", len(lines)) == lines
 
 
+def test_the_size_limit_of_a_stream_counts_headers(node, how):
+    channel, limit = node.channel(confirms=False), 5_000_000
+    channel.queue_declare("marks", durable=True, arguments={"x-queue-type": "stream", "x-max-length-bytes": limit})
+    channel.tx_select()
+    for _ in range(6):
+        for _ in range(1000):
+            channel.basic_publish("", "marks", b"", pika.BasicProperties(headers={"context": "x" * 4000}))
+        channel.tx_commit()
+    until(lambda: 1200 < node.queue("marks")["messages"] < 2400, "the stream is trimmed")
+    node.restart(how)
+    until(lambda: limit <= node.queue("marks")["message_bytes"] < 2 * limit, "the stream reports its stored size")
+    until(lambda: metric(node, "live_bytes") < 2 * limit, "the journal keeps no more")
+
+
 @pytest.mark.extended
 def test_a_disk_that_hangs_is_reported_until_it_responds(node, queue):
     api, channel, notices = Client(node), node.channel(confirms=False), []

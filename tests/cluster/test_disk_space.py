@@ -1,0 +1,129 @@
+"""The data directory keeps to the size that docs/operating/sizing.md promises, whatever the sizes of the messages."""
+
+import random
+import time
+from collections import deque
+from pathlib import Path
+
+import pika
+import pytest
+
+from cluster.members import PERSISTENT, start, together
+from cluster.replicas import are_current
+from shop.deployments import SingleNode
+from support.steps import get_one
+from support.streams import STREAM
+from support.waiting import until
+
+pytestmark = pytest.mark.long
+
+MIB = 1 << 20
+SIZES = [0, 10, 100, 1000, 5000, 100_000, MIB, 16 * MIB]
+WEIGHTS = [20, 20, 20, 20, 10, 10, 4, 0.3]
+STREAM_LIMIT = 40 * MIB
+# The bytes of a message's record besides its body.
+OVERHEAD = 110
+
+
+def on_small_volume(node, mebibytes):
+    """The volume lasts as long as the process, and only the process sees it."""
+    data = node.folder / "data"
+    data.mkdir()
+    node.wrapper = ["unshare", "--mount", "sh", "-c", f'mount -t tmpfs -o size={mebibytes}m none "$0" && exec "$@"', str(data)]
+    # The journal chooses its settings by the size of the volume.
+    del node.settings["journal"]
+    return node
+
+
+def directory_size(node):
+    def size(path):
+        try:
+            return path.stat().st_blocks * 512
+        except FileNotFoundError:
+            return 0
+
+    return sum(map(size, Path(f"/proc/{node.process.pid}/root{node.folder}/data").rglob("*")))
+
+
+class Traffic:
+    """Publishes and consumes, and keeps the ledger of the sizes that are queued."""
+
+    def __init__(self, node):
+        self.node, self.channel = node, node.channel()
+        self.waiting = {queue: deque() for queue in ("slow", "left", "right")}
+        self.delayed = 0
+        for queue in *self.waiting, "fast", "later":
+            self.channel.queue_declare(queue, durable=True)
+        for queue in "left", "right":
+            self.channel.queue_bind(queue, "amq.fanout")
+        self.shares_bodies = node.queue("left").get("group") == node.queue("right").get("group")
+        self.channel.queue_declare("events", durable=True, arguments=STREAM | {"x-max-length-bytes": STREAM_LIMIT})
+
+    def publish(self, target, size):
+        body = random.randbytes(min(size, 16)).ljust(size, b".")
+        if target == "fanout":
+            self.channel.basic_publish("amq.fanout", "", body, PERSISTENT)
+        else:
+            headers = {"x-opt-delivery-delay": 3_600_000} if target == "later" else None
+            self.channel.basic_publish("", target, body, pika.BasicProperties(delivery_mode=2, headers=headers))
+        if target == "fast":
+            assert len(get_one(self.channel, "fast").body) == size
+        for queue in {"fanout": ["left", "right"], "slow": ["slow"]}.get(target, []):
+            self.waiting[queue].append(size)
+        self.delayed += (size + OVERHEAD) * (target == "later")
+
+    def mix(self, mebibytes, targets):
+        left = mebibytes * MIB
+        while left > 0:
+            size = random.choices(SIZES, WEIGHTS)[0]
+            self.publish(targets(size), size)
+            left -= size
+
+    def consume(self, queue, share):
+        for _ in range(int(len(self.waiting[queue]) * share)):
+            assert len(get_one(self.channel, queue).body) == self.waiting[queue].popleft()
+
+    def queued_bytes(self):
+        """The queues of the fanout share each body of 4 KiB or more, if they are in one group."""
+        shorter, longer = sorted((self.waiting["left"], self.waiting["right"]), key=len)
+        sizes = [*self.waiting["slow"], *longer, *(size * (size < 4096 or not self.shares_bodies) for size in shorter)]
+        stream = self.node.queue("events")["message_bytes"]
+        assert stream < STREAM_LIMIT + 20 * MIB
+        return sum(sizes) + OVERHEAD * len(sizes) + self.delayed + stream
+
+
+def check_space(nodes, traffic, phase):
+    def figures():
+        return traffic.queued_bytes(), [(directory_size(node), int(node.metrics()["fairlead_journal_live_bytes"])) for node in nodes]
+
+    def is_as_promised():
+        queued, measured = figures()
+        return all(size <= 256 * MIB + 2 * queued and abs(live - queued) <= queued / 20 for size, live in measured)
+
+    started = time.monotonic()
+    try:
+        until(is_as_promised, "the promised size", deadline=60, pause=0.5)
+    finally:
+        print(f"{phase}: after {time.monotonic() - started:.0f} s, queued and (directory, live) bytes: {figures()}")
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_the_directory_shrinks_to_the_promised_size_after_each_phase(members, count):
+    nodes = members.planned(3, replicate="durable") if count == 3 else [members.make(kind=SingleNode)]
+    start(*(on_small_volume(node, 1024) for node in nodes))
+    if count == 3:
+        until(lambda: are_current(together(*nodes)), "the groups are founded")
+    traffic = Traffic(nodes[0])
+    traffic.mix(60, lambda _: "events")
+    traffic.mix(1200, lambda size: "fast" if size > 5000 else random.choice(["slow", "later", "fanout"]))
+    check_space(nodes, traffic, "small messages wait among large ones")
+    traffic.mix(500, lambda _: random.choices(["fast", "slow", "later", "fanout", "events"], [8, 2, 1, 2, 3])[0])
+    check_space(nodes, traffic, "all sizes wait")
+    traffic.consume("left", 1)
+    traffic.consume("slow", 0.7)
+    traffic.mix(600, lambda size: "fast" if size > 100_000 else random.choice(["slow", "events"]))
+    check_space(nodes, traffic, "one subscriber and most of the slow queue are consumed")
+    traffic.consume("right", 1)
+    traffic.consume("slow", 1)
+    check_space(nodes, traffic, "only the stream and the delayed messages are left")
+    assert not any("disk alarm" in node.log() for node in nodes)
