@@ -253,7 +253,7 @@ journal:
   # free disk space sooner, and large segments roll over less often. `auto` is 1/64 of the disk, from 8 MiB to 128 MiB.
   segment_size: auto
   # The number of unused segments that are kept for reuse; 0 to 1000. Reusing a segment costs half as much as writing a
-  # new one. Extra unused segments, for example after a long backlog is consumed, are deleted after a minute, or
+  # new one. Extra unused segments, for example after a long backlog is consumed, are deleted after 30 s, or
   # immediately if disk space is low. `auto` is 4, or fewer if 4 segments would exceed 1/16 of the disk.
   spare_segments: auto
   # The disk space to keep free; up to 1 TiB. The broker does not create a segment that would use this space. `auto` is

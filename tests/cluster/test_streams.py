@@ -106,7 +106,7 @@ def test_readers_on_another_node_see_no_gap_and_no_repeat_when_leaders_die(nodes
 
 
 def test_offsets_and_times_survive_a_move_a_backup_and_the_leader(members, nodes):
-    channel = declare(nodes[0], queue_type="stream", initial_cluster_size=1, max_length_bytes=8, stream_max_segment_size_bytes=1)
+    channel = declare(nodes[0], queue_type="stream", initial_cluster_size=1, max_length_bytes=760, stream_max_segment_size_bytes=1)
     append(channel, "q", range(10))
     nodes[1].api.put(f"{PATH}/offsets/audit", offset=7)
     assert "group" not in nodes[1].queue("q") and Reader(nodes[2].connect(), "q", 8).through(9) == [8, 9]

@@ -56,7 +56,7 @@ impl Default for Options {
             share_from: 4 << 10,
             pending_most: 256 << 20,
             spares_most: 4,
-            spare_for: Duration::from_secs(60),
+            spare_for: Duration::from_secs(30),
             keep_free: 256 << 20,
             low_below: 1 << 30,
             scrub_rate: 4 << 20,

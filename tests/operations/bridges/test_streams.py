@@ -28,20 +28,20 @@ def read(side, offset, last, stream="log"):
 @pytest.mark.parametrize("protocol", [None, "0-9-1", "1.0"])
 def test_a_copy_keeps_its_offsets_and_continues_after_a_kill(here, there, protocol):
     source = there if protocol else here
-    source.declare("log", arguments=STREAM | {"x-max-length-bytes": 30, "x-stream-max-segment-size-bytes": 1})
-    fill(source, 0, 20)
+    source.declare("log", arguments=STREAM | {"x-max-length-bytes": 20_500, "x-stream-max-segment-size-bytes": 1})
+    fill(source, 0, 20, 1000)
     here.declare("copy", arguments=STREAM)
     here.bridge("b", {"queue": "log", **({"remote": there.remote(protocol=protocol)} if protocol else {})}, {"queue": "copy"}, copy_stream=True)
     here.wait("b", forwarded=20)
     here.kill()
     here.start()
-    fill(source, 20, 3)
+    fill(source, 20, 3, 1000)
     assert read(here, "first", 22, "copy") == [(number, number) for number in range(23)]
     origin = {"queue": "log", **({"remote": there.remote(protocol=protocol)} if protocol else {})}
     here.bridge("c", origin, {"queue": "late", "declare": True}, copy_stream=True)
-    assert read(here, "first", 22, "late") == read(source, "first", 22) == [(number, number) for number in range(6, 23)]
+    assert read(here, "first", 22, "late") == read(source, "first", 22) == [(number, number) for number in range(2, 23)]
     here.api.delete(here.path("c"))
-    fill(source, 23, 20)
+    fill(source, 23, 25, 1000)
     here.bridge("c", origin, {"queue": "late"}, copy_stream=True)
     until(lambda: "first=23" in here.log(), "the warning about the missed offsets")
 

@@ -65,7 +65,8 @@ def test_a_salvage_saves_everything_but_the_damaged_message(make_node):
 def test_a_salvage_lists_every_loss_wherever_the_damage_is(make_node, how):
     node = with_backlog(make_node)
     # The last write before a crash cannot be told from an incomplete one.
-    node.channel().queue_declare("last", durable=True)
+    for queue in "last but one", "last":
+        node.channel().queue_declare(queue, durable=True)
     node.end(how)
     segment = min(node.folder.glob("data/journal/*.segment"))
     intact = segment.read_bytes()

@@ -112,8 +112,9 @@ def test_a_reader_that_retention_overtakes_continues_at_the_oldest_message(make_
     append(channel, "q", [0])
     reader.wait(1)
     append_many(node, padded(range(1, 20_000)))
-    first = until(lambda: (it := node.queue("q"))["next_offset"] == 20_000 and it["messages"] <= 1001 and it["first_offset"])
-    assert first == 19_000
+    first = until(lambda: (it := node.queue("q"))["next_offset"] == 20_000 and it["message_bytes"] < 1_001_100 and it["first_offset"])
+    # Each message counts about 100 bytes besides its body.
+    assert node.queue("q")["message_bytes"] >= 1_000_000 and 19_080 < first < 19_100
     reader.acks = True
     reader.channel.basic_ack(1)
     assert reader.through(19_999) == [0, *range(first, 20_000)]

@@ -64,8 +64,9 @@ impl Replacements {
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
     replacements: ArcSwap<Replacements>,
-    /// The live records of the replacements. It also orders changes of `replacements`. Rank: leaf.
-    records: Mutex<Vec<u64>>,
+    /// The live records of the replacements, each after the position of its damaged message. It also orders changes of
+    /// `replacements`. Rank: leaf.
+    records: Mutex<Vec<(u64, u64)>>,
     /// By position. Rank: leaf.
     wanted: Mutex<BTreeMap<u64, Wanted>>,
     /// Whether a wanted record was dealt with since the last look at the damaged segments.
@@ -107,19 +108,31 @@ impl Repairs {
     pub(crate) fn replace(&self, store: &Store, position: u64, copy: Option<&[u8]>) {
         let Some((to, parts)) = append_message(store, SPILLED, copy) else { return };
         let mut records = self.records.lock();
-        records.extend(parts.into_iter().chain([to]));
+        records.extend(parts.into_iter().chain([to]).map(|record| (position, record)));
         self.replacements.store(Arc::new(Replacements(self.replacements.load().0.insert(position, to))));
         drop(records);
         self.conclude(position);
     }
 
-    /// Ends all repairs, because no damaged segment is left.
-    fn finish(&self, store: &Store) {
-        self.wanted.lock().clear();
+    /// Releases the replacements of messages that have left their segments, and ends all repairs if no damaged segment
+    /// is left. A replacement can be in a damaged segment itself, which it would otherwise keep for good.
+    fn release_unneeded(&self, store: &Store) {
         let mut records = self.records.lock();
-        if !records.is_empty() {
+        let damaged = store.journal.damaged_segments();
+        let with_messages = Vec::from_iter(damaged.iter().filter_map(|segment| {
+            let range = store.journal.range_of(segment.id)?;
+            let replacements = records.iter().filter(|(_, record)| range.contains(record)).count();
+            (store.journal.live_records(segment.id) > replacements as u64).then_some(range)
+        }));
+        records
+            .extract_if(.., |(message, _)| !with_messages.iter().any(|range| range.contains(message)))
+            .for_each(|(_, record)| store.release(record));
+        if damaged.is_empty() && !self.replacements.load().0.is_empty() {
             self.replacements.store(Arc::default());
-            std::mem::take(&mut *records).into_iter().for_each(|record| store.release(record));
+        }
+        drop(records);
+        if damaged.is_empty() {
+            self.wanted.lock().clear();
         }
     }
 }

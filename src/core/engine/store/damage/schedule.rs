@@ -57,10 +57,7 @@ impl Rounds {
         for (segment, _) in self.0.extract_if(.., |id, _| damaged.iter().all(|it| it.id != *id)) {
             tracing::info!(segment = segment.0, "a damaged journal file is no longer needed");
         }
-        if damaged.is_empty() {
-            repairs.finish(store);
-            return None;
-        }
+        repairs.release_unneeded(store);
         if !repairs.has_wanted() && repairs.has_progressed.swap(false, Ordering::Relaxed) {
             self.0.values_mut().for_each(|round| *round = (0, now));
         }

@@ -86,6 +86,9 @@ impl Queue {
                 }
             }
         }
+        if self.stream.is_some() {
+            self.update_size_rule(turn);
+        }
         self.commit(&Command::TxPart { transaction, entries, accepted: &accepted }, turn);
         self.pending.change(|lists| lists.prepared.entry(transaction).or_default().extend(settlements));
         Ok(())

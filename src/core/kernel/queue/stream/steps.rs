@@ -126,7 +126,8 @@ impl Queue {
         }
     }
 
-    fn update_size_rule<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
+    /// Must precede the first message of a stream, which would otherwise pass for one of an earlier release.
+    pub(crate) fn update_size_rule<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         let is_new = self.proposed == Sequence(1);
         // A paused stream may not have the limits of its policies yet.
         let may_change = turn.effects.allowance.changes_size_rule && (is_new || !self.paused);
