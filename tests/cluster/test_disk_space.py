@@ -15,7 +15,7 @@ from support.steps import get_one
 from support.streams import STREAM
 from support.waiting import until
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 MIB = 1 << 20
 SIZES = [0, 10, 100, 1000, 5000, 100_000, MIB, 16 * MIB]

@@ -590,7 +590,7 @@ export interface File {
 
 export interface Finding {
   action: string;
-  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead";
+  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
   evidence: Record<string, number>;
   object: FindingObject;
   related: FindingObject[];
@@ -1296,7 +1296,7 @@ export interface QueueFilter {
 }
 
 export interface QueueFinding {
-  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead";
+  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
   severity: "critical" | "warning";
   summary: string;
 }

@@ -217,6 +217,7 @@ impl RecoveredQueue {
         command: &Command<'_>,
         (positions, parts): (&[u64], &HashMap<u64, Box<[u64]>>),
         is_damaged: impl Fn(u64) -> bool,
+        now: Time,
         live: &mut LiveCounts,
     ) -> Result<(), Rejected> {
         match *command {
@@ -226,9 +227,10 @@ impl RecoveredQueue {
                     let (entries, positions) = (std::slice::from_ref(entry), std::slice::from_ref(position));
                     if is_damaged(*position) {
                         self.journaled.add_all(positions, parts);
-                        // A wrong time of expiry could remove the message from all replicas.
+                        // A wrong time could remove the message from all replicas. A stream has its arrival there.
+                        let expires = if self.queue.saved_stream().is_some() { now } else { Time(0) };
                         let saved = self.queue.saved_form(first, entry, *position);
-                        self.queue.restore_entry(&SavedEntry { expires: Time(0), ..saved });
+                        self.queue.restore_entry(&SavedEntry { expires, ..saved });
                         self.queue.restore_next(Sequence(first.0 + 1));
                     } else {
                         self.apply_command(&Command::Enqueue { first, entries }, (positions, parts), live)?;

@@ -131,16 +131,21 @@ impl Reader {
         Ok(false)
     }
 
-    /// The first valid record of this epoch or a later one after the damaged record at `position`, and before `end`.
+    /// Where the records continue after the damaged one at `position`, before `end`. That is where its header says, if
+    /// another header is there, or else at the first valid record of this epoch or a later one.
     fn next_record(&mut self, position: u64, end: u64, epoch: u32) -> io::Result<Option<u64>> {
         // The record's own length comes first, because its payload may contain something that looks like a record.
         let stated = peek_length(self.bytes(position, RECORD_HEADER)?, position).ok();
-        let stated = stated.map(|length| position + space(length)).filter(|next| *next <= end);
-        for at in stated.into_iter().chain((position + ALIGNMENT..end).step_by(ALIGNMENT as usize)) {
-            if Some(at) != stated && self.bytes(at, RECORD_HEADER)?.len() < RECORD_HEADER {
+        if let Some(next) = stated.map(|length| position + space(length)).filter(|next| *next <= end)
+            && (next == end || peek_length(self.bytes(next, RECORD_HEADER)?, next).is_ok())
+        {
+            return Ok(Some(next));
+        }
+        for at in (position + ALIGNMENT..end).step_by(ALIGNMENT as usize) {
+            if self.bytes(at, RECORD_HEADER)?.len() < RECORD_HEADER {
                 break;
             }
-            if at == end || self.record(at)?.is_ok_and(|(header, _)| header.epoch >= epoch) {
+            if self.record(at)?.is_ok_and(|(header, _)| header.epoch >= epoch) {
                 return Ok(Some(at));
             }
         }

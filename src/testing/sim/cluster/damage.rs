@@ -147,12 +147,12 @@ impl Found {
         let short = |at: usize| usize::from(u16::from_le_bytes([self.payload[at], self.payload[at + 1]]));
         let body = FRONT + short(34) + short(36) + short(38);
         damaged.insert(self.payload[FRONT..body].to_vec()).then_some(())?;
-        let has_its_body = kind == MESSAGE && short(46) == 0;
-        if finder == Finder::Recovery {
-            has_its_body.then_some(RECORD_HEADER + body..all.end)
-        } else {
-            Some(all)
+        if finder != Finder::Recovery {
+            return Some(all);
         }
+        // Recovery drops the expiry of a damaged message, so the replicas would no longer be equal.
+        let (has_its_body, expires) = (kind == MESSAGE && short(46) == 0, self.payload[16..24] != [0; 8]);
+        (has_its_body && !expires).then_some(RECORD_HEADER + body..all.end)
     }
 }
 

@@ -77,7 +77,7 @@ impl ReplicaQueues for Replaying<'_> {
             let (records, unreadable) = ((positions, &stored.parts), self.unreadable);
             let is_damaged = |message| stored.records(&[message]).any(|record| unreadable.contains(&record));
             let applied = if !unreadable.is_empty() && positions.iter().copied().any(is_damaged) {
-                queue.apply_with_damage(command, records, is_damaged, self.live)
+                queue.apply_with_damage(command, records, is_damaged, self.now, self.live)
             } else {
                 queue.apply_command(command, records, self.live)
             };
