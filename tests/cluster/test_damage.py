@@ -7,18 +7,19 @@ import signal
 import pytest
 
 from cluster.members import PERSISTENT, start, together
-from cluster.replicas import are_current
+from cluster.replicas import are_current, leader_of
 from cluster.test_backup import merge
 from support.backups import Backups
-from support.disks import damage
+from support.disks import damage, damage_record, pages_of_replicas
 from support.node import Node
-from support.steps import Inbox, is_empty
+from support.steps import Inbox, get_bodies, is_empty
 from support.waiting import until
 
 BODIES = [b"order%03d" % number + bytes(50_000) for number in range(400)]
+SMALL_BODIES = [b"order%04d" % number + bytes(100) for number in range(3000)]
 
 
-def with_backlog(members, **journal):
+def with_backlog(members, bodies=BODIES, **journal):
     """Three nodes that have the bodies only on their disks."""
     nodes = members.planned(3, replicate="durable")
     for node in nodes:
@@ -28,7 +29,7 @@ def with_backlog(members, **journal):
     until(lambda: are_current(nodes), "the groups are founded")
     channel = nodes[0].channel()
     channel.queue_declare("orders", durable=True)
-    for body in BODIES:
+    for body in bodies:
         channel.basic_publish("", "orders", body, PERSISTENT)
     until(lambda: all(it["behind_bytes"] == 0 for group in nodes[0].status()["groups"] for it in group["replicas"]), pause=0.1)
     return nodes
@@ -104,6 +105,42 @@ def test_a_message_that_is_damaged_everywhere_is_the_only_loss(members, journal)
     assert total(nodes, "messages_unreadable_total") == 1
     assert sum(node.log().count("messages are lost: no copy can be read") for node in nodes) == 1
     until(lambda: are_current(nodes), "all replicas are current", pause=0.1)
+
+
+@pytest.mark.long
+def test_a_follower_with_a_damaged_page_keeps_the_only_copy_of_another_message(members):
+    nodes = with_backlog(members, SMALL_BODIES, scrub_rate=0)
+    follower = next(node for node in nodes if node.name != leader_of(node, "orders"))
+    damage_record(*pages_of_replicas(follower)[2])
+    for node in set(nodes) - {follower}:
+        damage(node, b"order2500")
+    assert get_bodies(nodes[0].channel(), "orders", len(SMALL_BODIES)) == SMALL_BODIES
+    assert total([follower], "journal_damage_found_total") == 1
+    until(lambda: total(nodes, "journal_damaged_segments") == 0, "the repairs end", pause=0.1)
+    assert not any("replica is damaged" in node.log() for node in nodes)
+
+
+@pytest.mark.long
+def test_replicas_start_although_their_acknowledgements_need_damaged_pages(members):
+    nodes = with_backlog(members, SMALL_BODIES, scrub_rate=0)
+    pages, channel = [pages_of_replicas(node) for node in nodes], nodes[0].channel()
+    # This causes a checkpoint, which refers to the pages.
+    channel.queue_declare("other", durable=True, arguments={"x-max-length": 1})
+    for _ in range(80):
+        channel.basic_publish("", "other", bytes(1 << 20), PERSISTENT)
+    until(lambda: all(node.metrics()["fairlead_journal_used_bytes"] < 32 << 20 for node in nodes), "the checkpoints", pause=0.1)
+    assert get_bodies(channel, "orders", 400) == SMALL_BODIES[:400]
+    channel.basic_publish("", "orders", b"last", PERSISTENT)
+    for node in nodes:
+        node.kill()
+    for number, own in enumerate(pages):
+        for page in own[number::3]:
+            damage_record(*page)
+    together(*start(*nodes))
+    until(lambda: are_current(nodes), "no replica is damaged", pause=0.1)
+    assert get_bodies(nodes[1].channel(), "orders", 2601) == [*SMALL_BODIES[400:], b"last"]
+    until(lambda: total(nodes, "journal_damaged_segments") == 0, "the repairs end", pause=0.1)
+    assert total(nodes, "messages_unreadable_total") == 0 < total(nodes, "journal_damage_found_total")
 
 
 def damage_copy(copy, text):

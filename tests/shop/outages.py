@@ -7,7 +7,10 @@ import tempfile
 from cluster.members import free_address
 from shop.deployments import Single
 from support.backups import Backups
+from support.disks import damage
 from support.waiting import until
+
+REPAIRED = "damaged messages are repaired"
 
 
 def restart(shop):
@@ -93,5 +96,21 @@ def replace_a_node(shop):
     cluster.shell(f"fairlead ctl cluster remove {leaving.name}")
 
 
+def damage_every_disk(shop):
+    """Each node has another waiting order damaged, and repairs it while the shop runs."""
+    cluster = shop.deployment
+    for node in cluster.nodes:
+        node.settings["journal"] |= {"scrub_interval": "5 s", "scrub_rate": "64 MiB"}
+    cluster.restart()
+    with shop.paused(shop.consumers["orders"]):
+        shop.ledger.await_traffic(["orders"], 20)
+        waiting = sorted(shop.ledger.outstanding("orders"))
+        for node, id in zip(cluster.nodes, waiting, strict=False):
+            repairs = node.log().count(REPAIRED)
+            damage(node, shop.ledger.sent[id].body.encode())
+            until(lambda node=node, repairs=repairs: node.log().count(REPAIRED) > repairs, "the repair", pause=0.2)
+    until(lambda: not any(node.metrics()["fairlead_journal_damaged_segments"] for node in cluster.nodes), "the end of the repairs", pause=0.2)
+
+
 ALL = [restart, crash, rehearse_a_restore, lose_everything_and_restore]
-CLUSTER_ONLY = [lose_power, restore_a_backup_of_two_nodes, replace_a_disk, replace_a_node]
+CLUSTER_ONLY = [lose_power, restore_a_backup_of_two_nodes, replace_a_disk, replace_a_node, damage_every_disk]

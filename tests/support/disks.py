@@ -1,6 +1,7 @@
 """Faults of a running broker's disk."""
 
 import re
+import struct
 import subprocess
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,12 +15,34 @@ def journal_files(node):
 
 def damage(node, text):
     """Overwrites this text wherever the node's journal has it."""
-    places = [(path, found.start()) for path in journal_files(node) for found in re.finditer(text, path.read_bytes())]
+    places = [(path, found.start()) for path in journal_files(node) for found in re.finditer(re.escape(text), path.read_bytes())]
     for path, offset in places:
         with open(path, "r+b") as file:
             file.seek(offset)
             file.write(b"#" * len(text))
     assert places
+
+
+def pages_of_replicas(node):
+    """The file and the offset of each page of a replicated queue, oldest first. See docs/internals/journal-format.md."""
+    pages = []
+    for path in sorted(node.folder.glob("data/journal/*.segment")):
+        data, offset = path.read_bytes(), 64
+        (first,) = struct.unpack_from("<Q", data, 24)
+        while offset + 32 <= len(data):
+            length, _, position, stream, _, kind = struct.unpack_from("<IIQQIB", data, offset)
+            if position != first + offset:
+                break
+            if kind == 11 and stream >> 63:
+                pages.append((path, offset))
+            offset += 32 + (length + 7) // 8 * 8
+    return pages
+
+
+def damage_record(path, offset):
+    with open(path, "r+b") as file:
+        file.seek(offset + 40)
+        file.write(b"####")
 
 
 @contextmanager

@@ -7,6 +7,7 @@
 //! When memory is short, any queue of the topology also spills the messages that it does not record. They go into a
 //! stream that a start ignores.
 
+use super::damage::stand_ins::load_stand_ins;
 use super::group::OpenEntry;
 use super::message_writer::MessageWriter;
 use super::{SPILLED, Store, kind};
@@ -231,11 +232,25 @@ impl Log {
         (positions, parts): (&[u64], &HashMap<u64, Box<[u64]>>),
     ) -> Result<(), String> {
         let loaded = queue.load_pages_for(command, |page| self.read_page(page));
+        let loaded = loaded.or_else(|_| self.load_despite_damage(queue, command));
         if let Some(journaled) = self.journaled_mut() {
             journaled.add_all(positions, parts);
         }
         queue.apply(command, positions);
         loaded
+    }
+
+    #[cold]
+    fn load_despite_damage(&mut self, queue: &mut Queue, command: &Command<'_>) -> Result<(), String> {
+        while let Err(error) = queue.load_pages_for(command, |page| self.read_page(page)) {
+            let Some(QueueLog { store, journaled, .. }) = self.journal_mut() else { return Err(error) };
+            let is_damaged = |page| store.read_page(page).is_err_and(|error| error.is_damage());
+            let page = load_stand_ins(queue, is_damaged).ok_or(error)?;
+            let is_counted = (0..page.messages).all(|_| store.journal.share(Position(page.page)));
+            debug_assert!(is_counted, "a page is live until the next checkpoint");
+            journaled.old_messages.extend(page.stored);
+        }
+        Ok(())
     }
 
     /// Reads a page that its queue is about to load.

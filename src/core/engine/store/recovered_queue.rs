@@ -2,7 +2,8 @@
 //!
 //! Messages stay on disk. Obsolete records are subtracted from the live counts immediately.
 
-use crate::model::decode;
+use crate::model::{decode, group_of};
+use crate::store::damage::stand_ins::load_stand_ins;
 use crate::store::queue_log::{JournaledRecords, Log, QueueLog};
 use crate::store::records::entries::SavedItem;
 use crate::store::records::fields::Fields;
@@ -158,7 +159,7 @@ impl RecoveredQueue {
 
     /// Apply a record. Returns the number of its transaction, or 0 if it belongs to none.
     pub(crate) fn replay(&mut self, record: Stored<'_>, live: &mut LiveCounts) -> Result<u64, Rejected> {
-        self.load_pages_for(&record, live)?;
+        self.load_despite_damage(live, |it, live| it.load_pages_for(&record, live))?;
         if matches!(record.kind, kind::PAGE | kind::COPY) {
             // Their contents are known already, or are still where they were.
             release(live, record.position.0);
@@ -184,7 +185,9 @@ impl RecoveredQueue {
         (positions, parts): (&[u64], &HashMap<u64, Box<[u64]>>),
         live: &mut LiveCounts,
     ) -> Result<(), Rejected> {
-        let loaded = self.queue.load_pages_for(command, |page| read_page(page, &mut self.journaled, live));
+        let loaded = self.load_despite_damage(live, |it, live| {
+            it.queue.load_pages_for(command, |page| read_page(page, &mut it.journaled, live))
+        });
         self.journaled.add_all(positions, parts);
         match *command {
             Command::TxPart { transaction, entries, accepted } => {
@@ -297,6 +300,23 @@ impl RecoveredQueue {
         let open = std::mem::take(&mut self.open);
         let entries = open.values().flat_map(|part| &part.entries);
         entries.for_each(|entry| self.drop_message(entry.position, live));
+    }
+
+    /// Repeats `load` with stand-ins for each damaged page of a replicated queue.
+    fn load_despite_damage(
+        &mut self,
+        live: &mut LiveCounts,
+        load: impl Fn(&mut Self, &LiveCounts) -> Result<(), Rejected>,
+    ) -> Result<(), Rejected> {
+        while let Err(error) = load(self, live) {
+            let can_be_repaired = group_of(self.queue.id()).is_some() && !live.is_salvaging();
+            let is_damaged =
+                |page| can_be_repaired && live.read(Position(page)).is_err_and(|it| it.is_damage());
+            let page = load_stand_ins(&mut self.queue, is_damaged).ok_or(error)?;
+            live.add(Position(page.page), page.messages);
+            page.stored.into_iter().for_each(|(position, count)| release_some(live, position, count));
+        }
+        Ok(())
     }
 
     /// Loads the pages that have entries which a record names.

@@ -331,7 +331,7 @@ impl LiveCounts {
     /// The disk fails, the record is damaged, or no record that is kept has this position.
     pub fn read(&self, position: Position) -> Result<Bytes, ReadError> {
         let segment = self.table.read().find(position.0).cloned().ok_or(ReadError::NotFound(position))?;
-        segment.read(position.0)
+        segment.read(position.0).map_err(|error| segment.note_if_damage(error))
     }
 
     pub(crate) fn add_to_segment(&mut self, first: u64, records: u64) {

@@ -8,6 +8,7 @@
 //! - `examination`: finds the unreadable records of a damaged segment
 //! - `listing`: finds entries by their sequences
 //! - `exchange`: what replicas give each other, and the repair of pages
+//! - `stand_ins`: entries for a damaged page that a command needs at once
 //! - `salvage`: what is left of a journal that cannot be opened
 
 pub(super) mod examination;
@@ -15,6 +16,7 @@ pub(crate) mod exchange;
 pub(crate) mod listing;
 pub(crate) mod salvage;
 pub(super) mod schedule;
+pub(super) mod stand_ins;
 
 use super::records::message::{StoredMessage, lost_message};
 use super::{SPILLED, Store, kind};
