@@ -4,6 +4,7 @@ import json
 import shutil
 import signal
 
+import pika
 import pytest
 
 from cluster.members import PERSISTENT, start, together
@@ -16,11 +17,11 @@ from support.steps import Inbox, get_bodies, is_empty
 from support.waiting import until
 
 BODIES = [b"order%03d" % number + bytes(50_000) for number in range(400)]
-SMALL_BODIES = [b"order%04d" % number + bytes(100) for number in range(3000)]
+SMALL_BODIES = [b"order%04d" % number + bytes(3000) for number in range(3000)]
 
 
-def with_backlog(members, bodies=BODIES, **journal):
-    """Three nodes that have the bodies only on their disks."""
+def with_backlog(members, bodies=BODIES, with_gaps=False, **journal):
+    """Three nodes that have the bodies only on their disks. Delayed messages leave gaps in the sequences of the pages."""
     nodes = members.planned(3, replicate="durable")
     for node in nodes:
         node.settings["memory"] = {"queue": "64 KiB"}
@@ -29,8 +30,10 @@ def with_backlog(members, bodies=BODIES, **journal):
     until(lambda: are_current(nodes), "the groups are founded")
     channel = nodes[0].channel()
     channel.queue_declare("orders", durable=True)
-    for body in bodies:
+    for number, body in enumerate(bodies):
         channel.basic_publish("", "orders", body, PERSISTENT)
+        if with_gaps and number % 10 == 0:
+            channel.basic_publish("", "orders", b"", pika.BasicProperties(headers={"x-opt-delivery-delay": 3_600_000}))
     until(lambda: all(it["behind_bytes"] == 0 for group in nodes[0].status()["groups"] for it in group["replicas"]), pause=0.1)
     return nodes
 
@@ -120,27 +123,54 @@ def test_a_follower_with_a_damaged_page_keeps_the_only_copy_of_another_message(m
     assert not any("replica is damaged" in node.log() for node in nodes)
 
 
-@pytest.mark.long
-def test_replicas_start_although_their_acknowledgements_need_damaged_pages(members):
-    nodes = with_backlog(members, SMALL_BODIES, scrub_rate=0)
+def consume_and_restart_with_damaged_pages(nodes):
+    """Consumes 400 messages after a checkpoint. Each page is then damaged on one node, and a start needs the first ones."""
     pages, channel = [pages_of_replicas(node) for node in nodes], nodes[0].channel()
-    # This causes a checkpoint, which refers to the pages.
     channel.queue_declare("other", durable=True, arguments={"x-max-length": 1})
     for _ in range(80):
         channel.basic_publish("", "other", bytes(1 << 20), PERSISTENT)
-    until(lambda: all(node.metrics()["fairlead_journal_used_bytes"] < 32 << 20 for node in nodes), "the checkpoints", pause=0.1)
+    until(lambda: all(node.metrics()["fairlead_journal_used_bytes"] < 48 << 20 for node in nodes), "the checkpoints", pause=0.1)
     assert get_bodies(channel, "orders", 400) == SMALL_BODIES[:400]
     channel.basic_publish("", "orders", b"last", PERSISTENT)
     for node in nodes:
         node.kill()
     for number, own in enumerate(pages):
-        for page in own[number::3]:
+        for page in own[number:30:3]:
             damage_record(*page)
     together(*start(*nodes))
-    until(lambda: are_current(nodes), "no replica is damaged", pause=0.1)
-    assert get_bodies(nodes[1].channel(), "orders", 2601) == [*SMALL_BODIES[400:], b"last"]
-    until(lambda: total(nodes, "journal_damaged_segments") == 0, "the repairs end", pause=0.1)
-    assert total(nodes, "messages_unreadable_total") == 0 < total(nodes, "journal_damage_found_total")
+
+
+@pytest.mark.long
+def test_replicas_start_although_their_acknowledgements_need_damaged_pages(members, tmp_path):
+    nodes = with_backlog(members, SMALL_BODIES, scrub_rate=0)
+    consume_and_restart_with_damaged_pages(nodes)
+    until(lambda: total(nodes, "journal_damaged_segments") == 0 < total(nodes, "journal_damage_found_total"), "the repairs", pause=0.1)
+    assert not any("replica" in line and "is damaged" in line for node in nodes for line in node.log().splitlines())
+    backups = Backups(tmp_path / "backups")
+    backups.create(nodes[0], *(f"--node-url={it.name}={it.http}" for it in nodes))
+    backups.restore(single := members.make(kind=Node))
+    for node in nodes[1], single.start():
+        assert get_bodies(node.channel(), "orders", 2601) == [*SMALL_BODIES[400:], b"last"]
+    assert total(nodes, "messages_unreadable_total") == 0
+
+
+@pytest.mark.long
+def test_a_group_whose_replicas_are_all_damaged_still_serves(members):
+    nodes = with_backlog(members, SMALL_BODIES, with_gaps=True, scrub_rate=0)
+    consume_and_restart_with_damaged_pages(nodes)
+    assert all("a replica of this node is damaged" in node.log() for node in nodes)
+    until(lambda: are_current(nodes), "all replicas are replaced", deadline=180, pause=0.5)
+    channel = nodes[1].channel()
+    assert list(iter(lambda: channel.basic_get("orders")[2], None))[-2601:] == [*SMALL_BODIES[400:], b"last"]
+
+
+@pytest.mark.long
+def test_a_node_starts_although_it_replays_a_damaged_page(members):
+    nodes = with_backlog(members, SMALL_BODIES, scrub_rate=0)
+    for number, node in enumerate(nodes):
+        damage_record(*pages_of_replicas(node)[number])
+    restart_all(nodes)
+    assert get_bodies(nodes[0].channel(), "orders", len(SMALL_BODIES)) == SMALL_BODIES
 
 
 def damage_copy(copy, text):

@@ -1,4 +1,4 @@
-//! Decides whether a backup is complete without the members that are down.
+//! Decides whether a backup is complete without the members that are down, and the replicas that are damaged.
 
 use super::coordinator::BackupError;
 use crate::cluster::map::Map;
@@ -9,6 +9,12 @@ use std::sync::Arc;
 
 /// Checks that the other members have every confirmed message.
 pub(super) fn check(map: &Map, absent: &[NodeId]) -> Result<(), BackupError> {
+    // A merge would refuse such a backup, although all of its records can be read.
+    if let Some((group, _)) =
+        map.layout().groups.iter().find(|(_, it)| it.damaged.len() >= it.nodes.len().clamp(1, 2))
+    {
+        return Err(BackupError::Damaged(group.0));
+    }
     for (node, name) in map.members().iter().filter(|(node, _)| absent.contains(node)) {
         let needed = |reason: String| Err(BackupError::Needed(Arc::clone(name), reason));
         // A member that is only slow or cut off could still declare queues.

@@ -36,6 +36,9 @@ pub enum BackupError {
     /// The backup would be incomplete without a member, for this reason.
     #[error("node {0} is unavailable, and the backup needs it: {1}")]
     Needed(Arc<str>, String),
+    /// The intact replicas of this group may lack confirmed messages.
+    #[error("group {0} has too few intact replicas; repeat the backup when the damaged ones are replaced")]
+    Damaged(u8),
     /// A node could not do a step, for this reason.
     #[error("node {0}: {1}")]
     Node(Arc<str>, String),

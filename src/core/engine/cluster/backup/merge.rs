@@ -166,7 +166,8 @@ impl<'a> Contents<'a> {
 
     /// Takes the replica that would win an election. It has every committed entry, and the group could commit the rest.
     fn add_group(&mut self, mut replicas: Vec<Replica<'a>>) {
-        replicas.sort_by_key(|replica| (!replica.is_damaged, replica.state.applied.last));
+        // A replica that is still empty has less to offer than a damaged one.
+        replicas.sort_by_key(|it| (it.state.applied.last.is_some(), !it.is_damaged, it.state.applied.last));
         let Some(Replica { copy, store, state, queues, .. }) = replicas.pop() else { return };
         let mut others = BTreeMap::<_, Vec<_>>::new();
         for Replica { store, queues, .. } in replicas.into_iter().rev() {

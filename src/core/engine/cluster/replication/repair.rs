@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// How long a leader waits for a replica that lacks an entry, because it may only be behind.
-const PATIENCE: Duration = Duration::from_secs(30);
+const MISSING_ENTRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Milliseconds before the next round, if this one has left something to do.
 const RETRY_AFTER: u64 = 1000;
 /// The most messages that one request names.
@@ -161,7 +161,7 @@ impl Repair<'_> {
     fn may_give_up(&self, since: Time, may_be_behind: bool) -> bool {
         let services = &self.node.services;
         services.queues().led().get(self.queue).is_some()
-            && (!may_be_behind || services.clock().now().since(since) >= PATIENCE)
+            && (!may_be_behind || services.clock().now().since(since) >= MISSING_ENTRY_TIMEOUT)
     }
 
     /// The outcome for a message that is missing after a search, or `None` if that is not known yet.

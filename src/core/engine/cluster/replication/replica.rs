@@ -76,6 +76,13 @@ impl Replica {
         queues: Vec<(Queue, Log)>,
     ) -> Replica {
         let cells = cells_of(services, &state, queues);
+        if log.is_damaged {
+            let replica = log.replica().0;
+            tracing::error!(
+                replica,
+                "a replica of this node is damaged; it is replaced once the others are running"
+            );
+        }
         Replica {
             steering: Steering::new(log.replica(), log.is_damaged),
             log,

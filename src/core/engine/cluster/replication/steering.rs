@@ -292,7 +292,11 @@ impl Steering {
             .filter(|it| *it != self.id && linked.contains(it) && reach(*it) >= own_reach)
             .map(|_| self.preferred_since.unwrap_or(scope.now));
 
-        let cannot_serve = !is_reachable || (self.is_damaged && plan.wanted.len() > 1);
+        // Without a leader, no replica could be replaced, so a damaged one leads if no intact one can.
+        let is_intact = |it: &ReplicaId| *it != self.id && !plan.damaged.contains(it);
+        let has_intact_voter =
+            self.view.membership.voters.iter().flatten().any(|it| is_intact(it) && plan.wanted.contains(it));
+        let cannot_serve = !is_reachable || (self.is_damaged && has_intact_voter);
         let is_leaving = scope.context.is_leaving.load(Ordering::Acquire);
         let is_balance_due = preferred_is_fit
             && (scope.now < known.rebalance_until

@@ -6,6 +6,7 @@ use super::log::{EntryRecord, GroupLog, LogChange, LogEntry, SavedReplica, Store
 use super::state::{GroupState, ReplicaQueues};
 use super::{group_of_stream, kind};
 use crate::model::{decode, decode_next, group_of};
+use crate::store::kind as queue_kind;
 use crate::store::records::message::{BodyAt, StoredMessage, lost_message};
 use crate::store::recovered_queue::{RecoveredQueue, release, unknown};
 use crate::store::{Log, Store};
@@ -161,6 +162,14 @@ impl RecoveredGroups {
     /// Replays a damaged record if it seems to be a message of a group, and returns whether it has. The entry that follows
     /// confirms that, and has what else the queue needs. Another replica supplies the message later.
     pub(in crate::store) fn replay_damaged(&mut self, record: Stored<'_>, live: &mut LiveCounts) -> bool {
+        if record.live
+            && matches!(record.kind, queue_kind::PAGE | queue_kind::COPY)
+            && self.queue(record.stream).is_some()
+        {
+            // Recovery does not use the contents of these records.
+            release(live, record.position.0);
+            return true;
+        }
         let group = group_of_stream(record.stream).and_then(|group| self.groups.get_mut(&group));
         let Some(group) = group.filter(|_| record.live && matches!(record.kind, kind::MESSAGE | kind::BODY))
         else {
