@@ -124,18 +124,18 @@ def test_a_follower_with_a_damaged_page_keeps_the_only_copy_of_another_message(m
 
 
 def consume_and_restart_with_damaged_pages(nodes):
-    """Consumes 400 messages after a checkpoint. Each page is then damaged on one node, and a start needs the first ones."""
+    """Consumes 100 messages after a checkpoint. Each of the first pages is then damaged on one node, whose start needs it."""
     pages, channel = [pages_of_replicas(node) for node in nodes], nodes[0].channel()
     channel.queue_declare("other", durable=True, arguments={"x-max-length": 1})
     for _ in range(80):
         channel.basic_publish("", "other", bytes(1 << 20), PERSISTENT)
     until(lambda: all(node.metrics()["fairlead_journal_used_bytes"] < 48 << 20 for node in nodes), "the checkpoints", pause=0.1)
-    assert get_bodies(channel, "orders", 400) == SMALL_BODIES[:400]
+    assert get_bodies(channel, "orders", 100) == SMALL_BODIES[:100]
     channel.basic_publish("", "orders", b"last", PERSISTENT)
     for node in nodes:
         node.kill()
     for number, own in enumerate(pages):
-        for page in own[number:30:3]:
+        for page in own[number:9:3]:
             damage_record(*page)
     together(*start(*nodes))
 
@@ -150,7 +150,7 @@ def test_replicas_start_although_their_acknowledgements_need_damaged_pages(membe
     backups.create(nodes[0], *(f"--node-url={it.name}={it.http}" for it in nodes))
     backups.restore(single := members.make(kind=Node))
     for node in nodes[1], single.start():
-        assert get_bodies(node.channel(), "orders", 2601) == [*SMALL_BODIES[400:], b"last"]
+        assert get_bodies(node.channel(), "orders", 2901) == [*SMALL_BODIES[100:], b"last"]
     assert total(nodes, "messages_unreadable_total") == 0
 
 
@@ -161,7 +161,7 @@ def test_a_group_whose_replicas_are_all_damaged_still_serves(members):
     assert all("a replica of this node is damaged" in node.log() for node in nodes)
     until(lambda: are_current(nodes), "all replicas are replaced", deadline=180, pause=0.5)
     channel = nodes[1].channel()
-    assert list(iter(lambda: channel.basic_get("orders")[2], None))[-2601:] == [*SMALL_BODIES[400:], b"last"]
+    assert list(iter(lambda: channel.basic_get("orders")[2], None))[-2901:] == [*SMALL_BODIES[100:], b"last"]
 
 
 @pytest.mark.long

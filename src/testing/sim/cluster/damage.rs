@@ -12,7 +12,7 @@ use fairlead_engine::counters::Counter;
 use fairlead_journal::Backend;
 use fairlead_journal::backend::simulated::{Disk, Random};
 use fairlead_journal::format::{
-    Class, RECORD_HEADER, RecordHeader, SEGMENT_HEADER, SegmentHeader, decode_record,
+    BatchState, Class, RECORD_HEADER, RecordHeader, SEGMENT_HEADER, SegmentHeader, decode_record,
 };
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -113,6 +113,10 @@ fn count(world: &World) -> Checked {
 fn damage(world: &mut World, node: usize, finder: Finder, damaged: &mut BTreeSet<Vec<u8>>) {
     let disk = world.machines[node].queue_disk().clone();
     let mut records = records_of(&disk);
+    // Damage in a write that no later one vouches for cannot be told from an incomplete write.
+    let batches = records.iter().filter(|it| it.header.class == Class::Batch);
+    let durable = batches.filter_map(|it| BatchState::decode(&it.payload)).map(|it| it.durable).max();
+    records.retain(|it| Some(it.header.position) < durable);
     let mut left = RECORDS;
     while left > 0 && !records.is_empty() {
         let record = records.swap_remove(world.random.below(records.len() as u64) as usize);
@@ -143,9 +147,9 @@ impl Found {
             return (finder == Finder::Scrub).then_some(all);
         }
         (is_replicated && (kind == MESSAGE || COPIES.contains(&kind))).then_some(())?;
-        // The names and the head tell messages apart.
+        // The names, the head and the overlay precede the body, and tell messages apart.
         let short = |at: usize| usize::from(u16::from_le_bytes([self.payload[at], self.payload[at + 1]]));
-        let body = FRONT + short(34) + short(36) + short(38);
+        let body = FRONT + short(34) + short(36) + short(38) + short(42);
         damaged.insert(self.payload[FRONT..body].to_vec()).then_some(())?;
         if finder != Finder::Recovery {
             return Some(all);
