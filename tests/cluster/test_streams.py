@@ -105,6 +105,22 @@ def test_readers_on_another_node_see_no_gap_and_no_repeat_when_leaders_die(nodes
     until(lambda: [it["lag"] for it in nodes[0].api.get(f"{PATH}/offsets")["readers"]] == [0, 0, 0], pause=0.1)
 
 
+@pytest.mark.parametrize(("start_at", "is_activated"), [("next", False), pytest.param("first", True, marks=pytest.mark.long)])
+def test_a_standby_consumer_continues_at_the_stored_offset_after_a_failover(nodes, start_at, is_activated):
+    channel = declare(nodes[0], queue_type="stream")
+    leader, follower, _ = leader_first(nodes)
+    append(channel, "q", range(10 if is_activated else 50))
+    leader.api.put(f"{PATH}/offsets/billing", offset=10)
+    active = Reader(leader.connect(), "q", "next", {NAME: "billing"}, acks=False)
+    standby = Reader(follower.connect(), "q", start_at, {NAME: "billing"})
+    if is_activated:
+        active.channel.close()
+    leader.kill()
+    until(lambda: leader_of(follower, "q") not in (None, leader.name), pause=0.05)
+    append(follower.channel(), "q", range(10 if is_activated else 50, 60))
+    assert standby.through(59) == list(range(10, 60))
+
+
 def test_offsets_and_times_survive_a_move_a_backup_and_the_leader(members, nodes):
     channel = declare(nodes[0], queue_type="stream", initial_cluster_size=1, max_length_bytes=760, stream_max_segment_size_bytes=1)
     append(channel, "q", range(10))

@@ -232,8 +232,10 @@ impl Queue {
     }
 
     /// The sequence before a reader's start, marked like a delivery. Until there is one, a new leader continues there.
+    /// A standby has no start yet, because it will continue at the stored offset.
     #[must_use]
     pub fn reader_start(&self, slot: Slot) -> Option<Sequence> {
+        self.consumers.get(slot).filter(|consumer| !consumer.suspended)?;
         let next = self.stream.as_ref()?.readers.get(slot)?.start;
         Some(Sequence((next.0 - 1) | BROWSED | Sequence::STREAMED))
     }
@@ -243,9 +245,12 @@ impl Queue {
         let Some(stream) = &mut self.stream else { return };
         let Some(reader) = stream.readers.get_mut(slot) else { return };
         let stored = reader.options.name.as_ref().and_then(|name| stream.history.offset(name));
-        let is_served = self.consumers.get(slot).is_some_and(|consumer| !consumer.suspended);
-        reader.resume_at(Sequence(unmarked(seen).0 + 1));
-        reader.returned = stored.and_then(|stored| stored.returned).filter(|_| is_served);
+        let Some(consumer) = self.consumers.get(slot) else { return };
+        // Another consumer of the name may have continued since. Without acknowledgements, the stored offset can also
+        // include deliveries that were lost with the earlier leader.
+        let settled = stored.filter(|_| consumer.acknowledge).map_or(Sequence(0), |stored| stored.next);
+        reader.resume_at(Sequence(unmarked(seen).0 + 1).max(settled));
+        reader.returned = stored.and_then(|stored| stored.returned).filter(|_| !consumer.suspended);
     }
 
     /// Notes the deliveries of an earlier leader that a reader has not settled.
