@@ -82,6 +82,27 @@ def test_dead_letters_and_an_operators_moves_are_not_duplicates(node):
     assert take_all(channel) == "job"
 
 
+@pytest.mark.parametrize("source", ["local shovel", "remote shovel", "client"])
+def test_dead_letters_that_return_are_stored_and_others_are_checked(node, source):
+    channel = declare(node, deduplication_window=HOUR, dead_letter_exchange="", dead_letter_routing_key="dead")
+    declare(node, "dead")
+    declare(node, "other", dead_letter_exchange="", dead_letter_routing_key="dead")
+    for queue, jobs in ("q", "a b"), ("other", "a c"):
+        submit(channel, jobs, queue)
+        for _ in range(2):
+            channel.basic_reject(get_one(channel, queue, auto_ack=False)[0].delivery_tag, requeue=False)
+    wait_depth(channel, "dead", 4)
+    if source == "client":
+        for _, properties, body in [get_one(channel, "dead") for _ in range(4)]:
+            channel.basic_publish("", "q", body, properties)
+    else:
+        uri = "amqp://" if source == "local shovel" else f"amqp://guest:guest@127.0.0.1:{node.port}"
+        node.put("/api/parameters/shovel/%2F/back", {"value": {"src-uri": uri, "src-queue": "dead", "dest-uri": uri, "dest-queue": "q"}})
+    until(lambda: node.queue("dead")["messages"] == 0 and depth(channel, "q") >= 3, pause=0.1)
+    submit(channel, "a b c")
+    assert take_all(channel) == "a b c"
+
+
 def test_a_rolled_back_publish_can_be_repeated(node):
     channel, transacted = declare(node, deduplication_window=HOUR), node.channel(confirms=False)
     transacted.tx_select()

@@ -4,7 +4,7 @@ use super::known_ids::KnownId;
 use super::{Announcement, Change, Id, IdChange};
 use crate::command::{Command, CommandLog, NewEntry};
 use crate::ids::{Sequence, Time};
-use crate::message::{Message, MessageView};
+use crate::message::{Death, Message, MessageView};
 use crate::queue::entries::entry::{ACQUIRED, LEAVING};
 use crate::queue::{Delivered, DiscardReason, Queue, Turn};
 use crate::session::Outcome;
@@ -132,6 +132,15 @@ impl Queue {
         Id::of(&value?, log.records() && (message.persistent || stores_all))
     }
 
+    /// Whether a message has been in this queue before. A bridge or a client that returns a dead letter has its only copy.
+    #[cold]
+    fn is_returning(&self, message: &MessageView<'_>) -> bool {
+        let has_died_here = |deaths: &[Death]| deaths.iter().any(|death| *death.queue == *self.name);
+        message.overlay.is_some_and(|overlay| {
+            has_died_here(&overlay.deaths) || overlay.displaced_from.iter().any(|from| **from == *self.name)
+        }) || has_died_here(&self.readers.of(message.origin).history(message.head).deaths)
+    }
+
     /// Whether the first message with an id can still reach a consumer, or has reached one that has not settled it.
     fn is_queued(&mut self, first: KnownId, later: &NewEntry<'_>, now: Time) -> bool {
         let (sequence, expiry) = (first.sequence(), self.expiry_check(now));
@@ -240,11 +249,15 @@ impl Queue {
         let (mut new, mut unchecked, mut are_durable) =
             (Vec::with_capacity(entries.len()), entries.iter(), false);
         earlier.0.reserve(entries.len(), |id| id.0);
-        ids.retain(|id| {
+        ids.retain_mut(|id| {
             let Some(entry) = unchecked.next() else { return false };
-            let duplicate = id.filter(|id| {
+            let mut duplicate = id.filter(|id| {
                 earlier.covers(*id) || self.knows((*id, entry), (retention, &removed), turn.now)
             });
+            if duplicate.is_some() && self.is_returning(&entry.message) {
+                // Like any dead letter, it does not extend the window of its id.
+                (*id, duplicate) = (None, None);
+            }
             are_durable |= duplicate.is_some_and(Id::is_durable);
             new.extend(duplicate.is_none().then_some(*entry));
             id.filter(|_| duplicate.is_none()).into_iter().for_each(|id| earlier.insert(id));
