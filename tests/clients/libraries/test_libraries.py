@@ -57,7 +57,7 @@ def test_calls_are_answered_before_and_after_a_restart(node, service, how):
     assert service("bob") == "hello bob"
 
 
-def test_the_celery_example_of_the_manual_is_fair_and_drops_the_repeated_job(node, tmp_path):
+def test_the_celery_example_of_the_manual_is_fair_drops_the_repeated_job_and_runs_every_attempt(node, tmp_path):
     page = (FOLDER.parents[2] / "docs/clients/job-queues.md").read_text()
     (tmp_path / "reports.py").write_text(re.search(r"```python\n(.*?)```", page, re.DOTALL)[1])
     where = {"cwd": tmp_path, "env": {**os.environ, "PYTHONPATH": os.environ["LIBRARIES"], "BROKER_URL": f"amqp://127.0.0.1:{node.port}"}}
@@ -67,7 +67,8 @@ def test_the_celery_example_of_the_manual_is_fair_and_drops_the_repeated_job(nod
     command = [sys.executable, "-m", "celery", "-A", "reports", "worker", "--concurrency", "1", "--logfile", log]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, **where) as worker:
         try:
-            until(lambda: log.exists() and log.read_text().count("built") >= 4 and node.queue("celery")["messages"] == 0, pause=0.1)
+            until(lambda: log.exists() and log.read_text().count("built") >= 5 and "sent" in log.read_text() and node.queue("celery")["messages"] == 0, pause=0.1)
         finally:
             worker.terminate()
-    assert re.findall(r"built (\w+ \d)", log.read_text()) == ["large 1", "small 1", "large 2", "large 3"]
+    assert re.findall(r"built (\w+ \d)", log.read_text()) == ["large 1", "small 1", "large 2", "large 3", "large 4"]
+    assert re.findall(r"attempt (\d)", log.read_text()) == ["1", "2", "3"]
