@@ -46,6 +46,9 @@ pub enum InvalidDelay {
     /// The value has an unsuitable type.
     #[error("invalid header '{0}': expected an integer number of milliseconds")]
     Type(&'static str),
+    /// The value is no number of any type.
+    #[error("invalid header '{0}': expected a number of milliseconds")]
+    NotANumber(&'static str),
     /// The time is too far in the future.
     #[error("invalid header '{0}': expected a time at most ten years ahead")]
     TooFar(&'static str),
@@ -80,12 +83,9 @@ pub fn due_time(header: impl Fn(&str) -> Option<Value>, now: Time) -> Result<Opt
 pub fn exchange_delay(header: Option<Value>) -> Result<Option<u64>, InvalidDelay> {
     let milliseconds = match header {
         None | Some(Value::Void) => return Ok(None),
-        Some(Value::Float32(number)) => Some(number.into()),
-        Some(Value::Float64(number)) => Some(number),
-        Some(Value::UInt64(number)) => Some(number as f64),
-        Some(other) => other.as_integer().map(|number| number as f64).or_else(|| other.parse()),
+        Some(value) => value.as_number(),
     };
-    match milliseconds.filter(|number| !number.is_nan()).ok_or(InvalidDelay::Type(EXCHANGE_DELAY))? {
+    match milliseconds.filter(|number| !number.is_nan()).ok_or(InvalidDelay::NotANumber(EXCHANGE_DELAY))? {
         number if number > MAX_DELAY as f64 => Err(InvalidDelay::TooFar(EXCHANGE_DELAY)),
         number => Ok((number > 0.0).then(|| number.ceil() as u64)),
     }

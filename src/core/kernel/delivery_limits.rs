@@ -32,13 +32,7 @@ impl Rate {
     /// Reads a valid rate. It may be a string, because some clients cannot send fractions in any other way.
     #[must_use]
     pub fn of(value: &Value) -> Option<Rate> {
-        let rate = match *value {
-            Value::Float32(rate) => rate.into(),
-            Value::Float64(rate) => rate,
-            Value::Decimal { scale, mantissa } => f64::from(mantissa) / 10_f64.powi(scale.into()),
-            _ => value.as_integer().map(|rate| rate as f64).or_else(|| value.parse())?,
-        };
-        let millionths = (rate * MILLION as f64).round();
+        let millionths = (value.as_number()? * MILLION as f64).round();
         (100.0..=1e12).contains(&millionths).then_some(Rate(millionths as u64))
     }
 

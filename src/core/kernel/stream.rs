@@ -182,6 +182,8 @@ impl ReaderOptions {
     pub(crate) fn selects(&self, message: &MessageView<'_>, readers: &HeadReaders) -> bool {
         let Some(wanted) = &self.filter else { return true };
         match readers.of(message.origin).header(message.head, FILTER_VALUE) {
+            // RabbitMQ's clients for AMQP 1.0 give an empty value to messages that have none.
+            Some(value) if self.matches_unfiltered && value.as_bytes().is_some_and(<[u8]>::is_empty) => true,
             Some(value) => value.as_bytes().is_some_and(|value| wanted.contains(value)),
             None => self.matches_unfiltered,
         }

@@ -71,6 +71,17 @@ impl Value {
         }
     }
 
+    /// The nearest floating-point number, if the value is a number of any type or the text of one.
+    pub(crate) fn as_number(&self) -> Option<f64> {
+        match *self {
+            Value::Float32(number) => Some(number.into()),
+            Value::Float64(number) => Some(number),
+            Value::UInt64(number) => Some(number as f64),
+            Value::Decimal { scale, mantissa } => Some(f64::from(mantissa) / 10_f64.powi(scale.into())),
+            _ => self.as_integer().map(|number| number as f64).or_else(|| self.parse()),
+        }
+    }
+
     /// The text, if the value is text.
     #[must_use]
     pub fn as_text(&self) -> Option<&str> {

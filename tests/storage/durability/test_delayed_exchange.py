@@ -1,6 +1,7 @@
 """The exchange type `x-delayed-message` on a single broker."""
 
 import time
+from decimal import Decimal
 
 import pika
 import pytest
@@ -43,10 +44,10 @@ def test_a_message_waits_through_a_restart_and_arrives_unchanged(node, channel, 
 
 
 def test_the_header_decides_whether_a_message_waits(node, channel):
-    for delay in (0, -5, None, HOUR, str(HOUR)):
+    for delay in (0, -5, None, HOUR, str(HOUR), Decimal("3600000.5")):
         send_delayed(channel, "later", "k", delay, delay)
     send_delayed(channel, "", "q", "other", HOUR)
-    assert (take_all(channel), node.queue(HOLDING)["messages_delayed"]) == ("0 -5 None other", 2)
+    assert (take_all(channel), node.queue(HOLDING)["messages_delayed"]) == ("0 -5 None other", 3)
     for delay in ("soon", 11 * 365 * 24 * HOUR):
         with channel_refused(406):
             send_delayed(node.channel(), "later", "k", "bad", delay)

@@ -248,6 +248,7 @@ fn due_time(
     };
     delay::due_time(header, now).map_err(|error| match error {
         InvalidDelay::Type(name) => MessageError::Invalid(name, "an integer number of milliseconds"),
+        InvalidDelay::NotANumber(name) => MessageError::Invalid(name, "a number of milliseconds"),
         InvalidDelay::TooFar(name) => MessageError::Invalid(name, "a time at most ten years ahead"),
     })
 }

@@ -155,6 +155,13 @@ def test_filters(connection, publisher, stream, arguments, expected):
     assert Reader(connection, stream, "first", arguments).through(4) == expected
 
 
+def test_an_empty_filter_value_counts_as_none(connection, publisher, stream):
+    for number, value in enumerate(["eu", "", "us", "eu"]):
+        append(publisher, stream, [number], headers={FILTER_VALUE: value})
+    assert Reader(connection, stream, "first", {"x-stream-filter": "eu", "x-stream-match-unfiltered": True}).through(3) == [0, 1, 3]
+    assert Reader(connection, stream, "first", {"x-stream-filter": "eu"}).through(3) == [0, 3]
+
+
 @pytest.mark.parametrize("operation", ["basic.get", "queue.purge"])
 def test_nothing_can_be_taken(channel, stream, operation):
     with connection_refused(540, f"NOT_IMPLEMENTED - {operation} not supported by stream queues queue '{stream}' in vhost '/'"):
