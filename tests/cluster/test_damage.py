@@ -155,13 +155,17 @@ def test_replicas_start_although_their_acknowledgements_need_damaged_pages(membe
 
 
 @pytest.mark.long
-def test_a_group_whose_replicas_are_all_damaged_still_serves(members):
+def test_a_group_whose_replicas_are_all_damaged_still_serves(members, tmp_path):
     nodes = with_backlog(members, SMALL_BODIES, with_gaps=True, scrub_rate=0)
     consume_and_restart_with_damaged_pages(nodes)
     assert all("a replica of this node is damaged" in node.log() for node in nodes)
+    backups, urls = Backups(tmp_path / "backups"), [f"--node-url={it.name}={it.http}" for it in nodes]
+    until(lambda: backups.run("create", "--url", nodes[0].http, *urls)[0] and "too few intact replicas" in backups.stderr, "the refusal")
+    until(lambda: backups.run("create", "--url", nodes[0].http, *urls)[0] == 0, "a backup", deadline=180, pause=2)
+    backups.restore(single := members.make(kind=Node))
     until(lambda: are_current(nodes), "all replicas are replaced", deadline=180, pause=0.5)
-    channel = nodes[1].channel()
-    assert list(iter(lambda: channel.basic_get("orders")[2], None))[-2901:] == [*SMALL_BODIES[100:], b"last"]
+    for channel in nodes[1].channel(), single.start().channel():
+        assert list(iter(lambda channel=channel: channel.basic_get("orders")[2], None))[-2901:] == [*SMALL_BODIES[100:], b"last"]
 
 
 @pytest.mark.long
