@@ -74,6 +74,16 @@ def test_the_scrub_repairs_every_replica_before_a_message_is_needed(members, tmp
     check_backlog(nodes[1])
 
 
+def test_the_scrub_repairs_the_raft_log_of_every_node(members):
+    nodes = with_backlog(members, BODIES[:1], scrub_interval="1 s")
+    for node in nodes:
+        damage(node, b"orders", journal="cluster")
+    for node in nodes:
+        node.logs("the Raft log was damaged, and is repaired")
+    restart_all(nodes)
+    assert get_bodies(nodes[0].channel(), "orders", 1) == BODIES[:1]
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("restarts", [False, True])
 def test_damage_on_every_replica_costs_no_message(members, restarts):

@@ -9,13 +9,13 @@ from pathlib import Path
 from support.waiting import until
 
 
-def journal_files(node):
-    return [path for path in (node.folder / "data/journal").rglob("*") if path.is_file()]
+def journal_files(node, journal="journal"):
+    return [path for path in (node.folder / "data" / journal).rglob("*") if path.is_file()]
 
 
-def damage(node, text):
+def damage(node, text, journal="journal"):
     """Overwrites this text wherever the node's journal has it."""
-    places = [(path, found.start()) for path in journal_files(node) for found in re.finditer(re.escape(text), path.read_bytes())]
+    places = [(path, found.start()) for path in journal_files(node, journal) for found in re.finditer(re.escape(text), path.read_bytes())]
     for path, offset in places:
         with open(path, "r+b") as file:
             file.seek(offset)

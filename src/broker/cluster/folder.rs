@@ -5,7 +5,7 @@ use super::SetupError;
 use crate::config::Cluster;
 use fairlead_cli::UNFINISHED_RESTORE;
 use fairlead_engine::cluster::BACKUP_MANIFEST;
-use fairlead_engine::{JOURNAL_FOLDER, has_belonged_to_node, holds_data};
+use fairlead_engine::{JOURNAL_FOLDER, UNFINISHED_JOURNAL, has_belonged_to_node, holds_data};
 use fairlead_journal::{Folder, Stopped};
 use fairlead_kernel::message::HeadReaders;
 use std::path::Path;
@@ -30,6 +30,7 @@ pub fn check(data_dir: &Path, cluster: Option<&Cluster>, readers: HeadReaders) -
     let error = match (cluster, has_files(NAME), has_files(JOURNAL_FOLDER)) {
         _ if data_dir.join(BACKUP_MANIFEST).exists() => SetupError::PartOfBackup,
         _ if data_dir.join(UNFINISHED_RESTORE).exists() => SetupError::UnfinishedRestore,
+        (.., false) if data_dir.join(UNFINISHED_JOURNAL).exists() => SetupError::UnfinishedCopy,
         (None, ..) if is_marked => SetupError::FolderOfNode,
         (Some(Cluster { adopt: true, .. }), false, true) if journal_is(has_belonged_to_node) => {
             SetupError::JournalOfFormerNode

@@ -55,6 +55,10 @@ pub enum SetupError {
     #[error("data_dir: a restore into {} has not finished; nothing was changed: run `fairlead backup restore` \
          again, or empty the directory to start without the backup", .0.display())]
     UnfinishedRestore(PathBuf),
+    /// A command that writes a new journal is running in the directory, or was interrupted.
+    #[error("data_dir: a salvage, merge or snapshot into {} has not finished; nothing was changed: empty the \
+         directory, and run that command again", .0.display())]
+    UnfinishedCopy(PathBuf),
     /// The node has its identity, and has lost its queues.
     #[error("data_dir: {} has the identity of a node, but no journal; nothing was changed: restore the \
          journal, or empty the directory to start as a new node", .0.display())]

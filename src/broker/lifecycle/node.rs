@@ -96,11 +96,23 @@ pub fn start(
     if cluster.secret_file.is_some() {
         tokio::spawn(follow_secrets(cluster.clone(), node.clone()));
     }
+    if config.journal.scrub_rate > 0 {
+        tokio::spawn(scrub_log(node.clone(), config.journal.scrub_interval));
+    }
     let threads = [
         storage::spawn("cluster-writer", move || writer.run())?,
         storage::spawn("cluster-keeper", move || keeper.run())?,
     ];
     Ok(Some(RunningNode { node, engine: engine.clone(), threads }))
+}
+
+/// The Raft log is small, so each pass reads all of it at once.
+async fn scrub_log(node: Node, interval: Duration) {
+    const SHORTEST_INTERVAL: Duration = Duration::from_secs(1);
+    loop {
+        tokio::time::sleep(interval.max(SHORTEST_INTERVAL)).await;
+        block_in_place(|| node.scrub_log()).await;
+    }
 }
 
 /// Gives the node the contents of the secret files whenever they have changed.

@@ -121,7 +121,7 @@ pub fn advice_for(error: &Error) -> &'static str {
         Error::Locked { .. } => "stop the broker that uses it, or give this broker its own data_dir",
         Error::Corrupt { .. } | Error::Missing { .. } => {
             "nothing was changed: run `fairlead journal verify` to list the damage, and `fairlead journal \
-             salvage` to copy what is readable, or restore a backup"
+             salvage` to copy what is readable, or restore a backup; in a cluster, replace this node's disk instead"
         }
         Error::Version { .. } => "nothing was changed: start the version that wrote it, or a later one",
         Error::Rejected { .. } => {

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_journal::{
-    Backend, Events, Journal, Keeper, Kind, LiveCounts, Need, Options, Part, Position, Record, Refused,
-    Rejected, Replay, Stored, StreamId, Writer,
+    Backend, Checkpoint, Events, Journal, Keeper, Kind, LiveCounts, Need, Options, Part, Position, Record,
+    Refused, Rejected, Replay, Stored, StreamId, Writer,
 };
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use crate::codec::Codec;
@@ -216,6 +216,12 @@ pub struct Store {
     waiting: Arc<Mutex<Waiting>>,
 }
 
+/// Contents that were saved again because of damage. See [`Store::repaired`].
+pub struct Rewritten {
+    cause: String,
+    position: Position,
+}
+
 /// An open store.
 pub struct Opened {
     /// The store.
@@ -303,6 +309,34 @@ impl Store {
         self.journal.space() == fairlead_journal::Space::Full
     }
 
+    /// Checks the whole journal. If a start would meet damage, this saves the contents again from memory, and returns
+    /// what was wrong. It blocks while it reads.
+    ///
+    /// # Errors
+    /// The journal has failed or is closed.
+    pub fn scrub(&self) -> Result<Option<Rewritten>, Error> {
+        let mut left = Position(0)..self.journal.durable();
+        while let Some((next, _)) = self.journal.scrub(left.clone(), u64::MAX) {
+            left.start = next;
+        }
+        let mut damaged = self.journal.damaged_segments();
+        damaged.retain(|segment| segment.is_read_by_recovery);
+        damaged.iter().for_each(|segment| self.journal.end_segment(segment.id));
+        // A snapshot that is being saved may have begun too early, so the next pass looks again.
+        let Some(first) = damaged.into_iter().next() else { return Ok(None) };
+        let Some(checkpoint) = self.journal.checkpoint() else { return Ok(None) };
+        let position = self.save_contents(checkpoint, self.contents.lock())?;
+        Ok(Some(Rewritten { cause: first.cause, position }))
+    }
+
+    /// Waits until the repair is on disk, and returns the description of the damage.
+    ///
+    /// # Errors
+    /// The journal has failed or is closed.
+    pub async fn repaired(&self, rewritten: Rewritten) -> Result<String, Error> {
+        self.durable(rewritten.position).await.map(|()| rewritten.cause)
+    }
+
     /// Take no more writes. The writer and the keeper end.
     pub fn close(&self) {
         self.journal.close();
@@ -345,26 +379,37 @@ impl Store {
         receiver.await.map_err(|_| Refused::Failed.into())
     }
 
+    /// Writes the contents as a checkpoint, and returns the position that must become durable.
+    fn save_contents(
+        &self,
+        mut checkpoint: Checkpoint,
+        contents: MutexGuard<'_, Contents>,
+    ) -> Result<Position, Error> {
+        let (updates, from) = (contents.as_updates(), self.journal.next());
+        drop(contents);
+        let size = self.journal.options().record_most;
+        checkpoint.stream(STREAM, from, &self.journal.live_counts(), encode_in_parts(updates, size))?;
+        Ok(checkpoint.finish()?)
+    }
+
     /// Keep a snapshot, unless there is a newer one. The journal then drops all that was written before.
     pub(crate) async fn save_snapshot(&self, meta: SnapshotMeta, data: Bytes) -> Result<(), Error> {
         let index = last_index(&meta);
-        let mut checkpoint = loop {
+        let checkpoint = loop {
             match self.journal.checkpoint() {
                 Some(checkpoint) => break checkpoint,
                 None => self.scope.runtime.sleep(Duration::from_millis(10)).await,
             }
         };
-        let (updates, from) = {
+        let end = {
             let mut contents = self.contents.lock();
             if contents.snapshot.as_ref().is_some_and(|(kept, _)| kept.last_log_id >= meta.last_log_id) {
                 return Ok(());
             }
             contents.update(Update::Snapshot(meta, data));
-            (contents.as_updates(), self.journal.next())
+            self.save_contents(checkpoint, contents)?
         };
-        let size = self.journal.options().record_most;
-        checkpoint.stream(STREAM, from, &self.journal.live_counts(), encode_in_parts(updates, size))?;
-        self.durable(checkpoint.finish()?).await?;
+        self.durable(end).await?;
         let mut contents = self.contents.lock();
         contents.durable_snapshot = contents.durable_snapshot.max(index);
         Ok(())

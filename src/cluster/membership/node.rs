@@ -147,6 +147,24 @@ impl Node {
         status::of(&self.0)
     }
 
+    /// Checks the Raft log on disk, and repairs it from memory. The call blocks while it reads, and the future waits for
+    /// the repair.
+    pub fn scrub_log(&self) -> impl Future<Output = ()> + Send + use<> {
+        let store = Arc::clone(&self.0.store);
+        // A journal that fails reports that itself.
+        let rewritten = store.scrub().ok().flatten();
+        async move {
+            if let Some(rewritten) = rewritten
+                && let Ok(error) = store.repaired(rewritten).await
+            {
+                tracing::warn!(
+                    error,
+                    "the Raft log was damaged, and is repaired from memory; replace the disk"
+                );
+            }
+        }
+    }
+
     /// Replaces the configured addresses. Open connections stay. A bootstrap that is in progress starts again.
     ///
     /// # Errors

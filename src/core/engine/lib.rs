@@ -55,5 +55,6 @@ pub use session::Queries;
 pub use session::RouteFilter;
 pub use store::{
     CLUSTER_FOLDER, COPY_MARKER, Described, Describer, Detail, Fatal, Interrupt, JOURNAL_FOLDER, Snapshot,
-    SnapshotError, has_belonged_to_node, holds_data, mark_as_copy, mark_if_unopened, missing,
+    SnapshotError, UNFINISHED_JOURNAL, has_belonged_to_node, holds_data, mark_as_copy, mark_if_unopened,
+    missing,
 };

@@ -3,6 +3,8 @@
 import json
 import random
 import shutil
+import signal
+import subprocess
 
 import pika
 import pytest
@@ -13,7 +15,8 @@ from storage.durability.test_failing_disks import metric
 from support.backups import Backups
 from support.client import Client
 from support.disks import damage, journal_files
-from support.waiting import until
+from support.node import binary
+from support.waiting import TIMEOUT, until
 
 PERSISTENT = pika.BasicProperties(delivery_mode=2)
 BODIES = [b"order %03d" % number + b"." * 5000 for number in range(200)]
@@ -59,6 +62,34 @@ def test_a_salvage_saves_everything_but_the_damaged_message(make_node):
     salvaged.channel().basic_publish("shop", "new", b"later", PERSISTENT)
     assert salvaged.queue("orders")["arguments"]["x-max-length"] == 1000
     assert contents(salvaged, "orders") == [*BODIES[:199], b"later"]
+
+
+def test_no_broker_starts_on_an_interrupted_salvage(make_node):
+    node = make_node()
+    (node.folder / "data/journal.unfinished").mkdir(parents=True)
+    node.spawn()
+    assert node.ended() == 2 and "has not finished" in node.log()
+
+
+def test_a_salvage_keeps_a_transaction_whose_commit_is_damaged(make_node):
+    node, salvaged = make_node().start(), make_node()
+    channel = node.channel(confirms=False)
+    channel.queue_declare("orders", durable=True)
+    channel.tx_select()
+    for first in 0, 10, 20:
+        for body in BODIES[first : first + 10]:
+            channel.basic_publish("", "orders", body, PERSISTENT)
+        channel.tx_commit()
+    node.end(signal.SIGTERM)
+    segment = min(node.folder.glob("data/journal/*.segment"))
+    data = segment.read_bytes()
+    start, end = data.index(BODIES[19]) + len(BODIES[19]) + 8, data.index(BODIES[20])
+    segment.write_bytes(data[:start] + bytes(end - start) + data[end:])
+    result = salvage(node, salvaged.folder / "data")
+    assert any(it["queue"] == "orders" and "may have been committed" in it["cause"] for it in result["skipped"]), result
+    (branch,) = salvaged.start().ask("/api/branches")
+    subprocess.run([binary(), "ctl", "--url", salvaged.http, "--user", "guest:guest", "branch", "commit", branch["xid"]], check=True, timeout=TIMEOUT)
+    assert contents(salvaged, "orders") == BODIES[:10] + BODIES[21:30] + BODIES[10:20]
 
 
 @pytest.mark.long

@@ -39,6 +39,17 @@ def test_small_waiting_messages_do_not_keep_consumed_large_ones(make_node, how):
     assert get_bodies(node.channel(), "audit", len(lines)) == lines
 
 
+@pytest.mark.extended
+def test_a_drained_backlog_leaves_the_disk_without_further_publishes(make_node):
+    node = make_node(json.dumps({"memory": {"queue": "64 KiB"}, "journal": {"segment_size": "8 MiB", "spare_segments": 0}})).start()
+    channel = node.channel()
+    channel.queue_declare("orders", durable=True)
+    for _ in range(1600):
+        channel.basic_publish("", "orders", bytes(100_000), PERSISTENT)
+    get_bodies(channel, "orders", 1600)
+    until(lambda: metric(node, "used_bytes") < 20 * MIB, "the consumed pages are gone", pause=0.2)
+
+
 def test_the_size_limit_of_a_stream_counts_headers(node, how):
     channel, limit = node.channel(confirms=False), 5_000_000
     channel.queue_declare("marks", durable=True, arguments={"x-queue-type": "stream", "x-max-length-bytes": limit})

@@ -22,6 +22,7 @@ use fairlead_kernel::QueueId;
 use fairlead_kernel::Time;
 use fairlead_kernel::queue::{Queue, ReleasedPages, StoredPage};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// About how many bytes of records a start replays at most. Then a checkpoint is made.
@@ -34,6 +35,9 @@ const NEAR: u64 = 4;
 /// A start holds the delayed entries that it replays in memory, so each one counts as this many more bytes.
 const DELAYED_ENTRY_BYTES: u64 = 256;
 
+/// How long consumed pages may keep segments on disk, with enough space and with too little.
+const OLD_PAGES_WAIT: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(1));
+
 /// Durable items of a virtual host in one part of a checkpoint.
 const ITEMS_A_PART: usize = 1024;
 
@@ -44,6 +48,8 @@ pub(super) struct Schedules {
     pub(super) measurements: measurement::Schedule,
     repairs: Rounds,
     scrub: Scrub,
+    /// Since when a checkpoint could free the segments that consumed pages keep.
+    old_pages_since: Option<Time>,
 }
 
 /// What a checkpoint saves of a queue.
@@ -137,6 +143,17 @@ impl Store {
         next + early >= due || frees_much || !self.checkpoint_requests.lock().is_empty()
     }
 
+    /// A drained backlog leaves a page in each of its segments, and its settlements write too little to cause a
+    /// checkpoint. The wait keeps a long drain from causing one for each segment.
+    fn are_old_pages_due(&self, now: Time) -> bool {
+        let frees_much = self.has_old_pages.load(Ordering::Relaxed)
+            && self.journal.sparse_bytes() > self.checkpoint_bytes.load(Ordering::Relaxed) * TIMES;
+        let wait = if self.journal.space() == Space::Enough { OLD_PAGES_WAIT.0 } else { OLD_PAGES_WAIT.1 };
+        let since = &mut self.schedules.lock().old_pages_since;
+        *since = frees_much.then(|| since.unwrap_or(now));
+        since.is_some_and(|since| now.since(since) >= wait)
+    }
+
     /// Brings the next checkpoint forward, because this many delayed entries have left memory.
     pub(super) fn note_run(&self, entries: usize) {
         let earlier = |due: u64| Some(due.saturating_sub(entries as u64 * DELAYED_ENTRY_BYTES));
@@ -170,7 +187,7 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
     /// A segment cannot be read. It stays.
     pub(crate) fn maintain_storage(&self, now: Time) -> Result<bool, ReadError> {
         let store = self.store;
-        if store.is_checkpoint_due() {
+        if store.is_checkpoint_due() || store.are_old_pages_due(now) {
             return self.try_checkpoint();
         }
         let damaged = store.schedules.lock().repairs.next(store, now);
@@ -222,6 +239,8 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
         let store = self.store;
         let from = store.journal.next();
         let Some(checkpoint) = store.journal.checkpoint() else { return Ok(false) };
+        store.has_old_pages.store(false, Ordering::Relaxed);
+        store.schedules.lock().old_pages_since = None;
         // This checkpoint does not name records of queues that were deleted, so they may go after it.
         let mut old = std::mem::take(&mut *store.left.lock());
         let requests = std::mem::take(&mut *store.checkpoint_requests.lock());

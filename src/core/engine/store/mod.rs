@@ -48,7 +48,9 @@ pub(crate) use recovered_queue::RecoveredQueue;
 pub(crate) use recovery::{Recovered, RecoveredQueues, TransactionOutcome, recover, recover_copy};
 pub use recovery::{has_belonged_to_node, holds_data, missing};
 pub(crate) use shared_bodies::with_shared_bodies;
-pub use snapshot::{COPY_MARKER, Snapshot, SnapshotError, mark_as_copy, mark_if_unopened};
+pub use snapshot::{
+    COPY_MARKER, Snapshot, SnapshotError, UNFINISHED_JOURNAL, mark_as_copy, mark_if_unopened,
+};
 pub(crate) use snapshot::{prepare_folder, write_journal};
 pub use waiting_for_disk::{NotOnDisk, PendingWrite};
 
@@ -69,7 +71,7 @@ use parking_lot::Mutex;
 use records::prepared_branches::PreparedBranches;
 use shared_bodies::RecordedBodies;
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 use tokio::sync::{Notify, oneshot};
@@ -191,6 +193,8 @@ pub(crate) struct Store {
     checkpoint_bytes: AtomicU64,
     /// Pages and records of deleted queues, which the newest checkpoint still names. Rank: leaf.
     left: Mutex<ReleasedPages>,
+    /// Whether some pages may be live only because the newest checkpoint names them.
+    has_old_pages: AtomicBool,
     /// Callers that wait for a checkpoint which begins after their request. Rank: leaf.
     checkpoint_requests: Mutex<Vec<oneshot::Sender<Position>>>,
     /// Only the thread that maintains the journal takes this lock. Rank: before all others.
@@ -240,6 +244,8 @@ impl Store {
             checkpoint_at: AtomicU64::new(checkpoint_at),
             checkpoint_bytes: AtomicU64::new(0),
             left: Mutex::default(),
+            // Recovery may have replayed the consumption of pages.
+            has_old_pages: AtomicBool::new(true),
             checkpoint_requests: Mutex::default(),
             schedules: Mutex::default(),
             repairs: Repairs::default(),
@@ -320,6 +326,7 @@ impl Store {
         let mut left = self.left.lock();
         left.pages.extend(pages);
         left.messages.extend(messages);
+        self.has_old_pages.fetch_or(!left.pages.is_empty() || !left.messages.is_empty(), Ordering::Relaxed);
     }
 
     /// Refer to another message's records. Returns false if they may be deleted at any moment.

@@ -20,6 +20,7 @@ use fairlead_kernel::queue::{Activity, PagePlace, Queue, ReleasedPages, SavedEnt
 use fairlead_kernel::{QueueId, Sequence};
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Bytes that each buffer may keep between commands.
 const KEEP: usize = 16 * 1024;
@@ -488,6 +489,7 @@ impl QueueLog {
                 self.store.release_some(position, count);
             }
             self.journaled.old_pages.extend(released.pages);
+            self.store.has_old_pages.fetch_or(self.stream != SPILLED, Ordering::Relaxed);
         }
         let JournaledRecords { old_pages, old_messages, .. } = &mut self.journaled;
         if self.stream == SPILLED {

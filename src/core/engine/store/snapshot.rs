@@ -7,7 +7,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 /// The name of an unfinished copy, on which nothing starts.
-const UNFINISHED: &str = "journal.unfinished";
+pub const UNFINISHED_JOURNAL: &str = "journal.unfinished";
 /// The lock file of an open journal. A copy has none.
 const LOCK: &str = "lock";
 /// The empty file that marks a journal as a copy, until a broker has recorded the restore.
@@ -87,7 +87,7 @@ pub(crate) fn write_journal<T, E: From<SnapshotError>>(
     write: impl FnOnce(Folder) -> Result<T, E>,
 ) -> Result<T, E> {
     prepare_folder(folder)?;
-    let unfinished = folder.join(UNFINISHED);
+    let unfinished = folder.join(UNFINISHED_JOURNAL);
     let written = write(Folder::new(&unfinished).map_err(SnapshotError::from)?);
     written.and_then(|result| Ok(finish_journal(folder, &unfinished).map(|()| result)?)).inspect_err(|_| {
         // An unfinished copy would be in the way of the next one. The first error says more than this one

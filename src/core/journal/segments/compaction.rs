@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 
 use crate::ids::SegmentId;
 use crate::journal::Journal;
+use crate::segments::State;
 
 impl Journal {
     /// The segments to copy from, those with the least to copy first. They are sealed, need not be replayed,
@@ -44,6 +45,18 @@ impl Journal {
                 && segment.counts.pinned.load(Ordering::Acquire) > 0
         });
         kept.map(|segment| segment.size).sum()
+    }
+
+    /// The bytes of the sealed segments that are mostly dead, but still have live records.
+    #[must_use]
+    pub fn sparse_bytes(&self) -> u64 {
+        let table = self.shared.table.read();
+        let sparse = table.iter().filter(|segment| {
+            segment.state == State::Sealed
+                && segment.counts.live.load(Ordering::Acquire) > 0
+                && segment.is_sparse()
+        });
+        sparse.map(|segment| segment.size).sum()
     }
 
     /// The number of live records in a segment.

@@ -12,8 +12,8 @@ use crate::runtime::Clock;
 use crate::store::damage::salvage::{Scope, SkippedRecords};
 use crate::store::group::{GroupState, MergedJournal, QueueHead, Skipped, SourceQueue, Verdict};
 use crate::store::{
-    BranchesByNumber, CatalogueItem, Recovered, RecoveredQueues, SnapshotError, Store, prepare_folder,
-    recover_copy, write_journal,
+    BranchesByNumber, CatalogueItem, Recovered, RecoveredQueues, SnapshotError, Store, TransactionOutcome,
+    prepare_folder, recover_copy, write_journal,
 };
 use fairlead_journal::ReadOnlyFolder;
 use fairlead_kernel::QueueId;
@@ -58,6 +58,7 @@ pub fn salvage_queues(
         .map_err(|error| fault(journal, error))?;
     let mut tally = Tally { merged: Merged { nodes: 1, ..Merged::default() }, skips_damage: true };
     tally.merged.skipped = describe(&skipped, &queues, replicated);
+    tally.merged.skipped.extend(transactions.keep_doubtful(&recovered, &skipped, &queues));
     for (group, replica) in recovered.groups.into_iter().filter(|_| replicated) {
         let (log, mut state, contents) = replica.into_parts(&store, group);
         let cause =
@@ -196,6 +197,29 @@ impl Transactions {
             transactions.branches.insert(number, branch);
         }
         transactions
+    }
+
+    /// Makes a branch of each transaction without an end, if its commit may be among the skipped records. Returns a
+    /// notice for each of its queues.
+    fn keep_doubtful(
+        &mut self,
+        recovered: &RecoveredQueues,
+        skipped: &SkippedRecords,
+        queues: &[Found],
+    ) -> Vec<Skipped> {
+        let keep = |&(id, number, outcome): &(QueueId, u64, TransactionOutcome)| {
+            let is_doubtful = outcome == TransactionOutcome::RolledBack
+                && (skipped.may_lack_declarations() || skipped.concerns(Scope::Queue(id)));
+            let head = &queues.iter().find(|queue| is_doubtful && queue.id == id)?.head;
+            let xid = undecided(number, Xid { format: 0, global: Box::default(), branch: Box::default() });
+            self.branches.entry(number).or_insert_with(|| (Arc::clone(&head.host), xid, None));
+            let cause = format!(
+                "transaction {number} may have been committed; it waits as a prepared branch, see `fairlead ctl list \
+                 branches`"
+            );
+            Some(Skipped::in_queue(head, None, cause))
+        };
+        recovered.transactions.iter().filter_map(keep).collect()
     }
 
     fn add_group(&mut self, state: &GroupState) {
