@@ -9,12 +9,13 @@ from cluster.members import PERSISTENT, Members, start, together
 from cluster.replicas import are_current
 from monitoring.prometheus import ALERTS, Prometheus, waiting_times
 from support.client import Client
-from support.disks import damage
+from support.disks import damage, hanging_disk
 from support.waiting import until
 
 EXPECTED = {
     ("FairleadMemoryAlarm", "memory"),
     ("FairleadDiskAlarm", "disk"),
+    ("FairleadDiskStalled", "hanging"),
     ("FairleadMessagesUnreadable", "damaged"),
     ("FairleadJournalDamaged", "repaired"),
     ("FairleadDeadLettersLost", "dead-letters"),
@@ -29,6 +30,7 @@ CONFIGURATIONS = {
     "healthy": {},
     "memory": {"memory": {"stop_publishers_above": "1 MiB", "spill_transient": False}},
     "disk": {"journal": {"stop_publishers_below": "16 TiB"}},
+    "hanging": {},
     "damaged": {"memory": {"queue": "64 KiB"}},
     "repaired": {"journal": {"scrub_interval": "1 s"}},
     "dead-letters": {},
@@ -36,7 +38,7 @@ CONFIGURATIONS = {
 
 
 def configuration(settings):
-    """Small segments keep the files of nine brokers small."""
+    """Small segments keep the files of ten brokers small."""
     return json.dumps(settings | {"journal": {"segment_size": "8 MiB", **settings.get("journal", {})}})
 
 
@@ -99,7 +101,11 @@ def test_alerts_fire_for_the_affected_brokers_and_clear(make_node, tmp_path_fact
         lose_a_dead_letter(nodes["dead-letters"])
         c2.kill()
         c3.kill()
-        server.until_labels('last_over_time(ALERTS{alertstate="firing"}[10m])', ("alertname", "instance"), EXPECTED, deadline=150)
+        channel = nodes["hanging"].channel(confirms=False)
+        channel.queue_declare("orders", durable=True)
+        with hanging_disk(nodes["hanging"]):
+            channel.basic_publish("", "orders", b"", PERSISTENT)
+            server.until_labels('last_over_time(ALERTS{alertstate="firing"}[10m])', ("alertname", "instance"), EXPECTED, deadline=150)
 
         Client(nodes["memory"]).delete("queues/%2F/backlog/contents")
         nodes["disk"].terminate()

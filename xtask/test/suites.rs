@@ -199,7 +199,7 @@ pub static ALL: &[Suite] = &[
     pytest("crossing", "protocols/crossing", WITH_JMS),
     pytest("system_calls", "storage/system_calls", &[(Extended, &[Python, Strace])]),
     pytest("object_storage", "storage/object_storage", &[(Long, &[Python, Seaweed])]),
-    pytest("monitoring", "monitoring", &[(Long, &[Python, Prometheus])]),
+    pytest("monitoring", "monitoring", &[(Long, &[Python, Prometheus, Strace])]),
     pytest("release", "release/artifacts", &[(Long, &[Python, Distribution, ReleaseTools, DebianRoot])]),
     pytest("ec2", "release/ec2", &[(Long, &[Python, ReleaseTools])]),
     JAVASCRIPT,

@@ -112,7 +112,8 @@ def test_memory_does_not_grow_with_the_backup(backups, broker):
         for command in (["create", "--url", broker.http], ["restore", broker.folder / "restored"]):
             with changed(backups, AWS_ENDPOINT_URL=url).spawn(*command) as process:
                 assert process.wait() == 0, process.stderr.read()
-    assert len(peak) == 2
+    # `create` writes and verifies each part, and `restore` checks it before it uses it.
+    assert len(peak) == 4
     assert max(peak) < 128 << 10
 
 
