@@ -127,3 +127,27 @@ def test_the_directory_shrinks_to_the_promised_size_after_each_phase(members, co
     traffic.consume("slow", 1)
     check_space(nodes, traffic, "only the stream and the delayed messages are left")
     assert not any("disk alarm" in node.log() for node in nodes)
+
+
+def test_the_disk_alarm_ends_although_checkpoints_are_large(members):
+    start(node := on_small_volume(members.make(kind=SingleNode), 160))
+    channel, publisher = node.channel(), node.connect(blocked_connection_timeout=2).channel()
+    channel.queue_declare("jobs", durable=True, arguments={"x-deduplication-window": 3_600_000})
+    with pytest.raises(pika.exceptions.ConnectionBlockedTimeout):
+        for number in range(2_000_000):
+            body = bytes(0 if number < 800_000 else 1000)
+            publisher.basic_publish("", "jobs", body, pika.BasicProperties(delivery_mode=2, message_id=str(number)))
+            if not body and number % 50_000 == 0:
+                publisher.queue_purge("jobs")
+            elif number % 1000 == 0:
+                # pika raises its timeout only while it waits for an answer.
+                publisher.queue_declare("jobs", passive=True)
+    assert number > 800_000
+
+    def is_drained():
+        # What the blocked publisher has sent may still arrive.
+        channel.queue_purge("jobs")
+        return node.metrics()["fairlead_disk_alarm"] == 0
+
+    until(is_drained, "the alarm ends", pause=0.5)
+    channel.basic_publish("", "jobs", b"later", PERSISTENT)

@@ -50,7 +50,7 @@ pub trait Events: Send + Sync {
 pub enum Space {
     /// There is enough space.
     Enough,
-    /// Less than [`Options::low_below`] is free.
+    /// Less than [`Journal::low_mark`] is free.
     Low,
     /// There is no space for the next segment. Records that can be refused are refused.
     Full,
@@ -119,6 +119,8 @@ pub(crate) struct Shared {
     pub space: AtomicU8,
     /// Bytes that were free on the disk when the keeper last checked.
     pub free_bytes: AtomicU64,
+    /// See [`Journal::keep_room_for_checkpoint`].
+    pub checkpoint_room: AtomicU64,
     /// The number of reads that failed.
     pub read_errors: AtomicU64,
     /// The bytes that the scrub has checked.
@@ -152,6 +154,13 @@ impl Shared {
     pub fn fail(&self, error: &Error) {
         if !self.failed.swap(true, Ordering::AcqRel) {
             self.events.fatal(error);
+        }
+    }
+
+    pub fn low_mark(&self) -> u64 {
+        match self.checkpoint_room.load(Ordering::Relaxed) {
+            0 => self.options.low_below,
+            room => self.options.low_below.max(self.options.keep_free.saturating_add(room)),
         }
     }
 
@@ -270,6 +279,17 @@ impl Journal {
     #[must_use]
     pub fn free_bytes(&self) -> u64 {
         self.shared.free_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Keeps these bytes free besides the reserve. A checkpoint that does not fit could never free any space.
+    pub fn keep_room_for_checkpoint(&self, bytes: u64) {
+        self.shared.checkpoint_room.store(bytes, Ordering::Relaxed);
+    }
+
+    /// The free bytes below which space is low: [`Options::low_below`], or more if a checkpoint needs that.
+    #[must_use]
+    pub fn low_mark(&self) -> u64 {
+        self.shared.low_mark()
     }
 
     /// How much space the disk has.

@@ -29,6 +29,9 @@ pub(crate) fn maintenance(services: &Services) -> Option<Maintenance<'_, Running
 pub(crate) fn serve_upkeep(services: &Services) {
     while services.store().is_some() && !services.queues().read_requests().closed_within(CHECK_INTERVAL) {
         while let Some(maintenance) = maintenance(services) {
+            services
+                .store()
+                .inspect(|store| store.keep_room_for_ids(services.runtime().memory().ids().bytes()));
             match maintenance.maintain_storage(services.clock().now()) {
                 Ok(true) => continue,
                 // The repair of the segment reports damage.

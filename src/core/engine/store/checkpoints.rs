@@ -131,7 +131,7 @@ impl Store {
         let (next, due) = (self.journal.next().0, self.checkpoint_at.load(Ordering::Relaxed));
         // The fuller the disk, the more it gains from a checkpoint. One is made before publishers would be
         // stopped, because they must not be stopped by records that nothing needs.
-        let mark = self.journal.options().low_below;
+        let mark = self.journal.low_mark();
         let early = match self.journal.space() {
             Space::Enough if self.journal.free_bytes() >= mark.saturating_mul(NEAR) => 0,
             Space::Enough => EVERY / 4 * 3,
@@ -140,18 +140,27 @@ impl Store {
         // Settlements and compaction may empty many segments while they write almost nothing.
         let frees_much =
             self.journal.bytes_kept_by_checkpoint() > self.checkpoint_bytes.load(Ordering::Relaxed) * TIMES;
-        next + early >= due || frees_much || !self.checkpoint_requests.lock().is_empty()
+        // Blocked publishers write nothing that would make a large checkpoint due.
+        let ends_alarm = self.journal.space() != Space::Enough && self.journal.bytes_kept_for_replay() > 0;
+        next + early >= due || frees_much || ends_alarm || !self.checkpoint_requests.lock().is_empty()
     }
 
     /// A drained backlog leaves a page in each of its segments, and its settlements write too little to cause a
     /// checkpoint. The wait keeps a long drain from causing one for each segment.
     fn are_old_pages_due(&self, now: Time) -> bool {
-        let frees_much = self.has_old_pages.load(Ordering::Relaxed)
-            && self.journal.sparse_bytes() > self.checkpoint_bytes.load(Ordering::Relaxed) * TIMES;
-        let wait = if self.journal.space() == Space::Enough { OLD_PAGES_WAIT.0 } else { OLD_PAGES_WAIT.1 };
+        let (least, wait) = match self.journal.space() {
+            Space::Enough => (self.checkpoint_bytes.load(Ordering::Relaxed) * TIMES, OLD_PAGES_WAIT.0),
+            Space::Low | Space::Full => (0, OLD_PAGES_WAIT.1),
+        };
+        let frees_much = self.has_old_pages.load(Ordering::Relaxed) && self.journal.sparse_bytes() > least;
         let since = &mut self.schedules.lock().old_pages_since;
         *since = frees_much.then(|| since.unwrap_or(now));
         since.is_some_and(|since| now.since(since) >= wait)
+    }
+
+    /// Blocks publishers early enough for a checkpoint with deduplication ids that take this much memory.
+    pub(crate) fn keep_room_for_ids(&self, bytes: u64) {
+        self.journal.keep_room_for_checkpoint(bytes);
     }
 
     /// Brings the next checkpoint forward, because this many delayed entries have left memory.

@@ -37,7 +37,7 @@ impl Store {
             damaged_segments: self.journal.damaged_segments().len() as u64,
             damage_found: self.repairs.damage_found(),
             free_bytes: statistics.free_bytes,
-            free_mark: self.journal.options().low_below,
+            free_mark: self.journal.low_mark(),
         }
     }
 }

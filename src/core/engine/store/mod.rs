@@ -422,7 +422,7 @@ impl Store {
 
     /// The disk's free bytes, and the mark below which publishers are stopped.
     pub(crate) fn free_bytes_and_mark(&self) -> (u64, u64) {
-        (self.journal.free_bytes(), self.journal.options().low_below)
+        (self.journal.free_bytes(), self.journal.low_mark())
     }
 
     /// Notified when room on the disk has changed.

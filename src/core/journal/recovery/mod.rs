@@ -190,6 +190,7 @@ impl Journal {
             blocked: AtomicBool::new(false),
             space: AtomicU8::new(0),
             // Ask now, so that nobody sees zero before the keeper has checked.
+            checkpoint_room: AtomicU64::new(0),
             free_bytes: AtomicU64::new(backend.free_bytes().unwrap_or(0)),
             read_errors: AtomicU64::new(0),
             scrubbed: AtomicU64::new(0),

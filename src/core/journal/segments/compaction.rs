@@ -47,6 +47,20 @@ impl Journal {
         kept.map(|segment| segment.size).sum()
     }
 
+    /// The bytes of the segments after the newest checkpoint that are kept only because recovery would replay them.
+    #[must_use]
+    pub fn bytes_kept_for_replay(&self) -> u64 {
+        let begin = self.shared.root.lock().root.begin;
+        let table = self.shared.table.read();
+        let kept = table.iter().filter(|segment| {
+            segment.state == State::Sealed
+                && segment.first >= begin
+                && segment.counts.live.load(Ordering::Acquire) == 0
+                && segment.counts.pinned.load(Ordering::Acquire) == 0
+        });
+        kept.map(|segment| segment.size).sum()
+    }
+
     /// The bytes of the sealed segments that are mostly dead, but still have live records.
     #[must_use]
     pub fn sparse_bytes(&self) -> u64 {

@@ -206,7 +206,7 @@ impl Keeper {
         shared.free_bytes.store(free, Ordering::Relaxed);
         let space = match prepared {
             Ok(()) if shared.blocked.load(Ordering::Acquire) => Space::Full,
-            Ok(()) => by_free_bytes(free, shared.options.low_below, shared.space()),
+            Ok(()) => by_free_bytes(free, shared.low_mark(), shared.space()),
             Err(Error::Io { source, .. }) if is_full(&source) => Space::Full,
             Err(error) => return Err(error),
         };
