@@ -46,7 +46,7 @@ pub enum InvalidDelay {
     /// The value has an unsuitable type.
     #[error("invalid header '{0}': expected an integer number of milliseconds")]
     Type(&'static str),
-    /// The value is no number of any type.
+    /// The value is not a number.
     #[error("invalid header '{0}': expected a number of milliseconds")]
     NotANumber(&'static str),
     /// The time is too far in the future.
