@@ -67,7 +67,8 @@ def test_the_celery_example_of_the_manual_is_fair_drops_the_repeated_job_and_run
     command = [sys.executable, "-m", "celery", "-A", "reports", "worker", "--concurrency", "1", "--logfile", log]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, **where) as worker:
         try:
-            until(lambda: log.exists() and log.read_text().count("built") >= 5 and "sent" in log.read_text() and node.queue("celery")["messages"] == 0, pause=0.1)
+            until(lambda: log.exists() and log.read_text().count("built") >= 5 and "sent" in log.read_text(), pause=0.1)
+            until(lambda: node.queue("celery")["messages"] == 0, pause=0.1)
         finally:
             worker.terminate()
     assert re.findall(r"built (\w+ \d)", log.read_text()) == ["large 1", "small 1", "large 2", "large 3", "large 4"]
