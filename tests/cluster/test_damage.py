@@ -11,7 +11,7 @@ from cluster.members import PERSISTENT, start, together
 from cluster.replicas import are_current, leader_of
 from cluster.test_backup import merge
 from support.backups import Backups
-from support.disks import damage, damage_record, pages_of_replicas
+from support.disks import damage, damage_record, journal_files, pages_of_replicas
 from support.node import Node
 from support.steps import Inbox, get_bodies, is_empty
 from support.waiting import until
@@ -76,7 +76,10 @@ def test_the_scrub_repairs_every_replica_before_a_message_is_needed(members, tmp
 
 def test_the_scrub_repairs_the_raft_log_of_every_node(members):
     nodes = with_backlog(members, BODIES[:1], scrub_interval="1 s")
+    # Each write repeats the last block of the file, which would undo damage there.
+    nodes[0].channel().queue_declare("later", durable=True, arguments={"padding": "x" * 20_000})
     for node in nodes:
+        until(lambda node=node: any(b"x" * 20_000 in it.read_bytes() for it in journal_files(node, "cluster")), "the padding", pause=0.1)
         damage(node, b"orders", journal="cluster")
     for node in nodes:
         node.logs("the Raft log was damaged, and is repaired")
