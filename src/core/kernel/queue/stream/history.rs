@@ -151,6 +151,15 @@ impl History {
         &self.logged.offsets
     }
 
+    /// The names and their positions once all proposed commands are applied.
+    pub(super) fn positions(&self) -> impl Iterator<Item = (&str, Sequence)> {
+        let unchanged =
+            self.logged.offsets.iter().filter(|(name, _)| !self.proposed_offsets.contains_key(*name));
+        let proposed =
+            self.proposed_offsets.iter().filter_map(|(name, offset)| Some((name, offset.as_ref()?)));
+        unchanged.chain(proposed).map(|(name, offset)| (&**name, offset.next))
+    }
+
     pub(super) fn has_room_for(&self, name: &str) -> bool {
         let new = self.proposed_offsets.keys().filter(|name| !self.logged.offsets.contains_key(*name));
         self.offset(name).is_some() || self.logged.offsets.len() + new.count() < MAX_STORED_OFFSETS

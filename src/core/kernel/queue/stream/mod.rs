@@ -9,6 +9,7 @@
 //! - `reading`: requests to the store, and their results.
 //! - `retention`: decides which messages are removed.
 //! - `report`: what operators see.
+//! - `skips`: counts what consumers miss because of retention.
 //! - `steps`: connects these parts to the steps of the queue.
 
 mod history;
@@ -17,6 +18,7 @@ mod readers;
 mod reading;
 mod report;
 mod retention;
+mod skips;
 mod steps;
 
 pub use history::{MAX_STORED_OFFSETS, StreamChange, copy_id};

@@ -2,6 +2,7 @@
 
 use super::history::StoredOffset;
 use super::reading::{Location, ReadAhead, Wanted, locate, seek};
+use super::skips::Skips;
 use crate::ids::{Sequence, Time};
 use crate::message::{HeadReaders, MessageView};
 use crate::queue::dispatch::consumers::Consumers;
@@ -30,8 +31,7 @@ pub(super) struct Reader {
     pub(super) failed_reads: u8,
     /// The end of the stream when the present drain began.
     pub(super) drain_end: Option<Sequence>,
-    /// The number of offsets that retention removed before the reader got to them.
-    pub(super) skipped: u64,
+    pub(super) skips: Skips,
     /// The deliveries that are not settled. Only a named reader tracks them.
     unsettled: BTreeSet<Sequence>,
     /// The first delivery that the consumer has returned unprocessed.
@@ -60,19 +60,20 @@ impl Reader {
         end: Sequence,
         now: Time,
     ) -> Reader {
-        let first = super::reading::first_from(contents, Sequence(0)).map_or(end, |(first, _)| first);
+        let first = super::retention::oldest(contents, end);
         let not_before = match options.start {
             Start::Time(time) => time,
             Start::Age(age) => Time(now.0.saturating_sub(Time(0).after_milliseconds(age).0)),
             Start::First | Start::Last | Start::Next | Start::Offset(_) => Time(0),
         };
-        let next = match options.start {
+        let requested = match options.start {
             Start::First => first,
             Start::Last => Sequence(end.0 - 1).max(first),
             Start::Next => end,
-            Start::Offset(offset) => Sequence(offset + 1).max(first),
+            Start::Offset(offset) => Sequence(offset + 1),
             Start::Time(_) | Start::Age(_) => seek(contents, not_before).unwrap_or(end),
         };
+        let next = requested.max(first);
         Reader {
             slot,
             options,
@@ -83,7 +84,7 @@ impl Reader {
             is_reading: false,
             failed_reads: 0,
             drain_end: None,
-            skipped: 0,
+            skips: Skips::requesting(requested, first),
             unsettled: BTreeSet::new(),
             returned: None,
             store_at: Time(0),
@@ -91,12 +92,14 @@ impl Reader {
     }
 
     /// Continues at a stored offset, which replaces the requested start.
-    pub(super) fn continue_at(&mut self, next: Sequence) {
+    pub(super) fn continue_at(&mut self, next: Sequence, oldest: Sequence) {
+        self.skips = Skips::continuing(next, oldest);
         (self.next, self.start, self.not_before) = (next, next, Time(0));
     }
 
     /// Continues where an earlier leader has left off.
-    pub(super) fn resume_at(&mut self, next: Sequence) {
+    pub(super) fn resume_at(&mut self, next: Sequence, oldest: Sequence) {
+        self.skips = Skips::continuing(next, oldest);
         self.next = next;
         // An interval would begin later now than it did for the earlier leader.
         if let Start::Age(_) = self.options.start {
@@ -104,10 +107,19 @@ impl Reader {
         }
     }
 
+    fn first_unread(&self) -> Sequence {
+        self.ahead.back().map_or(self.next, |last| last.end)
+    }
+
+    /// Counts the removed messages that the reader has neither delivered nor read ahead, and returns their number.
+    pub(super) fn count_removed(&mut self) -> u64 {
+        self.skips.count_removed(self.first_unread())
+    }
+
     /// What the reader needs after its read-ahead.
     pub(super) fn wanted(&self, until: Sequence, bytes: usize) -> Wanted {
         Wanted {
-            from: self.ahead.back().map_or(self.next, |last| last.end),
+            from: self.first_unread(),
             until,
             not_before: self.not_before,
             bytes,

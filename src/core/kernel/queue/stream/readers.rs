@@ -2,14 +2,18 @@
 
 use super::history::History;
 use super::reader::{Dispatch, Reader};
-use super::reading::{ReadAhead, StreamRead, first_from, source_of};
+use super::reading::{ReadAhead, StreamRead, source_of};
+use super::retention;
+use super::skips::IdleOffsets;
 use crate::command::CommandLog;
 use crate::effect::Effects;
 use crate::ids::Sequence;
 use crate::queue::dispatch::consumers::Consumers;
 use crate::queue::entries::contents::Contents;
 use crate::queue::{SharedWindows, Slot, Turn};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::num::Saturating;
+use std::ops::Range;
 
 /// The bytes of one read while the readers' buffers together have less than their share.
 const LARGE_READ: usize = 512 << 10;
@@ -34,8 +38,10 @@ pub(super) struct Readers {
     syncs: VecDeque<(u64, Sequence)>,
     /// The messages of lower sequences have left memory.
     cached_from: Sequence,
-    /// The number of offsets that readers have missed because of retention.
-    pub(super) skipped: u64,
+    /// The number of offsets that readers and stored offsets have missed because of retention.
+    pub(super) skipped: Saturating<u64>,
+    /// `None` if a name has gained or lost a consumer, or was set by an operator, since the last removal.
+    idle: Option<IdleOffsets>,
 }
 
 impl Readers {
@@ -64,25 +70,63 @@ impl Readers {
     }
 
     pub(super) fn insert(&mut self, reader: Reader) {
+        self.idle.take_if(|_| reader.options.name.is_some());
         self.all.insert(reader.slot.index, reader);
     }
 
     pub(super) fn remove(&mut self, slot: Slot) -> Option<Reader> {
         self.get(slot)?;
-        let reader = self.all.remove(&slot.index)?;
+        let mut reader = self.all.remove(&slot.index)?;
+        self.idle.take_if(|_| reader.options.name.is_some());
+        self.skipped += reader.count_removed();
         self.buffered -= reader.ahead.iter().map(ReadAhead::memory).sum::<usize>();
         Some(reader)
     }
 
     /// Lets the oldest reader of a name continue at the stored offset, unless one of them is served already.
-    pub(super) fn activate(&mut self, name: &str, consumers: &mut Consumers, history: &History) {
+    pub(super) fn activate(
+        &mut self,
+        name: &str,
+        consumers: &mut Consumers,
+        history: &History,
+        oldest: Sequence,
+    ) {
         let is_named =
             |slot: &Slot| self.get(*slot).is_some_and(|it| it.options.name.as_deref() == Some(name));
         let Some(slot) = consumers.iter().map(|(slot, _)| slot).find(is_named) else { return };
         let was_waiting = consumers.get_mut(slot).is_some_and(|it| std::mem::take(&mut it.suspended));
         if let (true, Some(stored), Some(reader)) = (was_waiting, history.offset(name), self.get_mut(slot)) {
-            reader.continue_at(stored.next);
+            reader.continue_at(stored.next, oldest);
         }
+    }
+
+    /// Counts what the served readers, and the stored offsets without a reader, miss by an applied removal.
+    pub(super) fn count_removal(
+        &mut self,
+        removed: &Range<Sequence>,
+        consumers: &Consumers,
+        history: &History,
+    ) {
+        for reader in self.all.values_mut() {
+            if consumers.get(reader.slot).is_some_and(|consumer| !consumer.suspended) {
+                reader.skips.note_removal(removed);
+                if !reader.is_reading {
+                    self.skipped += reader.count_removed();
+                }
+            }
+        }
+        let idle = self.idle.get_or_insert_with(|| {
+            let attached: BTreeSet<_> =
+                self.all.values().filter_map(|it| it.options.name.as_deref()).collect();
+            IdleOffsets::new(history.positions().filter(|(name, _)| !attached.contains(name)).map(|it| it.1))
+        });
+        self.skipped += idle.count_removed(removed);
+    }
+
+    /// Notes that an operator has set a stored offset to `position`, or has deleted it.
+    pub(super) fn note_set_offset(&mut self, position: Option<Sequence>, oldest: Sequence) {
+        self.idle = None;
+        self.skipped += position.map_or(0, |position| oldest.0.saturating_sub(position.0));
     }
 
     /// Finds out which messages below `end` are durable, and asks for a step when the others are.
@@ -107,7 +151,7 @@ impl Readers {
         dispatch: &mut Dispatch<'_>,
         turn: &mut Turn<'_, L, W>,
     ) {
-        let oldest = first_from(dispatch.contents, Sequence(0)).map_or(self.durable, |(first, _)| first);
+        let oldest = retention::oldest(dispatch.contents, self.durable);
         turn.effects.scratch.search_budget.begin();
         let start = self.first;
         for range in [start..u32::MAX, 0..start] {
@@ -119,8 +163,7 @@ impl Readers {
                     self.buffered -= used.memory();
                 }
                 if reader.ahead.is_empty() && !reader.is_reading {
-                    let skipped = oldest.0.saturating_sub(reader.next.0);
-                    (reader.skipped, self.skipped) = (reader.skipped + skipped, self.skipped + skipped);
+                    self.skipped += reader.skips.count_requested();
                     reader.next = reader.next.max(oldest);
                     reader.deliver_entries(self.durable, dispatch, turn);
                 }
@@ -134,7 +177,7 @@ impl Readers {
                 };
                 let wants_more = wants_more && (reader.failed_reads == 0 || reader.ahead.is_empty());
                 let wanted = reader.wanted(self.durable, if has_room { LARGE_READ } else { SMALL_READ });
-                // A reader that retention has overtaken must first use up its buffer, and then count the skip.
+                // A reader that retention has overtaken must first use up its buffer.
                 if wants_more
                     && !reader.is_reading
                     && (oldest..self.durable).contains(&wanted.from)
@@ -155,9 +198,12 @@ impl Readers {
     /// Takes the result of a read. Returns false if the reader's next message is unreadable.
     pub(super) fn receive(&mut self, read: &StreamRead, buffer: Option<ReadAhead>) -> bool {
         self.buffered = self.buffered.saturating_sub(read.wanted.bytes);
-        let Some(reader) = self.get_mut(read.slot) else { return true };
+        let Some(reader) = self.all.get_mut(&read.slot.index).filter(|it| it.slot == read.slot) else {
+            return true;
+        };
         reader.is_reading = false;
         let Some(buffer) = buffer.filter(|buffer| buffer.end > buffer.from || buffer.precedes_large) else {
+            self.skipped += reader.count_removed();
             reader.failed_reads = reader.failed_reads.saturating_add(1);
             // The reader first gets the messages before the unreadable one.
             return reader.failed_reads < READ_ATTEMPTS || !reader.ahead.is_empty();
@@ -165,6 +211,7 @@ impl Readers {
         reader.failed_reads = 0;
         let memory = buffer.memory();
         reader.ahead.push_back(buffer);
+        self.skipped += reader.count_removed();
         self.buffered += memory;
         true
     }

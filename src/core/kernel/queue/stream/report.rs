@@ -17,7 +17,8 @@ pub struct StreamExtent {
     pub next_offset: u64,
     /// When the oldest message arrived.
     pub oldest: Option<Time>,
-    /// The number of offsets that retention removed before a reader got to them, since this node began to serve it.
+    /// The number of offsets that retention removed before a reader or a stored offset got to them, since this node
+    /// began to serve the stream.
     pub skipped: u64,
 }
 
@@ -36,6 +37,10 @@ pub struct ReaderReport {
     pub consumers: u32,
     /// The number of offsets that retention removed before these consumers, or the next one, got to them.
     pub skipped: u64,
+    /// The offset of the first message that the present consumer has requeued, which the stored offset cannot pass.
+    /// Cluster format 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_at: Option<u64>,
 }
 
 /// The positions in a stream.
@@ -56,7 +61,7 @@ impl Stream {
             first_offset: first.map_or(end, |(first, _)| first).0 - 1,
             next_offset: end.0 - 1,
             oldest: first.map(|(_, arrival)| arrival),
-            skipped: self.readers.skipped,
+            skipped: self.readers.skipped.0,
         }
     }
 
@@ -70,6 +75,7 @@ impl Stream {
                 waiting_since: waiting.map(|(_, arrival)| arrival),
                 consumers: 0,
                 skipped: 0,
+                held_at: None,
             }
         };
         let extent = self.extent(queue);
@@ -80,11 +86,12 @@ impl Stream {
             match &reader.options.name {
                 Some(name) => stored.get_mut(name).into_iter().for_each(|report| {
                     report.consumers += 1;
-                    report.skipped += reader.skipped;
+                    report.held_at = self.history.offsets()[name].returned.map(|returned| returned.0 - 1);
+                    report.skipped += reader.skips.count;
                 }),
                 None => unnamed.push(ReaderReport {
                     consumers: 1,
-                    skipped: reader.skipped,
+                    skipped: reader.skips.count,
                     ..at(&reader.options.tag, reader.next)
                 }),
             }

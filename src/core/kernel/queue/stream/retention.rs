@@ -30,6 +30,11 @@ struct Planner {
     trim: Trim,
 }
 
+/// The first sequence that is not removed, or `end` if the stream is empty.
+pub(super) fn oldest(contents: &Contents, end: Sequence) -> Sequence {
+    super::reading::first_from(contents, Sequence(0)).map_or(end, |(first, _)| first)
+}
+
 pub(super) fn plan(contents: &Contents, limits: &Limits, now: Time) -> Trim {
     let retention = limits.retention.as_deref().copied().unwrap_or_default();
 

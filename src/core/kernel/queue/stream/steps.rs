@@ -29,8 +29,13 @@ impl Queue {
 
     /// Completes an applied command, which has added the entries from `first` on.
     pub(crate) fn apply_to_stream(&mut self, command: Option<&Command<'_>>, first: Sequence) {
-        let Queue { stream: Some(stream), state, .. } = self else { return };
+        let Queue { stream: Some(stream), state, consumers, .. } = self else { return };
         match command {
+            // Only the leader, which has proposed the removal, knows which names have consumers.
+            Some(Command::Drop { ids: [range], .. }) if range.last < stream.trimmed_below => {
+                let removed = range.first..Sequence(range.last.0 + 1);
+                stream.readers.count_removal(&removed, consumers, &stream.history);
+            }
             Some(Command::Stream(change)) => {
                 stream.history.apply(change);
                 state.contents.counts_stored = stream.history.counts_stored();
@@ -210,7 +215,8 @@ impl Queue {
         stream.readers.insert(Reader::new(slot, options, &state.contents, state.next, now));
         if let (Some(name), Some(consumer)) = (name, consumers.get_mut(slot)) {
             consumer.suspended = true;
-            stream.readers.activate(&name, consumers, &stream.history);
+            let oldest = retention::oldest(&state.contents, state.next);
+            stream.readers.activate(&name, consumers, &stream.history, oldest);
         }
     }
 
@@ -227,7 +233,8 @@ impl Queue {
             return;
         };
         let change = stream.history.propose_offset(&name, Some(StoredOffset { returned: None, ..position }));
-        stream.readers.activate(&name, &mut self.consumers, &stream.history);
+        let oldest = retention::oldest(&self.state.contents, self.state.next);
+        stream.readers.activate(&name, &mut self.consumers, &stream.history, oldest);
         self.commit(&Command::Stream(&change), turn);
     }
 
@@ -249,7 +256,8 @@ impl Queue {
         // Another consumer of the name may have continued since. Without acknowledgements, the stored offset can also
         // include deliveries that were lost with the earlier leader.
         let settled = stored.filter(|_| consumer.acknowledge).map_or(Sequence(0), |stored| stored.next);
-        reader.resume_at(Sequence(unmarked(seen).0 + 1).max(settled));
+        let oldest = retention::oldest(&self.state.contents, self.state.next);
+        reader.resume_at(Sequence(unmarked(seen).0 + 1).max(settled), oldest);
         reader.returned = stored.and_then(|stored| stored.returned).filter(|_| !consumer.suspended);
     }
 
@@ -375,6 +383,8 @@ impl Queue {
         }
         let existed = stream.history.offset(name).is_some();
         let offset = offset.map(|offset| StoredOffset { next: Sequence(offset + 1), returned: None });
+        let oldest = retention::oldest(&self.state.contents, self.state.next);
+        stream.readers.note_set_offset(offset.map(|offset| offset.next), oldest);
         let change = stream.history.propose_offset(&name.into(), offset);
         self.commit(&Command::Stream(&change), turn);
         Ok(existed)
