@@ -250,7 +250,11 @@ impl ConnectionTraces {
         let outcome = match outcome {
             Outcome::Accepted => "accepted",
             Outcome::Rejected => "rejected",
-            Outcome::Released { .. } | Outcome::Returned | Outcome::Nacked | Outcome::Requeued => "released",
+            Outcome::Released { .. }
+            | Outcome::Returned
+            | Outcome::Nacked
+            | Outcome::Requeued
+            | Outcome::TimedOut => "released",
         };
         self.end_deliveries(session, outcome, deliveries);
     }

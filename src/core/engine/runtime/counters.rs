@@ -137,9 +137,11 @@ impl Counter {
         match outcome {
             Outcome::Accepted => Counter::Acknowledged,
             Outcome::Rejected => Counter::Rejected,
-            Outcome::Released { .. } | Outcome::Returned | Outcome::Nacked | Outcome::Requeued => {
-                Counter::Released
-            }
+            Outcome::Released { .. }
+            | Outcome::Returned
+            | Outcome::Nacked
+            | Outcome::Requeued
+            | Outcome::TimedOut => Counter::Released,
         }
     }
 }

@@ -74,6 +74,32 @@ impl Sequence {
     const TAG_SHIFT: u32 = 53;
     /// The bit that marks the sequence of a delivery from a stream.
     pub(crate) const STREAMED: u64 = 1 << 52;
+    /// The bit that marks the sequence of a delivery to a browser. Settling such a delivery only returns credit.
+    const BROWSED: u64 = 1 << 63;
+    /// The bits that mark a revoked delivery whose entry is known.
+    const REVOKED: u64 = Sequence::BROWSED | 1 << 51;
+    /// A revoked delivery that names no entry. Before cluster format 16, every revoked delivery has this sequence.
+    pub const REVOKED_WITHOUT_ENTRY: Sequence = Sequence(Sequence::BROWSED);
+
+    /// The sequence of this delivery after the broker has taken its message back because of a timeout. It keeps its tag.
+    #[must_use]
+    pub fn revoked(self) -> Sequence {
+        let holds_entry = self.0 & Sequence::BROWSED == 0 || self.revoked_entry().is_some();
+        if holds_entry { Sequence(self.0 | Sequence::REVOKED) } else { Sequence::REVOKED_WITHOUT_ENTRY }
+    }
+
+    /// Whether this is a result of [`Sequence::revoked`].
+    #[must_use]
+    pub fn is_revoked(self) -> bool {
+        self == Sequence::REVOKED_WITHOUT_ENTRY || self.revoked_entry().is_some()
+    }
+
+    /// The entry that a revoked delivery has held. `None` for other deliveries, and for those of browsers and streams.
+    #[must_use]
+    pub fn revoked_entry(self) -> Option<Sequence> {
+        let marks = self.0 & (Sequence::REVOKED | Sequence::STREAMED);
+        (marks == Sequence::REVOKED).then_some(Sequence(self.0 ^ marks))
+    }
 
     /// The offset of a delivery from a stream, and `None` for any other delivery.
     #[must_use]

@@ -54,6 +54,14 @@ pub struct SeldomCounters {
     pub acquired: u64,
     /// Deduplication ids that were forgotten early, because the queue had as many as it may keep.
     pub forgotten_ids: u64,
+    /// Publishes that were dropped as duplicates.
+    pub duplicates: u64,
+    /// The part of `duplicates` whose first copy was unacknowledged and differed from them. They were probably retries.
+    pub duplicates_of_held: u64,
+    /// Deliveries that exceeded their acknowledgement timeout.
+    pub timed_out: u64,
+    /// Acknowledgements that came after a timeout, when their message was no longer waiting.
+    pub ignored_acknowledgements: u64,
     /// Messages that transactions enqueued.
     pub transacted_in: Volume,
     /// Messages that transactions settled as accepted.

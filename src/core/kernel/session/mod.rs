@@ -51,6 +51,10 @@ pub enum Outcome {
     /// The consumer gives the message back without reporting a failure, as `released` does in AMQP 1.0. Unlike with
     /// [`Outcome::Returned`], the queue's [retry settings](crate::delay::DelaySettings) apply. Cluster format 10.
     Requeued,
+    /// The broker takes the message back as a failed delivery, because its acknowledgement is overdue. The consumer gets
+    /// no credit, and no other message, until it settles the [revoked](Sequence::revoked) delivery. For a delivery that is
+    /// already revoked, this outcome only counts the timeout. Cluster format 16.
+    TimedOut,
 }
 
 impl Outcome {

@@ -335,8 +335,10 @@ fn settled(outcome: Outcome, held: &Held, model: &mut Model) {
             let how = if outcome == Outcome::Accepted { How::Accepted } else { How::Rejected };
             model.leave(held.queue, held.message, how);
         }
-        Outcome::Released { .. } | Outcome::Returned | Outcome::Nacked | Outcome::Requeued => {
-            model.give_back(held.queue, held.message, true)
-        }
+        Outcome::Released { .. }
+        | Outcome::Returned
+        | Outcome::Nacked
+        | Outcome::Requeued
+        | Outcome::TimedOut => model.give_back(held.queue, held.message, true),
     }
 }

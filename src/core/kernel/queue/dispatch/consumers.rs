@@ -59,6 +59,8 @@ pub(crate) struct Consumer {
     pub(crate) placed_at: u64,
     /// Another consumer is the single active one.
     pub(crate) suspended: bool,
+    /// The deliveries that have timed out and are not settled. The consumer gets nothing while there are any.
+    pub(crate) revoked: u32,
     /// The consumer loses its credit once it has got everything it can get.
     pub(crate) flushing: bool,
     /// The consumer stands in a ring.
@@ -109,12 +111,13 @@ impl Consumer {
     /// Whether the consumer can take a message now.
     #[inline]
     pub(crate) fn can_take(&self) -> bool {
-        self.credit > 0 && self.outbox_room > 0 && !self.waiting && !self.suspended && !self.starved
+        self.outbox_room > 0 && self.has_credit()
     }
 
     /// Whether the consumer could take a message if there were room in its outbox.
+    #[inline]
     pub(crate) fn has_credit(&self) -> bool {
-        self.credit > 0 && !self.waiting && !self.suspended && !self.starved
+        self.credit > 0 && !self.waiting && !self.suspended && !self.starved && self.revoked == 0
     }
 
     /// The consumer's identifiers.
@@ -272,6 +275,7 @@ impl Consumers {
             waiting: false,
             placed_at: 0,
             suspended: false,
+            revoked: 0,
             flushing: false,
             queued: false,
             generation: slot.generation,

@@ -218,6 +218,7 @@ impl Queue {
         let expires = self.state.limits.message_ttl.map_or(Time(0), |ttl| turn.now.after_milliseconds(ttl));
         let activation = Activation { first: self.proposed, at: turn.now, expires };
         self.renumber_declined(ids, activation.first);
+        self.pending.renumber(ids, activation.first);
         self.proposed.0 += count_of(ids);
         self.commit(&Command::Activate { ids, activation }, turn);
     }

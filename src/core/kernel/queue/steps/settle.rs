@@ -7,6 +7,7 @@ use crate::message::DeathReason;
 use crate::message::Message;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::ACQUIRED;
+use crate::queue::steps::pending::late::Claimed;
 use crate::queue::steps::pending::unread::Disposal;
 use crate::queue::{BROWSED, Delivered, DiscardReason, Queue, QueueGone, SharedWindows, Slot, Turn};
 use crate::session::Outcome;
@@ -50,7 +51,12 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) {
         self.retry_parked = true;
-        self.return_credit(deliveries);
+        if outcome == Outcome::TimedOut {
+            self.time_out(deliveries, turn);
+            outcome = Outcome::Released { delivered: true };
+        } else {
+            self.return_credit(deliveries);
+        }
         if self.stream.is_some() {
             return self.settle_for_readers(deliveries, outcome);
         }
@@ -76,7 +82,9 @@ impl Queue {
         let mut returned = std::mem::take(&mut turn.effects.scratch.returned);
         if !returned.is_empty() {
             let attempt = match outcome {
-                Outcome::Released { delivered: true } | Outcome::Nacked => Attempt::Failed,
+                Outcome::Released { delivered: true } | Outcome::Nacked | Outcome::TimedOut => {
+                    Attempt::Failed
+                }
                 Outcome::Returned | Outcome::Requeued => Attempt::Open,
                 Outcome::Released { delivered: false } | Outcome::Accepted | Outcome::Rejected => {
                     Attempt::None
@@ -90,8 +98,12 @@ impl Queue {
 
     /// Settle accepted deliveries. Their sequences mostly rise, so they are checked in ranges.
     fn accept<L: CommandLog, W>(&mut self, deliveries: &[Delivered], turn: &mut Turn<'_, L, W>) {
-        for &(sequence, _) in deliveries.iter().filter(|(sequence, _)| sequence.0 & BROWSED == 0) {
-            push_sequence(&mut turn.effects.scratch.accepted, sequence);
+        for &(sequence, _) in deliveries {
+            if sequence.0 & BROWSED == 0 {
+                push_sequence(&mut turn.effects.scratch.accepted, sequence);
+            } else if let Some(entry) = sequence.revoked_entry() {
+                self.accept_late(entry, turn);
+            }
         }
         if !turn.log.records() && self.keys.is_none() && self.deduplication().is_none() {
             // The log does not need the sequences, so one pass removes the entries.
@@ -113,6 +125,32 @@ impl Queue {
         }
         let accepted = &turn.effects.scratch.accepted;
         self.counters.accepted += count_of(accepted);
+    }
+
+    /// Notes deliveries that have timed out, before they are requeued.
+    #[cold]
+    fn time_out<L, W>(&mut self, deliveries: &[Delivered], turn: &mut Turn<'_, L, W>) {
+        self.seldom_counters.get_or_insert_default().timed_out += deliveries.len() as u64;
+        for &(sequence, slot) in deliveries.iter().filter(|(sequence, _)| sequence.0 & BROWSED == 0) {
+            slot.into_iter().for_each(|slot| self.consumers.add_revoked(slot));
+            if self.pending.change(|lists| lists.late.time_out(sequence, &mut self.state.contents)) {
+                push_sequence(&mut turn.effects.scratch.accepted, sequence);
+                self.counters.accepted += 1;
+            }
+        }
+    }
+
+    /// Accepts a delivery that has timed out.
+    #[cold]
+    fn accept_late<L: CommandLog, W>(&mut self, sequence: Sequence, turn: &mut Turn<'_, L, W>) {
+        match self.pending.change(|lists| lists.late.claim(sequence, &mut self.state.contents)) {
+            Some(Claimed::Acquired(sequence)) => push_sequence(&mut turn.effects.scratch.accepted, sequence),
+            Some(Claimed::Delayed(sequence)) => {
+                self.counters.accepted += 1;
+                self.commit(&Command::Unschedule { ids: &[SequenceRange::one(sequence)] }, turn);
+            }
+            None => self.seldom_counters.get_or_insert_default().ignored_acknowledgements += 1,
+        }
     }
 
     /// Decide what the outcome of a delivery means for its entry.
@@ -140,7 +178,11 @@ impl Queue {
                     push_sequence(&mut turn.effects.scratch.rejected, sequence);
                 }
             }
-            Outcome::Released { .. } | Outcome::Returned | Outcome::Nacked | Outcome::Requeued => {
+            Outcome::Released { .. }
+            | Outcome::Returned
+            | Outcome::Nacked
+            | Outcome::Requeued
+            | Outcome::TimedOut => {
                 let has_failed = outcome.is_failure();
                 let failed = u32::from(entry.delivery_count) + 1;
                 self.counters.returned += 1;
@@ -193,6 +235,7 @@ impl Queue {
         self.hand_on_id(old.first, turn);
         let sequence = self.proposed;
         self.proposed = Sequence(sequence.0 + 1);
+        self.pending.renumber(&[old], sequence);
         // The copy is recorded first, so a crash in between duplicates the message and does not lose it.
         self.commit(&Command::Enqueue { first: sequence, entries: &[copy] }, turn);
         self.commit(&Command::Redeliver { sequence, failures }, turn);
@@ -203,6 +246,7 @@ impl Queue {
     pub(crate) fn return_credit(&mut self, deliveries: &[Delivered]) {
         for run in deliveries.chunk_by(|left, right| left.1 == right.1) {
             if let Some(slot) = run[0].1 {
+                self.consumers.remove_revoked(slot, run);
                 self.add_credit(slot, u32::try_from(run.len()).unwrap_or(u32::MAX));
             }
         }

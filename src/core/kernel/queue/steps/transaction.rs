@@ -12,7 +12,7 @@ use crate::queue::{
     BROWSED, Delivered, DiscardReason, Part, Queue, QueueError, QueueGone, SharedWindows, Turn, Volume,
 };
 use crate::refusal::{Refusal, Unavailable};
-use crate::session::{Outcome, Unsettled};
+use crate::session::Outcome;
 use std::collections::BTreeMap;
 
 /// The settlements of prepared transactions, by transaction.
@@ -38,7 +38,7 @@ impl Queue {
         turn.effects.refused.clear();
         let mut accepted =
             settlements.iter().filter(|(outcome, _)| *outcome == Outcome::Accepted).flat_map(|it| &it.1);
-        if accepted.any(|(sequence, _)| *sequence == Unsettled::REVOKED) {
+        if accepted.any(|(sequence, _)| sequence.is_revoked()) {
             return Err(Refusal::from(Unavailable::Requeued).into());
         }
         let offered = entries.len();

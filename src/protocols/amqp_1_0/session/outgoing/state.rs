@@ -96,7 +96,7 @@ pub(super) fn encode(outcome: Outcome) -> Vec<u8> {
     match outcome {
         Outcome::Accepted => Accepted {}.to_bytes(),
         Outcome::Rejected => Rejected::default().to_bytes(),
-        FAILED | Outcome::Nacked => {
+        FAILED | Outcome::Nacked | Outcome::TimedOut => {
             Modified { delivery_failed: Some(true), ..Modified::default() }.to_bytes()
         }
         UNSENT | Outcome::Returned | Outcome::Requeued => Released {}.to_bytes(),

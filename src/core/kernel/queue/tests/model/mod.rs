@@ -313,7 +313,7 @@ impl Model {
                 item.redelivered = true;
                 self.ready.push(item);
             }
-            Outcome::Released { delivered: true } | Outcome::Nacked => {
+            Outcome::Released { delivered: true } | Outcome::Nacked | Outcome::TimedOut => {
                 if self.limits.delivery_limit.is_some_and(|limit| item.count >= limit) {
                     self.die(item, DeathReason::DeliveryLimit);
                 } else {

@@ -6,4 +6,5 @@ pub(crate) mod dead_letter;
 pub(crate) mod deletion;
 pub(crate) mod expiry;
 pub(crate) mod replicas;
+pub(crate) mod timeouts;
 pub(crate) mod transactions;
