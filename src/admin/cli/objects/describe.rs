@@ -144,6 +144,13 @@ pub(super) fn queue(call: &Call<'_>, named: &Named) -> Result<String, CtlError> 
             .as_u64()
             .map(|due| ("Next due", format!("in {}", duration(due.saturating_sub(now))))),
     );
+    for (title, all, part, meaning) in [
+        ("Duplicates", "duplicates", "suspected_retries", "probably retries"),
+        ("Timeouts", "timed_out", "ack_ignored", "late acknowledgements ignored"),
+    ] {
+        let [all, part] = [all, part].map(|field| queue["message_stats"][field].as_u64().unwrap_or(0));
+        lines.extend((all + part > 0).then(|| (title, format!("{all} ({meaning}: {part})"))));
+    }
     lines.extend(queue["finding"].get("summary").map(|summary| ("Problem", text(summary))));
     let of_consumers = ["channel_details.name", "consumer_tag", "prefetch_count", "messages_unacknowledged"];
     Ok([

@@ -590,7 +590,7 @@ export interface File {
 
 export interface Finding {
   action: string;
-  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
+  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
   evidence: Record<string, number>;
   object: FindingObject;
   related: FindingObject[];
@@ -792,6 +792,7 @@ export interface MessagePage {
 export interface MessageStats {
   ack?: number;
   ack_details?: Details;
+  ack_ignored?: number;
   confirm?: number;
   confirm_details?: Details;
   dead_lettered?: number;
@@ -804,6 +805,7 @@ export interface MessageStats {
   displaced?: number;
   drop_unroutable?: number;
   drop_unroutable_details?: Details;
+  duplicates?: number;
   exhausted?: number;
   expired?: number;
   get?: number;
@@ -821,6 +823,8 @@ export interface MessageStats {
   refused?: number;
   return_unroutable?: number;
   return_unroutable_details?: Details;
+  suspected_retries?: number;
+  timed_out?: number;
 }
 
 export interface MessageSummary {
@@ -1296,7 +1300,7 @@ export interface QueueFilter {
 }
 
 export interface QueueFinding {
-  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
+  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
   severity: "critical" | "warning";
   summary: string;
 }

@@ -81,6 +81,8 @@ impl<'a> DeadLetterRoutes<'a> {
     pub(super) fn purpose(&self, queue: &'a QueueRecord) -> Purpose {
         let is_waiting = self.waiting.contains(&**queue.name());
         let route = route_of(self.topology, queue.effective_limits());
+        let mut delivery = queue.effective_limits().delivery.as_deref().copied().unwrap_or_default();
+        delivery.max_unacked_per_key.take_if(|_| queue.settings().fair_key().is_none());
         Purpose {
             needs_no_consumers: is_waiting
                 || queue.settings().reservation.is_some()
@@ -91,7 +93,7 @@ impl<'a> DeadLetterRoutes<'a> {
                 || route.is_some_and(|route| self.is_retry.get(&route) == Some(&true)),
             has_dead_letter_exchange: route.is_some(),
             expects_discards: self.discards_setting(queue) == Some(DISCARDS_EXPECTED.as_bytes()),
-            delivery: queue.effective_limits().delivery.as_deref().copied().unwrap_or_default(),
+            delivery,
         }
     }
 

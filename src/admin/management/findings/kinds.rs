@@ -27,6 +27,8 @@ pub(crate) enum Code {
     NotAcknowledging,
     FallingBehind,
     DeliveryLimited,
+    AcknowledgementTimeouts,
+    RetriesDropped,
     Redeliveries,
     BridgeStopped,
     LimitRefuses,
@@ -85,6 +87,8 @@ impl Code {
             Code::ReaderOvertaken
             | Code::MessagesUnreadable
             | Code::DamageRepaired
+            | Code::AcknowledgementTimeouts
+            | Code::RetriesDropped
             | Code::DeadLettersLost => Timing::Event(HOUR),
             Code::LimitRefuses
             | Code::IdsForgotten
@@ -104,6 +108,7 @@ impl Code {
         }
     }
 
+    #[allow(clippy::too_many_lines, reason = "a table with one text per code")]
     pub(super) fn action(self) -> &'static str {
         match self {
             Code::MemoryAlarm => {
@@ -148,6 +153,10 @@ impl Code {
                 "Give the queue a dead-letter exchange. If this is intended, set `discards` to `expected` in its policy."
             }
             Code::FallingBehind => "Add consumers, raise their prefetch, or slow down the publishers.",
+            Code::AcknowledgementTimeouts => "Raise consumer-timeout, or lower the consumers' prefetch.",
+            Code::RetriesDropped => {
+                "List the attempt's header in x-deduplication-header too, or set x-deduplication-scope to waiting."
+            }
             Code::Redeliveries => {
                 "Look for a message that the consumers keep rejecting, and set delivery-limit in a policy."
             }

@@ -4,11 +4,16 @@ use super::kinds::Code;
 use super::tracker::{Object, Symptom};
 use super::window::Window;
 use fairlead_engine::report::QueueReport;
-use fairlead_kernel::delivery_limits::{DeliveryLimits, MAX_DELIVERY_RATE, MAX_UNACKED};
+use fairlead_kernel::delivery_limits::{DeliveryLimits, MAX_DELIVERY_RATE, MAX_UNACKED, MAX_UNACKED_PER_KEY};
 use fairlead_kernel::settings::{Limits, Reservation};
 
 /// The bytes above which a stream should have a retention.
 const LARGE_STREAM: u64 = 1 << 30;
+
+// These actions replace the usual ones if a setting of the queue is the likely cause.
+const RESUME: &str = "Resume the queue with `fairlead ctl queues resume`, or raise its limit.";
+const RAISE_LIMIT: &str = "Raise the limit if the consumers hold scheduled tasks or acknowledge in batches. Otherwise, check whether they hang.";
+const CHECK_KEYS: &str = "Find the longest keys with `fairlead ctl queues keys`. If they are at max-unacked-per-key, raise that limit; more consumers help only otherwise.";
 
 /// The counters that are compared between two rounds. They only rise, except that they restart with a new leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,6 +27,8 @@ pub(super) struct Counts {
     pub(super) failed: u64,
     pub(super) dead_lettered: u64,
     pub(super) forgotten_ids: u64,
+    pub(super) duplicates_of_held: u64,
+    pub(super) timed_out: u64,
     /// Offsets that the readers of a stream have missed.
     pub(super) skipped: u64,
 }
@@ -71,6 +78,8 @@ impl Figures {
                 failed: report.expired + report.exhausted + rejected,
                 dead_lettered: report.dead_lettered,
                 forgotten_ids: report.forgotten_ids,
+                duplicates_of_held: report.duplicates_of_held,
+                timed_out: report.timed_out,
                 skipped: report.stream.map_or(0, |it| it.skipped),
             },
         }
@@ -121,6 +130,10 @@ pub(super) struct Purpose {
 #[derive(Default)]
 pub(super) struct History {
     counts: Counts,
+    /// The time of the last round with a delivery, or else of the first round, in milliseconds.
+    delivered_at: u64,
+    /// Whether the queue's rate explains why nothing was delivered since then.
+    awaits_rate: bool,
     /// Present while the queue has work.
     window: Option<Box<Window>>,
 }
@@ -128,11 +141,11 @@ pub(super) struct History {
 impl History {
     /// A history in which what has happened so far is not news.
     pub(super) fn starting_with(figures: &Figures) -> History {
-        History { counts: figures.counts, window: None }
+        History { counts: figures.counts, ..History::default() }
     }
 
     pub(super) fn is_settled(&self) -> bool {
-        self.window.as_deref().is_none_or(Window::is_settled)
+        !self.awaits_rate && self.window.as_deref().is_none_or(Window::is_settled)
     }
 
     /// Adds the round at `time`, in milliseconds, and returns its symptoms.
@@ -144,6 +157,11 @@ impl History {
         object: &dyn Fn() -> Object,
     ) -> impl Iterator<Item = Symptom> + use<> {
         let before = std::mem::replace(&mut self.counts, now.counts);
+        if self.delivered_at == 0 || now.counts.delivered != before.delivered {
+            self.delivered_at = time;
+        }
+        let seconds = time.saturating_sub(self.delivered_at) as f64 / 1000.0;
+        self.awaits_rate = purpose.delivery.rate.is_some_and(|rate| seconds * rate.per_second() < 1.0);
         if now.has_work() {
             self.window.get_or_insert_default().push(time, now);
         } else {
@@ -155,7 +173,7 @@ impl History {
             [round.paused(), None, None, None, None]
         } else {
             [
-                round.no_consumers(),
+                round.no_consumers().filter(|_| !self.awaits_rate),
                 round.stalled(),
                 round.falling_behind(),
                 round.not_acknowledging(),
@@ -184,7 +202,7 @@ impl Round<'_> {
         Symptom::new(code, (self.object)(), summary, evidence)
     }
 
-    fn events(&self) -> [Option<Symptom>; 6] {
+    fn events(&self) -> [Option<Symptom>; 8] {
         let Purpose { is_part_of_retry, has_dead_letter_exchange, expects_discards, .. } = self.purpose;
         let unless =
             |is_normal: bool, count: fn(&Counts) -> u64| if is_normal { 0 } else { self.growth(count) };
@@ -205,6 +223,8 @@ impl Round<'_> {
                 "Messages of the queue are being dead-lettered.",
                 unless(is_part_of_retry, |it| it.dead_lettered),
             ),
+(Code::AcknowledgementTimeouts, "Deliveries are not acknowledged in time, so their jobs may run again.", self.growth(|it| it.timed_out)),
+(Code::RetriesDropped, "The queue drops duplicates that differ from their unacknowledged first copy. They may be retries.", unless(expects_discards, |it| it.duplicates_of_held)),
             (
                 Code::IdsForgotten,
                 "The queue forgets deduplication ids early, so repeated publishes may be stored twice.",
@@ -216,7 +236,11 @@ impl Round<'_> {
                 self.growth(|it| it.skipped),
             ),
         ]
-        .map(|(code, summary, count)| Symptom::event(code, self.object, summary, count))
+        .map(|(code, summary, count)| {
+let is_full = matches!(code, Code::LimitRefuses | Code::LimitDrops);
+let action = (is_full && self.purpose.delivery.is_paused).then_some(RESUME);
+Symptom::event(code, self.object, summary, count).map(|it| it.with_action(action))
+})
     }
 
     fn paused(&self) -> Option<Symptom> {
@@ -229,13 +253,16 @@ impl Round<'_> {
 
     /// The policy key of the limit that has kept a minute's deliveries at `delivered`, if one has.
     fn reached_limit(&self, delivered: u64) -> Option<&'static str> {
-        let DeliveryLimits { rate, max_unacked, .. } = self.purpose.delivery;
+        let DeliveryLimits { rate, max_unacked, max_unacked_per_key, .. } = self.purpose.delivery;
+        let Figures { unacknowledged, consumers, .. } = self.now;
         // Samples are not exactly a minute apart, and a few acknowledged messages may await their replacements.
         let is_near = |count: u64, limit: u64| count >= limit - limit / 10;
         let of_rate =
             rate.is_some_and(|rate| is_near(delivered, rate.per_minute())).then_some(MAX_DELIVERY_RATE);
-        of_rate
-            .or(max_unacked.is_some_and(|most| is_near(self.now.unacknowledged, most)).then_some(MAX_UNACKED))
+        let of_queue = max_unacked.is_some_and(|most| is_near(unacknowledged, most));
+        // A consumer that holds nothing would get a message if any waiting key were below its limit.
+        let of_key = max_unacked_per_key.is_some_and(|most| (most..consumers).contains(&unacknowledged));
+        of_rate.or(of_queue.then_some(MAX_UNACKED)).or(of_key.then_some(MAX_UNACKED_PER_KEY))
     }
 
     fn no_consumers(&self) -> Option<Symptom> {
@@ -251,18 +278,25 @@ impl Round<'_> {
     fn stalled(&self) -> Option<Symptom> {
         let Figures { ready, unacknowledged, consumers, .. } = self.now;
         // A rate below one delivery per minute explains a minute without any.
-        let is_idle = self.growth(|it| it.delivered + it.acknowledged) == 0
-            && self.reached_limit(0) != Some(MAX_DELIVERY_RATE);
-        (ready > 0 && unacknowledged > 0 && consumers > 0 && is_idle).then(|| {
-            let held = messages(unacknowledged);
-            let summary =
-                format!("The consumers hold {held} and acknowledge none, with {ready} more waiting.");
+        let limit = self.reached_limit(0);
+        let is_idle =
+            self.growth(|it| it.delivered + it.acknowledged) == 0 && limit != Some(MAX_DELIVERY_RATE);
+        // After a timeout, a hanging consumer holds no message, and gets none.
+        let may_hang = unacknowledged > 0 || self.now.counts.timed_out > 0;
+        (ready > 0 && may_hang && consumers > 0 && is_idle).then(|| {
+            let mut summary = if unacknowledged > 0 {
+                let held = messages(unacknowledged);
+                format!("The consumers hold {held} and acknowledge none, with {ready} more waiting.")
+            } else {
+                format!("Deliveries have timed out, and the consumers take no more, with {ready} waiting.")
+            };
+            summary.extend(limit.map(|key| format!(" The queue is at its limit {key}.")));
             let evidence = [
                 ("messages_ready", ready),
                 ("messages_unacknowledged", unacknowledged),
                 ("consumers", consumers),
             ];
-            self.symptom(Code::ConsumersStalled, summary, &evidence)
+            self.symptom(Code::ConsumersStalled, summary, &evidence).with_action(limit.and(Some(RAISE_LIMIT)))
         })
     }
 
@@ -275,7 +309,8 @@ impl Round<'_> {
                 format!("{into} messages per minute arrive and {out} are delivered; {ready} are waiting.");
             let evidence =
                 [("messages_ready", ready), ("published_per_minute", into), ("delivered_per_minute", out)];
-            let mut symptom = match self.reached_limit(out) {
+            let limit = self.reached_limit(out);
+            let mut symptom = match limit {
                 Some(key) => self.symptom(
                     Code::DeliveryLimited,
                     format!("The queue is at its limit {key}: {summary}"),
@@ -284,7 +319,9 @@ impl Round<'_> {
                 None => self.symptom(Code::FallingBehind, summary, &evidence),
             };
             symptom.is_serious = ready > out;
-            symptom
+            let may_be_key = self.purpose.delivery.max_unacked_per_key.is_some()
+                && limit.is_none_or(|key| key == MAX_UNACKED_PER_KEY);
+            symptom.with_action(may_be_key.then_some(CHECK_KEYS))
         })
     }
 

@@ -19,6 +19,21 @@ struct Watched {
 }
 
 impl Watched {
+    fn limited(delivery: DeliveryLimits, unacknowledged: u64) -> Watched {
+        Watched {
+            purpose: Purpose { delivery, ..Purpose::default() },
+            figures: Figures { unacknowledged, ..Figures::default() },
+            ..Watched::default()
+        }
+    }
+
+    /// The summary and the action of the only finding.
+    fn text(&self) -> String {
+        let findings = self.tracker.findings();
+        assert_eq!(findings.len(), 1);
+        format!("{} {}", findings[0].summary, findings[0].action)
+    }
+
     /// Applies `change` in each round of this many seconds. Returns the codes after the last one.
     fn run(&mut self, seconds: u64, mut change: impl FnMut(&mut Figures)) -> Vec<Code> {
         for _ in 0..seconds / STEP {
@@ -172,11 +187,7 @@ fn discards_are_reported_unless_they_are_dead_lettered_or_expected() {
 
 #[test]
 fn a_pause_or_a_limit_is_named_instead_of_the_consumers() {
-    let with = |delivery, unacknowledged| Watched {
-        purpose: Purpose { delivery, ..Purpose::default() },
-        figures: Figures { unacknowledged, ..Figures::default() },
-        ..Watched::default()
-    };
+    let with = Watched::limited;
     let none = DeliveryLimits::default();
     let mut paused = with(DeliveryLimits { is_paused: true, ..none }, 1);
     assert_eq!(paused.run(120, flow(1, 10, 0)), [Code::QueuePaused]);
@@ -189,5 +200,46 @@ fn a_pause_or_a_limit_is_named_instead_of_the_consumers() {
     assert_eq!(with(rate(0.001), 1).run(120, flow(1, 1, 0)), [], "the next delivery is not due yet");
     let five = DeliveryLimits { max_unacked: Some(5), ..none };
     assert_eq!(with(five, 5).run(120, flow(1, 100, 10)), [Code::DeliveryLimited]);
-    assert_eq!(with(five, 5).run(120, flow(1, 100, 0)), [Code::ConsumersStalled]);
+    let mut stalled = with(five, 5);
+    assert_eq!(stalled.run(120, flow(1, 100, 0)), [Code::ConsumersStalled]);
+    assert!(stalled.text().contains("at its limit max-unacked. Raise the limit"));
+}
+
+#[test]
+fn idle_consumers_reveal_the_limit_per_key() {
+    let mut queue =
+        Watched::limited(DeliveryLimits { max_unacked_per_key: Some(1), ..DeliveryLimits::default() }, 1);
+    assert_eq!(queue.run(120, flow(10, 15, 5)), [Code::DeliveryLimited]);
+    assert!(queue.text().starts_with("The queue is at its limit max-unacked-per-key"));
+    assert_eq!(queue.run(120, flow(1, 15, 5)), [Code::FallingBehind]);
+    assert!(queue.text().contains("queues keys"));
+}
+
+#[test]
+fn a_polled_queue_is_not_reported_while_its_rate_allows_no_delivery() {
+    let rate = Rate::of(&Value::Float64(0.005));
+    let mut queue = Watched::limited(DeliveryLimits { rate, ..DeliveryLimits::default() }, 0);
+    for _ in 0..3 {
+        queue.run(5, flow(0, 10, 1));
+        assert_eq!(queue.run(195, |_| {}), []);
+        assert!(!queue.history.is_settled());
+    }
+    assert_eq!(queue.run(70, |_| {}), [Code::NoConsumers]);
+}
+
+#[test]
+fn a_full_queue_that_is_paused_needs_no_more_consumers() {
+    let mut queue = Watched::limited(DeliveryLimits { is_paused: true, ..DeliveryLimits::default() }, 0);
+    assert_eq!(queue.run(5, |it| it.counts.refused += 1), [Code::LimitRefuses]);
+    assert!(queue.text().contains("queues resume"));
+}
+
+#[test]
+fn timeouts_and_dropped_retries_are_reported_for_an_hour_and_a_hanging_consumer_until_it_continues() {
+    let mut queue = Watched::default();
+    let once = |it: &mut Figures| (it.counts.timed_out, it.counts.duplicates_of_held) = (1, 1);
+    assert_eq!(queue.run(3600, once), [Code::AcknowledgementTimeouts, Code::RetriesDropped]);
+    assert_eq!(queue.run(5, flow(1, 1, 0)), []);
+    assert_eq!(queue.run(60, |_| {}), [Code::ConsumersStalled]);
+    assert_eq!(queue.run(5, flow(1, 0, 1)), []);
 }

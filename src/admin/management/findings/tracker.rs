@@ -98,6 +98,12 @@ impl Symptom {
         (count > 0).then(|| Symptom::new(code, object(), summary, &[(COUNT, count)]))
     }
 
+    /// Replaces the usual action of the code, if there is a better one.
+    pub(super) fn with_action(mut self, action: Option<&'static str>) -> Symptom {
+        self.finding.action = action.unwrap_or(self.finding.action);
+        self
+    }
+
     pub(super) fn with_related(mut self, related: Vec<Object>) -> Symptom {
         self.finding.related = related;
         self

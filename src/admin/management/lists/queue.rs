@@ -231,6 +231,10 @@ impl<'a> QueueBuilder<'a> {
         stats.displaced = Some(report.displaced);
         stats.exhausted = Some(report.exhausted);
         stats.dead_lettered = Some(report.dead_lettered);
+        stats.duplicates = Some(report.duplicates);
+        stats.suspected_retries = Some(report.duplicates_of_held);
+        stats.timed_out = Some(report.timed_out);
+        stats.ack_ignored = Some(report.ignored_acknowledgements);
     }
 }
 

@@ -195,19 +195,47 @@ fn gauges(overview: &Overview) -> [(&'static str, &'static str, u64); 16] {
     ]
 }
 
+/// A name, a help text, and the value for one queue.
+type QueueMetric = (&'static str, &'static str, fn(&QueueReport) -> u64);
+
+const QUEUE_COUNTERS: [QueueMetric; 12] = [
+    ("queue_messages_published_total", "Messages put into a queue.", |q| q.published),
+    ("queue_messages_delivered_total", "Deliveries from a queue.", |q| q.delivered),
+    ("queue_messages_acknowledged_total", "Messages of a queue that were acknowledged.", |q| q.acknowledged),
+    ("queue_messages_refused_total", "Messages rejected by a queue's limit.", |q| q.refused),
+    ("queue_messages_expired_total", "Messages of a queue whose time to live ran out.", |q| q.expired),
+    (
+        "queue_messages_displaced_total",
+        "Messages dropped from a full queue to make room for newer ones.",
+        |q| q.displaced,
+    ),
+    ("queue_messages_exhausted_total", "Messages of a queue that reached the delivery limit.", |q| {
+        q.exhausted
+    }),
+    ("queue_messages_dead_lettered_total", "Messages that a queue dead-lettered.", |q| q.dead_lettered),
+    ("queue_messages_duplicate_total", "Publishes that a queue dropped as duplicates.", |q| q.duplicates),
+    ("queue_suspected_retries_total", "Dropped duplicates that were probably retries.", |q| {
+        q.duplicates_of_held
+    }),
+    ("queue_deliveries_timed_out_total", "Deliveries that were not settled in time.", |q| q.timed_out),
+    ("queue_acknowledgements_ignored_total", "Late acknowledgements that removed no message.", |q| {
+        q.ignored_acknowledgements
+    }),
+];
+
 fn queue_series(registry: &Registry, mut queues: Vec<QueueReport>, bound: usize) -> Result<(), MetricsError> {
     queues.retain(|queue| !mqtt::belongs_to_session(queue));
     let omitted = queues.len().saturating_sub(bound);
     queues.sort_by_key(|queue| std::cmp::Reverse(queue.ready + queue.unacknowledged + queue.delayed));
     queues.truncate(bound);
-    type Gauge = (&'static str, &'static str, fn(&QueueReport) -> u64);
-    let gauges: [Gauge; 6] = [
+    let gauges: [QueueMetric; 7] = [
         ("queue_messages_ready", "Ready messages of a queue.", |q| q.ready),
         ("queue_messages_unacknowledged", "Unsettled messages of a queue.", |q| q.unacknowledged),
         ("queue_messages_delayed", "Delayed messages of a queue.", |q| q.delayed),
         ("queue_message_bytes", "Bytes of the bodies in a queue.", |q| q.bytes),
         ("queue_memory_bytes", "Memory used by a queue.", |q| q.memory),
         ("queue_consumers", "Consumers of a queue.", |q| q.consumers),
+        ("queue_paused", "1 if a queue is paused.", |q| q.settings.is_paused.into()),
     ];
     for (name, help, read) in gauges {
         let family = IntGaugeVec::new(Opts::new(format!("fairlead_{name}"), help), &["vhost", "queue"])?;
@@ -217,25 +245,7 @@ fn queue_series(registry: &Registry, mut queues: Vec<QueueReport>, bound: usize)
         }
         register_if_any(registry, family)?;
     }
-    let counters: [Gauge; 8] = [
-        ("queue_messages_published_total", "Messages put into a queue.", |q| q.published),
-        ("queue_messages_delivered_total", "Deliveries from a queue.", |q| q.delivered),
-        ("queue_messages_acknowledged_total", "Messages of a queue that were acknowledged.", |q| {
-            q.acknowledged
-        }),
-        ("queue_messages_refused_total", "Messages rejected by a queue's limit.", |q| q.refused),
-        ("queue_messages_expired_total", "Messages of a queue whose time to live ran out.", |q| q.expired),
-        (
-            "queue_messages_displaced_total",
-            "Messages dropped from a full queue to make room for newer ones.",
-            |q| q.displaced,
-        ),
-        ("queue_messages_exhausted_total", "Messages of a queue that reached the delivery limit.", |q| {
-            q.exhausted
-        }),
-        ("queue_messages_dead_lettered_total", "Messages that a queue dead-lettered.", |q| q.dead_lettered),
-    ];
-    for (name, help, read) in counters {
+    for (name, help, read) in QUEUE_COUNTERS {
         let family = IntCounterVec::new(Opts::new(format!("fairlead_{name}"), help), &["vhost", "queue"])?;
         for queue in &queues {
             family.with_label_values(&[&*queue.vhost, &*queue.name]).inc_by(read(queue));
@@ -383,6 +393,10 @@ mod tests {
             displaced: 5,
             exhausted: 6,
             forgotten_ids: 0,
+            duplicates: 0,
+            duplicates_of_held: 0,
+            timed_out: 0,
+            ignored_acknowledgements: 0,
             dead_lettered: 7,
             traffic: fairlead_engine::report::Traffic::default(),
             exclusive: false,

@@ -140,6 +140,14 @@ pub(crate) struct MessageStats {
     pub(crate) exhausted: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) dead_lettered: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) duplicates: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) suspected_retries: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) timed_out: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ack_ignored: Option<u64>,
 }
 
 /// The objects that were created and deleted since startup. Empty unless the user can see all virtual hosts.

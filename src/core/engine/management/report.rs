@@ -153,6 +153,14 @@ pub struct QueueReport {
     pub exhausted: u64,
     /// Deduplication ids that were forgotten early, because the queue had as many as it may keep.
     pub forgotten_ids: u64,
+    /// Publishes ever dropped as duplicates.
+    pub duplicates: u64,
+    /// The part of `duplicates` whose first copy was unacknowledged and differed from them.
+    pub duplicates_of_held: u64,
+    /// Deliveries that exceeded their acknowledgement timeout.
+    pub timed_out: u64,
+    /// Acknowledgements that came after a timeout, when their message was no longer waiting.
+    pub ignored_acknowledgements: u64,
     /// Messages ever sent to the dead-letter exchange, for whatever reason.
     pub dead_lettered: u64,
     /// The queue's traffic, as AMQP 0-10's management counts it.

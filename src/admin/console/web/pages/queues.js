@@ -25,6 +25,8 @@ const FINDINGS = [
   'not_acknowledging',
   'falling_behind',
   'delivery_limited',
+  'acknowledgement_timeouts',
+  'retries_dropped',
   'redeliveries',
   'limit_refuses',
   'limit_drops',

@@ -45,7 +45,7 @@ impl Statistics {
     }
 }
 
-fn later_fields(rare: &RareCounters) -> [&AtomicU64; 7] {
+fn later_fields(rare: &RareCounters) -> [&AtomicU64; 11] {
     let stream = &rare.stream;
     [
         &rare.delayed,
@@ -55,6 +55,10 @@ fn later_fields(rare: &RareCounters) -> [&AtomicU64; 7] {
         &stream.next_offset,
         &stream.oldest,
         &stream.skipped,
+        &rare.duplicates,
+        &rare.duplicates_of_held,
+        &rare.timed_out,
+        &rare.ignored_acknowledgements,
     ]
 }
 
@@ -111,6 +115,10 @@ mod tests {
         assert_eq!(found, Vec::from_iter(1..=33));
         assert_eq!(Statistics::of(&all).0[..33], found);
         assert_eq!(all.unstored_bytes.load(Ordering::Relaxed), 34, "added by format 2");
-        assert_eq!(Statistics::of(&all).0[34..], Vec::from_iter(35..=42), "added by formats 8, 9, 13 and 14");
+        assert_eq!(
+            Statistics::of(&all).0[34..],
+            Vec::from_iter(35..=46),
+            "added by formats 8, 9, 13, 14 and 16"
+        );
     }
 }

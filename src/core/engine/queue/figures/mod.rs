@@ -89,6 +89,10 @@ pub(crate) struct RareCounters {
     /// The bytes that the node's delay budget has counted for this queue. Other nodes do not receive this value.
     pub(crate) delayed_memory: AtomicU64,
     pub(crate) forgotten_ids: AtomicU64,
+    pub(crate) duplicates: AtomicU64,
+    pub(crate) duplicates_of_held: AtomicU64,
+    pub(crate) timed_out: AtomicU64,
+    pub(crate) ignored_acknowledgements: AtomicU64,
     pub(crate) stream: StreamFigures,
     /// For a fair queue: sequences in ascending order, each with a time in seconds at which all lower ones existed. Rank: leaf.
     pub(crate) arrivals: parking_lot::Mutex<Vec<(fairlead_kernel::Sequence, u32)>>,
@@ -134,6 +138,10 @@ impl RareCounters {
             next_due,
             delayed_memory: _,
             forgotten_ids,
+            duplicates,
+            duplicates_of_held,
+            timed_out,
+            ignored_acknowledgements,
             stream,
             arrivals: _,
         } = self;
@@ -154,6 +162,10 @@ impl RareCounters {
             delayed,
             next_due,
             forgotten_ids,
+            duplicates,
+            duplicates_of_held,
+            timed_out,
+            ignored_acknowledgements,
             &stream.first_offset,
             &stream.next_offset,
             &stream.oldest,
@@ -168,6 +180,10 @@ impl RareCounters {
     fn publish(&self, counters: &SeldomCounters) {
         self.replaced.store(counters.replaced, Ordering::Relaxed);
         self.forgotten_ids.store(counters.forgotten_ids, Ordering::Relaxed);
+        self.duplicates.store(counters.duplicates, Ordering::Relaxed);
+        self.duplicates_of_held.store(counters.duplicates_of_held, Ordering::Relaxed);
+        self.timed_out.store(counters.timed_out, Ordering::Relaxed);
+        self.ignored_acknowledgements.store(counters.ignored_acknowledgements, Ordering::Relaxed);
         self.moved.store(counters.moved, Ordering::Relaxed);
         self.browsed.store(counters.browsed, Ordering::Relaxed);
         self.acquired.store(counters.acquired, Ordering::Relaxed);

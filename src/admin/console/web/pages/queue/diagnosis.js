@@ -54,7 +54,11 @@ function reachedLimit(queue) {
     return `The queue has reached its limit of ${plural(unacknowledged, 'unacknowledged message')}.`;
   // A sample covers a few seconds, so it can miss a delivery at a low rate.
   const isReached = rateOf(queue.message_stats?.deliver_get_details) + 0.5 >= 0.9 * perSecond;
-  return isReached && `The queue limits its deliveries to ${perSecond} per second.`;
+  if (isReached) return `The queue limits its deliveries to ${perSecond} per second.`;
+  const [perKey, held] = [limitOf(queue, 'max-unacked-per-key'), queue.messages_unacknowledged ?? 0];
+  // A consumer that holds nothing would get a message if any waiting key were below its limit.
+  const areKeysFull = held >= perKey && held < (queue.consumers ?? 0);
+  return areKeysFull && `The waiting keys have reached their limit of ${plural(perKey, 'unacknowledged message')}.`;
 }
 
 /** @param {Api.Queue} queue */
