@@ -15,7 +15,7 @@ from cluster.replicas import are_current, leader_of
 from cluster.test_backup import as_single_broker
 from cluster.test_delivery_limits import leader_first
 from support.delays import send
-from support.jobs import SETTLEMENTS, arguments, declare, replace_job_by_successor, submit, take_all
+from support.jobs import SETTLEMENTS, acknowledge_late, arguments, declare, replace_job_by_successor, submit, take_all
 from support.messages import transfer
 from support.steps import Inbox, depth, get_one, wait_depth
 from support.waiting import pump_until, until
@@ -102,8 +102,32 @@ def test_a_timeout_requeues_and_cancels_through_another_node(nodes):
     nodes[0].api.accepted("PATCH", PATH, {"arguments": arguments(consumer_timeout_action="cancel")})
     channel.basic_ack(1)
     pump_until(channel.connection, lambda: inbox.cancelled)
-    wait_depth(channel, "q", 2)
-    assert (inbox.bodies, take_all(channel)) == ([b"late", b"late"], "late next")
+    wait_depth(channel, "q", 1)
+    assert (inbox.bodies, take_all(channel)) == ([b"late", b"next"], "next")
+
+
+def test_late_acknowledgements_count_through_another_node(nodes):
+    channel = declare(nodes[0], queue_type="quorum", consumer_timeout_action="requeue")
+    leader, other, _ = leader_first(nodes)
+    acknowledge_late(other, leader)
+    channel.queue_delete("q")
+    # A transient queue is not replicated.
+    channel.queue_declare("q", arguments=arguments(consumer_timeout_action="requeue"))
+    acknowledge_late(nodes[1], nodes[0])
+
+
+@pytest.mark.long
+def test_a_late_acknowledgement_counts_after_a_failover(nodes):
+    declare(nodes[0], queue_type="quorum", consumer_timeout=100, consumer_timeout_action="requeue")
+    leader, other, _ = leader_first(nodes)
+    channel = other.channel()
+    submit(channel, "job")
+    tag = get_one(channel, "q", auto_ack=False)[0].delivery_tag
+    wait_depth(channel, "q", 1)
+    leader.kill()
+    submit(channel, "next")
+    channel.basic_ack(tag)
+    assert take_all(channel) == "next"
 
 
 @pytest.mark.long

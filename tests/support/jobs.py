@@ -3,6 +3,8 @@
 import socket
 
 from support.delays import send
+from support.steps import Inbox
+from support.waiting import until
 
 
 def arguments(**settings):
@@ -26,6 +28,22 @@ def submit(channel, jobs, queue="q", **properties):
 def take_all(channel, queue="q"):
     """The bodies of all ready messages, as words."""
     return " ".join(body.decode() for body in iter(lambda: channel.basic_get(queue, auto_ack=True)[2], None))
+
+
+def acknowledge_late(node, owner):
+    """A worker on `node` has spare prefetch, and finishes three jobs after their timeout. `owner` runs the queue `q`."""
+    channel = node.channel()
+    submit(channel, "a b c")
+    worker = Inbox(channel, "q", consumer_tag="slow-worker", arguments={"x-consumer-timeout": 100})
+    until(lambda: owner.queue("q")["message_stats"]["timed_out"] == 3, "the timeouts")
+    until(lambda: any("timed out" in line and "slow-worker" in line for line in owner.log.splitlines()), "the log line")
+    submit(channel, "next")
+    for tag in (1, 2, 3):
+        assert worker.settled() == [b"a", b"b", b"c"]
+        channel.basic_ack(tag)
+    assert worker.wait(4)[3] == b"next"
+    channel.basic_ack(4)
+    until(lambda: owner.queue("q")["message_stats"]["ack"] == 4, "the acknowledgements")
 
 
 def replace_job_by_successor(node, how):

@@ -3,7 +3,7 @@
 import pytest
 
 from protocols.stomp.wire import VERSIONS
-from support.steps import depth, get_bodies, get_one, is_empty
+from support.steps import depth, get_bodies, get_one, is_empty, wait_depth
 from support.waiting import until
 
 BODIES = [b"0", b"1", b"2", b"3"]
@@ -122,3 +122,13 @@ def test_a_message_can_be_acknowledged_again_after_an_abort(client, channel, nam
     client.request("BEGIN", T).post("ACK", {"id": last.headers["ack"], **T}).request("ABORT", T)
     client.settle("ACK", last).disconnect()
     assert_remaining(channel, name, [])
+
+
+@pytest.mark.fairlead_only
+def test_a_late_ack_removes_the_requeued_message(client, channel, name):
+    channel.queue_declare(name, durable=True, arguments={"x-consumer-timeout": 100, "x-consumer-timeout-action": "requeue"})
+    queue = f"/amq/queue/{name}"
+    client.send(queue, b"job").subscribe(queue, {"ack": "client-individual"})
+    late = client.message()
+    wait_depth(channel, name, 1)
+    assert client.send(queue, b"next").settle("ACK", late).bodies(1) == [b"next"]

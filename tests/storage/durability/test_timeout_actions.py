@@ -1,10 +1,15 @@
 """What happens when a delivery is not acknowledged in time."""
 
+import subprocess
+
 import pytest
 
-from support.jobs import declare, submit, take_all
+from support.client import Client
+from support.delays import send
+from support.jobs import acknowledge_late, declare, submit, take_all
+from support.node import binary
 from support.steps import Inbox, channel_refused, closed_later, consumers, depth, get_one
-from support.waiting import pump_until
+from support.waiting import pump_until, until
 
 
 def test_requeue_returns_the_late_message_and_keeps_its_place_in_the_prefetch(node):
@@ -19,6 +24,28 @@ def test_requeue_returns_the_late_message_and_keeps_its_place_in_the_prefetch(no
     assert hanging.wait(2) == [b"late", b"next"]
 
 
+@pytest.mark.parametrize("settings", [{}, {"requeue_position": "tail"}, {"delayed_retry_min": 3_600_000}, {"fair_key": "tenant"}], ids=str)
+def test_jobs_that_are_acknowledged_late_run_once(node, settings):
+    declare(node, consumer_timeout_action="requeue", **settings)
+    acknowledge_late(node, node)
+    node.terminate()
+    assert [node.start().queue("q")[count] for count in ("messages", "messages_delayed")] == [0, 0]
+
+
+@pytest.mark.long
+def test_timeouts_and_dropped_retries_are_described_and_have_findings(node):
+    channel = declare(node, message_deduplication=True, consumer_timeout_action="requeue")
+    send(channel, "q", "attempt 1", headers={"x-deduplication-header": "job"})
+    Inbox(channel, "q", arguments={"x-consumer-timeout": 100}).wait(1)
+    get_one(node.channel(), "q", auto_ack=False)
+    for body in ("attempt 1", "attempt 2"):
+        send(channel, "q", body, headers={"x-deduplication-header": "job"})
+    until(lambda: {it["code"] for it in Client(node).get("findings")} == {"acknowledgement_timeouts", "retries_dropped"}, pause=0.2)
+    described = subprocess.check_output([binary(), "ctl", "--url", node.http, "--user", "guest:guest", "queues", "describe", "q"], text=True)
+    assert "2 (probably retries: 1)" in described
+    assert "1 (late acknowledgements ignored: 0)" in described
+
+
 def test_a_late_acknowledgement_does_not_settle_the_next_delivery_of_the_message(node):
     channel = declare(node, consumer_timeout_action="requeue")
     submit(channel, "job")
@@ -30,6 +57,8 @@ def test_a_late_acknowledgement_does_not_settle_the_next_delivery_of_the_message
     channel.close()
     other.close()
     assert take_all(node.channel()) == "job"
+    assert node.queue("q")["message_stats"]["ack_ignored"] == 1
+    until(lambda: "late acknowledgement ignored" in node.log)
 
 
 def test_cancel_ends_only_the_late_consumer(make_node):
@@ -39,9 +68,10 @@ def test_cancel_ends_only_the_late_consumer(make_node):
     submit(channel, "a b")
     late, other = Inbox(channel, "q"), Inbox(channel, "other")
     pump_until(channel.connection, lambda: late.cancelled)
-    channel.basic_ack(2, multiple=True)
+    channel.basic_ack(1)
     submit(channel, "c", queue="other")
-    assert (other.wait(1), consumers(channel, "q"), take_all(channel)) == ([b"c"], 0, "a b")
+    assert (other.wait(1), consumers(channel, "q"), take_all(channel)) == ([b"c"], 0, "b")
+    assert node.queue("q")["message_stats"]["timed_out"] > 0
 
 
 def test_a_late_acknowledgement_fails_its_transaction(node):
@@ -63,6 +93,7 @@ def test_a_consumers_own_timeout_replaces_that_of_the_queue(node):
     submit(channel, "job")
     Inbox(channel, "q", arguments={"x-consumer-timeout": 100})
     closed_later(channel, 406)
+    until(lambda: node.queue("q")["message_stats"]["timed_out"] == 1)
     with pytest.raises(Exception, match="expected a number of milliseconds"):
         Inbox(node.channel(), "q", arguments={"x-consumer-timeout": -1})
 

@@ -21,20 +21,16 @@ pub struct Unsettled {
 }
 
 impl Unsettled {
-    /// The sequence of a delivery whose message was requeued after a timeout. It has the mark of a browser's delivery, so
-    /// settling it only returns credit.
-    pub const REVOKED: Sequence = Sequence(1 << 63);
-
     /// Whether the message was requeued after a timeout.
     #[must_use]
     pub fn is_revoked(&self) -> bool {
-        self.sequence == Unsettled::REVOKED
+        self.sequence.is_revoked()
     }
 
-    /// The message of this delivery without its consumer. Settling that returns no credit.
+    /// This delivery after its message was requeued because of a timeout.
     #[must_use]
-    pub fn without_credit(self) -> Unsettled {
-        Unsettled { consumer: None, ..self }
+    pub fn revoked(self) -> Unsettled {
+        Unsettled { sequence: self.sequence.revoked(), ..self }
     }
 }
 
@@ -138,14 +134,14 @@ impl UnsettledDeliveries {
         Some(taken)
     }
 
-    /// Marks a delivery as [revoked](Unsettled::REVOKED), so that the client can still settle its tag. Unless it
-    /// `holds_credit`, that has no effect.
+    /// Marks a delivery as [revoked](Sequence::revoked), so that the client can still settle its tag. Unless it
+    /// `holds_credit`, that returns no credit.
     pub fn revoke(&mut self, tag: u64, holds_credit: bool) {
         let index = self.index_behind(tag).checked_sub(1);
         let tagged =
             index.and_then(|index| self.deliveries.get_mut(index)).filter(|tagged| tagged.tag == tag);
         if let Some(delivery) = tagged.and_then(|tagged| tagged.delivery.as_mut()) {
-            delivery.sequence = Unsettled::REVOKED;
+            delivery.sequence = delivery.sequence.revoked();
             delivery.consumer = delivery.consumer.filter(|_| holds_credit);
         }
     }

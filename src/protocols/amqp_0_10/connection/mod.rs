@@ -54,7 +54,7 @@ use fairlead_adapter::Timers;
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::output::Output;
-use fairlead_kernel::session::{OwnedPublish, Request, SessionEnd, Transport};
+use fairlead_kernel::session::{Outcome, OwnedPublish, Request, SessionEnd, Transport};
 use replies::PendingReply;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -231,12 +231,10 @@ impl Connection {
 }
 
 /// Whether a request cannot wait for the publishes that were read with it. Settlements and grants of credit
-/// can, except the requeue after a timeout, which names no consumer and follows no read.
+/// can, except the requeue after a timeout, which follows no read.
 fn is_urgent(request: &Request) -> bool {
     match request {
-        Request::Settle { deliveries, .. } => {
-            deliveries.first().is_some_and(|first| first.consumer.is_none())
-        }
+        Request::Settle { outcome, .. } => *outcome == Outcome::TimedOut,
         other => !matches!(other, Request::Grant { .. }),
     }
 }

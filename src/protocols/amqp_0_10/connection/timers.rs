@@ -6,7 +6,7 @@ use crate::session::Session;
 use crate::spec::connection::Heartbeat;
 use fairlead_adapter::{Adapter, Timers};
 use fairlead_kernel::ids::Time;
-use fairlead_kernel::session::{Outcome, Overdue, SettlementBounds, Timeouts, Unsettled};
+use fairlead_kernel::session::{Outcome, Overdue, SettlementBounds, Timeouts};
 use fairlead_kernel::settings::TimeoutAction;
 use std::time::Duration;
 
@@ -59,13 +59,17 @@ impl Connection {
     fn handle_overdue(&mut self, channel: u16, overdue: &[Overdue], now: Time) {
         // The protocol cannot tell a client that its subscription was cancelled, so the session ends instead.
         if let Some(late) = overdue.iter().find(|late| late.action != TimeoutAction::Requeue) {
+            let revoked = overdue.iter().map(|late| late.delivery.revoked()).collect();
+            self.settle(channel, Outcome::TimedOut, revoked);
             return self.settlement_timed_out(channel, late.limit.milliseconds, now);
         }
         let Some(session) = self.sessions.get_mut(&channel) else { return };
         for late in overdue {
-            session.outgoing.visit_number(late.tag, |_, transfer| transfer.sequence = Unsettled::REVOKED);
+            session
+                .outgoing
+                .visit_number(late.tag, |_, transfer| transfer.sequence = transfer.sequence.revoked());
         }
-        let deliveries = overdue.iter().map(|late| late.delivery.without_credit()).collect();
-        self.settle(channel, Outcome::Released { delivered: true }, deliveries);
+        let deliveries = overdue.iter().map(|late| late.delivery).collect();
+        self.settle(channel, Outcome::TimedOut, deliveries);
     }
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 /// How soon to check again if a queue's own timeout replaces the broker's.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The outcome of an overdue delivery.
+/// The outcome of a cancelled consumer's overdue delivery.
 const FAILED: Outcome = Outcome::Released { delivered: true };
 
 /// When something sent at `left` has waited for `timeout`; zero is no limit.
@@ -109,25 +109,29 @@ impl Connection {
             TimeoutAction::Requeue => is_hoarding,
         };
         if let Some(late) = overdue.iter().find(closes) {
+            let revoked = overdue.iter().map(|late| late.delivery.revoked()).collect();
+            self.requeue(session, Outcome::TimedOut, revoked);
             return self.settlement_timed_out(number, late.limit, now);
         }
-        let (mut deliveries, mut cancelled) = (Vec::new(), BTreeMap::<ConsumerId, Vec<u64>>::new());
+        let (mut deliveries, mut cancelled) = (Vec::new(), BTreeMap::<ConsumerId, Vec<&Overdue>>::new());
         for late in overdue {
             match late.delivery.consumer.filter(|id| channel.consumers.get(*id).is_some()) {
                 Some(consumer) if late.action == TimeoutAction::Cancel => {
-                    cancelled.entry(consumer).or_default().push(late.tag)
+                    cancelled.entry(consumer).or_default().push(late)
                 }
                 _ => {
                     channel.unsettled.revoke(late.tag, true);
-                    deliveries.push(late.delivery.without_credit());
+                    deliveries.push(late.delivery);
                 }
             }
         }
-        self.requeue(session, FAILED, deliveries);
+        self.requeue(session, Outcome::TimedOut, deliveries);
         // Replies are matched by their order, and this one could overtake that of an earlier request.
         if !self.pending_replies.iter().any(|pending| pending.session == session)
             && let Some((consumer, overdue)) = cancelled.pop_first()
         {
+            let (overdue, revoked) = overdue.iter().map(|late| (late.tag, late.delivery.revoked())).unzip();
+            self.requeue(session, Outcome::TimedOut, revoked);
             self.ask(session, Request::Unsubscribe { consumer }, 0, OnReply::TimedOut { consumer, overdue });
         }
     }

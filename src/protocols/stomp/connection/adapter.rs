@@ -68,12 +68,9 @@ impl Connection {
             {
                 if late.action == TimeoutAction::Requeue {
                     subscription.unsettled.revoke(late.tag, true);
-                    self.state.requests.settle(
-                        SESSION,
-                        Outcome::Released { delivered: true },
-                        late.delivery.without_credit(),
-                    );
+                    self.state.requests.settle(SESSION, Outcome::TimedOut, late.delivery);
                 } else {
+                    self.state.requests.settle(SESSION, Outcome::TimedOut, late.delivery.revoked());
                     exceeded = Some(late.limit.milliseconds);
                 }
             }

@@ -37,3 +37,15 @@ def test_a_late_message_is_requeued_and_its_link_stays_open(peer, declare, name)
     transaction.settle(late)
     assert transaction.discharge(False) == "amqp:transaction:rollback"
     assert slow.link.state & Endpoint.REMOTE_ACTIVE
+
+
+def test_a_late_acceptance_removes_the_waiting_message(peer, declare, name):
+    queue = declare(name, consumer_timeout_action="requeue")
+    peer.publish(queue, "job")
+    slow = peer.receiver(queue, link={"properties": {symbol("x-consumer-timeout"): 100}})
+    [late] = slow.drain()
+    peer.receiver(queue, credit=1).receive().release()
+    peer.publish(queue, "next")
+    assert slow.drain() == []
+    late.accept()
+    assert [it.message.body for it in slow.drain()] == ["next"]

@@ -69,7 +69,9 @@ impl Client {
             let Some(place) = nodes.home_of(delivery.queue) else { return true };
             let (sequence, tag) = delivery.sequence.split_tag();
             delivery.sequence = sequence;
-            let is_current = is_browsed(sequence) || tag == generations.get(&place).copied().unwrap_or(0);
+            // A late acknowledgement can remove a message, so it must not reach another link either.
+            let only_returns_credit = is_browsed(sequence) && sequence.revoked_entry().is_none();
+            let is_current = only_returns_credit || tag == generations.get(&place).copied().unwrap_or(0);
             stale = stale.or((!is_current).then_some(place));
             is_current
         });

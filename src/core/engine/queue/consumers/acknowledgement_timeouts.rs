@@ -3,6 +3,7 @@
 //! They are updated whenever a queue is created, changed or deleted. Adapters read them when they check for
 //! overdue deliveries. If no queue has a timeout, the check costs an adapter one load per iteration.
 
+use crate::runtime::LogLimit;
 use fairlead_kernel::QueueId;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::settings::{Limits, TimeoutAction};
@@ -22,6 +23,8 @@ pub(crate) struct AcknowledgementTimeouts {
     shortest: AtomicU64,
     /// Whether [`QueueTimeouts::freeing_ids`] has a queue.
     any_frees_ids: AtomicBool,
+    /// Limits the log lines about timeouts and ignored acknowledgements.
+    pub(crate) lines: LogLimit,
 }
 
 #[derive(Debug, Default)]
@@ -40,6 +43,7 @@ impl Default for AcknowledgementTimeouts {
             queues: Mutex::default(),
             shortest: AtomicU64::new(NONE),
             any_frees_ids: AtomicBool::new(false),
+            lines: LogLimit::default(),
         }
     }
 }

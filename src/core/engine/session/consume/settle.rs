@@ -9,7 +9,7 @@ use crate::session::table::SessionTable;
 use crate::transaction::{FAILED, QueueSettlements, SettlementsByQueue};
 use fairlead_kernel::queue::Modification;
 use fairlead_kernel::session::{Outcome, Unsettled};
-use fairlead_kernel::{QueueId, SessionId, Time};
+use fairlead_kernel::{ConsumerId, QueueId, SessionId, Time};
 use std::sync::Arc;
 
 /// Applies the settlements of one connection.
@@ -36,6 +36,9 @@ impl<'a> Settler<'a> {
         mut deliveries: Vec<Unsettled>,
         now: Time,
     ) {
+        if outcome == Outcome::TimedOut {
+            return self.time_out(&mut deliveries, now);
+        }
         let held = count_consumed(&deliveries);
         match self.sessions.branch_of(session).filter(|_| outcome == Outcome::Accepted) {
             None => self.settle_all(outcome, &mut deliveries, now),
@@ -57,15 +60,49 @@ impl<'a> Settler<'a> {
     /// Settles deliveries of any sessions. The caller updates the session windows.
     pub(crate) fn settle_all(&self, outcome: Outcome, deliveries: &mut [Unsettled], now: Time) {
         self.caller.services.counters().add(Counter::for_outcome(outcome), deliveries.len() as u64);
-        self.for_each_queue(deliveries, |cell, of_queue| {
-            let delivered = self.subscriptions.with_slots(of_queue);
-            // A deleted queue has nothing left to settle.
-            let _ = self
-                .caller
-                .services
-                .queues()
-                .step(&cell, now, |q| q.queue.settle(&delivered, outcome, &mut q.turn));
+        self.for_each_queue(deliveries, |cell, of_queue| self.settle_in(&cell, outcome, of_queue, now));
+    }
+
+    #[inline]
+    fn settle_in(&self, cell: &Arc<QueueCell>, outcome: Outcome, deliveries: &[Unsettled], now: Time) {
+        let delivered = self.subscriptions.with_slots(deliveries);
+        let count =
+            |q: &LockedQueue<'_>| q.queue.seldom_counters().map_or(0, |it| it.ignored_acknowledgements);
+        let ignored = self.caller.services.queues().step(cell, now, |q| {
+            let before = count(q);
+            q.queue.settle(&delivered, outcome, &mut q.turn).map(|()| count(q) - before)
         });
+        // A deleted queue has nothing left to settle.
+        if let Ok(ignored @ 1..) = ignored {
+            let consumer = deliveries.iter().find(|it| it.is_revoked()).and_then(|it| it.consumer);
+            let text = "late acknowledgement ignored: the message was delivered again, or has left the queue";
+            self.warn(cell, consumer, ignored, text, now);
+        }
+    }
+
+    /// Takes overdue deliveries back. They keep their places in the session's window until the client settles them.
+    #[cold]
+    fn time_out(&self, deliveries: &mut [Unsettled], now: Time) {
+        let requeued = deliveries.iter().filter(|delivery| !delivery.is_revoked()).count();
+        self.caller.services.counters().add(Counter::for_outcome(Outcome::TimedOut), requeued as u64);
+        self.for_each_queue(deliveries, |cell, of_queue| {
+            self.settle_in(&cell, Outcome::TimedOut, of_queue, now);
+            for batch in of_queue.chunk_by(|left, right| left.consumer == right.consumer) {
+                let text = "acknowledgement timed out; raise consumer-timeout, or lower the prefetch";
+                self.warn(&cell, batch[0].consumer, batch.len() as u64, text, now);
+            }
+        });
+    }
+
+    /// Logs a problem with some of a consumer's messages.
+    #[cold]
+    fn warn(&self, cell: &QueueCell, consumer: Option<ConsumerId>, messages: u64, text: &str, now: Time) {
+        let lines = &self.caller.services.queues().acknowledgement_timeouts().lines;
+        let Some(withheld) = lines.pass(now) else { return };
+        let (queue, vhost, actor) = (&*cell.name, &**cell.host.name(), self.caller.actor());
+        let consumer = consumer.and_then(|id| self.subscriptions.get(id)).map(|it| &*it.settings.tag);
+        let (peer, user) = actor.as_ref().map(|it| (tracing::field::display(it.peer), &*it.user)).unzip();
+        tracing::warn!(queue, vhost, consumer, peer, user, messages, withheld, "{text}");
     }
 
     /// Settles deliveries of a session as modified.

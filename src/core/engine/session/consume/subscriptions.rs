@@ -298,6 +298,8 @@ impl Subscriptions {
     #[inline]
     pub(crate) fn count_settlements(&mut self, request: &Request, now: Time) {
         match request {
+            // The consumer has yet to settle these.
+            Request::Settle { outcome: Outcome::TimedOut, .. } => {}
             Request::Settle { outcome, deliveries } => self.count_settled(*outcome, deliveries, now),
             Request::Commit { settlements } => {
                 settlements

@@ -95,7 +95,10 @@ fn only_the_overdue_delivery_fails_and_the_default_outcome_is_ignored() {
     client.attach_receiver(Attach::default(), Some(Encoded(&Accepted {}.to_bytes()))).receive(2);
     // The time starts at the first check, which comes after 100 ms.
     client.at(2099).expect(&[], &[]);
-    client.at(2100).expect(&["detach precondition-failed"], &["unsubscribe", "Failed [0]", "Returned [1]"]);
+    client.at(2100).expect(
+        &["detach precondition-failed"],
+        &["TimedOut [0]", "unsubscribe", "Failed [0]", "Returned [1]"],
+    );
 }
 
 #[test]
@@ -103,7 +106,7 @@ fn the_timeout_of_a_prefetched_delivery_starts_when_it_is_the_oldest() {
     let mut client = TestClient::receiving(2);
     client.queue_timeout = Some(2000);
     client.at(1950).accept(0, 0).at(4099).expect(&[], &["Accepted [0]"]);
-    client.at(4100).expect(&["detach precondition-failed"], &["unsubscribe", "Failed [1]"]);
+    client.at(4100).expect(&["detach precondition-failed"], &["TimedOut [1]", "unsubscribe", "Failed [1]"]);
 }
 
 #[test]
@@ -111,7 +114,7 @@ fn a_timeout_that_is_set_later_applies_to_earlier_deliveries() {
     let mut client = TestClient::receiving(1);
     client.at(30_000).expect(&[], &[]);
     client.queue_timeout = Some(2000);
-    client.at(63_000).expect(&["detach precondition-failed"], &["unsubscribe", "Failed [0]"]);
+    client.at(63_000).expect(&["detach precondition-failed"], &["TimedOut [0]", "unsubscribe", "Failed [0]"]);
 }
 
 #[test]

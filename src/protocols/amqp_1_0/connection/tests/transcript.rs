@@ -92,5 +92,5 @@ fn describe_settlement(outcome: Outcome, deliveries: &[Unsettled]) -> String {
 }
 
 fn sequences(deliveries: &[Unsettled]) -> Vec<u64> {
-    deliveries.iter().map(|delivery| delivery.sequence.0).collect()
+    deliveries.iter().map(|it| it.sequence.revoked_entry().unwrap_or(it.sequence).0).collect()
 }

@@ -246,10 +246,11 @@ impl Outgoing {
         cx: &mut Context,
     ) -> Result<(), Fault> {
         let transaction = cx.transactions.get(id)?;
-        let (mut next, mut missing) = (*tags.start(), Vec::new());
+        let (mut next, mut missing, mut is_late) = (*tags.start(), Vec::new(), false);
         self.unsettled.take_range(tags.clone(), |tag, delivery| {
             missing.extend((next < tag).then_some(next..=tag - 1));
             next = tag + 1;
+            is_late |= delivery.is_revoked();
             transaction.retire(channel, Retired { tag, delivery, outcome, is_settled });
             true
         });
@@ -257,7 +258,7 @@ impl Outgoing {
         if is_settled && !missing.is_empty() {
             cx.transactions.mark_settled(channel, tags.clone());
         }
-        let problem = if missing.iter().any(|gap| self.revoked.overlaps(gap)) {
+        let problem = if is_late || missing.iter().any(|gap| self.revoked.overlaps(gap)) {
             "a delivery was settled after the broker had taken it back; expected the settlement before its timeout and before the end of its link"
         } else if !missing.is_empty()
             && cx.transactions.retired_by_others(id, channel).any(|tag| tags.contains(&tag))
@@ -379,6 +380,8 @@ impl Outgoing {
                     _ if started.is_some_and(|(envelope, _)| envelope.id == delivery_id(tag)) => {
                         unsent.push(delivery)
                     }
+                    // Its message is requeued already, and the client has not said that it is processed.
+                    _ if delivery.is_revoked() => {}
                     Some(Outcome::Accepted) => accepted.push(delivery),
                     Some(Outcome::Rejected) => rejected.push(delivery),
                     // A failed delivery can get a new sequence, and with it another origin id.
@@ -387,7 +390,7 @@ impl Outgoing {
                     _ => sent.push(delivery),
                 }
                 // An accepted message does not come again, so a failed commit would lose the result of its processing.
-                if link.default_outcome != Some(Outcome::Accepted) {
+                if link.default_outcome != Some(Outcome::Accepted) || delivery.is_revoked() {
                     self.revoked.insert(tag);
                 }
                 true

@@ -4,7 +4,7 @@
 //! long. The periodic check notices that, which keeps all work out of the path of a message. With the action `requeue`,
 //! the time starts when the delivery is sent, as in the other protocols.
 
-use super::{FAILED, Outgoing};
+use super::Outgoing;
 use crate::context::Context;
 use crate::error::Fault;
 use crate::session::Action;
@@ -40,6 +40,9 @@ impl Outgoing {
                 && !link.is_stopped
                 && bounds.action(delivery.queue) != TimeoutAction::Requeue
             {
+                if link.overdue.is_none() {
+                    cx.requests.settle(session_of(channel), Outcome::TimedOut, vec![delivery.revoked()]);
+                }
                 // A default outcome of `accepted` or `rejected` would remove messages that were never processed.
                 (link.overdue, link.default_outcome) = (Some(tag), None);
                 cx.schedule(channel, Action::FailLink(link.handle, Fault::settlement_timeout(timeout)));
@@ -62,22 +65,22 @@ impl Outgoing {
         let waiting =
             self.unsettled.tagged().map(|(tag, delivery, sent)| (tag, delivery, sent.max(unread_until)));
         let overdue = timeouts.overdue(waiting, |id| self.links.get(&id)?.timeout, cx.timers.now());
-        let mut requeued = Vec::new();
+        let (mut timed_out, mut bridged) = (Vec::new(), Vec::new());
         for late in overdue.into_iter().filter(|late| late.action == TimeoutAction::Requeue) {
             let Some(link) = late.delivery.consumer.and_then(|id| self.links.get_mut(&id)) else { continue };
-            self.unsettled.take(late.tag);
-            self.revoked.insert(late.tag);
-            link.unsettled -= 1;
-            // A failed delivery can get a new sequence, and with it another origin id.
-            let outcome = if link.has_origin_ids { Outcome::Returned } else { FAILED };
-            requeued.push((outcome, late.delivery));
+            if link.has_origin_ids {
+                // A failed delivery can get a new sequence, and with it another origin id.
+                self.unsettled.take(late.tag);
+                self.revoked.insert(late.tag);
+                link.unsettled -= 1;
+                bridged.push(late.delivery);
+                timed_out.push(late.delivery.revoked());
+            } else {
+                self.unsettled.revoke(late.tag, true);
+                timed_out.push(late.delivery);
+            }
         }
-        for batch in requeued.chunk_by(|left, right| left.0 == right.0) {
-            cx.requests.settle(
-                session_of(channel),
-                batch[0].0,
-                batch.iter().map(|(_, delivery)| *delivery).collect(),
-            );
-        }
+        cx.requests.settle(session_of(channel), Outcome::TimedOut, timed_out);
+        cx.requests.settle(session_of(channel), Outcome::Returned, bridged);
     }
 }
