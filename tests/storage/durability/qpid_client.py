@@ -81,7 +81,13 @@ class Client(object):
         session.message_flow(destination="d", unit=session.credit_unit.message, value=1)
         session.message_flow(destination="d", unit=session.credit_unit.byte, value=0xFFFFFFFF)
         message = session.incoming("d").get(timeout=TIMEOUT)
+        self.held = message.id
         return bool(message.get("delivery_properties").redelivered)
+
+    def accept_held(self):
+        session = self.session("worker")
+        session.message_accept(RangedSet(self.held))
+        session.sync(timeout=TIMEOUT)
 
     def leave(self):
         """Closes all in order."""

@@ -106,3 +106,13 @@ def test_an_amqp_0_10_session_outlives_a_requeue(node, qpid):
     assert get_one(channel, "q")[2] == b"job"
     client.put("worker", "q", "alive")
     assert take_all(channel) == "alive"
+
+
+@pytest.mark.extended
+def test_a_late_accept_of_amqp_0_10_removes_the_message(node, qpid):
+    channel, client = declare(node, consumer_timeout=100, consumer_timeout_action="requeue"), qpid(node)
+    submit(channel, "job")
+    client.hold("q")
+    until(lambda: depth(channel, "q") == 1)
+    client.accept_held()
+    until(lambda: depth(channel, "q") == 0)

@@ -4,10 +4,11 @@
 use crate::administration::{BRIDGE_TOPICS, Command};
 use crate::model::AdministeredChange;
 use fairlead_auth::HashAlgorithm;
+use fairlead_kernel::Sequence;
 use fairlead_kernel::delay::{DELAY_KEYS, LIMIT_COUNTS};
 use fairlead_kernel::delivery_limits::{DELIVERY_KEYS, MAX_UNACKED_PER_KEY};
 use fairlead_kernel::refusal::Unavailable;
-use fairlead_kernel::session::{Outcome, Request};
+use fairlead_kernel::session::{Outcome, Request, Unsettled};
 use fairlead_kernel::settings::deduplication::DEDUPLICATION_KEYS;
 use fairlead_kernel::settings::{
     ConsumerSettings, Destination, ExchangeKind, Limits, Order, QueueKind, ROUTING_KEY, TIMEOUT_ACTION,
@@ -111,6 +112,28 @@ fn observers_unavailable() -> Unavailable {
     Unavailable::Format(format!("the binding argument '{OBSERVE_ARGUMENT}'"))
 }
 
+/// Before format 16, a timeout is a failed delivery that returns no credit, and a revoked delivery names no entry.
+fn fit_timeouts(request: &mut Request) {
+    let forget_entries = |deliveries: &mut Vec<Unsettled>| {
+        for revoked in deliveries.iter_mut().filter(|delivery| delivery.is_revoked()) {
+            revoked.sequence = Sequence::REVOKED_WITHOUT_ENTRY;
+        }
+    };
+    match request {
+        Request::Settle { outcome: outcome @ Outcome::TimedOut, deliveries } => {
+            *outcome = Outcome::Released { delivered: true };
+            deliveries.retain(|delivery| !delivery.is_revoked());
+            deliveries.iter_mut().for_each(|delivery| delivery.consumer = None);
+        }
+        Request::Settle { deliveries, .. }
+        | Request::Modify { deliveries, .. }
+        | Request::KeepDeliveries { deliveries }
+        | Request::CloseSession { unsettled: deliveries, .. } => forget_entries(deliveries),
+        Request::Commit { settlements } => settlements.iter_mut().for_each(|(_, it)| forget_entries(it)),
+        _ => {}
+    }
+}
+
 /// The format of a cluster at one moment.
 #[derive(Clone, Copy)]
 pub(crate) struct Format(pub(crate) u32);
@@ -155,7 +178,8 @@ impl Format {
             .map_or(Ok(()), |name| Err(Unavailable::Format(format!("the setting '{name}'"))))
     }
 
-    /// Replaces the parts of a request that older nodes do not know. The effect is the same, apart from retry delays.
+    /// Replaces the parts of a request that older nodes do not know. The effect is the same, apart from retry delays
+    /// and late acknowledgements.
     pub(crate) fn fit_request(&self, mut request: Request) -> Request {
         let is_below = |format| self.0 < format;
         let fit = |outcome: &mut Outcome| match outcome {
@@ -163,6 +187,9 @@ impl Format {
             Outcome::Requeued if is_below(TENTH_FORMAT) => *outcome = Outcome::Returned,
             _ => {}
         };
+        if is_below(SIXTEENTH_FORMAT) {
+            fit_timeouts(&mut request);
+        }
         match &mut request {
             Request::Settle { outcome, .. } => fit(outcome),
             Request::Modify { due, .. } if is_below(TENTH_FORMAT) => *due = None,
@@ -273,5 +300,31 @@ impl Format {
             }
             _ => true,
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use fairlead_kernel::{ConsumerId, QueueId};
+
+    #[test]
+    fn older_nodes_get_timeouts_and_late_acknowledgements_in_their_own_form() {
+        let held = Unsettled { queue: QueueId(1), sequence: Sequence(7), consumer: Some(ConsumerId(2)) };
+        let settle = |outcome, deliveries| Request::Settle { outcome, deliveries };
+        let failed = Outcome::Released { delivered: true };
+        for (new, old) in [
+            (
+                settle(Outcome::TimedOut, vec![held, held.revoked()]),
+                settle(failed, vec![Unsettled { consumer: None, ..held }]),
+            ),
+            (
+                settle(Outcome::Accepted, vec![held, held.revoked()]),
+                settle(Outcome::Accepted, vec![held, Unsettled { sequence: Sequence(1 << 63), ..held }]),
+            ),
+        ] {
+            assert_eq!(Format(SIXTEENTH_FORMAT).fit_request(new.clone()), new);
+            assert_eq!(Format(FIFTEENTH_FORMAT).fit_request(new), old);
+        }
     }
 }

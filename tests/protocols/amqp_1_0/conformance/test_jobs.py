@@ -3,7 +3,7 @@
 import socket
 import uuid
 
-from proton import Endpoint, Message, symbol, ulong
+from proton import Delivery, Endpoint, Message, symbol, ulong
 
 from protocols.amqp_1_0.peer import Transaction
 
@@ -44,7 +44,7 @@ def test_a_late_acceptance_removes_the_waiting_message(peer, declare, name):
     peer.publish(queue, "job")
     slow = peer.receiver(queue, link={"properties": {symbol("x-consumer-timeout"): 100}})
     [late] = slow.drain()
-    peer.receiver(queue, credit=1).receive().release()
+    peer.receiver(queue, credit=1).receive().settle(Delivery.RELEASED)
     peer.publish(queue, "next")
     assert slow.drain() == []
     late.accept()
