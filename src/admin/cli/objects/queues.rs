@@ -259,6 +259,9 @@ impl Message {
             "routing_key": key, "properties": properties, "payload": payload, "payload_encoding": "base64",
         });
         let answer = call.api.post(&format!("{}/publish", exchange.path(Kind::Exchanges)), &body)?;
+        if answer["duplicate"] == true {
+            return Ok(call.done(&answer, "a queue has dropped the message as a duplicate"));
+        }
         if answer["routed"] == true {
             return Ok(call.done(&answer, "published"));
         }
