@@ -29,6 +29,8 @@ def test_an_operator_lists_the_keys_and_purges_one(node, how):
     listed = [(it["key"], it["exact"], it["messages_ready"]) for it in api.get(KEYS)["keys"]]
     assert listed == [("a", True, 3), ("b", True, 2), ("", True, 1), ("x" * 1024, False, 1), (None, False, 1)]
     assert ctl(node, "keys", "q", "--count", "1").splitlines()[1].split()[:2] == ["a", "3"]
+    for key, count in (("a", "3"), ("7", "at most 1")):
+        assert f"would purge {count} messages" in ctl(node, "purge-key", "q", key, "--dry-run")
     assert "purged 3 messages" in ctl(node, "purge-key", "q", "a")
     assert [api.accepted("DELETE", f"{KEYS}?key={key}")["messages"] for key in ("7", "", "missing")] == [1, 1, 0]
     assert "key is missing" in api.refused(400, "DELETE", KEYS)

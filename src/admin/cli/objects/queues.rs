@@ -53,6 +53,9 @@ pub enum Queues {
         queue: Named,
         /// The key; the empty text stands for messages without the header
         key: String,
+        /// Count the messages, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
     #[command(flatten)]
     Offsets(super::offsets::Offsets),
@@ -172,18 +175,8 @@ impl Queues {
                 }
             }
             Queues::Keys { queue, count } => list_keys(call, queue, *count),
-            Queues::PurgeKey { queue, key } => {
-                let answer =
-                    call.api.delete(&format!("{}/keys?key={}", queue.path(Kind::Queues), segment(key)))?;
-                Ok(call.done(
-                    &answer,
-                    &format!(
-                        "purged {} messages of key {key:?} from {}",
-                        answer["messages"],
-                        queue.words("queue")
-                    ),
-                ))
-            }
+            Queues::PurgeKey { queue, key, dry_run: true } => count_key(call, queue, key),
+            Queues::PurgeKey { queue, key, dry_run: false } => purge_key(call, queue, key),
             Queues::Pause(queue) => set_paused(call, queue, true),
             Queues::Resume(queue) => set_paused(call, queue, false),
             Queues::Purge(it) => call.purge(&it.named.vhost, &it.named.name, &it.confirmation),
@@ -210,6 +203,27 @@ impl Queues {
             Queues::Deliver(selection) => selection.deliver(call),
         }
     }
+}
+
+fn purge_key(call: &Call<'_>, queue: &Named, key: &str) -> Result<String, CtlError> {
+    let answer = call.api.delete(&format!("{}/keys?key={}", queue.path(Kind::Queues), segment(key)))?;
+    let text = format!("purged {} messages of key {key:?} from {}", answer["messages"], queue.words("queue"));
+    Ok(call.done(&answer, &text))
+}
+
+/// Says how many messages a purge would drop. That is an upper bound if the list of keys does not name this one.
+fn count_key(call: &Call<'_>, queue: &Named, key: &str) -> Result<String, CtlError> {
+    let answer = call.api.get(&format!("{}/keys?count=100", queue.path(Kind::Queues)))?;
+    let rows = answer["keys"].as_array().map_or(&[][..], Vec::as_slice);
+    let ready = |row: &serde_json::Value| row["messages_ready"].as_u64().unwrap_or(0);
+    let own = rows.iter().find(|row| row["exact"] == true && row["key"] == key).map(ready);
+    // The key may share a row with others, or be shorter than all that are listed.
+    let last = rows.last().filter(|_| answer["total"].as_u64() > Some(rows.len() as u64));
+    let bound = rows.iter().filter(|row| row["exact"] == false).chain(last).map(ready).max();
+    let (messages, is_exact) = (own.or(bound).unwrap_or(0), own.is_some() || bound.is_none());
+    let (at_most, queue) = (if is_exact { "" } else { "at most " }, queue.words("queue"));
+    let text = format!("would purge {at_most}{messages} messages of key {key:?} from {queue}");
+    Ok(call.done(&json!({ "messages": messages, "exact": is_exact }), &text))
 }
 
 fn list_keys(call: &Call<'_>, queue: &Named, count: u32) -> Result<String, CtlError> {
