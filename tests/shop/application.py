@@ -34,6 +34,12 @@ QUEUES = {
     "carts": (["shop"], "cart.*", {}),
     "reports": (["shop"], "report.*", {"x-queue-type": "quorum", "x-fair-key": "seller", "x-deduplication-window": 3_600_000}),
 }
+INVOICE_ARGUMENTS = {
+    "x-queue-type": "quorum",
+    "x-deduplication-window": 3_600_000,
+    "x-deduplication-header": ["job", "attempt"],
+    "x-consumer-timeout-action": "requeue",
+}
 ROUTES = [
     ("orders", ["order.placed", "order.paid", "order.cancelled"], 2),
     ("payments", ["payment.card", "payment.invoice"], 0),
@@ -48,7 +54,7 @@ class Shop:
 
     def __init__(self, deployment):
         self.deployment, self.ledger, self.seed = deployment, Ledger(), random.random()
-        self.publishers, self.consumers, self.all_services = [], {}, []
+        self.publishers, self.consumers, self.standbys, self.all_services = [], {}, [], []
 
     def open(self):
         """Starts the part of the shop that also runs on RabbitMQ."""
@@ -86,14 +92,18 @@ class Shop:
         self.add_publisher(Pika, "amq.topic", [("supplies", ["supply.sent", "supply.late"], 0)], supplier)
 
     def add_history(self):
-        """Starts the part that needs the newest cluster format: a stream of events, delayed reminders, and the warehouse."""
+        """Starts the part that needs the newest cluster format: a stream of events, delayed reminders, invoices, and the warehouse."""
         with self.client() as client:
             client.channel.queue_declare("events", durable=True, arguments={"x-queue-type": "stream", "x-max-age": "1D"})
             client.channel.queue_bind("events", "shop", "event.*")
             client.channel.queue_declare("reminders", durable=True)
             client.channel.exchange_declare("shop.delayed", "x-delayed-message", durable=True, arguments={"x-delayed-type": "topic"})
             client.channel.queue_bind("reminders", "shop.delayed", "reminder.*")
+            client.channel.queue_declare("invoices", durable=True, arguments=INVOICE_ARGUMENTS)
+            client.channel.queue_bind("invoices", "shop.delayed", "invoices")
         self.add_consumer(Auditor, Pika, "events")
+        # This one has the same name, so it stands by. It takes over whenever the other one stops or reconnects later.
+        self.standbys.append(self.launch(Auditor(self.ledger, self.deployment, Pika, "events")))
         self.add_consumer(Consumer, Proton, "reminders")
         self.add_publisher(Proton, "shop", [("events", ["event.viewed", "event.searched"], 0)])
         self.add_publisher(DelayingPika, "shop.delayed", [("reminders", ["reminder.cart"], 0)])

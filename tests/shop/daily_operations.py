@@ -233,6 +233,42 @@ def share_report_workers(shop):
     shop.drain("reports")
 
 
+def send_an_invoice(shop):
+    """The job is scheduled twice. Its worker publishes two retries as Celery does, and finishes the last one after its timeout."""
+    attempts = [shop.ledger.new("invoices", "invoices") for _ in range(3)]
+    with shop.client() as client:
+
+        def submit(number, exchange):
+            for _ in range(2):
+                client.publish(exchange, attempts[number], headers={"job": attempts[0].id, "attempt": number, "x-delay": 50})
+            shop.ledger.confirm(attempts[number])
+            shop.ledger.discards["duplicate"] += 1
+
+        submit(0, "shop.delayed")
+        client.subscribe("invoices", {"x-consumer-timeout": 200})
+        for number, attempt in enumerate(attempts, 1):
+            # A change of leader may repeat an earlier attempt.
+            while (message := until(client.receive, "the next attempt")) != attempt:
+                assert message in attempts[:number]
+                client.accept()
+            if number < len(attempts):
+                submit(number, "")
+            else:
+                wait_depth(client.channel, "invoices", 1)
+            shop.ledger.process(attempt)
+            client.accept()
+        client.channel.cancel()
+        wait_depth(client.channel, "invoices", 0)
+
+
+def hand_over_the_audit(shop):
+    """Each auditor stops in turn, and the other one continues at the stored offset."""
+    for auditor in (shop.consumers["events"], *shop.standbys):
+        with shop.paused(auditor):
+            shop.ledger.await_traffic(["events"])
+            shop.ledger.balance("events")
+
+
 def replay_events(shop):
     """A new service reads the stream from its beginning. It must find every event that was confirmed so far."""
     missing = {id for id in list(shop.ledger.confirmed) if shop.ledger.queue_of[id] == "events"}
@@ -277,6 +313,8 @@ ALL = [
     reload_configuration,
     pause_and_throttle,
     share_report_workers,
+    send_an_invoice,
+    hand_over_the_audit,
     replay_events,
     scale_order_workers,
     let_an_export_fall_behind,

@@ -44,7 +44,7 @@ def lose_everything_and_restore(shop, before_backup=lambda: None):
     """All disks are lost. The schedule backs up the empty successor before an operator restores the last good backup."""
     deployment, backups = shop.deployment, new_location(shop)
     backlogged = [queue for queue in shop.consumers if queue not in ("supplies", "quotes", "receipts")]
-    with shop.paused(*(shop.consumers[queue] for queue in backlogged)):
+    with shop.paused(*(shop.consumers[queue] for queue in backlogged), *shop.standbys):
         shop.ledger.await_traffic(backlogged, 3)
         with shop.paused(*shop.publishers):
             # The bridge is a publisher too.
