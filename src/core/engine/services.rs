@@ -14,11 +14,8 @@ use arc_swap::Guard;
 use fairlead_kernel::message::HeadReaders;
 use std::sync::{Arc, OnceLock};
 
-/// Describes the bridges of this broker for another node, with or without their statuses.
-pub(crate) type BridgeReporter = Box<dyn Fn(bool) -> Option<String> + Send + Sync>;
-
-/// Answers a request from the HTTP API of another node. Both the request and the response are JSON.
-pub(crate) type ApiResponder = Box<dyn Fn(&str) -> Option<String> + Send + Sync>;
+/// Answers another node in JSON, for a part of the broker outside the engine. It is set when that part starts.
+type Responder<Q> = OnceLock<Box<dyn Fn(&Q) -> Option<String> + Send + Sync>>;
 
 /// Creates the lower components in the order of their dependencies, and gives access to them.
 pub(crate) struct Services {
@@ -31,8 +28,10 @@ pub(crate) struct Services {
     queues: Arc<Queues>,
     coordinator: Coordinator,
     connections: Connections,
-    bridge_reporter: OnceLock<BridgeReporter>,
-    api_responder: OnceLock<ApiResponder>,
+    /// Describes the bridges, with or without their statuses.
+    pub(crate) bridge_reporter: Responder<bool>,
+    /// Answers the HTTP API of another node.
+    pub(crate) api_responder: Responder<str>,
 }
 
 impl std::fmt::Debug for Services {
@@ -69,14 +68,6 @@ impl Services {
             bridge_reporter: OnceLock::new(),
             api_responder: OnceLock::new(),
         }
-    }
-
-    pub(crate) fn api_responder(&self) -> &OnceLock<ApiResponder> {
-        &self.api_responder
-    }
-
-    pub(crate) fn bridge_reporter(&self) -> &OnceLock<BridgeReporter> {
-        &self.bridge_reporter
     }
 
     /// `None` for a broker in memory.

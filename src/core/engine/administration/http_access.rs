@@ -54,6 +54,6 @@ impl Administration {
 
     /// Sets the function that answers the HTTP APIs of other nodes. It must not block. Only the first call has an effect.
     pub fn set_api_responder(&self, respond: impl Fn(&str) -> Option<String> + Send + Sync + 'static) {
-        self.services().api_responder().get_or_init(|| Box::new(respond));
+        self.services().api_responder.get_or_init(|| Box::new(respond));
     }
 }

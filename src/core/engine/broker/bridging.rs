@@ -128,6 +128,6 @@ impl Bridging<'_> {
     /// Sets the function that answers [`ClientQuery::Bridges`](crate::clients::ClientQuery::Bridges). Only the first
     /// call has an effect.
     pub fn set_reporter(&self, report: impl Fn(bool) -> Option<String> + Send + Sync + 'static) {
-        self.0.services.bridge_reporter().get_or_init(|| Box::new(report));
+        self.0.services.bridge_reporter.get_or_init(|| Box::new(move |with_statuses| report(*with_statuses)));
     }
 }

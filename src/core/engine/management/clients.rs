@@ -103,10 +103,10 @@ impl ClientQuery {
                 clients.closed = close(services, reason, is_users);
             }
             ClientQuery::Bridges { with_statuses } => {
-                clients.bridges = services.bridge_reporter().get().and_then(|report| report(*with_statuses));
+                clients.bridges = services.bridge_reporter.get().and_then(|report| report(with_statuses));
             }
             ClientQuery::Api { request, .. } => {
-                clients.api = services.api_responder().get().and_then(|respond| respond(request));
+                clients.api = services.api_responder.get().and_then(|respond| respond(request));
             }
         }
         clients

@@ -1,11 +1,10 @@
 //! Lists the keys of a fair queue, and discards the messages of one, on the node that runs the queue.
 
-use super::operations::Operated;
+use super::action::{Action, Completion, change_queue, immediately};
 use super::selection::LocalOperations;
 use crate::queue::QueueCell;
 use crate::runtime::run_blocking;
 use crate::services::Services;
-use crate::store::with_recorded_position;
 use fairlead_kernel::queue::FairKey;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{Refusal, Sequence};
@@ -41,40 +40,43 @@ pub struct KeyReport {
     pub oldest_seconds: u64,
 }
 
-/// Lists at most `count` keys. This blocks while their names are read from disk.
-pub(crate) fn list(
-    services: &Services,
-    vhost: &str,
-    queue: &str,
-    count: usize,
-) -> Result<KeyReports, Refusal> {
-    let cell = LocalOperations(services).find_source(vhost, queue)?;
-    let keys = cell.with_log(|queue, _| queue.longest_keys(count)).ok_or(Unavailable::Leader)?;
-    let now = services.clock().now().0 / 1_000_000_000;
-    let arrivals = cell.figures.rare().arrivals.lock().clone();
-    let report = |key: &FairKey| {
-        // A key whose oldest message has just left is not worth another attempt.
-        let name = if key.is_shared {
-            None
-        } else {
-            Some(key.name.clone().or_else(|| read_name(services, &cell, key))?)
+/// Lists at most this many keys of the queue with this virtual host and name. It blocks while their names are read.
+pub(crate) struct ListKeys(pub(crate) String, pub(crate) String, pub(crate) usize);
+
+impl Action for ListKeys {
+    type Output = KeyReports;
+
+    fn run(self, services: &Arc<Services>) -> Result<Completion<Self::Output>, Refusal> {
+        let ListKeys(vhost, queue, count) = &self;
+        let cell = LocalOperations(services).find_source(vhost, queue)?;
+        let keys = cell.with_log(|queue, _| queue.longest_keys(*count)).ok_or(Unavailable::Leader)?;
+        let now = services.clock().now().0 / 1_000_000_000;
+        let arrivals = cell.figures.rare().arrivals.lock().clone();
+        let report = |key: &FairKey| {
+            // A key whose oldest message has just left is not worth another attempt.
+            let name = if key.is_shared {
+                None
+            } else {
+                Some(key.name.clone().or_else(|| read_name(services, &cell, key))?)
+            };
+            let arrived = arrivals.iter().find(|(next, _)| key.oldest.sequence < *next);
+            Some(KeyReport {
+                is_exact: name
+                    .as_ref()
+                    .is_some_and(|name| name.len() <= MAX_NAME && str::from_utf8(name).is_ok()),
+                name: name
+                    .map(|name| String::from_utf8_lossy(&name[..name.len().min(MAX_NAME)]).into_owned()),
+                ready: key.ready.messages,
+                ready_bytes: key.ready.bytes,
+                unacknowledged: key.unsettled,
+                oldest_seconds: arrived.map_or(0, |(_, seconds)| now.saturating_sub((*seconds).into())),
+            })
         };
-        let arrived = arrivals.iter().find(|(next, _)| key.oldest.sequence < *next);
-        Some(KeyReport {
-            is_exact: name
-                .as_ref()
-                .is_some_and(|name| name.len() <= MAX_NAME && str::from_utf8(name).is_ok()),
-            name: name.map(|name| String::from_utf8_lossy(&name[..name.len().min(MAX_NAME)]).into_owned()),
-            ready: key.ready.messages,
-            ready_bytes: key.ready.bytes,
-            unacknowledged: key.unsettled,
-            oldest_seconds: arrived.map_or(0, |(_, seconds)| now.saturating_sub((*seconds).into())),
-        })
-    };
-    Ok(KeyReports {
-        total: keys.total,
-        longest: run_blocking(|| keys.longest.iter().filter_map(report).collect()),
-    })
+        Ok(immediately(KeyReports {
+            total: keys.total,
+            longest: run_blocking(|| keys.longest.iter().filter_map(report).collect()),
+        }))
+    }
 }
 
 fn read_name(services: &Services, cell: &Arc<QueueCell>, key: &FairKey) -> Option<Vec<u8>> {
@@ -85,28 +87,25 @@ fn read_name(services: &Services, cell: &Arc<QueueCell>, key: &FairKey) -> Optio
     name
 }
 
-/// Drops the ready messages of a key, except those that arrive meanwhile.
-pub(crate) fn discard(services: &Services, vhost: &str, queue: &str, key: &str) -> Result<Operated, Refusal> {
-    let closing = services.queues().closing().enter();
-    let cell = LocalOperations(services).find_source(vhost, queue)?;
-    if closing.contains(&cell.id()) {
-        return Err(Unavailable::Moving.into());
-    }
-    let (mut from, end, mut messages) =
-        (Some(Sequence(0)), cell.with_log(|queue, _| queue.next_sequence()), 0);
-    let (result, recorded) = run_blocking(|| {
-        with_recorded_position(|| {
+/// Drops the ready messages of a key, except those that arrive meanwhile. The virtual host and the queue come first.
+pub(crate) struct DiscardKey(pub(crate) String, pub(crate) String, pub(crate) String);
+
+impl Action for DiscardKey {
+    type Output = u64;
+
+    fn run(self, services: &Arc<Services>) -> Result<Completion<Self::Output>, Refusal> {
+        let DiscardKey(vhost, queue, key) = &self;
+        change_queue(services, LocalOperations(services).find_queue(vhost, queue)?.id(), |cell| {
+            let end = cell.with_log(|queue, _| queue.next_sequence());
+            let (mut from, mut messages) = (Some(Sequence(0)), 0);
             while let Some(start) = from {
-                let (count, next) = services
-                    .queues()
-                    .step(&cell, services.clock().now(), |q| {
-                        q.queue.purge_key(key.as_bytes(), start..end, &mut q.turn)
-                    })
-                    .map_err(|_| Unavailable::Leader)?;
+                let purged = services.queues().step(cell, services.clock().now(), |q| {
+                    q.queue.purge_key(key.as_bytes(), start..end, &mut q.turn)
+                });
+                let (count, next) = purged.map_err(|_| Unavailable::Leader)?;
                 (messages, from) = (messages + count, next);
             }
-            Ok::<(), Refusal>(())
+            Ok(messages)
         })
-    });
-    result.map(|()| Operated::new(messages, services.store(), recorded))
+    }
 }

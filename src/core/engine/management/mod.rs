@@ -8,10 +8,12 @@
 //! - `discards`: the account of discarded messages
 //! - `index`: fast access to the statistics of many queues
 //! - `details`: details of one virtual host, for AMQP 0-10 management
+//! - `action`: what the actions on a queue of any node have in common
 //! - `operations`, `selection`: operators' actions, such as purging and moving selected messages
 //! - `clients`: lists and closes the connections of a broker, also for other nodes
 //! - `search`: finds messages in a queue without changing it, and discards them
 
+pub(crate) mod action;
 mod ages;
 pub mod clients;
 pub mod details;
@@ -27,4 +29,3 @@ mod selection;
 pub mod streams;
 
 pub(crate) use published::Reports;
-pub(crate) use selection::LocalOperations;

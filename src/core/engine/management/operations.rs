@@ -1,13 +1,14 @@
 //! Operators' actions on a running broker: purging and moving messages, completing branches, closing
 //! connections and taking snapshots.
 
+use crate::management::action::{Action, Completion, Forward, immediately, when_written};
 use crate::management::clients::{ClientQuery, Clients};
 use crate::management::details::GroupDetails;
-use crate::management::fair_keys::{self, KeyReports};
+use crate::management::fair_keys::{DiscardKey, KeyReports, ListKeys};
 use crate::management::search::{Discard, Found, Search};
 use crate::management::selection::LocalOperations;
-use crate::management::streams::{self, StreamRequest};
-use crate::queue::{Owner, Placement, QueueCell};
+use crate::management::streams::{self, AskStream, ReportStream, StreamRequest};
+use crate::queue::{Placement, QueueCell};
 use crate::runtime::BoxFuture;
 use crate::runtime::counters::Counter;
 use crate::services::Services;
@@ -42,44 +43,41 @@ pub struct Operation {
 /// The number of messages that an operation has taken. The result may not be on disk yet.
 pub type Operated = PendingWrite<u64>;
 
-/// Sends operations to the node that stores a queue. Each returns when that node's result is on disk.
-pub(crate) trait RemoteOperations: Send + Sync {
-    fn operate<'a>(
-        &'a self,
-        owner: Owner,
-        queue: &'a QueueCell,
-        operation: &'a Operation,
-    ) -> BoxFuture<'a, Result<u64, Refusal>>;
+/// An operation, after the virtual host and the name of its queue.
+pub(crate) struct Operate(pub(crate) String, pub(crate) String, pub(crate) Operation);
 
-    fn groups<'a>(&'a self, owner: Owner, queue: &'a QueueCell) -> BoxFuture<'a, Option<GroupDetails>>;
+impl Action for Operate {
+    type Output = u64;
 
-    fn fair_keys<'a>(
-        &'a self,
-        owner: Owner,
-        queue: &'a QueueCell,
-        count: usize,
-    ) -> BoxFuture<'a, Result<KeyReports, Refusal>>;
+    fn run(self, services: &Arc<Services>) -> Result<Completion<Self::Output>, Refusal> {
+        LocalOperations(services).operate(&self.0, &self.1, &self.2).map(when_written)
+    }
+}
 
-    fn discard_key<'a>(
-        &'a self,
-        owner: Owner,
-        queue: &'a QueueCell,
-        key: &'a str,
-    ) -> BoxFuture<'a, Result<u64, Refusal>>;
+/// Describes the message groups of the queue with this virtual host and name.
+pub(crate) struct ListGroups(pub(crate) String, pub(crate) String);
 
-    fn stream_report(&self, owner: Owner, queue: QueueId) -> BoxFuture<'_, Result<StreamReport, Refusal>>;
+impl Action for ListGroups {
+    type Output = Option<GroupDetails>;
 
-    fn ask_stream(
-        &self,
-        owner: Owner,
-        queue: QueueId,
-        request: StreamRequest,
-    ) -> BoxFuture<'_, Result<u64, Refusal>>;
+    fn run(self, services: &Arc<Services>) -> Result<Completion<Self::Output>, Refusal> {
+        Ok(immediately(LocalOperations(services).groups(&self.0, &self.1)))
+    }
+}
 
-    fn search(&self, owner: Owner, search: Search) -> BoxFuture<'_, Result<Found, Refusal>>;
-
-    fn discard(&self, owner: Owner, discard: Discard) -> BoxFuture<'_, Result<u64, Refusal>>;
-
+/// Sends operators' requests to other nodes and to groups.
+pub(crate) trait RemoteOperations:
+    Forward<Operate>
+    + Forward<ListGroups>
+    + Forward<ListKeys>
+    + Forward<DiscardKey>
+    + Forward<ReportStream>
+    + Forward<AskStream>
+    + Forward<Box<Search>>
+    + Forward<Box<Discard>>
+    + Send
+    + Sync
+{
     /// See [`Operations::ask_other_nodes`].
     fn ask_other_nodes<'a>(
         &'a self,
@@ -106,8 +104,22 @@ impl Operations {
         Operations { services, remote }
     }
 
-    fn remote(&self) -> Result<&dyn RemoteOperations, Refusal> {
-        self.remote.as_deref().ok_or(Unavailable::NotJoined.into())
+    /// Runs an action here or at the owner of its queue. Even the leader's node calls the group, so that the action
+    /// follows the node's earlier settlements.
+    async fn run<A: Action>(&self, queue: QueueId, action: A) -> Result<A::Output, Refusal>
+    where
+        dyn RemoteOperations: Forward<A>,
+    {
+        match self.services.queues().get(queue).map(|cell| cell.placement()) {
+            Some(Placement::Remote(owner)) => {
+                self.remote.as_ref().ok_or(Unavailable::NotJoined)?.forward(owner, action).await
+            }
+            Some(Placement::Local) | None => action.run(&self.services)?.await,
+        }
+    }
+
+    fn find_queue(&self, vhost: &str, queue: &str) -> Result<Arc<QueueCell>, Refusal> {
+        LocalOperations(&self.services).find_queue(vhost, queue)
     }
 
     /// Purges or moves ready messages of a queue, oldest first. A move ends early if a target rejects a
@@ -121,14 +133,12 @@ impl Operations {
         queue: &str,
         operation: &Operation,
     ) -> Result<Operated, Refusal> {
-        let local = LocalOperations(&self.services);
-        let cell = local.find_queue(vhost, queue)?;
-        match cell.placement() {
-            Placement::Local => local.operate(vhost, queue, operation),
-            Placement::Remote(owner) => {
-                Ok(Operated::new(self.remote()?.operate(owner, &cell, operation).await?, None, None))
-            }
+        let cell = self.find_queue(vhost, queue)?;
+        if cell.is_local() {
+            return LocalOperations(&self.services).operate(vhost, queue, operation);
         }
+        let action = Operate(vhost.into(), queue.into(), operation.clone());
+        Ok(Operated::new(self.run(cell.id(), action).await?, None, None))
     }
 
     /// The id of a queue that a connection may search.
@@ -153,15 +163,13 @@ impl Operations {
     /// # Errors
     /// The queue is deleted or unavailable, or it is on another node and the cluster format is below 8.
     pub async fn search(&self, search: Search) -> Result<Found, Refusal> {
-        if let Some(owner) = self.owner_of(search.queue) {
-            // Even the leader's node calls the group, so that the search follows the node's earlier settlements.
-            match self.remote()?.search(owner, search.clone()).await {
-                Err(Refusal::Unavailable(Unavailable::Format(_)))
-                    if self.services.queues().led().get(search.queue).is_some() => {}
-                result => return result,
+        let is_led = |queue| self.services.queues().led().get(queue).is_some();
+        match self.run(search.queue, Box::new(search.clone())).await {
+            Err(Refusal::Unavailable(Unavailable::Format(_))) if is_led(search.queue) => {
+                Box::new(search).run(&self.services)?.await
             }
+            result => result,
         }
-        search.run(Arc::clone(&self.services)).await
     }
 
     /// Drops messages that a search has found. Returns their number when the result is on disk.
@@ -169,13 +177,7 @@ impl Operations {
     /// # Errors
     /// See [`Operations::search`].
     pub async fn discard(&self, discard: Discard) -> Result<u64, Refusal> {
-        if let Some(owner) = self.owner_of(discard.epoch.queue) {
-            return self.remote()?.discard(owner, discard).await;
-        }
-        let mut operated = discard.run(&self.services)?;
-        std::future::poll_fn(|context| operated.poll_on_disk(context))
-            .await
-            .map_err(|_| Refusal::ShuttingDown)
+        self.run(discard.epoch.queue, Box::new(discard)).await
     }
 
     /// The stored offsets and the consumers of a stream.
@@ -183,11 +185,8 @@ impl Operations {
     /// # Errors
     /// The queue does not exist, is no stream, or is unavailable.
     pub async fn stream_report(&self, vhost: &str, queue: &str) -> Result<StreamReport, Refusal> {
-        let cell = self.find_stream(vhost, queue)?;
-        match cell.placement() {
-            Placement::Local => streams::report(&self.services, cell.id()),
-            Placement::Remote(owner) => self.remote()?.stream_report(owner, cell.id()).await,
-        }
+        let id = self.find_stream(vhost, queue)?.id();
+        self.run(id, ReportStream(id)).await
     }
 
     /// Like [`Operations::stream_report`], but `None` unless this node runs the stream.
@@ -201,16 +200,13 @@ impl Operations {
     /// # Errors
     /// The queue does not exist, is no stream, is unavailable, or refuses the request.
     pub async fn ask_stream(&self, vhost: &str, queue: &str, request: StreamRequest) -> Result<u64, Refusal> {
-        let cell = self.find_stream(vhost, queue)?;
-        if let Placement::Remote(owner) = cell.placement() {
-            return self.remote()?.ask_stream(owner, cell.id(), request).await;
-        }
-        request.run(&self.services, cell.id())?.on_disk().await.map_err(|_| Refusal::ShuttingDown)
+        let id = self.find_stream(vhost, queue)?.id();
+        self.run(id, AskStream(id, request)).await
     }
 
     /// A stream exists only in a cluster whose nodes all understand the calls about it.
     fn find_stream(&self, vhost: &str, queue: &str) -> Result<Arc<QueueCell>, Refusal> {
-        let cell = LocalOperations(&self.services).find_queue(vhost, queue)?;
+        let cell = self.find_queue(vhost, queue)?;
         if cell.is_stream() {
             Ok(cell)
         } else {
@@ -218,21 +214,11 @@ impl Operations {
         }
     }
 
-    fn owner_of(&self, queue: QueueId) -> Option<Owner> {
-        match self.services.queues().get(queue)?.placement() {
-            Placement::Local => None,
-            Placement::Remote(owner) => Some(owner),
-        }
-    }
-
     /// The message groups of a queue. `None` if the queue does not exist or does not group its messages.
     pub async fn group_details(&self, vhost: &str, queue: &str) -> Option<GroupDetails> {
-        let local = LocalOperations(&self.services);
-        let cell = local.find_queue(vhost, queue).ok()?;
-        match cell.placement() {
-            Placement::Local => local.groups(vhost, queue),
-            Placement::Remote(owner) => self.remote.as_ref()?.groups(owner, &cell).await,
-        }
+        self.run(self.find_queue(vhost, queue).ok()?.id(), ListGroups(vhost.into(), queue.into()))
+            .await
+            .ok()?
     }
 
     /// The `count` keys of a fair queue that have the most ready messages.
@@ -240,11 +226,7 @@ impl Operations {
     /// # Errors
     /// The queue does not exist, or is unavailable.
     pub async fn fair_keys(&self, vhost: &str, queue: &str, count: usize) -> Result<KeyReports, Refusal> {
-        let cell = LocalOperations(&self.services).find_queue(vhost, queue)?;
-        match cell.placement() {
-            Placement::Local => fair_keys::list(&self.services, vhost, queue, count),
-            Placement::Remote(owner) => self.remote()?.fair_keys(owner, &cell, count).await,
-        }
+        self.run(self.find_queue(vhost, queue)?.id(), ListKeys(vhost.into(), queue.into(), count)).await
     }
 
     /// Drops the ready messages of one key of a fair queue. Returns their number when the result is on disk.
@@ -252,14 +234,8 @@ impl Operations {
     /// # Errors
     /// The queue does not exist, or is unavailable.
     pub async fn discard_key(&self, vhost: &str, queue: &str, key: &str) -> Result<u64, Refusal> {
-        let cell = LocalOperations(&self.services).find_queue(vhost, queue)?;
-        if let Placement::Remote(owner) = cell.placement() {
-            return self.remote()?.discard_key(owner, &cell, key).await;
-        }
-        let mut operated = fair_keys::discard(&self.services, vhost, queue, key)?;
-        std::future::poll_fn(|context| operated.poll_on_disk(context))
-            .await
-            .map_err(|_| Refusal::ShuttingDown)
+        let action = DiscardKey(vhost.into(), queue.into(), key.into());
+        self.run(self.find_queue(vhost, queue)?.id(), action).await
     }
 
     /// The prepared branches of this broker, and those that the groups of its cluster keep, by virtual host

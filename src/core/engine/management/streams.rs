@@ -1,13 +1,12 @@
 //! Reports and changes the stored offsets of a stream, on the node that runs it.
 
-use super::operations::Operated;
-use super::search::served_queue;
+use super::action::{Action, Completion, change_queue, immediately, served_queue};
 use crate::services::Services;
-use crate::store::with_recorded_position;
 use fairlead_kernel::queue::{QueueError, StreamReport};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{QueueId, Refusal};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// A request to a stream whose result is a number. Cluster format 14.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -25,15 +24,28 @@ pub(crate) fn report(services: &Services, queue: QueueId) -> Result<StreamReport
         .ok_or(Unavailable::Leader)?)
 }
 
-impl StreamRequest {
-    pub(crate) fn run(&self, services: &Services, queue: QueueId) -> Result<Operated, Refusal> {
-        let closing = services.queues().closing().enter();
-        if closing.contains(&queue) {
-            return Err(Unavailable::Moving.into());
+pub(crate) struct ReportStream(pub(crate) QueueId);
+
+impl Action for ReportStream {
+    type Output = StreamReport;
+
+    fn run(self, services: &Arc<Services>) -> Result<Completion<Self::Output>, Refusal> {
+        let mut report = report(services, self.0)?;
+        if !services.runtime().has_format_16() {
+            report.stored.iter_mut().for_each(|reader| reader.held_at = None);
         }
-        let cell = served_queue(services, queue)?;
-        let (result, recorded) = with_recorded_position(|| {
-            services.queues().step(&cell, services.clock().now(), |q| match self {
+        Ok(immediately(report))
+    }
+}
+
+pub(crate) struct AskStream(pub(crate) QueueId, pub(crate) StreamRequest);
+
+impl Action for AskStream {
+    type Output = u64;
+
+    fn run(self, services: &Arc<Services>) -> Result<Completion<Self::Output>, Refusal> {
+        change_queue(services, self.0, |cell| {
+            services.queues().step(cell, services.clock().now(), |q| match &self.1 {
                 _ if q.queue.is_gone() => Err(Unavailable::Leader.into()),
 
                 StreamRequest::NextToCopy(source) => {
@@ -47,7 +59,6 @@ impl StreamRequest {
                     }
                 }
             })
-        });
-        Ok(Operated::new(result?, services.store(), recorded))
+        })
     }
 }

@@ -1,124 +1,34 @@
 //! Sends operators' requests to other nodes and to groups.
 
 use super::handle::NodeHandle;
-use crate::cluster::context::Node;
-use crate::cluster::format::THIRTEENTH_FORMAT;
-use crate::cluster::format::{ELEVENTH_FORMAT, NINTH_FORMAT, TENTH_FORMAT};
+use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::transaction::branches::{end_prepared, prepared_branches};
-use crate::cluster::wire::calls::{Call, Returned};
+use crate::cluster::wire::actions::{WireAction, check_format};
+use crate::cluster::wire::calls::Call;
+use crate::management::action::Forward;
 use crate::management::clients::{ClientQuery, Clients};
-use crate::management::details::GroupDetails;
-use crate::management::fair_keys::KeyReports;
-use crate::management::operations::{Operation, RemoteOperations};
-use crate::management::search::{Discard, Discarded, Found, Search};
-use crate::management::streams::StreamRequest;
-use crate::queue::{Owner, QueueCell};
+use crate::management::operations::RemoteOperations;
+use crate::queue::Owner;
 use crate::runtime::BoxFuture;
 use crate::store::group::{BranchRecord, Verdict};
 use crate::transaction::{Asker, BranchReport};
 use fairlead_kernel::branch::{BranchFault, Xid};
-use fairlead_kernel::queue::StreamReport;
-use fairlead_kernel::refusal::Unavailable;
-use fairlead_kernel::{QueueId, Refusal};
+use fairlead_kernel::refusal::{Refusal, Unavailable};
 use std::sync::Arc;
 use std::time::Duration;
 
-async fn call_owner(node: &Node, owner: Owner, call: Call) -> Result<Returned, Refusal> {
-    let peer = node.cluster.nodes().peer(owner.place)?;
-    peer.call(call).await
+impl<A: WireAction> Forward<A> for NodeHandle {
+    fn forward(&self, owner: Owner, action: A) -> BoxFuture<'_, Result<A::Output, Refusal>> {
+        Box::pin(async move {
+            let call = action.into_call();
+            check_format(&call, self.node.cluster.format())?;
+            let peer = self.node.cluster.nodes().peer(owner.place)?;
+            Ok(A::output(peer.call(call).await?).ok_or(Unavailable::Leader)?)
+        })
+    }
 }
 
 impl RemoteOperations for NodeHandle {
-    fn operate<'a>(
-        &'a self,
-        owner: Owner,
-        queue: &'a QueueCell,
-        operation: &'a Operation,
-    ) -> BoxFuture<'a, Result<u64, Refusal>> {
-        let call = Call::Operate(queue.host.name().to_string(), queue.name.to_string(), operation.clone());
-        Box::pin(async move { Ok(call_owner(&self.node, owner, call).await?.messages) })
-    }
-
-    fn groups<'a>(&'a self, owner: Owner, queue: &'a QueueCell) -> BoxFuture<'a, Option<GroupDetails>> {
-        let call = Call::Groups(queue.host.name().to_string(), queue.name.to_string());
-        Box::pin(async move { call_owner(&self.node, owner, call).await.ok()?.groups })
-    }
-
-    fn fair_keys<'a>(
-        &'a self,
-        owner: Owner,
-        queue: &'a QueueCell,
-        count: usize,
-    ) -> BoxFuture<'a, Result<KeyReports, Refusal>> {
-        let call = Call::FairKeys(queue.host.name().to_string(), queue.name.to_string(), count);
-        Box::pin(async move {
-            self.node.cluster.format().require(THIRTEENTH_FORMAT, "a fair queue")?;
-            Ok(*call_owner(&self.node, owner, call).await?.keys.ok_or(Unavailable::Leader)?)
-        })
-    }
-
-    fn discard_key<'a>(
-        &'a self,
-        owner: Owner,
-        queue: &'a QueueCell,
-        key: &'a str,
-    ) -> BoxFuture<'a, Result<u64, Refusal>> {
-        let call = Call::DiscardKey(queue.host.name().to_string(), queue.name.to_string(), key.to_owned());
-        Box::pin(async move {
-            self.node.cluster.format().require(THIRTEENTH_FORMAT, "a fair queue")?;
-            Ok(call_owner(&self.node, owner, call).await?.messages)
-        })
-    }
-
-    fn stream_report(&self, owner: Owner, queue: QueueId) -> BoxFuture<'_, Result<StreamReport, Refusal>> {
-        Box::pin(async move {
-            Ok(*call_owner(&self.node, owner, Call::StreamReport(queue))
-                .await?
-                .stream
-                .ok_or(Unavailable::Leader)?)
-        })
-    }
-
-    fn ask_stream(
-        &self,
-        owner: Owner,
-        queue: QueueId,
-        request: StreamRequest,
-    ) -> BoxFuture<'_, Result<u64, Refusal>> {
-        Box::pin(
-            async move { Ok(call_owner(&self.node, owner, Call::Stream(queue, request)).await?.messages) },
-        )
-    }
-
-    fn search(&self, owner: Owner, search: Search) -> BoxFuture<'_, Result<Found, Refusal>> {
-        Box::pin(async move {
-            self.node.cluster.format().require(NINTH_FORMAT, "this request about messages")?;
-            if search.filter.state == fairlead_kernel::queue::EntryState::Delayed {
-                self.node.cluster.format().require(ELEVENTH_FORMAT, "the state 'delayed'")?;
-            }
-            Ok(*call_owner(&self.node, owner, Call::Search(search.into()))
-                .await?
-                .found
-                .ok_or(Unavailable::Leader)?)
-        })
-    }
-
-    fn discard(&self, owner: Owner, discard: Discard) -> BoxFuture<'_, Result<u64, Refusal>> {
-        Box::pin(async move {
-            self.node.cluster.format().require(NINTH_FORMAT, "this request about messages")?;
-            match discard.messages {
-                Discarded::Listed(_) | Discarded::Below(_) => {}
-                Discarded::Waiting { .. } | Discarded::Queue { .. } => {
-                    self.node.cluster.format().require(TENTH_FORMAT, "confirm")?
-                }
-                Discarded::Delayed(..) => {
-                    self.node.cluster.format().require(ELEVENTH_FORMAT, "the state 'delayed'")?
-                }
-            }
-            Ok(call_owner(&self.node, owner, Call::Discard(discard.into())).await?.messages)
-        })
-    }
-
     fn ask_other_nodes<'a>(
         &'a self,
         query: &'a ClientQuery,

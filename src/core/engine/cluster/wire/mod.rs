@@ -5,6 +5,7 @@
 //! as remaining durations, because the clocks of nodes differ. Due times are absolute, so that a publish
 //! that is sent again after a failover keeps its time.
 
+pub(super) mod actions;
 pub(super) mod calls;
 mod forms;
 pub(super) mod frames;

@@ -1,13 +1,11 @@
 //! Drops ready messages by their sequences, without reading them. A request that is repeated after a failover
 //! therefore drops no other messages. Requests that cannot name their messages have a maximum number instead.
 
-use super::{Epoch, served_queue};
-use crate::management::operations::Operated;
+use super::Epoch;
+use crate::management::action::{Action, Completion, change_queue};
 use crate::queue::{LockedQueue, QueueCell};
 use crate::runtime::events::Actor;
-use crate::runtime::run_blocking;
 use crate::services::Services;
-use crate::store::with_recorded_position;
 use fairlead_kernel::command::push_sequence;
 use fairlead_kernel::queue::DelayEnd;
 use fairlead_kernel::refusal::Unavailable;
@@ -55,33 +53,27 @@ pub enum Discarded {
     Delayed(Vec<Sequence>, DelayEnd),
 }
 
-impl Discard {
-    pub(crate) fn run(&self, services: &Services) -> Result<Operated, Refusal> {
-        let closing = services.queues().closing().enter();
-        if closing.contains(&self.epoch.queue) {
-            return Err(Unavailable::Moving.into());
-        }
-        let cell = served_queue(services, self.epoch.queue)?;
-        cell.check_use(if let Discarded::Queue { .. } = self.messages {
-            QueueUse::Ordinary
-        } else {
-            QueueUse::Purge
-        })?;
+impl Action for Box<Discard> {
+    type Output = u64;
+
+    fn run(self, services: &Arc<Services>) -> Result<Completion<Self::Output>, Refusal> {
+        let is_deletion = matches!(self.messages, Discarded::Queue { .. });
         let (queues, now) = (services.queues(), services.clock().now());
-        let work = || match &self.messages {
-            Discarded::Queue { .. } if queues.remote().is_cut_off() => Err(Unavailable::Majority.into()),
-            Discarded::Queue { .. } if cell.is_owned() => Err(Refusal::Locked(cell.name.to_string())),
-            Discarded::Queue { at_most, by } => queues.delete_counted(&cell, *at_most, by.clone(), now),
-            _ if self.epoch != Epoch::current(services, cell.id()) => Ok(0),
-            Discarded::Listed(sequences) => Ok(queues.step(&cell, now, |q| drop_listed(q, sequences))),
-            Discarded::Delayed(sequences, end) => Ok(end_delays(services, &cell, sequences, *end)),
-            Discarded::Below(until) => Ok(drop_below(services, &cell, *until)),
-            Discarded::Waiting { delayed, leaving, arrivals } => {
-                queues.step(&cell, now, |q| drop_waiting(q, *delayed, *leaving, *arrivals))
+        change_queue(services, self.epoch.queue, |cell| {
+            cell.check_use(if is_deletion { QueueUse::Ordinary } else { QueueUse::Purge })?;
+            match &self.messages {
+                Discarded::Queue { .. } if queues.remote().is_cut_off() => Err(Unavailable::Majority.into()),
+                Discarded::Queue { .. } if cell.is_owned() => Err(Refusal::Locked(cell.name.to_string())),
+                Discarded::Queue { at_most, by } => queues.delete_counted(cell, *at_most, by.clone(), now),
+                _ if self.epoch != Epoch::current(services, cell.id()) => Ok(0),
+                Discarded::Listed(sequences) => Ok(queues.step(cell, now, |q| drop_listed(q, sequences))),
+                Discarded::Delayed(sequences, end) => Ok(end_delays(services, cell, sequences, *end)),
+                Discarded::Below(until) => Ok(drop_below(services, cell, *until)),
+                Discarded::Waiting { delayed, leaving, arrivals } => {
+                    queues.step(cell, now, |q| drop_waiting(q, *delayed, *leaving, *arrivals))
+                }
             }
-        };
-        let (count, recorded) = run_blocking(|| with_recorded_position(work));
-        Ok(Operated::new(count?, services.store(), recorded))
+        })
     }
 }
 

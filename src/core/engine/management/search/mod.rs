@@ -20,6 +20,7 @@ pub use discard::{Discard, Discarded};
 pub use filter::Filter;
 pub use message::FoundMessage;
 
+use crate::management::action::{Action, Completion, served_queue};
 use crate::queue::QueueCell;
 use crate::services::Services;
 use fairlead_kernel::message::{DeathReason, Message};
@@ -110,21 +111,23 @@ pub struct Found {
     pub census: Option<Box<Census>>,
 }
 
-/// The queue with this id, if this node owns or leads it.
-pub(super) fn served_queue(services: &Services, id: QueueId) -> Result<Arc<QueueCell>, Refusal> {
-    Ok(services.queues().serving(id).filter(|cell| cell.is_local()).ok_or(Unavailable::Leader)?)
+/// Searches on a thread that may block.
+impl Action for Box<Search> {
+    type Output = Found;
+
+    fn run(self, services: &Arc<Services>) -> Result<Completion<Self::Output>, Refusal> {
+        let services = Arc::clone(services);
+        let work = move || self.execute(&services);
+        Ok(Box::pin(async {
+            match tokio::runtime::Handle::try_current() {
+                Ok(runtime) => runtime.spawn_blocking(work).await.map_err(|_| Refusal::ShuttingDown)?,
+                Err(_) => work(),
+            }
+        }))
+    }
 }
 
 impl Search {
-    /// Searches a queue of this node on a thread that may block.
-    pub(crate) async fn run(self, services: Arc<Services>) -> Result<Found, Refusal> {
-        let work = move || self.execute(&services);
-        match tokio::runtime::Handle::try_current() {
-            Ok(runtime) => runtime.spawn_blocking(work).await.map_err(|_| Refusal::ShuttingDown)?,
-            Err(_) => work(),
-        }
-    }
-
     fn execute(&self, services: &Services) -> Result<Found, Refusal> {
         let cell = served_queue(services, self.queue)?;
         if services.queues().closing().enter().contains(&self.queue) {
