@@ -19,7 +19,7 @@ pub use group::{Group, GroupOptions, Host, Members, View};
 pub use replica::{Connection, Lane, MAX_GROUP_MESSAGE, Peers, Replicas, Sender, Session};
 pub use runtime::{Boxed, Runtime, TokioRuntime, unless};
 pub use scope::{Fatal, Scope};
-pub use store::{Opened, Rewritten, Store, journal_options};
+pub use store::{Opened, Store, journal_options};
 
 /// Why something was not done.
 #[derive(Debug, thiserror::Error)]

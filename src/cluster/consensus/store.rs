@@ -216,12 +216,6 @@ pub struct Store {
     waiting: Arc<Mutex<Waiting>>,
 }
 
-/// Contents that were saved again because of damage. See [`Store::repaired`].
-pub struct Rewritten {
-    cause: String,
-    position: Position,
-}
-
 /// An open store.
 pub struct Opened {
     /// The store.
@@ -309,12 +303,9 @@ impl Store {
         self.journal.space() == fairlead_journal::Space::Full
     }
 
-    /// Checks the whole journal. If a start would meet damage, this saves the contents again from memory, and returns
-    /// what was wrong. It blocks while it reads.
-    ///
-    /// # Errors
-    /// The journal has failed or is closed.
-    pub fn scrub(&self) -> Result<Option<Rewritten>, Error> {
+    /// Checks the whole journal, and blocks while it reads. If a start would meet damage, this saves the contents again
+    /// from memory. The future then yields the description of the damage, when the repair is on disk.
+    pub fn scrub(self: Arc<Self>) -> Option<impl Future<Output = Result<String, Error>> + Send> {
         let mut left = Position(0)..self.journal.durable();
         while let Some((next, _)) = self.journal.scrub(left.clone(), u64::MAX) {
             left.start = next;
@@ -322,19 +313,11 @@ impl Store {
         let mut damaged = self.journal.damaged_segments();
         damaged.retain(|segment| segment.is_read_by_recovery);
         damaged.iter().for_each(|segment| self.journal.end_segment(segment.id));
+        let first = damaged.into_iter().next()?;
         // A snapshot that is being saved may have begun too early, so the next pass looks again.
-        let Some(first) = damaged.into_iter().next() else { return Ok(None) };
-        let Some(checkpoint) = self.journal.checkpoint() else { return Ok(None) };
-        let position = self.save_contents(checkpoint, self.contents.lock())?;
-        Ok(Some(Rewritten { cause: first.cause, position }))
-    }
-
-    /// Waits until the repair is on disk, and returns the description of the damage.
-    ///
-    /// # Errors
-    /// The journal has failed or is closed.
-    pub async fn repaired(&self, rewritten: Rewritten) -> Result<String, Error> {
-        self.durable(rewritten.position).await.map(|()| rewritten.cause)
+        let checkpoint = self.journal.checkpoint()?;
+        let position = self.save_contents(checkpoint, self.contents.lock());
+        Some(async move { self.durable(position?).await.map(|()| first.cause) })
     }
 
     /// Take no more writes. The writer and the keeper end.

@@ -150,12 +150,11 @@ impl Node {
     /// Checks the Raft log on disk, and repairs it from memory. The call blocks while it reads, and the future waits for
     /// the repair.
     pub fn scrub_log(&self) -> impl Future<Output = ()> + Send + use<> {
-        let store = Arc::clone(&self.0.store);
-        // A journal that fails reports that itself.
-        let rewritten = store.scrub().ok().flatten();
+        let repair = Arc::clone(&self.0.store).scrub();
         async move {
-            if let Some(rewritten) = rewritten
-                && let Ok(error) = store.repaired(rewritten).await
+            // A journal that fails reports that itself.
+            if let Some(repair) = repair
+                && let Ok(error) = repair.await
             {
                 tracing::warn!(
                     error,

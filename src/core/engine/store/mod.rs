@@ -326,7 +326,9 @@ impl Store {
         let mut left = self.left.lock();
         left.pages.extend(pages);
         left.messages.extend(messages);
-        self.has_old_pages.fetch_or(!left.pages.is_empty() || !left.messages.is_empty(), Ordering::Relaxed);
+        if !left.pages.is_empty() || !left.messages.is_empty() {
+            self.has_old_pages.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Refer to another message's records. Returns false if they may be deleted at any moment.

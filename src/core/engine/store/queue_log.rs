@@ -489,7 +489,9 @@ impl QueueLog {
                 self.store.release_some(position, count);
             }
             self.journaled.old_pages.extend(released.pages);
-            self.store.has_old_pages.fetch_or(self.stream != SPILLED, Ordering::Relaxed);
+            if self.stream != SPILLED {
+                self.store.has_old_pages.store(true, Ordering::Relaxed);
+            }
         }
         let JournaledRecords { old_pages, old_messages, .. } = &mut self.journaled;
         if self.stream == SPILLED {

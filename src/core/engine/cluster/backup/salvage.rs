@@ -210,7 +210,10 @@ impl Transactions {
         let keep = |&(id, number, outcome): &(QueueId, u64, TransactionOutcome)| {
             let is_doubtful = outcome == TransactionOutcome::RolledBack
                 && (skipped.may_lack_declarations() || skipped.concerns(Scope::Queue(id)));
-            let head = &queues.iter().find(|queue| is_doubtful && queue.id == id)?.head;
+            if !is_doubtful {
+                return None;
+            }
+            let head = &queues.iter().find(|queue| queue.id == id)?.head;
             let xid = undecided(number, Xid { format: 0, global: Box::default(), branch: Box::default() });
             self.branches.entry(number).or_insert_with(|| (Arc::clone(&head.host), xid, None));
             let cause = format!(
