@@ -39,10 +39,11 @@ impl Store {
         mut take: impl FnMut(&[(Sequence, MessageView<'_>)]),
     ) -> Vec<Fetch> {
         let (mut group, mut lost) = (Group::default(), Vec::new());
-        let mut lose = |fetch: &Fetch, error: &dyn Display| {
-            let sequence = fetch.sequence.0;
-            // If the message has moved or gone meanwhile, the queue knows it.
-            tracing::warn!(%error, queue, vhost, sequence, "cannot read a message at its recorded position");
+        let mut lose = |fetch: &Fetch, error: Option<&dyn Display>| {
+            if let Some(error) = error {
+                let sequence = fetch.sequence.0;
+                tracing::warn!(%error, queue, vhost, sequence, "cannot read a message at its recorded position");
+            }
             lost.push(*fetch);
         };
         let mut remaining = fetches.iter();
@@ -50,7 +51,7 @@ impl Store {
             let Some(fetch) = remaining.next() else { return };
             match payload {
                 Ok(payload) => group.add(fetch, payload),
-                Err(error) => lose(fetch, &error),
+                Err(error) => lose(fetch, worth_logging(&error)),
             }
             if group.bytes.len() >= GROUP_BYTES || remaining.len() == 0 {
                 group.pass_on(self, &mut take, &mut lose);
@@ -129,6 +130,11 @@ impl Store {
     }
 }
 
+/// A missing record is normal: compaction has moved the message, or it has left its queue, and the queue knows that.
+fn worth_logging(error: &ReadError) -> Option<&dyn Display> {
+    if let ReadError::NotFound(_) = error { None } else { Some(error) }
+}
+
 /// Records of messages that were read and not decoded yet.
 #[derive(Default)]
 struct Group {
@@ -148,7 +154,7 @@ impl Group {
         &mut self,
         store: &Store,
         take: impl FnOnce(&[(Sequence, MessageView<'_>)]),
-        mut lose: impl FnMut(&Fetch, &dyn Display),
+        mut lose: impl FnMut(&Fetch, Option<&dyn Display>),
     ) {
         let (mut messages, mut others) = (Vec::with_capacity(self.records.len()), Vec::new());
         let mut plain = PlainMessages::default();
@@ -159,13 +165,13 @@ impl Group {
                 continue;
             }
             let Some(message) = StoredMessage::decode(record) else {
-                lose(&fetch, &format_args!("expected a message at position {}", fetch.position));
+                lose(&fetch, Some(&format_args!("expected a message at position {}", fetch.position)));
                 continue;
             };
             match message.read_body(|position| store.journal.read_with_retries(position)) {
-                Ok(_) if message.is_lost => lose(&fetch, &"the message was lost earlier"),
+                Ok(_) if message.is_lost => lose(&fetch, Some(&"the message was lost earlier")),
                 Ok(parts) => others.push((fetch.sequence, message, parts)),
-                Err(error) => lose(&fetch, &error),
+                Err(error) => lose(&fetch, worth_logging(&error)),
             }
         }
         messages.extend(others.iter().map(|(sequence, it, parts)| (*sequence, it.entry(parts).message)));
