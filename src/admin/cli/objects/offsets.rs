@@ -57,7 +57,8 @@ impl Offsets {
         match self {
             Offsets::List(stream) => {
                 let response = call.api.get(&format!("{}/offsets", stream.path(Kind::Queues)))?;
-                let columns = ["name", "stored", "offset", "lag", "lag_seconds", "consumers", "skipped"];
+                let columns =
+                    ["name", "stored", "offset", "lag", "lag_seconds", "consumers", "skipped", "held_at"];
                 Ok(call.table(&columns, &response["readers"]))
             }
             Offsets::SetOffset { stored, offset } => {

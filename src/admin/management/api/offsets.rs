@@ -45,6 +45,8 @@ pub(crate) struct StreamReader {
     consumers: u32,
     /// The number of offsets that retention removed before these consumers got to them.
     skipped: u64,
+    /// The offset of the first message that the consumer has requeued. The stored offset cannot pass it.
+    held_at: Option<u64>,
 }
 
 /// The seconds for which the next message of a reader has waited.
@@ -90,6 +92,7 @@ pub(crate) async fn list(
         lag_seconds: lag_seconds(reader, now),
         consumers: reader.consumers,
         skipped: reader.skipped,
+        held_at: reader.held_at,
     };
     let stored = report.stored.iter().map(|reader| show(reader, true));
     Ok(Json(StreamOffsets {

@@ -60,9 +60,10 @@ export const readersTab = (stream, poll) =>
         empty: 'The stream has no consumers and no stored offsets.',
         columns: [
           { title: 'Name', kind: 'main', cell: ({ name }) => named(name) },
-          numeric('Offset', ({ offset }) =>
-            offset < first_offset ? status('warning', `${number(offset)} (removed)`) : number(offset),
-          ),
+          numeric('Offset', ({ offset, held_at }) => {
+            if (offset < first_offset) return status('warning', `${number(offset)} (removed)`);
+            return offset === held_at ? status('warning', `${number(offset)} (requeued)`) : number(offset);
+          }),
           numeric('Lag', ({ lag }) => amount(lag)),
           numeric('Behind by', ({ lag_seconds }) => amount(lag_seconds * 1000, duration)),
           numeric('Missed', ({ skipped }) => amount(skipped)),
