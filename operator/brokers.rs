@@ -3,9 +3,9 @@
 use crate::broker_client::{
     BrokerClient, FoundBridge, FoundExchange, FoundPolicy, FoundQueue, FoundUser, FoundVhost, ReadResult,
 };
-use crate::controllers::pods;
 use crate::crd::{BrokerCluster, Protocol};
 use crate::error::Error;
+use crate::fields;
 use crate::resources::{
     HTTP_PORT, HTTPS_PORT, admin_secret, client_service, labels, member_pod, stateful_set,
 };
@@ -231,7 +231,7 @@ impl Brokers {
     ) {
         let key = (cluster.namespace().unwrap_or_default(), cluster.name_any());
         let is_usable = |broker: &Arc<Broker>| {
-            pods.iter().any(|pod| pod.metadata.uid == broker.pod && pods::serves(pod))
+            pods.iter().any(|pod| pod.metadata.uid == broker.pod && fields::serves(pod))
                 && tls.is_none_or(|tls| *tls == broker.tls)
         };
         let mut known = self.known.lock().await;
@@ -257,7 +257,7 @@ impl Brokers {
         let pods = pods.list(&ListParams::default().labels(&labels::selector(cluster))).await?;
         // A node that has not joined its cluster would report that the cluster's objects do not exist.
         let is_usable =
-            |pod: &&Pod| address(pod).is_some() && (pods::serves(pod) || !member_pod::is_member(pod));
+            |pod: &&Pod| address(pod).is_some() && (fields::serves(pod) || !member_pod::is_member(pod));
         let Some(pod) = pods.iter().find(is_usable) else {
             let lack = if pods.iter().any(member_pod::is_member) {
                 "ready pod"

@@ -14,11 +14,6 @@ use kube::{Client, Resource, ResourceExt};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The field manager of our changes. Fields that others have written in the same objects stay theirs.
-pub const MANAGER: &str = "fairlead-operator";
-/// The finalizer that keeps an object until its counterpart in the broker is gone.
-pub const FINALIZER: &str = "fairlead.dev/cleanup";
-
 /// How long a cluster has had no ready pod before its resources report that. A restart takes less, and should not cause
 /// two writes for each queue.
 const DOWN_AFTER: Duration = Duration::from_secs(30);

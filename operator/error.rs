@@ -1,6 +1,5 @@
 //! The operator's errors, with their reasons for conditions and events, and their retry intervals.
 
-use crate::status;
 use kube::core::Status;
 use std::time::Duration;
 
@@ -204,7 +203,7 @@ impl Error {
             if self.is_temporary() && !other.is_temporary() { (other, self) } else { (self, other) };
         match first {
             Error::Several { first, others } => {
-                Error::Several { first, others: status::truncated(format!("{others}; {second}")) }
+                Error::Several { first, others: truncated(format!("{others}; {second}")) }
             }
             first => Error::Several { first: Box::new(first), others: second.to_string() },
         }
@@ -219,6 +218,19 @@ impl Error {
 /// When to check something again that has been in progress for `so_since`.
 pub fn backoff(so_since: Duration) -> Duration {
     (so_since / 2).clamp(Duration::from_secs(1), RESYNC_INTERVAL)
+}
+
+/// The longest message that events allow, in bytes.
+pub const MESSAGE_BYTES: usize = 1000;
+
+/// Cuts a message that is too long, between two characters.
+pub fn truncated(mut message: String) -> String {
+    if message.len() > MESSAGE_BYTES {
+        let end = (0..=MESSAGE_BYTES - 4).rev().find(|at| message.is_char_boundary(*at)).unwrap_or(0);
+        message.truncate(end);
+        message.push_str(" ...");
+    }
+    message
 }
 
 #[cfg(test)]

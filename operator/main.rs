@@ -6,6 +6,7 @@
 //! - `resources`: the Kubernetes objects that a BrokerCluster needs.
 //! - `broker_client`, `brokers`, `silence`, `tls`: access to the brokers.
 //! - `options`, `scope`: the settings, and the namespaces to manage.
+//! - `names`, `fields`: what the operator writes into Kubernetes objects, and reads from them.
 //! - `lease`: leader election.
 //! - `worker`: the threads of the controllers.
 //! - `release`, `prune`: commands for the chart's hooks.
@@ -19,9 +20,11 @@ mod controllers;
 mod crd;
 mod error;
 mod events;
+mod fields;
 mod kubernetes;
 mod lease;
 mod metrics;
+mod names;
 mod options;
 mod prune;
 mod release;

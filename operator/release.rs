@@ -1,12 +1,12 @@
 //! `fairlead-operator release`: removes Fairlead's finalizer from all resources, so that they can be deleted
 //! without the operator.
 
-use crate::context::FINALIZER;
 use crate::controllers::remove_finalizer_from;
 use crate::crd::{Bridge, Exchange, Policy, Queue, User, Vhost};
 use crate::error::Error;
 use crate::kubernetes;
 use crate::lease::{Candidate, RELEASE_IDENTITY};
+use crate::names::FINALIZER;
 use crate::scope::Scope;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::ServiceAccount;

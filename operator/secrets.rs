@@ -2,8 +2,9 @@
 //! BrokerCluster's label, because other Secrets may belong to other applications. (`tls` reads the Secret
 //! that `spec.tls` names.)
 
-use crate::context::MANAGER;
 use crate::error::Error;
+use crate::fields::text;
+use crate::names::MANAGER;
 use crate::resources::{labels, password};
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
@@ -84,12 +85,6 @@ pub async fn make(secrets: &Api<Secret>, wanted: Value) -> Result<Secret, Error>
         }
         other => other.map_err(Into::into),
     }
-}
-
-/// Reads a value that is text and not empty.
-pub fn text(secret: &Secret, key: &str) -> Option<String> {
-    let value = secret.data.as_ref()?.get(key)?;
-    String::from_utf8(value.0.clone()).ok().filter(|text| !text.is_empty())
 }
 
 #[cfg(test)]

@@ -1,13 +1,10 @@
 //! Status conditions. All custom resources have Ready, Progressing and Degraded. A condition's transition time
 //! changes only when its status does.
 
-use crate::error::Error;
+use crate::error::{Error, truncated};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use std::time::Duration;
-
-/// The longest message that events allow, in bytes.
-const MESSAGE_BYTES: usize = 1000;
 
 /// The state of an object, and the reason for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,16 +122,6 @@ impl Fact {
     }
 }
 
-/// Cuts a message that is too long, between two characters.
-pub fn truncated(mut message: String) -> String {
-    if message.len() > MESSAGE_BYTES {
-        let end = (0..=MESSAGE_BYTES - 4).rev().find(|at| message.is_char_boundary(*at)).unwrap_or(0);
-        message.truncate(end);
-        message.push_str(" ...");
-    }
-    message
-}
-
 /// The conditions for this state. A condition keeps its time if its status does not change.
 pub fn conditions(before: &[Condition], health: &Health, generation: i64, now: Timestamp) -> Vec<Condition> {
     let condition = |type_, holds| {
@@ -211,6 +198,7 @@ fn ready(conditions: &[Condition]) -> Option<&Condition> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::MESSAGE_BYTES;
 
     fn at(second: i64) -> Timestamp {
         Timestamp::from_second(second).unwrap()

@@ -6,7 +6,7 @@
 //! the Secret's `ca.crt` and is valid for the Service's name.
 
 use crate::error::Error;
-use crate::secrets::text;
+use crate::fields::text;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};

@@ -1,8 +1,8 @@
 //! Writes the Kubernetes objects of a BrokerCluster or a Backup with server-side apply.
 //! Unchanged objects are not written.
 
-use crate::context::MANAGER;
 use crate::error::Error;
+use crate::names::MANAGER;
 use crate::resources::covers::covers;
 use crate::resources::{config_map, labels};
 use kube::api::{Api, DeleteParams, DynamicObject, Patch, PatchParams};

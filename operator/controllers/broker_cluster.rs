@@ -12,6 +12,7 @@ use crate::context::{Context, Guarded};
 use crate::crd::{BrokerCluster, BrokerClusterStatus};
 use crate::error::{Error, backoff};
 use crate::events::{self, EventType};
+use crate::fields;
 use crate::resources::labels;
 use crate::status::{self, Health};
 use futures::StreamExt;
@@ -147,7 +148,7 @@ async fn apply_spec(
     let pods = pods.list(&ListParams::default().labels(&labels::selector(&name))).await?.items;
     let count = |pods: usize| i32::try_from(pods).unwrap_or(i32::MAX);
     findings.status.replicas = count(pods.len());
-    findings.status.ready_replicas = count(pods.iter().filter(|pod| pods::serves(pod)).count());
+    findings.status.ready_replicas = count(pods.iter().filter(|pod| fields::serves(pod)).count());
     findings.status.selector = Some(labels::selector(&name));
     if let Some(health) = pause(cluster) {
         findings.serves = findings.status.ready_replicas > 0;

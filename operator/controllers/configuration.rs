@@ -2,9 +2,9 @@
 //! kubelet refreshes a pod's volumes when the pod changes, so the operator updates an annotation on the pod.
 
 use crate::broker_client::{BrokerClient, Overview, ReadResult};
-use crate::context::MANAGER;
 use crate::crd::{BrokerCluster, BrokerClusterStatus, Configuration};
 use crate::error::Error;
+use crate::names::MANAGER;
 use crate::resources::config_map;
 use crate::status::Health;
 use fairlead_api::configuration::{ConfigurationStatus, File};

@@ -195,7 +195,7 @@ mod tests {
         let requests = Arc::clone(&seen);
         let broker = Router::new().fallback(async move |method: Method, address: Uri| {
 if address.path().starts_with("/api/owners") {
-return (StatusCode::OK, json!({ "owner": crate::context::MANAGER }).to_string());
+return (StatusCode::OK, json!({ "owner": crate::names::MANAGER }).to_string());
 }
             requests.lock().unwrap().push(method.clone());
             let is_deleted = requests.lock().unwrap().contains(&Method::DELETE);

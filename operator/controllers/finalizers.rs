@@ -3,9 +3,10 @@
 
 use super::declared::{ControllerContext, Declared, rival};
 use super::reports;
-use crate::context::{Context, FINALIZER, MANAGER};
+use crate::context::Context;
 use crate::crd::{DataDeletionPolicy, DeclaredStatus};
 use crate::error::{Error, backoff};
+use crate::names::{FINALIZER, MANAGER};
 use crate::status::Health;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::jiff::Timestamp;

@@ -4,6 +4,7 @@
 use super::pods;
 use crate::crd::BrokerCluster;
 use crate::error::Error;
+use crate::fields;
 use crate::resources::{labels, stateful_set};
 use crate::status::Health;
 use k8s_openapi::api::core::v1::{Event, Node, PersistentVolumeClaim, Pod, Secret};
@@ -71,7 +72,7 @@ pub async fn find_stall(
     set: &DynamicObject,
     pods: &[Pod],
 ) -> Result<Option<Health>, kube::Error> {
-    for pod in pods.iter().filter(|pod| !pods::serves(pod)) {
+    for pod in pods.iter().filter(|pod| !fields::serves(pod)) {
         if let Some(host) = pods::host_name(pod)
             && Api::<Node>::all(client.clone()).get_opt(host).await?.as_ref().is_some_and(pods::is_node_down)
         {

@@ -4,8 +4,8 @@
 
 use crate::broker_client::{BrokerClient, ReadResult, path};
 use crate::brokers::Broker;
-use crate::context::MANAGER;
 use crate::error::Error;
+use crate::names::MANAGER;
 use fairlead_api::objects::{self, OwnerOfObject};
 use serde_json::json;
 

@@ -1,6 +1,7 @@
 //! Explains why a broker's pod is not running, based on the status of pods and PersistentVolumeClaims.
 
 use crate::error::Error;
+use crate::fields::{condition, is_ready};
 use crate::resources::{backup_pod, stateful_set};
 use crate::status::Health;
 use k8s_openapi::api::core::v1::{
@@ -52,11 +53,6 @@ pub fn is_outdated(pod: &Pod, set: &Value) -> bool {
         != pod.labels().get("controller-revision-hash").map(String::as_str)
 }
 
-/// Whether a pod passes its readiness probe.
-pub fn is_ready(pod: &Pod) -> bool {
-    condition(pod, "Ready").is_some_and(|(holds, _)| holds)
-}
-
 /// Describes the readiness gate, such as that of a load balancer, that holds back a pod whose containers are ready.
 pub fn closed_gate(pod: &Pod) -> Option<String> {
     condition(pod, "ContainersReady").filter(|(holds, _)| *holds)?;
@@ -65,11 +61,6 @@ pub fn closed_gate(pod: &Pod) -> Option<String> {
         let message = message.unwrap_or("its controller has given no reason");
         (!is_open).then(|| format!("its readiness gate {} ({message})", gate.condition_type))
     })
-}
-
-/// Whether the Service sends clients to a pod.
-pub fn serves(pod: &Pod) -> bool {
-    is_ready(pod) && pod.metadata.deletion_timestamp.is_none()
 }
 
 /// Whether a pod's broker runs and has not been asked to stop.
@@ -176,12 +167,6 @@ fn fault(pod: &Pod, status: &ContainerStatus) -> Option<Error> {
         _ => return None,
     };
     Some(Error::Pod { reason, message })
-}
-
-fn condition<'a>(pod: &'a Pod, type_: &str) -> Option<(bool, Option<&'a str>)> {
-    let conditions = pod.status.as_ref()?.conditions.as_ref()?;
-    let found = conditions.iter().find(|condition| condition.type_ == type_)?;
-    Some((found.status == "True", found.message.as_deref()))
 }
 
 /// The name of the Kubernetes node that a pod is scheduled on.

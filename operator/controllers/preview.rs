@@ -34,7 +34,7 @@ mod tests {
         let writes = Arc::clone(&seen);
         let broker = axum::Router::new().fallback(async move |method: Method, uri: Uri| {
             if uri.path().starts_with("/api/owners") {
-                return (StatusCode::OK, json!({ "owner": crate::context::MANAGER }).to_string());
+                return (StatusCode::OK, json!({ "owner": crate::names::MANAGER }).to_string());
             } else if method == Method::GET {
                 return (status_of_read, json!({ "reason": "no policy" }).to_string());
             }

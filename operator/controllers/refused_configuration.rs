@@ -7,7 +7,7 @@
 use super::apply::{apply_over, find};
 use super::pods;
 use crate::crd::{BrokerCluster, BrokerClusterStatus};
-use crate::error::Error;
+use crate::error::{Error, truncated};
 use crate::resources::config_map::{self, FILE, sha256};
 use crate::status;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
@@ -108,7 +108,7 @@ pub async fn put_back_after_crash(
 /// The ConfigMap with the file `before`, and the reason why it does not have `file`.
 fn without(cluster: &BrokerCluster, before: &str, file: &str, image: &str, reason: &str) -> Value {
     let mut config_map = config_map::config_map(cluster, before);
-    let reason = status::truncated(reason.to_owned());
+    let reason = truncated(reason.to_owned());
     config_map["metadata"]["annotations"][REFUSED] = json!(format!("{}\n{reason}", attempt(file, image)));
     config_map
 }

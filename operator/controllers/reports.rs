@@ -1,9 +1,10 @@
 //! Writes a resource's status when it has changed, and publishes an event for each change.
 
-use crate::context::{Context, MANAGER};
+use crate::context::Context;
 use crate::crd::DeclaredStatus;
 use crate::error::Error;
 use crate::events::{self, EventType};
+use crate::names::MANAGER;
 use crate::status::{self, Health};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;

@@ -4,7 +4,7 @@
 use super::{labels, metadata, password};
 use crate::crd::BrokerCluster;
 use crate::error::Error;
-use crate::secrets::text;
+use crate::fields::text;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use serde_json::{Value, json};

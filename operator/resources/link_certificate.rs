@@ -4,7 +4,7 @@ use super::link_tls::{DIRECTORY, Stage};
 use super::{config_map, labels, members_config_map, metadata};
 use crate::crd::BrokerCluster;
 use crate::error::Error;
-use crate::secrets;
+use crate::fields;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
@@ -28,8 +28,8 @@ pub fn name(cluster: &str) -> String {
 /// Whether the Secret is complete, and needs no renewal yet.
 pub fn is_current(secret: &Secret, now: Timestamp) -> bool {
     let files = [Stage::Optional, Stage::Required].into_iter().filter_map(Stage::file);
-    files.chain([CA_KEY, "ca.crt", "tls.crt", "tls.key"]).all(|key| secrets::text(secret, key).is_some())
-        && secrets::text(secret, RENEW_AT)
+    files.chain([CA_KEY, "ca.crt", "tls.crt", "tls.key"]).all(|key| fields::text(secret, key).is_some())
+        && fields::text(secret, RENEW_AT)
             .and_then(|time| time.parse::<Timestamp>().ok())
             .is_some_and(|it| now < it)
 }
@@ -44,7 +44,7 @@ pub fn secret(cluster: &BrokerCluster, existing: Option<&Secret>, now: Timestamp
     // A pod whose configuration is behind reaches a new pod at its origin, under the name that stands in for it.
     let hosts =
         [&members_config_map::domain(cluster), members_config_map::NOT_STARTED].map(|it| format!("*.{it}"));
-    let ca_key = existing.and_then(|secret| secrets::text(secret, CA_KEY));
+    let ca_key = existing.and_then(|secret| fields::text(secret, CA_KEY));
     let mut data = issue(hosts.into(), ca_key.as_deref(), now).map_err(|error| Error::Invalid {
         field: format!("{CA_KEY} in Secret '{name}'"),
         value: format!("unusable ({error})"),
@@ -106,7 +106,7 @@ mod tests {
         let first = stored(None, start);
         assert_eq!([59, 60].map(|days| is_current(&first, start + DAY * days)), [true, false]);
         let second = stored(Some(&first), start + DAY * 60);
-        let is_kept = |key| secrets::text(&first, key) == secrets::text(&second, key);
+        let is_kept = |key| fields::text(&first, key) == fields::text(&second, key);
         assert_eq!([CA_KEY, "ca.crt", "tls.crt", "tls.key"].map(is_kept), [true, false, false, false]);
     }
 }

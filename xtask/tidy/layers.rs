@@ -1,54 +1,83 @@
-//! Checks the dependencies between the engine's components, and between the parts of its cluster component, against
-//! the numbered tables in the manual.
+//! Checks the dependencies inside the kernel, the engine, its cluster component and the operator against the numbered
+//! tables in the manual.
 //!
-//! A module may name only modules from earlier rows, so there is no cycle. Tests and comments are exempt.
+//! A module may name only modules from its own row and from earlier rows. A row can list a nested part, such as
+//! `queue/entries`, and the row of `queue` then stands for the rest of that module. Tests and comments are exempt.
 
 use super::arrows::PAGE;
 use super::files::Text;
 use super::finding::{Finding, Rule};
 
-/// A module whose children are ordered.
+/// A module whose parts are ordered.
 pub struct Order {
     /// The page that has the table.
     pub page: &'static str,
+    /// The table is the first numbered one after this text.
+    heading: &'static str,
     directory: &'static str,
     module: &'static str,
 }
 
-pub const ENGINE: Order = Order { page: PAGE, directory: "src/core/engine/", module: "crate::" };
-pub const CLUSTER: Order = Order {
+const ENGINE: Order = Order {
+    page: PAGE,
+    heading: "## The engine's components",
+    directory: "src/core/engine/",
+    module: "crate::",
+};
+const CLUSTER: Order = Order {
     page: "docs/internals/cluster-engine.md",
+    heading: "",
     directory: "src/core/engine/cluster/",
     module: "crate::cluster::",
 };
+const OPERATOR: Order =
+    Order { page: PAGE, heading: "## The operator's modules", directory: "operator/", module: "crate::" };
+pub const ORDERS: &[Order] = &[ENGINE, CLUSTER, OPERATOR];
 
-/// The components in the table's rows, which have the form ``| 1 | `name` | ... |``.
-fn layers(page: &str) -> Vec<&str> {
-    let rows = page.lines().map(|line| line.split('|').map(str::trim).collect::<Vec<_>>());
-    let name = |cells: Vec<_>| match cells[..] {
-        ["", number, name, ..] if str::parse::<u32>(number).is_ok() => {
-            str::strip_prefix(name, '`')?.strip_suffix('`')
+/// The parts in a table, each with the index of its row.
+struct Layers<'a>(Vec<(usize, &'a str)>);
+
+impl<'a> Layers<'a> {
+    /// Reads rows of the form ``| 1 | `name`, `other/nested` | ... |``.
+    fn parse(page: &'a str, heading: &str) -> Layers<'a> {
+        let names = |line: &'a str| {
+            let mut cells = line.strip_prefix('|')?.split('|');
+            cells.next()?.trim().parse::<u32>().ok()?;
+            Some(cells.next()?.split('`').skip(1).step_by(2))
+        };
+        let lines = page.split_once(heading).unwrap_or_default().1.lines();
+        let rows = lines.skip_while(|line| names(line).is_none()).map_while(names);
+        Layers(rows.enumerate().flat_map(|(row, names)| names.map(move |name| (row, name))).collect())
+    }
+
+    /// The innermost part that contains a path.
+    fn find(&self, path: &[&str]) -> Option<(usize, &'a str)> {
+        let containing = self.0.iter().filter(|(_, name)| path.starts_with(&Vec::from_iter(name.split('/'))));
+        containing.max_by_key(|(_, name)| name.len()).copied()
+    }
+}
+
+/// The module path of a source file below `directory`. `None` for tests and for the root.
+fn module_path<'a>(directory: &str, file: &'a str) -> Option<Vec<&'a str>> {
+    let file = file.strip_prefix(directory)?.strip_suffix(".rs")?;
+    let path = Vec::from_iter(file.trim_end_matches("/mod").split('/'));
+    let is_test = path.iter().any(|part| matches!(*part, "tests" | "golden"));
+    (!is_test && !matches!(file, "lib" | "main" | "mod")).then_some(path)
+}
+
+/// The paths below `module` that a line of the module `own` names. A path ends before a group in braces.
+fn used_paths<'a>(line: &'a str, module: &str, own: &[&'a str]) -> Vec<Vec<&'a str>> {
+    // A visibility names a module without depending on it.
+    let line = line.split_once("pub(in ").and_then(|(_, rest)| rest.split_once(')')).map_or(line, |it| it.1);
+    let resolve = |word: &'a str| {
+        if let Some(path) = word.strip_prefix(module) {
+            return Some(path.split("::").collect());
         }
-        _ => None,
+        let upwards = word.matches("super::").count();
+        let base = &own[..own.len().checked_sub(upwards).filter(|_| upwards > 0)?];
+        Some(base.iter().copied().chain(word.split("::").skip(upwards)).collect())
     };
-    rows.filter_map(name).collect()
-}
-
-/// The component that a source file belongs to.
-fn component<'a>(directory: &str, path: &'a str) -> Option<&'a str> {
-    let path = path.strip_prefix(directory)?.strip_suffix(".rs")?;
-    let is_test = path.split('/').any(|part| part == "tests" || part == "golden");
-    path.split('/').next().filter(|name| !matches!(*name, "lib" | "mod") && !is_test)
-}
-
-/// The first segment of each path in a line that starts at `module`. `depth` is the number of `super`
-/// segments that lead there.
-fn used_names<'a>(line: &'a str, module: &str, depth: usize) -> impl Iterator<Item = &'a str> {
-    let upwards = "super::".repeat(depth);
-    let rests: Vec<_> = line.split(module).skip(1).chain(line.split(&upwards).skip(1)).collect();
-    rests
-        .into_iter()
-        .map(|rest| rest.split(|it: char| !it.is_alphanumeric() && it != '_').next().unwrap_or_default())
+    line.split(|it: char| !it.is_alphanumeric() && !"_:".contains(it)).filter_map(resolve).collect()
 }
 
 /// Whether a line begins an inherent `impl` of a type that the file imports with a statement that begins with `import`.
@@ -59,20 +88,23 @@ fn extends_imported_type(line: &str, file: &str, import: &str) -> bool {
     statements.flat_map(|it| it.split(|it: char| !it.is_alphanumeric())).any(|word| word == name)
 }
 
-pub fn check(&Order { page, directory, module }: &Order, table: &str, texts: &[Text]) -> Vec<Finding> {
-    let layers = layers(table);
+pub fn check(
+    &Order { page, heading, directory, module }: &Order,
+    table: &str,
+    texts: &[Text],
+) -> Vec<Finding> {
+    let layers = Layers::parse(table, heading);
     let mut findings = Vec::new();
-    for (text, own) in texts.iter().filter_map(|text| Some((text, component(directory, &text.path)?))) {
-        let Some(layer) = layers.iter().position(|name| *name == own) else {
+    for (text, path) in texts.iter().filter_map(|text| Some((text, module_path(directory, &text.path)?))) {
+        let Some((layer, own)) = layers.find(&path) else {
             findings.push(Finding::fault(
                 Rule::Arrow,
                 &text.path,
                 0,
-                format!("{page} does not list the component `{own}`"),
+                format!("{page} does not list the component `{}`", path[0]),
             ));
             continue;
         };
-        let depth = text.path[directory.len()..].trim_end_matches("/mod.rs").split('/').count();
         let code = text.text.lines().take_while(|line| *line != "mod tests {").enumerate();
         for (index, line) in code.filter(|(_, line)| !line.trim_start().starts_with("//")) {
             // A lower part could call such methods without naming the part that has them.
@@ -82,7 +114,8 @@ pub fn check(&Order { page, directory, module }: &Order, table: &str, texts: &[T
                 );
                 findings.push(Finding::fault(Rule::Arrow, &text.path, index + 1, words));
             }
-            for used in used_names(line, module, depth).filter(|used| !layers[..=layer].contains(used)) {
+            let is_above = |used: &&Vec<&str>| layers.find(used).is_none_or(|(row, _)| row > layer);
+            for used in used_paths(line, module, &path).iter().filter(is_above).map(|used| used.join("::")) {
                 let words =
                     format!("`{own}` uses `{module}{used}`, expected only components before it in {page}");
                 findings.push(Finding::fault(Rule::Arrow, &text.path, index + 1, words));
@@ -98,7 +131,8 @@ mod tests {
 
     /// The lines with findings in one file of the engine.
     fn faults(path: &str, text: &str) -> Vec<usize> {
-        let page = "| Layer | Component |\n|---|---|\n| 1 | `store` |\n| 2 | `queue` |\n";
+        let page = "| 1 | `bridges` |\n## The engine's components\n| Layer | Component |\n|---|---|\n\
+            | 1 | `store`, `model` |\n| 2 | `queue/entries` |\n| 3 | `queue` |\n\n| 4 | `bridges` |\n";
         let texts = [Text { path: format!("{}{path}", ENGINE.directory), text: text.to_owned() }];
         check(&ENGINE, page, &texts).iter().map(|finding| finding.line).collect()
     }
@@ -116,6 +150,20 @@ mod tests {
         let text = "use crate::queue::X;\nuse crate::Broker;\nuse crate::{queue};\nsuper::super::queue::f();";
         assert_eq!(faults("store/log.rs", text), [1, 2, 3, 4]);
         assert_eq!(faults("store/mod.rs", "use super::queue::X;"), [1]);
+    }
+
+    #[test]
+    fn the_modules_of_one_row_may_use_each_other() {
+        assert_eq!(faults("store/log.rs", "use crate::model::X;"), [0; 0]);
+    }
+
+    #[test]
+    fn a_nested_part_may_not_use_the_rest_of_its_parent() {
+        let text = "use super::X;\nuse crate::queue::entries::{A, B};\npub(in crate::queue) fn f() {}\n\
+            use super::super::X;\nuse crate::queue::cell::X;\nuse crate::queue::{A, B};";
+        assert_eq!(faults("queue/entries/page.rs", text), [4, 5, 6]);
+        assert_eq!(faults("queue/entries/mod.rs", "use super::X;"), [1]);
+        assert_eq!(faults("queue/cell.rs", "use super::entries::X;"), [0; 0]);
     }
 
     #[test]

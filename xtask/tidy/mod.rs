@@ -82,8 +82,8 @@ fn check(texts: &[Text], paths: &[String], crates: &[arrows::Crate]) -> Vec<Find
     findings.extend(folders::check(paths));
     let page = |path| texts.iter().find(|text| text.path == path).map_or("", |text| &text.text);
     findings.extend(arrows::check(page(arrows::PAGE), crates));
-    for order in [layers::ENGINE, layers::CLUSTER] {
-        findings.extend(layers::check(&order, page(order.page), texts));
+    for order in layers::ORDERS {
+        findings.extend(layers::check(order, page(order.page), texts));
     }
     findings
 }

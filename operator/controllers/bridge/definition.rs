@@ -5,6 +5,7 @@
 use super::super::differences::is_equal;
 use crate::crd::{Bridge, BridgeSpec, Remote};
 use crate::error::Error;
+use crate::fields;
 use crate::resources::labels;
 use crate::secrets;
 use k8s_openapi::api::core::v1::Secret;
@@ -82,7 +83,7 @@ pub async fn read(client: &Client, bridge: &Bridge) -> Result<Definition, Error>
             }
         };
         let value =
-            secrets::text(secret, key).ok_or_else(|| missing(format!("has no text in the key '{key}'")))?;
+            fields::text(secret, key).ok_or_else(|| missing(format!("has no text in the key '{key}'")))?;
         body[end]["remote"][field] = value.into();
     }
     let version = |(name, secret): (String, Secret)| (name, secret.resource_version().unwrap_or_default());

@@ -2,10 +2,10 @@
 
 use super::super::fake_kubernetes::{self, SharedServer, change};
 use super::*;
+use crate::fields;
 use crate::options::Options;
 use crate::resources::config_map::{self, sha256};
 use crate::resources::{admin_secret, snapshot, stateful_set};
-use crate::secrets;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
@@ -95,7 +95,7 @@ impl Fixture {
     fn written(&self) -> Vec<String> {
         let secret: Secret =
             serde_json::from_value(self.object("/api/v1/namespaces/shop/secrets/broker-admin")).unwrap();
-        let files = [self.file(), secrets::text(&secret, admin_secret::FILE).unwrap()];
+        let files = [self.file(), fields::text(&secret, admin_secret::FILE).unwrap()];
         files.iter().map(|file| sha256(file)).collect()
     }
 

@@ -2,8 +2,8 @@
 
 use super::super::fake_kubernetes::{self, SharedServer, change, merge, nothing};
 use super::*;
-use crate::context::FINALIZER;
 use crate::crd::Queue;
+use crate::names::FINALIZER;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{Method, StatusCode, Uri};

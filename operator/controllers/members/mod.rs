@@ -21,6 +21,7 @@ use super::{diagnosis, pods, refused_configuration, restore};
 use crate::context::Context;
 use crate::crd::{BrokerCluster, BrokerClusterStatus};
 use crate::error::Error;
+use crate::fields;
 use crate::resources::link_tls::Stage;
 use crate::resources::{member_pod, members_config_map, stateful_set};
 use crate::status::Health;
@@ -96,7 +97,7 @@ pub async fn reconcile(
     findings.status.image = Some(stateful_set::image(&set).unwrap_or(image).to_owned());
     if !member_pod::is_template_of(&set) {
         // More pods from the old template would be independent brokers behind one Service.
-        findings.serves = pods.iter().any(pods::serves);
+        findings.serves = pods.iter().any(fields::serves);
         return Err(files?
             .fault
             .unwrap_or_else(|| Error::Waiting("the StatefulSet does not exist yet".into())));
@@ -173,7 +174,7 @@ async fn check_configuration(
             Ok(_) => continue,
             Err(error) => {
                 // A new password or certificate in a Secret is a new configuration too.
-                if matches!(error, Error::Login(_)) || files.tls.is_some() && pods::is_ready(pod) {
+                if matches!(error, Error::Login(_)) || files.tls.is_some() && fields::is_ready(pod) {
                     configuration::request_refresh(client, pod).await?;
                 }
                 delay = Some(format!("pod '{name}' cannot be checked: {error}"));

@@ -7,6 +7,7 @@ use crate::brokers::Broker;
 use crate::context::Context;
 use crate::crd::BrokerCluster;
 use crate::error::Error;
+use crate::fields;
 use crate::resources::{labels, member_pod, stateful_set};
 use fairlead_api::configuration::ConfigurationStatus;
 use futures::future::join_all;
@@ -137,7 +138,7 @@ impl Inventory {
             let state = PodState {
                 host: pods::host_name(pod).cloned(),
                 is_host_down: self.is_host_down(*ordinal),
-                is_ready: pods::is_ready(pod),
+                is_ready: fields::is_ready(pod),
                 is_terminating: pod.metadata.deletion_timestamp.is_some(),
                 is_single: !member_pod::is_member(pod),
                 is_outdated: pods::is_outdated(pod, set),
