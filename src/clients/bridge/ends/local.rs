@@ -1,5 +1,6 @@
 //! An end in this broker: an engine connection that no list shows, with the rights of the bridge's owner.
 
+use super::returning::LocalQueues;
 use crate::pump::end::{Cause, Depth, End, Event, Failure, Peer, Product, Request, Room, size_of_message};
 use crate::route::{Arguments, PRIORITY};
 use fairlead_amqp_0_9_1::translate::{
@@ -53,7 +54,8 @@ pub struct LocalEnd {
     subscription: (String, ConsumerSettings),
     /// Whether the next reply is followed by that to the cancellation of the previous consumer.
     is_resizing: bool,
-    has_target_queue: bool,
+    target_queue: Option<String>,
+    queues: LocalQueues,
     unsettled: VecDeque<Unsettled>,
     /// The deliveries that precede the reply to a subscription with origin ids. Until the reply, their generation
     /// may not be on disk, so a crash could give them other ids.
@@ -104,17 +106,19 @@ impl LocalEnd {
         // Opening a session has no reply.
         drop(connection.execute(SESSION, engine::Request::OpenSession, broker.clock().now()));
         let (product, protocol) = (Product::Fairlead, Origin::Amqp091);
+        let peer = Peer {
+            broker: identity.to_owned(),
+            vhost: vhost.to_owned(),
+            product,
+            protocol,
+            has_origin_ids: broker.bridging().has_origin_ids(),
+        };
         Ok(LocalEnd {
             broker: Arc::clone(broker),
             connection,
             incarnation,
-            peer: Peer {
-                broker: identity.to_owned(),
-                vhost: vhost.to_owned(),
-                product,
-                protocol,
-                has_origin_ids: broker.bridging().has_origin_ids(),
-            },
+            queues: LocalQueues::new(&peer),
+            peer,
             is_restricted: user.is_restricted,
             max_message_size,
             request: None,
@@ -122,7 +126,7 @@ impl LocalEnd {
             consumer: ConsumerId(0),
             subscription: Default::default(),
             is_resizing: false,
-            has_target_queue: false,
+            target_queue: None,
             unsettled: VecDeque::new(),
             early_deliveries: None,
             accepted: Vec::new(),
@@ -198,7 +202,7 @@ impl LocalEnd {
     /// other unconfirmed messages would be sent twice.
     fn permit(&self, message: &Message) -> Result<(), Refusal> {
         let caller = self.connection.caller();
-        let target = if self.has_target_queue { "" } else { &*message.exchange };
+        let target = if self.target_queue.is_some() { "" } else { &*message.exchange };
         // The parking queue must take a message that was rejected for its user id.
         if message.overlay.as_ref().is_some_and(|it| it.expiry_removed) {
             return Ok(());
@@ -245,10 +249,10 @@ impl LocalEnd {
             priority: reader.priority(view.head),
             mandatory: true,
             transacted: false,
-            extra_keys: !self.has_target_queue && !reader.extra_keys(view.head, false).is_empty(),
+            extra_keys: self.target_queue.is_none() && !reader.extra_keys(view.head, false).is_empty(),
             due: None,
             independent: false,
-            is_transfer: false,
+            is_transfer: self.queues.is_returning(&self.broker, &view, self.target_queue.as_deref()),
             user_id: None,
             confirm: Some(number),
         }
@@ -264,8 +268,11 @@ impl LocalEnd {
             let publishes: Vec<_> =
                 numbered.map(|(message, number)| self.as_publish(message, number)).collect();
             self.published += messages.len() as u64;
-            self.connection.publish_batch(&publishes, now, answers);
-            self.connection.tell_confirms(answers);
+            // A queue checks the ids of either all messages of a batch or none.
+            for batch in publishes.chunk_by(|left, right| left.is_transfer == right.is_transfer) {
+                self.connection.publish_batch(batch, now, answers);
+                self.connection.tell_confirms(answers);
+            }
         }
     }
 
@@ -390,7 +397,7 @@ impl End for LocalEnd {
 
     fn set_target_queue(&mut self, name: &str) {
         self.connection.set_target_queue(name);
-        self.has_target_queue = true;
+        self.target_queue = Some(name.to_owned());
     }
 
     fn blocked(&self) -> Option<String> {

@@ -110,7 +110,16 @@ impl Stamper {
         let known_key = if matches!(route.source, Source::Address(_)) { "" } else { &*message.routing_key };
         let is_new =
             header(fingerprint::HEADER).is_some_and(|it| print.with_key(known_key).differs_from(&it));
-        let mut headers = match self.trace_headers(header, is_new) {
+        let trace = header(TRACE_HEADER);
+        let mut trace = String::from_utf8_lossy(trace.as_ref().and_then(Value::as_bytes).unwrap_or_default());
+        if is_new {
+            // Dead-lettering can change the key. The queues that the message has left must still recognise its return.
+            let is_dead_letter = header(fingerprint::HEADER).is_some_and(|it| !print.differs_from(&it))
+                && !self.readers.of(origin).history(&head).deaths.is_empty();
+            let is_move = route.is_shovel && !matches!(route.source, Source::Exchange(_));
+            trace = if is_move && is_dead_letter { self.queues_at_target(&trace).into() } else { "".into() };
+        }
+        let mut headers = match self.trace_headers(header, &trace, is_new) {
             Ok(headers) => headers,
             Err(verdict) => return verdict,
         };
@@ -145,18 +154,17 @@ impl Stamper {
     fn trace_headers(
         &self,
         header: impl Fn(&'static str) -> Option<Value>,
+        trace: &str,
         is_new: bool,
     ) -> Result<Arguments, Verdict> {
         let (route, mut headers) = (&self.job.route, Vec::new());
-        let trace = header(TRACE_HEADER).filter(|_| !is_new);
-        let trace = trace.as_ref().and_then(Value::as_bytes).map(String::from_utf8_lossy).unwrap_or_default();
         let received_from = header(hops::RECEIVED_FROM);
         let mut upstreams = hops::entries(received_from.as_ref()).to_vec();
         upstreams.retain(|entry| !is_new || hops::field(entry, hops::IN_TRACE).is_none());
         let mut is_repeated = false;
         if let Source::Exchange(exchange) = &route.source {
-            if self.has_been_at_target(&trace, &upstreams)
-                || hops::copies(&trace, &upstreams) >= route.max_hops.into()
+            if self.has_been_at_target(trace, &upstreams)
+                || hops::copies(trace, &upstreams) >= route.max_hops.into()
             {
                 let reason =
                     "the message has been at the target or was copied too often, so it is probably in a loop";
@@ -167,8 +175,8 @@ impl Stamper {
             }
         } else if route.is_shovel {
             // A retry loop passes its shovel any number of times, and must not make the trace grow.
-            is_repeated = hops::trace_names(&trace).any(|name| name == self.appended);
-        } else if hops::count_in_trace(&trace, Resource::Queue) >= MAX_HOPS.into() {
+            is_repeated = hops::trace_names(trace).any(|name| name == self.appended);
+        } else if hops::count_in_trace(trace, Resource::Queue) >= MAX_HOPS.into() {
             return Err(Verdict::Park(format!(
                 "bridges have moved the message {MAX_HOPS} times, so they probably form a loop"
             )));
@@ -201,6 +209,12 @@ impl Stamper {
             routing_key: self.job.parking_queue().into(),
             ..parked
         })
+    }
+
+    /// The part of a trace that names queues in the target's virtual host.
+    fn queues_at_target(&self, trace: &str) -> String {
+        let prefix = hops::trace_name(&self.target.broker, &self.target.vhost, Resource::Queue, "");
+        Vec::from_iter(hops::trace_names(trace).filter(|name| name.starts_with(&prefix))).join(",")
     }
 
     fn has_been_at_target(&self, trace: &str, upstreams: &[Value]) -> bool {
