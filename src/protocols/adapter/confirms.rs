@@ -97,6 +97,7 @@ impl<T> Confirms<T> {
             Event::Verdict { number, verdict, .. } => {
                 let Some(awaited) = self.get(*number) else { return };
                 awaited.fate = match verdict {
+                    Verdict::Duplicate => return,
                     Verdict::Unroutable => Fate::Unroutable,
                     Verdict::Refused(refusal) => Fate::Refused(Box::new(refusal.clone())),
                 };

@@ -10,10 +10,11 @@ use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts};
 /// A name after `fairlead_bridge_`, its help text, and its value.
 type Series<T> = (&'static str, &'static str, fn(&Status) -> T);
 
-const COUNTERS: [Series<u64>; 4] = [
+const COUNTERS: [Series<u64>; 5] = [
     ("messages_forwarded_total", "Messages that the target has confirmed.", |it| it.forwarded),
     ("messages_parked_total", "Undeliverable messages that went to the parking queue.", |it| it.parked),
     ("messages_dropped_total", "Copies that were unroutable or in a loop.", |it| it.dropped),
+    ("duplicates_total", "Forwarded messages that a local queue dropped as duplicates.", |it| it.duplicates),
     ("failures_total", "Failed connections and connection attempts.", |it| it.failures),
 ];
 

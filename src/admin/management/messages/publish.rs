@@ -68,6 +68,9 @@ impl Input for LargeBody<NewMessage> {
 pub(crate) struct Published {
     /// Whether the message reached at least one queue.
     routed: bool,
+    /// True if a queue has dropped the message as a duplicate, and otherwise absent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    duplicate: bool,
 }
 
 /// Reads a request with a payload. A large request also gets a slot.
@@ -141,5 +144,5 @@ pub(crate) async fn publish(
         crate::cluster::check_homes(&state, &vhost, &reached.unwrap_or_default())?;
         return Err(Fault::Body("the message was rejected because a queue is full".to_owned()).into());
     }
-    Ok(Json(Published { routed: !published.returned }))
+    Ok(Json(Published { routed: !published.returned, duplicate: published.has_duplicate }))
 }

@@ -14,7 +14,9 @@ use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::Cursor;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::selector::Selector;
-use fairlead_kernel::session::{CloseReason, Event, Outcome, Publish, Reply, Request, SessionEnd, Unsettled};
+use fairlead_kernel::session::{
+    CloseReason, Event, Outcome, Publish, Reply, Request, SessionEnd, Unsettled, Verdict,
+};
 use fairlead_kernel::settings::ConsumerSettings;
 use fairlead_kernel::{ConsumerId, QueueId, Refusal, SessionId, Time};
 use std::collections::VecDeque;
@@ -76,6 +78,8 @@ pub(super) struct Published {
     pub(super) accepted: Vec<bool>,
     /// Whether any of them found no queue.
     pub(super) returned: bool,
+    /// Whether a queue has dropped any of them as a duplicate.
+    pub(super) has_duplicate: bool,
 }
 
 /// A session for one request.
@@ -101,6 +105,7 @@ impl Session {
         let (deadline, (events, received, held)) = (Instant::now() + PATIENCE, Default::default());
         let mut session =
             Session { broker, connection, by, vhost, deadline, events, received, held, published: 0 };
+        session.connection.report_duplicates();
         session.send(Request::OpenSession);
         // A limit of channels may have closed it at once.
         session.connection.next_event().map(check).transpose()?;
@@ -282,9 +287,10 @@ impl Session {
         self.connection.publish_batch(publishes, now, &mut events);
         self.connection.tell_confirms(&mut events);
         self.events.extend(events);
-        let (mut confirms, mut returned) = (vec![None; publishes.len()], false);
+        let (mut confirms, mut returned, mut has_duplicate) = (vec![None; publishes.len()], false, false);
         while confirms.contains(&None) {
             let event = self.next().await?;
+            has_duplicate |= matches!(event, Some(Event::Verdict { verdict: Verdict::Duplicate, .. }));
             returned |= matches!(event, Some(Event::Returned { .. }));
             if let Some(Event::Confirmed { from, to, accepted, .. }) = event {
                 let meant =
@@ -292,7 +298,7 @@ impl Session {
                 meant.for_each(|(confirm, _)| *confirm = Some(accepted));
             }
         }
-        Ok(Published { accepted: confirms.into_iter().flatten().collect(), returned })
+        Ok(Published { accepted: confirms.into_iter().flatten().collect(), returned, has_duplicate })
     }
 }
 

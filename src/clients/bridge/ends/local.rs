@@ -103,6 +103,7 @@ impl LocalEnd {
         let incarnation = broker.bridging().incarnation();
         let mut connection =
             broker.administration().connect_for(&actor, principal, vhost).map_err(|it| failure(&it))?;
+        connection.report_duplicates();
         // Opening a session has no reply.
         drop(connection.execute(SESSION, engine::Request::OpenSession, broker.clock().now()));
         let (product, protocol) = (Product::Fairlead, Origin::Amqp091);
@@ -291,6 +292,7 @@ impl LocalEnd {
             }),
             engine::Event::Confirmed { from, to, accepted, .. } => Event::Confirmed { from, to, accepted },
             engine::Event::Returned { message, .. } => Event::Returned(message),
+            engine::Event::Verdict { verdict: engine::Verdict::Duplicate, .. } => Event::Duplicate,
             engine::Event::PublishRefused { refusal, .. } => return Err(publish_failure(&refusal)),
             engine::Event::ConsumerCancelled { .. } => return Err(Failure::other("the queue was deleted or is unavailable")),
             engine::Event::Close { reason: CloseReason::NotAllowed(why) | CloseReason::NodeLost(why) | CloseReason::Operator(why) } => {

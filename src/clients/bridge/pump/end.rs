@@ -168,6 +168,8 @@ pub enum Event {
     Held(String),
     /// This message has reached no queue. Its confirm follows.
     Returned(Arc<Message>),
+    /// A local queue has dropped a publish as a duplicate. Its confirm follows.
+    Duplicate,
     /// The broker has stored or refused the publishes `from..=to`. Earlier confirms of some of them stay valid.
     Confirmed {
         /// The first number.

@@ -275,7 +275,7 @@ impl Intake {
                 (Some(Pending::Unbinding), Err(Failure { cause: Cause::NotFound, .. })) | (_, Ok(_)) => {}
                 (_, Err(failure)) => return Err(failure),
             },
-            Event::Returned(_) | Event::Confirmed { .. } | Event::Declined { .. } => {
+            Event::Returned(_) | Event::Duplicate | Event::Confirmed { .. } | Event::Declined { .. } => {
                 return Err(Failure::other("the broker answered a publish that was not sent"));
             }
         }

@@ -112,6 +112,7 @@ impl Lanes {
         let (mut parts, mut ended, mut is_busy) = (Vec::new(), Vec::new(), false);
         for (queue, outlet) in &mut self.outlets {
             is_busy |= outlet.poll(context, now, None, &mut parts) || !parts.is_empty();
+            target.duplicates += std::mem::take(&mut outlet.duplicates);
             for (number, outcome) in parts.drain(..) {
                 let Some(split) = self.splits.get_mut(&number) else { continue };
                 split.open -= 1;

@@ -269,6 +269,7 @@ impl Pump {
         is_busy |= self.target.poll(context, now, capacity, &mut outcomes) || !outcomes.is_empty();
         self.target.divert_refused(|number, message| self.lanes.take_refused(number, message));
         is_busy |= self.lanes.poll(context, now, &mut self.target, &mut outcomes);
+        self.counts.duplicates += std::mem::take(&mut self.target.duplicates);
         let is_copy = matches!(self.job.route.source, Source::Exchange(_));
         for (number, outcome) in outcomes.drain(..) {
             match outcome {

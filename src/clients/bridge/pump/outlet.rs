@@ -67,6 +67,8 @@ pub(super) struct Outlet {
     paused_until: Option<Time>,
     /// The pauses since the last confirm.
     pauses: u32,
+    /// The publishes that a local queue has dropped as duplicates, until the pump counts them.
+    pub(super) duplicates: u64,
     events: Vec<Event>,
 }
 
@@ -88,6 +90,7 @@ impl Outlet {
             largest_stored: SAFE_SIZE / 2,
             paused_until: None,
             pauses: 0,
+            duplicates: 0,
             events: Vec::new(),
         }
     }
@@ -205,6 +208,7 @@ impl Outlet {
                 return Err(Failure { cause: Cause::NotFound, text: format!("no queue '{queue}'") });
             }
             (Event::Returned(message), None) => self.mark_returned(&message),
+            (Event::Duplicate, _) => self.duplicates += 1,
             (Event::Confirmed { from, to, accepted }, _) => {
                 for index in self.indexes(from, to) {
                     let Some(parcel) = self.sent[index].take() else { continue };

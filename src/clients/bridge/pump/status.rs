@@ -55,6 +55,8 @@ pub struct Status {
     pub held: u64,
     /// The copies that were unroutable or in a loop.
     pub dropped: u64,
+    /// The forwarded messages that a local target has dropped as duplicates, counted once per queue.
+    pub duplicates: u64,
     /// The failed connections and connection attempts.
     pub failures: u64,
     /// The messages that were taken from the source and are not confirmed yet.

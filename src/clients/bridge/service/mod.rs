@@ -298,13 +298,14 @@ fn observed(bridge: Arc<Bridge>, reported: Option<(Option<Arc<str>>, Status)>) -
         bridge.problem().map(|_| State::Retrying)
     };
     if let Some(state) = state {
-        let Status { forwarded, parked, dropped, failures, .. } = status;
+        let Status { forwarded, parked, dropped, duplicates, failures, .. } = status;
         status = Status {
             state,
             error: bridge.problem().cloned(),
             forwarded,
             parked,
             dropped,
+            duplicates,
             failures,
             ..Status::default()
         };

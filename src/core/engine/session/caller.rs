@@ -41,6 +41,8 @@ pub struct Caller {
     pub(super) route_filter: Option<Box<RouteFilter>>,
     /// See [`Connection::set_target_queue`](crate::Connection::set_target_queue).
     pub(super) target_queue: Option<Box<str>>,
+    /// See [`Connection::report_duplicates`](crate::Connection::report_duplicates).
+    pub(super) reports_duplicates: bool,
     /// The client's id, and the session whose requests need no permissions. See [`Request::Identify`].
     pub(super) client: Option<(Arc<ClientId>, SessionId)>,
 }
@@ -58,6 +60,7 @@ impl Caller {
             authorization,
             route_filter: None,
             target_queue: None,
+            reports_duplicates: false,
             client: None,
         }
     }
@@ -89,6 +92,10 @@ impl Caller {
 
     pub(crate) fn id(&self) -> ConnectionId {
         self.id
+    }
+
+    pub(crate) fn reports_duplicates(&self) -> bool {
+        self.reports_duplicates
     }
 
     pub(crate) fn role(&self) -> &Role {

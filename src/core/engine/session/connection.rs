@@ -151,6 +151,11 @@ impl Connection {
         self.publisher.forget_routes();
     }
 
+    /// Asks for an [`Event::Verdict`] whenever a queue drops a publish with a confirm number as a duplicate.
+    pub fn report_duplicates(&mut self) {
+        self.caller.reports_duplicates = true;
+    }
+
     /// Undoes [`Connection::set_target_queue`].
     pub fn clear_target_queue(&mut self) {
         self.caller.target_queue = None;

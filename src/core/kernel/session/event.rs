@@ -41,7 +41,8 @@ pub enum Event {
         /// Why it could not be published.
         refusal: Refusal,
     },
-    /// An [independent](super::Publish::independent) publish has reached no queue. This comes before its confirmation.
+    /// An [independent](super::Publish::independent) publish has reached no queue, or a publish is a
+    /// [duplicate](Verdict::Duplicate). This comes before its confirmation.
     Verdict {
         /// The session.
         session: SessionId,
@@ -92,13 +93,15 @@ pub enum Event {
     },
 }
 
-/// Why an independent publish has reached no queue.
+/// Why a publish was not stored.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Verdict {
     /// No binding matches the message.
     Unroutable,
     /// The broker has refused the message.
     Refused(Refusal),
+    /// One queue has dropped the message as a duplicate. Only a connection that has asked gets this, once per queue.
+    Duplicate,
 }
 
 /// Why the broker closes a connection.

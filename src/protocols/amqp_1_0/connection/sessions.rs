@@ -81,6 +81,7 @@ impl Sessions {
             }
             Event::Verdict { session, number, verdict: Verdict::Refused(refusal) } => self
                 .conclude_publishes(session, (number, number), &PublishResult::Refused(refusal.into()), cx),
+            Event::Verdict { verdict: Verdict::Duplicate, .. } => {}
             Event::Drained { session, consumer } => {
                 cx.schedule(channel_of(session), Action::Drained(consumer))
             }

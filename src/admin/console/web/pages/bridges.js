@@ -154,6 +154,7 @@ function detail(bridge) {
       ['Node', bridge.node && shortNodeName(bridge.node)],
       ['Unconfirmed', amount(bridge.unconfirmed)],
       ['Dropped copies', amount(bridge.dropped)],
+      ['Duplicates', amount(bridge.duplicates)],
       ['Failures', amount(bridge.failures)],
       ['Parked in', bridge.parked > 0 && objectLink('queue', { vhost, name: `bridge.${name}.parked` })],
     ]),

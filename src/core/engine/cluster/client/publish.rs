@@ -353,6 +353,7 @@ fn confirms(sessions: &mut SessionTable, batch: &Batch<'_, '_>, forwarded: &[boo
                 ended,
                 position: recorded_so_far(),
                 relayed: batch.caller.role().is_forwarded(),
+                reports_duplicates: batch.caller.reports_duplicates(),
             })
         });
         Some(Confirm::new(publisher, number))

@@ -5,7 +5,7 @@ use crate::runtime::outbox::Outbox;
 use crate::services::Services;
 use fairlead_journal::Position;
 use fairlead_kernel::SessionId;
-use fairlead_kernel::session::Event;
+use fairlead_kernel::session::{Event, Verdict};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -31,6 +31,8 @@ pub(crate) struct Publisher {
     pub(crate) position: Option<Position>,
     /// Whether another node has relayed the publishes, and counts their confirms.
     pub(crate) relayed: bool,
+    /// Whether the connection has asked which publishes are duplicates.
+    pub(crate) reports_duplicates: bool,
 }
 
 impl Confirm {
@@ -41,6 +43,13 @@ impl Confirm {
     /// Makes the confirm negative, whatever the links answer.
     pub(crate) fn refuse(&mut self) {
         self.is_refused = true;
+    }
+
+    /// The event that reports this publish as a duplicate, and its receiver, if the publisher wants it.
+    pub(super) fn duplicate_report(&self) -> Option<(Arc<Outbox>, Event)> {
+        let Publisher { ref outbox, session, ref ended, reports_duplicates, .. } = *self.publisher;
+        let event = Event::Verdict { session, number: self.number, verdict: Verdict::Duplicate };
+        (reports_duplicates && !ended.load(Ordering::Acquire)).then(|| (Arc::clone(outbox), event))
     }
 
     /// Returns a further part, which has to be concluded too.
@@ -74,7 +83,7 @@ pub(crate) fn tell_confirms(services: &Services, confirms: impl Iterator<Item = 
         while confirms.next_if(|next| alike(next) && next.number == to + 1).is_some() {
             to += 1;
         }
-        let Publisher { ref outbox, session, ref ended, position, relayed } = *first.publisher;
+        let Publisher { ref outbox, session, ref ended, position, relayed, .. } = *first.publisher;
         if !ended.load(Ordering::Acquire) {
             services.counters().add(Counter::Confirmed, if accepted && !relayed { to - from + 1 } else { 0 });
             services.queues().tell_when_durable(
@@ -93,8 +102,14 @@ mod tests {
     #[test]
     fn only_the_last_part_confirms_and_any_refusal_makes_it_negative() {
         let (outbox, ended) = Default::default();
-        let publisher =
-            Arc::new(Publisher { outbox, session: SessionId(1), ended, position: None, relayed: false });
+        let publisher = Arc::new(Publisher {
+            outbox,
+            session: SessionId(1),
+            ended,
+            position: None,
+            relayed: false,
+            reports_duplicates: false,
+        });
         // Each of three parts can be refused by its link. The fourth case is a local queue's refusal.
         for refused in [None, Some(0), Some(1), Some(2), Some(3)] {
             for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {

@@ -29,6 +29,11 @@ impl<T> Numbered<T> {
         self.runs.keys().next().copied()
     }
 
+    pub(crate) fn get(&self, number: u64) -> Option<&T> {
+        let (first, run) = self.runs.range(..=number).next_back()?;
+        run.get(usize::try_from(number - first).ok()?)
+    }
+
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.runs.values_mut().flatten()
     }
@@ -72,6 +77,7 @@ mod tests {
                 let expected: Vec<u64> = model.extract_if(.., |number| numbers.contains(number)).collect();
                 assert_eq!(numbered.take(numbers), expected, "{one:?} and {other:?}");
                 assert_eq!(numbered.first(), model.first().copied());
+                assert!((0..12).filter_map(|number| numbered.get(number)).eq(&model));
                 assert!(numbered.values_mut().eq(&mut model));
             }
         }

@@ -2,7 +2,7 @@
 
 use super::handle::{ClientHandle, tag_sequence};
 use super::mailbox::Outcome;
-use super::peer::Peer;
+use super::peer::{Peer, Unconfirmed};
 use super::{Fate, Links};
 use crate::cluster::wire::calls::Returned;
 use crate::cluster::wire::{FromGuest, Reader, Record, unreadable};
@@ -35,6 +35,15 @@ impl Responses<'_> {
                 links.conclude(services, confirmed, fate, now);
                 if !peer.has_credit() {
                     links.departures.send(links, services, now);
+                }
+            }
+            Record::Duplicate(number) => {
+                let report = peer.with(|state| match state.unconfirmed.get(number)? {
+                    Unconfirmed::Publish(confirm, _) => confirm.duplicate_report(),
+                    Unconfirmed::Departure(_) => None,
+                });
+                if let Some((outbox, event)) = report.flatten() {
+                    outbox.send_and_wake(event);
                 }
             }
             Record::Room(bytes) => {

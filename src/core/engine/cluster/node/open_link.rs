@@ -70,6 +70,7 @@ impl OpenLink {
             | Record::Call(..) => serving.take(record, messages, now)?,
             Record::Pong
             | Record::Confirmed { .. }
+            | Record::Duplicate(_)
             | Record::Room(_)
             | Record::FromGuest(..)
             | Record::Return(..) => {

@@ -15,7 +15,7 @@ use crate::session::{Caller, Connection, Role, RoutedTargets};
 use crate::transaction::{PreparedParts, SettlementsByQueue};
 use fairlead_cluster_api::Unreadable;
 use fairlead_cluster_api::replication::GroupId;
-use fairlead_kernel::session::{Event, Publish};
+use fairlead_kernel::session::{Event, Publish, Verdict};
 use fairlead_kernel::{Refusal, SessionId, Time};
 use std::sync::Arc;
 use std::task::Context;
@@ -45,7 +45,8 @@ impl Intake {
         let role = Role::Forwarded { actor: None, is_restricted: false, group };
         let caller = Caller::internal(services, services.hosts().host(DEFAULT_HOST), role, None);
         let client = Client::new(clients, caller.outbox(), None);
-        let connection = Connection::new(caller, client);
+        let mut connection = Connection::new(caller, client);
+        connection.report_duplicates();
         Intake { connection, taken: 0 }
     }
 
@@ -69,7 +70,7 @@ impl Intake {
             Ok(())
         })??;
         self.connection.tell_confirms(&mut events);
-        events.iter().for_each(|event| send_confirm(peer, event));
+        events.iter().for_each(|event| self.send_confirm(peer, event));
         if self.owes_room() {
             peer.wake_with(|_| ());
         }
@@ -116,7 +117,7 @@ impl Intake {
     /// Send late confirms, and credit. After an alarm, the janitor has this called again.
     pub(crate) fn poll(&mut self, peer: &Peer, context: &mut Context<'_>) {
         while self.connection.poll_filled(context).is_ready() {
-            self.connection.next_event().inspect(|event| send_confirm(peer, event));
+            self.connection.next_event().inspect(|event| self.send_confirm(peer, event));
         }
         if self.owes_room()
             && self.connection.caller().services().runtime().pressure().reason().is_none()
@@ -125,11 +126,16 @@ impl Intake {
             peer.send(Record::Room(std::mem::take(&mut self.taken)));
         }
     }
-}
 
-fn send_confirm(peer: &Peer, event: &Event) {
-    if let Event::Confirmed { from, to, accepted, .. } = *event {
-        peer.send(Record::Confirmed { from, to, accepted });
+    fn send_confirm(&self, peer: &Peer, event: &Event) {
+        let is_understood = || self.connection.caller().services().runtime().has_format_16();
+        peer.send(match *event {
+            Event::Confirmed { from, to, accepted, .. } => Record::Confirmed { from, to, accepted },
+            Event::Verdict { number, verdict: Verdict::Duplicate, .. } if is_understood() => {
+                Record::Duplicate(number)
+            }
+            _ => return,
+        });
     }
 }
 

@@ -81,6 +81,8 @@ pub(crate) enum Record {
     Digests(Digests),
     /// Whether the sender's disk hangs. Cluster format 16.
     DiskStalled(bool),
+    /// A queue has dropped the publish with this number as a duplicate. Its confirm follows. Cluster format 16.
+    Duplicate(u64),
 }
 
 /// The resource that a node is short of.

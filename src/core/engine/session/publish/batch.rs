@@ -257,6 +257,15 @@ impl<'b, 'p> Batch<'b, 'p> {
         }
     }
 
+    /// Reports that a queue has dropped a publish as a duplicate, if the connection has asked for that.
+    #[cold]
+    pub(super) fn report_duplicate(&mut self, index: u32) {
+        let Publish { session, confirm, .. } = self.publishes[index as usize];
+        if let Some(number) = confirm.filter(|_| self.caller.reports_duplicates) {
+            self.events.push(Event::Verdict { session, number, verdict: Verdict::Duplicate });
+        }
+    }
+
     pub(crate) fn unroutable(&mut self, index: usize) {
         let publish = &self.publishes[index];
         if publish.mandatory {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// Passes each local queue its group. Returns whether the consumers of some queue cannot keep up. A closing
 /// queue gets only what another node has routed before it closed.
-pub(super) fn enqueue_groups(batch: &Batch<'_, '_>, scratch: &mut Scratch, routed_by_peer: bool) -> bool {
+pub(super) fn enqueue_groups(batch: &mut Batch<'_, '_>, scratch: &mut Scratch, routed_by_peer: bool) -> bool {
     scratch.batch.order();
     let (mut from, mut outpaces) = (0, false);
     for at in 0..scratch.batch.groups.len() {
@@ -46,6 +46,9 @@ pub(super) fn enqueue_groups(batch: &Batch<'_, '_>, scratch: &mut Scratch, route
             Err(_gone) => lists.missed.extend_from_slice(&lists.ordered[from..to]),
         }
         scratch.batch.entries = recycle(entries);
+        for at in &scratch.effects.duplicates {
+            batch.report_duplicate(scratch.batch.ordered[from + *at as usize]);
+        }
         from = to;
     }
     outpaces
@@ -74,6 +77,9 @@ pub(super) fn route_missed(batch: &mut Batch<'_, '_>, scratch: &mut Scratch) {
                     .publish(q, &mut entries, || batch.publishes[index as usize].is_transfer)
             });
             reached |= taken.is_ok();
+            if !scratch.effects.duplicates.is_empty() {
+                batch.report_duplicate(index);
+            }
             if taken.is_ok() && !scratch.effects.refused.is_empty() {
                 let is_silent = |_| batch.publishes[index as usize].confirm.is_none();
                 cell.count_refused(batch.caller.services.runtime(), &scratch.effects, is_silent);

@@ -69,9 +69,9 @@ export class Draft {
       requests: () => [request()],
       run: async () => {
         /** @type {Api.Published} */
-        const { routed } = await send(request());
+        const { routed, duplicate } = await send(request());
         if (!routed) throw new Error('The message reached no queue, and was dropped.');
-        return 'Published the message.';
+        return duplicate ? 'A queue has dropped the message as a duplicate.' : 'Published the message.';
       },
     });
   }
