@@ -124,6 +124,31 @@ def test_a_reader_that_retention_overtakes_continues_at_the_oldest_message(make_
     assert Client(node).get(f"{PATH}/offsets")["readers"][0]["skipped"] == first - 7
 
 
+@pytest.mark.long
+def test_hung_and_stopped_consumers_are_reported_as_soon_as_retention_passes_them(node):
+    api, channel = Client(node), stream(node)
+    api.put(f"{PATH}/offsets/stopped", offset=0)
+    hung = Reader(node.connect(), "q", arguments={NAME: "hung"}, prefetch=10, acks=False)
+    append(channel, "q", range(10))
+    hung.wait(10)
+    append_many(node, range(10, 200))
+    api.put("policies/%2F/short", pattern="", definition={"max-age": "1s"})
+    until(lambda: node.queue("q")["first_offset"] == 200, pause=0.1)
+    assert [it["skipped"] for it in api.get(f"{PATH}/offsets")["readers"]] == [190, 200]
+    with urllib.request.urlopen(f"{node.http}/metrics") as metrics:
+        assert b'fairlead_stream_skipped_total{queue="q",vhost="/"} 390' in metrics.read()
+    until(lambda: any('200 by "stopped", 190 by "hung"' in it["summary"] for it in api.get("findings")), pause=0.2)
+
+
+def test_the_offsets_name_a_requeued_message_that_holds_one_back(node):
+    append(stream(node), "q", range(3))
+    reader = Reader(node.connect(), "q", "first", {NAME: "billing"}, acks=False)
+    reader.wait(3)
+    reader.channel.basic_nack(2)
+    reader.channel.basic_ack(3, multiple=True)
+    until(lambda: [line.split()[-1] for line in ctl(node, "offsets", "q").splitlines()] == ["HELD_AT", "1"], pause=0.1)
+
+
 def test_policies_for_queues_do_not_drop_messages_and_retention_is_previewed(node):
     api, channel = Client(node), stream(node)
     api.put("policies/%2F/all", pattern="", definition={"max-length": 1, "message-ttl": 0, "expires": 1})

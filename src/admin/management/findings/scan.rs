@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-/// The number of queues that an alarm names.
+/// The number of queues or consumers that a finding names.
 const LARGEST: usize = 5;
 
 type Key = (Arc<str>, Arc<str>);
@@ -29,6 +29,16 @@ fn expects_discards(state: &AppState, exchange: &ExchangeReport) -> bool {
     let mut keys =
         topology.policies().iter().filter(|policy| policy.name == name).flat_map(|policy| &policy.other_keys);
     keys.any(|(key, value)| key == DISCARDS && value.as_bytes() == Some(DISCARDS_EXPECTED.as_bytes()))
+}
+
+/// Names the consumers that have missed the most. Only the node that runs the stream knows them.
+fn overtaken_readers(state: &AppState, vhost: &str, stream: &str) -> Option<String> {
+    let report = state.broker.operations().local_stream_report(vhost, stream)?;
+    let mut readers = Vec::from_iter(report.stored.iter().chain(&report.unnamed).filter(|it| it.skipped > 0));
+    readers.sort_by_key(|it| std::cmp::Reverse(it.skipped));
+    let names =
+        Vec::from_iter(readers.iter().take(LARGEST).map(|it| format!("{} by {:?}", it.skipped, it.name)));
+    (!names.is_empty()).then(|| format!("Missed messages: {}.", names.join(", ")))
 }
 
 /// What the scans remember. It has no entry for an object that has had no messages.
@@ -159,7 +169,9 @@ impl Scan {
                 let new = if self.count == 0 { History::starting_with(&now) } else { History::default() };
                 let (seen, history) = self.queues.entry(record.id()).or_insert((0, new));
                 *seen = self.count;
-                symptoms.extend(history.observe(time, now, routes.purpose(record), &object));
+                let observed = history.observe(time, now, routes.purpose(record), &object);
+                let names = || overtaken_readers(state, vhost, record.name());
+                symptoms.extend(observed.map(|it| it.with_detail(Code::ReaderOvertaken, names)));
                 self.has_work |= now.has_work();
                 self.has_shared_work |= now.consumers > 1 && now.unacknowledged > 0;
             }

@@ -104,6 +104,16 @@ impl Symptom {
         self
     }
 
+    /// Appends a sentence to the summary, if the symptom has this code.
+    pub(super) fn with_detail(mut self, code: Code, detail: impl FnOnce() -> Option<String>) -> Symptom {
+        if self.finding.code == code
+            && let Some(detail) = detail()
+        {
+            self.finding.summary = format!("{} {detail}", self.finding.summary).into();
+        }
+        self
+    }
+
     pub(super) fn with_related(mut self, related: Vec<Object>) -> Symptom {
         self.finding.related = related;
         self
