@@ -49,6 +49,16 @@ def test_a_settled_job_does_not_suppress_its_successor_on_any_node(nodes, queue_
         assert replace_job_by_successor(node, settlement) == "successor", (node.name, settlement)
 
 
+def test_every_node_says_that_it_has_published_a_duplicate(nodes):
+    for queue in ("classic", "quorum"):
+        channel = declare(nodes[0], queue, queue_type=queue, deduplication_window=HOUR)
+        for node, job in zip(nodes, "abc", strict=True):
+            message = {"routing_key": queue, "payload": job, "properties": {"message_id": job, "delivery_mode": 2}}
+            answers = [node.api.post("exchanges/%2F/amq.default/publish", **message) for _ in range(2)]
+            assert answers == [{"routed": True}, {"routed": True, "duplicate": True}], (queue, node.name)
+        assert take_all(channel, queue) == "a b c"
+
+
 def test_ids_keys_and_changed_arguments_survive_a_move_a_backup_and_the_leader(members, nodes):
     channel = declare(nodes[0], fair_key="tenant", max_length=2)
     nodes[1].api.accepted("PATCH", PATH, {"arguments": arguments(max_length=9, deduplication_window=HOUR)})
