@@ -37,6 +37,7 @@ export interface Bridge {
   backlog: number | null;
   definition: unknown;
   dropped: number;
+  duplicates: number;
   error: string | null;
   failures: number;
   forwarded: number;
@@ -1233,6 +1234,7 @@ export interface Publish {
 }
 
 export interface Published {
+  duplicate?: boolean;
   routed: boolean;
 }
 
@@ -1565,6 +1567,7 @@ export interface StreamOffsets {
 
 export interface StreamReader {
   consumers: number;
+  held_at: number | null;
   lag: number;
   lag_seconds: number;
   name: string;
