@@ -10,8 +10,8 @@ use crate::broker_client::{BrokerClient, FoundQueue, path};
 use crate::brokers::Broker;
 use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, Queue, QueueStatistics, UpdatePolicy};
 use crate::error::Error;
+use fairlead_arguments::Setting;
 use fairlead_arguments::compatibility::Place;
-use fairlead_arguments::queue_argument;
 use http::Method;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -126,7 +126,7 @@ async fn update_in_place(
 ) -> Result<bool, Error> {
     let (wanted, path) = (&queue.spec.arguments, declared_object(queue).path);
     let changes: serde_json::Map<_, _> = (there.arguments.keys().chain(wanted.keys()))
-        .filter(|name| queue_argument(name).is_some_and(|argument| argument.policy_key.is_some()))
+        .filter(|name| Setting::of_argument(name).and_then(Setting::policy_key).is_some())
         .map(|name| (name.clone(), wanted.get(name).cloned().unwrap_or_default()))
         .filter(|(name, value)| !is_equal(&there.arguments.get(name).cloned().unwrap_or_default(), value))
         .collect();

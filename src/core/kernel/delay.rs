@@ -15,28 +15,6 @@ pub const DELAYED_TYPE: &str = "x-delayed-message";
 /// The header with the milliseconds for which a delayed exchange holds a message.
 pub const EXCHANGE_DELAY: &str = "x-delay";
 
-/// The policy key for [`DelaySettings::max_delayed`].
-pub const MAX_DELAYED: &str = "max-delayed";
-/// The policy key for [`DelaySettings::retry_min`].
-pub const RETRY_MIN: &str = "delayed-retry-min";
-/// The policy key for [`DelaySettings::retry_max`].
-pub const RETRY_MAX: &str = "delayed-retry-max";
-/// The policy key for [`DelaySettings::retry_multiplier`].
-pub const RETRY_MULTIPLIER: &str = "delayed-retry-multiplier";
-/// The policy key for [`DelaySettings::retry_jitter`].
-pub const RETRY_JITTER: &str = "delayed-retry-jitter";
-/// The policy key for [`DelaySettings::retry_type`].
-pub const RETRY_TYPE: &str = "delayed-retry-type";
-/// The values of [`RETRY_TYPE`], in the order of the variants of [`RetryType`].
-pub const RETRY_TYPES: [&str; 4] = ["all", "failed", "returned", "disabled"];
-/// The policy key for [`DelaySettings::counts_releases`].
-pub const LIMIT_COUNTS: &str = "delivery-limit-counts";
-/// The values of [`LIMIT_COUNTS`], for false and for true.
-pub const LIMIT_COUNTS_VALUES: [&str; 2] = ["failed", "all"];
-/// All policy keys of [`DelaySettings`].
-pub const DELAY_KEYS: [&str; 7] =
-    [MAX_DELAYED, RETRY_MIN, RETRY_MAX, RETRY_MULTIPLIER, RETRY_JITTER, RETRY_TYPE, LIMIT_COUNTS];
-
 /// The longest delay in milliseconds, which is ten years.
 const MAX_DELAY: u64 = EXPIRY_MAX.unsigned_abs();
 
@@ -125,29 +103,6 @@ pub struct DelaySettings {
 }
 
 impl DelaySettings {
-    /// Adds a policy key. Of two values for [`MAX_DELAYED`] the lower one applies, and otherwise the first one.
-    pub(crate) fn add_key(&mut self, key: &str, value: &Value) {
-        let number = value.as_count();
-        match key {
-            MAX_DELAYED => self.max_delayed = self.max_delayed.into_iter().chain(number).min(),
-            RETRY_MIN => self.retry_min = self.retry_min.or(number),
-            RETRY_MAX => self.retry_max = self.retry_max.or(number),
-            RETRY_MULTIPLIER => self.retry_multiplier = self.retry_multiplier.or(number),
-            RETRY_JITTER => self.retry_jitter = self.retry_jitter.or(number),
-            RETRY_TYPE => {
-                let types = [RetryType::All, RetryType::Failed, RetryType::Returned, RetryType::Disabled];
-                let index = RETRY_TYPES.iter().position(|word| value.as_bytes() == Some(word.as_bytes()));
-                self.retry_type = self.retry_type.or(index.map(|index| types[index]));
-            }
-            LIMIT_COUNTS => {
-                let index =
-                    LIMIT_COUNTS_VALUES.iter().position(|word| value.as_bytes() == Some(word.as_bytes()));
-                self.counts_releases = self.counts_releases.or(index.map(|index| index == 1));
-            }
-            _ => {}
-        }
-    }
-
     /// How many milliseconds a message waits after that many failures, of which the last had this outcome.
     /// `None` if it does not wait.
     pub(crate) fn retry_delay(&self, outcome: Outcome, failures: u32, random: u64) -> Option<u64> {

@@ -6,15 +6,10 @@ use crate::value::Value;
 
 /// The policy key for [`DeliveryLimits::rate`].
 pub const MAX_DELIVERY_RATE: &str = "max-delivery-rate";
-/// The policy key for [`DeliveryLimits::burst`].
-pub const MAX_DELIVERY_BURST: &str = "max-delivery-burst";
 /// The policy key for [`DeliveryLimits::max_unacked`].
 pub const MAX_UNACKED: &str = "max-unacked";
 /// The policy key for [`DeliveryLimits::max_unacked_per_key`].
 pub const MAX_UNACKED_PER_KEY: &str = "max-unacked-per-key";
-/// All policy keys of [`DeliveryLimits`].
-pub const DELIVERY_KEYS: [&str; 4] =
-    [MAX_DELIVERY_RATE, MAX_DELIVERY_BURST, MAX_UNACKED, MAX_UNACKED_PER_KEY];
 
 /// The largest burst. With the lowest rate, the time to refill it still fits into 64 bits of nanoseconds.
 pub const LARGEST_BURST: u32 = 1_000_000;
@@ -23,7 +18,7 @@ const MILLION: u64 = 1_000_000;
 
 /// A number of deliveries per second, kept in millionths so that it compares exactly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Rate(u64);
+pub struct Rate(pub(crate) u64);
 
 impl Rate {
     /// The valid values, for error messages.
@@ -70,23 +65,6 @@ pub struct DeliveryLimits {
 }
 
 impl DeliveryLimits {
-    /// Adds a policy key. Of two values, the lower one applies.
-    pub(crate) fn add_key(&mut self, key: &str, value: &Value) {
-        fn lower<T: Ord>(first: Option<T>, second: Option<T>) -> Option<T> {
-            first.into_iter().chain(second).min()
-        }
-        let count = value.as_count().filter(|it| *it > 0);
-        match key {
-            MAX_DELIVERY_RATE => self.rate = lower(self.rate, Rate::of(value)),
-            MAX_DELIVERY_BURST => {
-                self.burst = lower(self.burst, count.map(|it| it.min(LARGEST_BURST.into())))
-            }
-            MAX_UNACKED => self.max_unacked = lower(self.max_unacked, count),
-            MAX_UNACKED_PER_KEY => self.max_unacked_per_key = lower(self.max_unacked_per_key, count),
-            _ => {}
-        }
-    }
-
     /// The burst in force, if there is a rate. The default is a tenth of a second's deliveries, and at least one.
     #[must_use]
     pub fn effective_burst(&self) -> Option<u64> {

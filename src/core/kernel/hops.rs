@@ -20,12 +20,6 @@ pub const IDENTITY_PROPERTY: &str = "fairlead.identity";
 /// The headers of a parked message with the exchange and the routing key that it had at its source.
 pub const PARKED_ADDRESS: [&str; 2] = ["x-bridge-exchange", "x-bridge-routing-key"];
 
-/// Whether a bridge keeps its undeliverable messages in a queue of this name.
-#[must_use]
-pub fn is_parking_queue(name: &str) -> bool {
-    name.strip_prefix("bridge.").is_some_and(|rest| rest.ends_with(".parked"))
-}
-
 /// The name of a queue or an exchange in a trace.
 #[must_use]
 pub fn trace_name(broker: &str, vhost: &str, kind: Resource, name: &str) -> String {

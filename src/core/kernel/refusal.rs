@@ -190,6 +190,9 @@ pub enum Refusal {
     /// This kind of queue does not have the operation. The text ends with the queue's name. Cluster format 14.
     #[error("{0}")]
     Unsupported(String),
+    /// A new classic queue has an argument for quorum queues. The text is RabbitMQ's.
+    #[error("{0}; add the argument x-queue-type: quorum, or use a policy")]
+    NeedsQuorum(String),
 }
 
 impl Refusal {

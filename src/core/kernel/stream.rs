@@ -2,18 +2,10 @@
 
 use crate::ids::Time;
 use crate::message::{HeadReaders, MessageView};
-use crate::settings::deduplication::{HEADER, MAX_IDS, WINDOW};
 use crate::settings::{ConsumerSettings, Limits};
 use crate::value::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// The policy key for [`Retention::max_age`].
-pub const MAX_AGE: &str = "max-age";
-/// The policy key for [`Retention::segment_bytes`].
-pub const SEGMENT_BYTES: &str = "stream-max-segment-size-bytes";
-/// The policy keys that apply to a stream, besides `max-length-bytes`.
-pub const STREAM_KEYS: [&str; 5] = [MAX_AGE, SEGMENT_BYTES, WINDOW, HEADER, MAX_IDS];
 
 /// The consumer argument that says where to start, and the header with the offset of a delivery.
 pub const OFFSET: &str = "x-stream-offset";
@@ -74,17 +66,6 @@ pub struct Retention {
     pub max_age: Option<u64>,
     /// Lowers the number of bytes that a stream keeps even if its limit on bytes is smaller.
     pub segment_bytes: Option<u64>,
-}
-
-impl Retention {
-    /// Adds a policy key. Of two values, the lower one applies.
-    pub(crate) fn add_key(&mut self, key: &str, value: &Value) {
-        let (setting, number) = match key {
-            MAX_AGE => (&mut self.max_age, parse_age(value)),
-            _ => (&mut self.segment_bytes, value.as_count()),
-        };
-        *setting = setting.iter().copied().chain(number).min();
-    }
 }
 
 impl Limits {

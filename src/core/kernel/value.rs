@@ -91,6 +91,18 @@ impl Value {
         }
     }
 
+    /// The text of a string. An AMQP 0-9-1 string that is not UTF-8 arrives as bytes.
+    #[must_use]
+    pub fn as_string(&self) -> Option<String> {
+        match self {
+            Value::Text(text) => Some(text.clone()),
+            Value::Bytes(bytes) if str::from_utf8(bytes).is_err() => {
+                Some(String::from_utf8_lossy(bytes).into_owned())
+            }
+            _ => None,
+        }
+    }
+
     /// The bytes, if the value is text or bytes.
     #[must_use]
     pub fn as_bytes(&self) -> Option<&[u8]> {

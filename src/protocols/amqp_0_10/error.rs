@@ -107,6 +107,7 @@ pub(crate) fn of_refusal(refusal: &Refusal) -> Fault {
         | Refusal::NotEmpty(_)
         | Refusal::NoReplyConsumer
         | Refusal::UnknownNode(_)
+        | Refusal::NeedsQuorum(_)
         | Refusal::Invalid(_) => Code::PRECONDITION_FAILED,
         Refusal::QueueFull(_) | Refusal::TooMany { .. } => Code::RESOURCE_LIMIT_EXCEEDED,
         Refusal::SystemExchange(_) | Refusal::Internal(_) => Code::NOT_ALLOWED,

@@ -4,9 +4,9 @@ use crate::Fault;
 use crate::frame::{Head, flag, invalid_header, number};
 use base64::Engine;
 use fairlead_arguments::declare::{Declared, RESERVED_PREFIX, queue_settings};
-use fairlead_arguments::{Values, queue_argument};
 use fairlead_kernel::Value;
 use fairlead_kernel::session::Request;
+use fairlead_kernel::settings::{Setting, Values};
 use md5::{Digest, Md5};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use std::borrow::Cow;
@@ -113,13 +113,13 @@ impl QueueHeaders {
         let mut arguments: Vec<(String, Value)> = Vec::new();
         for (name, text) in &head.headers {
             let Some(argument) =
-                queue_argument(name).filter(|_| arguments.iter().all(|(known, _)| known != name))
+                Setting::of_argument(name).filter(|_| arguments.iter().all(|(known, _)| known != name))
             else {
                 continue;
             };
             let value = match argument.values {
                 Values::Number(..) => Value::Int64(number(name, text)?),
-                Values::Flag(_) => Value::Boolean(flag(name, text)?),
+                Values::Flag => Value::Boolean(flag(name, text)?),
                 _ => Value::Text(text.to_string()),
             };
             arguments.push((name.to_string(), value));

@@ -156,6 +156,9 @@ pub(super) fn queue(call: &Call<'_>, named: &Named) -> Result<String, CtlError> 
     Ok([
         facts(&lines),
         section("Settings", &["name", "value", "source"], &queue["effective_settings"]),
+        queue
+            .get("ignored_settings")
+            .map_or_else(String::new, |it| section("Ignored settings", &["name", "reason"], it)),
         section("Bindings", &["source", "routing_key", "arguments"], &bindings),
         section("Consumers", &of_consumers, &queue["consumer_details"]),
     ]

@@ -6,7 +6,7 @@ use crate::escape::{escaped, is_invisible};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::{Args, ValueEnum};
-use fairlead_kernel::delivery_limits::DELIVERY_KEYS;
+use fairlead_kernel::delivery_limits::{MAX_DELIVERY_RATE, MAX_UNACKED, MAX_UNACKED_PER_KEY};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -141,7 +141,9 @@ impl Shown {
     /// Whether the queue has ready messages, and a pause or a limit on delivery. It only chooses a note, so errors are
     /// ignored.
     fn is_held_back(&self, call: &Call<'_>) -> bool {
-        let is_limit = |setting: &Value| DELIVERY_KEYS.iter().any(|key| setting["name"] == *key);
+        let is_limit = |setting: &Value| {
+            [MAX_DELIVERY_RATE, MAX_UNACKED, MAX_UNACKED_PER_KEY].iter().any(|key| setting["name"] == *key)
+        };
         call.api.get(&self.queue.path(super::Kind::Queues)).is_ok_and(|queue| {
             queue["messages_ready"] != 0
                 && (queue["state"] == "paused" || rows_of(&queue["effective_settings"]).iter().any(is_limit))

@@ -13,29 +13,11 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::NoContent;
 use fairlead_arguments::compatibility::Place;
-use fairlead_arguments::{QUEUE_ARGUMENTS, Values, is_kept_as_given, policy_range};
 use fairlead_bridge::definition::federation::POLICY_KEYS;
 use fairlead_engine::administration::{Command, PolicyReport};
-use fairlead_kernel::delivery_limits::Rate;
-use fairlead_kernel::settings::{Limits, QueueSettings};
-use fairlead_kernel::stream::{EXPECTED_AGE, parse_age};
+use fairlead_kernel::settings::{Limits, SETTINGS, Setting, ValueSource};
 use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind};
 use schemars::JsonSchema;
-
-/// The keys of operator policies: numbers, of which the lower one wins.
-const OPERATOR_KEYS: [&str; 11] = [
-    "max-length",
-    "max-length-bytes",
-    "message-ttl",
-    "expires",
-    "delivery-limit",
-    "max-delayed",
-    "max-delivery-rate",
-    "max-delivery-burst",
-    "max-unacked",
-    "max-unacked-per-key",
-    "max-deduplication-ids",
-];
 
 /// A policy for the queues and exchanges whose names contain a match of `pattern`.
 #[derive(JsonSchema)]
@@ -66,15 +48,24 @@ impl FromFields for NewPolicy {
 impl NewPolicy {
     /// Converts the keys that are known for this kind of policy, and ignores the others.
     pub(crate) fn with_known_keys(self, kind: PolicyKind, name: String) -> Result<PolicyDefinition, Fault> {
-        Ok(PolicyDefinition {
+        let mut policy = PolicyDefinition {
             name,
             pattern: self.pattern,
             applies_to: self.apply_to.unwrap_or_default(),
             priority: self.priority,
-            limits: limits(kind, &self.definition)?,
-            other_keys: other_keys(kind, &self.definition)?,
             alternate: self.definition.text(ALTERNATE)?.filter(|_| kind == PolicyKind::Regular),
-        })
+            ..PolicyDefinition::default()
+        };
+        let given = &self.definition;
+        for key in given.names().filter(|key| !given.json(key).is_null()) {
+            if let Some(setting) = Setting::of_policy_key(key).filter(|it| is_allowed(it, kind)) {
+                let invalid = |_| wrong(key, given.json(key), &setting.values.expected(ValueSource::Policy));
+                policy.set(setting, given.value(key)?).map_err(invalid)?;
+            } else if is_stored_as_given(key) {
+                policy.other_keys.push((key.to_owned(), given.value(key)?));
+            }
+        }
+        Ok(policy)
     }
 }
 
@@ -143,12 +134,12 @@ pub(crate) fn read(kind: PolicyKind, name: String, body: Body<NewPolicy>) -> Res
 }
 
 fn known_keys(kind: PolicyKind) -> impl Iterator<Item = &'static str> {
-    let all = QUEUE_ARGUMENTS
-        .iter()
-        .filter_map(|argument| argument.policy_key)
-        .chain([ALTERNATE])
-        .chain(POLICY_KEYS);
-    all.filter(move |key| kind == PolicyKind::Regular || OPERATOR_KEYS.contains(key))
+    let of_queues = SETTINGS.iter().filter(move |it| is_allowed(it, kind)).filter_map(Setting::policy_key);
+    of_queues.chain([ALTERNATE].into_iter().chain(POLICY_KEYS).filter(move |_| kind == PolicyKind::Regular))
+}
+
+fn is_allowed(setting: &Setting, kind: PolicyKind) -> bool {
+    kind == PolicyKind::Regular || setting.is_for_operators
 }
 
 /// Operator policies accept the federation keys too, as they did before these had an effect in regular policies.
@@ -177,63 +168,6 @@ fn checked(policy: PolicyDefinition) -> Result<PolicyDefinition, Fault> {
         return Ok(policy);
     };
     Err(Fault::Body(contradiction.to_owned()))
-}
-
-fn limits(kind: PolicyKind, given: &Fields) -> Result<Limits, Fault> {
-    let mut queue = QueueSettings::default();
-    for argument in &QUEUE_ARGUMENTS {
-        if let Some(key) = known_keys(kind).find(|key| Some(*key) == argument.policy_key) {
-            limit(given, key, argument.values, &mut queue)?;
-        }
-    }
-    Ok(queue.limits)
-}
-
-/// The keys that are stored as they were given: see [`PolicyDefinition::other_keys`].
-fn other_keys(kind: PolicyKind, given: &Fields) -> Result<Vec<(String, fairlead_kernel::Value)>, Fault> {
-    let is_kept = |name: &&str| {
-        let is_no_limit = given.integer(name, -1, -1).is_ok();
-        let is_known = known_keys(kind).any(|key| key == *name);
-        !given.json(name).is_null()
-            && (is_stored_as_given(name)
-                || is_known && (is_kept_as_given(name) || *name == "delivery-limit" && is_no_limit))
-    };
-    given.names().filter(is_kept).map(|name| Ok((name.to_owned(), given.value(name)?))).collect()
-}
-
-fn limit(given: &Fields, key: &str, values: Values, queue: &mut QueueSettings) -> Result<(), Fault> {
-    match values {
-        Values::Number(least, most, set) => {
-            let range = policy_range(least, most);
-            let number = given.integer(key, *range.start(), *range.end())?;
-            // A limit of -1 is none.
-            number
-                .and_then(|number| u64::try_from(number).ok())
-                .into_iter()
-                .for_each(|number| set(queue, number));
-        }
-        Values::Rate => {
-            let json = given.json(key);
-            if !json.is_null() && Rate::of(&given.value(key)?).is_none() {
-                return Err(wrong(key, json, Rate::EXPECTED));
-            }
-        }
-        Values::Age => {
-            let json = given.json(key);
-            if !json.is_null() && parse_age(&given.value(key)?).is_none() {
-                return Err(wrong(key, json, EXPECTED_AGE));
-            }
-        }
-        Values::Text(set) | Values::Name(set) => {
-            given.text(key)?.into_iter().for_each(|text| set(queue, text));
-        }
-        Values::Flag(set) => set(queue, given.flag(key)?),
-        Values::Word(words, set) => {
-            let words: Vec<(&str, usize)> = words.iter().copied().zip(0..).collect();
-            given.choice(key, &words)?.into_iter().for_each(|word| set(queue, word));
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

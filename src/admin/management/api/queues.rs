@@ -108,6 +108,7 @@ pub(crate) async fn one(
         recent_publishers: Some(
             publishers.iter().take(MAX_PUBLISHERS).map(|(_, it)| RecentPublisher::new(it)).collect(),
         ),
+        ignored_settings: settings::ignored(index.topology(), queue.record()),
         effective_settings: Some(settings::effective(index.topology(), queue.record())),
         ..builder.queue(Row { index: &index, queue: &queue }, sampling)
     }))

@@ -346,7 +346,7 @@ impl Reader {
             format!("exclusive queue '{name}'")
         } else if name.starts_with("bridge.")
             && name.contains(".migrate.exchange.")
-            && !fairlead_kernel::hops::is_parking_queue(&name)
+            && !fairlead_kernel::settings::is_parking_queue(&name)
         {
             // An export during a migration has these. Nothing would consume from their copies.
             format!("migration buffer '{name}'")

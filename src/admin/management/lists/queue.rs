@@ -12,7 +12,7 @@ use crate::{AppState, cluster};
 use fairlead_engine::administration::PolicyReport;
 use fairlead_engine::cluster::GroupReport;
 use fairlead_engine::report::{ConsumerReport, QueueReport};
-use fairlead_kernel::settings::QueueKind;
+use fairlead_kernel::settings::{QueueKind, Role};
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -180,6 +180,7 @@ impl<'a> QueueBuilder<'a> {
             dead_letter_sources: row.index.dead_letter_sources(row.queue).to_vec(),
             oldest_ready_since: None,
             effective_settings: None,
+            ignored_settings: Vec::new(),
             recent_publishers: None,
         }
     }
@@ -189,10 +190,11 @@ impl<'a> QueueBuilder<'a> {
         let regular = report.policy.as_ref().and_then(|name| self.policies.get(&key(name)));
         let operator =
             report.operator_policy.as_ref().and_then(|name| self.operator_policies.get(&key(name)));
-        match (regular, operator) {
+        let combined = match (regular, operator) {
             (Some(regular), Some(operator)) => regular.capped_by(operator),
             _ => regular.or(operator).unwrap_or(&self.no_policy).clone(),
-        }
+        };
+        combined.for_role(Role::of(&report.name, &report.settings))
     }
 
     fn add_statistics(&self, queue: &mut Queue, report: &QueueReport, sampling: &Sampling) {

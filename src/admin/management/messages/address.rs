@@ -1,7 +1,8 @@
 //! The exchange and routing key that a transferred message has with `keep_routing_key`.
 
-use fairlead_kernel::hops::{PARKED_ADDRESS, is_parking_queue};
+use fairlead_kernel::hops::PARKED_ADDRESS;
 use fairlead_kernel::message::{Death, HeadReader, Message};
+use fairlead_kernel::settings::is_parking_queue;
 
 /// Gives a dead letter the address with which it failed in `destination`, and a parked message the one from its
 /// bridge's source. Other messages keep their current address.

@@ -3,9 +3,8 @@
 use super::Table;
 use crate::openapi::schemas::one_of;
 use crate::to_json;
-use fairlead_arguments::{OVERFLOWS, QUEUE_ARGUMENTS, Values};
 use fairlead_engine::administration::PolicyReport;
-use fairlead_kernel::settings::Limits;
+use fairlead_kernel::settings::{Role, SETTINGS, Setting, Values};
 use fairlead_kernel::topology::{self, AppliesTo};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::Serialize;
@@ -58,61 +57,31 @@ impl Policy {
     }
 }
 
-/// The policy keys of limits. A limit that is not set is null.
-pub(crate) fn limit_keys(limits: &Limits) -> [(&'static str, Value); 9] {
-    let Limits {
-        max_messages,
-        max_bytes,
-        overflow,
-        message_ttl,
-        expires,
-        dead_letter_exchange,
-        dead_letter_key,
-        delivery_limit,
-        consumer_timeout,
-        // These are in `other_keys`.
-        dead_letters_at_least_once: _,
-        requeue_at_tail: _,
-        delays: _,
-        delivery: _,
-        deduplication: _,
-        retention: _,
-        timeout_action: _,
-        // This follows from the other limits.
-        ceiling: _,
-    } = limits;
-    [
-        ("max-length", json!(max_messages)),
-        ("max-length-bytes", json!(max_bytes)),
-        ("overflow", json!(overflow.as_ref().and_then(|overflow| word_of(&OVERFLOWS, overflow)))),
-        ("message-ttl", json!(message_ttl)),
-        ("expires", json!(expires)),
-        ("dead-letter-exchange", json!(dead_letter_exchange)),
-        ("dead-letter-routing-key", json!(dead_letter_key)),
-        ("delivery-limit", json!(delivery_limit)),
-        ("consumer-timeout", json!(consumer_timeout)),
-    ]
-}
-
 /// The keys that a policy sets. This is a map because some of RabbitMQ's keys are stored without being interpreted.
 #[derive(Clone, Default, Serialize)]
 pub(crate) struct PolicyDefinition(Arc<Table>);
 
 impl PolicyDefinition {
     pub(crate) fn new(policy: &topology::PolicyDefinition) -> PolicyDefinition {
-        let set = limit_keys(&policy.limits)
-            .into_iter()
-            .chain([(ALTERNATE, json!(policy.alternate))])
-            .filter(|(_, value)| !value.is_null())
-            .map(|(key, value)| (key.to_owned(), value));
+        let limits = policy.limits.keys().map(|(key, value)| (key.to_owned(), to_json::value(&value)));
+        let set = limits.chain(policy.alternate.iter().map(|name| (ALTERNATE.to_owned(), json!(name))));
         let others = policy.other_keys.iter().map(|(key, value)| (key.clone(), to_json::value(value)));
         PolicyDefinition(Arc::new(set.chain(others).collect()))
+    }
+
+    /// Removes the settings that a queue with this role ignores.
+    pub(crate) fn for_role(mut self, role: Role) -> PolicyDefinition {
+        let applies = |key: &String| Setting::of_policy_key(key).is_none_or(|it| it.applies_to(role));
+        if !self.0.keys().all(applies) {
+            Arc::make_mut(&mut self.0).retain(|key, _| applies(key));
+        }
+        self
     }
 
     /// Combines the keys of a policy and an operator policy. A key that both have is a limit, and the lower value applies.
     pub(crate) fn capped_by(&self, operator: &PolicyDefinition) -> PolicyDefinition {
         // A limit of -1 means no limit.
-        let limit = |value: &Value| value.as_u64().unwrap_or(u64::MAX);
+        let limit = |value: &Value| value.as_f64().filter(|it| *it >= 0.0).unwrap_or(f64::MAX);
         let mut keys = Table::clone(&self.0);
         for (key, cap) in operator.0.iter() {
             if keys.get(key).is_none_or(|value| limit(cap) < limit(value)) {
@@ -131,13 +100,14 @@ impl JsonSchema for PolicyDefinition {
     /// Uses the table that validates the keys.
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
         let mut keys = json!({ ALTERNATE: generator.subschema_for::<String>() });
-        for argument in &QUEUE_ARGUMENTS {
-            let Some(key) = argument.policy_key else { continue };
-            keys[key] = match argument.values {
+        for setting in SETTINGS {
+            let Some(key) = setting.policy_key() else { continue };
+            keys[key] = match setting.values {
                 Values::Number(..) => generator.subschema_for::<i64>(),
                 Values::Rate => generator.subschema_for::<f64>(),
-                Values::Flag(_) => generator.subschema_for::<bool>(),
-                Values::Age | Values::Text(_) | Values::Name(_) | Values::Word(..) => {
+                Values::Flag => generator.subschema_for::<bool>(),
+                Values::Names => json_schema!({ "anyOf": [{ "type": "string" }, generator.subschema_for::<Vec<String>>()] }),
+Values::Age | Values::Text | Values::Name | Values::Word(..) => {
                     generator.subschema_for::<String>()
                 }
             }

@@ -5,7 +5,7 @@ use super::clients::{Consumer, Owner, RecentPublisher};
 use super::policies::PolicyDefinition;
 use super::statistics::{LazyDetails, MessageStats, QueueTotals};
 use crate::api::bindings::properties_key;
-use crate::diagnostics::settings::EffectiveSetting;
+use crate::diagnostics::settings::{EffectiveSetting, IgnoredSetting};
 use crate::findings::QueueFinding;
 use crate::to_json;
 use fairlead_api::objects::{Binding, DestinationType};
@@ -191,6 +191,9 @@ pub(crate) struct Queue {
     /// Not included in lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) effective_settings: Option<Vec<EffectiveSetting>>,
+    /// Omitted if there are none. Not included in lists.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) ignored_settings: Vec<IgnoredSetting>,
     /// At most 8, newest first. Not included in lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) recent_publishers: Option<Vec<RecentPublisher>>,

@@ -3,11 +3,9 @@
 
 use crate::config::yaml::node::{Node, Value as Yaml};
 use crate::config::yaml::section::Section;
-use crate::config::yaml::values::{Parsed, boolean, choice, integer, key, text, unexpected, word};
-use fairlead_arguments::{Values, is_only_for_streams, queue_argument};
+use crate::config::yaml::values::{Parsed, choice, key, unexpected};
 use fairlead_kernel::Value;
-use fairlead_kernel::delivery_limits::Rate;
-use fairlead_kernel::stream::{EXPECTED_AGE, parse_age};
+use fairlead_kernel::settings::{QueueKind, QueueSettings, Setting, ValueSource, Values};
 
 /// How deep mappings and sequences may be nested in arguments. The limit for AMQP clients is the same.
 const DEPTH: usize = 16;
@@ -25,63 +23,29 @@ pub(crate) enum ItemKind {
 
 /// Reads the arguments of an item. `None` if one of them is wrong, which was reported then.
 pub(crate) fn read(item: &Section, of: ItemKind) -> Option<Vec<(String, Value)>> {
-    let arguments = item.free("arguments", |name, value| {
+    item.free("arguments", |name, value| {
         match of {
             ItemKind::Queue => check_queue(name, value)?,
             ItemKind::Exchange => check_exchange(name, value)?,
             ItemKind::Binding => check_binding(name, value)?,
         }
         to_value(value, DEPTH)
-    })?;
-    let has = |wanted: &str| arguments.iter().any(|(name, _)| name == wanted);
-    if of == ItemKind::Queue && has("x-dead-letter-routing-key") && !has("x-dead-letter-exchange") {
-        item.fault(
-            "arguments",
-            "x-dead-letter-routing-key is set without x-dead-letter-exchange, expected both",
-        );
-        return None;
-    }
-    let is_quorum =
-        |(name, value): &(String, Value)| name == "x-queue-type" && value.as_bytes() == Some(b"quorum");
-    if of == ItemKind::Queue && has("x-delivery-limit") && !arguments.iter().any(is_quorum) {
-        let text = "x-delivery-limit requires a quorum queue: set x-queue-type to quorum, \
-                    or use a policy with delivery-limit";
-        item.fault("arguments", text);
-        return None;
-    }
-    if of == ItemKind::Queue && has("x-last-value-key") && has("x-max-priority") {
-        item.fault(
-            "arguments",
-            "x-last-value-key and x-max-priority are both set, expected only one of them",
-        );
-        return None;
-    }
-    Some(arguments)
+    })
 }
 
 fn check_queue(name: &str, value: &Yaml) -> Parsed<()> {
-    match queue_argument(name).map(|argument| argument.values) {
-        // The declaration checks these if the queue is a stream.
-        _ if is_only_for_streams(name) => Ok(()),
-        Some(Values::Age) => age(value).map(drop),
-        Some(Values::Number(least, most, _)) => integer(least..=most)(value).map(drop),
-        Some(Values::Rate) => rate(value).map(drop),
-        Some(Values::Text(_)) => text(value).map(drop),
-        Some(Values::Name(_)) => key(value).map(drop),
-        Some(Values::Flag(_)) => boolean(value).map(drop),
-        Some(Values::Word(words, _)) => word(words)(value).map(drop),
-        None => Ok(()),
-    }
+    // The declaration checks the arguments for streams, if the queue is one.
+    let Some(setting) = Setting::of_argument(name).filter(|it| it.is_checked_in(QueueKind::Classic)) else {
+        return Ok(());
+    };
+    let stored = setting.store(&any_value(value)?, &mut QueueSettings::default());
+    stored.map_err(|_| describe_invalid(value, setting.values, ValueSource::Argument))
 }
 
-/// A valid delivery rate, as it was given.
-pub(super) fn rate(value: &Yaml) -> Parsed<Value> {
-    any_value(value).ok().filter(|it| Rate::of(it).is_some()).ok_or_else(|| unexpected(value, Rate::EXPECTED))
-}
-
-/// A valid age, as it was given.
-pub(super) fn age(value: &Yaml) -> Parsed<Value> {
-    any_value(value).ok().filter(|it| parse_age(it).is_some()).ok_or_else(|| unexpected(value, EXPECTED_AGE))
+/// The error for a value that a queue setting has refused.
+pub(super) fn describe_invalid(value: &Yaml, values: Values, source: ValueSource) -> String {
+    let of_text = key(value).err().filter(|_| matches!(values, Values::Text | Values::Name));
+    of_text.unwrap_or_else(|| unexpected(value, &values.expected(source)))
 }
 
 fn check_exchange(name: &str, value: &Yaml) -> Parsed<()> {

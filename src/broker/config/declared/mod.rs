@@ -18,9 +18,7 @@ use crate::config::declared::draft::Draft;
 use crate::config::yaml::problem::Place;
 use crate::config::yaml::section::Section;
 use crate::config::yaml::values::{boolean, choice, key, name};
-use fairlead_amqp_0_9_1::translate::{
-    self, declared_binding, declared_exchange, declared_queue, exchange_type_names,
-};
+use fairlead_amqp_0_9_1::translate::{self, declared_binding, declared_exchange, exchange_type_names};
 use fairlead_engine::access::Holder;
 use fairlead_kernel::settings::{Binding, Destination, ExchangeSettings, QueueSettings};
 use fairlead_kernel::topology::TopologyBounds;
@@ -180,9 +178,11 @@ fn read_queue(
     let arguments = arguments::read(item, ItemKind::Queue);
     once.check(item, "queue", (&vhost, &name));
     let settings = arguments.and_then(|arguments| {
-        let declared =
-            translate::Declared { name: &name, vhost: &vhost, durable, auto_delete, arguments: &arguments };
-        accepted(item, declared_queue(&declared))
+        let settings =
+            QueueSettings { durable, auto_delete, ..QueueSettings::default() }.with_arguments(&arguments);
+        // The API can change the default type, so a file that relied on it could prevent the next startup.
+        let checked = settings.and_then(|settings| settings.check_type().map(|()| settings));
+        accepted(item, checked.map_err(|error| error.to_string()))
     });
     draft.queue(item, (&vhost, &name), settings.as_ref());
     Some(Declared { vhost, name, settings: settings? })

@@ -75,10 +75,9 @@ fn arguments_are_checked_by_their_meaning() {
             "broker.yaml:4:33: topology.queues[0].arguments.x-max-length: the string \"many\", expected a whole number from 0 to 9223372036854775807",
             "broker.yaml:4:55: topology.queues[0].arguments.x-max-priority: the number 256, expected a whole number from 0 to 255",
             "broker.yaml:5:43: topology.queues[1].arguments.x-queue-type: the string \"steam\", expected one of classic, quorum, stream, undefined",
-            "broker.yaml:6:28: topology.queues[2].arguments: x-dead-letter-routing-key is set without \
-             x-dead-letter-exchange, expected both",
+            "broker.yaml:6:28: topology.queues[2].arguments: x-dead-letter-routing-key is invalid: needs x-dead-letter-exchange",
             "broker.yaml:7:28: topology.queues[3].arguments: x-delivery-limit requires a quorum queue: \
-             set x-queue-type to quorum, or use a policy with delivery-limit",
+             set x-queue-type to quorum, or use a policy",
             "broker.yaml:8:71: topology.exchanges[0].arguments.alternate-exchange: the number 5, expected a string: put it in quotes",
             "broker.yaml:9:73: topology.bindings[0].arguments.x-match: the string \"some\", expected one of all, any, all-with-x, any-with-x",
         ],
@@ -159,4 +158,13 @@ fn bindings_lead_to_queues_or_exchanges() {
     assert_eq!(bindings[0].binding.destination, Destination::Queue("b".to_owned()));
     assert_eq!(bindings[1].binding.destination, Destination::Exchange("c".to_owned()));
     assert_eq!(bindings[1].binding.match_mode, MatchMode::Any);
+}
+
+#[test]
+fn a_policy_keeps_its_flags_and_names() {
+    let keys = "{message-deduplication: true, deduplication-header: [id, retries]}";
+    let config = read(&format!("policies: [{{name: p, pattern: q, definition: {keys}}}]")).unwrap();
+    let settings = config.policies[0].definition.all_limits().deduplication.unwrap();
+    assert!(settings.retention().is_some());
+    assert_eq!(settings.headers().collect::<Vec<_>>(), ["id", "retries"]);
 }

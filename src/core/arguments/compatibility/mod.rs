@@ -5,8 +5,9 @@
 
 mod table;
 
+use fairlead_kernel::settings::{SETTINGS, Setting};
 use std::fmt;
-use table::TABLE;
+use table::{Row, TABLE};
 
 /// Where a setting is given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,9 +65,24 @@ pub enum Treatment {
 const MAX_NAME: usize = 64;
 
 impl Place {
+    /// The row for one of the kernel's settings, if it can be given here.
+    fn row_of(self, setting: &Setting) -> Option<Row> {
+        let name = match self {
+            Place::QueueArgument => setting.name,
+            Place::PolicyKey => setting.policy_key()?,
+            _ => return None,
+        };
+        Some((
+            if setting.roles.is_empty() { Treatment::Harmless } else { Treatment::Works },
+            name,
+            setting.summary,
+        ))
+    }
+
     fn rows(self) -> impl Iterator<Item = (&'static str, Treatment, &'static str)> {
-        let rows = TABLE.iter().filter(move |(place, _)| *place == self).flat_map(|(_, rows)| *rows);
-        rows.flat_map(|(treatment, names, note)| names.split(' ').map(|name| (name, *treatment, *note)))
+        let others = TABLE.iter().filter(move |(place, _)| *place == self).flat_map(|(_, rows)| *rows);
+        let rows = SETTINGS.iter().filter_map(move |setting| self.row_of(setting)).chain(others.copied());
+        rows.flat_map(|(treatment, names, note)| names.split(' ').map(move |name| (name, treatment, note)))
     }
 
     /// The names that get this treatment here.
@@ -128,11 +144,11 @@ impl Place {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::QUEUE_ARGUMENTS;
 
     const INTRODUCTION: &str = "# RabbitMQ's settings
 
-<!-- Generated from src/core/arguments/compatibility/table.rs by `FAIRLEAD_SNAPSHOTS=write cargo test -p fairlead-arguments`. -->
+<!-- Generated from src/core/kernel/settings/table.rs and src/core/arguments/compatibility/table.rs
+by `FAIRLEAD_SNAPSHOTS=write cargo test -p fairlead-arguments`. -->
 
 This page lists what Fairlead does with each setting that RabbitMQ 3.13 or 4.2 knows.
 
@@ -155,6 +171,11 @@ An unknown `x-` argument or user tag is accepted, and logged with the nearest kn
                 "\n## {}{rest}s\n\n| Name | Treatment | Note |\n|---|---|---|\n",
                 first.to_uppercase()
             );
+            for setting in SETTINGS {
+                let Some((treatment, name, note)) = place.row_of(setting) else { continue };
+                let origin = if setting.is_in_rabbitmq { "" } else { " Not built into RabbitMQ." };
+                page += &format!("| `{name}` | {treatment:?} | {note}{origin} |\n");
+            }
             for (treatment, names, note) in *rows {
                 page += &format!("| `{}` | {treatment:?} | {note} |\n", names.replace(' ', "`, `"));
             }
@@ -164,37 +185,15 @@ An unknown `x-` argument or user tag is accepted, and logged with the nearest kn
 
     #[test]
     fn the_reference_page_is_generated_from_the_table() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/rabbitmq-settings.md");
-        if std::env::var("FAIRLEAD_SNAPSHOTS").is_ok_and(|value| value == "write") {
-            std::fs::write(path, reference_page()).unwrap();
-        }
-        assert_eq!(
-            std::fs::read_to_string(path).unwrap(),
-            reference_page(),
-            "run with FAIRLEAD_SNAPSHOTS=write"
-        );
+        crate::tests::check_generated("docs/reference/rabbitmq-settings.md", &reference_page());
     }
 
     #[test]
-    fn what_is_said_to_work_is_what_is_implemented() {
-        let sorted = |mut names: Vec<&'static str>| {
-            names.sort_unstable();
-            names
-        };
-        let implemented = QUEUE_ARGUMENTS.iter().map(|it| it.name).filter(|name| *name != "x-queue-mode");
-        // The cluster reads these arguments when it places a queue, so no setting represents them.
-        let implemented =
-            implemented.chain(["x-quorum-initial-group-size", "x-initial-cluster-size", "x-queue-node"]);
-        assert_eq!(
-            sorted(Place::QueueArgument.names(Treatment::Works).collect()),
-            sorted(implemented.collect())
-        );
-        let keys = QUEUE_ARGUMENTS.iter().filter_map(|it| it.policy_key).chain([
-            "alternate-exchange",
-            "federation-upstream",
-            "federation-upstream-set",
-        ]);
-        assert_eq!(sorted(Place::PolicyKey.names(Treatment::Works).collect()), sorted(keys.collect()));
+    fn no_name_has_two_rows() {
+        for (place, _) in TABLE {
+            let mut names = std::collections::BTreeSet::new();
+            place.rows().for_each(|(name, ..)| assert!(names.insert(name), "{name}"));
+        }
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Every setting that RabbitMQ 3.13 and 4.2 know, and what Fairlead does with it.
+//! Every setting that RabbitMQ 3.13 and 4.2 know, and what Fairlead does with it. The queue arguments and policy keys
+//! in the kernel's table of settings are not repeated here.
 
 use super::Treatment::{Harmless, Planned, Refused, Works};
 use super::{Place, Treatment};
@@ -8,9 +9,6 @@ const REPLICATION: &str =
 const PLACEMENT: &str =
     "The node that declares a queue, or the one in `x-queue-node`, owns it or usually leads it.";
 const BACKLOG_ON_DISK: &str = "Every durable queue keeps a long backlog on disk.";
-const RETENTION: &str = "A stream removes older messages. Other queues ignore it.";
-const SEGMENT: &str =
-    "Below 4 MiB, it lowers the bytes that a stream keeps in spite of its limit. Other queues ignore it.";
 const EXACT_FILTERS: &str = "The filters of streams are exact.";
 
 /// A treatment, the names that get it (separated by spaces), and one sentence about them.
@@ -19,42 +17,11 @@ pub(super) type Row = (Treatment, &'static str, &'static str);
 #[rustfmt::skip]
 pub(super) static TABLE: &[(Place, &[Row])] = &[
     (Place::QueueArgument, &[
-        (Works, "x-queue-type", "`classic`, `quorum` or `stream`. `undefined` means classic. `cluster.replicate` decides which types are replicated."),
-        (Works, "x-max-priority", "The highest priority level."),
-        (Works, "x-single-active-consumer", "Serves one consumer at a time."),
-        (Works, "x-last-value-key", "A message replaces the one with the same value of this header. Fairlead only."),
-        (Works, "x-group-key", "The header that names a message group. Fairlead only."),
-        (Works, "x-browse-only", "Consumers cannot remove messages. Fairlead only."),
-        (Works, "x-dead-letter-exchange", "The exchange that gets dead letters."),
-        (Works, "x-dead-letter-routing-key", "The routing key of dead letters."),
-        (Works, "x-dead-letter-strategy", "`at-least-once` keeps a dead letter in its queue until a target has taken it."),
-        (Works, "x-delivery-limit", "The number of failed deliveries after which a message is dead-lettered; -1 is no limit."),
-        (Works, "x-discards", "With `expected`, discarded messages cause no finding. Fairlead only."),
-        (Works, "x-max-delivery-rate x-max-delivery-burst", "Limits the deliveries per second. Fairlead only."),
-        (Works, "x-max-unacked", "Limits the messages in progress for the whole queue. Fairlead only."),
-        (Works, "x-max-unacked-per-key", "Limits the messages in progress for each key of a fair queue. Fairlead only."),
-        (Works, "x-deduplication-window x-max-deduplication-ids", "Drops publishes whose ids the queue has stored. Fairlead only."),
-        (Works, "x-message-deduplication x-deduplication-header", "Drops a publish while a message with its id is in the queue. RabbitMQ needs a plugin."),
-        (Works, "x-cache-ttl x-cache-size", "LavinMQ's windows for `x-message-deduplication`."),
-        (Works, "x-consumer-timeout-action", "What happens after the acknowledgement timeout. Fairlead only."),
-        (Works, "x-fair-key x-max-fair-keys", "The values of a header take turns. Fairlead only."),
-        (Works, "x-max-delayed", "Limits the delayed messages. Fairlead only."),
-        (Works, "x-delayed-retry-min x-delayed-retry-max x-delayed-retry-type", "Delays the next attempt after a failed delivery."),
-        (Works, "x-delayed-retry-multiplier x-delayed-retry-jitter", "Makes that delay exponential and random. Not in RabbitMQ."),
-        (Works, "x-delivery-limit-counts", "`all` counts a release in AMQP 1.0 as a failed delivery. Fairlead only."),
-        (Works, "x-requeue-position", "`tail` sends a failed delivery to the end of the queue. Fairlead only."),
-        (Works, "x-max-length x-max-length-bytes", "Limits the ready messages."),
-        (Works, "x-overflow", "What happens at the limit."),
-        (Works, "x-message-ttl", "The time to live of messages."),
-        (Works, "x-expires", "Deletes the queue when it is unused."),
-        (Works, "x-consumer-timeout", "The acknowledgement timeout."),
         (Works, "x-quorum-initial-group-size", "1 keeps a queue of either type on one node. With any other value, a replicated queue has three replicas."),
         (Works, "x-queue-node", "The node that owns a local queue, or usually leads a replicated one. A single broker and exclusive queues ignore it. Fairlead only."),
-        (Harmless, "x-queue-mode x-max-in-memory-length x-max-in-memory-bytes", BACKLOG_ON_DISK),
+        (Harmless, "x-max-in-memory-length x-max-in-memory-bytes", BACKLOG_ON_DISK),
         (Harmless, "x-internal-purpose", "RabbitMQ's federation marks its queues with it."),
         (Harmless, "x-queue-version", "There is one storage format."),
-        (Works, "x-max-age", RETENTION),
-        (Works, "x-stream-max-segment-size-bytes", SEGMENT),
         (Works, "x-initial-cluster-size", "1 keeps a stream on one node. With any other value, a replicated stream has three replicas."),
         (Harmless, "x-stream-filter-size-bytes", EXACT_FILTERS),
         (Planned, "x-queue-leader-locator x-queue-master-locator", PLACEMENT),
@@ -100,32 +67,8 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
     ]),
     (Place::PolicyKey, &[
         (Works, "alternate-exchange", "The exchange that gets unroutable messages."),
-        (Works, "dead-letter-exchange", "The exchange that gets dead letters."),
-        (Works, "dead-letter-routing-key", "The routing key of dead letters."),
-        (Works, "dead-letter-strategy", "`at-least-once` keeps a dead letter in its queue until a target has taken it."),
-        (Works, "delivery-limit", "The number of failed deliveries after which a message is dead-lettered; -1 is no limit."),
-        (Works, "discards", "With `expected`, discarded messages cause no finding. Fairlead only."),
-        (Works, "max-delivery-rate max-delivery-burst", "Limits the deliveries per second. Fairlead only."),
-        (Works, "max-unacked", "Limits the messages in progress for the whole queue. Fairlead only."),
-        (Works, "max-unacked-per-key", "Limits the messages in progress for each key of a fair queue. Fairlead only."),
-        (Works, "deduplication-window max-deduplication-ids", "Drops publishes whose ids the queue has stored. Fairlead only."),
-        (Works, "message-deduplication deduplication-header", "Drops a publish while a message with its id is in the queue. RabbitMQ needs a plugin."),
-        (Works, "cache-ttl cache-size", "LavinMQ's windows for `message-deduplication`."),
-        (Works, "consumer-timeout-action", "What happens after the acknowledgement timeout. Fairlead only."),
-        (Works, "max-delayed", "Limits the delayed messages. Fairlead only."),
-        (Works, "delayed-retry-min delayed-retry-max delayed-retry-type", "Delays the next attempt after a failed delivery."),
-        (Works, "delayed-retry-multiplier delayed-retry-jitter", "Makes that delay exponential and random. Not in RabbitMQ."),
-        (Works, "delivery-limit-counts", "`all` counts a release in AMQP 1.0 as a failed delivery. Fairlead only."),
-        (Works, "requeue-position", "`tail` sends a failed delivery to the end of the queue. Fairlead only."),
-        (Works, "max-length max-length-bytes", "Limits the ready messages."),
-        (Works, "overflow", "What happens at the limit."),
-        (Works, "message-ttl", "The time to live of messages."),
-        (Works, "expires", "Deletes the queue when it is unused."),
-        (Works, "consumer-timeout", "The acknowledgement timeout."),
         (Harmless, "queue-mode max-in-memory-length max-in-memory-bytes", BACKLOG_ON_DISK),
         (Harmless, "queue-version", "There is one storage format."),
-        (Works, "max-age", RETENTION),
-        (Works, "stream-max-segment-size-bytes", SEGMENT),
         (Harmless, "stream-filter-size-bytes", EXACT_FILTERS),
         (Planned, "initial-cluster-size", REPLICATION),
         (Planned, "queue-leader-locator queue-master-locator", PLACEMENT),

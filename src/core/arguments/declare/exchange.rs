@@ -1,7 +1,7 @@
 //! Validates the type and the arguments of an exchange.
 
+use super::Declared;
 use super::wording::type_name;
-use super::{Declared, as_string};
 use fairlead_kernel::Value;
 use fairlead_kernel::delay::DELAYED_TYPE;
 use fairlead_kernel::extensions::ExchangeExtensions;
@@ -113,7 +113,7 @@ fn hash_header(declared: &Declared<'_>) -> Result<Option<String>, String> {
 fn text(declared: &Declared<'_>, argument: &str) -> Result<Option<String>, String> {
     let Some(value) = declared.argument(argument) else { return Ok(None) };
     let (found, Declared { name, vhost, .. }) = (type_name(value), declared);
-    as_string(value).map(Some).ok_or_else(|| {
+    value.as_string().map(Some).ok_or_else(|| {
         format!("invalid type '{found}' for arg '{argument}' in exchange '{name}' in vhost '{vhost}'")
     })
 }

@@ -7,7 +7,7 @@ mod queue;
 mod wording;
 
 pub use exchange::{EXCHANGE_TYPES, exchange_settings, exchange_type_names, exchange_type_of};
-pub use queue::{changed_queue_settings, queue_settings};
+pub use queue::{changed_queue_settings, check_classic_queue, queue_settings};
 pub use wording::{inequivalent, locked};
 
 use fairlead_kernel::Value;
@@ -61,24 +61,13 @@ fn find<'a>(arguments: &'a [(String, Value)], name: &str) -> Option<&'a Value> {
     arguments.iter().find(|(found, _)| found == name).map(|(_, value)| value)
 }
 
-/// The text of a string. An AMQP 0-9-1 string that is not UTF-8 arrives as bytes.
-fn as_string(value: &Value) -> Option<String> {
-    match value {
-        Value::Text(text) => Some(text.clone()),
-        Value::Bytes(bytes) if str::from_utf8(bytes).is_err() => {
-            Some(String::from_utf8_lossy(bytes).into_owned())
-        }
-        _ => None,
-    }
-}
-
 /// Reads the binding argument `x-match`.
 ///
 /// # Errors
 /// The value is invalid. Only headers exchanges use it, but the type of the exchange is not known here.
 pub fn match_mode(arguments: &[(String, Value)]) -> Result<MatchMode, String> {
     let Some(value) = find(arguments, "x-match") else { return Ok(MatchMode::All) };
-    match as_string(value).as_deref() {
+    match value.as_string().as_deref() {
         Some("all") => Ok(MatchMode::All),
         Some("any") => Ok(MatchMode::Any),
         Some("all-with-x") => Ok(MatchMode::AllWithX),

@@ -4,16 +4,13 @@
 use crate::administration::{BRIDGE_TOPICS, Command};
 use crate::model::AdministeredChange;
 use fairlead_auth::HashAlgorithm;
-use fairlead_kernel::Sequence;
-use fairlead_kernel::delay::{DELAY_KEYS, LIMIT_COUNTS};
-use fairlead_kernel::delivery_limits::{DELIVERY_KEYS, MAX_UNACKED_PER_KEY};
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Outcome, Request, Unsettled};
-use fairlead_kernel::settings::deduplication::DEDUPLICATION_KEYS;
 use fairlead_kernel::settings::{
-    ConsumerSettings, Destination, ExchangeKind, Limits, Order, QueueKind, ROUTING_KEY, TIMEOUT_ACTION,
+    Argument, ConsumerSettings, Destination, ExchangeKind, Limits, Order, QueueKind, ROUTING_KEY, Setting,
 };
 use fairlead_kernel::topology::{AppliesTo, OBSERVE_ARGUMENT, PolicyDefinition, TopologyCommand};
+use fairlead_kernel::{Sequence, Value};
 use std::collections::BTreeSet;
 
 /// The successor of format 1: replicated queues, backups, delays, and the calls about other nodes' clients. The formats
@@ -154,28 +151,16 @@ impl Format {
             .map_or(Ok(()), |feature| Err(Unavailable::Format(feature)))
     }
 
-    /// Refuses the first of these queue arguments or policy keys that needs a newer format.
-    fn check_settings<'n>(
-        &self,
-        prefix: &str,
-        mut names: impl Iterator<Item = &'n String>,
-    ) -> Result<(), Unavailable> {
-        let format = self.0;
-        let is_too_new = |key: &str| {
-            if DEDUPLICATION_KEYS.contains(&key)
-                || [MAX_UNACKED_PER_KEY, TIMEOUT_ACTION, "fair-key", "max-fair-keys"].contains(&key)
-            {
-                return format < THIRTEENTH_FORMAT;
-            }
-            if DELIVERY_KEYS.contains(&key) {
-                return format < TWELFTH_FORMAT;
-            }
-            DELAY_KEYS.contains(&key)
-                && format < if key == LIMIT_COUNTS { TENTH_FORMAT } else { NINTH_FORMAT }
-        };
-        names
-            .find(|name| name.strip_prefix(prefix).is_some_and(is_too_new))
-            .map_or(Ok(()), |name| Err(Unavailable::Format(format!("the setting '{name}'"))))
+    /// Refuses a queue argument or policy key that needs a newer format.
+    fn check_setting(self, setting: Option<&Setting>, name: &str, value: &Value) -> Result<(), Unavailable> {
+        let format = setting.map(|it| it.first_format(value)).filter(|format| *format >= NINTH_FORMAT);
+        format.map_or(Ok(()), |format| self.require(format, &format!("the setting '{name}'")))
+    }
+
+    fn check_arguments(self, arguments: &[Argument]) -> Result<(), Unavailable> {
+        arguments
+            .iter()
+            .try_for_each(|it| self.check_setting(Setting::of_argument(&it.name), &it.name, &it.value))
     }
 
     /// Replaces the parts of a request that older nodes do not know. The effect is the same, apart from retry delays
@@ -212,11 +197,12 @@ impl Format {
             if let TopologyCommand::PauseQueue { .. } = command {
                 self.require(TWELFTH_FORMAT, "pausing a queue")?;
             }
-            if let TopologyCommand::UpdateQueue { .. } = command {
+            if let TopologyCommand::UpdateQueue { update, .. } = command {
                 self.require(THIRTEENTH_FORMAT, "changing the arguments of a queue")?;
+                self.check_arguments(&update.arguments)?;
             }
             if let TopologyCommand::DeclareQueue { settings, .. } = command {
-                self.check_settings("x-", settings.arguments.iter().map(|argument| &argument.name))?;
+                self.check_arguments(&settings.arguments)?;
             }
         }
         commands.iter().try_for_each(|command| self.check_type(command))
@@ -236,7 +222,9 @@ impl Format {
             if let AdministeredChange::Policy(_, policy)
             | AdministeredChange::OperatorPolicy(_, _, Some(policy)) = change
             {
-                self.check_settings("", policy.other_keys.iter().map(|(key, _)| key))?;
+                for (key, value) in &policy.other_keys {
+                    self.check_setting(Setting::of_policy_key(key), key, value)?;
+                }
                 if policy.applies_to == AppliesTo::Streams {
                     self.require(FOURTEENTH_FORMAT, "a policy for streams")?;
                 }
@@ -257,10 +245,7 @@ impl Format {
                 let limits = Limits::default().with_keys([(key.as_str(), value)]);
                 limits.dead_letters_at_least_once == Some(true)
                     || limits.requeue_at_tail == Some(true)
-                    || limits.delays.is_some()
-                    || limits.delivery.is_some()
-                    || limits.deduplication.is_some()
-                    || limits.timeout_action.is_some()
+                    || self.check_setting(Setting::of_policy_key(key), key, value).is_err()
             });
         }
         command

@@ -33,6 +33,7 @@ pub fn explain(refusal: &Refusal) -> String {
         | Refusal::SeveralNodes
         | Refusal::UnknownNode(_)
         | Refusal::Invalid(_)
+        | Refusal::NeedsQuorum(_)
         | Refusal::Unsupported(_)
         | Refusal::ShuttingDown => refusal.to_string(),
     }

@@ -5,6 +5,7 @@
 
 use crate::model::HostMetadata;
 use crate::model::{AdministeredState, Holder, Limit, Settings};
+use fairlead_arguments::declare::check_classic_queue;
 use fairlead_kernel::refusal::{BadBinding, Bound, Resource};
 use fairlead_kernel::session::Request;
 use fairlead_kernel::settings::{
@@ -141,6 +142,9 @@ impl Decider<'_> {
         id: QueueId,
     ) -> Result<Decision, Refusal> {
         let settings = settings.map(|settings| self.with_default_type(name, settings));
+        if let (Some(settings), None) = (&settings, self.topology.queue(name)) {
+            check_classic_queue((self.vhost, name), settings)?;
+        }
         self.within_limit(self.topology.decide_declare_queue(
             name,
             settings.as_deref(),

@@ -2,9 +2,8 @@
 
 use crate::runtime::LogLimit;
 use fairlead_arguments::compatibility::Place;
-use fairlead_arguments::{is_kept_as_given, queue_argument};
 use fairlead_kernel::Time;
-use fairlead_kernel::settings::QueueSettings;
+use fairlead_kernel::settings::{QueueSettings, Setting};
 
 /// The most names that are checked per object. Finding the nearest known name takes some microseconds.
 pub(crate) const MAX_NAMES: usize = 32;
@@ -49,8 +48,8 @@ impl SettingWarnings {
             return self.check(object, Place::QueueArgument, names(), now);
         }
         self.check(object, Place::QueueArgument, names().filter(|name| name.starts_with("x-")), now);
-        let known = names().take(MAX_NAMES).filter_map(|name| queue_argument(name));
-        for argument in known.filter(|it| !it.policy_key.is_some_and(is_kept_as_given)) {
+        let known = names().take(MAX_NAMES).filter_map(|name| Setting::of_argument(name));
+        for argument in known.filter(|it| !it.is_derived() && it.name_0_10 != Some(it.name)) {
             self.log(
                 object,
                 &format!(

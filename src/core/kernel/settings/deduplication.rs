@@ -2,32 +2,15 @@
 //!
 //! Like the settings for delays, they are stored only as policy keys, or as queue arguments with the prefix `x-`.
 
-use crate::value::Value;
 use serde::{Deserialize, Serialize};
 
-/// The policy key for the window in milliseconds.
-pub const WINDOW: &str = "deduplication-window";
-/// The policy key that deduplicates against the messages in the queue. It is the name in RabbitMQ's community plugin.
-pub const MESSAGE_DEDUPLICATION: &str = "message-deduplication";
-/// LavinMQ's policy key that gives [`MESSAGE_DEDUPLICATION`] a window in milliseconds.
-pub const CACHE_TTL: &str = "cache-ttl";
-/// LavinMQ's policy key that gives [`MESSAGE_DEDUPLICATION`] a window of this many ids.
-pub const CACHE_SIZE: &str = "cache-size";
-/// The policy key for the name of the header that holds the id.
-pub const HEADER: &str = "deduplication-header";
-/// The policy key for the most ids that a queue remembers.
-pub const MAX_IDS: &str = "max-deduplication-ids";
-/// All policy keys of [`DeduplicationSettings`].
-pub const DEDUPLICATION_KEYS: [&str; 6] =
-    [WINDOW, MESSAGE_DEDUPLICATION, CACHE_TTL, CACHE_SIZE, HEADER, MAX_IDS];
-
-/// The header that holds the id unless [`HEADER`] names another.
+/// The header that holds the id unless `deduplication-header` names another.
 pub const DEFAULT_HEADER: &str = "x-deduplication-header";
 /// What a client is told that asks an exchange to deduplicate.
 pub const DEDUPLICATION_HINT: &str = "exchanges do not deduplicate; give the queue the argument x-deduplication-window or x-message-deduplication";
 /// The longest window in milliseconds, which is seven days.
 pub const LONGEST_WINDOW: u64 = 7 * 24 * 3_600_000;
-/// The highest value of [`MAX_IDS`] and [`CACHE_SIZE`].
+/// The most ids that a queue can be set to remember.
 pub const MOST_IDS: u64 = 10_000_000;
 const DEFAULT_MAX_IDS: u64 = 1_000_000;
 
@@ -45,58 +28,20 @@ pub struct Retention {
 /// A queue's settings for deduplication. `None` is not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct DeduplicationSettings {
-    window: Option<u64>,
-    is_enabled: Option<bool>,
-    cache_ttl: Option<u64>,
-    cache_size: Option<u64>,
-    header: Option<Box<str>>,
-    max_ids: Option<u64>,
+    pub(super) window: Option<u64>,
+    pub(super) is_enabled: Option<bool>,
+    pub(super) only_waiting: Option<bool>,
+    pub(super) cache_ttl: Option<u64>,
+    pub(super) cache_size: Option<u64>,
+    pub(super) headers: Option<Vec<String>>,
+    pub(super) max_ids: Option<u64>,
 }
 
 impl DeduplicationSettings {
-    /// Adds a policy key. The first value applies, except that the lowest bound on ids does.
-    pub(crate) fn add_key(&mut self, key: &str, value: &Value) {
-        let count = |most: u64| value.as_count().filter(|number| *number > 0).map(|number| number.min(most));
-        match key {
-            WINDOW => self.window = self.window.or(count(LONGEST_WINDOW)),
-            CACHE_TTL => self.cache_ttl = self.cache_ttl.or(count(LONGEST_WINDOW)),
-            CACHE_SIZE => self.cache_size = self.cache_size.or(count(MOST_IDS)),
-            MAX_IDS => self.max_ids = self.max_ids.into_iter().chain(count(MOST_IDS)).min(),
-            MESSAGE_DEDUPLICATION => {
-                // AMQP 0-10 clients may give a flag as a number or a text.
-                let other = || {
-                    value
-                        .as_count()
-                        .map(|number| number != 0)
-                        .or_else(|| value.parse::<String>().map(|it| it.eq_ignore_ascii_case("true")))
-                };
-                let flag = if let Value::Boolean(flag) = value { Some(*flag) } else { other() };
-                self.is_enabled = self.is_enabled.or(flag);
-            }
-            HEADER if self.header.is_none() => {
-                self.header = value.as_bytes().map(|name| String::from_utf8_lossy(name).into());
-            }
-            _ => {}
-        }
-    }
-
-    /// The settings that are set, by policy key.
-    pub fn keys(&self) -> impl Iterator<Item = (&'static str, Value)> {
-        let numbers = [
-            (WINDOW, self.window),
-            (CACHE_TTL, self.cache_ttl),
-            (CACHE_SIZE, self.cache_size),
-            (MAX_IDS, self.max_ids),
-        ];
-        let others = [
-            (MESSAGE_DEDUPLICATION, self.is_enabled.map(Value::Boolean)),
-            (HEADER, self.header.as_deref().map(|name| Value::Text(name.into()))),
-        ];
-        numbers
-            .map(|(key, number)| (key, number.map(Value::UInt64)))
-            .into_iter()
-            .chain(others)
-            .filter_map(|(key, value)| Some((key, value?)))
+    /// Whether one of LavinMQ's windows is set.
+    #[must_use]
+    pub fn has_cache(&self) -> bool {
+        self.cache_ttl.or(self.cache_size).is_some()
     }
 
     /// How long ids are remembered. `None` if these settings do not switch deduplication on.
@@ -108,15 +53,30 @@ impl DeduplicationSettings {
         }
         self.is_enabled.filter(|is_enabled| *is_enabled).map(|_| Retention {
             window: self.cache_ttl,
-            while_queued: self.cache_ttl.is_none() && self.cache_size.is_none(),
+            while_queued: !self.has_cache(),
             max_ids: self.cache_size.map_or(max_ids, |size| size.min(self.max_ids.unwrap_or(size))),
         })
     }
 
-    /// The name of the header that holds the id.
+    /// The name of the first header of the id.
     #[must_use]
     pub fn header(&self) -> &str {
-        self.header.as_deref().unwrap_or(DEFAULT_HEADER)
+        self.headers().next().unwrap_or(DEFAULT_HEADER)
+    }
+
+    /// The names of the headers whose values form the id. There is at least one.
+    pub fn headers(&self) -> impl Iterator<Item = &str> {
+        self.headers
+            .iter()
+            .flatten()
+            .map(String::as_str)
+            .chain(self.headers.is_none().then_some(DEFAULT_HEADER))
+    }
+
+    /// Whether a message suppresses a publish only while it waits, and not while a consumer holds it.
+    #[must_use]
+    pub fn only_waiting(&self) -> bool {
+        self.only_waiting == Some(true)
     }
 
     /// Whether the message id is used if the header is absent.

@@ -1,19 +1,34 @@
-//! Declarations of exchanges, queues, bindings and consumers. The adapter has already translated its
-//! protocol's arguments.
+//! Declarations of exchanges, queues, bindings and consumers. [`SETTINGS`] describes the arguments and policy keys
+//! of queues.
 
+mod conflicts;
+mod declaration;
 pub mod deduplication;
+mod field;
+mod role;
+mod row;
+mod table;
+#[cfg(test)]
+mod tests;
 mod update;
+mod values;
 
+pub use conflicts::Conflict;
+pub use declaration::InvalidDeclaration;
+pub use role::{Role, is_parking_queue};
+pub use row::Setting;
+pub use table::SETTINGS;
 pub use update::QueueUpdate;
+pub use values::{InvalidValue, Unit, ValueSource, Values};
 
-use crate::delay::{DELAY_KEYS, DELAYED_TYPE, DelaySettings};
-use crate::delivery_limits::{DELIVERY_KEYS, DeliveryLimits};
+use crate::delay::{DELAYED_TYPE, DelaySettings};
+use crate::delivery_limits::DeliveryLimits;
 use crate::extensions::{ExchangeExtensions, Extensions};
 use crate::ids::ConnectionId;
 use crate::selector::Selector;
-use crate::stream::{MAX_AGE, Retention, SEGMENT_BYTES};
+use crate::stream::Retention;
 use crate::value::Value;
-use deduplication::{DEDUPLICATION_KEYS, DeduplicationSettings};
+use deduplication::DeduplicationSettings;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -170,9 +185,7 @@ impl TimeoutAction {
     pub const ALL: [TimeoutAction; 3] = [TimeoutAction::Close, TimeoutAction::Cancel, TimeoutAction::Requeue];
 }
 
-/// The policy key for [`Limits::timeout_action`].
-pub const TIMEOUT_ACTION: &str = "consumer-timeout-action";
-/// The values of [`TIMEOUT_ACTION`].
+/// The words for [`TimeoutAction`].
 pub const TIMEOUT_ACTIONS: [&str; 3] = ["close", "cancel", "requeue"];
 
 /// The type of a queue.
@@ -259,53 +272,13 @@ pub struct Limits {
     pub ceiling: Option<Box<(Option<u64>, Option<u64>)>>,
 }
 
-/// The policy key for [`Limits::dead_letters_at_least_once`].
-pub const DEAD_LETTER_STRATEGY: &str = "dead-letter-strategy";
-/// The values of [`DEAD_LETTER_STRATEGY`], for false and for true.
-pub const DEAD_LETTER_STRATEGIES: [&str; 2] = ["at-most-once", "at-least-once"];
-/// The policy key for [`Limits::requeue_at_tail`].
-pub const REQUEUE_POSITION: &str = "requeue-position";
-/// The values of [`REQUEUE_POSITION`], for false and for true.
-pub const REQUEUE_POSITIONS: [&str; 2] = ["head", "tail"];
-
-impl Limits {
-    /// Fills in the limits that are stored only as a policy key, or as the queue argument `x-KEY`. Limits that are set
-    /// already stay.
-    ///
-    /// Earlier releases stored these arguments without acting on them. Reading them here puts them into effect for
-    /// those queues too, and keeps the encoding of declarations that older nodes expect.
-    #[must_use]
-    pub fn with_keys<'k>(mut self, keys: impl IntoIterator<Item = (&'k str, &'k Value)>) -> Limits {
-        for (key, value) in keys {
-            if DELAY_KEYS.contains(&key) {
-                self.delays.get_or_insert_default().add_key(key, value);
-            }
-            if DELIVERY_KEYS.contains(&key) {
-                self.delivery.get_or_insert_default().add_key(key, value);
-            }
-            if DEDUPLICATION_KEYS.contains(&key) {
-                self.deduplication.get_or_insert_default().add_key(key, value);
-            }
-            if key == MAX_AGE || key == SEGMENT_BYTES {
-                self.retention.get_or_insert_default().add_key(key, value);
-            }
-            if key == TIMEOUT_ACTION {
-                let word = TIMEOUT_ACTIONS.iter().position(|word| value.as_bytes() == Some(word.as_bytes()));
-                self.timeout_action = self.timeout_action.or(word.map(|index| TimeoutAction::ALL[index]));
-            }
-            let (limit, words) = match key {
-                DEAD_LETTER_STRATEGY => (&mut self.dead_letters_at_least_once, DEAD_LETTER_STRATEGIES),
-                REQUEUE_POSITION => (&mut self.requeue_at_tail, REQUEUE_POSITIONS),
-                _ => continue,
-            };
-            let word = words.iter().position(|word| value.as_bytes() == Some(word.as_bytes()));
-            *limit = limit.or(word.map(|index| index == 1));
-        }
-        self
-    }
-}
-
 impl QueueSettings {
+    /// The value of an argument, as the client gave it.
+    #[must_use]
+    pub fn argument(&self, name: &str) -> Option<&Value> {
+        self.arguments.iter().find(|argument| argument.name == name).map(|argument| &argument.value)
+    }
+
     /// The header that names the keys, if this is a fair queue.
     #[must_use]
     pub fn fair_key(&self) -> Option<&str> {

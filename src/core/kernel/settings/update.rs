@@ -1,6 +1,6 @@
 //! Changes of a queue's arguments in place.
 
-use super::{Argument, Limits, QueueSettings, Reservation};
+use super::{Argument, Limits, QueueSettings, Reservation, Setting};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -35,18 +35,8 @@ impl QueueUpdate {
                 arguments.iter().position(|argument| argument.name == *name).unwrap_or(arguments.len());
             arguments.retain(|argument| argument.name != *name);
             arguments.splice(place..place, argument.cloned());
-            match name.as_str() {
-                "x-max-length" => limits.max_messages = new.max_messages,
-                "x-max-length-bytes" => limits.max_bytes = new.max_bytes,
-                "x-overflow" => limits.overflow = new.overflow,
-                "x-message-ttl" => limits.message_ttl = new.message_ttl,
-                "x-expires" => limits.expires = new.expires,
-                "x-dead-letter-exchange" => limits.dead_letter_exchange.clone_from(&new.dead_letter_exchange),
-                "x-dead-letter-routing-key" => limits.dead_letter_key.clone_from(&new.dead_letter_key),
-                "x-delivery-limit" => limits.delivery_limit = new.delivery_limit,
-                "x-consumer-timeout" => limits.consumer_timeout = new.consumer_timeout,
-                // `Limits::with_keys` reads the others from the arguments.
-                _ => {}
+            if let Some(setting) = Setting::of_argument(name).filter(|it| !it.is_derived()) {
+                setting.set(&mut limits, setting.get(new));
             }
         }
         QueueUpdate {

@@ -333,20 +333,7 @@ impl Topology {
                 .iter()
                 .find(|policy| policy.kind() == kind && policy.applies_to_queue(name, settings))
         });
-        let merged = found.iter().flatten().fold(policy::declared_under(settings, found[0]), |limits, it| {
-            policy::merge(&limits, &it.limits).with_keys(
-                it.other_keys
-                    .iter()
-                    .map(|(key, value)| (key.as_str(), value))
-                    .filter(|(key, _)| policy::has_key(settings, key)),
-            )
-        });
-        let mut merged = policy::protect_parked(name, settings, policy::restrict(settings, merged));
-        if let [_, Some(operator)] = found
-            && settings.fair_key().is_some()
-        {
-            merged.ceiling = Some(Box::new((operator.limits.max_messages, operator.limits.max_bytes)));
-        }
+        let merged = policy::effective_limits(name, settings, found.map(|it| it.map(|policy| &**policy)));
         let merged = (merged != settings.limits).then(|| Arc::new(merged));
         let [regular, operator] = found.map(|policy| policy.map(|it| it.name.as_str().into()));
         let has_policy = regular.is_some() || operator.is_some();

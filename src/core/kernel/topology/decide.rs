@@ -5,11 +5,12 @@
 
 use super::apply::units;
 use super::{BindingRecord, PREDECLARED, QueueUse, Topology, TopologyCommand};
-use crate::delivery_limits::DELIVERY_KEYS;
 use crate::ids::{ConnectionId, QueueId};
 use crate::refusal::{BadBinding, Bound, Difference, Refusal, Resource};
-use crate::settings::deduplication::{DEDUPLICATION_HINT, DEDUPLICATION_KEYS};
-use crate::settings::{Argument, Binding, Destination, ExchangeSettings, Limits, QueueSettings, QueueUpdate};
+use crate::settings::deduplication::DEDUPLICATION_HINT;
+use crate::settings::{
+    Argument, Binding, Destination, ExchangeSettings, QueueSettings, QueueUpdate, Setting,
+};
 use crate::value::Value;
 use std::sync::Arc;
 
@@ -396,44 +397,19 @@ fn queue_difference(wanted: &QueueSettings, current: &QueueSettings) -> Option<D
 
 /// Why a declaration with the `wanted` arguments does not fit a queue.
 fn arguments_difference(wanted: &[Argument], current: &[Argument]) -> Option<Difference> {
-    argument_difference(wanted, current)
-        .or_else(|| strategy_difference(wanted, current))
-        .or_else(|| protection_difference(wanted, current))
+    argument_difference(wanted, current).or_else(|| protection_difference(wanted, current))
 }
 
-/// A client that asks for a limit on delivery or for deduplication must get it. One that names neither may use a queue
-/// that has them.
+/// A client that asks for a protection, such as deduplication, must get it.
 fn protection_difference(wanted: &[Argument], current: &[Argument]) -> Option<Difference> {
     wanted.iter().find_map(|Argument { name, value, .. }| {
-        let key = name
-            .strip_prefix("x-")
-            .filter(|key| DELIVERY_KEYS.contains(key) || DEDUPLICATION_KEYS.contains(key))?;
+        let setting = Setting::of_argument(name)?;
         let current = current.iter().find(|it| it.name == *name).map(|it| &it.value);
-        // The same rate can be written in several ways, and false is the same as no flag.
-        let meaning = |value: Option<&Value>| {
-            Limits::default()
-                .with_keys(value.filter(|it| **it != Value::Boolean(false)).map(|value| (key, value)))
-        };
-        (meaning(Some(value)) != meaning(current)).then(|| Difference::Argument {
+        setting.is_unmet(value, current).then(|| Difference::Argument {
             name: name.clone(),
             received: Some(value.clone()),
             current: current.cloned(),
         })
-    })
-}
-
-/// A client that asks for at-least-once dead letters must not be given a queue that drops them. The opposite is harmless.
-fn strategy_difference(wanted: &[Argument], current: &[Argument]) -> Option<Difference> {
-    const NAME: &str = "x-dead-letter-strategy";
-    let keeps =
-        |value: &&Value| value.as_bytes() == Some(crate::settings::DEAD_LETTER_STRATEGIES[1].as_bytes());
-    let [received, current] =
-        [wanted, current].map(|all| all.iter().find(|it| it.name == NAME).map(|it| &it.value));
-    let received = received.filter(keeps)?;
-    (!current.as_ref().is_some_and(keeps)).then(|| Difference::Argument {
-        name: NAME.to_owned(),
-        received: Some(received.clone()),
-        current: current.cloned(),
     })
 }
 

@@ -30,7 +30,10 @@ pub use delayed::holding_queue_name;
 pub use explain::{Arrival, RouteStep};
 pub use followers::{FOLLOWS_EXCHANGE, TOPICS, followed_exchange};
 pub use observers::OBSERVE_ARGUMENT;
-pub use policy::{AppliesTo, BadPattern, Policy, PolicyDefinition, PolicyKind, check_pattern};
+pub use policy::{
+    AppliesTo, BadPattern, Policy, PolicyDefinition, PolicyKind, check_pattern, effective_limits,
+    resolve_limits,
+};
 pub(crate) use record::Bindings;
 pub use record::{BindingRecord, ExchangeRecord, QueueRecord, QueueUse};
 pub use route::{RouteMemo, Routed, Targets};

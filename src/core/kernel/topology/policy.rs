@@ -6,11 +6,12 @@
 //! exchange. Of the operator policies, the first one that applies to a queue is also selected, and can only
 //! lower its limits.
 
-use crate::delay::MAX_DELAYED;
-use crate::hops::is_parking_queue;
+use crate::Value;
 use crate::pattern::Pattern;
-use crate::settings::{DEAD_LETTER_STRATEGY, Limits, Overflow, QueueKind, QueueSettings, Reservation};
-use crate::stream::STREAM_KEYS;
+use crate::settings::{
+    Conflict, InvalidValue, Limits, Overflow, QueueKind, QueueSettings, Reservation, Role, Setting,
+    is_parking_queue,
+};
 use serde::{Deserialize, Serialize};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -94,7 +95,26 @@ pub struct PolicyDefinition {
     /// The keys that no other field holds, as they were given: those of [`Limits::with_keys`], and those without an
     /// effect. Cluster format 2.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub other_keys: Vec<(String, crate::Value)>,
+    pub other_keys: Vec<(String, Value)>,
+}
+
+impl PolicyDefinition {
+    /// Adds the key of a setting.
+    ///
+    /// # Errors
+    /// The value is invalid.
+    pub fn set(&mut self, setting: &Setting, value: Value) -> Result<(), InvalidValue> {
+        if !setting.store_key(&value, &mut self.limits)? {
+            self.other_keys.extend(setting.policy_key().map(|key| (key.to_owned(), value)));
+        }
+        Ok(())
+    }
+
+    /// The limits, including those that only [`Self::other_keys`] holds.
+    #[must_use]
+    pub fn all_limits(&self) -> Limits {
+        self.limits.clone().with_keys(self.other_keys.iter().map(|(key, value)| (key.as_str(), value)))
+    }
 }
 
 /// A policy's pattern is not a regular expression, or is too large.
@@ -215,94 +235,46 @@ pub(super) fn in_order(policies: impl IntoIterator<Item = Policy>) -> Arc<[Polic
     ordered.into()
 }
 
-/// Whether a key of [`PolicyDefinition::other_keys`] applies to this kind of queue.
-pub(super) fn has_key(settings: &QueueSettings, key: &str) -> bool {
-    match settings.kind {
-        _ if settings.reservation.is_some() => key == DEAD_LETTER_STRATEGY,
-        QueueKind::Stream => STREAM_KEYS.contains(&key),
-        QueueKind::Classic | QueueKind::Quorum => settings.delayed_exchange().is_none() || key == MAX_DELAYED,
-    }
+/// The limits of a queue under its policy and its operator policy.
+#[must_use]
+pub fn effective_limits(
+    name: &str,
+    settings: &QueueSettings,
+    policies: [Option<&PolicyDefinition>; 2],
+) -> Limits {
+    resolve_limits(name, settings, policies).0
 }
 
-/// The declared limits, without the defaults that the regular policy replaces.
-pub(super) fn declared_under(settings: &QueueSettings, regular: Option<&Policy>) -> Limits {
-    let mut limits = settings.declared_limits();
-    if let Some(policy) = regular.filter(|_| settings.reservation.is_some()) {
+/// The [`effective_limits`], and the conflicts in which a setting has yielded.
+#[must_use]
+pub fn resolve_limits(
+    name: &str,
+    settings: &QueueSettings,
+    policies: [Option<&PolicyDefinition>; 2],
+) -> (Limits, Vec<&'static Conflict>) {
+    let (role, mut limits, [regular, operator]) =
+        (Role::of(name, settings), settings.declared_limits(), policies);
+    let length = |limits: &Limits| (limits.max_messages, limits.max_bytes);
+    if let (Role::Subscription, Some(policy)) = (role, regular) {
+        // The declared length limits are only the broker's defaults.
         limits.max_messages = policy.limits.max_messages.or(limits.max_messages);
         limits.max_bytes = policy.limits.max_bytes.or(limits.max_bytes);
     }
-    limits
-}
-
-/// Removes the limits that do not apply to a stream, a holding queue or a reserved queue. A policy for all queues must not make them
-/// drop messages.
-pub(super) fn restrict(settings: &QueueSettings, merged: Limits) -> Limits {
-    if settings.kind == QueueKind::Stream {
-        let Limits { max_bytes, retention, deduplication, delivery, .. } = merged;
+    policies.iter().flatten().for_each(|policy| limits.merge(&policy.all_limits(), role));
+    limits.retention.take_if(|_| role != Role::Stream);
+    match role {
         // A reader holds no message back, so it has no acknowledgement timeout.
-        Limits {
-            max_bytes,
-            retention,
-            deduplication,
-            delivery,
-            consumer_timeout: Some(0),
-            ..Limits::default()
+        Role::Stream => limits.consumer_timeout = Some(0),
+        Role::Holding => limits.dead_letters_at_least_once = Some(true),
+        // The client has no way to fail a delivery.
+        Role::Subscription | Role::State => (limits.delivery_limit, limits.consumer_timeout) = (None, None),
+        // An operator policy must not drop the only copy of a message.
+        Role::Parking if length(&limits) != length(&settings.limits) => {
+            limits.overflow = Some(Overflow::Reject)
         }
-    } else if settings.delayed_exchange().is_some() {
-        let Limits { delays, delivery, .. } = merged;
-        Limits { delays, delivery, dead_letters_at_least_once: Some(true), ..Limits::default() }
-    } else if settings.reservation.is_some() {
-        // The client decides how long its subscriptions last, and has no way to fail a delivery.
-        Limits { expires: settings.limits.expires, delivery_limit: None, consumer_timeout: None, ..merged }
-    } else {
-        Limits { retention: None, ..merged }
+        Role::Classic | Role::Quorum | Role::Parking => {}
     }
-}
-
-/// A parking queue has the only copy of its messages, so an operator policy may only make it refuse more of them. The
-/// `merged` limits of other queues are returned unchanged.
-pub(super) fn protect_parked(name: &str, settings: &QueueSettings, merged: Limits) -> Limits {
-    if !is_parking_queue(name) {
-        return merged;
-    }
-    let (declared, Limits { max_messages, max_bytes, .. }) = (settings.declared_limits(), merged);
-    if (max_messages, max_bytes) == (declared.max_messages, declared.max_bytes) {
-        return declared;
-    }
-    Limits { max_messages, max_bytes, overflow: Some(Overflow::Reject), ..declared }
-}
-
-/// The limits of a queue that was declared with `declared` under a policy with `policy`. Of two numbers the
-/// smaller one counts, otherwise what was declared.
-pub(super) fn merge(declared: &Limits, policy: &Limits) -> Limits {
-    fn smaller<N: Ord + Copy>(left: Option<N>, right: Option<N>) -> Option<N> {
-        left.into_iter().chain(right).min()
-    }
-    Limits {
-        max_messages: smaller(declared.max_messages, policy.max_messages),
-        max_bytes: smaller(declared.max_bytes, policy.max_bytes),
-        overflow: declared.overflow.or(policy.overflow),
-        message_ttl: smaller(declared.message_ttl, policy.message_ttl),
-        expires: smaller(declared.expires, policy.expires),
-        dead_letter_exchange: declared
-            .dead_letter_exchange
-            .as_ref()
-            .or(policy.dead_letter_exchange.as_ref())
-            .cloned(),
-        dead_letter_key: declared.dead_letter_key.as_ref().or(policy.dead_letter_key.as_ref()).cloned(),
-        delivery_limit: smaller(declared.delivery_limit, policy.delivery_limit),
-        dead_letters_at_least_once: declared.dead_letters_at_least_once,
-        requeue_at_tail: declared.requeue_at_tail,
-        delays: declared.delays.clone(),
-        delivery: declared.delivery.clone(),
-        deduplication: declared.deduplication.clone(),
-        retention: declared.retention.clone(),
-        ceiling: None,
-        timeout_action: declared.timeout_action,
-        consumer_timeout: [declared.consumer_timeout, policy.consumer_timeout]
-            .into_iter()
-            .flatten()
-            // 0 is no limit, so it counts as the largest.
-            .min_by_key(|timeout| timeout.wrapping_sub(1)),
-    }
+    limits.ceiling = settings.fair_key().and(operator).map(|policy| Box::new(length(&policy.limits)));
+    let conflicts = settings.resolve_conflicts(&mut limits);
+    (limits, conflicts)
 }

@@ -1,10 +1,8 @@
 //! Reads the arguments of queue.declare. Numbers and flags may be given as text, as with Apache qpidd.
 
 use crate::error::Fault;
-use fairlead_arguments::{QUEUE_ARGUMENTS, Values};
 use fairlead_kernel::Value;
-use fairlead_kernel::delivery_limits::Rate;
-use fairlead_kernel::settings::QueueSettings;
+use fairlead_kernel::settings::{QueueSettings, SETTINGS, ValueSource, Values};
 
 /// The arguments as the client sent them.
 pub(super) struct Arguments(pub(super) Vec<(String, Value)>);
@@ -16,47 +14,19 @@ impl Arguments {
 
     /// Stores the arguments that AMQP 0-9-1 has too. 0 and an empty text count as not given, as in Apache qpidd.
     pub(super) fn store_common(&self, settings: &mut QueueSettings) -> Result<(), Fault> {
-        let ordered = ["qpid.last_value_queue_key", "qpid.group_header_key"]
-            .into_iter()
-            .find(|name| self.get(name).is_some());
-        if let (Some(name), Some(_)) = (ordered, self.get("x-delayed-retry-min")) {
-            return Err(Fault::invalid(format!("x-delayed-retry-min is not supported together with {name}")));
-        }
-        for argument in &QUEUE_ARGUMENTS {
-            let Some(name) = argument.name_0_10 else { continue };
-            let text = || self.text(name).filter(|text| !text.is_empty());
-            match argument.values {
-                Values::Number(least, most, set) => match self.number(name)? {
-                    None | Some(0) => {}
-                    Some(number) if i64::try_from(number).is_ok_and(|it| (least..=most).contains(&it)) => {
-                        set(settings, number);
-                    }
-                    Some(number) => {
-                        let text = format!("{name} is {number}, expected a whole number up to {most}");
-                        return Err(Fault::invalid(text));
-                    }
-                },
-                Values::Rate => {
-                    if self.get(name).is_some_and(|value| Rate::of(value).is_none()) {
-                        return Err(Fault::invalid(format!(
-                            "{name} is invalid, expected {}",
-                            Rate::EXPECTED
-                        )));
-                    }
-                }
-                Values::Text(set) | Values::Name(set) => {
-                    text().into_iter().for_each(|text| set(settings, text))
-                }
-                // No such argument has a name in this protocol.
-                Values::Age => {}
-                Values::Flag(set) => set(settings, self.flag(name)?),
-                Values::Word(words, set) => {
-                    let Some(text) = text() else { continue };
-                    let word = words.iter().position(|word| *word == text);
-                    let wrong =
-                        || format!("{name} is \"{}\", expected {}", text.escape_debug(), words.join(" or "));
-                    set(settings, word.ok_or_else(|| Fault::invalid(wrong()))?);
-                }
+        for setting in SETTINGS {
+            let Some((name, given)) = setting.name_0_10.and_then(|name| Some((name, self.get(name)?))) else {
+                continue;
+            };
+            let value = match (setting.values, given) {
+                (Values::Number(..), _) => self.number(name)?.filter(|it| *it > 0).map(Value::UInt64),
+                (Values::Flag, _) => Some(Value::Boolean(self.flag(name)?)),
+                (Values::Rate, _) | (Values::Names, Value::List(_)) => Some(setting.values.coerce(given)),
+                _ => self.text(name).filter(|text| !text.is_empty()).map(Value::Text),
+            };
+            if value.is_some_and(|value| setting.store(&value, settings).is_err()) {
+                let expected = setting.values.expected(ValueSource::Argument);
+                return Err(Fault::invalid(format!("{name} is invalid, expected {expected}")));
             }
         }
         Ok(())

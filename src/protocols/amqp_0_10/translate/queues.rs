@@ -9,7 +9,7 @@ use crate::spec::queue;
 use fairlead_kernel::extensions::{Alerts, Extensions, Hysteresis, Marks};
 use fairlead_kernel::ids::ConnectionId;
 use fairlead_kernel::selector::Selector;
-use fairlead_kernel::settings::{Limits, Order, Overflow, QueueSettings};
+use fairlead_kernel::settings::{InvalidDeclaration, Limits, Order, Overflow, QueueSettings, Setting};
 use std::sync::Arc;
 
 /// The size limit of a queue that is declared without one, in bytes.
@@ -78,11 +78,15 @@ pub(crate) fn queue_settings(command: &queue::Declare<'_>) -> Result<QueueSettin
         ..QueueSettings::default()
     };
     given.store_common(&mut settings)?;
+    // An old-style last-value queue accepts retry delays, and ignores them.
+    let checks_retries = given.has_any(&["qpid.last_value_queue_key", "qpid.group_header_key"]);
+    let is_checked = |name| {
+        Setting::of_argument(name).is_some_and(|it| it.name_0_10.is_some())
+            && (checks_retries || name != "x-delayed-retry-min")
+    };
     settings.arguments = kept(given.0);
-    match fairlead_arguments::conflict_in(&settings) {
-        Some((name, reason)) => Err(Fault::invalid(format!("{name} is invalid: {reason}"))),
-        None => Ok(settings),
-    }
+    let conflict = settings.conflicts().find(|conflict| is_checked(conflict.argument));
+    conflict.map_or(Ok(settings), |it| Err(Fault::invalid(InvalidDeclaration::Conflict(it).to_string())))
 }
 
 /// How long a queue lives, if its arguments say so. Then its flag auto-delete does not count.

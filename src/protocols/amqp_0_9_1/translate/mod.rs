@@ -27,7 +27,6 @@ mod values;
 
 pub use declared::{Declared, declared_binding, declared_exchange, declared_queue};
 pub use exchanges::{EXCHANGE_TYPES, exchange_type_names, exchange_type_of};
-pub use fairlead_arguments::OVERFLOWS;
 pub use heads::{HEAD_READER, Heads};
 pub use managed::{checked_publish, delivered_properties, shown_head};
 pub use text_headers::{text_header, with_text_header};

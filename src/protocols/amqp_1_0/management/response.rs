@@ -51,6 +51,7 @@ impl Response {
             Refusal::Inequivalent { resource, name, difference } => {
                 (Status::Conflict, inequivalent(*resource, name, difference, vhost))
             }
+            Refusal::NeedsQuorum(text) => (Status::BadRequest, text.clone()),
             Refusal::Locked(name) => (Status::BadRequest, locked(name, vhost)),
             Refusal::LoginRefused => {
                 (Status::Forbidden, "the token was refused; the broker's log has the reason".to_owned())

@@ -7,7 +7,7 @@ import { Poll } from '../lib/poll.js';
 import { param } from '../lib/router.js';
 import { lacks, session } from '../lib/session.js';
 import { openWithPreview, previewDeletion } from '../ui/preview.js';
-import { Entries, QUEUE_SETTINGS } from '../ui/entries.js';
+import { Entries, POLICY_KEY_TYPES } from '../ui/entries.js';
 import { Form, fields } from '../ui/form.js';
 import { defaultVhost, inVhost, keyOf, vhostTag } from '../ui/objects.js';
 import {
@@ -28,20 +28,7 @@ import { numeric, pagedTable, pageQuery } from '../ui/table.js';
 /** Only an export omits the virtual host. @typedef {Api.Policy & {vhost: string}} Policy */
 /** @typedef {'policies' | 'operator-policies'} Kind */
 
-const KEYS = {
-  ...QUEUE_SETTINGS,
-  'dead-letter-strategy': 'string',
-  'delivery-limit-counts': 'string',
-  'requeue-position': 'string',
-  discards: 'string',
-  'max-delayed': 'number',
-  'delayed-retry-min': 'number',
-  'delayed-retry-max': 'number',
-  'delayed-retry-multiplier': 'number',
-  'delayed-retry-jitter': 'number',
-  'delayed-retry-type': 'string',
-  'alternate-exchange': 'string',
-};
+const KEYS = { ...POLICY_KEY_TYPES, 'alternate-exchange': 'string' };
 
 /** @param {Kind} kind @param {import('../ui/objects.js').Named} policy */
 const urlOf = (kind, { vhost, name }) => kind + path`/${vhost}/${name}`;

@@ -2,6 +2,7 @@
 
 import { h } from '../lib/dom.js';
 import { bytes, plain, spelledDuration } from '../lib/format.js';
+import { QUEUE_SETTINGS } from '../lib/queue-settings.js';
 import { labelOf } from '../lib/text.js';
 import { datalist } from './form.js';
 import { icon } from './icons.js';
@@ -46,24 +47,7 @@ function typedValue(entry) {
 }
 
 /** The unit of each numeric setting. */
-const UNITS = new Map([
-  ['max-length', 'Messages'],
-  ['max-delayed', 'Messages'],
-  ['max-length-bytes', 'Bytes'],
-  ['max-delivery-rate', 'Messages per second'],
-  ['max-delivery-burst', 'Messages'],
-  ['max-unacked', 'Messages'],
-  ['max-unacked-per-key', 'Messages'],
-  ['deduplication-window', 'Milliseconds'],
-  ['message-ttl', 'Milliseconds'],
-  ['expires', 'Milliseconds'],
-  ['consumer-timeout', 'Milliseconds'],
-  ['delayed-retry-min', 'Milliseconds'],
-  ['delayed-retry-max', 'Milliseconds'],
-  ['delayed-retry-multiplier', 'Factor'],
-  ['delayed-retry-jitter', 'Percent'],
-  ['delivery-limit', 'Failed deliveries'],
-]);
+const UNITS = new Map(QUEUE_SETTINGS.map(([key, , unit]) => [key, unit || undefined]));
 
 /** The unit of a setting or an argument, with a duration or a size in words. @param {Entry} entry */
 function unitOf({ name, text }) {
@@ -174,24 +158,10 @@ export class Entries {
   }
 }
 
-/** The settings of a queue with their types. A policy uses these names, and an argument has the prefix `x-`. */
-export const QUEUE_SETTINGS = {
-  'max-length': 'number',
-  'max-length-bytes': 'number',
-  'max-age': 'string',
-  overflow: 'string',
-  'message-ttl': 'number',
-  expires: 'number',
-  'dead-letter-exchange': 'string',
-  'dead-letter-routing-key': 'string',
-  'delivery-limit': 'number',
-  'consumer-timeout': 'number',
-  'max-delivery-rate': 'number',
-  'max-delivery-burst': 'number',
-  'max-unacked': 'number',
-  'max-unacked-per-key': 'number',
-  'consumer-timeout-action': 'string',
-  'deduplication-window': 'number',
-  'deduplication-header': 'string',
-  'message-deduplication': 'boolean',
-};
+/** The type of each queue setting. Its argument has the prefix `x-`. */
+export const SETTING_TYPES = Object.fromEntries(QUEUE_SETTINGS.map(([key, type]) => [key, type]));
+
+/** The same for the settings that a policy can give, and that can be changed in place. */
+export const POLICY_KEY_TYPES = Object.fromEntries(
+  QUEUE_SETTINGS.filter(([, , , isPolicyKey]) => isPolicyKey).map(([key, type]) => [key, type]),
+);

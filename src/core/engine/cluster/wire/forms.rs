@@ -326,6 +326,9 @@ pub(crate) enum RefusalForm {
     Invalid(String),
     /// Cluster format 14.
     Unsupported(String),
+    /// The node of a client refuses a new queue itself, so this needs no variant of its own in the cluster format.
+    #[serde(rename = "Invalid", skip_deserializing)]
+    NeedsQuorum(String),
 }
 
 #[derive(Serialize, Deserialize)]

@@ -280,13 +280,7 @@ fn exclusive_queues_are_locked_to_others() {
 }
 
 #[test]
-fn delivery_limits_are_for_quorum_queues() {
-    check_argument(
-        |table| {
-            table.put_i32("x-delivery-limit", 3);
-        },
-        "invalid arg 'x-delivery-limit' for queue 'q' in vhost '/' of queue type rabbit_classic_queue",
-    );
+fn a_delivery_limit_of_minus_one_is_none() {
     let limit = |limit: Option<i32>| {
         let settings = declared(|table| {
             table.put_str("x-queue-type", "quorum");

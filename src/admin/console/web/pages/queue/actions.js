@@ -7,7 +7,7 @@ import { go } from '../../lib/router.js';
 import { session } from '../../lib/session.js';
 import { visibleName } from '../../lib/text.js';
 import { openAction } from '../../ui/dialog.js';
-import { Entries, QUEUE_SETTINGS } from '../../ui/entries.js';
+import { Entries, POLICY_KEY_TYPES, SETTING_TYPES } from '../../ui/entries.js';
 import { Form, fields } from '../../ui/form.js';
 import { openWithPreview } from '../../ui/preview.js';
 import { defaultVhost, objectHref, queueUrl } from '../../ui/objects.js';
@@ -20,14 +20,7 @@ const asArguments = (settings) =>
 export function addQueue() {
   const form = new Form({ name: '', vhost: defaultVhost(), durable: 'on', auto_delete: '' });
   const { values } = form;
-  const known = {
-    ...QUEUE_SETTINGS,
-    'fair-key': 'string',
-    'max-priority': 'number',
-    'queue-type': 'string',
-    'single-active-consumer': 'boolean',
-  };
-  const entries = Entries.ofJson('argument', asArguments(known));
+  const entries = Entries.ofJson('argument', asArguments(SETTING_TYPES));
   openAction({
     title: 'Add queue',
     createsOnly: true,
@@ -86,7 +79,7 @@ export function togglePause(queue) {
 /** Changes the arguments of a queue in place. @param {Api.Queue} queue */
 export function editArguments(queue) {
   const before = new Map(Object.entries(queue.arguments));
-  const entries = Entries.ofJson('argument', asArguments(QUEUE_SETTINGS), queue.arguments);
+  const entries = Entries.ofJson('argument', asArguments(POLICY_KEY_TYPES), queue.arguments);
   const changes = () => {
     const after = new Map(Object.entries(entries.value()));
     const names = [...new Set([...before.keys(), ...after.keys()])];

@@ -1,0 +1,45 @@
+//! What a queue is for. The role decides which policy keys apply, so that a policy for all queues cannot make the
+//! broker's own queues drop messages.
+
+use super::{QueueKind, QueueSettings, Reservation};
+
+/// The purpose of a queue. It follows from the queue's name and stored settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// An application's classic queue.
+    Classic,
+    /// An application's quorum queue.
+    Quorum,
+    /// A stream.
+    Stream,
+    /// The queue in which the messages of a delayed exchange wait.
+    Holding,
+    /// See [`Reservation::Subscription`].
+    Subscription,
+    /// See [`Reservation::State`].
+    State,
+    /// The queue with the only copy of a bridge's undeliverable messages.
+    Parking,
+}
+
+impl Role {
+    /// The role of the queue with this name and these settings.
+    #[must_use]
+    pub fn of(name: &str, settings: &QueueSettings) -> Role {
+        match (settings.kind, settings.reservation) {
+            (QueueKind::Stream, _) => Role::Stream,
+            (_, Some(Reservation::Subscription)) => Role::Subscription,
+            (_, Some(Reservation::State)) => Role::State,
+            _ if settings.delayed_exchange().is_some() => Role::Holding,
+            _ if is_parking_queue(name) => Role::Parking,
+            (QueueKind::Quorum, None) => Role::Quorum,
+            (QueueKind::Classic, None) => Role::Classic,
+        }
+    }
+}
+
+/// Whether a bridge keeps its undeliverable messages in a queue of this name.
+#[must_use]
+pub fn is_parking_queue(name: &str) -> bool {
+    name.strip_prefix("bridge.").is_some_and(|rest| rest.ends_with(".parked"))
+}

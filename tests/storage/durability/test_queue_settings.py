@@ -1,0 +1,44 @@
+"""How a queue's type, arguments and policies combine, and what the broker says about them."""
+
+import subprocess
+
+import pytest
+
+from support.client import Client
+from support.jobs import arguments, declare
+from support.node import binary
+from support.steps import channel_refused
+
+
+def ctl(node, *words, stdin=""):
+    command = [binary(), "ctl", "--url", node.http, "--user", "guest:guest", *words]
+    return subprocess.run(command, input=stdin, capture_output=True, text=True, check=True).stdout
+
+
+def test_a_delivery_limit_is_checked_after_the_default_type_is_known(node):
+    api, text = Client(node), "invalid arg 'x-delivery-limit' for queue 'q' in vhost '/' of queue type rabbit_classic_queue"
+    with channel_refused(406, f"PRECONDITION_FAILED - {text}"):
+        declare(node, delivery_limit=3)
+    reason = api.refused(400, "PUT", "queues/%2F/q", durable=True, arguments=arguments(delivery_limit=3))
+    assert text in reason and "x-queue-type: quorum" in reason
+    api.put("vhosts/%2F", default_queue_type="quorum")
+    with channel_refused(406):
+        declare(node, delivery_limit=3, queue_type="classic")
+    for _ in range(2):
+        declare(node, delivery_limit=3)
+    assert {"name": "delivery-limit", "value": 3, "source": "argument"} in node.queue("q")["effective_settings"]
+
+
+def test_a_stream_does_not_list_the_policy_keys_that_it_ignores(node):
+    declare(node, queue_type="stream")
+    Client(node).put("policies/%2F/p", pattern="q", definition={"max-delivery-rate": 5, "max-age": "7D"})
+    assert node.queue("q")["effective_policy_definition"] == {"max-age": "7D"}
+    assert [it["name"] for it in node.queue("q")["ignored_settings"]] == ["max-delivery-rate"]
+
+
+@pytest.mark.parametrize(("key", "reason"), [("delayed-retry-min", "message groups"), ("max-unacked-per-key", "needs x-fair-key")])
+def test_describe_shows_the_setting_that_yields(node, key, reason):
+    declare(node, group_key="tenant")
+    Client(node).put("policies/%2F/p", pattern="q", definition={key: 5})
+    effective, ignored = ctl(node, "queues", "describe", "q").split("Ignored settings")
+    assert key not in effective and key in ignored and reason in ignored
