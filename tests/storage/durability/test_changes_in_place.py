@@ -33,8 +33,22 @@ def test_a_change_keeps_messages_and_consumers_and_survives_a_restart(node, how)
     channel = declare(node, max_length=4, overflow="reject-publish")
     assert node.queue("q")["arguments"]["x-max-length"] == 4
     with channel_refused(406):
-        declare(node, max_length=3, overflow="reject-publish")
+        declare(node, max_length=4, overflow="drop-head")
     assert take_all(channel) == "b c d e f"
+
+
+def test_no_sequence_of_changes_locks_an_application_out(node):
+    declare(node, max_delivery_rate=50, max_unacked=7)
+    declarations = [{"max_delivery_rate": 50}]
+    for rate, length in [(5, 1), (10, 2), (50, None), (None, 3), (20, 3)]:
+        change(node, max_delivery_rate=rate)
+        change(node, max_length=length)
+        declarations.append({name: value for name, value in [("max_delivery_rate", rate), ("max_length", length)] if value})
+        for declaration in declarations:
+            declare(node, **declaration)
+    assert node.queue("q")["arguments"] == arguments(max_delivery_rate=20, max_length=3, max_unacked=7)
+    with channel_refused(406):
+        declare(node, max_unacked=8)
 
 
 def test_a_time_to_live_reaches_the_earlier_messages_after_a_restart(node, how):

@@ -336,7 +336,7 @@ pub struct QueueSettings {
     /// Whether an operator has paused the deliveries. Declarations neither set nor compare it. Cluster format 12.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_paused: bool,
-    /// The arguments before the last change in place. A declaration may still give these. Cluster format 13.
+    /// Earlier values of the arguments, if some were [changed in place](Self::was_changed). Cluster format 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier_arguments: Option<Arc<[Argument]>>,
     /// Set if the broker has created the queue for a client. Cluster format 15.

@@ -39,10 +39,15 @@ impl QueueUpdate {
                 setting.set(&mut limits, setting.get(new));
             }
         }
+        // A changed argument keeps an earlier value that differs from its new one, so that it still counts as changed.
+        let oldest = current.earlier_arguments.as_deref().unwrap_or(&current.arguments);
+        let differs = |it: &&Argument| !names.contains(&it.name) || !have_same(&it.name, oldest, &arguments);
+        let earlier = oldest.iter().filter(differs).chain(current.arguments.iter().filter(|it| !differs(it)));
+        let earlier_arguments = Some(earlier.cloned().collect());
         QueueUpdate {
             limits,
             arguments,
-            earlier_arguments: Some(current.arguments.as_slice().into()),
+            earlier_arguments,
             reservation: current.reservation.or(wanted.reservation),
         }
     }
@@ -52,5 +57,20 @@ impl QueueUpdate {
     pub fn applied_to(&self, settings: &QueueSettings) -> QueueSettings {
         let QueueUpdate { limits, arguments, earlier_arguments, reservation } = self.clone();
         QueueSettings { limits, arguments, earlier_arguments, reservation, ..settings.clone() }
+    }
+}
+
+impl QueueSettings {
+    /// Whether the argument was ever changed in place. Applications may still declare any of its earlier values.
+    #[must_use]
+    pub fn was_changed(&self, name: &str) -> bool {
+        self.earlier_arguments.as_ref().is_some_and(|earlier| !have_same(name, earlier, &self.arguments))
+    }
+}
+
+fn have_same(name: &str, left: &[Argument], right: &[Argument]) -> bool {
+    match [left, right].map(|all| all.iter().find(|it| it.name == name)) {
+        [Some(left), Some(right)] => left.value.means_same(&right.value),
+        [left, right] => left == right,
     }
 }

@@ -237,14 +237,7 @@ impl Topology {
         let queue = self.queue_for(name, connection)?;
         queue.check_use(QueueUse::Ordinary)?;
         let current = &queue.settings;
-        let mut update = QueueUpdate::of_arguments(current, wanted, names);
-        if current.earlier_arguments.is_some()
-            && arguments_difference(&current.arguments, &update.arguments).is_none()
-        {
-            // The present arguments can still be declared, so they need not displace the earlier ones.
-            update.earlier_arguments.clone_from(&current.earlier_arguments);
-        }
-        // A repeated request must not replace the earlier arguments, which applications may still declare.
+        let update = QueueUpdate::of_arguments(current, wanted, names);
         let is_same = |(new, old): (&Argument, &Argument)| {
             new.name == old.name && (new == old || new.value.means_same(&old.value))
         };
@@ -382,29 +375,24 @@ fn exchange_difference(wanted: &ExchangeSettings, current: &ExchangeSettings) ->
     flag_difference("durable", wanted.durable, current.durable)
         .or_else(|| flag_difference("auto_delete", wanted.auto_delete, current.auto_delete))
         .or_else(|| flag_difference("internal", wanted.internal, current.internal))
-        .or_else(|| argument_difference(&wanted.arguments, &current.arguments))
+        .or_else(|| argument_difference(&wanted.arguments, &current.arguments, |_| true))
 }
 
 fn queue_difference(wanted: &QueueSettings, current: &QueueSettings) -> Option<Difference> {
     flag_difference("durable", wanted.durable, current.durable)
         .or_else(|| flag_difference("auto_delete", wanted.auto_delete, current.auto_delete))
         .or_else(|| {
-            let from = |current| arguments_difference(&wanted.arguments, current);
-            from(&current.arguments)
-                .filter(|_| current.earlier_arguments.as_deref().is_none_or(|it| from(it).is_some()))
+            let is_compared = |name: &str| !current.was_changed(name);
+            argument_difference(&wanted.arguments, &current.arguments, is_compared)
+                .or_else(|| protection_difference(&wanted.arguments, current))
         })
 }
 
-/// Why a declaration with the `wanted` arguments does not fit a queue.
-fn arguments_difference(wanted: &[Argument], current: &[Argument]) -> Option<Difference> {
-    argument_difference(wanted, current).or_else(|| protection_difference(wanted, current))
-}
-
 /// A client that asks for a protection, such as deduplication, must get it.
-fn protection_difference(wanted: &[Argument], current: &[Argument]) -> Option<Difference> {
+fn protection_difference(wanted: &[Argument], queue: &QueueSettings) -> Option<Difference> {
     wanted.iter().find_map(|Argument { name, value, .. }| {
-        let setting = Setting::of_argument(name)?;
-        let current = current.iter().find(|it| it.name == *name).map(|it| &it.value);
+        let setting = Setting::of_argument(name).filter(|_| !queue.was_changed(name))?;
+        let current = queue.argument(name);
         setting.is_unmet(value, current).then(|| Difference::Argument {
             name: name.clone(),
             received: Some(value.clone()),
@@ -418,10 +406,14 @@ fn flag_difference(name: &'static str, received: bool, current: bool) -> Option<
 }
 
 /// The first compared argument that only one side has, or that has different meanings.
-fn argument_difference(wanted: &[Argument], current: &[Argument]) -> Option<Difference> {
+fn argument_difference(
+    wanted: &[Argument],
+    current: &[Argument],
+    is_compared: impl Fn(&str) -> bool,
+) -> Option<Difference> {
     let names =
         wanted.iter().chain(current).filter(|argument| argument.compared).map(|argument| &argument.name);
-    for name in names {
+    for name in names.filter(|name| is_compared(name)) {
         let (received, current) = (value_of(wanted, name), value_of(current, name));
         let same = match (received, current) {
             (Some(received), Some(current)) => received.means_same(current),
