@@ -42,3 +42,10 @@ def test_describe_shows_the_setting_that_yields(node, key, reason):
     Client(node).put("policies/%2F/p", pattern="q", definition={key: 5})
     effective, ignored = ctl(node, "queues", "describe", "q").split("Ignored settings")
     assert key not in effective and key in ignored and reason in ignored
+
+
+def test_a_delayed_exchange_at_the_queue_limit_is_refused_with_the_reason(node):
+    declare(node)
+    Client(node).put("vhost-limits/%2F/max-queues", value=1)
+    with pytest.raises(Exception, match=r"406.*queue limit \(1\).*holding queue.*delayed exchange 'later'"):
+        node.channel().exchange_declare("later", "x-delayed-message", arguments={"x-delayed-type": "fanout"})

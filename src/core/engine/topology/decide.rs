@@ -92,12 +92,10 @@ impl Decider<'_> {
             }
             Request::DeclareExchange { name, settings } => {
                 let declaration = topology.decide_declare_exchange(name, settings.as_ref())?;
-                let holding = settings
-                    .as_ref()
-                    .map(|it| topology.decide_holding_queue(name, it, new_id))
-                    .transpose()?;
                 let holding =
-                    holding.flatten().map(|it| self.within_limit(it)).transpose()?.unwrap_or_default();
+                    settings.as_ref().map(|it| topology.decide_holding_queue(name, it, new_id)).transpose();
+                let holding = holding.and_then(|it| it.flatten().map(|it| self.within_limit(it)).transpose());
+                let holding = holding.map_err(|refusal| of_holding_queue(refusal, name))?.unwrap_or_default();
                 // The queue comes first, so that a crash cannot leave the exchange without it.
                 [holding.commands, self.with_followers(declaration)?].concat()
             }
@@ -237,6 +235,14 @@ impl Decider<'_> {
         }
         Ok(None)
     }
+}
+
+/// Explains why the limit on queues refuses an exchange.
+fn of_holding_queue(refusal: Refusal, exchange: &str) -> Refusal {
+    let Refusal::TooMany { limit, .. } = refusal else { return refusal };
+    Refusal::Invalid(format!(
+        "the queue limit ({limit}) is reached, and a holding queue is needed for the delayed exchange '{exchange}'"
+    ))
 }
 
 /// The settings of a quorum queue, with those arguments of a classic declaration that RabbitMQ's relaxed checks compare.
