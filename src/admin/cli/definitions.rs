@@ -134,6 +134,7 @@ fn in_words(imported: &Value, dry_run: bool) -> String {
         ("changed", if dry_run { "would change" } else { "changed" }),
         ("differing", "differs, left unchanged:"),
         ("left_out", "not applied:"),
+        ("warnings", "warning:"),
         ("paused", "paused:"),
     ];
     let mut text = String::new();

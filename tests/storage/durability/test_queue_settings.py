@@ -1,5 +1,6 @@
 """How a queue's type, arguments and policies combine, and what the broker says about them."""
 
+import json
 import subprocess
 
 import pytest
@@ -8,6 +9,7 @@ from support.client import Client
 from support.jobs import arguments, declare
 from support.node import binary
 from support.steps import channel_refused
+from support.waiting import until
 
 
 def ctl(node, *words, stdin=""):
@@ -49,3 +51,13 @@ def test_a_delayed_exchange_at_the_queue_limit_is_refused_with_the_reason(node):
     Client(node).put("vhost-limits/%2F/max-queues", value=1)
     with pytest.raises(Exception, match=r"406.*queue limit \(1\).*holding queue.*delayed exchange 'later'"):
         node.channel().exchange_declare("later", "x-delayed-message", arguments={"x-delayed-type": "fanout"})
+
+
+def test_the_import_and_the_log_warn_of_a_window_that_rabbitmq_would_ignore(node):
+    settings = {"plain": arguments(message_deduplication=True), "sync": arguments(message_deduplication=True, cache_size=1000)}
+    file = json.dumps({"queues": [{"name": name, "vhost": "/", "arguments": given} for name, given in settings.items()]})
+    for options in (["--dry-run"], []):
+        (warning,) = (line for line in ctl(node, "definitions", "import", "-", *options, stdin=file).splitlines() if "warning" in line)
+        assert "'sync'" in warning and "x-cache-size" in warning
+    (line,) = until(lambda: [line for line in node.log().splitlines() if "x-cache-size or" in line])
+    assert "sync" in line

@@ -152,5 +152,6 @@ fn import_definitions(call: &Call<'_>) -> Outcome {
     let imported = call.api()?.post("definitions?start_bridges=true", &content)?;
     let not_applied = ["differing", "left_out"].iter().flat_map(|list| imported[list].as_array()).flatten();
     not_applied.for_each(|what| eprintln!("warning: not applied: {what}"));
+    imported["warnings"].as_array().into_iter().flatten().for_each(|text| eprintln!("warning: {text}"));
     call.output.message("Successfully imported the definitions.")
 }

@@ -56,6 +56,9 @@ pub struct Imported {
     pub differing: Vec<String>,
     /// The objects and settings that Fairlead does not support.
     pub left_out: Vec<String>,
+    /// The objects that behave differently than in RabbitMQ. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// The imported bridges that move no messages until they are resumed. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub paused: Vec<String>,

@@ -7,6 +7,7 @@ use super::read::{Definitions, Entry, Place};
 use crate::answers::Fault;
 use crate::api::{Fields, administer_logged, subject};
 use crate::preview::Forecast;
+use fairlead_arguments::compatibility::different_meaning;
 use fairlead_engine::administration::{Administration, Command, Done, Trial};
 use fairlead_engine::events::Actor;
 use fairlead_kernel::settings::NODE_ARGUMENT;
@@ -97,6 +98,13 @@ impl Plan {
                 let mut difference = existing.difference(&command, administration, &mut trial);
                 if difference != Difference::None {
                     bytes += OBJECT_BYTES + 2 * size.bytes + 48 * size.values;
+                }
+                if let Command::DeclareQueue { settings, .. } = &command
+                    && let Some(text) = different_meaning(settings)
+                {
+                    let line = format!("{}: {text}", subject(&command));
+                    bytes += 4 * line.len();
+                    plan.report.warnings.push(line);
                 }
                 let mut overwrite = rules.overwrite(&command, fields);
                 // The last entry for a user or a permission counts, even if it equals what the broker had before.

@@ -5,7 +5,7 @@
 
 mod table;
 
-use fairlead_kernel::settings::{SETTINGS, Setting};
+use fairlead_kernel::settings::{QueueSettings, SETTINGS, Setting};
 use std::fmt;
 use table::{Row, TABLE};
 
@@ -59,6 +59,16 @@ pub enum Treatment {
     Planned,
     /// It is refused by name.
     Refused,
+}
+
+/// The warning for a queue whose declaration RabbitMQ accepts too, but with another meaning.
+#[must_use]
+pub fn different_meaning(settings: &QueueSettings) -> Option<&'static str> {
+    let deduplication = settings.declared_limits().deduplication?;
+    (deduplication.has_cache() && deduplication.retention().is_some()).then_some(
+        "with x-cache-size or x-cache-ttl, a repeated id is dropped even after its message was consumed, as in LavinMQ. \
+         RabbitMQ's plugin ignores these arguments on a queue; remove them to get its behaviour",
+    )
 }
 
 /// The longest name that a warning repeats or compares, in characters.

@@ -1,7 +1,7 @@
 //! Warnings about arguments, policy keys and tags that are accepted and have no effect.
 
 use crate::runtime::LogLimit;
-use fairlead_arguments::compatibility::Place;
+use fairlead_arguments::compatibility::{Place, different_meaning};
 use fairlead_kernel::Time;
 use fairlead_kernel::settings::{QueueSettings, Setting};
 
@@ -43,6 +43,9 @@ impl SettingWarnings {
         has_own_names: bool,
         now: Time,
     ) {
+        if let Some(text) = different_meaning(settings) {
+            self.log(object, text, now);
+        }
         let names = || settings.arguments.iter().map(|argument| &argument.name);
         if !has_own_names {
             return self.check(object, Place::QueueArgument, names(), now);

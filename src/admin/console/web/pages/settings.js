@@ -34,17 +34,18 @@ export async function exportDefinitions() {
 }
 
 /** @param {Api.Imported} result */
-function dryRun({ made, changed, differing, left_out, paused = [], unchanged }) {
+function dryRun({ made, changed, differing, left_out, warnings = [], paused = [], unchanged }) {
   const lists = {
     'To be created': made,
     'To be changed': changed,
     'Different, but left as they are': differing,
     'Not supported, and skipped': left_out,
+    'Behaves differently than in RabbitMQ': warnings,
     'Bridges that start paused': paused,
   };
   const summary = `${number(made.length)} to create, ${number(changed.length)} to change, ${number(unchanged)} unchanged.`;
   return [
-    differing.length + left_out.length ? callout('warning', summary) : h('p', {}, summary),
+    differing.length + left_out.length + warnings.length ? callout('warning', summary) : h('p', {}, summary),
     Object.entries(lists).map(
       ([title, names]) =>
         names.length > 0 &&
