@@ -501,6 +501,9 @@ declarations:
   default_queue_type: classic
   # If true, a client may declare an existing quorum queue as a classic one, as with RabbitMQ's relaxed checks.
   relaxed_quorum_checks: false
+  # If true, new quorum queues have two priorities and a default delivery limit of 20, as in RabbitMQ 4.0 to 4.2.
+  # Existing queues never change. In a cluster, the value of the node that creates a queue applies to all its replicas.
+  rabbitmq_4_quorum_defaults: false
 
 # Objects that the broker creates, if they are missing, at startup and at each reload. If an object already exists with
 # different properties, a reload rejects the file, whereas startup keeps the existing object and logs the difference.

@@ -15,7 +15,7 @@ from cluster.replicas import are_current, leader_of
 from cluster.test_backup import as_single_broker
 from cluster.test_delivery_limits import leader_first
 from support.delays import send
-from support.jobs import SETTLEMENTS, acknowledge_late, arguments, declare, replace_job_by_successor, submit, take_all
+from support.jobs import SETTLEMENTS, acknowledge_late, arguments, count_attempts, declare, replace_job_by_successor, submit, take_all
 from support.messages import transfer
 from support.steps import Inbox, depth, get_one, wait_depth
 from support.waiting import pump_until, until
@@ -75,6 +75,21 @@ def test_ids_keys_and_changed_arguments_survive_a_move_a_backup_and_the_leader(m
         channel = declare(node, fair_key="tenant", max_length=2)
         submit(channel, "a0 a1 c1 d1")
         assert take_all(channel) == "a1 b1 c1 a2 a3"
+
+
+@pytest.mark.long
+def test_replicas_have_the_quorum_defaults_of_the_node_that_created_the_queue(members):
+    nodes = members.planned(3)
+    nodes[0].settings["declarations"] = {"rabbitmq_4_quorum_defaults": True}
+    together(*start(*nodes))
+    until(lambda: are_current(nodes), pause=0.05)
+    channel = declare(nodes[0], queue_type="quorum")
+    submit(channel, "a b")
+    submit(channel, "C D E", priority=9)
+    nodes[0].kill()
+    until(lambda: leader_of(nodes[1], "q") not in (None, nodes[0].name), pause=0.05)
+    channel = declare(nodes[1], queue_type="quorum")
+    assert (take_all(channel), count_attempts(channel)) == ("C D a E b", 21)
 
 
 def test_a_queue_is_changed_while_its_owner_is_down(nodes):

@@ -46,6 +46,16 @@ def acknowledge_late(node, owner):
     until(lambda: owner.queue("q")["message_stats"]["ack"] == 4, "the acknowledgements")
 
 
+def count_attempts(channel, queue="q", most=30):
+    """Publishes a job to an empty queue, and fails it until it is discarded or was delivered `most` times."""
+    submit(channel, "poison", queue)
+    attempts = 0
+    while attempts < most and (delivery := channel.basic_get(queue)[0]):
+        attempts += 1
+        channel.basic_reject(delivery.delivery_tag, requeue=attempts < most)
+    return attempts
+
+
 def replace_job_by_successor(node, how):
     """Settles a job of the queue `q`, and publishes one with the same id in the same packet. Returns what is ready then."""
     channel, headers = node.channel(confirms=how != "transaction"), {"x-deduplication-header": "job"}

@@ -219,6 +219,7 @@ impl Config {
                 quorum_by_default: section
                     .required("default_queue_type", choice(&[("classic", false), ("quorum", true)])),
                 relaxed_quorum_checks: section.required("relaxed_quorum_checks", boolean),
+                rabbitmq_4_quorum_defaults: section.required("rabbitmq_4_quorum_defaults", boolean),
             }),
             first_user: root.section("first_user", FirstUser::read),
             auth_backends: root.section("auth_backends", access::backends::read),

@@ -6,10 +6,12 @@ import subprocess
 import pytest
 
 from support.client import Client
-from support.jobs import arguments, declare
+from support.jobs import arguments, count_attempts, declare, submit, take_all
 from support.node import binary
 from support.steps import channel_refused
 from support.waiting import until
+
+RABBITMQ_4 = "declarations: {rabbitmq_4_quorum_defaults: true}"
 
 
 def ctl(node, *words, stdin=""):
@@ -61,3 +63,30 @@ def test_the_import_and_the_log_warn_of_a_window_that_rabbitmq_would_ignore(node
         assert "'sync'" in warning and "x-cache-size" in warning
     (line,) = until(lambda: [line for line in node.log().splitlines() if "x-cache-size or" in line])
     assert "sync" in line
+
+
+def test_only_queues_that_are_created_with_the_quorum_defaults_have_them(node, how):
+    for name, configuration in [("old", RABBITMQ_4), ("new", "{}")]:
+        channel = declare(node, name, queue_type="quorum")
+        for jobs, priority in [("a", None), ("b", 4), ("C D", 5), ("E", 200)]:
+            submit(channel, jobs, name, priority=priority)
+        node.configure(configuration)
+        node.restart(how)
+        declare(node, name, queue_type="quorum")
+    channel = node.channel()
+    assert (take_all(channel, "old"), count_attempts(channel, "old")) == ("a b C D E", 30)
+    assert (take_all(channel, "new"), count_attempts(channel, "new")) == ("C D a E b", 21)
+    exported = Client(node).get("definitions")
+    assert not exported.get("incomplete") and not Client(node).post("definitions", **exported)["differing"]
+
+
+def test_arguments_and_policies_replace_the_default_delivery_limit(make_node):
+    node = make_node(RABBITMQ_4).start()
+    for limit, attempts in [(2, 3), (25, 26), (-1, 30)]:
+        Client(node).put("policies/%2F/p", pattern="^q$", definition={"delivery-limit": limit})
+        assert count_attempts(declare(node, queue_type="quorum")) == attempts
+        assert count_attempts(declare(node, str(limit), queue_type="quorum", delivery_limit=limit), str(limit)) == attempts
+    Client(node).delete("policies/%2F/p")
+    assert {"name": "delivery-limit", "value": 20, "source": "default"} in node.queue("q")["effective_settings"]
+    for name, settings in [("classic", {}), ("bridge.a", {"queue_type": "quorum"}), ("fair", {"queue_type": "quorum", "fair_key": "tenant"})]:
+        assert count_attempts(declare(node, name, **settings), name) == 30

@@ -61,7 +61,9 @@ fn compared<T>(before: Option<&T>, same: impl FnOnce(&T) -> bool, other: Differe
 /// Whether two queues behave alike, apart from a pause and their earlier arguments. The same arguments may have been given by other types of numbers.
 pub(super) fn alike(left: &QueueSettings, right: &QueueSettings) -> bool {
     let bare = |settings: &QueueSettings| {
-        let running = QueueSettings { is_paused: false, earlier_arguments: None, ..settings.clone() };
+        // The defaults of quorum queues belong to the broker's configuration, and not to its definitions.
+        let settings = settings.with_quorum_defaults().unwrap_or_else(|| settings.clone());
+        let running = QueueSettings { is_paused: false, earlier_arguments: None, ..settings };
         let limits = running.declared_limits();
         (limits.delivery, limits.deduplication, QueueSettings { arguments: Vec::new(), ..running })
     };

@@ -191,7 +191,7 @@ impl Configuration<'_> {
                 administered: &administered,
                 connection: SETTINGS_OWNER,
             };
-            let (queue, id) = (decider.with_default_type(name, queue), self.0.queues().registry().next_id());
+            let (queue, id) = (decider.with_defaults(name, queue), self.0.queues().registry().next_id());
             let decided = plan.topology.decide_declare_queue(name, Some(&queue), SETTINGS_OWNER, id);
             plan.take(decided.map(QueueDecision::into_command), refused("queue", name));
         }

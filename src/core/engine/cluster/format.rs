@@ -45,6 +45,9 @@ fn format_of_type(command: &TopologyCommand) -> Option<(u32, &'static str)> {
         TopologyCommand::DeclareQueue { settings, .. } if matches!(&settings.order, Order::LastValue { key } if key == ROUTING_KEY) => {
             Some((FIFTEENTH_FORMAT, "this last-value key"))
         }
+        TopologyCommand::DeclareQueue { settings, .. } if settings.default_delivery_limit().is_some() => {
+            Some((SIXTEENTH_FORMAT, "declarations.rabbitmq_4_quorum_defaults"))
+        }
         TopologyCommand::DeclareQueue { settings, .. } if settings.kind == QueueKind::Stream => {
             Some((FOURTEENTH_FORMAT, "a stream"))
         }

@@ -90,6 +90,8 @@ pub struct DeclarationRules {
     pub quorum_by_default: bool,
     /// Whether an existing quorum queue may be declared as a classic one.
     pub relaxed_quorum_checks: bool,
+    /// Whether new quorum queues get two priorities and a default delivery limit.
+    pub rabbitmq_4_quorum_defaults: bool,
 }
 
 /// A virtual host as the settings declare it.

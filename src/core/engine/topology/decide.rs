@@ -82,7 +82,7 @@ impl Decider<'_> {
             Request::EnsureQueue { name, settings } => {
                 // Here `exclusive` asks for ownership by the session, which is not part of the topology.
                 let shared = QueueSettings { exclusive: None, ..(**settings).clone() };
-                let settings = self.with_default_type(name, &shared);
+                let settings = self.with_defaults(name, &shared);
                 return self.within_limit(topology.decide_ensure_queue(
                     name,
                     &settings,
@@ -139,7 +139,7 @@ impl Decider<'_> {
         settings: Option<&QueueSettings>,
         id: QueueId,
     ) -> Result<Decision, Refusal> {
-        let settings = settings.map(|settings| self.with_default_type(name, settings));
+        let settings = settings.map(|settings| self.with_defaults(name, settings));
         if let (Some(settings), None) = (&settings, self.topology.queue(name)) {
             check_classic_queue((self.vhost, name), settings)?;
         }
@@ -159,13 +159,23 @@ impl Decider<'_> {
         std::iter::once(Ok(declaration)).chain(followers).collect()
     }
 
-    /// Adds the virtual host's default queue type to a declaration. An existing classic queue, and a queue
-    /// that cannot be a quorum queue, stay classic.
-    pub(crate) fn with_default_type<'s>(
+    /// Adds the default type, and the defaults of that type, to a declaration. An existing queue keeps its own.
+    pub(crate) fn with_defaults<'s>(
         &self,
         name: &str,
         settings: &'s QueueSettings,
     ) -> Cow<'s, QueueSettings> {
+        let settings = self.with_default_type(name, settings);
+        // A bridge's own queues must keep their order, and must not discard what their target keeps refusing.
+        if !self.settings.declarations.rabbitmq_4_quorum_defaults || name.starts_with("bridge.") {
+            return settings;
+        }
+        settings.with_quorum_defaults().map_or(settings, Cow::Owned)
+    }
+
+    /// Adds the virtual host's default queue type to a declaration. An existing classic queue, and a queue
+    /// that cannot be a quorum queue, stay classic.
+    fn with_default_type<'s>(&self, name: &str, settings: &'s QueueSettings) -> Cow<'s, QueueSettings> {
         const TYPE: &str = "x-queue-type";
         if self.settings.declarations.relaxed_quorum_checks
             && settings.kind == QueueKind::Classic

@@ -5,6 +5,7 @@ mod conflicts;
 mod declaration;
 pub mod deduplication;
 mod field;
+mod quorum_defaults;
 mod role;
 mod row;
 mod table;

@@ -272,6 +272,13 @@ pub fn resolve_limits(
         Role::Parking if length(&limits) != length(&settings.limits) => {
             limits.overflow = Some(Overflow::Reject)
         }
+        Role::Quorum if limits.delivery_limit.is_none() => {
+            // A limit of -1 exists only as the argument or key itself.
+            let mut keys = policies.iter().flatten().flat_map(|policy| &policy.other_keys);
+            let is_unlimited = settings.argument("x-delivery-limit").is_some()
+                || keys.any(|(key, _)| key == "delivery-limit");
+            limits.delivery_limit = settings.default_delivery_limit().filter(|_| !is_unlimited);
+        }
         Role::Classic | Role::Quorum | Role::Parking => {}
     }
     limits.ceiling = settings.fair_key().and(operator).map(|policy| Box::new(length(&policy.limits)));
