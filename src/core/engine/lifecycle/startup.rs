@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// Bytes that a transaction's part in a queue counts for, as when its branch was worked on.
 fn part_bytes(queue: &Queue, transaction: u64) -> u64 {
-    let Some((_, part)) = queue.open_transactions().find(|(number, _)| *number == transaction) else {
+    let Some((_, part)) = queue.state().open_transactions().find(|(number, _)| *number == transaction) else {
         return 0;
     };
     let messages = part.entries.iter().map(|entry| {
@@ -112,7 +112,7 @@ impl Startup<'_> {
     ) -> Arc<QueueCell> {
         let noted = queue.backlog;
         let (mut queue, log) = queue.into_parts(store);
-        queue.set_paused(true);
+        queue.set_frozen(true);
         store.resume(&mut queue, noted, limits, host.name(), now);
         self.0.queues().add_cell(queue, log, host, now)
     }

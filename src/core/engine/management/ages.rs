@@ -53,14 +53,14 @@ impl Ages {
     /// Publishes the age of a queue in its statistics. This briefly locks the queue.
     pub(super) fn update(&mut self, cell: &QueueCell, seconds: u32) {
         cell.with_log(|queue, _| {
-            let new = Mark { next: queue.next_applied_sequence(), seconds };
-            let since = match queue.oldest_sequence() {
+            let new = Mark { next: queue.state().next_applied_sequence(), seconds };
+            let since = match queue.contents().oldest_sequence() {
                 Some(oldest) => {
-                    self.0.entry(cell.id()).or_default().update(new, oldest, queue.oldest_ready_sequence())
+                    self.0.entry(cell.id()).or_default().update(new, oldest, queue.contents_mut().oldest_ready_sequence())
                 }
                 None => self.0.remove(&cell.id()).and(None),
             };
-            if let Some(marks) = self.0.get(&cell.id()).filter(|_| queue.is_fair()) {
+            if let Some(marks) = self.0.get(&cell.id()).filter(|_| queue.discipline().is_fair()) {
                 *cell.figures.rare_for_update().arrivals.lock() =
                     marks.0.iter().map(|it| (it.next, it.seconds)).collect();
             }

@@ -79,13 +79,13 @@ impl<'a> Walk<'a> {
         let mut budget = self.left.min(STEP);
         // The messages of a group or a key lie among others that stay, so loading the first ones is not enough.
         let (stored, unread) =
-            cell.with_log(|queue, _| match queue.group_header().is_some() || queue.is_fair() {
-                true => queue.skipped_by_select(from, STEP_BYTES),
+            cell.with_log(|queue, _| match queue.discipline().group_header().is_some() || queue.discipline().is_fair() {
+                true => queue.contents().skipped_by_select(from, STEP_BYTES),
                 false => (Vec::new(), None),
             });
         let step = |q: &mut LockedQueue<'_>| {
             let mark = *mark.get_or_insert(q.queue.next_sequence());
-            let (mut picked, mut next) = q.queue.select(from, |message| {
+            let (mut picked, mut next) = q.queue.contents().select(from, |message| {
                 let wanted = budget > 0 && (selection.picks)(message);
                 budget -= u64::from(wanted);
                 wanted
@@ -97,10 +97,10 @@ impl<'a> Walk<'a> {
                 next = picked.last().map(|last| Sequence(last.0 + 1)).or(unread);
             }
             let taken = take(q, &picked);
-            q.queue.unload(&stored);
+            q.queue.contents_mut().unload_all(&stored);
             let read_request =
                 q.queue.next_fetch().map(|fetch| services.queues().read_request_for(vec![fetch]));
-            let read_request = read_request.or_else(|| q.queue.next_page().map(ReadRequest::Page));
+            let read_request = read_request.or_else(|| q.queue.state().next_page().map(ReadRequest::Page));
             (taken, next.filter(|next| *next < mark), read_request.filter(|_| picked.is_empty()))
         };
         let (taken, next, read_request) = match services.queues().pager().filter(|_| !stored.is_empty()) {
@@ -339,7 +339,7 @@ impl LocalOperations<'_> {
             let mut stored = Vec::new();
             // Other tasks can use the queue between two steps.
             from = self.0.queues().step(&cell, now, |q| {
-                let header = q.queue.group_header()?;
+                let header = q.queue.discipline().group_header()?;
                 let look = look.get_or_insert_with(|| GroupDetails {
                     header: header.to_owned(),
                     ..GroupDetails::default()

@@ -268,7 +268,7 @@ impl QueueCell {
         let redelivered = if self.is_local() { self.figures.publish(&inner.queue, memory) } else { 0 };
         self.count_delayed_memory(
             queues,
-            if inner.queue.is_gone() { 0 } else { inner.queue.delayed_memory() },
+            if inner.queue.is_gone() { 0 } else { inner.queue.contents().delayed_memory() },
         );
         let waiting = inner.take_delayed_confirms();
         drop(guard);
@@ -463,7 +463,7 @@ impl Inner {
     /// The parts of transactions are stored before their messages enter the queue.
     #[inline]
     fn intake_now(&self) -> u64 {
-        self.queue.entered_bytes() + self.log.stored_messages()
+        self.queue.contents().entered_bytes() + self.log.stored_messages()
     }
 
     /// The memory that the queue takes. A deleted queue counts for nothing.

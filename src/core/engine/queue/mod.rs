@@ -482,7 +482,7 @@ impl Queues {
 
     /// Give a queue new limits. Returns false if the queue was deleted meanwhile and needs none.
     pub(crate) fn take_limits(&self, q: &mut LockedQueue<'_>, limits: &Limits, host: &VirtualHost) -> bool {
-        let before = q.queue.backlog();
+        let before = q.queue.state().backlog();
         let alive = q.queue.reconfigure(limits, &mut q.turn).is_ok();
         if let (Some(store), true) = (&self.store, q.turn.log.records() && q.turn.log.open_entry().is_none())
         {
@@ -540,7 +540,7 @@ impl Queues {
     pub(crate) fn resume_paused(&self, now: Time) {
         let paused = std::mem::take(&mut *self.paused.lock());
         // All are resumed before the first one acts, because its dead letters go to the others.
-        paused.iter().for_each(|cell| cell.with_log(|queue, _| queue.set_paused(false)));
+        paused.iter().for_each(|cell| cell.with_log(|queue, _| queue.set_frozen(false)));
         for cell in paused {
             // A queue that was deleted meanwhile has nothing to do.
             let _ = self.step(&cell, now, |q| q.queue.tick(&mut q.turn));

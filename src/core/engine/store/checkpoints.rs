@@ -70,7 +70,7 @@ fn snapshot(store: &Store, queue: &Queue, log: &mut Log) -> QueueSnapshot {
     let journaled = &mut log.journaled;
     // A replica's transactions change only when entries are applied, which the caller prevents.
     if group_of(queue.id()).is_none()
-        && queue.open_transactions().any(|(number, _)| !store.prepared.has(number))
+        && queue.state().open_transactions().any(|(number, _)| !store.prepared.has(number))
     {
         return QueueSnapshot::Transacting;
     }
@@ -80,17 +80,17 @@ fn snapshot(store: &Store, queue: &Queue, log: &mut Log) -> QueueSnapshot {
     }
     let mut live = store.journal.live_counts();
     let pages: Vec<_> =
-        queue.stored_pages().chain(queue.delayed_pages()).filter_map(StoredPage::without_spilled).collect();
+        queue.contents().stored_pages().chain(queue.contents().delayed_pages()).filter_map(StoredPage::without_spilled).collect();
     let pages = || pages.iter().map(|page| &**page);
     for stored_page in pages() {
         live.add(Position(stored_page.page), 1);
         stored_page.stored.iter().for_each(|(position, count)| live.add(Position(*position), *count));
     }
-    let entries = queue.stored_entries().inspect(|entry| {
+    let entries = queue.contents().stored_entries().inspect(|entry| {
         message_records(entry.position, &journaled.parts).for_each(|record| live.add(Position(record), 1));
     });
-    let mut parts = entries::encode(queue.next_applied_sequence(), pages(), entries, &journaled.parts);
-    for (number, part) in queue.open_transactions() {
+    let mut parts = entries::encode(queue.state().next_applied_sequence(), pages(), entries, &journaled.parts);
+    for (number, part) in queue.state().open_transactions() {
         for position in part.positions.iter().filter(|position| **position != 0) {
             message_records(*position, &journaled.parts).for_each(|record| live.add(Position(record), 1));
         }
@@ -98,7 +98,7 @@ fn snapshot(store: &Store, queue: &Queue, log: &mut Log) -> QueueSnapshot {
             number,
             part,
             &journaled.parts,
-            |message| (queue.entry_size(message), queue.key_of(message)),
+            |message| (queue.contents().entry_size(message), queue.contents().key_of(message)),
         ));
     }
     parts.extend(ids::encode(queue));

@@ -159,7 +159,7 @@ impl Log {
             if log.make_page(queue) && queue.kind() == fairlead_kernel::settings::QueueKind::Stream {
                 (0..MORE_PAGES).all(|_| log.make_page(queue));
             }
-            while queue.delayed_memory() > 0 && log.make_run(queue) {}
+            while queue.contents().delayed_memory() > 0 && log.make_run(queue) {}
         }
     }
 
@@ -184,7 +184,7 @@ impl Log {
         }
         let Some(log) = self.journal_mut().filter(|_| group_of(queue.id()).is_none()) else { return false };
         let mut has_failed = false;
-        let has_more = queue.spill(max_bytes, |sequence, entry| {
+        let has_more = queue.paging().spill(max_bytes, |sequence, entry| {
             let position = log.writer(SPILLED).entry(sequence, 0, entry);
             log.journaled.messages += u64::from(position != 0);
             has_failed |= position == 0;
@@ -197,7 +197,7 @@ impl Log {
     /// Writes as many of the queue's entries as possible to the journal, and frees their memory.
     pub(crate) fn page_out(&mut self, queue: &mut Queue, activity: Activity) {
         let Some(log) = self.journal_mut() else { return };
-        queue.page_out(activity, |entries| log.write_page(entries));
+        queue.paging().page_out(activity, |entries| log.write_page(entries));
         log.journaled.parts.shrink_to_fit();
         (log.buffer, log.positions) = Default::default();
     }
@@ -232,7 +232,7 @@ impl Log {
         command: &Command<'_>,
         (positions, parts): (&[u64], &HashMap<u64, Box<[u64]>>),
     ) -> Result<(), String> {
-        let loaded = queue.load_pages_for(command, |page| self.read_page(page));
+        let loaded = queue.paging().load_pages_for(command, |page| self.read_page(page));
         let loaded = loaded.or_else(|_| self.load_despite_damage(queue, command));
         if let Some(journaled) = self.journaled_mut() {
             journaled.add_all(positions, parts);
@@ -243,7 +243,7 @@ impl Log {
 
     #[cold]
     fn load_despite_damage(&mut self, queue: &mut Queue, command: &Command<'_>) -> Result<(), String> {
-        while let Err(error) = queue.load_pages_for(command, |page| self.read_page(page)) {
+        while let Err(error) = queue.paging().load_pages_for(command, |page| self.read_page(page)) {
             let Some(QueueLog { store, journaled, .. }) = self.journal_mut() else { return Err(error) };
             let is_damaged = |page| store.read_page(page).is_err_and(|error| error.is_damage());
             let page = load_stand_ins(queue, is_damaged).ok_or(error)?;
@@ -267,10 +267,10 @@ impl Log {
         let Log::Journal(mut log) = self else { return };
         queue.apply(&Command::Delete, &[]);
         let ReleasedPages { mut pages, mut messages, .. } =
-            queue.take_released_pages().map(|it| *it).unwrap_or_default();
+            queue.contents_mut().take_released_pages().map(|it| *it).unwrap_or_default();
         messages.extend(
             log.store
-                .count_by_segment(queue.take_released().flat_map(|position| log.journaled.remove(position))),
+                .count_by_segment(queue.contents_mut().take_released().flat_map(|position| log.journaled.remove(position))),
         );
         pages.append(&mut log.journaled.old_pages);
         messages.append(&mut log.journaled.old_messages);
@@ -286,7 +286,7 @@ impl Log {
         to: PagePlace,
         old: Vec<(u64, u64)>,
     ) -> bool {
-        let Some(log) = self.journal_mut().filter(|_| queue.page_moved(page, to)) else { return false };
+        let Some(log) = self.journal_mut().filter(|_| queue.contents_mut().page_moved(page, to)) else { return false };
         log.journaled.changed = true;
         log.journaled.old_pages.push(page);
         log.journaled.old_messages.extend(old);
@@ -447,9 +447,9 @@ impl QueueLog {
 
     /// Write the oldest entries of a long queue's tail to disk as a page. Returns whether it has.
     fn make_page(&mut self, queue: &mut Queue) -> bool {
-        let Some(entries) = queue.page_to_make() else { return false };
+        let Some(entries) = queue.paging().page_to_make() else { return false };
         let Some(place) = self.write_page(&entries) else { return false };
-        queue.page_made(&entries, place);
+        queue.paging().page_made(&entries, place);
         true
     }
 
@@ -473,7 +473,7 @@ impl QueueLog {
             return false;
         };
         self.journaled.changed = true;
-        queue.run_made(&pages, places);
+        queue.contents_mut().run_made(&pages, places);
         self.store.note_run(pages.iter().map(Vec::len).sum());
         if !self.journaled.parts.is_empty() {
             pages.iter().flatten().for_each(|entry| drop(self.journaled.parts.remove(&entry.position)));
@@ -482,7 +482,7 @@ impl QueueLog {
     }
 
     pub(super) fn release(&mut self, queue: &mut Queue) {
-        if let Some(released) = queue.take_released_pages() {
+        if let Some(released) = queue.contents_mut().take_released_pages() {
             self.journaled.changed = true;
             self.journaled.messages -= released.total;
             for (position, count) in released.messages {
@@ -501,7 +501,7 @@ impl QueueLog {
         } else if queue.is_gone() {
             self.store.release_after_checkpoint(old_pages.drain(..), old_messages.drain(..));
         }
-        let released = queue.take_released();
+        let released = queue.contents_mut().take_released();
         self.journaled.changed |= released.len() > 0;
         // Most queues have no bodies that are stored apart, and this runs for each message.
         let counted = if self.journaled.parts.is_empty() {

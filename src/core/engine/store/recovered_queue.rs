@@ -69,7 +69,7 @@ impl RecoveredQueue {
 
     /// Hold the messages that a transaction is to settle.
     pub(crate) fn hold_for(&mut self, transaction: u64) {
-        self.queue.hold_for_transaction(transaction);
+        self.queue.state_mut().hold_for_transaction(transaction);
     }
 
     /// Transactions that have not ended.
@@ -133,14 +133,14 @@ impl RecoveredQueue {
         let next = entries::decode(part, |saved| match saved {
             SavedItem::StoredPage(stored_page) => {
                 journaled.messages += stored_page.messages;
-                queue.restore_stored_page(stored_page);
+                queue.contents_mut().restore_stored_page(stored_page);
             }
             SavedItem::Entry(entry, parts) => {
                 queue.restore_entry(&entry);
                 journaled.add(entry.position, parts);
             }
         })?;
-        queue.restore_next(next);
+        queue.state_mut().restore_next(next);
         Some(())
     }
 
@@ -186,7 +186,7 @@ impl RecoveredQueue {
         live: &mut LiveCounts,
     ) -> Result<(), Rejected> {
         let loaded = self.load_despite_damage(live, |it, live| {
-            it.queue.load_pages_for(command, |page| read_page(page, &mut it.journaled, live))
+            it.queue.paging().load_pages_for(command, |page| read_page(page, &mut it.journaled, live))
         });
         self.journaled.add_all(positions, parts);
         match *command {
@@ -195,7 +195,7 @@ impl RecoveredQueue {
                 part.accepted.extend_from_slice(accepted);
                 for (entry, position) in entries.iter().zip(positions.iter().copied()) {
                     let place = part.entries.len() as u64;
-                    let saved = self.queue.saved_form(Sequence(place), entry, position);
+                    let saved = self.queue.contents().saved_form(Sequence(place), entry, position);
                     part.entries.push(PartEntry { place, position, saved: Some(saved), message: None });
                 }
             }
@@ -232,9 +232,9 @@ impl RecoveredQueue {
                         self.journaled.add_all(positions, parts);
                         // A wrong time could remove the message from all replicas. A stream has its arrival there.
                         let expires = if self.queue.saved_stream().is_some() { now } else { Time(0) };
-                        let saved = self.queue.saved_form(first, entry, *position);
+                        let saved = self.queue.contents().saved_form(first, entry, *position);
                         self.queue.restore_entry(&SavedEntry { expires, ..saved });
-                        self.queue.restore_next(Sequence(first.0 + 1));
+                        self.queue.state_mut().restore_next(Sequence(first.0 + 1));
                     } else {
                         self.apply_command(&Command::Enqueue { first, entries }, (positions, parts), live)?;
                     }
@@ -333,15 +333,15 @@ impl RecoveredQueue {
             |bytes| record.payload.get(bytes..).and_then(|ids| ranges(Fields(ids))).unwrap_or_default();
         match record.kind {
             kind::REMOVE | kind::REQUEUE | kind::RETURNED => {
-                queue.load_touched_pages(&ids_after(0), record.kind == kind::REMOVE, read)
+                queue.contents_mut().load_touched_pages(&ids_after(0), record.kind == kind::REMOVE, read)
             }
-            kind::PART_ACCEPTED | kind::RETRY => queue.load_touched_pages(&ids_after(8), false, read),
-            kind::REDELIVER => ids_after(8).first().map_or(Ok(()), |id| queue.load_entry(id.first, read)),
+            kind::PART_ACCEPTED | kind::RETRY => queue.contents_mut().load_touched_pages(&ids_after(8), false, read),
+            kind::REDELIVER => ids_after(8).first().map_or(Ok(()), |id| queue.contents_mut().load_entry(id.first, read)),
             kind::MOVED | kind::ANNOTATED => {
-                StoredMessage::decode(record.payload).map_or(Ok(()), |it| queue.load_entry(it.sequence, read))
+                StoredMessage::decode(record.payload).map_or(Ok(()), |it| queue.contents_mut().load_entry(it.sequence, read))
             }
-            kind::ACTIVATE => queue.load_delayed_pages(&ids_after(24), false, read),
-            kind::UNSCHEDULE => queue.load_delayed_pages(&ids_after(0), true, read),
+            kind::ACTIVATE => queue.contents_mut().load_delayed_pages(&ids_after(24), false, read),
+            kind::UNSCHEDULE => queue.contents_mut().load_delayed_pages(&ids_after(0), true, read),
             _ => Ok(()),
         }
     }
@@ -412,7 +412,7 @@ impl RecoveredQueue {
     fn without_transient(&mut self, accepted: &[SequenceRange]) -> Vec<SequenceRange> {
         let mut there = Vec::new();
         for sequence in accepted.iter().flat_map(|range| range.first.0..=range.last.0).map(Sequence) {
-            if self.queue.position_of(sequence).is_some() {
+            if self.queue.contents_mut().position_of(sequence).is_some() {
                 push_sequence(&mut there, sequence);
             }
         }
@@ -439,7 +439,7 @@ impl RecoveredQueue {
     /// is.
     fn saved(&self, stored: &StoredMessage<'_>, length: u64, position: u64) -> SavedEntry {
         // Queues count sizes differently, but each byte of a body counts in all of them.
-        let saved = self.queue.saved_form(stored.sequence, &stored.entry(&[]), position);
+        let saved = self.queue.contents().saved_form(stored.sequence, &stored.entry(&[]), position);
         let length = u32::try_from(u64::from(saved.stored_length()) + length).unwrap_or(u32::MAX);
         SavedEntry { message: SavedMessage::Stored { length }, ..saved }
     }
@@ -452,7 +452,7 @@ impl RecoveredQueue {
             let (transaction, saved) = (stored.transaction, self.saved(&stored, length, position));
             if transaction == 0 {
                 self.queue.restore_entry(&saved);
-                self.queue.restore_next(Sequence(saved.sequence.0 + 1));
+                self.queue.state_mut().restore_next(Sequence(saved.sequence.0 + 1));
             } else {
                 let place = saved.sequence.0;
                 let entry = PartEntry { place, position, saved: Some(saved), message: None };
@@ -488,7 +488,7 @@ impl RecoveredQueue {
                 if let Some(saved) = &entry.saved {
                     let position = entry.position;
                     self.queue.restore_entry(&SavedEntry { sequence: first, position, ..saved.clone() });
-                    self.queue.restore_next(Sequence(first.0 + 1));
+                    self.queue.state_mut().restore_next(Sequence(first.0 + 1));
                 }
                 continue;
             };
@@ -501,7 +501,7 @@ impl RecoveredQueue {
     }
 
     fn release(&mut self, live: &mut LiveCounts) {
-        if let Some(released) = self.queue.take_released_pages() {
+        if let Some(released) = self.queue.contents_mut().take_released_pages() {
             // The newest checkpoint still names these pages, and the next start reads it, too.
             self.journaled.old_pages.extend(released.pages);
             self.journaled.messages -= released.total;
@@ -509,7 +509,7 @@ impl RecoveredQueue {
                 release_some(live, position, count);
             }
         }
-        for position in self.queue.take_released() {
+        for position in self.queue.contents_mut().take_released() {
             self.journaled.remove(position).for_each(|record| release(live, record));
         }
     }

@@ -3,15 +3,12 @@
 //! The caller reads the entries in the order of their sequences, and collects the commands that change them
 //! meanwhile. The other queue gets both as commands, so it ends with the same entries under the same sequences.
 
-use super::entries::entry::Entry;
-use super::entries::priority_level::PriorityLevel;
-use super::snapshot::{SavedEntry, SavedMessage, saved};
-use super::state::earlier;
 use super::{Queue, QueueGone, Turn};
-use crate::command::{
-    Command, CommandLog, DropReason, NewEntry, RecordedCommand, SequenceRange, push_sequence,
-};
+use crate::command::{Command, CommandLog, DropReason, NewEntry, RecordedCommand};
 use crate::ids::{Sequence, Time};
+use crate::queue::entries::saved::saved;
+use crate::queue::features::extensions::Extended;
+use crate::queue::{SavedEntry, SavedMessage, State};
 
 /// The most entries that one call reads.
 const ENTRIES_PER_STEP: usize = 4096;
@@ -39,25 +36,15 @@ pub enum Uncopied {
     },
 }
 
-impl Queue {
-    /// Begins or ends to collect commands for [`Queue::take_changes`].
-    pub fn collect_changes(&mut self, collects: bool) {
-        let extended = self.extension_state();
-        extended.changes = collects.then(Vec::new);
-    }
-
-    /// The commands that have changed or removed entries since the last call. Commands that add entries are left out.
-    pub fn take_changes(&mut self) -> Vec<RecordedCommand> {
-        self.changes().map(std::mem::take).unwrap_or_default()
-    }
-
+impl Extended {
     fn changes(&mut self) -> Option<&mut Vec<RecordedCommand>> {
-        self.extended.as_mut()?.changes.as_mut()
+        self.0.as_mut()?.changes.as_mut()
     }
 
     /// Call this before the command is applied.
-    #[cold]
-    pub(super) fn note_change(&mut self, command: &Command<'_>) {
+    #[inline]
+    pub(crate) fn note_change(&mut self, state: &State, command: &Command<'_>) {
+        let Some(changes) = self.changes() else { return };
         let change = match *command {
             Command::Settle { .. }
             | Command::Drop { .. }
@@ -69,7 +56,7 @@ impl Queue {
             | Command::Suspect { .. } => RecordedCommand::from(command),
             // The entries are copied again under their new sequences.
             Command::Activate { ids, .. } => RecordedCommand::Unschedule { ids: ids.to_vec() },
-            Command::TxCommit { transaction, .. } => match self.state.parts.get(transaction) {
+            Command::TxCommit { transaction, .. } => match state.parts.get(transaction) {
                 Some(part) if !part.accepted.is_empty() => {
                     RecordedCommand::Drop { ids: part.accepted.clone(), reason: DropReason::Moved }
                 }
@@ -84,9 +71,20 @@ impl Queue {
             | Command::TxPart { .. }
             | Command::TxRollback { .. } => return,
         };
-        if let Some(changes) = self.changes() {
-            changes.push(change);
-        }
+        changes.push(change);
+    }
+}
+
+impl Queue {
+    /// Begins or ends to collect commands for [`Queue::take_changes`].
+    pub fn collect_changes(&mut self, collects: bool) {
+        let extended = self.extended.extension_state();
+        extended.changes = collects.then(Vec::new);
+    }
+
+    /// The commands that have changed or removed entries since the last call. Commands that add entries are left out.
+    pub fn take_changes(&mut self) -> Vec<RecordedCommand> {
+        self.extended.changes().map(std::mem::take).unwrap_or_default()
     }
 
     /// The entries from a sequence on. The last one may take their size beyond `max_bytes`.
@@ -135,20 +133,7 @@ impl Queue {
         }
     }
 
-    /// The entries that consumers hold, and those that are leaving.
-    #[must_use]
-    pub fn busy_entries(&self) -> Vec<SequenceRange> {
-        let count =
-            usize::try_from(self.unsettled().messages + self.leaving().messages).unwrap_or(usize::MAX);
-        let entries = self.state.contents.levels.iter().flat_map(PriorityLevel::iter);
-        let mut ranges = Vec::new();
-        for Entry { sequence, .. } in entries.filter(|entry| !entry.is_ready()).take(count) {
-            push_sequence(&mut ranges, *sequence);
-        }
-        ranges
-    }
-
-    /// Gives a command of the copied queue to this one, which must be paused.
+    /// Gives a command of the copied queue to this one, which must be frozen.
     ///
     /// # Errors
     /// [`QueueGone`] if the queue is deleted.
@@ -159,29 +144,17 @@ impl Queue {
     ) -> Result<(), QueueGone> {
         self.check_usable()?;
         if let Command::Enqueue { first, entries } = command {
-            self.proposed = Sequence(self.proposed.max(*first).0.saturating_add(entries.len() as u64));
+            self.state.proposed =
+                Sequence(self.state.proposed.max(*first).0.saturating_add(entries.len() as u64));
         }
         match *command {
             // The arrival of a stream's message travels as its due time, because publishes have no absolute expiry.
-            Command::Enqueue { first, entries } if self.stream.is_some() => {
+            Command::Enqueue { first, entries } if self.discipline.stream().is_some() => {
                 let arrived = entries.iter().map(|it| NewEntry { expires: it.due, due: Time(0), ..*it });
                 self.record(&Command::Enqueue { first, entries: &arrived.collect::<Vec<_>>() }, turn);
             }
             _ => self.commit(command, turn),
         }
         Ok(())
-    }
-}
-
-impl super::Backlog {
-    /// When an entry expires, including the time to live that its queue has got after it.
-    #[must_use]
-    pub fn expiry_of(&self, entry: &SavedEntry) -> Time {
-        let end = self.since.after_milliseconds(self.time_to_live);
-        if entry.sequence < self.before && entry.due.0 == 0 {
-            earlier(entry.expires, end)
-        } else {
-            entry.expires
-        }
     }
 }

@@ -3,8 +3,6 @@
 //! A step reports its discards in [`Effects::discarded`](crate::effect::Effects::discarded) when it decides them.
 //! Applying a command reports nothing, so neither a replica nor a recovery counts a message again.
 
-use super::Queue;
-
 macro_rules! reasons {
     ($($(#[doc = $doc:expr])* $reason:ident = $name:literal,)*) => {
         /// Why a message was discarded.
@@ -63,20 +61,4 @@ reasons! {
     Duplicate = "duplicate",
     /// A stream removed it because of its age, or of the limit on bytes.
     Retention = "retention",
-}
-
-impl Queue {
-    /// The number of messages that consumers have removed, with or without an acknowledgement.
-    #[must_use]
-    pub fn consumed(&self) -> u64 {
-        let browsed = self.seldom_counters().map_or(0, |counters| counters.browsed_no_ack);
-        self.counters.accepted + self.counters.delivered_no_ack + self.counters.got_no_ack - browsed
-    }
-
-    /// Whether a step has deleted this queue. Unlike [`Queue::is_gone`], this is false for a placeholder, such as that
-    /// of a former leader, whose messages still exist elsewhere.
-    #[must_use]
-    pub fn has_decided_deletion(&self) -> bool {
-        self.deleting
-    }
 }

@@ -25,18 +25,24 @@
 //! a consumer. If it goes to another queue, a [`crate::effect::DeadLetter`] asks for that, and
 //! [`Queue::departed`] removes the entry once the target queues have the message.
 
+mod allowance;
+mod consumers;
 mod copying;
 mod counters;
 mod deduplication;
+mod delivery_batch;
 mod discards;
+mod discipline;
 mod dispatch;
 mod entries;
 mod features;
+mod gate;
 mod leadership;
 pub mod lists;
-mod oldest;
 mod origins;
-mod proposals;
+mod paging;
+mod read_ahead;
+mod reports;
 mod snapshot;
 mod state;
 mod steps;
@@ -46,24 +52,29 @@ mod turn;
 #[cfg(test)]
 mod tests;
 
+pub use allowance::{Allowance, LARGE_MESSAGE, READ_AHEAD};
 pub use copying::Uncopied;
 pub use counters::{Counters, SeldomCounters};
 pub use deduplication::IdChange;
+pub use delivery_batch::{DeliveryBatch, DeliveryCursor, Run, Slot};
 pub use discards::DiscardReason;
-pub use dispatch::allowance::{Allowance, LARGE_MESSAGE, READ_AHEAD};
-pub use dispatch::delivery_batch::{DeliveryBatch, DeliveryCursor, Run, Slot};
-pub use entries::cursor::{Ahead, Cursor, EntryState, Seen};
-pub use entries::eviction::Activity;
+pub use discipline::Discipline;
+pub use discipline::fair::{FairKey, FairKeys};
+pub use entries::contents::Contents;
+pub use entries::lookup::cursor::{Ahead, Cursor, EntryState, Seen};
+pub use entries::saved::{SavedEntry, SavedMessage};
 pub use entries::schedule::runs::{PageDelay, StoredRun};
 pub use entries::stored_pages::{PagePlace, ReleasedPages, SpilledPart, StoredPage};
 pub use entries::volume::Volume;
 pub use features::delays::{DelayAdmission, DelayEnd};
-pub use features::fair::{FairKey, FairKeys};
-pub use features::group_state::{GROUPS_TOLD, GroupState};
 pub use origins::{Generation, OriginChange, OriginId};
-pub use snapshot::{SavedEntry, SavedMessage, Snapshot};
-pub use state::Part;
-pub use steps::backlog::Backlog;
+pub use paging::Paging;
+pub use paging::eviction::Activity;
+pub use reports::{GROUPS_TOLD, GroupState};
+pub use snapshot::Snapshot;
+pub use state::State;
+pub use state::backlog::Backlog;
+pub use state::transactions::Part;
 pub use steps::dead_letter::kept::KeptLetter;
 pub use steps::dead_letter::waiting::RebuiltLetter;
 pub use steps::dead_letter::would_cycle;
@@ -77,18 +88,17 @@ pub use turn::{Attachment, Delivered, Got, NoWindows, QueueError, QueueGone, Sha
 
 pub(crate) use turn::{Scratch, SearchBudget};
 
-use crate::command::{Apply, Command, CommandLog, SequenceRange};
+use crate::command::{Apply, Command, CommandLog};
 use crate::extensions::lowest_priority;
 use crate::ids::{QueueId, Sequence, Time};
 use crate::message::HeadReaders;
 use crate::settings::{Limits, Order, QueueKind, QueueSettings};
-use dispatch::consumers::Consumers;
+use consumers::Consumers;
 use entries::key_index::KeyIndex;
-use features::extensions::ExtensionState;
-use features::groups::Groups;
-use features::last_value::Keys;
-use state::State;
+use features::extensions::Extended;
+use gate::Gate;
 use std::sync::Arc;
+use steps::dead_letter::kept::KeptLetters;
 
 /// The most entries that one step takes away, besides those it delivers.
 const STEP_LIMIT: usize = 1024;
@@ -102,6 +112,8 @@ const BROWSED: u64 = 1 << 63;
 /// The queue settings that its steps read.
 #[derive(Debug)]
 struct StepSettings {
+    name: Arc<str>,
+    readers: HeadReaders,
     /// The number of priority levels.
     levels: u16,
     /// The highest priority that still belongs to the lowest level.
@@ -115,34 +127,16 @@ struct StepSettings {
 
 /// One queue. The module's documentation says how it works.
 pub struct Queue {
-    id: QueueId,
-    name: Arc<str>,
     settings: StepSettings,
-    readers: HeadReaders,
     state: State,
-    /// The sequence that the next entry gets once all proposed commands are applied.
-    proposed: Sequence,
-    /// Only while the log has commands that it applies later.
-    proposals: Option<Box<proposals::Proposals>>,
-    /// When messages with a time to live of 0 were published, if the log has applied them since the last tick.
-    /// Otherwise `Time(0)`.
-    offer_at: Time,
+    discipline: Discipline,
+    gate: Gate,
     consumers: Consumers,
-    /// Only for queues with message groups.
-    groups: Option<Box<Groups>>,
-    /// Only for last-value queues, where newer messages replace older ones.
-    keys: Option<Box<Keys>>,
-    /// Only for queues that need more than the common settings.
-    extended: Option<Box<ExtensionState>>,
-    /// Only for streams.
-    stream: Option<Box<stream::Stream>>,
-    /// Something has changed, so parked entries may find a consumer now.
-    retry_parked: bool,
+    extended: Extended,
     pending: steps::pending::PendingSettlements,
-    /// Dead letters that wait for a target, if there are any.
-    kept_letters: Option<Box<steps::dead_letter::kept::KeptLetters>>,
-    /// See [`Queue::set_paused`].
-    paused: bool,
+    kept_letters: KeptLetters,
+    /// See [`Queue::set_frozen`].
+    frozen: bool,
     delay_admission: DelayAdmission,
     /// When the queue last had a consumer, a Get or a declaration.
     last_used: Time,
@@ -160,8 +154,8 @@ pub struct Queue {
 impl std::fmt::Debug for Queue {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Queue")
-            .field("id", &self.id)
-            .field("name", &self.name)
+            .field("id", &self.state.id)
+            .field("name", self.name())
             .field("ready", &self.ready())
             .field("unsettled", &self.unsettled())
             .finish_non_exhaustive()
@@ -184,12 +178,12 @@ impl Queue {
         let extensions = settings.extensions.as_deref();
         let centred = levels > 1 && extensions.is_some_and(|extensions| extensions.centred_levels);
         let whole = extensions.is_some_and(|extensions| extensions.whole_sizes);
-        let mut state = State::new(limits, whole.then(|| Box::new(readers)));
+        let mut state = State::new(id, limits, whole.then(|| Box::new(readers)));
         state.contents.key_index = extensions.and_then(|extensions| KeyIndex::new(extensions, readers));
         Queue {
-            id,
-            name,
             settings: StepSettings {
+                name,
+                readers,
                 levels,
                 lowest: if centred { lowest_priority(levels) } else { 0 },
                 kind: settings.kind,
@@ -198,23 +192,14 @@ impl Queue {
                 single_active: settings.single_active_consumer,
                 auto_delete: settings.auto_delete,
             },
-            readers,
             state,
-            proposed: Sequence(1),
-            proposals: None,
-            offer_at: Time(0),
+            discipline: Discipline::new(settings),
+            gate: Gate::default(),
             consumers: Consumers::default(),
-            groups: settings.group_header.as_deref().map(|header| Box::new(Groups::new(header))),
-            keys: match &settings.order {
-                Order::LastValue { key } => Some(Box::new(Keys::new(key))),
-                Order::Fifo | Order::Priority { .. } => None,
-            },
-            extended: ExtensionState::new(settings),
-            stream: (settings.kind == QueueKind::Stream).then(Box::default),
-            retry_parked: false,
+            extended: Extended::new(settings),
             pending: Default::default(),
-            kept_letters: None,
-            paused: false,
+            kept_letters: KeptLetters::default(),
+            frozen: false,
             delay_admission: DelayAdmission::All,
             last_used: now,
             trim_at: Time(0),
@@ -228,13 +213,47 @@ impl Queue {
     /// The queue's identifier.
     #[must_use]
     pub fn id(&self) -> QueueId {
-        self.id
+        self.state.id
     }
 
     /// The queue's name.
     #[must_use]
     pub fn name(&self) -> &Arc<str> {
-        &self.name
+        &self.settings.name
+    }
+
+    /// The logged state, and the commands that are proposed for it.
+    #[must_use]
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// The logged state, for a store that restores or relocates it.
+    pub fn state_mut(&mut self) -> &mut State {
+        &mut self.state
+    }
+
+    /// The entries and their messages.
+    #[must_use]
+    pub fn contents(&self) -> &Contents {
+        &self.state.contents
+    }
+
+    /// The entries, for a store that loads or relocates them.
+    pub fn contents_mut(&mut self) -> &mut Contents {
+        &mut self.state.contents
+    }
+
+    /// The part that selects the next message.
+    #[must_use]
+    pub fn discipline(&self) -> &Discipline {
+        &self.discipline
+    }
+
+    /// Access for a store that moves entries and messages out of memory.
+    #[inline]
+    pub fn paging(&mut self) -> Paging<'_> {
+        Paging { residency: self.discipline.residency(&self.consumers), state: &mut self.state }
     }
 
     /// The queue's type.
@@ -243,10 +262,10 @@ impl Queue {
         self.settings.kind
     }
 
-    /// Pauses or resumes the queue. A paused queue takes messages and settlements, but does not deliver, expire, displace
-    /// or delete anything by itself. Call [`Queue::tick`] after resuming it.
-    pub fn set_paused(&mut self, paused: bool) {
-        self.paused = paused;
+    /// Freezes or thaws the queue. A frozen queue takes messages and settlements, but does not deliver, expire, displace
+    /// or delete anything by itself. Call [`Queue::tick`] after thawing it. An operator's pause is one of its limits.
+    pub fn set_frozen(&mut self, frozen: bool) {
+        self.frozen = frozen;
     }
 
     /// Messages that wait for a consumer.
@@ -309,20 +328,7 @@ impl Queue {
     /// All messages in the queue, including those that consumers hold and those that are leaving or delayed.
     #[must_use]
     pub fn depth(&self) -> Volume {
-        let contents = &self.state.contents;
-        contents.ready + contents.unsettled + contents.leaving + self.delayed()
-    }
-
-    /// Bytes of all messages that the queue has let in since it was created, or since the broker started.
-    #[must_use]
-    pub fn entered_bytes(&self) -> u64 {
-        self.state.contents.entered_bytes
-    }
-
-    /// Bytes of the messages that a restart would lose.
-    #[must_use]
-    pub fn unstored_bytes(&self) -> u64 {
-        self.state.contents.unstored_bytes
+        self.state.contents.depth()
     }
 
     /// The limits in force.
@@ -334,13 +340,7 @@ impl Queue {
     /// The sequence that the next entry gets. [`Queue::purge`] takes it as a mark.
     #[must_use]
     pub fn next_sequence(&self) -> Sequence {
-        self.proposed
-    }
-
-    /// The sequence after the last entry that an applied command has added.
-    #[must_use]
-    pub fn next_applied_sequence(&self) -> Sequence {
-        self.state.next
+        self.state.proposed
     }
 
     /// Whether no consumer holds a delivery and nothing is leaving. Deliveries that a prepared transaction
@@ -365,14 +365,10 @@ impl Queue {
     pub fn memory(&self) -> usize {
         size_of::<Queue>()
             + self.state.contents.memory()
-            + self.delayed_memory()
+            + self.state.contents.delayed_memory()
             + self.consumers.memory()
-            + self.groups.as_ref().map_or(0, |groups| groups.memory())
-            + self.keys.as_ref().map_or(0, |keys| keys.memory())
-            + self
-                .extended
-                .as_ref()
-                .map_or(0, |extended| extended.memory() + self.stream.as_ref().map_or(0, |it| it.memory()))
+            + self.discipline.memory()
+            + self.extended.memory()
     }
 
     /// A digest of everything that the log has made: the same log gives the same digest. Consumers and what
@@ -380,91 +376,47 @@ impl Queue {
     /// not be in memory. Sizes of whole messages are left out, because two versions may count them differently.
     #[must_use]
     pub fn state_hash(&self) -> u64 {
-        self.state.hash() ^ self.stream.as_ref().map_or(0, |stream| stream.hash())
+        self.state.hash() ^ self.discipline.hash()
     }
 
     /// Apply a command of the log. This always succeeds and is deterministic: entries that the command names
     /// and the queue does not have are ignored. `positions` says where the new entries are in the store, in
     /// order; it may be empty. A leader calls [`Queue::tick`] afterwards, so that new ready messages are
-    /// delivered. A replica that has stored pages calls [`Queue::load_pages_for`] first.
+    /// delivered. A replica that has stored pages calls [`Paging::load_pages_for`] first.
     pub fn apply(&mut self, command: &Command<'_>, positions: &[u64]) {
-        if self.proposals.is_some() {
+        if self.state.proposals.is_some() {
             return self.apply_proposed(command, positions);
         }
         self.apply_to_state(command, positions);
-        if let Some(keys) = &mut self.keys {
+        if let Some(keys) = self.discipline.keys_mut() {
             keys.trim_replaced();
         }
     }
 
     fn apply_to_state(&mut self, command: &Command<'_>, positions: &[u64]) {
-        if let Some(extended) = &self.extended {
-            // A stream never redelivers.
-            if self.stream.is_some() && matches!(command, Command::Suspect { .. }) {
-                return;
-            }
-            let has_ids = extended.deduplication.is_some();
-            if extended.changes.is_some() {
-                self.note_change(command);
-            }
-            if has_ids {
-                self.update_ids(command);
-            }
+        if !self.discipline.prepare_for(command, &self.state) {
+            return;
         }
-        let before = self.state.next;
+        self.extended.note_change(&self.state, command);
+        if self.deduplication().is_some() {
+            self.update_ids(command);
+        }
         match command {
-            Command::Settle { ids, .. } | Command::Drop { ids, .. } => self.forget(ids),
-            Command::TxCommit { transaction, .. } => {
-                if let Some(part) = self.state.parts.get(*transaction) {
-                    let accepted = part.accepted.clone();
-                    self.forget(&accepted);
-                }
-            }
-            Command::Requeue { ids, .. } => {
-                if let Some(groups) = &mut self.groups {
-                    groups.release(ids);
-                }
-            }
-            Command::Delete => {
-                self.groups = None;
-                self.keys = None;
-                self.pending = Default::default();
-                self.kept_letters = None;
-            }
+            Command::Delete => (self.pending, self.kept_letters) = Default::default(),
             Command::Origins(change) => self.apply_origins(change),
             Command::Ids(change) => self.apply_ids(change),
             Command::Enqueue { first, entries } if self.origins().is_some() => {
                 self.remember_origins(*first, entries.len())
             }
-            Command::Enqueue { .. }
-            | Command::Stream(_)
-            | Command::Configure { .. }
-            | Command::Suspect { .. }
-            | Command::Redeliver { .. }
-            | Command::Annotate { .. }
-            | Command::Retry { .. }
-            | Command::Activate { .. }
-            | Command::Unschedule { .. }
-            | Command::TxPart { .. }
-            | Command::TxRollback { .. } => {}
+            _ => {}
         }
+        let first = self.state.next;
         self.state.apply(command, positions);
-        self.proposed = self.proposed.max(self.state.next);
-        if self.stream.is_some() {
-            return self.apply_to_stream(Some(command), before);
+        self.state.proposed = self.state.proposed.max(self.state.next);
+        if let Some(stream) = self.discipline.stream_mut() {
+            stream.apply(&mut self.state, &self.consumers, command);
         }
-        self.index_keys((before.0..self.state.next.0).map(Sequence));
-    }
-
-    /// Free the groups and keys of entries that are removed.
-    #[inline]
-    fn forget(&mut self, ids: &[SequenceRange]) {
-        if let Some(groups) = &mut self.groups {
-            groups.release(ids);
-        }
-        if let Some(keys) = &mut self.keys {
-            keys.forget(ids);
-        }
+        self.discipline.note_added(&mut self.state.contents, &self.settings.readers, first..self.state.next);
     }
 
     /// Give a command to the log, and apply it if the log says so.
@@ -484,15 +436,13 @@ impl Queue {
 
     #[inline]
     fn record<L: CommandLog, W>(&mut self, command: &Command<'_>, turn: &mut Turn<'_, L, W>) {
-        match turn.log.record(self.id, command) {
+        match turn.log.record(self.state.id, command) {
             Apply::Now => self.apply_to_state(command, turn.log.positions()),
-            Apply::Later => self.note_proposed(command, turn.now),
+            Apply::Later => {
+                let holds_groups = self.discipline.holds_groups(&self.state);
+                self.state.note_proposed(command, holds_groups, turn.now);
+            }
         }
-    }
-
-    /// Store positions of messages that are no longer needed, since the last call.
-    pub fn take_released(&mut self) -> std::vec::Drain<'_, u64> {
-        self.state.contents.released.drain(..)
     }
 
     /// Fails once the queue is deleted, even while it still hands on its messages. For steps that clients ask
@@ -504,5 +454,21 @@ impl Queue {
     /// Fails only when nothing is left of the queue. For steps that complete what the queue has begun.
     fn check_exists(&self) -> Result<(), QueueGone> {
         if self.is_gone() { Err(QueueGone) } else { Ok(()) }
+    }
+
+    /// Apply the oldest of the proposed commands.
+    pub(crate) fn apply_proposed(&mut self, command: &Command<'_>, positions: &[u64]) {
+        let added = self.state.volume_of(command);
+        let before = (self.state.contents.entered_bytes(), self.depth().bytes);
+        self.apply_to_state(command, positions);
+        self.consumers.retry_parked = true;
+        if matches!(command, Command::TxCommit { .. }) {
+            // The messages were counted with the decision. Their bytes are known only now.
+            self.count_transacted((0, 0), before);
+        }
+        if let (Command::Requeue { ids, .. }, Some(keys)) = (command, self.discipline.keys_mut()) {
+            keys.find_replaced(ids);
+        }
+        self.state.note_applied(command, added);
     }
 }

@@ -4,7 +4,7 @@ use super::STEP_LIMIT;
 use crate::command::SequenceRange;
 use crate::effect::Effects;
 use crate::ids::{ConnectionId, ConsumerId, Sequence, SessionId, Time};
-use crate::queue::dispatch::delivery_batch::Slot;
+use crate::queue::delivery_batch::Slot;
 use crate::refusal::Refusal;
 use crate::selector::COMPARISONS_MOST;
 use crate::settings::ConsumerSettings;

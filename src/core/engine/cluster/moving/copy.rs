@@ -88,11 +88,11 @@ impl QueueCopy {
     ) -> Result<Shipment, String> {
         let (mut changes, (uncopied, run), backlog, end, busy, (origins, stream), ids) =
             self.source.with_log(|queue, _| {
-                let busy = if is_last { queue.busy_entries() } else { Vec::new() };
+                let busy = if is_last { queue.contents().busy_entries() } else { Vec::new() };
                 let uncopied = queue.uncopied(self.next, max_bytes);
-                let run = match queue.run_from(self.next) {
+                let run = match queue.contents().run_from(self.next) {
                     Some(run) if run.pages.last() == self.sent_run.as_ref() => {
-                        queue.run_from(Sequence(run.last.0 + 1))
+                        queue.contents().run_from(Sequence(run.last.0 + 1))
                     }
                     run => run,
                 };
@@ -103,7 +103,7 @@ impl QueueCopy {
                 (
                     queue.take_changes(),
                     (uncopied, run),
-                    queue.backlog(),
+                    queue.state().backlog(),
                     queue.next_sequence(),
                     busy,
                     if is_last { (queue.saved_origins(), queue.saved_stream()) } else { (None, None) },

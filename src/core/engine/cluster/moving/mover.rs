@@ -286,7 +286,7 @@ impl Mover {
     /// Stops the deliveries, and lets the consumers settle what they have, so that few messages are delivered twice.
     async fn pause(&mut self) {
         self.is_paused = true;
-        self.copies.iter().for_each(|copy| copy.source.with_log(|queue, _| queue.set_paused(true)));
+        self.copies.iter().for_each(|copy| copy.source.with_log(|queue, _| queue.set_frozen(true)));
         let until = self.now().after_milliseconds(GRACE);
         while self.now() < until
             && !self.copies.iter().all(|it| it.source.with_log(|queue, _| queue.is_at_rest()))
@@ -302,7 +302,7 @@ impl Mover {
 
     fn resume_queue(&self, source: &Arc<QueueCell>) {
         self.node.services.queues().step(source, self.now(), |q| {
-            q.queue.set_paused(false);
+            q.queue.set_frozen(false);
             // A queue that was deleted meanwhile has nothing to do.
             let _ = q.queue.tick(&mut q.turn);
         });
@@ -326,7 +326,7 @@ impl Mover {
         }
         let services = Arc::clone(&self.node.services);
         let has_transaction = |source: &QueueCell| {
-            source.with_log(|queue, _| queue.open_transactions().next().is_some())
+            source.with_log(|queue, _| queue.state().open_transactions().next().is_some())
                 || services.coordinator().has_accepted_from(source.id())
         };
         let until = self.now().after_milliseconds(GRACE);

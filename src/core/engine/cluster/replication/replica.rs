@@ -46,7 +46,7 @@ pub(super) fn replica_cell(
         .hosts()
         .host(&head.host)
         .unwrap_or_else(|| services.hosts().new_host(Arc::clone(&head.host)));
-    queue.set_paused(true);
+    queue.set_frozen(true);
     let cell = Arc::new(QueueCell::new(queue, log, host));
     // This counts the queue's memory.
     Scratch::with(|scratch| cell.enter(services.queues(), scratch, services.clock().now(), |_| ()));

@@ -26,12 +26,12 @@ pub struct Census {
 impl Census {
     pub(super) fn take(queue: &Queue) -> Box<Census> {
         Box::new(Census {
-            held: queue.held_runs(MAX_HELD_RUNS / 2),
+            held: queue.contents().held_runs(MAX_HELD_RUNS / 2),
             unacknowledged: queue.unsettled().messages,
-            delayed: queue.delayed_or_proposed(),
+            delayed: queue.state().delayed_or_proposed(),
             leaving: queue.leaving().messages,
             arrivals: queue.waiting_arrivals(),
-            total: queue.deletable(),
+            total: queue.state().deletable(),
         })
     }
 }

@@ -78,7 +78,7 @@ impl Action for Box<Discard> {
 }
 
 fn drop_waiting(q: &mut LockedQueue<'_>, delayed: u64, leaving: u64, arrivals: u64) -> Result<u64, Refusal> {
-    let kinds = [(delayed, q.queue.delayed_or_proposed()), (leaving, q.queue.leaving().messages)];
+    let kinds = [(delayed, q.queue.state().delayed_or_proposed()), (leaving, q.queue.leaving().messages)];
     let has_grown = kinds.iter().any(|(counted, present)| *counted > 0 && present > counted);
     if has_grown || q.queue.waiting_arrivals() != arrivals {
         return Err(Refusal::NotEmpty(q.queue.name().to_string()));
@@ -98,7 +98,7 @@ fn end_delays(services: &Services, cell: &Arc<QueueCell>, sequences: &[Sequence]
     let (mut rest, mut total) = (sequences, 0);
     while let Some(first) = rest.first().copied() {
         total += services.queues().step(cell, services.clock().now(), |q| {
-            let last = q.queue.run_from(first).map_or(Sequence(u64::MAX), |run| run.last);
+            let last = q.queue.contents().run_from(first).map_or(Sequence(u64::MAX), |run| run.last);
             let (batch, mut ids) = (
                 rest.split_off(..rest.iter().take_while(|it| (first..=last).contains(it)).count())
                     .unwrap_or_default(),
@@ -106,7 +106,7 @@ fn end_delays(services: &Services, cell: &Arc<QueueCell>, sequences: &[Sequence]
             );
             batch.iter().for_each(|sequence| push_sequence(&mut ids, *sequence));
             // The queue meets an unreadable page again when its entries are due.
-            let _ = q.queue.load_delayed_pages(&ids, false, |page| q.turn.log.read_page(page));
+            let _ = q.queue.contents_mut().load_delayed_pages(&ids, false, |page| q.turn.log.read_page(page));
             q.queue.end_delays(batch, end, &mut q.turn).unwrap_or(0)
         });
     }
@@ -117,7 +117,7 @@ fn drop_listed(q: &mut LockedQueue<'_>, sequences: &[Sequence]) -> u64 {
     let mut ids = Vec::new();
     sequences.iter().for_each(|sequence| push_sequence(&mut ids, *sequence));
     // The queue meets an unreadable page again when it needs the page itself.
-    let _ = q.queue.load_touched_pages(&ids, false, |page| q.turn.log.read_page(page));
+    let _ = q.queue.contents_mut().load_touched_pages(&ids, false, |page| q.turn.log.read_page(page));
     q.queue.purge_selected(sequences, &mut q.turn).unwrap_or(0)
 }
 

@@ -136,7 +136,7 @@ impl Search {
         let is_unlimited = self.filter.until.is_none_or(|until| until.0 == u64::MAX);
         let (end, ready, kind, census) = cell.with_log(|queue, _| {
             // A proposed message is not counted as ready, so it must be beyond the limit.
-            let end = queue.next_applied_sequence();
+            let end = queue.state().next_applied_sequence();
             (end, queue.ready().messages, queue.kind(), is_unlimited.then(|| Census::take(queue)))
         });
         let found = Found {

@@ -252,7 +252,7 @@ impl Figures {
         let set = |figure: &AtomicU64, value: u64| figure.store(value, Ordering::Relaxed);
         set(&self.ready, ready.messages);
         set(&self.ready_bytes, ready.bytes);
-        set(&self.unstored_bytes, queue.unstored_bytes());
+        set(&self.unstored_bytes, queue.contents().unstored_bytes());
         set(&self.unsettled, unsettled.messages);
         set(&self.unsettled_bytes, unsettled.bytes);
         set(&self.consumers, queue.consumers() as u64);
@@ -265,12 +265,12 @@ impl Figures {
         set(&self.accepted, counters.accepted);
         set(&self.returned, counters.returned);
         self.depth.set(queue.depth());
-        set(&self.entered_bytes, queue.entered_bytes());
+        set(&self.entered_bytes, queue.contents().entered_bytes());
         if UnconsumedCounters::any_in(counters) || self.has_rare() || queue.delayed().messages > 0 {
             let rare = self.rare_for_update();
             rare.unconsumed.publish(counters);
             set(&rare.delayed, queue.delayed().messages);
-            set(&rare.next_due, queue.next_due().map_or(0, |due| due.0 / 1_000_000));
+            set(&rare.next_due, queue.contents().next_due().map_or(0, |due| due.0 / 1_000_000));
         }
         if let Some(rare) = queue.seldom_counters() {
             self.rare_for_update().publish(rare);
@@ -313,7 +313,7 @@ impl Figures {
         let (depth, published) = (queue.depth(), queue.counters().published);
         self.recovered.set(Volume {
             messages: depth.messages.wrapping_sub(published),
-            bytes: depth.bytes.wrapping_sub(queue.entered_bytes()),
+            bytes: depth.bytes.wrapping_sub(queue.contents().entered_bytes()),
         });
     }
 

@@ -162,7 +162,7 @@ impl Evictor {
             state.is_listed[stage as usize] = false;
             let is_reading = now < state.reading_until;
             let activity = if is_reading { Activity::Reading } else { Activity::Idle };
-            let spills = queue.evict(activity) && runtime.settings().spill_transient;
+            let spills = queue.paging().evict(activity) && runtime.settings().spill_transient;
             let has_more = stage != Stage::Write || (spills && log.spill(store, queue, SPILL_BYTES));
             if stage == Stage::Write {
                 log.page_out(queue, activity);

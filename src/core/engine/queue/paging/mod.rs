@@ -151,7 +151,7 @@ impl Pager<'_> {
 
     fn fetch_delayed_page(&self, cell: &Arc<QueueCell>, page: u64, now: Time) {
         self.with_page((cell, page), ReadRequest::DelayedPage, now, |q, read| {
-            if let (Some(read), Some(_)) = (read, q.queue.run_beginning_with(page)) {
+            if let (Some(read), Some(_)) = (read, q.queue.contents().run_beginning_with(page)) {
                 q.turn.log.page_loaded(read);
             }
             // This fails only if the queue was deleted meanwhile, and the entries are then not needed.
@@ -161,7 +161,7 @@ impl Pager<'_> {
 
     fn fetch_page(&self, cell: &Arc<QueueCell>, page: u64, now: Time) {
         self.with_page((cell, page), ReadRequest::Page, now, |q, read| {
-            if let (Some(read), true) = (read, q.queue.next_page() == Some(page)) {
+            if let (Some(read), true) = (read, q.queue.state().next_page() == Some(page)) {
                 q.turn.log.page_loaded(read);
             }
             // This fails only if the queue was deleted meanwhile, and the entries are then not needed.
@@ -262,7 +262,7 @@ impl Pager<'_> {
         now: Time,
     ) -> Vec<Sequence> {
         let reclaim = |some| move |q: &mut LockedQueue<'_>| q.queue.reclaim(holder, some);
-        if cell.with_log(|queue, _| queue.has_groups()) {
+        if cell.with_log(|queue, _| queue.discipline().has_groups()) {
             // One at a time, because together they may not fit into memory.
             deliveries.chunks(1).flat_map(|one| self.with_loaded(cell, one, now, reclaim(one))).collect()
         } else {
@@ -285,7 +285,7 @@ impl Pager<'_> {
         // This is a single step, because the end of a step may page out entries that are not acquired yet.
         let result = self.queues.step(cell, now, |q| {
             load_entries(q, deliveries);
-            let fetches = q.queue.stored_among(deliveries);
+            let fetches = q.queue.contents_mut().stored_among(deliveries);
             if !fetches.is_empty() {
                 let name = (&**cell.host.name(), &*cell.name);
                 lost = run_blocking(|| {
@@ -304,10 +304,10 @@ impl Pager<'_> {
     /// Returns the messages that cannot be read.
     pub(crate) fn load_needed_messages(&self, cell: &Arc<QueueCell>, now: Time) -> Vec<Fetch> {
         let all: Vec<Fetch> = cell.with_log(|queue, _| {
-            if !queue.needs_messages() {
+            if !queue.discipline().needs_messages() {
                 return Vec::new();
             }
-            let all = queue.stored_within(0..u64::MAX);
+            let all = queue.contents().stored_within(0..u64::MAX);
             all.map(|(sequence, position)| Fetch { sequence, position, length: 0 }).collect()
         });
         if all.is_empty() {
@@ -326,7 +326,7 @@ fn load_entries(q: &mut LockedQueue<'_>, entries: &[Sequence]) {
     let mut ids = Vec::new();
     entries.iter().for_each(|sequence| push_sequence(&mut ids, *sequence));
     // The queue meets an unreadable page again when it needs the page itself.
-    if q.queue.page_touched(&ids, false).is_some() {
-        let _ = run_blocking(|| q.queue.load_touched_pages(&ids, false, |page| q.turn.log.read_page(page)));
+    if q.queue.contents().page_touched(&ids, false).is_some() {
+        let _ = run_blocking(|| q.queue.contents_mut().load_touched_pages(&ids, false, |page| q.turn.log.read_page(page)));
     }
 }

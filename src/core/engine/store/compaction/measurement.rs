@@ -120,11 +120,11 @@ fn add_from_memory(state: &impl LiveState, measurement: &mut Measurement) -> (Ve
                 records.any(|position| measurement.covers(Position(*position)))
             };
             pages.extend(
-                queue.stored_pages().chain(queue.delayed_pages()).filter(is_concerned).map(|it| it.page),
+                queue.contents().stored_pages().chain(queue.contents().delayed_pages()).filter(is_concerned).map(|it| it.page),
             );
-            let entries = queue.stored_within(1..u64::MAX).map(|(_, position)| position);
+            let entries = queue.contents().stored_within(1..u64::MAX).map(|(_, position)| position);
             let in_transactions =
-                queue.open_transactions().flat_map(|(_, part)| part.positions.iter().copied());
+                queue.state().open_transactions().flat_map(|(_, part)| part.positions.iter().copied());
             for message in entries.chain(in_transactions.filter(|position| *position != 0)) {
                 visits += 1;
                 message_records(message, &journaled.parts)

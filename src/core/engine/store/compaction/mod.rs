@@ -251,7 +251,7 @@ impl QueueLog {
         bodies: &mut Bodies,
     ) {
         let from = copied.from;
-        let mut open = queue.open_transactions();
+        let mut open = queue.state().open_transactions();
         if !open.any(|(number, part)| number == transaction && part.positions.contains(&from)) {
             return;
         }
@@ -259,7 +259,7 @@ impl QueueLog {
         let to =
             self.append_copy((self.stream, kind::PART_MOVED), (Sequence(from), transaction), copied, bodies);
         if to != 0 {
-            queue.part_relocated(transaction, from, to);
+            queue.state_mut().part_relocated(transaction, from, to);
         }
     }
 
@@ -272,10 +272,10 @@ impl QueueLog {
         bodies: &mut Bodies,
     ) {
         let from = copied.from;
-        if queue.position_of(sequence) != Some(from) {
+        if queue.contents_mut().position_of(sequence) != Some(from) {
             return;
         }
-        let stream = if queue.is_spilled(sequence) { SPILLED } else { self.stream };
+        let stream = if queue.contents_mut().is_spilled(sequence) { SPILLED } else { self.stream };
         let to = self.append_copy((stream, kind::MOVED), (sequence, from), copied, bodies);
         if to != 0 {
             // The entry still exists: the queue has been locked since it was found.

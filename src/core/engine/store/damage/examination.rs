@@ -118,15 +118,15 @@ impl Unreadable {
             Remains::Message(sequence, out)
         };
         match self.owner {
-            Owner::Entry(sequence) if queue.position_of(sequence) == Some(self.position) => {
-                queue.in_memory(sequence).map_or(Remains::Entry(sequence), |entry| encoded(sequence, entry))
+            Owner::Entry(sequence) if queue.contents_mut().position_of(sequence) == Some(self.position) => {
+                queue.contents_mut().in_memory(sequence).map_or(Remains::Entry(sequence), |entry| encoded(sequence, entry))
             }
             Owner::Entry(sequence) if self.page.is_some_and(|page| has_page(queue, page)) => {
                 Remains::Entry(sequence)
             }
             Owner::Entry(_) => Remains::NotNeeded,
             Owner::Transaction(number) => {
-                let part = queue.open_transactions().find(|(open, _)| *open == number);
+                let part = queue.state().open_transactions().find(|(open, _)| *open == number);
                 let mut entries =
                     part.into_iter().flat_map(|(_, part)| part.positions.iter().zip(&part.entries));
                 let found = entries.find(|(position, _)| **position == self.position);

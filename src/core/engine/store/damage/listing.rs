@@ -15,7 +15,7 @@ fn overlaps(ranges: &Ranges, first: Sequence, last: Sequence) -> bool {
 
 /// The description of the page at this position, whether its entries are ready or delayed.
 pub(super) fn find_page(queue: &Queue, position: u64) -> Option<&StoredPage> {
-    queue.stored_pages().chain(queue.delayed_pages()).find(|page| page.page == position)
+    queue.contents().stored_pages().chain(queue.contents().delayed_pages()).find(|page| page.page == position)
 }
 
 /// Whether a queue still has the page at this position.
@@ -40,11 +40,11 @@ pub(crate) struct Listing {
 
 impl<'r> Index<'r> {
     pub(crate) fn of(queue: &Queue, ranges: &'r Ranges) -> Index<'r> {
-        let pages = queue.stored_pages().chain(queue.delayed_pages());
+        let pages = queue.contents().stored_pages().chain(queue.contents().delayed_pages());
         Index {
             ranges,
             in_memory: queue
-                .stored_entries()
+                .contents().stored_entries()
                 .filter(|it| overlaps(ranges, it.sequence, it.sequence))
                 .collect(),
             pages: pages.filter(|page| overlaps(ranges, page.first, page.last)).cloned().collect(),

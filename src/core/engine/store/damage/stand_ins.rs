@@ -14,7 +14,7 @@ pub(in crate::store) fn load_stand_ins(
     is_damaged: impl FnOnce(u64) -> bool,
 ) -> Option<StoredPage> {
     let has_no_gaps = |page: &&StoredPage| page.last.0 - page.first.0 + 1 == page.messages;
-    let page = queue.stored_pages().next().filter(has_no_gaps).filter(|it| is_damaged(it.page))?.clone();
+    let page = queue.contents().stored_pages().next().filter(has_no_gaps).filter(|it| is_damaged(it.page))?.clone();
     let stand_in = |index: u64| SavedEntry {
         sequence: Sequence(page.first.0 + index),
         // No message may be removed earlier than its true time allows.
@@ -29,6 +29,6 @@ pub(in crate::store) fn load_stand_ins(
         key: 0,
         message: SavedMessage::Stored { length: ((page.bytes + index) / page.messages) as u32 },
     };
-    queue.unfold(&Vec::from_iter((0..page.messages).map(stand_in)));
+    queue.contents_mut().unfold(&Vec::from_iter((0..page.messages).map(stand_in)));
     Some(page)
 }

@@ -33,14 +33,14 @@ impl QueueCapture {
             origins: queue.saved_origins(),
             stream: queue.saved_stream(),
             ids: queue.saved_ids().collect(),
-            next: queue.next_applied_sequence(),
-            transactions: queue.open_transactions().map(|(number, part)| (number, part.clone())).collect(),
+            next: queue.state().next_applied_sequence(),
+            transactions: queue.state().open_transactions().map(|(number, part)| (number, part.clone())).collect(),
             parts: log.journaled_mut().map(|journaled| journaled.parts.clone()).unwrap_or_default(),
-            in_memory: queue.stored_entries().collect(),
-            pages: queue.stored_pages().map(|page| (page.first, page.page, page.redelivered)).collect(),
+            in_memory: queue.contents().stored_entries().collect(),
+            pages: queue.contents().stored_pages().map(|page| (page.first, page.page, page.redelivered)).collect(),
             in_page: VecDeque::new(),
-            runs: std::iter::successors(queue.run_from(Sequence(0)), |run| {
-                queue.run_from(Sequence(run.last.0 + 1))
+            runs: std::iter::successors(queue.contents().run_from(Sequence(0)), |run| {
+                queue.contents().run_from(Sequence(run.last.0 + 1))
             })
             .collect(),
         }

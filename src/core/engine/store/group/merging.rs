@@ -262,9 +262,9 @@ impl Target<'_> {
         capture.stream.iter().for_each(|saved| self.queue.apply(&Command::Stream(saved), &[]));
         self.next = self.next.max(capture.next);
         for entry in parts.iter().flat_map(|(_, part)| &part.entries).map(|entry| entry.view()) {
-            self.add(self.queue.saved_form(self.next, &entry, 0), &entry)?;
+            self.add(self.queue.contents().saved_form(self.next, &entry, 0), &entry)?;
         }
-        self.queue.restore_next(self.next);
+        self.queue.state_mut().restore_next(self.next);
         capture.ids.iter().for_each(|ids| self.queue.apply(&Command::Ids(ids), &[]));
         Ok(())
     }
@@ -330,7 +330,7 @@ impl Target<'_> {
             return Ok(());
         }
         let entry = message.entry(body);
-        let saved = saved.cloned().unwrap_or_else(|| self.queue.saved_form(item.sequence, &entry, 0));
+        let saved = saved.cloned().unwrap_or_else(|| self.queue.contents().saved_form(item.sequence, &entry, 0));
         let expires = if source.is_declared { saved.expires } else { Time(0) };
         self.add(SavedEntry { expires, ..saved }, &entry)
     }

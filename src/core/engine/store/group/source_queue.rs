@@ -51,7 +51,7 @@ impl SourceQueue {
     /// This reads all pages of the queue.
     pub(crate) fn new(store: &Arc<Store>, (queue, mut log): (Queue, Log), backlog: Option<Backlog>) -> Self {
         let (mut capture, mut lost_pages) = (QueueCapture::of(&queue, &mut log), Vec::new());
-        for page in queue.stored_pages().chain(queue.delayed_pages()) {
+        for page in queue.contents().stored_pages().chain(queue.contents().delayed_pages()) {
             if let Err(error) = store.read_page(page.page) {
                 capture.forget_page(page.page);
                 let (range, cause) = ((page.first, page.last), error.to_string());

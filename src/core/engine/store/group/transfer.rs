@@ -226,7 +226,7 @@ impl SnapshotReader {
                     let head =
                         &self.state.as_ref().and_then(|state| state.queues.get(&id)).ok_or(MALFORMED)?.head;
                     let mut queue = head.empty_queue(id, *runtime.readers(), runtime.clock().now());
-                    queue.restore_next(next);
+                    queue.state_mut().restore_next(next);
                     let mut log = Log::new(&self.store, &queue);
                     log.journaled_mut().into_iter().for_each(|journaled| journaled.changed = true);
                     self.queues.push((queue, log));

@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 impl Store {
     pub(crate) fn record_backlog(&self, host: &Arc<str>, queue: &Queue, before: Option<Backlog>) {
-        if queue.backlog() != before {
-            self.record_item(host, &CatalogueItem::Backlog(queue.id(), queue.backlog()));
+        if queue.state().backlog() != before {
+            self.record_item(host, &CatalogueItem::Backlog(queue.id(), queue.state().backlog()));
         }
     }
 

@@ -8,7 +8,6 @@ use crate::message::{Death, Message, MessageView};
 use crate::queue::entries::entry::{ACQUIRED, LEAVING};
 use crate::queue::{Delivered, DiscardReason, Queue, Turn};
 use crate::session::Outcome;
-
 use crate::settings::deduplication::{DeduplicationSettings, Retention};
 use crate::value::Value;
 use hashbrown::HashTable;
@@ -93,7 +92,7 @@ impl Queue {
     /// These do not wait for the log, so that a change is in effect when its request is answered.
     #[inline]
     pub(super) fn deduplication_settings(&self) -> Option<&DeduplicationSettings> {
-        self.proposed_limits().deduplication.as_deref()
+        self.state.proposed_limits().deduplication.as_deref()
     }
 
     pub(crate) fn retention(&self) -> Option<Retention> {
@@ -123,7 +122,7 @@ impl Queue {
     }
 
     fn id_of(&self, message: &MessageView<'_>, log: &impl CommandLog) -> Option<Id> {
-        let (settings, reader) = (self.deduplication_settings()?, self.readers.of(message.origin));
+        let (settings, reader) = (self.deduplication_settings()?, self.settings.readers.of(message.origin));
         let value = match reader.header(message.head, settings.header()) {
             None if settings.uses_message_id() => reader.message_id(message.head),
             header => header,
@@ -135,15 +134,16 @@ impl Queue {
     /// Whether a message has been in this queue before. A bridge or a client that returns a dead letter has its only copy.
     #[cold]
     fn is_returning(&self, message: &MessageView<'_>) -> bool {
-        let has_died_here = |deaths: &[Death]| deaths.iter().any(|death| *death.queue == *self.name);
+        let has_died_here = |deaths: &[Death]| deaths.iter().any(|death| *death.queue == *self.settings.name);
         message.overlay.is_some_and(|overlay| {
-            has_died_here(&overlay.deaths) || overlay.displaced_from.iter().any(|from| **from == *self.name)
-        }) || has_died_here(&self.readers.of(message.origin).history(message.head).deaths)
+            has_died_here(&overlay.deaths)
+                || overlay.displaced_from.iter().any(|from| **from == *self.settings.name)
+        }) || has_died_here(&self.settings.readers.of(message.origin).history(message.head).deaths)
     }
 
     /// Whether the first message with an id can still reach a consumer, or has reached one that has not settled it.
     fn is_queued(&mut self, first: KnownId, later: &NewEntry<'_>, now: Time) -> bool {
-        let (sequence, expiry) = (first.sequence(), self.expiry_check(now));
+        let (sequence, expiry) = (first.sequence(), self.state.expiry_check(now));
         let contents = &mut self.state.contents;
         if let Some(entry_index) = contents.find(sequence) {
             let entry = contents.at(entry_index);
@@ -152,7 +152,7 @@ impl Queue {
         let page =
             contents.stored_pages.get(contents.stored_pages.partition_point(|page| page.last < sequence));
         let is_paged = page.is_some_and(|page| page.first <= sequence);
-        if self.is_delayed(sequence) {
+        if self.state.contents.is_delayed(sequence) {
             return true;
         }
         // The expiry of a paged entry is on disk, so the later message's time to live stands in for its own.
@@ -160,7 +160,7 @@ impl Queue {
         let of_queue = self.state.limits.message_ttl.map(Duration::from_millis);
         let has_expired = |time_to_live| first.published().after(time_to_live) <= now;
         is_paged
-            && !self.page_is_purged(sequence)
+            && !self.state.page_is_purged(sequence)
             && sequence >= expiry.expired_below
             && !own.into_iter().chain(of_queue).any(has_expired)
     }
@@ -229,7 +229,7 @@ impl Queue {
             let proposed = &mut self.lead_ids(turn).proposed;
             ids.iter().flatten().for_each(|id| proposed.insert(*id));
             self.log_ids(
-                Change::Announce(Announcement { first: self.proposed, time: turn.now, retention, ids }),
+                Change::Announce(Announcement { first: self.state.proposed, time: turn.now, retention, ids }),
                 turn,
             );
         }
@@ -325,7 +325,7 @@ impl Queue {
 
     /// Removes the ids of a transaction that ends.
     fn take_prepared_ids(&mut self, transaction: u64) -> Vec<Option<Id>> {
-        let state = self.extended.as_mut().and_then(|extended| extended.deduplication.as_mut());
+        let state = self.extended.0.as_mut().and_then(|extended| extended.deduplication.as_mut());
         state.and_then(|state| state.leading.as_mut()?.prepared.remove(&transaction)).unwrap_or_default().ids
     }
 

@@ -12,8 +12,7 @@ mod known_ids;
 
 use crate::command::{Command, sequences_of};
 use crate::ids::{Sequence, Time};
-use crate::queue::Queue;
-use crate::queue::entries::contents::Contents;
+use crate::queue::{Contents, Queue};
 use crate::settings::deduplication::Retention;
 use checking::Leading;
 use known_ids::{KnownId, KnownIds};
@@ -172,11 +171,11 @@ impl Retention {
 impl Queue {
     #[inline]
     pub(crate) fn deduplication(&self) -> Option<&Deduplication> {
-        self.extended.as_ref()?.deduplication.as_deref()
+        self.extended.0.as_ref()?.deduplication.as_deref()
     }
 
     fn deduplication_mut(&mut self) -> &mut Deduplication {
-        self.extension_state().deduplication.get_or_insert_default()
+        self.extended.extension_state().deduplication.get_or_insert_default()
     }
 
     /// The number of ids that the queue remembers.
@@ -213,7 +212,7 @@ impl Queue {
     /// Updates the ids for a command that is about to be applied.
     #[inline(never)]
     pub(super) fn update_ids(&mut self, command: &Command<'_>) {
-        let Some(state) = self.extended.as_mut().and_then(|it| it.deduplication.as_deref_mut()) else {
+        let Some(state) = self.extended.0.as_mut().and_then(|it| it.deduplication.as_deref_mut()) else {
             return;
         };
         let (contents, next) = (&self.state.contents, self.state.next);

@@ -4,9 +4,9 @@
 use crate::command::CommandLog;
 use crate::ids::Time;
 use crate::message::HeadReaders;
-use crate::queue::entries::contents::{Contents, EntryIndex};
+use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::MessageLocation;
-use crate::queue::{BROWSED, Queue, SearchBudget, SharedWindows, Turn};
+use crate::queue::{BROWSED, Contents, Queue, SearchBudget, SharedWindows, StepSettings, Turn};
 
 /// What a browser gets next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,18 +36,19 @@ impl Queue {
                         }
                     };
                 if matches!(self.state.contents.at(entry_index).location, MessageLocation::Stored) {
-                    self.fetch_message(entry_index, turn.effects);
+                    self.state.contents.fetch_message(entry_index, turn.effects);
                     break;
                 }
                 if !turn.effects.allowance.admits(self.state.contents.at(entry_index).size)
                     || !self
                         .consumers
-                        .affords(index, || size_of(&self.state.contents, &self.readers, entry_index))
+                        .affords(index, || size_of(&self.state.contents, &self.settings.readers, entry_index))
                     || !self.window_open(index, turn)
                 {
                     break;
                 }
-                self.consumers.spend(index, || size_of(&self.state.contents, &self.readers, entry_index));
+                self.consumers
+                    .spend(index, || size_of(&self.state.contents, &self.settings.readers, entry_index));
                 let acknowledge = self.add_to_batch(index, entry_index, BROWSED, turn.effects);
                 let (level, sequence) = (
                     self.state.contents.levels[entry_index.level_index].number,
@@ -84,14 +85,14 @@ impl Queue {
         now: Time,
         search_budget: &mut SearchBudget,
     ) -> NextToBrowse {
-        let expiry = self.expiry_check(now);
-        let Queue { state, consumers, readers, keys, .. } = self;
+        let expiry = self.state.expiry_check(now);
+        let Queue { state, consumers, settings: StepSettings { readers, .. }, discipline, .. } = self;
         let contents = &mut state.contents;
         let Some(consumer) = consumers.at_mut(index).filter(|consumer| consumer.can_take()) else {
             return NextToBrowse::Nothing;
         };
-        if let (Some(range), Some(keys)) = (&mut consumer.key_range, keys) {
-            while let Some(sequence) = range.peek(keys) {
+        if let (Some(range), Some(keys)) = (&mut consumer.key_range, discipline.keys()) {
+            while let Some(sequence) = range.peek(&keys.newest) {
                 if search_budget.is_spent() {
                     return NextToBrowse::Later;
                 }

@@ -1,9 +1,8 @@
 //! Granting and revoking consumer credit.
 
 use super::browse::NextToBrowse;
-use super::delivery_batch::Slot;
 use crate::command::CommandLog;
-use crate::queue::{Queue, QueueGone, SharedWindows, Turn};
+use crate::queue::{Queue, QueueGone, SharedWindows, Slot, Turn};
 
 impl Queue {
     /// Give more credit, in messages and bytes, to a consumer that started with none. `None` is no limit.
@@ -26,7 +25,7 @@ impl Queue {
             *byte_credit = bytes.map_or(u64::MAX, |more| byte_credit.saturating_add(more));
         });
         self.consumers.join_ring(slot.index);
-        self.retry_parked = true;
+        self.consumers.retry_parked = true;
         self.dispatch(turn);
         self.finish(turn);
         Ok(())
@@ -38,7 +37,7 @@ impl Queue {
     /// [`QueueGone`] if the queue is deleted.
     pub fn take_credit(&mut self, slot: Slot) -> Result<(), QueueGone> {
         self.check_usable()?;
-        self.void_credit(slot);
+        self.consumers.void_credit(slot);
         Ok(())
     }
 
@@ -60,19 +59,12 @@ impl Queue {
         self.dispatch(turn);
         let flushed = self.is_flushed(slot, turn);
         if flushed {
-            self.void_credit(slot);
+            self.consumers.void_credit(slot);
         } else {
             self.consumers.flush(slot);
         }
         self.finish(turn);
         Ok(flushed)
-    }
-
-    fn void_credit(&mut self, slot: Slot) {
-        self.consumers.change_credit(slot, |credit, byte_credit| (*credit, *byte_credit) = (0, 0));
-        if self.consumers.get(slot).is_some() {
-            self.consumers.end_turn(slot.index);
-        }
     }
 
     /// Take the credit of consumers that were to be flushed and have got everything.
@@ -82,9 +74,9 @@ impl Queue {
                 continue;
             }
             if self.consumers.get(slot).is_some_and(|consumer| consumer.limit.is_set()) {
-                self.end_drain(slot, turn);
+                self.consumers.end_drain(slot, turn);
             } else {
-                self.void_credit(slot);
+                self.consumers.void_credit(slot);
                 turn.effects.flushed.extend(self.consumers.end_flush(slot));
             }
         }
@@ -93,16 +85,18 @@ impl Queue {
     /// Whether there is nothing that a consumer could get with its credit.
     pub(super) fn is_flushed<L, W>(&mut self, slot: Slot, turn: &mut Turn<'_, L, W>) -> bool {
         let has_credit = self.consumers.get(slot).is_some_and(|consumer| consumer.has_credit());
-        if self.stream.is_some() {
-            let can_get_more = has_credit && self.hold(turn.now).is_none();
-            return self.has_reader_drained(slot, can_get_more).unwrap_or(true);
+        if let Some(stream) = self.discipline.stream_mut() {
+            let can_get_more = has_credit && self.gate.hold(&self.state, turn.now).is_none();
+            return stream.has_reader_drained(&self.state, slot, can_get_more).unwrap_or(true);
         }
         let Some(consumer) = self.consumers.get(slot).filter(|_| has_credit) else { return true };
         let (browse, has_room) = (consumer.browse, consumer.outbox_room > 0);
         if !has_room || turn.effects.allowance.lacks_bytes {
             return false;
         }
-        if !browse && (self.hold(turn.now).is_some() || turn.effects.allowance.lacks_entries) {
+        if !browse
+            && (self.gate.hold(&self.state, turn.now).is_some() || turn.effects.allowance.lacks_entries)
+        {
             return true;
         }
         let waits = match browse {
@@ -111,12 +105,49 @@ impl Queue {
                 search_budget.begin();
                 self.next_to_browse(slot.index, turn.now, search_budget) != NextToBrowse::Nothing
             }
-            false if self.is_fair() => self.next_fetch().is_some() || !self.may_expire(1),
+            false if self.discipline.is_fair() => self.next_fetch().is_some() || !self.state.may_expire(1),
             // Messages in memory would have been delivered, and the consumer does not wait for parked ones.
             false => {
-                self.state.contents.waits_for_store() || !self.may_expire(1) || self.is_behind(slot.index)
+                self.state.contents.waits_for_store()
+                    || !self.state.may_expire(1)
+                    || (self.discipline.searches_parked(&self.consumers)
+                        && self.consumers.is_behind(&self.state.contents, slot.index))
             }
         };
-        !waits && !turn.effects.more && self.stored_pages().next().is_none()
+        !waits && !turn.effects.more && self.state.contents.stored_pages().next().is_none()
+    }
+
+    /// Lets a consumer receive messages until its delivery count reaches `limit`. With `drain`, it loses its credit
+    /// when no more messages are available, and is then listed in [`crate::effect::Effects::drained`].
+    ///
+    /// # Errors
+    /// [`QueueGone`] if the queue is deleted.
+    pub fn set_credit<L: CommandLog, W: SharedWindows>(
+        &mut self,
+        slot: Slot,
+        limit: u32,
+        drain: bool,
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<(), QueueGone> {
+        self.check_usable()?;
+        self.consumers.change_limit(slot, |it, _| it.requested = Some(limit));
+        self.consumers.retry_parked = true;
+        self.dispatch(turn);
+        if drain {
+            self.consumers.flush(slot);
+            if !self.frozen && !self.state.delivery_waits() && self.is_flushed(slot, turn) {
+                self.consumers.end_drain(slot, turn);
+            }
+        }
+        self.finish(turn);
+        Ok(())
+    }
+
+    /// Lets a new consumer continue with the delivery count that it has reached with an earlier leader.
+    pub fn resume_delivery_count(&mut self, slot: Slot, count: u32) {
+        self.consumers.change_limit(slot, |limit, delivered| {
+            *delivered = count;
+            limit.move_window(count);
+        });
     }
 }

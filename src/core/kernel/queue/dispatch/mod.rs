@@ -4,44 +4,33 @@
 //! This is the hot path: batches of entries for a single consumer are handled in one tight loop.
 //! `selective.rs` has the slow path for queues where a consumer does not simply take the next entry.
 //!
-//! - `consumers.rs`: the consumers of a queue, and their round-robin order.
 //! - `credit.rs`: granting and revoking credit.
-//! - `credit_limit.rs`: credit as an absolute delivery count.
+//! - `selectors.rs`: consumers that filter messages.
 //! - `browse.rs`: consumers that read messages without removing them.
-//! - `fairshare.rs`: priority levels that take turns.
-//! - `read_ahead.rs`: asks the store for messages before they are needed.
-//! - `sequence_set.rs`: the compact set of entries that dispatch skips.
-//! - `delivery_batch.rs`: deliveries in transit to a connection.
 
-pub(crate) mod allowance;
 pub(crate) mod browse;
-pub(crate) mod consumers;
 pub(crate) mod credit;
-mod credit_limit;
-pub(crate) mod delivery_batch;
-pub(crate) mod fairshare;
-pub(crate) mod read_ahead;
 pub(crate) mod selective;
-pub(crate) mod sequence_set;
+mod selectors;
 
 use super::{Queue, STEP_LIMIT, SharedWindows, StepSettings, Turn};
 use crate::command::{Command, CommandLog, NewEntry, Settled, push_sequence};
 use crate::effect::Effects;
 use crate::ids::{QueueId, Sequence, SessionId};
 use crate::message::Message;
-use crate::queue::dispatch::consumers::Consumers;
-use crate::queue::dispatch::delivery_batch::{DeliveryBatch, DeliveryProperties, Run};
+use crate::queue::consumers::Consumers;
+use crate::queue::delivery_batch::DeliveryProperties;
 use crate::queue::entries::chunk::Chunks;
 use crate::queue::entries::contents::{EntryIndex, StopReason};
 use crate::queue::entries::entry::{Entry, MessageLocation, REDELIVERED};
 use crate::queue::entries::message_memory::shared_size;
-
+use crate::queue::{DeliveryBatch, Run};
 use std::sync::Arc;
 
 impl Queue {
     /// Deliver ready entries until there are no more, or no consumer has credit.
     pub(super) fn dispatch<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
-        if self.paused || self.delivery_waits() {
+        if self.frozen || self.state.delivery_waits() {
             return;
         }
         self.dispatch_ready(turn);
@@ -57,7 +46,7 @@ impl Queue {
             return;
         }
         if !self.consumers.browsers.is_empty() {
-            if self.stream.is_some() {
+            if self.discipline.stream().is_some() {
                 return self.dispatch_readers(turn);
             }
             self.dispatch_browsers(turn);
@@ -72,7 +61,7 @@ impl Queue {
             let is_taken = self.consumers.front().is_some();
             self.dispatch_plain(turn);
             if is_taken && self.state.contents.fetch_more_at.is_some() {
-                self.read_ahead(turn.effects);
+                self.state.contents.read_ahead(turn.effects);
             }
         }
         // Deliveries that need no acknowledgement are settled now, which makes room for more.
@@ -105,7 +94,7 @@ impl Queue {
                 StopReason::Refused => {}
                 StopReason::Stored(sequence) => {
                     if let Some(entry_index) = self.state.contents.find(sequence) {
-                        self.fetch_for_dispatch(entry_index, usize::MAX, turn.effects);
+                        self.state.contents.fetch_for_dispatch(entry_index, usize::MAX, turn.effects);
                     }
                     return;
                 }
@@ -126,8 +115,8 @@ impl Queue {
 
     /// Serve the only consumer of its priority until it has no credit or no entry is ready.
     fn serve_one<L, W: SharedWindows>(&mut self, index: u32, turn: &mut Turn<'_, L, W>) -> StopReason {
-        let expiry = self.expiry_check(turn.now);
-        let run = new_run(self.id, &self.settings, &self.consumers, index);
+        let expiry = self.state.expiry_check(turn.now);
+        let run = new_run(self.state.id, &self.settings, &self.consumers, index);
         let Queue { state, consumers, counters, .. } = self;
         let slot = consumers.slot(index);
         let Some(consumer) = consumers.at_mut(index) else { return StopReason::Refused };
@@ -162,8 +151,8 @@ impl Queue {
 
     /// Serve the consumers of the highest priority in turn, one message each.
     fn serve_in_turn<L, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) -> StopReason {
-        let expiry = self.expiry_check(turn.now);
-        let Queue { state, consumers, counters, settings, id, .. } = self;
+        let expiry = self.state.expiry_check(turn.now);
+        let Queue { state, consumers, counters, settings, .. } = self;
         let mut allowance = turn.effects.allowance;
         let stopped = state.contents.acquire_while(expiry, &mut allowance, |chunks, entry| {
             while let Some(index) = consumers.front() {
@@ -173,7 +162,7 @@ impl Queue {
                     consumers.end_turn(index);
                     continue;
                 }
-                let batch = turn.effects.batch(slot, || new_run(*id, settings, consumers, index));
+                let batch = turn.effects.batch(slot, || new_run(state.id, settings, consumers, index));
                 let cost = append(batch, chunks, entry, 0);
                 if consumers.charge_front(index, cost) {
                     counters.delivered += 1;
@@ -202,16 +191,16 @@ impl Queue {
             || !self.consumers.browsers.is_empty()
             || self.is_selective()
             || self.settings.levels > 1
-            || self.keys.is_some()
+            || self.discipline.keys().is_some()
             || self.origins().is_some()
-            || self.stream.is_some()
+            || self.discipline.stream().is_some()
             || turn.effects.scratch.duplicates.is_some()
             || entries.is_empty()
             || turn.effects.allowance.large_bytes == 0
         {
             return 0;
         }
-        let Queue { state, consumers, settings, id, .. } = self;
+        let Queue { state, consumers, settings, .. } = self;
         let mut passed = 0;
         let mut bytes = 0;
         let mut sequence = state.next;
@@ -221,7 +210,7 @@ impl Queue {
             if consumers.get(slot).is_none_or(|consumer| consumer.acknowledge) {
                 break;
             }
-            let batch = turn.effects.batch(slot, || new_run(*id, settings, consumers, index));
+            let batch = turn.effects.batch(slot, || new_run(state.id, settings, consumers, index));
             let Some(consumer) = consumers.at_mut(index) else { break };
             let before = passed;
             while let Some(entry) = entries.get(passed)
@@ -240,7 +229,7 @@ impl Queue {
             }
         }
         state.next = sequence;
-        self.proposed = sequence;
+        self.state.proposed = sequence;
         self.counters.published += passed as u64;
         self.counters.delivered_no_ack += passed as u64;
         self.state.contents.entered_bytes += bytes;
@@ -287,9 +276,12 @@ impl Queue {
         let slot = self.consumers.slot(index);
         let wants_id =
             self.consumers.origin_ids > 0 && self.consumers.get(slot).is_some_and(|it| it.origin_ids);
-        let marked =
-            if wants_id { self.with_origin_id(entry_index) } else { self.with_queue_headers(entry_index) };
-        let batch = effects.batch(slot, || new_run(self.id, &self.settings, &self.consumers, index));
+        let marked = if wants_id {
+            self.with_origin_id(entry_index)
+        } else {
+            self.extended.with_queue_headers(&self.state.contents, &self.settings.readers, entry_index)
+        };
+        let batch = effects.batch(slot, || new_run(self.state.id, &self.settings, &self.consumers, index));
         let contents = &self.state.contents;
         let cost = match marked {
             Some(message) => append_marked(batch, message, contents.at(entry_index), mark),

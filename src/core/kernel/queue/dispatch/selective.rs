@@ -7,32 +7,26 @@
 //! may take now is parked, and stays ready. It is tried again when it is woken:
 //! - An entry that waits for the owner of its group is woken when the owner can take more, or the group has
 //!   no owner any more. One entry is woken at a time.
-//! - Consumers with selectors search through parked entries themselves: see `features/selectors.rs`.
+//! - Consumers with selectors search through parked entries themselves: see `selectors.rs`.
 //! - Otherwise, all parked entries are woken whenever something changes.
 
 use crate::command::CommandLog;
 use crate::effect::Effects;
+use crate::queue::discipline::groups::ParkedEntry;
 use crate::queue::entries::contents::EntryIndex;
-use crate::queue::entries::priority_level::PriorityLevel;
-use crate::queue::features::groups::ParkedEntry;
-use crate::queue::features::throttle::Hold;
-use crate::queue::{Queue, STEP_LIMIT, SharedWindows, Slot, Turn};
-
-/// Groups may list this many entries that are gone.
-const STALE: usize = 64;
+use crate::queue::gate::Hold;
+use crate::queue::{Queue, STEP_LIMIT, SharedWindows, Turn};
 
 impl Queue {
     /// Whether a consumer may not simply take the next entry.
     pub(crate) fn is_selective(&self) -> bool {
-        self.groups.is_some()
-            || self.delivery_limits().is_some()
+        self.discipline.is_selective()
+            || self.state.delivery_limits().is_some()
             || self.consumers.no_local > 0
             || self.consumers.selecting > 0
             || self.consumers.limited > 0
-            || self
-                .extended
-                .as_ref()
-                .is_some_and(|extended| extended.is_selective() || self.consumers.origin_ids > 0)
+            || self.consumers.origin_ids > 0
+            || self.extended.adds_headers()
     }
 
     pub(crate) fn dispatch_selective<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
@@ -40,7 +34,7 @@ impl Queue {
             self.raise_floor(turn.log);
         }
         turn.effects.scratch.search_budget.begin();
-        if self.is_fair() {
+        if self.discipline.is_fair() {
             return self.dispatch_fair(turn);
         }
         self.wake(turn.effects);
@@ -48,15 +42,15 @@ impl Queue {
         let mut examined = 0;
         let mut tried = 0;
         while tried < self.state.contents.open_levels() && self.consumers.front().is_some() {
-            let level_index = self.level_in_turn(tried);
+            let level_index = self.discipline.level_in_turn(&self.state.contents, tried);
             let Some(place) = self.state.contents.levels[level_index].next_to_try() else {
                 tried += 1;
                 continue;
             };
-            if let Some(hold) = self.hold(turn.now) {
+            if let Some(hold) = self.gate.hold(&self.state, turn.now) {
                 // Deliveries that need no acknowledgement are settled after this dispatch, which makes room.
                 turn.effects.more |= hold == Hold::MaxUnacked && !turn.effects.scratch.accepted.is_empty();
-                return self.continue_after(hold, turn.now);
+                return self.gate.continue_after(hold, turn.now);
             }
             if examined == STEP_LIMIT || turn.effects.scratch.search_budget.is_spent() {
                 turn.effects.more = true;
@@ -67,7 +61,7 @@ impl Queue {
                 TryResult::Wait => return,
                 TryResult::Parked => {}
                 TryResult::Delivered => {
-                    self.take_token(turn.now);
+                    self.gate.take_token(&self.state, turn.now);
                     // An entry of a higher level may be awake now, or another level has its turn.
                     tried = 0;
                 }
@@ -82,60 +76,11 @@ impl Queue {
 
     /// Wake the parked entries that may find a consumer now.
     fn wake(&mut self, effects: &mut Effects) {
-        match self.searches_parked() {
-            true => self.wake_wanted(None, effects),
-            false => self.wake_waiting(),
-        }
-    }
-
-    /// Wake parked entries on queues whose consumers do not search through them.
-    fn wake_waiting(&mut self) {
-        if self.consumers.front().is_none() {
-            return;
-        }
-        let retry_parked = std::mem::take(&mut self.retry_parked);
-        let parked: usize = self.state.contents.levels.iter().map(PriorityLevel::parked).sum();
-        if parked == 0 {
-            return;
-        }
-        let listed = self.groups.as_ref().map_or(0, |groups| groups.parked_count());
-        let some_refuse = self.consumers.no_local + self.consumers.selecting > 0;
-        if (retry_parked && some_refuse) || listed > 2 * parked + STALE {
-            return self.wake_all();
-        }
-        let Some(groups) = &self.groups else { return };
-        let (freed, waited_for) = (groups.freed(), groups.waited_for());
-        freed.iter().for_each(|group| self.wake_group(group));
-        waited_for.into_iter().for_each(|slot| self.wake_for(slot));
-    }
-
-    /// Wake all parked entries.
-    pub(crate) fn wake_all(&mut self) {
-        self.state.contents.levels.iter_mut().for_each(PriorityLevel::wake_all);
-        if let Some(groups) = &mut self.groups {
-            groups.forget_parked();
-        }
-    }
-
-    /// Wake the next entry for the owner of its group, if the owner can take one.
-    fn wake_for(&mut self, slot: Slot) {
-        if self.consumers.get(slot).is_some_and(super::consumers::Consumer::can_take) {
-            self.wake_first(|groups| groups.take_first(slot));
-        }
-    }
-
-    /// Wake the next entry of a group that has no owner.
-    fn wake_group(&mut self, group: &[u8]) {
-        self.wake_first(|groups| groups.take_first_of(group));
-    }
-
-    /// Wake the first entry that `next` names and that is still parked.
-    fn wake_first(&mut self, mut next: impl FnMut(&mut crate::queue::Groups) -> Option<ParkedEntry>) {
-        while let Some(parked) = self.groups.as_mut().and_then(|groups| next(groups)) {
-            let level = self.state.contents.levels.iter_mut().find(|level| level.number == parked.level());
-            if level.is_some_and(|level| level.wake(parked.sequence())) {
-                return;
+        match self.discipline.searches_parked(&self.consumers) {
+            true => {
+                self.consumers.wake_wanted(&mut self.state.contents, &self.settings.readers, None, effects)
             }
+            false => self.discipline.wake_waiting(&mut self.state.contents, &mut self.consumers),
         }
     }
 
@@ -146,12 +91,12 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> TryResult {
         let entry = self.state.contents.at(entry_index);
-        if entry.expired_before(self.expiry_check(turn.now)) {
+        if entry.expired_before(self.state.expiry_check(turn.now)) {
             return if self.expire(entry_index, turn) { TryResult::Expired } else { TryResult::Wait };
         }
         let sequence = entry.sequence;
         let Some(message) = self.state.contents.message(entry_index) else {
-            self.fetch_next(entry_index, turn.effects);
+            self.discipline.fetch_next(&mut self.state, entry_index, turn.effects);
             return TryResult::Wait;
         };
         let allowance = &mut turn.effects.allowance;
@@ -159,13 +104,15 @@ impl Queue {
             return TryResult::Wait;
         }
         let publisher = message.publisher;
-        let size = self.readers.of(message.origin).size(&message);
-        let group = self.group_of(&message).map(Vec::into_boxed_slice);
+        let size = self.settings.readers.of(message.origin).size(&message);
+        let group = self.discipline.group_of(&self.settings.readers, &message).map(Vec::into_boxed_slice);
         let owner =
-            group.as_deref().zip(self.groups.as_ref()).and_then(|(group, groups)| groups.owner(group));
+            group.as_deref().zip(self.discipline.groups()).and_then(|(group, groups)| groups.owner(group));
         let (mut at, mut asked) = (0, 0);
         while let Some(index) = self.consumers.nth_in_turn(at) {
-            if self.is_searching(index, entry_index, turn.effects) {
+            if self.discipline.searches_parked(&self.consumers)
+                && self.consumers.is_searching(&self.state.contents, index, entry_index, turn.effects)
+            {
                 at += 1;
                 continue;
             }
@@ -176,7 +123,14 @@ impl Queue {
             let search_budget = &mut turn.effects.scratch.search_budget;
             if local
                 || owner.is_some_and(|owner| owner != slot)
-                || (selects && !self.wants(index, entry_index, search_budget))
+                || (selects
+                    && !self.consumers.wants(
+                        &self.state.contents,
+                        &self.settings.readers,
+                        index,
+                        entry_index,
+                        search_budget,
+                    ))
             {
                 at += 1;
                 asked += 1;
@@ -191,17 +145,22 @@ impl Queue {
                 self.consumers.spend(index, || size);
                 let level = self.state.contents.levels[entry_index.level_index].number;
                 self.deliver(index, entry_index, turn);
-                self.served_level(level);
-                if let (Some(groups), Some(group)) = (&mut self.groups, group) {
+                self.discipline.served_level(level);
+                if let (Some(groups), Some(group)) = (self.discipline.groups_mut(), group) {
                     if acknowledge {
                         groups.claim(group, slot, sequence);
-                        self.wake_for(slot);
+                        self.discipline.wake_for(&mut self.state.contents, &self.consumers, slot);
                     } else {
-                        self.wake_group(&group);
+                        self.discipline.wake_group(&mut self.state.contents, &group);
                     }
                 }
-                if self.searches_parked() {
-                    self.wake_wanted(Some((level, sequence)), turn.effects);
+                if self.discipline.searches_parked(&self.consumers) {
+                    self.consumers.wake_wanted(
+                        &mut self.state.contents,
+                        &self.settings.readers,
+                        Some((level, sequence)),
+                        turn.effects,
+                    );
                 }
                 return TryResult::Delivered;
             }
@@ -220,11 +179,16 @@ impl Queue {
             // The later messages of the key must not overtake this one.
             return index.skip_turn();
         }
-        let mistaken =
-            self.searches_parked() && self.note_parked(entry_index, &mut effects.scratch.search_budget);
+        let mistaken = self.discipline.searches_parked(&self.consumers)
+            && self.consumers.note_parked(
+                &mut self.state.contents,
+                &self.settings.readers,
+                entry_index,
+                &mut effects.scratch.search_budget,
+            );
         let level = &mut self.state.contents.levels[entry_index.level_index];
         level.park(entry_index.place);
-        if let (Some(groups), Some(group)) = (&mut self.groups, group) {
+        if let (Some(groups), Some(group)) = (self.discipline.groups_mut(), group) {
             groups.park(group, ParkedEntry::new(level.number, level.at(entry_index.place).sequence));
             // Consumers that refuse messages make the queue try all parked entries again and again.
             if self.consumers.no_local + self.consumers.selecting == 0 {
@@ -232,8 +196,32 @@ impl Queue {
             }
         }
         if mistaken {
-            self.wake_wanted(None, effects);
+            self.consumers.wake_wanted(&mut self.state.contents, &self.settings.readers, None, effects);
         }
+    }
+
+    pub(crate) fn dispatch_fair<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
+        if std::mem::take(&mut self.consumers.retry_parked) {
+            self.state.contents.key_index.iter_mut().for_each(|index| index.end_skipping());
+        }
+        for _ in 0..STEP_LIMIT {
+            if self.consumers.front().is_none() {
+                return;
+            }
+            // Deliveries that need no acknowledgement are settled after this dispatch, which makes room.
+            let makes_room = !turn.effects.scratch.accepted.is_empty() && self.ready().messages > 0;
+            let Some(entry_index) = self.state.next_fair() else { return turn.effects.more |= makes_room };
+            if let Some(hold) = self.gate.hold(&self.state, turn.now) {
+                turn.effects.more |= hold == Hold::MaxUnacked && makes_room;
+                return self.gate.continue_after(hold, turn.now);
+            }
+            match self.try_deliver(entry_index, turn) {
+                TryResult::Wait => return,
+                TryResult::Delivered => self.gate.take_token(&self.state, turn.now),
+                TryResult::Parked | TryResult::Expired => {}
+            }
+        }
+        turn.effects.more = true;
     }
 }
 

@@ -15,8 +15,8 @@ use super::volume::Volume;
 use crate::command::{NewEntry, SequenceRange};
 use crate::ids::Sequence;
 use crate::message::{HeadReaders, Message, MessageView};
-use crate::queue::dispatch::allowance::{Allowance, LARGE_MESSAGE};
-use crate::queue::snapshot::{SavedEntry, SavedMessage};
+use crate::queue::allowance::{Allowance, LARGE_MESSAGE};
+use crate::queue::entries::saved::{SavedEntry, SavedMessage};
 use std::num::NonZeroUsize;
 
 /// Where an entry is: its level, and its place there. It is valid until the next entry is pushed or removed.
@@ -50,7 +50,7 @@ struct Dead {
 
 /// All entries of a queue.
 #[derive(Debug, Default)]
-pub(crate) struct Contents {
+pub struct Contents {
     /// The levels that have entries, highest first.
     pub(crate) levels: Vec<PriorityLevel>,
     pub(crate) chunks: Chunks,
@@ -196,7 +196,7 @@ impl Contents {
     }
 
     /// The hash of a message's key in a fair queue, and otherwise 0.
-    pub(crate) fn key_of(&self, message: &MessageView<'_>) -> u64 {
+    pub fn key_of(&self, message: &MessageView<'_>) -> u64 {
         self.key_index.as_ref().map_or(0, |index| index.hash_in(message))
     }
 
@@ -295,7 +295,7 @@ impl Contents {
 
     /// The bytes that the entry of a new message counts. Unlike [`Contents::size_of`], the rule for this can change.
     #[inline]
-    pub(crate) fn entry_size(&self, message: &MessageView<'_>) -> u32 {
+    pub fn entry_size(&self, message: &MessageView<'_>) -> u32 {
         let size = if self.counts_stored { stored_size(message) } else { self.size_of(message) };
         u32::try_from(size).unwrap_or(u32::MAX)
     }

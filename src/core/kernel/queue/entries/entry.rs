@@ -103,3 +103,13 @@ impl Entry {
         self.expires.0 != 0 && self.expires <= expiry.now || self.sequence < expiry.expired_below
     }
 }
+
+/// The earlier of two times, of which `Time(0)` is never.
+#[inline]
+pub(crate) fn earlier(left: Time, right: Time) -> Time {
+    match (left.0, right.0) {
+        (0, _) => right,
+        (_, 0) => left,
+        _ => left.min(right),
+    }
+}

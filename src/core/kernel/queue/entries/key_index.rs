@@ -399,3 +399,6 @@ impl Key {
         }
     }
 }
+
+/// Messages by key that are not in the index yet.
+pub(crate) type KeyVolumes = BTreeMap<u64, Volume>;

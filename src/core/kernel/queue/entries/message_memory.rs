@@ -6,6 +6,7 @@ use super::entry::{Entry, MessageLocation, SPILLED};
 use super::packed;
 use crate::ids::Sequence;
 use crate::message::{Annotations, Message, MessageView};
+use crate::queue::entries::contents::EntryIndex;
 use std::sync::Arc;
 
 /// Lengths of bodies fit: protocol limits keep them far below 4 GiB.
@@ -92,6 +93,13 @@ impl Contents {
                 0 => *unstored_bytes -= u64::from(entry.size),
                 old => released.push(old),
             }
+        }
+    }
+
+    /// Free the memory of a message that nobody wants now, if the store has it and memory is short.
+    pub(crate) fn unload(&mut self, entry_index: EntryIndex) {
+        if self.is_over_budget() && self.at(entry_index).is_ready() {
+            self.leave_to_store(entry_index);
         }
     }
 }

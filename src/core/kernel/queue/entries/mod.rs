@@ -5,7 +5,9 @@
 //! - `message_memory.rs`: keeps a message in memory, packed in a chunk or shared.
 //! - `chunk.rs`, `packed.rs`, `labels.rs`: memory for small messages, their layout, and their shared fields.
 //! - `stored_pages.rs`: the middle of a long queue, which leaves memory page by page.
-//! - `eviction.rs`: frees memory on demand, by leaving messages and entries to the store.
+//! - `saved.rs`: entries as plain data.
+//! - `lookup/`: finds entries for the store and for operators.
+//! - `sequence_set.rs`: the compact set of entries that dispatch skips.
 //! - `page_list.rs`: the list of those pages.
 //! - `schedule/`: entries that wait for their due time, in memory or in runs that only the store has.
 //! - `key_index.rs`: the keys of a fair queue's entries.
@@ -14,15 +16,16 @@
 pub(crate) mod block;
 pub(crate) mod chunk;
 pub(crate) mod contents;
-pub(crate) mod cursor;
 pub(crate) mod entry;
-pub(crate) mod eviction;
 pub(crate) mod key_index;
 pub(crate) mod labels;
+pub(crate) mod lookup;
 pub(crate) mod message_memory;
 pub(crate) mod packed;
 mod page_list;
 pub(crate) mod priority_level;
+pub(crate) mod saved;
 pub(crate) mod schedule;
+pub(crate) mod sequence_set;
 pub(crate) mod stored_pages;
 pub(crate) mod volume;

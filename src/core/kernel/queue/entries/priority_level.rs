@@ -9,7 +9,7 @@ use super::block::{BLOCK_CAPACITY, Block};
 use super::entry::{Entry, MessageLocation};
 use crate::command::SequenceRange;
 use crate::ids::Sequence;
-use crate::queue::dispatch::sequence_set::SequenceSet;
+use crate::queue::entries::sequence_set::SequenceSet;
 use std::collections::{BTreeSet, VecDeque};
 
 /// The place of an entry within its level. It is valid until the next entry is pushed or removed.

@@ -6,11 +6,10 @@
 
 use crate::command::{
     Activation, Command, CommandLog, DropReason, NewEntry, SequenceRange, count_of, push_sequence,
-    sequences_of,
 };
 use crate::ids::{Sequence, Time};
 use crate::queue::entries::contents::EntryIndex;
-use crate::queue::{DiscardReason, Queue, QueueGone, STEP_LIMIT, SharedWindows, Turn, Volume};
+use crate::queue::{DiscardReason, Queue, QueueGone, STEP_LIMIT, SharedWindows, State, Turn, Volume};
 use crate::session::Outcome;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -39,37 +38,29 @@ pub(crate) fn clear_past_due_times(entries: &mut [NewEntry<'_>], now: Time) {
     entries.iter_mut().filter(|entry| entry.due <= now).for_each(|entry| entry.due = Time(0));
 }
 
+impl State {
+    /// The outcome that a consumer's outcome amounts to in this queue.
+    pub(crate) fn effective_outcome(&self, outcome: Outcome) -> Outcome {
+        let counts_releases = self.limits.delays.as_ref().and_then(|delays| delays.counts_releases);
+        if outcome == Outcome::Requeued && counts_releases == Some(true) { Outcome::Nacked } else { outcome }
+    }
+
+    /// When the queue's settings offer a message again that has just come back. `None` if it does not wait.
+    fn retry_time(&self, entry_index: EntryIndex, outcome: Outcome, now: Time) -> Option<Time> {
+        let settings = self.limits.delays.as_ref()?;
+        let entry = self.contents.at(entry_index);
+        let random = xxh3_64_with_seed(&entry.sequence.0.to_le_bytes(), now.0 ^ self.id.0);
+        let failures = u32::from(entry.delivery_count) + u32::from(outcome.is_failure());
+        Some(now.after_milliseconds(settings.retry_delay(outcome, failures.max(1), random)?))
+    }
+}
+
 impl Queue {
     /// Messages that wait for their due time.
     #[must_use]
     #[inline]
     pub fn delayed(&self) -> Volume {
-        self.state.contents.schedule.as_ref().map_or_else(Volume::default, |schedule| schedule.volume())
-    }
-
-    /// The part of [`Queue::memory`] that delayed messages take.
-    #[must_use]
-    #[inline]
-    pub fn delayed_memory(&self) -> usize {
-        self.state.contents.schedule.as_ref().map_or(0, |schedule| schedule.memory())
-    }
-
-    /// The earliest due time of a delayed message.
-    #[must_use]
-    #[inline]
-    pub fn next_due(&self) -> Option<Time> {
-        self.state.contents.schedule.as_ref()?.next_due()
-    }
-
-    /// When [`Queue::activate_due`] has work next.
-    pub(crate) fn activation_deadline(&self) -> Option<Time> {
-        self.state.contents.schedule.as_ref()?.deadline()
-    }
-
-    /// Whether this is the sequence of a delayed entry in memory.
-    #[must_use]
-    pub fn is_delayed(&self, sequence: Sequence) -> bool {
-        self.state.contents.delayed(sequence).is_some()
+        self.state.contents.delayed_volume()
     }
 
     /// Sets which messages the next steps may delay.
@@ -78,19 +69,13 @@ impl Queue {
         self.delay_admission = admission;
     }
 
-    /// Marks the delayed messages that were due by `time` as redelivered. A process that has crashed may have
-    /// delivered them before their activation reached the disk.
-    pub fn suspect_due(&mut self, time: Time) {
-        self.state.contents.schedule.iter_mut().for_each(|schedule| schedule.suspect_due(time));
-    }
-
     /// How many more delayed publishes the queue accepts.
     pub(crate) fn delay_capacity(&self) -> usize {
         if self.delay_admission != DelayAdmission::All {
             return 0;
         }
         let limit = self.state.limits.delays.as_ref().and_then(|delays| delays.max_delayed);
-        let used = self.delayed().messages + self.proposed_delayed() + self.state.parts.delayed();
+        let used = self.delayed().messages + self.state.proposed_delayed() + self.state.parts.delayed();
         usize::try_from(limit.unwrap_or(u64::MAX).saturating_sub(used)).unwrap_or(usize::MAX)
     }
 
@@ -102,15 +87,19 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) {
         clear_past_due_times(entries, turn.now);
-        let wanted = self.wanted_entries(entries).unwrap_or_else(|| (0..entries.len()).collect());
+        let wanted = self
+            .extended
+            .wanted_entries(&self.consumers, &self.settings.readers, entries)
+            .unwrap_or_else(|| (0..entries.len()).collect());
         let (delayed, immediate): (Vec<usize>, Vec<usize>) =
             wanted.iter().partition(|at| entries[**at].is_delayed());
-        let (mut admitted, mut refused): (Vec<usize>, Vec<usize>) =
-            delayed.iter().partition(|&&at| !self.refuses_when_full() || self.room(&entries[at..=at]) > 0);
+        let (mut admitted, mut refused): (Vec<usize>, Vec<usize>) = delayed
+            .iter()
+            .partition(|&&at| !self.state.refuses_when_full() || self.room(&entries[at..=at]) > 0);
         refused.extend(admitted.drain(admitted.len().min(self.delay_capacity())..));
         let select = |indexes: &[usize]| indexes.iter().map(|at| entries[*at]).collect::<Vec<_>>();
         let mut admitted = select(&admitted);
-        self.lower_expiry_and_priority(&mut admitted, turn.now);
+        self.settings.lower_expiry_and_priority(&self.state.limits, &mut admitted, turn.now);
         self.enqueue(&admitted, turn);
         refused.retain(|at| !self.drop_if_duplicate(&entries[*at], turn));
         self.counters.refused += refused.len() as u64;
@@ -126,21 +115,6 @@ impl Queue {
         effects.discard(DiscardReason::Filtered, effects.ignored.into());
     }
 
-    /// The outcome that a consumer's outcome amounts to in this queue.
-    pub(crate) fn effective_outcome(&self, outcome: Outcome) -> Outcome {
-        let counts_releases = self.state.limits.delays.as_ref().and_then(|delays| delays.counts_releases);
-        if outcome == Outcome::Requeued && counts_releases == Some(true) { Outcome::Nacked } else { outcome }
-    }
-
-    /// When the queue's settings offer a message again that has just come back. `None` if it does not wait.
-    fn retry_time(&self, entry_index: EntryIndex, outcome: Outcome, now: Time) -> Option<Time> {
-        let settings = self.state.limits.delays.as_ref()?;
-        let entry = self.state.contents.at(entry_index);
-        let random = xxh3_64_with_seed(&entry.sequence.0.to_le_bytes(), now.0 ^ self.id.0);
-        let failures = u32::from(entry.delivery_count) + u32::from(outcome.is_failure());
-        Some(now.after_milliseconds(settings.retry_delay(outcome, failures.max(1), random)?))
-    }
-
     /// Delays a failed or requeued delivery until `due`, or else as the queue is configured, and returns whether it
     /// waits. Nothing waits in a queue that [keeps its order](Queue::keeps_order).
     /// [`Queue::flush_retries`] records the decision.
@@ -152,10 +126,15 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> bool {
         let is_retry = outcome.is_failure() || outcome == Outcome::Requeued;
-        if !is_retry || self.keeps_order() || self.delay_admission == DelayAdmission::Nothing {
+        if !is_retry
+            || self.discipline.keeps_order(&self.state)
+            || self.delay_admission == DelayAdmission::Nothing
+        {
             return false;
         }
-        let Some(due) = due.or_else(|| self.retry_time(entry_index, outcome, turn.now)) else { return false };
+        let Some(due) = due.or_else(|| self.state.retry_time(entry_index, outcome, turn.now)) else {
+            return false;
+        };
         turn.effects.scratch.retries.push((due, self.state.contents.at(entry_index).sequence));
         self.state.contents.mark_leaving(entry_index);
         true
@@ -201,8 +180,8 @@ impl Queue {
                 push_sequence(&mut dropped, entry.sequence);
             }
         }
-        self.fetch_delayed_page(until, turn.effects);
-        turn.effects.more |= self.activation_deadline().is_some_and(|due| due <= until);
+        self.state.contents.fetch_delayed_page(until, &mut turn.effects.delayed_page);
+        turn.effects.more |= self.state.contents.activation_deadline().is_some_and(|due| due <= until);
         if !dropped.is_empty() {
             turn.effects.discard(DiscardReason::QueueDeleted, count_of(&dropped));
             self.commit(&Command::Unschedule { ids: &dropped }, turn);
@@ -216,15 +195,15 @@ impl Queue {
             return;
         }
         let expires = self.state.limits.message_ttl.map_or(Time(0), |ttl| turn.now.after_milliseconds(ttl));
-        let activation = Activation { first: self.proposed, at: turn.now, expires };
-        self.renumber_declined(ids, activation.first);
+        let activation = Activation { first: self.state.proposed, at: turn.now, expires };
+        self.consumers.renumber_declined(ids, activation.first);
         self.pending.renumber(ids, activation.first);
-        self.proposed.0 += count_of(ids);
+        self.state.proposed.0 += count_of(ids);
         self.commit(&Command::Activate { ids, activation }, turn);
     }
 
     /// Ends the wait of those of these messages that are still delayed, and returns their number. The caller first
-    /// calls [`Queue::load_delayed_pages`].
+    /// calls [`Contents::load_delayed_pages`].
     ///
     /// # Errors
     /// [`QueueGone`] if the queue is deleted.
@@ -252,22 +231,6 @@ impl Queue {
         Ok(count)
     }
 
-    /// A consumer that has declined a message must not receive it under its new sequence either.
-    fn renumber_declined(&mut self, ids: &[SequenceRange], first: Sequence) {
-        if self.consumers.selecting == 0 {
-            return;
-        }
-        let declining = self.consumers.iter().filter(|(_, consumer)| !consumer.declined.is_empty());
-        for slot in declining.map(|(slot, _)| slot).collect::<Vec<_>>() {
-            let Some(consumer) = self.consumers.get_mut(slot) else { continue };
-            for (old, new) in sequences_of(ids).zip(first.0..) {
-                if consumer.declined.remove(&old) {
-                    consumer.declined.insert(Sequence(new));
-                }
-            }
-        }
-    }
-
     /// Drops all delayed messages, and returns their number. This takes a single step, because a message that
     /// became due between two steps would escape.
     ///
@@ -275,16 +238,17 @@ impl Queue {
     /// [`QueueGone`] if the queue is deleted.
     pub fn purge_delayed<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) -> Result<u64, QueueGone> {
         self.check_usable()?;
-        let (activating, will_delay) = (self.take_proposed_activations(), self.proposed_delayed() > 0);
+        let (activating, will_delay) =
+            (self.state.take_proposed_activations(), self.state.proposed_delayed() > 0);
         let waiting = self.state.contents.schedule.as_mut().map_or(0, |schedule| schedule.reserve_all());
         if waiting > 0 || will_delay {
-            let all = SequenceRange { first: Sequence(0), last: Sequence(self.proposed.0 - 1) };
+            let all = SequenceRange { first: Sequence(0), last: Sequence(self.state.proposed.0 - 1) };
             self.commit(&Command::Unschedule { ids: &[all] }, turn);
         }
         if !activating.is_empty() {
             self.commit(&Command::Drop { ids: &activating, reason: DropReason::Purged }, turn);
         }
-        let purged = waiting + self.take_proposed_delays() + count_of(&activating);
+        let purged = waiting + self.state.take_proposed_delays() + count_of(&activating);
         self.counters.purged += purged;
         turn.effects.discard(DiscardReason::Purged, purged);
         Ok(purged)

@@ -1,26 +1,28 @@
 //! The state of queues that use [`Extensions`], an alternate exchange or a single active consumer.
 //!
 //! This decides which messages the queue filters out, which headers it adds to deliveries, and when an unused
-//! queue is deleted. Fairshare is in `dispatch/fairshare.rs`, and thresholds are in `thresholds.rs`.
+//! queue is deleted. Thresholds are in `thresholds.rs`.
 //!
 //! Only `origins` and `deduplication` are logged. The rest takes effect before commands are created. The settings are part of the
 //! declaration, which the catalogue keeps.
 
 use crate::command::{CommandLog, NewEntry, RecordedCommand};
 use crate::extensions::{Extensions, TRACE_HEADER};
-use crate::ids::{ConnectionId, Sequence, Time};
-use crate::message::{HeaderValue, Message, MessageView};
+use crate::ids::{ConnectionId, Time};
+use crate::message::{HeadReaders, HeaderValue, Message, MessageView};
+use crate::queue::consumers::Consumers;
 use crate::queue::deduplication::Deduplication;
-use crate::queue::dispatch::fairshare::Fairshare;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::features::thresholds::Fullness;
-use crate::queue::features::throttle::Bucket;
 use crate::queue::origins::Origins;
-use crate::queue::steps::backlog::Backlog;
-use crate::queue::{Queue, QueueGone, SharedWindows, Turn};
+use crate::queue::{Contents, Queue, QueueGone, SharedWindows, Turn};
 use crate::selector::{MessageProperties, Selector};
-use crate::settings::{QueueKind, QueueSettings};
+use crate::settings::QueueSettings;
 use std::sync::Arc;
+
+/// The extensions of a queue. Most queues have none, and pay one pointer.
+#[derive(Debug)]
+pub(crate) struct Extended(pub(crate) Option<Box<ExtensionState>>);
 
 /// What a queue needs besides the common settings.
 #[derive(Debug)]
@@ -28,18 +30,14 @@ pub(crate) struct ExtensionState {
     pub(crate) settings: Arc<Extensions>,
     /// Where rejected and displaced messages go if there is no dead-letter exchange.
     alternate: Option<Arc<str>>,
-    pub(crate) fairshare: Fairshare,
     /// The connection whose session owns the queue.
     owner: Option<ConnectionId>,
     /// When the queue is deleted if nobody uses it; `Time(0)` is never.
-    delete_at: Time,
+    pub(crate) delete_at: Time,
     /// Until when the next single active consumer waits for messages that a cancelled one still holds.
     /// `Time(0)`: it need not wait.
     pub(crate) succession: Time,
     pub(crate) fullness: Fullness,
-    pub(crate) bucket: Bucket,
-    /// The messages that were here before the time to live.
-    pub(crate) backlog: Option<Backlog>,
     /// Only while the queue is being copied: see [`Queue::take_changes`].
     pub(crate) changes: Option<Vec<RecordedCommand>>,
     /// Only after a bridge has used the queue.
@@ -57,17 +55,6 @@ pub(crate) struct ExtensionState {
 const FILTER_COMPARISONS: usize = 10_000;
 
 impl ExtensionState {
-    pub(crate) fn new(settings: &QueueSettings) -> Option<Box<ExtensionState>> {
-        if settings.extensions.is_none()
-            && settings.alternate.is_none()
-            && !settings.single_active_consumer
-            && settings.kind != QueueKind::Stream
-        {
-            return None;
-        }
-        Some(ExtensionState::with(settings))
-    }
-
     /// The state for a queue, even if its settings do not need any.
     pub(crate) fn with(settings: &QueueSettings) -> Box<ExtensionState> {
         let extensions = settings.extensions.clone().unwrap_or_default();
@@ -78,66 +65,142 @@ impl ExtensionState {
             filter,
             delete_when_empty: false,
             alternate: settings.alternate.as_deref().map(Arc::from),
-            fairshare: Fairshare::new(settings),
             owner: None,
             delete_at: Time(0),
             succession: Time(0),
             fullness: Fullness::default(),
-            bucket: Bucket::default(),
-            backlog: None,
             changes: None,
             origins: None,
             deduplication: None,
         })
     }
-
-    pub(crate) fn memory(&self) -> usize {
-        size_of::<ExtensionState>()
-            + self.origins.as_deref().map_or(0, Origins::memory)
-            + self.deduplication.as_deref().map_or(0, Deduplication::memory)
-    }
-
-    /// Forget what only a leader knows. Sequences from `next` on may be given again.
-    pub(crate) fn resign(&mut self, next: Sequence) {
-        self.origins.iter_mut().for_each(|origins| origins.resign());
-        self.deduplication.iter_mut().for_each(|state| state.resign());
-        self.owner = None;
-        self.delete_at = Time(0);
-        self.delete_when_empty = false;
-        self.succession = Time(0);
-        self.fullness = Fullness::default();
-        if let Some(backlog) = &mut self.backlog {
-            backlog.before = backlog.before.min(next);
-        }
-    }
-
-    /// Whether deliveries are not simply the next messages, unchanged.
-    pub(crate) fn is_selective(&self) -> bool {
-        self.settings.sequence_header.is_some()
-            || self.settings.trace_id.is_some()
-            || self.has_fairshare()
-            || self.settings.fair_key.is_some()
-    }
 }
 
-impl Queue {
+impl Extended {
+    pub(crate) fn new(settings: &QueueSettings) -> Extended {
+        let is_needed =
+            settings.extensions.is_some() || settings.alternate.is_some() || settings.single_active_consumer;
+        Extended(is_needed.then(|| ExtensionState::with(settings)))
+    }
+
+    pub(crate) fn memory(&self) -> usize {
+        self.0.as_ref().map_or(0, |it| {
+            size_of::<ExtensionState>()
+                + it.origins.as_deref().map_or(0, Origins::memory)
+                + it.deduplication.as_deref().map_or(0, Deduplication::memory)
+        })
+    }
+
+    /// Forgets what only a leader knows.
+    pub(crate) fn resign(&mut self) {
+        let Some(it) = &mut self.0 else { return };
+        it.origins.iter_mut().for_each(|origins| origins.resign());
+        it.deduplication.iter_mut().for_each(|state| state.resign());
+        (it.owner, it.delete_at, it.delete_when_empty, it.succession, it.fullness) = Default::default();
+    }
+
+    /// Whether the queue adds headers to its deliveries.
+    #[inline]
+    pub(crate) fn adds_headers(&self) -> bool {
+        self.extensions().is_some_and(|it| it.sequence_header.is_some() || it.trace_id.is_some())
+    }
+
     /// The extension state, which is created if the queue's settings have not needed it.
     pub(crate) fn extension_state(&mut self) -> &mut ExtensionState {
-        self.extended.get_or_insert_with(|| ExtensionState::with(&QueueSettings::default()))
+        self.0.get_or_insert_with(|| ExtensionState::with(&QueueSettings::default()))
     }
 
     #[inline]
     fn extensions(&self) -> Option<&Extensions> {
-        self.extended.as_ref().map(|extended| &*extended.settings)
+        self.0.as_ref().map(|extended| &*extended.settings)
     }
 
+    /// Whether a message comes from the connection whose messages the queue does not want.
+    fn is_local(&self, consumers: &Consumers, publisher: ConnectionId) -> bool {
+        self.extensions().is_some_and(|extensions| extensions.no_local)
+            && (self.0.as_ref().is_some_and(|extended| extended.owner == Some(publisher))
+                || consumers.exclusive() == Some(publisher))
+    }
+
+    /// The indices of the entries that the queue wants; `None` if it wants all.
+    pub(crate) fn wanted_entries(
+        &self,
+        consumers: &Consumers,
+        readers: &HeadReaders,
+        entries: &[NewEntry<'_>],
+    ) -> Option<Vec<usize>> {
+        let extensions = self.extensions()?;
+        let filter = self.0.as_ref().and_then(|extended| extended.filter.as_ref());
+        if !extensions.no_local && extensions.trace_exclude.is_empty() && filter.is_none() {
+            return None;
+        }
+        let unwanted = |entry: &NewEntry<'_>| {
+            self.is_local(consumers, entry.message.publisher)
+                || self.is_excluded(readers, &extensions.trace_exclude, &entry.message)
+                || filter.is_some_and(|filter| !self.passes(readers, filter, entry))
+        };
+        let first = entries.iter().position(unwanted)?;
+        Some((0..entries.len()).filter(|at| *at < first || !unwanted(&entries[*at])).collect())
+    }
+
+    /// Whether the queue's filter selects the message.
+    fn passes(&self, readers: &HeadReaders, filter: &Selector, entry: &NewEntry<'_>) -> bool {
+        let (message, readers, expires) = (entry.message, readers, entry.expires);
+        let properties = MessageProperties { message, readers, redelivered: false, expires };
+        let mut budget = FILTER_COMPARISONS;
+        filter.selects_within(&properties, &mut budget)
+    }
+
+    /// Whether the trace of the message has one of these names.
+    fn is_excluded(&self, readers: &HeadReaders, ways: &[String], message: &MessageView<'_>) -> bool {
+        !ways.is_empty()
+            && self
+                .trace(readers, message)
+                .is_some_and(|trace| ways.iter().any(|way| is_in_trace(&trace, way)))
+    }
+
+    /// The trace header of a message: the names of queues or brokers that it has passed.
+    fn trace(&self, readers: &HeadReaders, message: &MessageView<'_>) -> Option<String> {
+        let trace = readers.of(message.origin).header(message.head, TRACE_HEADER)?;
+        Some(String::from_utf8_lossy(trace.as_bytes()?).into_owned())
+    }
+
+    /// The message with the headers that the queue adds: its sequence number, and a trace that it was here.
+    /// `None` if the queue adds none.
+    pub(crate) fn with_queue_headers(
+        &self,
+        contents: &Contents,
+        readers: &HeadReaders,
+        entry_index: EntryIndex,
+    ) -> Option<Arc<Message>> {
+        let extensions = self.extensions().filter(|_| self.adds_headers())?;
+        let message = contents.message(entry_index)?;
+        let mut marked = None;
+        if let Some(header) = &extensions.sequence_header {
+            let number = HeaderValue::Number(contents.at(entry_index).sequence.0);
+            marked = Some(message.with_header(header, number));
+        }
+        if let Some(id) = &extensions.trace_id {
+            let trace = match self.trace(readers, &message).filter(|trace| !trace.is_empty()) {
+                Some(trace) if is_in_trace(&trace, id) => trace,
+                Some(trace) => format!("{trace},{id}"),
+                None => id.clone(),
+            };
+            let message = marked.as_ref().map_or(message, Message::view);
+            marked = Some(message.with_header(TRACE_HEADER, HeaderValue::Text(trace.into())));
+        }
+        marked
+    }
+}
+
+impl Queue {
     /// Note that a session of this connection owns the queue.
     ///
     /// # Errors
     /// [`QueueGone`] if the queue is deleted.
     pub fn own(&mut self, connection: ConnectionId) -> Result<(), QueueGone> {
         self.check_usable()?;
-        if let Some(extended) = &mut self.extended {
+        if let Some(extended) = &mut self.extended.0 {
             extended.owner = Some(connection);
         }
         Ok(())
@@ -153,7 +216,7 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
         self.check_usable()?;
-        if let Some(extended) = &mut self.extended {
+        if let Some(extended) = &mut self.extended.0 {
             extended.owner = None;
         }
         self.delete_if_unused(turn);
@@ -168,12 +231,12 @@ impl Queue {
         }
         if self.spares_messages() {
             let is_empty = self.state.contents.is_empty() && self.delayed().messages == 0;
-            self.extended.iter_mut().for_each(|extended| extended.delete_when_empty = true);
+            self.extended.0.iter_mut().for_each(|extended| extended.delete_when_empty = true);
             if !is_empty {
                 return;
             }
         }
-        match &mut self.extended {
+        match &mut self.extended.0 {
             Some(extended) if extended.settings.auto_delete_delay > 0 => {
                 extended.delete_at = turn.now.after_milliseconds(extended.settings.auto_delete_delay);
             }
@@ -184,13 +247,13 @@ impl Queue {
     /// Whether an auto-delete queue is deleted only when it is empty.
     #[must_use]
     pub fn spares_messages(&self) -> bool {
-        self.extensions().is_some_and(|extensions| extensions.spares_messages)
+        self.extended.extensions().is_some_and(|extensions| extensions.spares_messages)
     }
 
     /// Delete an unused queue that was to be deleted only when empty, if it is empty now.
     pub(crate) fn delete_if_empty<L, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         let waits = |extended: &ExtensionState| extended.delete_when_empty && extended.delete_at.0 == 0;
-        if self.extended.as_deref().is_some_and(waits)
+        if self.extended.0.as_deref().is_some_and(waits)
             && self.state.contents.is_empty()
             && self.delayed().messages == 0
             && self.check_usable().is_ok()
@@ -203,11 +266,11 @@ impl Queue {
     pub(crate) fn mark_used(&mut self, now: Time) {
         self.last_used = now;
         if self.consumers.len() > 0
-            && let Some(extended) = &mut self.extended
+            && let Some(extended) = &mut self.extended.0
         {
             extended.delete_when_empty = false;
         }
-        if let Some(extended) = &mut self.extended
+        if let Some(extended) = &mut self.extended.0
             && extended.delete_at.0 != 0
         {
             extended.delete_at = match self.consumers.len() {
@@ -219,101 +282,14 @@ impl Queue {
 
     /// When the auto-delete delay of an unused queue ends; `Time(0)` is never.
     pub(crate) fn delete_time(&self) -> Time {
-        let extended = self.extended.as_ref().filter(|_| !self.emptying);
+        let extended = self.extended.0.as_ref().filter(|_| !self.emptying);
         extended.map_or(Time(0), |extended| extended.delete_at)
-    }
-
-    /// Make sure that the queue asks only once to be deleted.
-    pub(crate) fn clear_delete_time(&mut self) {
-        if let Some(extended) = &mut self.extended {
-            extended.delete_at = Time(0);
-        }
     }
 
     /// Where rejected and displaced messages go, and all messages when the queue is deleted.
     #[must_use]
     pub fn alternate_exchange(&self) -> Option<&Arc<str>> {
-        self.extended.as_ref()?.alternate.as_ref()
-    }
-
-    /// Whether a message comes from the connection whose messages the queue does not want.
-    fn is_local(&self, publisher: ConnectionId) -> bool {
-        self.extensions().is_some_and(|extensions| extensions.no_local)
-            && (self.extended.as_ref().is_some_and(|extended| extended.owner == Some(publisher))
-                || self.consumers.exclusive() == Some(publisher))
-    }
-
-    /// The indices of the entries that the queue wants; `None` if it wants all.
-    pub(crate) fn wanted_entries(&self, entries: &[NewEntry<'_>]) -> Option<Vec<usize>> {
-        let extensions = self.extensions()?;
-        let filter = self.extended.as_ref().and_then(|extended| extended.filter.as_ref());
-        if !extensions.no_local && extensions.trace_exclude.is_empty() && filter.is_none() {
-            return None;
-        }
-        let unwanted = |entry: &NewEntry<'_>| {
-            self.is_local(entry.message.publisher)
-                || self.is_excluded(&extensions.trace_exclude, &entry.message)
-                || filter.is_some_and(|filter| !self.passes(filter, entry))
-        };
-        let first = entries.iter().position(unwanted)?;
-        Some((0..entries.len()).filter(|at| *at < first || !unwanted(&entries[*at])).collect())
-    }
-
-    /// Whether the queue's filter selects the message.
-    fn passes(&self, filter: &Selector, entry: &NewEntry<'_>) -> bool {
-        let (message, readers, expires) = (entry.message, &self.readers, entry.expires);
-        let properties = MessageProperties { message, readers, redelivered: false, expires };
-        let mut budget = FILTER_COMPARISONS;
-        filter.selects_within(&properties, &mut budget)
-    }
-
-    /// Whether the trace of the message has one of these names.
-    fn is_excluded(&self, ways: &[String], message: &MessageView<'_>) -> bool {
-        !ways.is_empty()
-            && self.trace(message).is_some_and(|trace| ways.iter().any(|way| is_in_trace(&trace, way)))
-    }
-
-    /// The trace header of a message: the names of queues or brokers that it has passed.
-    fn trace(&self, message: &MessageView<'_>) -> Option<String> {
-        let trace = self.readers.of(message.origin).header(message.head, TRACE_HEADER)?;
-        Some(String::from_utf8_lossy(trace.as_bytes()?).into_owned())
-    }
-
-    /// The message with the headers that the queue adds: its sequence number, and a trace that it was here.
-    /// `None` if the queue adds none.
-    pub(crate) fn with_queue_headers(&self, entry_index: EntryIndex) -> Option<Arc<Message>> {
-        let extensions = self.extensions()?;
-        if extensions.sequence_header.is_none() && extensions.trace_id.is_none() {
-            return None;
-        }
-        let message = self.state.contents.message(entry_index)?;
-        let mut marked = None;
-        if let Some(header) = &extensions.sequence_header {
-            let number = HeaderValue::Number(self.state.contents.at(entry_index).sequence.0);
-            marked = Some(message.with_header(header, number));
-        }
-        if let Some(id) = &extensions.trace_id {
-            let trace = match self.trace(&message).filter(|trace| !trace.is_empty()) {
-                Some(trace) if is_in_trace(&trace, id) => trace,
-                Some(trace) => format!("{trace},{id}"),
-                None => id.clone(),
-            };
-            let message = marked.as_ref().map_or(message, Message::view);
-            marked = Some(message.with_header(TRACE_HEADER, HeaderValue::Text(trace.into())));
-        }
-        marked
-    }
-
-    /// Bytes that a message counts in this queue.
-    #[must_use]
-    #[inline]
-    pub fn size_of(&self, message: &MessageView<'_>) -> u64 {
-        self.state.contents.size_of(message)
-    }
-
-    /// The group of messages that have no group header.
-    pub(crate) fn default_group(&self) -> Option<&str> {
-        self.extensions()?.default_group.as_deref()
+        self.extended.0.as_ref()?.alternate.as_ref()
     }
 }
 

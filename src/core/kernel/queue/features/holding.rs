@@ -35,16 +35,16 @@ impl Queue {
     /// The delayed exchange whose messages this queue holds.
     #[must_use]
     pub fn delayed_exchange(&self) -> Option<&Arc<str>> {
-        self.extended.as_ref()?.settings.delayed_exchange.as_ref()
+        self.extended.0.as_ref()?.settings.delayed_exchange.as_ref()
     }
 
     /// Sets the times of new entries in the queues that do not take them from the publisher.
     pub(crate) fn set_own_times(&self, entries: &mut [NewEntry<'_>], now: Time) {
-        if self.stream.is_some() {
+        if self.discipline.stream().is_some() {
             entries.iter_mut().for_each(|entry| (entry.expires, entry.due) = (now, Time(0)));
         } else if self.delayed_exchange().is_some() {
             for entry in entries {
-                let delay = delay_of(&entry.message, self.readers.of(entry.message.origin));
+                let delay = delay_of(&entry.message, self.settings.readers.of(entry.message.origin));
                 // The time to live begins when the message is routed.
                 (entry.expires, entry.due) =
                     (Time(0), entry.due.max(now.after_milliseconds(delay.unwrap_or(0))));
@@ -54,14 +54,17 @@ impl Queue {
 
     /// Sends the next due messages to the delayed exchange.
     pub(crate) fn release_due<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
-        if self.delayed_exchange().is_none() || self.deleting || self.hold(turn.now).is_some() {
+        if self.delayed_exchange().is_none()
+            || self.deleting
+            || self.gate.hold(&self.state, turn.now).is_some()
+        {
             return;
         }
         while self.state.contents.may_send_more(1)
             && let Some(entry_index) = self.state.contents.next_ready()
         {
             let Some(letter) = self.release_letter(entry_index, Vec::new(), turn.now) else {
-                return self.fetch_message(entry_index, turn.effects);
+                return self.state.contents.fetch_message(entry_index, turn.effects);
             };
             turn.effects.dead_letters.push(letter);
             self.state.contents.mark_leaving(entry_index);
@@ -76,11 +79,11 @@ impl Queue {
         now: Time,
     ) -> Option<DeadLetter> {
         let (exchange, message) = (self.delayed_exchange()?, self.state.contents.message(entry_index)?);
-        let reader = self.readers.of(message.origin);
+        let reader = self.settings.readers.of(message.origin);
         let time_to_live =
             reader.time_to_live(message.head).filter(|_| message.overlay.is_none_or(|it| !it.expiry_removed));
         Some(DeadLetter {
-            queue: self.id,
+            queue: self.state.id,
             sequence: Some(self.state.contents.at(entry_index).sequence),
             reason: DeathReason::Rejected,
             alternate: Some(Arc::clone(exchange)),

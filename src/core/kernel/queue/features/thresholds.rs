@@ -1,14 +1,14 @@
 //! Flow control and alerts: a queue that fills up stops its publishers, and notifies its listeners.
 //!
-//! Unsettled messages count too: see [`Queue::ready_and_unsettled`].
+//! Unsettled messages count too: see [`Contents::ready_and_unsettled`].
 
 use super::extensions::ExtensionState;
 use crate::command::NewEntry;
 use crate::effect::{Crossing, Effects, Flow};
 use crate::extensions::{Alerts, Hysteresis, Marks};
 use crate::ids::Time;
-use crate::queue::Queue;
-use crate::queue::entries::volume::Volume;
+use crate::queue::features::extensions::Extended;
+use crate::queue::{Contents, Queue, Volume};
 
 /// The state that was last told to publishers and listeners.
 #[derive(Debug, Default)]
@@ -68,12 +68,12 @@ fn is_beyond(figure: u64, down: Option<u64>) -> bool {
     down.is_some_and(|down| figure >= down.max(1))
 }
 
-impl Queue {
+impl Extended {
     /// Compare how full the queue is with its thresholds. Each step ends with this.
     #[inline(never)]
-    pub(crate) fn check_thresholds(&mut self, now: Time, effects: &mut Effects) {
-        let volume = self.ready_and_unsettled();
-        if let Some(extended) = self.extended.as_mut().filter(|_| !self.emptying) {
+    pub(crate) fn check_thresholds(&mut self, contents: &Contents, now: Time, effects: &mut Effects) {
+        let volume = contents.ready_and_unsettled();
+        if let Some(extended) = self.0.as_mut() {
             let ExtensionState { settings, fullness, .. } = &mut **extended;
             fullness.update_flow(volume, &settings.flow, effects);
             fullness.update_alerts(volume, &settings.alerts, now, effects);
@@ -82,9 +82,14 @@ impl Queue {
 
     /// Compares the messages that the log has just applied with the alert thresholds. A replicated queue gets them some
     /// time after their publish, so a consumer that subscribed later could take them before the end of the step.
-    pub(crate) fn check_alerts_before_dispatch(&mut self, now: Time, effects: &mut Effects) {
-        let volume = self.ready_and_unsettled();
-        if let Some(extended) = self.extended.as_mut().filter(|_| !self.emptying) {
+    pub(crate) fn check_alerts_before_dispatch(
+        &mut self,
+        contents: &Contents,
+        now: Time,
+        effects: &mut Effects,
+    ) {
+        let volume = contents.ready_and_unsettled();
+        if let Some(extended) = self.0.as_mut() {
             let ExtensionState { settings, fullness, .. } = &mut **extended;
             fullness.update_alerts(volume, &settings.alerts, now, effects);
         }
@@ -92,33 +97,34 @@ impl Queue {
 
     /// How many of the published entries, from the first on, were let in before publishers had to wait.
     /// `None` if publishers need not wait.
-    pub(crate) fn first_withheld(&self, entries: &[NewEntry<'_>], before: bool) -> Option<usize> {
-        let extended = self.extended.as_ref().filter(|extended| extended.fullness.stopped)?;
+    pub(crate) fn first_withheld(
+        &self,
+        contents: &Contents,
+        entries: &[NewEntry<'_>],
+        before: bool,
+    ) -> Option<usize> {
+        let extended = self.0.as_ref().filter(|extended| extended.fullness.stopped)?;
         if before {
             return Some(0);
         }
         let Hysteresis { messages, bytes } = extended.settings.flow;
         let most = (messages.map_or(u64::MAX, |it| it.up), bytes.map_or(u64::MAX, |it| it.up));
-        let mut volume = self.ready_and_unsettled();
+        let mut volume = contents.ready_and_unsettled();
         let mut free = entries.len();
         while free > 0 && (volume.messages > most.0 || volume.bytes > most.1) {
             free -= 1;
             volume.messages = volume.messages.saturating_sub(1);
-            volume.bytes = volume.bytes.saturating_sub(self.size_of(&entries[free].message));
+            volume.bytes = volume.bytes.saturating_sub(contents.size_of(&entries[free].message));
         }
         Some(free)
     }
+}
 
-    /// All messages that are ready or held by consumers.
-    pub(crate) fn ready_and_unsettled(&self) -> Volume {
-        let contents = &self.state.contents;
-        contents.ready + contents.unsettled
-    }
-
+impl Queue {
     /// Whether publishers have to wait.
     #[must_use]
     pub fn is_stopped(&self) -> bool {
         self.check_usable().is_ok()
-            && self.extended.as_ref().is_some_and(|extended| extended.fullness.stopped)
+            && self.extended.0.as_ref().is_some_and(|extended| extended.fullness.stopped)
     }
 }

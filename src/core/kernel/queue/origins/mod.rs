@@ -96,11 +96,11 @@ impl Origins {
 impl Queue {
     #[inline]
     pub(crate) fn origins(&self) -> Option<&Origins> {
-        self.extended.as_ref()?.origins.as_deref()
+        self.extended.0.as_ref()?.origins.as_deref()
     }
 
     fn origins_mut(&mut self) -> &mut Origins {
-        self.extension_state().origins.get_or_insert_default()
+        self.extended.extension_state().origins.get_or_insert_default()
     }
 
     /// The change that gives another queue the applied origin state of this one. It must follow that queue's entries.

@@ -5,11 +5,20 @@ use crate::command::CommandLog;
 use crate::ids::Sequence;
 use crate::message::Message;
 use crate::queue::entries::contents::EntryIndex;
-use crate::queue::{Queue, QueueGone, Turn};
+use crate::queue::{Queue, QueueGone, State, Turn};
 use std::sync::Arc;
 
 /// The most spans that a queue keeps. Each restart can add one. The entries of a dropped span get no ids.
 const MAX_SPANS: usize = 64;
+
+impl State {
+    /// No lower sequence can be delivered. A delayed entry does not count, because it gets a new one when it is due.
+    fn lowest_sequence(&self) -> Sequence {
+        let contents = &self.contents;
+        let in_memory = contents.first_from(Sequence(0)).map_or(self.next, |(sequence, _)| sequence);
+        contents.stored_pages.front().map_or(in_memory, |page| page.first.min(in_memory))
+    }
+}
 
 impl Queue {
     /// Gives `unused` to the present and future entries that have no generation. Call this before a consumer with
@@ -23,7 +32,7 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
         self.check_usable()?;
-        let lowest = self.lowest_sequence();
+        let lowest = self.state.lowest_sequence();
         let spans = &mut self.lead_origins(turn).spans;
         match spans.last_mut() {
             Some((_, generation)) => _ = generation.get_or_insert(unused),
@@ -36,16 +45,9 @@ impl Queue {
         Ok(())
     }
 
-    /// No lower sequence can be delivered. A delayed entry does not count, because it gets a new one when it is due.
-    fn lowest_sequence(&self) -> Sequence {
-        let contents = &self.state.contents;
-        let in_memory = contents.first_from(Sequence(0)).map_or(self.state.next, |(sequence, _)| sequence);
-        contents.stored_pages.front().map_or(in_memory, |page| page.first.min(in_memory))
-    }
-
     /// Raises the floor over the entries whose removal has become durable.
     pub(crate) fn raise_floor(&mut self, log: &impl CommandLog) {
-        let (lowest, unsynced) = (self.lowest_sequence(), log.unsynced());
+        let (lowest, unsynced) = (self.state.lowest_sequence(), log.unsynced());
         if let Some(leading) =
             self.origins_mut().leading.as_mut().filter(|it| it.next_floor.1 <= unsynced.start)
         {
@@ -53,9 +55,10 @@ impl Queue {
         }
     }
 
-    /// Like [`Queue::with_queue_headers`], and with the entry's origin id in the overlay.
+    /// Like [`Extended::with_queue_headers`], and with the entry's origin id in the overlay.
     pub(crate) fn with_origin_id(&self, entry_index: EntryIndex) -> Option<Arc<Message>> {
-        let marked = self.with_queue_headers(entry_index);
+        let marked =
+            self.extended.with_queue_headers(&self.state.contents, &self.settings.readers, entry_index);
         let Some(id) = self.origin_id(self.state.contents.at(entry_index).sequence) else { return marked };
         let mut message = marked.or_else(|| Some(self.state.contents.message(entry_index)?.to_shared()))?;
         Arc::make_mut(&mut message).overlay.get_or_insert_default().origin_id = Some(id);

@@ -1,12 +1,12 @@
 //! Consumers attach and get credit; the queue is purged, configured or deleted.
 
-use crate::command::{Command, CommandLog, DropReason, SequenceRange, push_sequence};
+use crate::command::{Command, CommandLog, DropReason, SequenceRange, count_of, push_sequence};
 use crate::ids::{ConnectionId, Sequence, SessionId};
-use crate::queue::dispatch::consumers::NewConsumer;
-use crate::queue::dispatch::delivery_batch::Slot;
-use crate::queue::features::last_value::KeyRange;
+use crate::queue::consumers::NewConsumer;
+use crate::queue::consumers::selecting::KeyRange;
+use crate::queue::entries::contents::EntryIndex;
 use crate::queue::{
-    Attachment, DiscardReason, Queue, QueueError, QueueGone, STEP_LIMIT, SharedWindows, Turn,
+    Attachment, DiscardReason, Queue, QueueError, QueueGone, STEP_LIMIT, SharedWindows, Slot, Turn,
 };
 use crate::refusal::{Refusal, Resource};
 use crate::settings::Limits;
@@ -29,16 +29,9 @@ impl Queue {
         if (!observer && self.consumers.refuses(settings.exclusive))
             || (settings.exclusive && self.settings.single_active)
         {
-            return Err(Refusal::InExclusiveUse(self.name.to_string()).into());
+            return Err(Refusal::InExclusiveUse(self.settings.name.to_string()).into());
         }
-        if self.is_fair() && settings.selector.is_some() && !settings.browse {
-            return Err(Refusal::Forbidden(format!(
-                "a consumer with a selector on the fair queue '{}'",
-                self.name
-            ))
-            .into());
-        }
-        let reader = self.reader_options(settings)?;
+        let reader = self.discipline.check_consumer(&self.settings.name, settings)?;
         let slot = self.consumers.insert(&NewConsumer {
             connection: attachment.connection,
             session: attachment.session,
@@ -62,16 +55,16 @@ impl Queue {
             }
             self.choose_active(turn.now);
         }
-        if self.keeps_routing_keys()
+        if self.discipline.keeps_routing_keys()
             && let Some(consumer) = self.consumers.get_mut(slot)
         {
             consumer.key_range = KeyRange::of(&settings.arguments);
         }
-        if let Some(options) = reader {
-            self.add_reader(slot, options, turn.now);
+        if let Some((stream, options)) = self.discipline.stream_mut().zip(reader) {
+            stream.add_reader(&self.state, &mut self.consumers, slot, options, turn.now);
         }
         self.consumers.join_ring(slot.index);
-        self.retry_parked = true;
+        self.consumers.retry_parked = true;
         if !observer {
             self.mark_used(turn.now);
         }
@@ -117,7 +110,7 @@ impl Queue {
         }
         consumer.outbox_room = consumer.outbox_room.saturating_add(i64::try_from(bytes).unwrap_or(i64::MAX));
         self.consumers.join_ring(slot.index);
-        self.retry_parked = true;
+        self.consumers.retry_parked = true;
         self.dispatch(turn);
         self.finish(turn);
         Ok(())
@@ -138,7 +131,7 @@ impl Queue {
             consumer.shared_window = shared && consumer.acknowledge;
             consumer.waiting = false;
             self.consumers.join_ring(slot.index);
-            self.retry_parked = true;
+            self.consumers.retry_parked = true;
             self.dispatch(turn);
         }
         self.finish(turn);
@@ -170,7 +163,7 @@ impl Queue {
                 self.consumers.join_ring(slot.index);
             }
         }
-        self.retry_parked = true;
+        self.consumers.retry_parked = true;
         self.dispatch(turn);
         self.finish(turn);
         Ok(())
@@ -187,11 +180,11 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<u64, QueueGone> {
         self.check_usable()?;
-        let mut ids = self.take_kept_letters();
-        let mut purged = crate::command::count_of(&ids);
+        let mut ids = self.kept_letters.take_kept_letters();
+        let mut purged = count_of(&ids);
         for level_index in 0..self.state.contents.levels.len() {
             while let Some(place) = self.state.contents.levels[level_index].next_ready() {
-                let entry_index = crate::queue::entries::contents::EntryIndex { level_index, place };
+                let entry_index = EntryIndex { level_index, place };
                 let sequence = self.state.contents.at(entry_index).sequence;
                 if sequence >= before {
                     break;
@@ -200,14 +193,15 @@ impl Queue {
                     turn.effects.more = true;
                     break;
                 }
-                purged += u64::from(!self.page_is_purged(sequence));
+                purged += u64::from(!self.state.page_is_purged(sequence));
                 push_sequence(&mut ids, sequence);
                 self.state.contents.mark_leaving(entry_index);
             }
         }
-        for stored_page in self.stored_pages().filter(|stored_page| stored_page.last < before) {
+        for stored_page in self.state.contents.stored_pages().filter(|stored_page| stored_page.last < before)
+        {
             ids.push(SequenceRange { first: stored_page.first, last: stored_page.last });
-            if !self.page_is_purged(stored_page.last) {
+            if !self.state.page_is_purged(stored_page.last) {
                 purged += stored_page.messages;
             }
         }
@@ -234,14 +228,14 @@ impl Queue {
     ) -> Result<u64, QueueError> {
         self.check_usable()?;
         if if_unused && self.consumers.len() > 0 {
-            return Err(Refusal::InUse(Resource::Queue, self.name.to_string()).into());
+            return Err(Refusal::InUse(Resource::Queue, self.settings.name.to_string()).into());
         }
-        let messages = self.state.contents.ready.messages + (self.proposed.0 - self.state.next.0);
-        if if_empty && messages + self.delayed().messages + self.proposed_delayed() > 0 {
-            return Err(Refusal::NotEmpty(self.name.to_string()).into());
+        let messages = self.state.contents.ready.messages + (self.state.proposed.0 - self.state.next.0);
+        if if_empty && messages + self.delayed().messages + self.state.proposed_delayed() > 0 {
+            return Err(Refusal::NotEmpty(self.settings.name.to_string()).into());
         }
-        self.cancel_all(turn);
-        if self.holds_anything() && self.alternate_exchange().is_some() {
+        self.consumers.cancel_all(turn);
+        if self.state.holds_anything() && self.alternate_exchange().is_some() {
             self.begin_emptying(turn);
             self.finish(turn);
         } else {
@@ -262,7 +256,7 @@ impl Queue {
     ) -> Result<u64, QueueGone> {
         self.check_exists()?;
         let messages = self.state.contents.ready.messages;
-        self.cancel_all(turn);
+        self.consumers.cancel_all(turn);
         self.delete_with_messages(turn);
         turn.effects.deadline = None;
         Ok(messages)
@@ -271,28 +265,12 @@ impl Queue {
     /// Messages that are on their way to another queue are not discarded here, because they may still arrive.
     fn delete_with_messages<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         let delayed = self.state.contents.schedule.as_mut().map_or(0, |schedule| schedule.reserve_all());
-        let kept = crate::command::count_of(&self.take_kept_letters());
+        let kept = count_of(&self.kept_letters.take_kept_letters());
         let unread = self.pending.take_unread().len() as u64;
         turn.effects
-            .discard(DiscardReason::QueueDeleted, self.undecided_messages() + delayed + kept + unread);
+            .discard(DiscardReason::QueueDeleted, self.state.undecided_messages() + delayed + kept + unread);
         self.deleting = true;
         self.commit(&Command::Delete, turn);
-    }
-
-    fn cancel_all<L, W>(&mut self, turn: &mut Turn<'_, L, W>) {
-        self.consumers.iter().for_each(|(slot, _)| self.cancel_consumer(slot, turn));
-        self.consumers = crate::queue::Consumers::default();
-    }
-
-    /// Tells a consumer that it is cancelled, and ends its drain. The caller detaches it.
-    pub(crate) fn cancel_consumer<L, W>(&self, slot: Slot, turn: &mut Turn<'_, L, W>) {
-        let Some(consumer) = self.consumers.get(slot) else { return };
-        turn.effects.cancelled.push(consumer.attached(slot));
-        if consumer.flushing && consumer.limit.is_set() {
-            turn.effects.drained.push(consumer.attached(slot));
-        } else if consumer.flushing {
-            turn.effects.flushed.push(consumer.attached(slot));
-        }
     }
 
     /// Put other limits into force, because a policy has changed or the queue is paused or resumed.
@@ -305,13 +283,13 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
         self.check_usable()?;
-        if self.proposed_limits() != limits {
-            if self.proposed_limits().message_ttl != limits.message_ttl {
-                self.begin_time_to_live(limits.message_ttl, turn.now);
+        if self.state.proposed_limits() != limits {
+            if self.state.proposed_limits().message_ttl != limits.message_ttl {
+                self.state.begin_time_to_live(limits.message_ttl, turn.now);
             }
-            let (earlier, deduplicated) = (self.delivery_limits().copied(), self.deduplicates());
+            let (earlier, deduplicated) = (self.state.delivery_limits().copied(), self.deduplicates());
             self.commit(&Command::Configure { limits }, turn);
-            self.fit_bucket(earlier, turn.now);
+            self.gate.fit_bucket(&self.state, earlier, turn.now);
             if deduplicated && !self.deduplicates() {
                 self.clear_ids(turn);
             }

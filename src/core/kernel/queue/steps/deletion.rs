@@ -38,14 +38,13 @@ impl Queue {
     /// Make everything ready again that consumers held. The queue has no users from now on.
     pub(crate) fn begin_emptying<L, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         self.emptying = true;
-        self.groups = None;
-        let keys = self.keys.take();
+        let keys = self.discipline.drop_indexes();
         let contents = &self.state.contents;
         let most = usize::try_from(contents.unsettled.messages).unwrap_or(usize::MAX);
         let entries =
             contents.levels.iter().flat_map(PriorityLevel::iter).filter(|entry| entry.has(ACQUIRED));
         // Entries that a prepared transaction will settle wait for its end.
-        let reserved = |sequence: &Sequence| self.will_accept(*sequence);
+        let reserved = |sequence: &Sequence| self.state.will_accept(*sequence);
         let held: Vec<Sequence> =
             entries.map(|entry| entry.sequence).take(most).filter(|sequence| !reserved(sequence)).collect();
         let contents = &mut self.state.contents;
@@ -68,12 +67,12 @@ impl Queue {
         while self.state.contents.may_send_more(1) {
             let Some(entry_index) = self.state.contents.next_ready() else { break };
             let entry = self.state.contents.at(entry_index);
-            if entry.expired_before(self.expiry_check(turn.now)) {
+            if entry.expired_before(self.state.expiry_check(turn.now)) {
                 if !self.expire(entry_index, turn) {
                     break;
                 }
             } else if matches!(entry.location, MessageLocation::Stored) {
-                self.fetch_message(entry_index, turn.effects);
+                self.state.contents.fetch_message(entry_index, turn.effects);
                 break;
             } else {
                 self.dead_letter_to(entry_index, DeathReason::Rejected, Some(Arc::clone(&alternate)), turn);
@@ -83,7 +82,7 @@ impl Queue {
         self.flush_drops(turn);
         // If all entries of a step had expired, no departure will cause the next step.
         turn.effects.more |= was_full && self.state.contents.may_send_more(1);
-        if !self.holds_anything() {
+        if !self.state.holds_anything() {
             self.deleting = true;
             self.commit(&Command::Delete, turn);
             turn.effects.emptied = true;

@@ -5,8 +5,7 @@
 
 use crate::command::CommandLog;
 use crate::ids::Time;
-use crate::queue::dispatch::delivery_batch::Slot;
-use crate::queue::{Delivered, Queue, QueueGone, SharedWindows, Turn};
+use crate::queue::{Delivered, Queue, QueueGone, SharedWindows, Slot, Turn};
 use crate::session::Outcome;
 
 /// How long the next single active consumer waits for what a cancelled one still holds, in milliseconds. Many
@@ -49,7 +48,7 @@ impl Queue {
     pub(crate) fn begin_succession(&mut self, slot: Slot, now: Time) {
         let was_active = self.settings.single_active && self.is_active(slot);
         let left = self.unsettled().messages;
-        if let Some(extended) = self.extended.as_mut().filter(|_| was_active && left > 0) {
+        if let Some(extended) = self.extended.0.as_mut().filter(|_| was_active && left > 0) {
             extended.succession = now.after_milliseconds(SUCCESSION);
         }
     }
@@ -57,7 +56,7 @@ impl Queue {
     /// Choose the next single active consumer, if the queue waits for that.
     #[inline]
     pub(crate) fn continue_succession(&mut self, now: Time) {
-        if self.extended.as_ref().is_some_and(|extended| extended.succession.0 != 0) {
+        if self.extended.0.as_ref().is_some_and(|extended| extended.succession.0 != 0) {
             self.choose_active(now);
         }
     }
@@ -66,24 +65,26 @@ impl Queue {
     /// come back.
     pub(crate) fn choose_active(&mut self, now: Time) {
         let waits = self.unsettled().messages > 0;
-        let Some(extended) = self.extended.as_mut().filter(|_| self.settings.single_active) else { return };
+        let Some(extended) = self.extended.0.as_mut().filter(|_| self.settings.single_active) else { return };
         if waits && now < extended.succession {
             return;
         }
         extended.succession = Time(0);
-        self.retry_parked |= self.consumers.choose_active().is_some();
+        self.consumers.retry_parked |= self.consumers.choose_active().is_some();
     }
 
     pub(crate) fn remove_consumers<L: CommandLog, W>(&mut self, slots: &[Slot], turn: &mut Turn<'_, L, W>) {
         for slot in slots {
             let Some(gone) = self.consumers.remove(*slot) else { continue };
-            self.remove_reader(*slot, !gone.suspended, turn);
+            if let Some(stream) = self.discipline.stream_mut() {
+                stream.remove_reader(&mut self.state, &mut self.consumers, *slot, !gone.suspended, turn);
+            }
             if gone.observer {
                 continue;
             }
             if gone.no_local || (gone.is_selecting() && self.consumers.selecting == 0) {
                 // Perhaps every consumer takes any message now.
-                self.wake_all();
+                self.discipline.wake_all(&mut self.state.contents);
             }
             self.last_used = turn.now;
             self.delete_if_unused(turn);
@@ -93,7 +94,7 @@ impl Queue {
     /// Serve the remaining consumers after others have left.
     pub(crate) fn serve_remaining<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
         self.choose_active(turn.now);
-        self.retry_parked = true;
+        self.consumers.retry_parked = true;
         self.dispatch(turn);
         self.finish(turn);
     }

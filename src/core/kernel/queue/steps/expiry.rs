@@ -3,12 +3,19 @@
 //! As in RabbitMQ, only the first message of each priority level is checked. A message that has expired behind one
 //! that lives longer is dropped when it becomes the first, and is never delivered.
 
-use crate::command::{CommandLog, push_sequence};
-use crate::ids::Time;
+use crate::command::{Command, CommandLog, DropReason, SequenceRange, push_sequence};
+use crate::ids::{Sequence, Time};
 use crate::message::DeathReason;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::MessageLocation;
-use crate::queue::{Queue, QueueGone, STEP_LIMIT, SharedWindows, Turn};
+use crate::queue::{DiscardReason, Queue, QueueGone, STEP_LIMIT, SharedWindows, State, Turn};
+
+impl State {
+    /// Whether expired entries can leave now. They wait if too many dead letters are leaving.
+    pub(crate) fn may_expire(&self, steps: u64) -> bool {
+        self.limits.dead_letter_exchange.is_none() || self.contents.may_send_more(steps)
+    }
+}
 
 impl Queue {
     /// Continue work that had to wait for a time, or that earlier steps had to leave. The owner of the log
@@ -21,13 +28,15 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
-        let offer_at = std::mem::replace(&mut self.offer_at, Time(0));
-        if self.paused {
+        let offer_at = std::mem::replace(&mut self.state.offer_at, Time(0));
+        if self.frozen {
             return Ok(());
         }
-        self.check_alerts_before_dispatch(turn.now, turn.effects);
-        if self.keys.as_ref().is_some_and(|keys| keys.is_postponed) {
-            self.drop_replaced(turn);
+        if !self.emptying {
+            self.extended.check_alerts_before_dispatch(&self.state.contents, turn.now, turn.effects);
+        }
+        if let Some(keys) = self.discipline.keys_mut().filter(|keys| keys.is_postponed) {
+            keys.drop_replaced(&mut self.state.contents, self.frozen, &mut turn.effects.scratch.replaced);
         }
         if offer_at.0 != 0 {
             // A time to live of 0 means "deliver now or drop", so the wait for the log must not count.
@@ -49,13 +58,11 @@ impl Queue {
         }
         if self.delete_time().0 != 0 && self.delete_time() <= turn.now {
             turn.effects.delete_me = true;
-            self.clear_delete_time();
+            // The queue asks only once.
+            self.extended.extension_state().delete_at = Time(0);
         }
         self.continue_succession(turn.now);
-        if let Some(extended) = &mut self.extended {
-            // The dispatch sets it again if the rate still holds a message back.
-            extended.bucket.continue_at = Time(0);
-        }
+        self.gate.clear_deadline();
         self.dispatch(turn);
         self.finish(turn);
         Ok(())
@@ -81,7 +88,7 @@ impl Queue {
 
     /// Drop or dead-letter the first entries of each level that have expired.
     pub(crate) fn expire_heads<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
-        let expiry = self.expiry_check(turn.now);
+        let expiry = self.state.expiry_check(turn.now);
         if self.state.contents.expiring == 0 && expiry.expired_below.0 == 0 {
             return;
         }
@@ -96,7 +103,7 @@ impl Queue {
                     break;
                 }
                 if swept == STEP_LIMIT {
-                    turn.effects.more |= self.may_expire(1);
+                    turn.effects.more |= self.state.may_expire(1);
                     return;
                 }
                 swept += 1;
@@ -106,11 +113,6 @@ impl Queue {
             }
             level_index += 1;
         }
-    }
-
-    /// Whether expired entries can leave now. They wait if too many dead letters are leaving.
-    pub(crate) fn may_expire(&self, steps: u64) -> bool {
-        self.state.limits.dead_letter_exchange.is_none() || self.state.contents.may_send_more(steps)
     }
 
     /// Expire a ready entry. False if it has to wait for its message, for memory, or for other dead letters to leave.
@@ -123,7 +125,7 @@ impl Queue {
         // A dead letter is a copy, also of a message that many queues share. Reading a message reserves its bytes.
         let is_letter = self.state.limits.dead_letter_exchange.is_some();
         let is_copied = is_letter && !matches!(entry.location, MessageLocation::Stored);
-        self.may_expire(1)
+        self.state.may_expire(1)
             && (!is_letter || turn.effects.allowance.admits_letter())
             && (!is_copied || turn.effects.allowance.reserve(entry.size))
             && self.expire_at_once(entry_index, turn)
@@ -138,7 +140,7 @@ impl Queue {
     ) -> bool {
         if self.state.limits.dead_letter_exchange.is_some() {
             if matches!(self.state.contents.at(entry_index).location, MessageLocation::Stored) {
-                self.fetch_message(entry_index, turn.effects);
+                self.state.contents.fetch_message(entry_index, turn.effects);
                 return false;
             }
             self.dead_letter(entry_index, DeathReason::Expired, turn);
@@ -148,5 +150,34 @@ impl Queue {
         }
         self.counters.expired += 1;
         true
+    }
+
+    /// Drop stored pages that have expired without reading them, because nobody needs their messages.
+    pub(crate) fn drop_expired_pages<L: CommandLog, W>(
+        &mut self,
+        before: Sequence,
+        turn: &mut Turn<'_, L, W>,
+    ) {
+        let expired = self
+            .state
+            .contents
+            .stored_pages()
+            .take_while(|stored_page| stored_page.last < before)
+            .filter(|stored_page| !self.state.page_is_purged(stored_page.last))
+            .take(STEP_LIMIT);
+        let (mut range, mut count, mut messages) = (None, 0, 0);
+        for stored_page in expired {
+            // There are no entries between two stored pages, so one range covers them.
+            let first = range.map_or(stored_page.first, |range: SequenceRange| range.first);
+            range = Some(SequenceRange { first, last: stored_page.last });
+            count += 1;
+            messages += stored_page.messages;
+        }
+        if let Some(range) = range {
+            turn.effects.more |= count == STEP_LIMIT;
+            self.counters.expired += messages;
+            turn.effects.discard(DiscardReason::Expired, messages);
+            self.commit(&Command::Drop { ids: &[range], reason: DropReason::Expired }, turn);
+        }
     }
 }

@@ -2,8 +2,7 @@
 
 use crate::command::{Command, CommandLog, DropReason, count_of, sequences_of};
 use crate::ids::Time;
-use crate::queue::entries::entry::FETCHING;
-use crate::queue::state::earlier;
+use crate::queue::entries::entry::{FETCHING, earlier};
 use crate::queue::{DiscardReason, Queue, Turn};
 
 /// How long an empty queue keeps its memory, in milliseconds.
@@ -17,14 +16,16 @@ impl Queue {
     /// End a step: drop what has expired or is over the limits, record what was decided, and set the next
     /// deadline.
     pub(crate) fn finish<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
-        self.drop_replaced(turn);
+        if let Some(keys) = self.discipline.keys_mut() {
+            keys.drop_replaced(&mut self.state.contents, self.frozen, &mut turn.effects.scratch.replaced);
+        }
         if self.pending.has_unread() {
             self.continue_unread_settlements(turn);
         }
-        if self.paused {
+        if self.frozen {
             return self.flush_drops(turn);
         }
-        if self.stream.is_some() {
+        if self.discipline.stream().is_some() {
             return self.finish_stream(turn);
         }
         self.expire_heads(turn);
@@ -36,14 +37,15 @@ impl Queue {
         if self.emptying && !self.deleting {
             self.continue_emptying(turn);
         }
-        if self.extended.is_some() {
+        if self.extended.0.is_some() {
             self.release_due(turn);
         }
         if self.state.contents.split {
-            self.fetch_page(turn.effects);
+            let has_consumers = self.consumers.len() > 0;
+            self.paging().fetch_page(has_consumers, turn.effects);
         }
         if self.state.contents.is_empty()
-            && let Some(groups) = &mut self.groups
+            && let Some(groups) = self.discipline.groups_mut()
         {
             groups.forget_parked();
         }
@@ -53,22 +55,23 @@ impl Queue {
         {
             self.trim_at = turn.now.after_milliseconds(TRIM_AFTER);
         }
-        turn.effects.deadline = self.deadline().into_iter().chain(self.backlog_deadline(turn.now)).min();
+        turn.effects.deadline =
+            self.deadline().into_iter().chain(self.state.backlog_deadline(turn.now)).min();
         if turn.effects.allowance.lacks_bytes && turn.effects.deadline.is_some_and(|due| due <= turn.now) {
             turn.effects.deadline = Some(turn.now.after_milliseconds(OVERDUE_RETRY));
         }
-        if self.extended.is_some() {
+        if self.extended.0.is_some() && !self.emptying {
             self.delete_if_empty(turn);
-            self.check_thresholds(turn.now, turn.effects);
+            self.extended.check_thresholds(&self.state.contents, turn.now, turn.effects);
         }
     }
 
     /// When [`Queue::tick`] must be called next.
     #[must_use]
     pub fn deadline(&mut self) -> Option<Time> {
-        let mut next = self.trim_at;
+        let mut next = earlier(self.trim_at, self.gate.deadline());
         // If too many dead letters are leaving, the next departure continues the expiry.
-        if self.state.contents.expiring > 0 && self.may_expire(1) && self.stream.is_none() {
+        if self.state.contents.expiring > 0 && self.state.may_expire(1) && self.discipline.expires_entries() {
             let heads = self.state.contents.head_levels();
             for level in self.state.contents.levels.iter_mut().take(heads) {
                 // If the message is being fetched, its arrival continues the expiry.
@@ -79,18 +82,18 @@ impl Queue {
                 }
             }
         }
-        if let Some(due) = self.activation_deadline() {
+        if let Some(due) = self.state.contents.activation_deadline() {
             next = earlier(next, due);
         }
-        if let Some(kept) = &self.kept_letters {
+        if let Some(kept) = &self.kept_letters.0 {
             next = earlier(next, kept.retry_at);
         }
         if let Some(end) = self.idle_end() {
             next = earlier(next, end);
         }
-        if let Some(extended) = &self.extended {
+        if let Some(extended) = &self.extended.0 {
             next = earlier(earlier(next, extended.succession), self.delete_time());
-            next = earlier(next, extended.bucket.continue_at);
+
             next = earlier(next, self.ids_expire_at().unwrap_or_default());
         }
         (next.0 != 0).then_some(next)
@@ -116,7 +119,7 @@ impl Queue {
                 if reason == DropReason::Replaced {
                     self.seldom_counters.get_or_insert_default().replaced += count_of(&ids);
                 }
-                let new = sequences_of(&ids).filter(|sequence| !self.page_is_purged(*sequence));
+                let new = sequences_of(&ids).filter(|sequence| !self.state.page_is_purged(*sequence));
                 turn.effects.discard(discard, new.count() as u64);
                 self.commit(&Command::Drop { ids: &ids, reason }, turn);
             }

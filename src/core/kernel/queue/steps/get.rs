@@ -2,11 +2,11 @@
 
 use crate::command::{CommandLog, push_sequence};
 use crate::ids::{Sequence, SessionId};
-use crate::queue::dispatch::delivery_batch::{DeliveryProperties, Run};
+use crate::queue::delivery_batch::DeliveryProperties;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::{MessageLocation, REDELIVERED};
 use crate::queue::entries::message_memory::shared_size;
-use crate::queue::{BROWSED, Got, Queue, QueueGone, STEP_LIMIT, SharedWindows, Turn};
+use crate::queue::{BROWSED, Got, Queue, QueueGone, Run, STEP_LIMIT, SharedWindows, Turn};
 use std::sync::Arc;
 
 /// Expired messages must leave before a Get can have the message behind them. If the dead letters of this
@@ -34,17 +34,17 @@ impl Queue {
 
     /// The entry that a Get will have, or the answer if there is none.
     fn next_to_get<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) -> Result<EntryIndex, Got> {
-        let expiry = self.expiry_check(turn.now);
+        let expiry = self.state.expiry_check(turn.now);
         let mut expired = 0;
         loop {
-            let Some(entry_index) = self.next_in_turn() else {
-                return Err(if self.next_page().is_some() { Got::Waiting } else { Got::Empty });
+            let Some(entry_index) = self.discipline.next_for_get(&mut self.state) else {
+                return Err(if self.state.next_page().is_some() { Got::Waiting } else { Got::Empty });
             };
             let entry = self.state.contents.at(entry_index);
             if !entry.expired_at(expiry) {
                 return Ok(entry_index);
             }
-            if !self.may_expire(STEPS_ON_THE_WAY) {
+            if !self.state.may_expire(STEPS_ON_THE_WAY) {
                 return Err(Got::Empty);
             }
             expired += 1;
@@ -63,7 +63,7 @@ impl Queue {
     ) -> Got {
         let browse = self.settings.browse_only;
         let is_at_limit = acknowledge && turn.effects.allowance.deliveries(self.unsettled().messages) == 0;
-        if !browse && (is_at_limit || self.hold(turn.now).is_some()) {
+        if !browse && (is_at_limit || self.gate.hold(&self.state, turn.now).is_some()) {
             return Got::Empty;
         }
         let entry_index = match self.next_to_get(turn) {
@@ -78,14 +78,14 @@ impl Queue {
             redelivered: entry.has(REDELIVERED),
         };
         if matches!(entry.location, MessageLocation::Stored) {
-            self.fetch_next(entry_index, turn.effects);
+            self.discipline.fetch_next(&mut self.state, entry_index, turn.effects);
             return Got::Waiting;
         }
         if !turn.effects.allowance.reserve(entry.size) {
             return Got::Waiting;
         }
         turn.effects.got.begin(Run {
-            queue: self.id,
+            queue: self.state.id,
             slot: None,
             session,
             consumer: None,
@@ -96,7 +96,10 @@ impl Queue {
             cost: 0,
         });
         let level = self.state.contents.levels[entry_index.level_index].number;
-        match (self.with_queue_headers(entry_index), &entry.location) {
+        match (
+            self.extended.with_queue_headers(&self.state.contents, &self.settings.readers, entry_index),
+            &entry.location,
+        ) {
             (Some(message), _) => {
                 let size = shared_size(&message);
                 turn.effects.got.push_shared(properties, message, size);
@@ -110,7 +113,7 @@ impl Queue {
             (None, MessageLocation::Stored | MessageLocation::Removed) => {}
         }
         turn.effects.got.expires(entry.expires);
-        self.served_level(level);
+        self.discipline.served_level(level);
         self.counters.redelivered += u64::from(properties.redelivered);
         let counters = &mut self.counters;
         *if acknowledge { &mut counters.got } else { &mut counters.got_no_ack } += 1;
@@ -120,7 +123,7 @@ impl Queue {
             counters.browsed_no_ack += u64::from(!acknowledge);
         } else {
             self.state.contents.acquire(entry_index);
-            self.take_token(turn.now);
+            self.gate.take_token(&self.state, turn.now);
             if !acknowledge {
                 push_sequence(&mut turn.effects.scratch.accepted, sequence);
             }

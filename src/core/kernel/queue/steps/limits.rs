@@ -3,29 +3,26 @@
 use crate::command::{CommandLog, NewEntry, push_sequence};
 use crate::message::DeathReason;
 use crate::queue::entries::entry::MessageLocation;
-use crate::queue::entries::key_index::Measure;
-use crate::queue::entries::volume::Volume;
-use crate::queue::features::fair::KeyVolumes;
-use crate::queue::{Queue, STEP_LIMIT, Turn};
+use crate::queue::entries::key_index::{KeyVolumes, Measure};
+use crate::queue::features::extensions::Extended;
+use crate::queue::{Queue, STEP_LIMIT, Turn, Volume};
 use crate::settings::Overflow;
 
-impl Queue {
-    /// Whether the queue refuses new messages when it is full.
-    pub(crate) fn refuses_when_full(&self) -> bool {
-        let limits = &self.state.limits;
-        (limits.max_messages.is_some() || limits.max_bytes.is_some())
-            && matches!(limits.overflow, Some(Overflow::Reject | Overflow::RejectDeadLetter))
+impl Extended {
+    fn limits_count_held(&self) -> bool {
+        self.0.as_ref().is_some_and(|extended| extended.settings.limits_count_held)
     }
+}
 
+impl Queue {
     /// What counts against the limit of a queue that refuses messages or deletes itself.
     fn counted(&self) -> Volume {
-        let waiting =
-            if self.limits_count_held() { self.ready_and_unsettled() } else { self.state.contents.ready };
+        let waiting = if self.extended.limits_count_held() {
+            self.state.contents.ready_and_unsettled()
+        } else {
+            self.state.contents.ready
+        };
         if self.keeps_dead_letters() { waiting + self.state.contents.leaving } else { waiting }
-    }
-
-    fn limits_count_held(&self) -> bool {
-        self.extended.as_ref().is_some_and(|extended| extended.settings.limits_count_held)
     }
 
     /// How many of the entries the queue has room for, from the first on. Proposed entries and those of open
@@ -33,7 +30,8 @@ impl Queue {
     /// due, but it takes no room while it waits.
     pub(crate) fn room(&self, entries: &[NewEntry<'_>]) -> usize {
         let limits = &self.state.limits;
-        let (counted, reserved) = (self.counted(), self.state.parts.reserved() + self.proposed_volume());
+        let (counted, reserved) =
+            (self.counted(), self.state.parts.reserved() + self.state.proposed_volume());
         let mut messages = counted.messages + reserved.messages;
         let mut bytes = counted.bytes + reserved.bytes;
         let most = (limits.max_messages.unwrap_or(u64::MAX), limits.max_bytes.unwrap_or(u64::MAX));
@@ -42,19 +40,22 @@ impl Queue {
             .iter()
             .enumerate()
             .take_while(|(at, entry)| {
-                let total = Volume { messages: messages + 1, bytes: bytes + self.size_of(&entry.message) };
+                let total = Volume {
+                    messages: messages + 1,
+                    bytes: bytes + self.state.contents.size_of(&entry.message),
+                };
                 if !entry.is_delayed() {
                     (messages, bytes) = (total.messages, total.bytes);
                 }
                 if (total.messages <= most.0 && total.bytes <= most.1)
-                    || self.fits_as_replacement(entry, total.bytes, most.1)
+                    || self.discipline.fits_as_replacement(entry, total.bytes, most.1)
                 {
                     return true;
                 }
-                if self.is_fair() && admitted.is_empty() {
-                    admitted = self.key_volumes(&entries[..*at]);
+                if self.discipline.is_fair() && admitted.is_empty() {
+                    admitted = self.state.contents.key_volumes(&entries[..*at]);
                 }
-                self.is_within_share(entry, total, &mut admitted)
+                self.state.is_within_share(entry, total, &mut admitted)
             })
             .count()
     }
@@ -63,16 +64,16 @@ impl Queue {
     /// if nothing were ready. If the limit also counts what consumers hold, this is the same as
     /// [`Queue::room`].
     pub(crate) fn room_for_direct_delivery(&self, entries: &[NewEntry<'_>]) -> usize {
-        if self.limits_count_held() || self.kept_letters.is_some() {
+        if self.extended.limits_count_held() || self.kept_letters.0.is_some() {
             return self.room(entries);
         }
         let limits = &self.state.limits;
-        let reserved = self.state.parts.reserved() + self.proposed_volume();
+        let reserved = self.state.parts.reserved() + self.state.proposed_volume();
         if reserved.messages >= limits.max_messages.unwrap_or(u64::MAX) {
             return 0;
         }
         let bytes = limits.max_bytes.map_or(u64::MAX, |most| most.saturating_sub(reserved.bytes));
-        entries.iter().take_while(|entry| self.size_of(&entry.message) <= bytes).count()
+        entries.iter().take_while(|entry| self.state.contents.size_of(&entry.message) <= bytes).count()
     }
 
     /// Drop or dead-letter ready messages until the queue is within its limits, if it is configured to do so.
@@ -99,16 +100,10 @@ impl Queue {
         let mut displaced = 0;
         while self.state.contents.ready.messages > most.0 || self.state.contents.ready.bytes > most.1 {
             let contents = &mut self.state.contents;
-            let entry_index = if contents.key_index.is_some() {
-                let measure =
-                    if contents.ready.messages > most.0 { Measure::Messages } else { Measure::Bytes };
-                self.first_of_longest_key(measure)
-            } else if lowest {
-                contents.lowest_ready()
-            } else {
-                contents.next_ready()
+            let measure = if contents.ready.messages > most.0 { Measure::Messages } else { Measure::Bytes };
+            let Some(entry_index) = self.discipline.next_to_displace(contents, measure, lowest) else {
+                break;
             };
-            let Some(entry_index) = entry_index else { break };
             if displaced == STEP_LIMIT {
                 turn.effects.more = true;
                 break;
@@ -116,12 +111,7 @@ impl Queue {
             displaced += 1;
             if dead_letter {
                 if matches!(self.state.contents.at(entry_index).location, MessageLocation::Stored) {
-                    // The messages behind it in a fair queue may have other keys, and stay.
-                    if self.is_fair() {
-                        self.fetch_one(entry_index, turn.effects);
-                    } else {
-                        self.fetch_message(entry_index, turn.effects);
-                    }
+                    self.discipline.fetch_to_displace(&mut self.state.contents, entry_index, turn.effects);
                     break;
                 }
                 self.dead_letter(entry_index, DeathReason::Displaced, turn);

@@ -3,12 +3,10 @@
 //! - `control.rs`: consumers attach and get credit; the queue is purged, configured or deleted.
 //! - `detaching.rs`: consumers detach, and the next single active consumer is chosen.
 //! - `finish.rs`: the final phase of every step.
-//! - `backlog.rs`: messages that were in a queue before it got its time to live.
 //! - `selection.rs`: ready messages that an operator or a browser picks.
 //! - `stored_messages.rs`: messages that must come from the store first.
 //! - `pending/`: settlements that are not carried out yet.
 
-pub(crate) mod backlog;
 pub(crate) mod control;
 pub(crate) mod dead_letter;
 pub(crate) mod deletion;

@@ -1,20 +1,17 @@
 //! The `modified` outcome of AMQP 1.0: a consumer returns a message, and may annotate or decline it.
 
 use crate::command::{Command, CommandLog, NewEntry};
-use crate::ids::{Sequence, Time};
+use crate::ids::Time;
 use crate::message::{Annotations, Message};
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::ACQUIRED;
-use crate::queue::{Delivered, Queue, QueueGone, SharedWindows, Slot, Turn};
+use crate::queue::{Delivered, Queue, QueueGone, SharedWindows, Turn};
 use crate::session::Outcome;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The most bytes of keys and values that consumers can add to a message. A change that exceeds this is not applied.
 pub const MAX_ANNOTATION_BYTES: usize = 4096;
-
-/// The most declined entries that a consumer remembers. It may receive older ones again.
-const MAX_DECLINED: usize = 1024;
 
 /// The fields of [`Request::Modify`](crate::session::Request::Modify) that apply to each delivery.
 #[derive(Clone, Copy, Debug)]
@@ -51,11 +48,12 @@ impl Queue {
             if let Some(entry_index) = held.filter(|_| annotates) {
                 self.annotate(entry_index, annotations, turn);
             }
-            let tail = self.proposed;
+            let tail = self.state.proposed;
             self.settle_with_due_time(&[(sequence, slot)], outcome, due, turn);
             if let Some(slot) = slot.filter(|_| held.is_some() && undeliverable_here && !is_rejected) {
                 // A message that is requeued at the tail has a new sequence.
-                self.decline(slot, if self.proposed == tail { sequence } else { tail });
+                let sequence = if self.state.proposed == tail { sequence } else { tail };
+                self.consumers.decline(&mut self.state, slot, sequence);
             }
         }
         self.continue_succession(turn.now);
@@ -91,25 +89,6 @@ impl Queue {
         // A replicated queue applies the command later, but this step may already build a dead letter from the message.
         contents.replace_message(sequence, &entry.message, 0);
         self.commit(&Command::Annotate { sequence, entry: &entry }, turn);
-    }
-
-    /// Keeps an entry from a consumer, as if the consumer's selector did not match it.
-    fn decline(&mut self, slot: Slot, sequence: Sequence) {
-        let Some(consumer) = self.consumers.get_mut(slot).filter(|consumer| !consumer.browse) else { return };
-        let was_selecting = consumer.is_selecting();
-        if consumer.declined.len() == MAX_DECLINED {
-            let (contents, next) = (&mut self.state.contents, self.state.next);
-            consumer
-                .declined
-                .retain(|it| *it >= next || contents.find(*it).is_some() || contents.delayed(*it).is_some());
-        }
-        if consumer.declined.len() == MAX_DECLINED {
-            consumer.declined.pop_first();
-        }
-        consumer.declined.insert(sequence);
-        if !was_selecting {
-            self.consumers.begin_selecting();
-        }
     }
 }
 

@@ -4,8 +4,29 @@ use crate::command::{Command, CommandLog, NewEntry};
 use crate::effect::DeadLetter;
 use crate::ids::{Sequence, Time};
 use crate::message::DeathReason;
-use crate::queue::{DiscardReason, Queue, QueueGone, SharedWindows, Turn};
-use crate::settings::Overflow;
+use crate::queue::entries::entry::earlier;
+use crate::queue::{DiscardReason, Queue, QueueGone, SharedWindows, StepSettings, Turn};
+use crate::settings::{Limits, Overflow};
+
+impl StepSettings {
+    /// Lower the entries' expiry to the queue's time to live, and their priority to its levels.
+    pub(crate) fn lower_expiry_and_priority(&self, limits: &Limits, entries: &mut [NewEntry<'_>], now: Time) {
+        if let Some(ttl) = limits.message_ttl {
+            let end = now.after_milliseconds(ttl);
+            // A delayed entry gets the queue's time to live when it is due.
+            for entry in entries.iter_mut().filter(|entry| !entry.is_delayed()) {
+                entry.expires = earlier(entry.expires, end);
+            }
+        }
+        if self.levels == 1 {
+            return entries.iter_mut().for_each(|entry| entry.priority = 0);
+        }
+        let highest = u8::try_from(self.levels.saturating_sub(1)).unwrap_or(u8::MAX);
+        for entry in entries {
+            entry.priority = entry.priority.saturating_sub(self.lowest).min(highest);
+        }
+    }
+}
 
 impl Queue {
     /// Enqueue a batch, and serve consumers. The queue may lower the expiry and priority of the entries.
@@ -21,7 +42,7 @@ impl Queue {
         self.check_usable()?;
         turn.effects.refused.clear();
         let is_plain = |entry: &NewEntry<'_>| !entry.is_delayed() && entry.message.overlay.is_none();
-        if self.extended.is_none() && entries.iter().all(is_plain) {
+        if self.extended.0.is_none() && self.discipline.stream().is_none() && entries.iter().all(is_plain) {
             self.publish_all(entries, turn);
             return Ok(());
         }
@@ -57,7 +78,7 @@ impl Queue {
         entries: &mut [NewEntry<'_>],
         turn: &mut Turn<'_, L, W>,
     ) {
-        match self.wanted_entries(entries) {
+        match self.extended.wanted_entries(&self.consumers, &self.settings.readers, entries) {
             None => self.publish_wanted(entries, turn),
             Some(wanted) => {
                 let mut some: Vec<_> = wanted.iter().map(|at| entries[*at]).collect();
@@ -82,8 +103,10 @@ impl Queue {
         self.publish_all(entries, turn);
         // The refused entries are the last ones. With fair keys or duplicates, this only shifts which confirms wait.
         let let_in = &entries[..entries.len() - turn.effects.refused.len()];
-        turn.effects.withheld =
-            self.first_withheld(let_in, stopped).map(|at| u32::try_from(at).unwrap_or(u32::MAX));
+        turn.effects.withheld = self
+            .extended
+            .first_withheld(&self.state.contents, let_in, stopped)
+            .map(|at| u32::try_from(at).unwrap_or(u32::MAX));
     }
 
     fn publish_all<L: CommandLog, W: SharedWindows>(
@@ -91,8 +114,8 @@ impl Queue {
         entries: &mut [NewEntry<'_>],
         turn: &mut Turn<'_, L, W>,
     ) {
-        self.lower_expiry_and_priority(entries, turn.now);
-        if self.refuses_when_full() {
+        self.settings.lower_expiry_and_priority(&self.state.limits, entries, turn.now);
+        if self.state.refuses_when_full() {
             self.publish_within_limit(entries, turn);
         } else {
             let passed = self.deliver_directly(entries, turn);
@@ -102,24 +125,6 @@ impl Queue {
             }
         }
         self.finish(turn);
-    }
-
-    /// Lower the entries' expiry to the queue's time to live, and their priority to its levels.
-    pub(crate) fn lower_expiry_and_priority(&self, entries: &mut [NewEntry<'_>], now: Time) {
-        if let Some(ttl) = self.state.limits.message_ttl {
-            let end = now.after_milliseconds(ttl);
-            // A delayed entry gets the queue's time to live when it is due.
-            for entry in entries.iter_mut().filter(|entry| !entry.is_delayed()) {
-                entry.expires = crate::queue::state::earlier(entry.expires, end);
-            }
-        }
-        if self.settings.levels == 1 {
-            return entries.iter_mut().for_each(|entry| entry.priority = 0);
-        }
-        let highest = u8::try_from(self.settings.levels.saturating_sub(1)).unwrap_or(u8::MAX);
-        for entry in entries {
-            entry.priority = entry.priority.saturating_sub(self.settings.lowest).min(highest);
-        }
     }
 
     /// Propose to enqueue entries, except duplicates if the step checks ids.
@@ -140,8 +145,8 @@ impl Queue {
         if entries.is_empty() {
             return;
         }
-        let first = self.proposed;
-        self.proposed = Sequence(first.0 + entries.len() as u64);
+        let first = self.state.proposed;
+        self.state.proposed = Sequence(first.0 + entries.len() as u64);
         self.counters.published += entries.len() as u64;
         self.commit(&Command::Enqueue { first, entries }, turn);
     }
@@ -164,7 +169,11 @@ impl Queue {
                 continue;
             }
             // The next entry may have a key that is below its share, or may replace another entry.
-            let end = if self.is_fair() || self.keeps_routing_keys() { done + 1 } else { entries.len() };
+            let end = if self.discipline.is_fair() || self.discipline.keeps_routing_keys() {
+                done + 1
+            } else {
+                entries.len()
+            };
             (done..end).for_each(|index| self.refuse(index, &entries[index], turn));
             done = end;
         }
@@ -179,10 +188,15 @@ impl Queue {
         if self.state.limits.overflow == Some(Overflow::RejectDeadLetter)
             && self.state.limits.dead_letter_exchange.is_some()
         {
-            let message = self.dead_message(&entry.message, DeathReason::Displaced, turn.now);
+            let message = self.settings.dead_message(
+                &self.state.limits,
+                &entry.message,
+                DeathReason::Displaced,
+                turn.now,
+            );
             self.counters.dead_lettered += 1;
             turn.effects.dead_letters.push(DeadLetter {
-                queue: self.id,
+                queue: self.state.id,
                 sequence: None,
                 reason: DeathReason::Displaced,
                 alternate: None,

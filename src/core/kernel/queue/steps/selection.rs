@@ -2,8 +2,9 @@
 
 use crate::command::{Command, CommandLog, DropReason, push_sequence};
 use crate::ids::{Sequence, Time};
-use crate::message::{Message, MessageView};
-use crate::queue::entries::entry::{LEAVING, MessageLocation};
+use crate::message::Message;
+use crate::queue::entries::entry::LEAVING;
+use crate::queue::entries::key_index::hash_of_name;
 use crate::queue::{BROWSED, DiscardReason, Queue, QueueGone, STEP_LIMIT, SharedWindows, Turn};
 use std::sync::Arc;
 
@@ -21,57 +22,6 @@ pub struct Moving {
 }
 
 impl Queue {
-    /// The ready messages that `wanted` picks, in the order of their sequences from `from` on. At most 1,024
-    /// are checked. The second value says where to continue, if there are more. Messages that only the store
-    /// has are skipped.
-    pub fn select(
-        &self,
-        from: Sequence,
-        mut wanted: impl FnMut(&MessageView<'_>) -> bool,
-    ) -> (Vec<Sequence>, Option<Sequence>) {
-        let contents = &self.state.contents;
-        let mut picked = Vec::new();
-        let mut next = from;
-        for _ in 0..STEP_LIMIT {
-            let Some((sequence, entry_index)) = contents.first_from(next) else { return (picked, None) };
-            let message =
-                contents.at(entry_index).is_ready().then(|| contents.message(entry_index)).flatten();
-            if message.is_some_and(|message| wanted(&message)) {
-                picked.push(sequence);
-            }
-            next = Sequence(sequence.0 + 1);
-        }
-        (picked, Some(next))
-    }
-
-    /// The ready entries from `from` on whose messages [`Queue::select`] would skip, up to about this many bytes, and the
-    /// first such entry beyond them.
-    #[must_use]
-    pub fn skipped_by_select(&self, from: Sequence, max_bytes: u64) -> (Vec<Sequence>, Option<Sequence>) {
-        let contents = &self.state.contents;
-        let entries = std::iter::successors(contents.first_from(from), |(it, _)| {
-            contents.first_from(Sequence(it.0 + 1))
-        });
-        let entries = entries.take(STEP_LIMIT).map(|(_, entry_index)| contents.at(entry_index));
-        let (mut skipped, mut bytes) = (Vec::new(), 0);
-        for entry in entries.filter(|it| it.is_ready() && matches!(it.location, MessageLocation::Stored)) {
-            if bytes >= max_bytes {
-                return (skipped, Some(entry.sequence));
-            }
-            bytes += u64::from(entry.size);
-            skipped.push(entry.sequence);
-        }
-        (skipped, None)
-    }
-
-    /// Frees the memory of those of these messages that are ready, if memory is short.
-    pub fn unload(&mut self, sequences: &[Sequence]) {
-        let contents = &mut self.state.contents;
-        sequences
-            .iter()
-            .for_each(|it| contents.find(*it).into_iter().for_each(|found| contents.unload(found)));
-    }
-
     /// Drop those of these messages that are ready. Returns how many.
     ///
     /// # Errors
@@ -90,7 +40,7 @@ impl Queue {
             {
                 push_sequence(&mut ids, sequence);
                 self.state.contents.mark_leaving(entry_index);
-                purged += u64::from(!self.page_is_purged(sequence));
+                purged += u64::from(!self.state.page_is_purged(sequence));
             }
         }
         if !ids.is_empty() {
@@ -127,7 +77,7 @@ impl Queue {
                     moving.push(Moving { sequence, message: message.to_shared(), expires, priority });
                     self.state.contents.mark_leaving(entry_index);
                 }
-                None => self.fetch_message(entry_index, turn.effects),
+                None => self.state.contents.fetch_message(entry_index, turn.effects),
             }
         }
         self.finish(turn);
@@ -149,7 +99,7 @@ impl Queue {
                 self.state.contents.return_to_ready(entry_index, LEAVING);
             }
         }
-        self.retry_parked = true;
+        self.consumers.retry_parked = true;
         self.dispatch(turn);
         self.finish(turn);
         Ok(())
@@ -163,7 +113,7 @@ impl Queue {
     pub fn acquire(&mut self, deliveries: &[Sequence]) -> Result<Vec<Sequence>, QueueGone> {
         self.check_usable()?;
         let mut acquired = Vec::new();
-        for delivery in deliveries.iter().filter(|_| self.stream.is_none()) {
+        for delivery in deliveries.iter().filter(|_| self.discipline.stream().is_none()) {
             let sequence = Sequence(delivery.0 & !BROWSED);
             if let Some(entry_index) = self.state.contents.find(sequence)
                 && self.state.contents.at(entry_index).is_ready()
@@ -174,5 +124,28 @@ impl Queue {
         }
         self.seldom_counters.get_or_insert_default().acquired += acquired.len() as u64;
         Ok(acquired)
+    }
+
+    /// Drops the ready messages of a key whose sequences are in this range, in a step of limited size. Returns their
+    /// number, and the sequence at which to continue if there may be more.
+    ///
+    /// # Errors
+    /// [`QueueGone`] if the queue is deleted.
+    pub fn purge_key<L: CommandLog, W: SharedWindows>(
+        &mut self,
+        name: &[u8],
+        sequences: std::ops::Range<Sequence>,
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<(u64, Option<Sequence>), QueueGone> {
+        let (hash, mut next, mut selected) = (hash_of_name(name), None, Vec::new());
+        if let Some((index, number)) =
+            self.state.contents.key_index.as_deref().and_then(|index| Some((index, index.number_of(hash)?)))
+        {
+            let mut ready = index.ready_of(number, sequences.start).take_while(|it| *it < sequences.end);
+            // The shared key has the messages of other keys too.
+            selected.extend(ready.by_ref().take(STEP_LIMIT).filter(|it| index.hash_of(*it) == hash));
+            next = ready.next();
+        }
+        Ok((self.purge_selected(&selected, turn)?, next))
     }
 }

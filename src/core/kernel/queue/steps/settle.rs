@@ -1,15 +1,15 @@
 //! Deliveries are settled: accepted, rejected or returned.
 
-use crate::command::{Attempt, Command, CommandLog, DropReason, Settled, count_of, push_sequence};
-use crate::command::{NewEntry, SequenceRange};
+use crate::command::{
+    Attempt, Command, CommandLog, DropReason, NewEntry, SequenceRange, Settled, count_of, push_sequence,
+};
 use crate::ids::{Sequence, Time};
-use crate::message::DeathReason;
-use crate::message::Message;
+use crate::message::{DeathReason, Message};
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::ACQUIRED;
 use crate::queue::steps::pending::late::Claimed;
 use crate::queue::steps::pending::unread::Disposal;
-use crate::queue::{BROWSED, Delivered, DiscardReason, Queue, QueueGone, SharedWindows, Slot, Turn};
+use crate::queue::{BROWSED, Delivered, DiscardReason, Queue, QueueGone, SharedWindows, Turn};
 use crate::session::Outcome;
 
 impl Queue {
@@ -50,20 +50,20 @@ impl Queue {
         due: Option<Time>,
         turn: &mut Turn<'_, L, W>,
     ) {
-        self.retry_parked = true;
+        self.consumers.retry_parked = true;
         if outcome == Outcome::TimedOut {
             self.time_out(deliveries, turn);
             outcome = Outcome::Released { delivered: true };
         } else {
-            self.return_credit(deliveries);
+            self.consumers.return_credit(deliveries);
         }
-        if self.stream.is_some() {
-            return self.settle_for_readers(deliveries, outcome);
+        if let Some(stream) = self.discipline.stream_mut() {
+            return stream.settle(deliveries, outcome);
         }
         if outcome == Outcome::Accepted {
             self.accept(deliveries, turn);
         } else {
-            outcome = self.effective_outcome(outcome);
+            outcome = self.state.effective_outcome(outcome);
             for &(sequence, _) in deliveries.iter().filter(|(sequence, _)| sequence.0 & BROWSED == 0) {
                 self.settle_entry(sequence, outcome, due, turn);
             }
@@ -105,11 +105,11 @@ impl Queue {
                 self.accept_late(entry, turn);
             }
         }
-        if !turn.log.records() && self.keys.is_none() && self.deduplication().is_none() {
+        if !turn.log.records() && self.discipline.keys().is_none() && self.deduplication().is_none() {
             // The log does not need the sequences, so one pass removes the entries.
             let ids = &mut turn.effects.scratch.accepted;
             self.counters.accepted += self.state.contents.remove(ids, ACQUIRED);
-            if let Some(groups) = &mut self.groups {
+            if let Some(groups) = self.discipline.groups_mut() {
                 groups.release(ids);
             }
             ids.clear();
@@ -186,7 +186,7 @@ impl Queue {
                 let has_failed = outcome.is_failure();
                 let failed = u32::from(entry.delivery_count) + 1;
                 self.counters.returned += 1;
-                if self.keys.as_ref().is_some_and(|keys| keys.is_replaced(sequence)) {
+                if self.discipline.keys().is_some_and(|keys| keys.is_replaced(sequence)) {
                     push_sequence(&mut turn.effects.scratch.replaced, sequence);
                     self.state.contents.mark_leaving(entry_index);
                 } else if !has_failed || self.state.limits.delivery_limit.is_none_or(|limit| failed <= limit)
@@ -194,7 +194,10 @@ impl Queue {
                     if self.retry_later(entry_index, outcome, due, turn) {
                         return;
                     }
-                    if has_failed && self.state.limits.requeue_at_tail == Some(true) && !self.keeps_order() {
+                    if has_failed
+                        && self.state.limits.requeue_at_tail == Some(true)
+                        && !self.discipline.keeps_order(&self.state)
+                    {
                         self.dispose(entry_index, Disposal::RequeueAtTail, turn);
                     } else {
                         push_sequence(&mut turn.effects.scratch.returned, sequence);
@@ -212,12 +215,6 @@ impl Queue {
         }
     }
 
-    /// Whether a returned message must keep its place: in last-value queues, in message groups, and in a fair queue that
-    /// processes each key in order.
-    pub(crate) fn keeps_order(&self) -> bool {
-        self.keys.is_some() || self.groups.is_some() || self.orders_keys()
-    }
-
     /// Replaces a failed delivery by a copy at the tail. Its message is in memory.
     pub(super) fn requeue_at_tail<L: CommandLog, W>(
         &mut self,
@@ -233,35 +230,13 @@ impl Queue {
             NewEntry { message: Message::view(&message), expires: entry.expires, due: Time(0), priority };
         contents.mark_leaving(entry_index);
         self.hand_on_id(old.first, turn);
-        let sequence = self.proposed;
-        self.proposed = Sequence(sequence.0 + 1);
+        let sequence = self.state.proposed;
+        self.state.proposed = Sequence(sequence.0 + 1);
         self.pending.renumber(&[old], sequence);
         // The copy is recorded first, so a crash in between duplicates the message and does not lose it.
         self.commit(&Command::Enqueue { first: sequence, entries: &[copy] }, turn);
         self.commit(&Command::Redeliver { sequence, failures }, turn);
         self.commit(&Command::Drop { ids: &[old], reason: DropReason::Moved }, turn);
-    }
-
-    /// Give window credit back for settled deliveries, in one sum for each run of the same consumer.
-    pub(crate) fn return_credit(&mut self, deliveries: &[Delivered]) {
-        for run in deliveries.chunk_by(|left, right| left.1 == right.1) {
-            if let Some(slot) = run[0].1 {
-                self.consumers.remove_revoked(slot, run);
-                self.add_credit(slot, u32::try_from(run.len()).unwrap_or(u32::MAX));
-            }
-        }
-    }
-
-    fn add_credit(&mut self, slot: Slot, messages: u32) {
-        if let Some(consumer) = self.consumers.get_mut(slot)
-            && consumer.windowed
-        {
-            consumer.credit =
-                consumer.credit.saturating_add(messages).min(consumer.window.max(consumer.credit));
-            self.consumers.join_ring(slot.index);
-        } else {
-            self.consumers.adjust_window(slot, i32::try_from(messages).unwrap_or(i32::MAX));
-        }
     }
 
     /// Remove messages that were leaving, because their target queues have them, or there is no target.
@@ -283,9 +258,9 @@ impl Queue {
             if reason == DropReason::Moved {
                 self.seldom_counters.get_or_insert_default().moved += count_of(&ids);
             }
-            self.note_departure();
+            self.kept_letters.note_departure();
             // Expired entries may have waited for these to leave, and consumers for the entries behind.
-            turn.effects.more |= !self.may_expire(1);
+            turn.effects.more |= !self.state.may_expire(1);
             self.commit(&Command::Drop { ids: &ids, reason }, turn);
         }
         self.finish(turn);

@@ -3,14 +3,13 @@
 //!
 //! Dispatch never assumes that a message is in memory.
 
-use crate::command::{Command, CommandLog, DropReason, NewEntry, count_of, push_sequence};
+use crate::command::{Command, CommandLog, DropReason, SequenceRange, count_of, push_sequence};
 use crate::effect::Fetch;
-use crate::ids::{Sequence, Time};
-use crate::message::{Message, MessageView};
+use crate::ids::Sequence;
+use crate::message::MessageView;
 use crate::queue::entries::entry::{Entry, FETCHING, MessageLocation};
-use crate::queue::{DiscardReason, Queue, QueueGone, SavedEntry, SavedMessage, SharedWindows, Turn};
+use crate::queue::{DiscardReason, Queue, QueueGone, SavedEntry, SharedWindows, Turn};
 use std::num::NonZeroUsize;
-use std::ops::Range;
 
 impl Queue {
     /// Mark all messages as possibly delivered, because the broker has started again.
@@ -42,22 +41,24 @@ impl Queue {
                 && matches!(self.state.contents.at(entry_index).location, MessageLocation::Stored)
             {
                 self.state.contents.load_message(entry_index, message);
-                self.index_keys(std::iter::once(*sequence));
-            } else if self.needs_messages() {
+                if let Some(keys) = self.discipline.keys_mut() {
+                    keys.index(&mut self.state.contents, &self.settings.readers, std::iter::once(*sequence));
+                }
+            } else if self.discipline.needs_messages() {
                 self.state.contents.load_delayed(*sequence, message);
             }
         }
-        self.retry_parked = true;
+        self.consumers.retry_parked = true;
     }
 
     /// Limit the bytes of messages in memory. Above the limit, new messages are left to the store if it has
     /// them. Does nothing for last-value queues, which need the heads of all messages.
     pub fn set_memory_budget(&mut self, bytes: usize) {
-        if let Some(stream) = &mut self.stream {
+        if let Some(stream) = self.discipline.stream_mut() {
             stream.budget = bytes;
             self.state.contents.budget =
                 NonZeroUsize::new(if stream.has_readers() { bytes.max(1) } else { 1 });
-        } else if !self.needs_messages() {
+        } else if !self.discipline.needs_messages() {
             self.state.contents.budget = NonZeroUsize::new(bytes.max(1));
         }
     }
@@ -121,56 +122,18 @@ impl Queue {
 
     /// The stored message that a Get waits for, whether it was asked for or not.
     pub fn next_fetch(&mut self) -> Option<Fetch> {
-        let entry_index = if self.is_fair() { self.next_fair() } else { self.state.contents.next_ready() }?;
+        let entry_index = if self.discipline.is_fair() {
+            self.state.next_fair()
+        } else {
+            self.state.contents.next_ready()
+        }?;
         let entry = self.state.contents.at(entry_index);
         let Entry { sequence, position, size: length, .. } = *entry;
         matches!(entry.location, MessageLocation::Stored).then_some(Fetch { sequence, position, length })
     }
 
-    /// Whether the queue works only with all its messages in memory.
-    #[must_use]
-    pub fn needs_messages(&self) -> bool {
-        self.keys.is_some()
-    }
-
-    /// Where the store has an entry's message. `None` if it has not, or there is no such entry.
-    pub fn position_of(&mut self, sequence: Sequence) -> Option<u64> {
-        self.position_mut(sequence).copied().filter(|position| *position != 0)
-    }
-
-    /// An entry with its message, if that is in memory.
-    pub fn in_memory(&mut self, sequence: Sequence) -> Option<NewEntry<'_>> {
-        let found = self.state.contents.find(sequence);
-        let contents = &self.state.contents;
-        let Some(entry_index) = found else {
-            let &SavedEntry { ref message, expires, due, priority, .. } = contents.delayed(sequence)?;
-            let SavedMessage::Here(message) = message else { return None };
-            return Some(NewEntry { message: Message::view(message), expires, due, priority });
-        };
-        let Entry { expires, priority, .. } = *contents.at(entry_index);
-        Some(NewEntry { message: contents.message(entry_index)?, expires, due: Time(0), priority })
-    }
-
-    fn position_mut(&mut self, sequence: Sequence) -> Option<&mut u64> {
-        let contents = &mut self.state.contents;
-        match contents.find(sequence) {
-            Some(entry_index) => Some(&mut contents.at_mut(entry_index).position),
-            None => contents.delayed_mut(sequence).map(|entry| &mut entry.position),
-        }
-    }
-
-    /// The entries whose messages the store has at these positions, in the order of their sequences.
-    /// Delayed entries come last.
-    pub fn stored_within(&self, positions: Range<u64>) -> impl Iterator<Item = (Sequence, u64)> {
-        let entries = self.state.contents.in_order().into_iter();
-        entries
-            .map(|entry| (entry.sequence, entry.position))
-            .chain(self.state.contents.delayed_in(..).map(|entry| (entry.sequence, entry.position)))
-            .filter(move |(_, position)| positions.contains(position))
-    }
-
     /// Note that the store has copied messages. Each item is a sequence, the old position and the new one.
-    /// [`Queue::take_released`] then lists the position that is not needed: the old one, or the new one if
+    /// [`Contents::take_released`] then lists the position that is not needed: the old one, or the new one if
     /// the entry is gone or was moved again.
     ///
     /// # Errors
@@ -178,12 +141,80 @@ impl Queue {
     pub fn relocated(&mut self, moves: &[(Sequence, u64, u64)]) -> Result<(), QueueGone> {
         self.check_exists()?;
         for &(sequence, from, to) in moves {
-            let unneeded = match self.position_mut(sequence) {
+            let unneeded = match self.state.contents.position_mut(sequence) {
                 Some(position) if *position == from => std::mem::replace(position, to),
                 _ => to,
             };
             self.state.contents.released.push(unneeded);
         }
+        Ok(())
+    }
+
+    /// The pages of delayed entries that should leave memory now. Give them to the store, then call
+    /// [`Contents::run_made`](crate::queue::Contents::run_made).
+    pub fn run_to_make(&mut self) -> Option<Vec<Vec<SavedEntry>>> {
+        // Deduplication asks for entries by their sequences.
+        if self.deduplication().is_some() { None } else { self.state.contents.plan_run() }
+    }
+
+    /// Put the entries of the first page into memory. With `None` the page cannot be read, and its messages
+    /// are lost. Does nothing if another page is the first by now.
+    ///
+    /// # Errors
+    /// [`QueueGone`] if the queue is deleted.
+    pub fn page_loaded<L: CommandLog, W: SharedWindows>(
+        &mut self,
+        page: u64,
+        entries: Option<&[SavedEntry]>,
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<(), QueueGone> {
+        self.check_exists()?;
+        self.state.contents.page_wanted = false;
+        if self.state.next_page() == Some(page) {
+            match entries {
+                Some(entries) => self.state.contents.unfold(entries),
+                None => self.lose_page(turn),
+            }
+        }
+        self.dispatch(turn);
+        self.finish(turn);
+        Ok(())
+    }
+
+    fn lose_page<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
+        let Some(stored_page) = self.state.contents.stored_pages.front() else { return };
+        let ids = [SequenceRange { first: stored_page.first, last: stored_page.last }];
+        self.seldom_counters.get_or_insert_default().unreadable += stored_page.messages;
+        turn.effects.discard(DiscardReason::Unreadable, stored_page.messages);
+        self.commit(&Command::Drop { ids: &ids, reason: DropReason::Unreadable }, turn);
+    }
+
+    /// Puts the entries of a requested page into memory. With `None` the page cannot be read, and its messages are lost.
+    ///
+    /// # Errors
+    /// [`QueueGone`] if the queue is deleted.
+    pub fn delayed_page_loaded<L: CommandLog, W: SharedWindows>(
+        &mut self,
+        page: u64,
+        entries: Option<&[SavedEntry]>,
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<(), QueueGone> {
+        self.check_exists()?;
+        let run = self.state.contents.run_beginning_with(page);
+        if run.is_some() && entries.is_none() && turn.log.is_handed_over() {
+            // This removes nothing, but makes the group replace a replica that cannot read its messages.
+            self.commit(&Command::Drop { ids: &[], reason: DropReason::Unreadable }, turn);
+            return Ok(());
+        }
+        let contents = &mut self.state.contents;
+        contents.schedule.iter_mut().for_each(|schedule| _ = schedule.runs.wanted.take_if(|it| *it == page));
+        if let (Some(lost), None) = (run.and_then(|last| contents.take_run_page(last, entries)), entries) {
+            self.seldom_counters.get_or_insert_default().unreadable += lost.messages;
+            turn.effects.discard(DiscardReason::Unreadable, lost.messages);
+        }
+
+        self.dispatch(turn);
+        self.finish(turn);
         Ok(())
     }
 }

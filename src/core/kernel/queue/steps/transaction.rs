@@ -9,7 +9,7 @@ use crate::ids::Sequence;
 use crate::queue::entries::entry::ACQUIRED;
 use crate::queue::features::delays::clear_past_due_times;
 use crate::queue::{
-    BROWSED, Delivered, DiscardReason, Part, Queue, QueueError, QueueGone, SharedWindows, Turn, Volume,
+    BROWSED, Delivered, DiscardReason, Queue, QueueError, QueueGone, SharedWindows, Turn, Volume,
 };
 use crate::refusal::{Refusal, Unavailable};
 use crate::session::Outcome;
@@ -43,7 +43,7 @@ impl Queue {
         }
         let offered = entries.len();
         let mut some: Vec<_>;
-        let entries = match self.wanted_entries(entries) {
+        let entries = match self.extended.wanted_entries(&self.consumers, &self.settings.readers, entries) {
             None => entries,
             Some(wanted) => {
                 some = wanted.into_iter().map(|at| entries[at]).collect();
@@ -61,15 +61,15 @@ impl Queue {
         };
         self.set_own_times(entries, turn.now);
         clear_past_due_times(entries, turn.now);
-        self.lower_expiry_and_priority(entries, turn.now);
-        let room = if self.refuses_when_full() { self.room(entries) } else { entries.len() };
+        self.settings.lower_expiry_and_priority(&self.state.limits, entries, turn.now);
+        let room = if self.state.refuses_when_full() { self.room(entries) } else { entries.len() };
         let room =
             (0..room).filter(|at| entries[*at].is_delayed()).nth(self.delay_capacity()).unwrap_or(room);
         if room < entries.len() {
             let without = room..entries.len();
             self.counters.refused += without.len() as u64;
             turn.effects.refused.extend(without.map(|at| u32::try_from(at).unwrap_or(u32::MAX)));
-            return Err(Refusal::QueueFull(self.name.to_string()).into());
+            return Err(Refusal::QueueFull(self.settings.name.to_string()).into());
         }
         turn.effects.discard(DiscardReason::Filtered, filtered as u64);
         self.note_prepared_ids(transaction, entries, &settlements, turn);
@@ -86,7 +86,7 @@ impl Queue {
                 }
             }
         }
-        if self.stream.is_some() {
+        if self.discipline.stream().is_some() {
             self.update_size_rule(turn);
         }
         self.commit(&Command::TxPart { transaction, entries, accepted: &accepted }, turn);
@@ -126,12 +126,14 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
-        let first = self.proposed;
-        let (entries, accepted) = self.proposed_part(transaction);
+        let first = self.state.proposed;
+        let (entries, accepted) = self.state.proposed_part(transaction);
         let accepted = count_of(accepted);
-        self.advance_stream_clock(turn);
+        if let Some(stream) = self.discipline.stream_mut() {
+            stream.advance_clock(&mut self.state, turn);
+        }
         self.announce_transaction(transaction, entries, turn);
-        self.proposed = Sequence(first.0 + entries);
+        self.state.proposed = Sequence(first.0 + entries);
         self.counters.published += entries;
         self.counters.accepted += accepted;
         let before = (self.state.contents.entered_bytes, self.depth().bytes);
@@ -144,8 +146,11 @@ impl Queue {
         self.count_transacted((entries, accepted), before);
         for (outcome, deliveries) in self.take_prepared(transaction) {
             if outcome == Outcome::Accepted {
-                self.return_credit(&deliveries);
-                self.settle_for_readers(&deliveries, outcome);
+                self.consumers.return_credit(&deliveries);
+                self.discipline
+                    .stream_mut()
+                    .into_iter()
+                    .for_each(|stream| stream.settle(&deliveries, outcome));
             } else {
                 self.settle_without_dispatch(&deliveries, outcome, turn);
             }
@@ -196,40 +201,16 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
-        let accepted = self.proposed_part(transaction).1.to_vec();
+        let accepted = self.state.proposed_part(transaction).1.to_vec();
         let held = self.take_prepared(transaction);
         self.commit(&Command::TxRollback { transaction }, turn);
         let sequences = accepted.iter().flat_map(|range| range.first.0..=range.last.0);
         let back: Vec<Delivered> = sequences.map(|sequence| (Sequence(sequence), None)).collect();
         self.settle_without_dispatch(&back, returned, turn);
-        held.iter().for_each(|(_, deliveries)| self.return_credit(deliveries));
+        held.iter().for_each(|(_, deliveries)| self.consumers.return_credit(deliveries));
         self.dispatch(turn);
         self.finish(turn);
         Ok(())
-    }
-
-    /// After a start: mark the entries that a prepared transaction will settle as delivered, until it ends.
-    pub fn hold_for_transaction(&mut self, transaction: u64) {
-        let Some(part) = self.state.parts.get(transaction) else { return };
-        let accepted = part.accepted.clone();
-        self.state.for_each(&accepted, |contents, entry_index| {
-            if contents.at(entry_index).is_ready() {
-                contents.acquire(entry_index);
-            }
-        });
-    }
-
-    /// Transactions that are prepared and not ended, in order.
-    pub fn open_transactions(&self) -> impl Iterator<Item = (u64, &Part)> {
-        self.state.parts.iter().map(|(transaction, part)| (*transaction, part))
-    }
-
-    /// Note that the store has copied a message of an open transaction. False if nobody needs the copy.
-    pub fn part_relocated(&mut self, transaction: u64, from: u64, to: u64) -> bool {
-        let Some(place) = self.state.parts.position_mut(transaction, from) else { return false };
-        *place = to;
-        self.state.contents.released.push(from);
-        true
     }
 
     /// Remove the settlements of a transaction that has ended.

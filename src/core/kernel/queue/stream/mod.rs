@@ -3,6 +3,7 @@
 //! A stream keeps its messages as the entries and stored pages of any long queue, and all of them stay ready. Its
 //! messages never expire, so the `expires` field of each entry holds the time of its arrival.
 //!
+//! - `events`: what commands and consumers do to the stream.
 //! - `history`: the logged state besides the entries.
 //! - `reader`: the position of one consumer, and its deliveries.
 //! - `readers`: all readers of a stream, which share a memory budget and the stored offsets.
@@ -12,6 +13,7 @@
 //! - `skips`: counts what consumers miss because of retention.
 //! - `steps`: connects these parts to the steps of the queue.
 
+mod events;
 mod history;
 mod reader;
 mod readers;

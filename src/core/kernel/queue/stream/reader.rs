@@ -5,7 +5,7 @@ use super::reading::{Location, ReadAhead, Wanted, locate, seek};
 use super::skips::Skips;
 use crate::ids::{Sequence, Time};
 use crate::message::{HeadReaders, MessageView};
-use crate::queue::dispatch::consumers::Consumers;
+use crate::queue::consumers::Consumers;
 use crate::queue::entries::contents::Contents;
 use crate::queue::entries::message_memory::to_u32;
 use crate::queue::{BROWSED, Run, SharedWindows, Slot, Turn};

@@ -8,7 +8,7 @@ use super::skips::IdleOffsets;
 use crate::command::CommandLog;
 use crate::effect::Effects;
 use crate::ids::Sequence;
-use crate::queue::dispatch::consumers::Consumers;
+use crate::queue::consumers::Consumers;
 use crate::queue::entries::contents::Contents;
 use crate::queue::{SharedWindows, Slot, Turn};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -4,10 +4,10 @@
 use crate::effect::Fetch;
 use crate::ids::{QueueId, Sequence, SessionId, Time};
 use crate::message::MessageView;
-use crate::queue::dispatch::read_ahead::FETCH_COST;
 use crate::queue::entries::contents::{Contents, EntryIndex};
 use crate::queue::entries::entry::MessageLocation;
-use crate::queue::snapshot::saved;
+use crate::queue::entries::saved::saved;
+use crate::queue::read_ahead::FETCH_COST;
 use crate::queue::{DeliveryBatch, DeliveryCursor, Run, SavedEntry, SavedMessage, Slot};
 
 /// Where the entries of a [`StreamRead`] are.

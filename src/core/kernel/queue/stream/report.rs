@@ -3,7 +3,7 @@
 use super::Stream;
 use super::reading::first_from;
 use crate::ids::{Sequence, Time};
-use crate::queue::Queue;
+use crate::queue::State;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,8 +55,8 @@ pub struct StreamReport {
 }
 
 impl Stream {
-    pub(super) fn extent(&self, queue: &Queue) -> StreamExtent {
-        let (first, end) = (first_from(&queue.state.contents, Sequence(0)), queue.state.next);
+    pub(super) fn extent(&self, state: &State) -> StreamExtent {
+        let (first, end) = (first_from(&state.contents, Sequence(0)), state.next);
         StreamExtent {
             first_offset: first.map_or(end, |(first, _)| first).0 - 1,
             next_offset: end.0 - 1,
@@ -65,20 +65,20 @@ impl Stream {
         }
     }
 
-    pub(super) fn report(&self, queue: &Queue) -> StreamReport {
+    pub(super) fn report(&self, state: &State) -> StreamReport {
         let at = |name: &Arc<str>, next: Sequence| {
-            let waiting = first_from(&queue.state.contents, next);
+            let waiting = first_from(&state.contents, next);
             ReaderReport {
                 name: Arc::clone(name),
                 offset: next.0 - 1,
-                lag: waiting.map_or(0, |(first, _)| queue.state.next.0 - first.0),
+                lag: waiting.map_or(0, |(first, _)| state.next.0 - first.0),
                 waiting_since: waiting.map(|(_, arrival)| arrival),
                 consumers: 0,
                 skipped: 0,
                 held_at: None,
             }
         };
-        let extent = self.extent(queue);
+        let extent = self.extent(state);
         let mut stored: BTreeMap<_, _> =
             self.history.offsets().iter().map(|(name, offset)| (name, at(name, offset.next))).collect();
         let mut unnamed = Vec::new();

@@ -204,7 +204,7 @@ fn deliveries_from_full_chunks_outlive_their_entries_and_the_reuse_of_the_queue(
         bench.effects.drain_deliveries(|_, batch| outbox.append(batch));
     }
     assert_eq!((outbox.runs().len(), bench.queue.depth().messages), (2, 0));
-    bench.queue.set_paused(true);
+    bench.queue.set_frozen(true);
     publish(&mut bench, "other", 9, &["x".repeat(1000).as_str(); 2000]);
     assert!(walk(&outbox, &mut DeliveryCursor::default(), usize::MAX) == expected);
     outbox.release_chunks();
@@ -214,11 +214,11 @@ fn deliveries_from_full_chunks_outlive_their_entries_and_the_reuse_of_the_queue(
 #[test]
 fn a_consumer_that_gets_few_messages_of_each_chunk_keeps_no_chunk() {
     let (mut bench, _) = backlog(4000);
-    bench.queue.set_paused(true);
+    bench.queue.set_frozen(true);
     (1..=400).for_each(|number| {
         _ = bench.attach(number, &ConsumerSettings::default()).expect("the queue is shared")
     });
-    bench.queue.set_paused(false);
+    bench.queue.set_frozen(false);
     bench.step(|queue, turn| queue.tick(turn)).expect("the queue exists");
     let mut batches = Vec::new();
     bench.effects.drain_deliveries(|_, batch| batches.push((batch.len(), batch.memory())));

@@ -90,7 +90,7 @@ fn messages_are_picked_by_a_filter_for_purging_and_moving() {
     let mut next = Some(Sequence(0));
     let mut steps = 0;
     while let Some(from) = next {
-        let (found, rest) = bench.queue.select(from, |message| text_of(message).ends_with("99"));
+        let (found, rest) = bench.queue.contents().select(from, |message| text_of(message).ends_with("99"));
         picked.extend(found);
         next = rest;
         steps += 1;

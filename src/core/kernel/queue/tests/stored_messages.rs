@@ -15,7 +15,7 @@ fn load(bench: &mut Bench, messages: &[(u64, &str)]) {
 }
 
 fn released(bench: &mut Bench) -> Vec<u64> {
-    bench.queue.take_released().collect()
+    bench.queue.contents_mut().take_released().collect()
 }
 
 /// A queue whose log stores messages.

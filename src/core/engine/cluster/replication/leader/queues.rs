@@ -81,7 +81,7 @@ impl LedQueues {
         let (services, now) = (&scope.node.services, scope.now);
         let queues = services.queues();
         for (cell, stored) in self.cells.iter().filter_map(|(id, cell)| Some((cell, state.queues.get(id)?))) {
-            if let Some(pager) = queues.pager().filter(|_| cell.with_log(|queue, _| queue.needs_messages())) {
+            if let Some(pager) = queues.pager().filter(|_| cell.with_log(|queue, _| queue.discipline().needs_messages())) {
                 pager.continue_without(cell, &run_blocking(|| pager.load_needed_messages(cell, now)), now);
             }
             if stored.is_emptying {
@@ -105,14 +105,14 @@ impl LedQueues {
     pub(super) fn resume(&mut self, scope: Scope<'_>) {
         self.is_paused = false;
         let serving = self.cells.values().filter(|cell| !self.incoming.contains(&cell.id()));
-        serving.for_each(|cell| cell.with_log(|queue, _| queue.set_paused(false)));
+        serving.for_each(|cell| cell.with_log(|queue, _| queue.set_frozen(false)));
         self.applied.extend(self.cells.keys());
         scope.group.request_tick();
     }
 
     pub(super) fn pause(&mut self) {
         self.is_paused = true;
-        self.cells.values().for_each(|cell| cell.with_log(|queue, _| queue.set_paused(true)));
+        self.cells.values().for_each(|cell| cell.with_log(|queue, _| queue.set_frozen(true)));
     }
 
     pub(super) fn has_departures(&self) -> bool {
@@ -160,7 +160,7 @@ impl LedQueues {
             {
                 self.incoming.remove(&id);
                 take_over_queue(scope, cell, &head, Sequence(0));
-                cell.with_log(|queue, _| queue.set_paused(self.is_paused));
+                cell.with_log(|queue, _| queue.set_frozen(self.is_paused));
                 self.applied.insert(id);
                 scope.group.request_tick();
             }
@@ -186,7 +186,7 @@ impl LedQueues {
         services.counters().add(Counter::QueuesCreated, 1);
         services.queues().step(&cell, scope.now, |q| {
             take_limits(services, &cell, q.queue);
-            q.queue.set_paused(self.is_paused || is_incoming);
+            q.queue.set_frozen(self.is_paused || is_incoming);
             // This starts the queue's expiry. It cannot fail, because the queue is new.
             let _ = q.queue.tick(&mut q.turn);
         });
@@ -240,6 +240,6 @@ fn take_over_queue(scope: Scope<'_>, cell: &Arc<QueueCell>, head: &QueueHead, ho
 fn take_limits(services: &Services, cell: &QueueCell, queue: &mut Queue) {
     let topology = cell.host.newest_topology();
     if let Some(record) = topology.queue(&cell.name).filter(|record| record.id() == cell.id()) {
-        queue.resume(record.effective_limits(), queue.backlog(), services.clock().now());
+        queue.resume(record.effective_limits(), queue.state().backlog(), services.clock().now());
     }
 }

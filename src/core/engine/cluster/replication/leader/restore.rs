@@ -24,11 +24,11 @@ pub(super) fn restore_late(scope: Scope<'_>, queues: &LedQueues, attachments: &m
         guests.flat_map(|guest| guest.consumers.values().map(|it| it.queue)).collect();
     let cells = || consumed.iter().filter_map(|id| queues.cell(*id));
     // A consumer must get nothing before its credit and its position are restored.
-    cells().for_each(|cell| cell.with_log(|queue, _| queue.set_paused(true)));
+    cells().for_each(|cell| cell.with_log(|queue, _| queue.set_frozen(true)));
     restore_claims(scope, queues, attachments);
     for cell in cells() {
         scope.node.services.queues().step(cell, scope.now, |q| {
-            q.queue.set_paused(false);
+            q.queue.set_frozen(false);
             // A deleted queue has nothing to do.
             let _ = q.queue.tick(&mut q.turn);
         });

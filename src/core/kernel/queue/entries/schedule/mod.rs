@@ -14,8 +14,8 @@ use super::volume::Volume;
 use crate::command::{Activation, NewEntry, SequenceRange, sequences_of};
 use crate::ids::{Sequence, Time};
 use crate::message::{Message, MessageView};
-use crate::queue::snapshot::{SavedEntry, SavedMessage};
-use crate::queue::state::earlier;
+use crate::queue::entries::entry::earlier;
+use crate::queue::entries::saved::{SavedEntry, SavedMessage};
 use runs::Runs;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
@@ -31,7 +31,7 @@ pub(crate) struct Schedule {
     pub(super) entries: BTreeMap<Sequence, SavedEntry>,
     /// The entries in the order of activation, except those that a proposed command will remove.
     pub(super) order: BTreeSet<(Time, Sequence)>,
-    pub(super) runs: Runs,
+    pub(crate) runs: Runs,
     /// The number of entries that have entered memory since the last search for a new run.
     pub(super) unexamined: usize,
     /// This includes the runs.
@@ -257,6 +257,37 @@ impl Contents {
                 self.released.extend(position.filter(|position| *position != 0));
             }
         }
+    }
+
+    /// The part of [`Queue::memory`] that delayed messages take.
+    #[must_use]
+    #[inline]
+    pub fn delayed_memory(&self) -> usize {
+        self.schedule.as_ref().map_or(0, |schedule| schedule.memory())
+    }
+
+    /// The earliest due time of a delayed message.
+    #[must_use]
+    #[inline]
+    pub fn next_due(&self) -> Option<Time> {
+        self.schedule.as_ref()?.next_due()
+    }
+
+    /// When [`Queue::activate_due`] has work next.
+    pub(crate) fn activation_deadline(&self) -> Option<Time> {
+        self.schedule.as_ref()?.deadline()
+    }
+
+    /// Whether this is the sequence of a delayed entry in memory.
+    #[must_use]
+    pub fn is_delayed(&self, sequence: Sequence) -> bool {
+        self.delayed(sequence).is_some()
+    }
+
+    /// Marks the delayed messages that were due by `time` as redelivered. A process that has crashed may have
+    /// delivered them before their activation reached the disk.
+    pub fn suspect_due(&mut self, time: Time) {
+        self.schedule.iter_mut().for_each(|schedule| schedule.suspect_due(time));
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) struct Runs {
     order: BTreeSet<(Time, Sequence)>,
     memory: usize,
     /// The page that the store is reading.
-    pub(in crate::queue::entries) wanted: Option<u64>,
+    pub(crate) wanted: Option<u64>,
 }
 
 fn order_of(page: &StoredPage) -> (Time, Sequence) {
@@ -115,7 +115,7 @@ impl Runs {
         delays.filter(|it| it.first_due <= time).for_each(|it| it.suspect_until = it.suspect_until.max(time));
     }
 
-    /// See [`Queue::page_moved`](crate::queue::Queue::page_moved).
+    /// See [`Contents::page_moved`](crate::queue::Contents::page_moved).
     pub(in crate::queue::entries) fn page_moved(
         &mut self,
         from: u64,

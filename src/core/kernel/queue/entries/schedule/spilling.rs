@@ -6,12 +6,11 @@
 
 use super::Schedule;
 use super::runs::{PageDelay, StoredRun};
-use crate::command::{Command, CommandLog, DropReason, SequenceRange};
-use crate::effect::Effects;
+use crate::command::SequenceRange;
 use crate::ids::{Sequence, Time};
 use crate::queue::entries::contents::Contents;
 use crate::queue::entries::stored_pages::StoredPage;
-use crate::queue::{DiscardReason, Queue, QueueGone, SavedEntry, SavedMessage, SharedWindows, Turn};
+use crate::queue::{SavedEntry, SavedMessage};
 use std::ops::Bound::{Excluded, Unbounded};
 
 /// The most entries in a run. A queue with a small memory budget has shorter ones.
@@ -62,7 +61,11 @@ impl Schedule {
 
 impl Contents {
     /// Takes the first page of the run that ends at `last`. Without `entries`, its messages are released.
-    fn take_run_page(&mut self, last: Sequence, entries: Option<&[SavedEntry]>) -> Option<StoredPage> {
+    pub(crate) fn take_run_page(
+        &mut self,
+        last: Sequence,
+        entries: Option<&[SavedEntry]>,
+    ) -> Option<StoredPage> {
         let schedule = self.schedule.as_mut()?;
         let (page, is_reserved) = schedule.runs.pop(last)?;
         schedule.volume -= page.volume();
@@ -99,30 +102,27 @@ impl Contents {
             range.first = Sequence(run.last.0 + 1);
         }
     }
-}
 
-impl Queue {
     /// The pages of all runs. Those of one run are in order.
     pub fn delayed_pages(&self) -> impl Iterator<Item = &StoredPage> {
-        self.state.contents.schedule.iter().flat_map(|schedule| schedule.runs.pages())
+        self.schedule.iter().flat_map(|schedule| schedule.runs.pages())
     }
 
     /// The first run of delayed entries whose range ends at this sequence or later.
     #[must_use]
     pub fn run_from(&self, sequence: Sequence) -> Option<StoredRun> {
-        self.state.contents.schedule.as_ref()?.runs.run_from(sequence)
+        self.schedule.as_ref()?.runs.run_from(sequence)
     }
 
-    /// The pages of a run that should leave memory now. Give them to the store, then call [`Queue::run_made`].
-    pub fn run_to_make(&mut self) -> Option<Vec<Vec<SavedEntry>>> {
-        let contents = &self.state.contents;
-        let (schedule, (run, page)) = (contents.schedule.as_ref()?, sizes(contents.budget?.get()));
-        // Deduplication asks for entries by their sequences.
-        if schedule.unexamined < run.min(MIN_PAGES * page).max(run / 16) || self.deduplication().is_some() {
+    /// The pages of a run that should leave memory now. Give them to the store, then call [`Contents::run_made`].
+    pub(crate) fn plan_run(&mut self) -> Option<Vec<Vec<SavedEntry>>> {
+        let (schedule, (run, page)) = (self.schedule.as_ref()?, sizes(self.budget?.get()));
+
+        if schedule.unexamined < run.min(MIN_PAGES * page).max(run / 16) {
             return None;
         }
         let Some(mut entries) = schedule.find_run((run, page)) else {
-            self.state.contents.schedule.as_mut()?.unexamined = 0;
+            self.schedule.as_mut()?.unexamined = 0;
             return None;
         };
         entries.sort_by_key(|entry| entry.due);
@@ -135,23 +135,22 @@ impl Queue {
     pub fn run_made(&mut self, pages: &[Vec<SavedEntry>], places: Vec<(u64, Vec<(u64, u64)>)>) {
         let sequences = || pages.iter().flatten().map(|entry| entry.sequence);
         let (Some(first), Some(last)) = (sequences().min(), sequences().max()) else { return };
-        let contents = &mut self.state.contents;
         for (entries, (page, stored)) in pages.iter().zip(places) {
             let first_due = entries.iter().map(|entry| entry.due).min().unwrap_or_default();
-            contents.add_run_page(StoredPage {
+            self.add_run_page(StoredPage {
                 spilled: None,
                 first,
                 last,
                 messages: entries.len() as u64,
-                bytes: entries.iter().map(|entry| u64::from(contents.size_of_saved(entry))).sum(),
-                hash: entries.iter().map(|entry| contents.hash_of_delayed(entry)).fold(0, u64::wrapping_add),
+                bytes: entries.iter().map(|entry| u64::from(self.size_of_saved(entry))).sum(),
+                hash: entries.iter().map(|entry| self.hash_of_delayed(entry)).fold(0, u64::wrapping_add),
                 redelivered: false,
                 page,
                 stored,
                 arrivals: None,
                 delay: Some(PageDelay { first_due, suspect_until: Time(0) }),
             });
-            entries.iter().for_each(|entry| drop(contents.take_delayed(entry.sequence)));
+            entries.iter().for_each(|entry| drop(self.take_delayed(entry.sequence)));
         }
     }
 
@@ -166,24 +165,22 @@ impl Queue {
         removes: bool,
         mut read: impl FnMut(u64) -> Result<Vec<SavedEntry>, E>,
     ) -> Result<(), E> {
-        let contents = &mut self.state.contents;
         let named = ids
             .iter()
             .map(|it| it.last.0.saturating_sub(it.first.0))
             .fold(ids.len() as u64, u64::saturating_add);
         for mut rest in ids.iter().copied() {
-            while let Some((run, _)) = contents.run_in(rest) {
+            while let Some((run, _)) = self.run_in(rest) {
                 let (first, last) = (rest.first.max(run.first), rest.last.min(run.last));
                 let is_removed = removes && (first, last) == (run.first, run.last);
                 let (mut loaded, mut page_size) = (0, 0);
-                while let Some((_, page)) = contents.run_in(run).filter(|_| !is_removed) {
+                while let Some((_, page)) = self.run_in(run).filter(|_| !is_removed) {
                     // After a long search the whole run is loaded, so that the remaining entries can form a new one.
                     let is_long = loaded > named.saturating_add(2 * page_size);
-                    if !is_long && contents.delayed_in(first..=last).count() as u64 > last.0 - first.0 {
+                    if !is_long && self.delayed_in(first..=last).count() as u64 > last.0 - first.0 {
                         break;
                     }
-                    page_size =
-                        contents.take_run_page(run.last, Some(&read(page)?)).map_or(0, |it| it.messages);
+                    page_size = self.take_run_page(run.last, Some(&read(page)?)).map_or(0, |it| it.messages);
                     loaded += page_size;
                 }
                 rest.first = Sequence(run.last.0 + 1);
@@ -193,50 +190,20 @@ impl Queue {
     }
 
     /// Asks for the page that has the next entry to activate, if that is due by `time`.
-    pub(crate) fn fetch_delayed_page(&mut self, time: Time, effects: &mut Effects) {
-        let Some(schedule) = self.state.contents.schedule.as_mut().filter(|it| it.runs.wanted.is_none())
-        else {
+    pub(crate) fn fetch_delayed_page(&mut self, time: Time, request: &mut Option<u64>) {
+        let Some(schedule) = self.schedule.as_mut().filter(|it| it.runs.wanted.is_none()) else {
             return;
         };
         if let Some((_, last)) = schedule.blocking_run().filter(|(due, _)| *due <= time) {
-            effects.delayed_page = schedule.runs.fronts_from(last).next().map(|page| page.page);
-            schedule.runs.wanted = effects.delayed_page;
+            *request = schedule.runs.fronts_from(last).next().map(|page| page.page);
+            schedule.runs.wanted = *request;
         }
     }
 
     /// The last sequence of the run that begins with the page at this position.
     #[must_use]
     pub fn run_beginning_with(&self, page: u64) -> Option<Sequence> {
-        let mut fronts = self.state.contents.schedule.as_ref()?.runs.fronts_from(Sequence(0));
+        let mut fronts = self.schedule.as_ref()?.runs.fronts_from(Sequence(0));
         fronts.find(|front| front.page == page).map(|front| front.last)
-    }
-
-    /// Puts the entries of a requested page into memory. With `None` the page cannot be read, and its messages are lost.
-    ///
-    /// # Errors
-    /// [`QueueGone`] if the queue is deleted.
-    pub fn delayed_page_loaded<L: CommandLog, W: SharedWindows>(
-        &mut self,
-        page: u64,
-        entries: Option<&[SavedEntry]>,
-        turn: &mut Turn<'_, L, W>,
-    ) -> Result<(), QueueGone> {
-        self.check_exists()?;
-        let run = self.run_beginning_with(page);
-        if run.is_some() && entries.is_none() && turn.log.is_handed_over() {
-            // This removes nothing, but makes the group replace a replica that cannot read its messages.
-            self.commit(&Command::Drop { ids: &[], reason: DropReason::Unreadable }, turn);
-            return Ok(());
-        }
-        let contents = &mut self.state.contents;
-        contents.schedule.iter_mut().for_each(|schedule| _ = schedule.runs.wanted.take_if(|it| *it == page));
-        if let (Some(lost), None) = (run.and_then(|last| contents.take_run_page(last, entries)), entries) {
-            self.seldom_counters.get_or_insert_default().unreadable += lost.messages;
-            turn.effects.discard(DiscardReason::Unreadable, lost.messages);
-        }
-
-        self.dispatch(turn);
-        self.finish(turn);
-        Ok(())
     }
 }

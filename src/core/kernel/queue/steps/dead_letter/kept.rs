@@ -7,7 +7,7 @@ use crate::command::{CommandLog, DropReason, SequenceRange, push_sequence};
 use crate::effect::DeadLetter;
 use crate::message::DeathReason;
 use crate::queue::entries::entry::LOADED;
-use crate::queue::{Queue, STEP_LIMIT, Turn};
+use crate::queue::{Queue, STEP_LIMIT, State, Turn};
 use crate::{QueueId, Sequence, Time};
 use std::collections::VecDeque;
 
@@ -28,7 +28,10 @@ pub struct KeptLetter {
 
 /// The letters that wait for their next attempt.
 #[derive(Debug, Default)]
-pub(crate) struct KeptLetters {
+pub(crate) struct KeptLetters(pub(crate) Option<Box<Waiting>>);
+
+#[derive(Debug, Default)]
+pub(crate) struct Waiting {
     letters: VecDeque<KeptLetter>,
     pub(crate) retry_at: Time,
     pause: u64,
@@ -42,6 +45,39 @@ impl From<DeathReason> for DropReason {
             DeathReason::Displaced => DropReason::Displaced,
             DeathReason::DeliveryLimit => DropReason::DeliveryLimit,
         }
+    }
+}
+
+impl KeptLetters {
+    /// Shortens the pause, because a target takes letters again.
+    pub(crate) fn note_departure(&mut self) {
+        if let Some(kept) = &mut self.0 {
+            kept.pause = MIN_PAUSE;
+        }
+    }
+
+    /// Removes all waiting letters from the list, and returns their entries.
+    pub(crate) fn take_kept_letters(&mut self) -> Vec<SequenceRange> {
+        let mut ids = Vec::new();
+        let letters = self.0.take().into_iter().flat_map(|kept| kept.letters);
+        letters.for_each(|letter| push_sequence(&mut ids, letter.sequence));
+        ids
+    }
+
+    /// Lets those of these entries wait for their target again that have exceeded the delivery limit under an earlier leader.
+    pub(crate) fn keep_exhausted(&mut self, state: &mut State, ids: &[SequenceRange], now: Time) {
+        let has_target = state.limits.dead_letter_exchange.is_some();
+        let Some(limit) = state.limits.delivery_limit.filter(|_| has_target) else { return };
+        state.for_each(ids, |contents, entry_index| {
+            let entry = contents.at(entry_index);
+            if entry.is_ready() && u32::from(entry.delivery_count) > limit {
+                let (sequence, reason) = (entry.sequence, DeathReason::DeliveryLimit);
+                contents.mark_leaving(entry_index);
+                let kept = self.0.get_or_insert_default();
+                kept.retry_at = now;
+                kept.letters.push_back(KeptLetter { sequence, reason, taken_by: Vec::new() });
+            }
+        });
     }
 }
 
@@ -70,7 +106,7 @@ impl Queue {
                 self.state.contents.at_mut(entry_index).flags &= !LOADED;
             }
         }
-        let kept = self.kept_letters.get_or_insert_default();
+        let kept = self.kept_letters.0.get_or_insert_default();
         if kept.letters.is_empty() {
             kept.retry_at = turn.now.after_milliseconds(kept.pause.max(MIN_PAUSE));
         }
@@ -78,43 +114,14 @@ impl Queue {
         self.finish(turn);
     }
 
-    /// Lets those of these entries wait for their target again that have exceeded the delivery limit under an earlier leader.
-    pub(crate) fn keep_exhausted(&mut self, ids: &[SequenceRange], now: Time) {
-        let has_target = self.keeps_dead_letters() && self.state.limits.dead_letter_exchange.is_some();
-        let Some(limit) = self.state.limits.delivery_limit.filter(|_| has_target) else { return };
-        self.state.for_each(ids, |contents, entry_index| {
-            let entry = contents.at(entry_index);
-            if entry.is_ready() && u32::from(entry.delivery_count) > limit {
-                let (sequence, reason) = (entry.sequence, DeathReason::DeliveryLimit);
-                contents.mark_leaving(entry_index);
-                let kept = self.kept_letters.get_or_insert_default();
-                kept.retry_at = now;
-                kept.letters.push_back(KeptLetter { sequence, reason, taken_by: Vec::new() });
-            }
-        });
-    }
-
-    /// Shortens the pause, because a target takes letters again.
-    pub(crate) fn note_departure(&mut self) {
-        if let Some(kept) = &mut self.kept_letters {
-            kept.pause = MIN_PAUSE;
-        }
-    }
-
-    /// Removes all waiting letters from the list, and returns their entries.
-    pub(crate) fn take_kept_letters(&mut self) -> Vec<SequenceRange> {
-        let mut ids = Vec::new();
-        let letters = self.kept_letters.take().into_iter().flat_map(|kept| kept.letters);
-        letters.for_each(|letter| push_sequence(&mut ids, letter.sequence));
-        ids
-    }
-
     /// Sends the oldest waiting letters again, if their pause is over.
     pub(crate) fn retry_kept_letters<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         let is_holding = self.delayed_exchange().is_some();
-        let Some(kept) = self.kept_letters.as_mut().filter(|kept| kept.retry_at <= turn.now) else { return };
+        let Some(kept) = self.kept_letters.0.as_mut().filter(|kept| kept.retry_at <= turn.now) else {
+            return;
+        };
         if kept.letters.is_empty() {
-            self.kept_letters = None;
+            self.kept_letters.0 = None;
             return;
         }
         kept.pause = (kept.pause * 2).clamp(MIN_PAUSE, MAX_PAUSE);
@@ -127,7 +134,7 @@ impl Queue {
         // Letters whose messages are being read come first next time, so that no further ones are read meanwhile.
         let loading: Vec<KeptLetter> =
             due.into_iter().filter_map(|letter| self.send_again(letter, turn)).collect();
-        let kept = self.kept_letters.get_or_insert_default();
+        let kept = self.kept_letters.0.get_or_insert_default();
         loading.into_iter().rev().for_each(|letter| kept.letters.push_front(letter));
     }
 
@@ -140,18 +147,18 @@ impl Queue {
         let entry_index = self.state.contents.find(letter.sequence)?;
         let Some(message) = self.state.contents.message(entry_index) else {
             // The letter was set aside before it was refused.
-            self.fetch_one(entry_index, turn.effects);
+            self.state.contents.fetch_one(entry_index, turn.effects);
             return Some(letter);
         };
         let KeptLetter { sequence, reason, taken_by } = letter;
         let letter = match self.delayed_exchange() {
             Some(_) => self.release_letter(entry_index, taken_by, turn.now)?,
             None => DeadLetter {
-                queue: self.id,
+                queue: self.state.id,
                 sequence: Some(sequence),
                 reason,
                 alternate: None,
-                message: self.dead_message(&message, reason, turn.now),
+                message: self.settings.dead_message(&self.state.limits, &message, reason, turn.now),
                 expires: Time(0),
                 taken_by: self.keeps_dead_letters().then_some(taken_by),
             },

@@ -7,9 +7,10 @@ use crate::command::{Command, CommandLog};
 use crate::effect::DeadLetter;
 use crate::ids::Time;
 use crate::message::{Death, DeathReason, HeadReader, History, Message, MessageView, Overlay};
-use crate::queue::entries::contents::{Contents, EntryIndex};
+use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::TO_ALTERNATE;
-use crate::queue::{Queue, STEP_LIMIT, Turn};
+use crate::queue::{Contents, Queue, STEP_LIMIT, StepSettings, Turn};
+use crate::settings::Limits;
 use std::sync::Arc;
 
 /// Bytes of bodies that may be leaving at a time, roughly. One message may always leave, however long it is.
@@ -133,10 +134,11 @@ impl Contents {
     }
 }
 
-impl Queue {
+impl StepSettings {
     /// The message as it is published to the dead-letter exchange.
     pub(crate) fn dead_message(
         &self,
+        limits: &Limits,
         message: &MessageView<'_>,
         reason: DeathReason,
         time: Time,
@@ -145,12 +147,14 @@ impl Queue {
             queue: &self.name,
             reason,
             time,
-            exchange: self.state.limits.dead_letter_exchange.as_deref().unwrap_or_default(),
-            key: self.state.limits.dead_letter_key.as_deref(),
+            exchange: limits.dead_letter_exchange.as_deref().unwrap_or_default(),
+            key: limits.dead_letter_key.as_deref(),
         };
         to_dead_letter(message, self.readers.of(message.origin), &origin)
     }
+}
 
+impl Queue {
     /// The alternate exchange, unless the queue has a dead-letter exchange, which comes first.
     fn alternate(&self) -> Option<Arc<str>> {
         match self.state.limits.dead_letter_exchange {
@@ -192,13 +196,13 @@ impl Queue {
         if let Some(message) = self.state.contents.message(entry_index) {
             let entry = self.state.contents.at(entry_index);
             let (message, expires) = match alternate {
-                Some(_) => (to_alternate(&message, &self.name, reason), entry.expires),
-                None => (self.dead_message(&message, reason, turn.now), Time(0)),
+                Some(_) => (to_alternate(&message, &self.settings.name, reason), entry.expires),
+                None => (self.settings.dead_message(&self.state.limits, &message, reason, turn.now), Time(0)),
             };
             let sequence = Some(entry.sequence);
             let taken_by = (alternate.is_none() && self.keeps_dead_letters()).then(Vec::new);
             let letter =
-                DeadLetter { queue: self.id, sequence, reason, alternate, message, expires, taken_by };
+                DeadLetter { queue: self.state.id, sequence, reason, alternate, message, expires, taken_by };
             turn.effects.dead_letters.push(letter);
             self.counters.dead_lettered += 1;
         }

@@ -6,10 +6,10 @@
 
 use super::to_alternate;
 use crate::message::{DeathReason, Message};
-use crate::queue::entries::contents::{Contents, EntryIndex};
+use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::{LEAVING, SET_ASIDE, TO_ALTERNATE};
 use crate::queue::features::holding::released;
-use crate::queue::{Queue, Turn};
+use crate::queue::{Contents, Queue, Turn};
 use crate::{Sequence, Time};
 use std::sync::Arc;
 
@@ -44,19 +44,19 @@ impl Contents {
             self.set_aside.remove_one(size);
         }
     }
+
+    fn find_leaving(&mut self, sequence: Sequence) -> Option<EntryIndex> {
+        self.find(sequence).filter(|index| self.at(*index).has(LEAVING))
+    }
 }
 
 impl Queue {
-    fn find_leaving(&mut self, sequence: Sequence) -> Option<EntryIndex> {
-        self.state.contents.find(sequence).filter(|index| self.state.contents.at(*index).has(LEAVING))
-    }
-
     /// Sets a dead letter aside. Returns true if its message is now only in the store. The caller should then drop
     /// its copy, and call [`Queue::rebuild_dead_letter`] when it can send the letter.
     pub fn set_dead_letter_aside<L, W>(&mut self, sequence: Sequence, turn: &mut Turn<'_, L, W>) -> bool {
-        let Some(entry_index) = self.find_leaving(sequence) else { return false };
+        let Some(entry_index) = self.state.contents.find_leaving(sequence) else { return false };
         // The letters of an auto-delete queue have to outlive it.
-        let may_unload = !self.needs_messages() && !self.settings.auto_delete;
+        let may_unload = !self.discipline.needs_messages() && !self.settings.auto_delete;
         // Expired entries may have waited for this letter, and consumers for the entries after them.
         turn.effects.more |= !self.state.contents.may_send_more(1);
         let contents = &mut self.state.contents;
@@ -75,18 +75,22 @@ impl Queue {
         (reason, died): (DeathReason, Time),
         turn: &mut Turn<'_, L, W>,
     ) -> RebuiltLetter {
-        let Some(entry_index) = self.find_leaving(sequence) else { return RebuiltLetter::Gone };
+        let Some(entry_index) = self.state.contents.find_leaving(sequence) else {
+            return RebuiltLetter::Gone;
+        };
         let contents = &self.state.contents;
         match contents.message(entry_index) {
             Some(message) if self.delayed_exchange().is_some() => {
-                RebuiltLetter::Ready(released(&message, self.readers.of(message.origin)))
+                RebuiltLetter::Ready(released(&message, self.settings.readers.of(message.origin)))
             }
             Some(message) if contents.at(entry_index).has(TO_ALTERNATE) => {
-                RebuiltLetter::Ready(to_alternate(&message, &self.name, reason))
+                RebuiltLetter::Ready(to_alternate(&message, &self.settings.name, reason))
             }
-            Some(message) => RebuiltLetter::Ready(self.dead_message(&message, reason, died)),
+            Some(message) => {
+                RebuiltLetter::Ready(self.settings.dead_message(&self.state.limits, &message, reason, died))
+            }
             None => {
-                self.fetch_one(entry_index, turn.effects);
+                self.state.contents.fetch_one(entry_index, turn.effects);
                 RebuiltLetter::Loading(self.state.contents.at(entry_index).size)
             }
         }

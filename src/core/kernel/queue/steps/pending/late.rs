@@ -7,8 +7,8 @@
 use crate::command::{SequenceRange, sequences_of};
 use crate::ids::Sequence;
 use crate::queue::Delivered;
-use crate::queue::dispatch::consumers::Consumers;
-use crate::queue::dispatch::delivery_batch::Slot;
+use crate::queue::consumers::Consumers;
+use crate::queue::delivery_batch::Slot;
 use crate::queue::entries::contents::Contents;
 use crate::queue::entries::entry::ACQUIRED;
 use std::collections::BTreeMap;

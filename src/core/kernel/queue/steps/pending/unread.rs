@@ -6,10 +6,10 @@
 use crate::command::{Command, CommandLog, DropReason, SequenceRange};
 use crate::ids::Sequence;
 use crate::message::DeathReason;
-use crate::queue::dispatch::read_ahead::FETCH_COST;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::{FETCHING, LEAVING, MessageLocation};
-use crate::queue::{DiscardReason, Queue, STEP_LIMIT, Turn};
+use crate::queue::read_ahead::FETCH_COST;
+use crate::queue::{Contents, DiscardReason, Queue, STEP_LIMIT, Turn};
 use std::collections::VecDeque;
 
 /// What a settlement does with its message.
@@ -21,6 +21,22 @@ pub(crate) enum Disposal {
 
 /// The waiting settlements, oldest first.
 pub(crate) type UnreadSettlements = VecDeque<(Sequence, Disposal)>;
+
+impl Contents {
+    fn fetch_unread<L, W>(&mut self, waiting: &UnreadSettlements, turn: &mut Turn<'_, L, W>) {
+        let mut bytes = 0;
+        for (sequence, _) in waiting.iter().take(STEP_LIMIT) {
+            let Some(entry_index) = self.find(*sequence) else { continue };
+            if bytes >= turn.effects.allowance.read_ahead {
+                return;
+            }
+            bytes += self.at(entry_index).size as usize + FETCH_COST;
+            if self.message(entry_index).is_none() && !self.fetch_one(entry_index, turn.effects) {
+                return;
+            }
+        }
+    }
+}
 
 impl Queue {
     /// Carries out the settlement of a delivered entry, now or when its message has been read.
@@ -81,7 +97,7 @@ impl Queue {
                 let has_room = contents.may_send_more(1);
                 if !has_room || contents.message(entry_index).is_none() {
                     if has_room && !contents.at(entry_index).has(FETCHING) {
-                        self.fetch_unread(&waiting, turn);
+                        self.state.contents.fetch_unread(&waiting, turn);
                     }
                     return self.pending.change(|lists| lists.unread = waiting);
                 }
@@ -93,21 +109,5 @@ impl Queue {
         }
         self.pending.change(|lists| lists.unread = waiting);
         turn.effects.more = true;
-    }
-
-    fn fetch_unread<L, W>(&mut self, waiting: &UnreadSettlements, turn: &mut Turn<'_, L, W>) {
-        let mut bytes = 0;
-        for (sequence, _) in waiting.iter().take(STEP_LIMIT) {
-            let Some(entry_index) = self.state.contents.find(*sequence) else { continue };
-            if bytes >= turn.effects.allowance.read_ahead {
-                return;
-            }
-            bytes += self.state.contents.at(entry_index).size as usize + FETCH_COST;
-            if self.state.contents.message(entry_index).is_none()
-                && !self.fetch_one(entry_index, turn.effects)
-            {
-                return;
-            }
-        }
     }
 }

@@ -94,7 +94,7 @@ fn a_purge_includes_messages_whose_activation_is_proposed() {
     bench.tick();
     assert_eq!(bench.step(|queue, turn| queue.purge_delayed(turn)), Ok(2));
     bench.apply_all();
-    assert!(!bench.queue.holds_anything());
+    assert!(!bench.queue.state().holds_anything());
 }
 
 #[test]

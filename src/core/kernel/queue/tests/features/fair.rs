@@ -109,8 +109,8 @@ fn a_restored_queue_knows_its_keys_without_reading_messages() {
     let mut bench = Bench::with_log(&settings, MemoryLog { stores: true, ..MemoryLog::default() });
     publish(&mut bench, "a1 a2 a3 b1");
     let mut restored = Bench::new(&settings);
-    bench.queue.stored_entries().for_each(|saved| restored.queue.restore_entry(&saved));
-    let keys = restored.queue.longest_keys(1).unwrap();
+    bench.queue.contents().stored_entries().for_each(|saved| restored.queue.restore_entry(&saved));
+    let keys = restored.queue.contents().longest_keys(1).unwrap();
     assert_eq!((keys.total, keys.longest.len(), keys.longest[0].ready.messages), (2, 1, 3));
     restored.attach(1, &acking(2)).unwrap();
     assert_eq!(restored.effects.fetches.len(), 4);

@@ -3,7 +3,7 @@
 //! Between any two steps, no consumer waits for a message that it could have, and no two hold messages of one
 //! group.
 
-use crate::queue::features::last_value::identity;
+use crate::queue::discipline::last_value::identity;
 use crate::queue::tests::model::harness::*;
 use crate::queue::tests::random_steps::*;
 use crate::session::Outcome;
@@ -87,15 +87,16 @@ impl World {
     fn check(&self, op: &Op) {
         let queue = &self.bench.queue;
         assert!(!self.bench.effects.more, "so few messages are one step");
-        let expiry = queue.expiry_check(self.bench.now);
+        let expiry = queue.state.expiry_check(self.bench.now);
         for level in &queue.state.contents.levels {
             for entry in level.iter().filter(|entry| entry.is_ready() && !entry.expired_before(expiry)) {
                 let message =
                     crate::queue::entries::message_memory::view(&queue.state.contents.chunks, entry)
                         .expect("it is here");
-                let group = queue.readers.of(message.origin).header(message.head, "group");
+                let group = queue.settings.readers.of(message.origin).header(message.head, "group");
                 let group = group.as_ref().and_then(identity);
-                let owner = queue.groups.as_ref().zip(group).and_then(|(groups, group)| groups.owner(&group));
+                let owner =
+                    queue.discipline.groups().zip(group).and_then(|(groups, group)| groups.owner(&group));
                 let idle = queue.consumers.iter().find(|(slot, consumer)| {
                     consumer.can_take()
                         && owner.is_none_or(|owner| owner == *slot)

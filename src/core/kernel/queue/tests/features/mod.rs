@@ -9,4 +9,5 @@ pub(crate) mod groups;
 mod links;
 pub(crate) mod origins;
 mod selectors;
+mod streams;
 mod throttle;

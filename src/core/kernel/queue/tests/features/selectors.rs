@@ -281,7 +281,7 @@ impl World {
             assert!(before < Some(number), "{consumer} got {body} behind {before:?} after {op:?}");
         }
         let queue = &self.bench.queue;
-        let expiry = queue.expiry_check(self.bench.now);
+        let expiry = queue.state.expiry_check(self.bench.now);
         for level in &queue.state.contents.levels {
             for entry in level.iter().filter(|entry| entry.is_ready() && !entry.expired_before(expiry)) {
                 let message = view(&queue.state.contents.chunks, entry).expect("it is here");

@@ -283,7 +283,7 @@ impl World {
             }
             Op::Move(name) => {
                 let wanted = format!("body {name}");
-                let (picked, _) = self.bench.queue.select(Sequence(0), |m| text_of(m) == wanted);
+                let (picked, _) = self.bench.queue.contents().select(Sequence(0), |m| text_of(m) == wanted);
                 let moving = self.step(|queue, turn| queue.move_out(&picked, turn));
                 self.leaving.extend(moving.iter().map(|moving| (moving.sequence, DropReason::Moved)));
             }
@@ -307,7 +307,7 @@ impl World {
 
     /// Checks a step that has delivered `taken` messages, not counting those that were browsed.
     fn check_delivery_limits(&self, taken: u64, op: &Op) {
-        let Some(limits) = self.bench.queue.delivery_limits().filter(|_| taken > 0) else { return };
+        let Some(limits) = self.bench.queue.state.delivery_limits().filter(|_| taken > 0) else { return };
         assert!(!limits.is_paused, "a paused queue delivers after {op:?}");
         assert!(
             limits.max_unacked.is_none_or(|most| self.bench.queue.unsettled().messages <= most),
@@ -340,7 +340,8 @@ impl World {
         self.next_consumer += 1;
         let consumer = self.next_consumer;
         let shared = consumer.is_multiple_of(3);
-        let selector = settings.selector.clone().filter(|_| settings.browse || !self.bench.queue.is_fair());
+        let selector =
+            settings.selector.clone().filter(|_| settings.browse || !self.bench.queue.discipline().is_fair());
         let settings = &ConsumerSettings { selector, ..settings.clone() };
         let slot = self.bench.attach_with(consumer, settings, bytes, shared).expect("nobody is alone");
         let window = settings.window.filter(|_| settings.acknowledge);

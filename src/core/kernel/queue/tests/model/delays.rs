@@ -135,7 +135,7 @@ fn check(levels: u16, ops: Vec<Op>) {
     }
     assert_eq!(world.accepted, committed);
     assert_eq!(world.bench.queue.next_sequence(), follower.next_sequence());
-    assert!(!world.bench.queue.holds_anything());
+    assert!(!world.bench.queue.state().holds_anything());
 }
 
 proptest! {

@@ -34,7 +34,7 @@ fn lead_again(world: &mut World, surviving: usize) {
     world.fetching.clear();
     world.reserved.clear();
     world.parts.clear();
-    for (transaction, part) in world.bench.queue.open_transactions() {
+    for (transaction, part) in world.bench.queue.state().open_transactions() {
         let accepted = part.accepted.iter().flat_map(|range| range.first.0..=range.last.0);
         world.reserved.insert(transaction, accepted.map(|sequence| (Sequence(sequence), None)).collect());
         let messages = part.entries.iter().map(|entry| entry.view().message);
@@ -97,7 +97,7 @@ proptest! {
             applied[followed..].iter().for_each(|command| follow(&mut follower, command));
             prop_assert_eq!(follower.state_hash(), world.bench.queue.state_hash());
             if proposed.is_empty() {
-                prop_assert_eq!(world.bench.queue.proposed_volume(), Volume::default());
+                prop_assert_eq!(world.bench.queue.state.proposed_volume(), Volume::default());
                 prop_assert_eq!(world.bench.queue.next_sequence(), follower.next_sequence());
                 world.check(op);
             }

@@ -106,7 +106,7 @@ fn a_start_keeps_the_noted_time_unless_the_time_to_live_has_changed() {
         bench.queue.resume(limits, noted, bench.now);
         bench
     };
-    let began = start(&mortal(false), None).queue.backlog();
+    let began = start(&mortal(false), None).queue.state().backlog();
     let noted = began.map(|backlog| crate::queue::Backlog {
         since: Time(backlog.since.0 - 30_000_000),
         before: Sequence(9),
@@ -121,7 +121,7 @@ fn a_start_keeps_the_noted_time_unless_the_time_to_live_has_changed() {
     assert_eq!(bench.queue.ready().messages, 1, "that time begins now");
     bench.wait(1);
     assert_eq!(bench.queue.ready().messages, 0);
-    assert_eq!(start(&Limits::default(), noted).queue.backlog(), None);
+    assert_eq!(start(&Limits::default(), noted).queue.state().backlog(), None);
 }
 
 /// A store for the messages and pages of a long queue.
@@ -134,9 +134,9 @@ pub(crate) struct Store {
 
 impl Store {
     pub(crate) fn make_pages(&mut self, queue: &mut Queue) {
-        if let Some(entries) = queue.page_to_make() {
+        if let Some(entries) = queue.paging().page_to_make() {
             let page = 1_000_000 + self.pages.len() as u64;
-            queue.page_made(&entries, PagePlace { page, ..PagePlace::default() });
+            queue.paging().page_made(&entries, PagePlace { page, ..PagePlace::default() });
             self.pages.insert(page, entries);
         }
     }
@@ -168,13 +168,14 @@ fn long(messages: u64) -> (Bench, Store) {
         bench.publish_bodies(&[&number.to_string()]);
         store.make_pages(&mut bench.queue);
     }
-    assert!(bench.queue.stored_pages().count() > 5);
+    assert!(bench.queue.contents().stored_pages().count() > 5);
     (bench, store)
 }
 
 #[test]
 fn a_range_removes_whole_pages_and_needs_those_that_it_cuts() {
-    let pages: Vec<_> = long(130).0.queue.stored_pages().map(|page| (page.first.0, page.last.0)).collect();
+    let pages: Vec<_> =
+        long(130).0.queue.contents().stored_pages().map(|page| (page.first.0, page.last.0)).collect();
     let edges = || pages.iter().flat_map(|&(first, last)| [first - 1, first, first + 1, last, last + 1]);
     for (from, to) in edges().flat_map(|from| edges().filter(move |to| from <= *to).map(move |to| (from, to)))
     {
@@ -182,11 +183,11 @@ fn a_range_removes_whole_pages_and_needs_those_that_it_cuts() {
         let ids = [SequenceRange { first: Sequence(from), last: Sequence(to) }];
         let touched = pages.iter().filter(|(first, last)| from <= *last && *first <= to).count();
         let whole = pages.iter().filter(|(first, last)| from <= *first && *last <= to).count();
-        assert_eq!(queue.page_touched(&ids, false).is_some(), touched > 0);
-        assert_eq!(queue.page_touched(&ids, true).is_some(), touched > whole);
+        assert_eq!(queue.contents().page_touched(&ids, false).is_some(), touched > 0);
+        assert_eq!(queue.contents().page_touched(&ids, true).is_some(), touched > whole);
         queue.state.contents.remove_stored_pages(&ids);
-        assert_eq!(queue.stored_pages().count(), pages.len() - whole);
-        let memory: usize = queue.stored_pages().map(|page| page.memory()).sum();
+        assert_eq!(queue.contents().stored_pages().count(), pages.len() - whole);
+        let memory: usize = queue.contents().stored_pages().map(|page| page.memory()).sum();
         assert_eq!(queue.state.contents.stored_pages.memory(), memory);
     }
 }
@@ -222,7 +223,7 @@ fn expired_pages_are_not_read() {
         bench.tick();
     }
     assert_eq!((store.read, bench.queue.depth().messages, bench.queue.counters().expired), (0, 0, 3000));
-    let released = bench.queue.take_released_pages().expect("some were");
+    let released = bench.queue.contents_mut().take_released_pages().expect("some were");
     assert_eq!(released.pages.len(), store.pages.len());
 }
 
@@ -261,13 +262,13 @@ fn only_a_few_dead_letters_leave_at_a_time() {
 #[test]
 fn an_unreadable_page_is_not_asked_for_while_its_drop_is_proposed() {
     let (mut bench, _) = long(130);
-    let lost = bench.queue.stored_pages().next().cloned().expect("the queue has pages");
+    let lost = bench.queue.contents().stored_pages().next().cloned().expect("the queue has pages");
     let front = [SequenceRange { first: Sequence(0), last: Sequence(lost.first.0 - 1) }];
     bench.queue.apply(&Command::Drop { ids: &front, reason: DropReason::Purged }, &[]);
     bench.log.later = Some(bench.log.commands.len());
 
     bench.step(|queue, turn| queue.page_loaded(lost.page, None, turn)).expect("it exists");
-    assert_eq!((bench.effects.page, bench.queue.next_page()), (None, None));
+    assert_eq!((bench.effects.page, bench.queue.state().next_page()), (None, None));
     assert_eq!(bench.step(|queue, turn| queue.get(SessionId(1), true, turn)), Ok(Got::Empty));
     bench.step(|queue, turn| queue.page_loaded(lost.page, None, turn)).expect("it exists");
     assert_eq!(bench.commands().1.len(), 1);
@@ -282,15 +283,15 @@ fn an_unreadable_page_is_not_asked_for_while_its_drop_is_proposed() {
 fn a_page_that_is_loaded_while_its_purge_is_proposed_is_counted_once() {
     let (mut bench, mut store) = long(130);
     bench.log.later = Some(bench.log.commands.len());
-    let (end, pages) = (bench.queue.next_sequence(), bench.queue.stored_pages().count());
+    let (end, pages) = (bench.queue.next_sequence(), bench.queue.contents().stored_pages().count());
     assert_eq!(bench.step(|queue, turn| queue.purge(end, turn)), Ok(130));
     store.serve(&mut bench);
-    assert!(bench.queue.stored_pages().count() < pages);
+    assert!(bench.queue.contents().stored_pages().count() < pages);
     for _ in 0..2 {
         assert_eq!(bench.step(|queue, turn| queue.purge(end, turn)), Ok(0));
     }
     bench.apply_all();
-    assert!(!bench.queue.holds_anything());
+    assert!(!bench.queue.state().holds_anything());
 }
 
 #[test]
@@ -303,6 +304,6 @@ fn pages_whose_expiry_is_proposed_are_discarded_once() {
     bench.tick();
     store.serve(&mut bench);
     bench.apply_all();
-    assert!(!bench.queue.holds_anything());
+    assert!(!bench.queue.state().holds_anything());
     assert_eq!(bench.effects.discarded.iter().map(|(_, messages)| messages).sum::<u64>(), 130);
 }

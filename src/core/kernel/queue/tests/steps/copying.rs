@@ -44,5 +44,5 @@ fn a_copy_follows_the_settlements_of_entries_that_it_already_has() {
     assert!(copy_round(&mut source, &mut copy, u64::MAX));
     let sequences: Vec<_> = copy.queue.snapshot().entries.iter().map(|entry| entry.sequence).collect();
     assert_eq!(sequences, [2, 4, 5].map(Sequence));
-    assert_eq!(crate::command::count_of(&source.queue.busy_entries()), 3);
+    assert_eq!(crate::command::count_of(&source.queue.contents().busy_entries()), 3);
 }

@@ -153,11 +153,11 @@ proptest! {
                 _ => Command::Suspect { below: Sequence(from) },
             };
             plain.apply(&command, &[]);
-            let loaded = paged.load_pages_for(&command, |page| pages.get(page as usize).cloned().ok_or(page));
+            let loaded = paged.paging().load_pages_for(&command, |page| pages.get(page as usize).cloned().ok_or(page));
             prop_assert_eq!(loaded, Ok(()));
             paged.apply(&command, &[1; 40]);
-            while let Some(page) = paged.page_to_make() {
-                paged.page_made(&page, PagePlace { page: pages.len() as u64, ..PagePlace::default() });
+            while let Some(page) = paged.paging().page_to_make() {
+                paged.paging().page_made(&page, PagePlace { page: pages.len() as u64, ..PagePlace::default() });
                 pages.push(page);
             }
             prop_assert_eq!((paged.ready(), paged.state_hash()), (plain.ready(), plain.state_hash()));

@@ -96,7 +96,7 @@ fn an_undone_transaction_returns_its_deliveries() {
         .step(|queue, turn| queue.undo_transaction(5, Outcome::Released { delivered: true }, turn))
         .expect("it exists");
     assert_eq!((bench.queue.ready().messages, bench.queue.unsettled().messages), (1, 1));
-    assert_eq!(bench.queue.open_transactions().count(), 0);
+    assert_eq!(bench.queue.state().open_transactions().count(), 0);
     assert!(bench.queue.snapshot().entries[0].redelivered, "it may have been seen");
 }
 
@@ -112,7 +112,7 @@ fn after_a_start_entries_of_a_prepared_transaction_stay_delivered() {
         let snapshot = bench.queue.snapshot();
         bench.queue = Queue::restore(QueueId(7), "q".into(), &settings, READERS, &snapshot, START);
         assert_eq!(bench.queue.ready().messages, 3);
-        bench.queue.hold_for_transaction(5);
+        bench.queue.state_mut().hold_for_transaction(5);
         assert_eq!((bench.queue.ready().messages, bench.queue.unsettled().messages), (2, 1));
         if commit {
             self::commit(&mut bench, 5);

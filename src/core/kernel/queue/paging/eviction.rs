@@ -1,20 +1,21 @@
 //! Frees the memory of a queue on demand. The caller takes up to three steps, from the cheapest on:
 //!
-//! 1. [`Queue::evict`] drops the messages that the store has.
-//! 2. [`Queue::spill`] gives transient messages to the store, which keeps them only until the next restart.
-//! 3. [`Queue::page_out`] gives the entries beyond the first few to the store.
+//! 1. [`Paging::evict`] drops the messages that the store has.
+//! 2. [`Paging::spill`] gives transient messages to the store, which keeps them only until the next restart.
+//! 3. [`Paging::page_out`] gives the entries beyond the first few to the store.
 //!
 //! None of them changes the logged state, so any replica may take them at any time. Each visits all entries in memory.
 
-use super::contents::Contents;
-use super::entry::{ACQUIRED, Entry, LEAVING, LOADED, MessageLocation, SPILLED};
-use super::message_memory::{release_message, view};
-use super::priority_level::PriorityLevel;
-use super::stored_pages::{FRONT_LEAST, PAGE_LEAST, PAGE_MOST, PagePlace};
 use crate::command::NewEntry;
 use crate::ids::{Sequence, Time};
-use crate::queue::dispatch::read_ahead::FETCH_COST;
-use crate::queue::{Queue, SavedEntry};
+use crate::queue::discipline::Residency;
+use crate::queue::entries::contents::Contents;
+use crate::queue::entries::entry::{ACQUIRED, Entry, LEAVING, LOADED, MessageLocation, SPILLED};
+use crate::queue::entries::message_memory::{release_message, view};
+use crate::queue::entries::priority_level::PriorityLevel;
+use crate::queue::entries::stored_pages::{FRONT_LEAST, PAGE_LEAST, PAGE_MOST, PagePlace};
+use crate::queue::read_ahead::FETCH_COST;
+use crate::queue::{Paging, SavedEntry};
 
 /// The entries in a page of a short queue. Longer pages would make many short queues load too much at once.
 const SHORT_PAGE: usize = 512;
@@ -34,11 +35,11 @@ fn is_needed(entry: &Entry, activity: Activity) -> bool {
     entry.has(LOADED) && !entry.has(ACQUIRED) && (activity == Activity::Reading || entry.has(LEAVING))
 }
 
-impl Queue {
+impl Paging<'_> {
     /// Frees the memory of the messages that the store has, whether they are ready or delivered. Returns whether others
-    /// are left that [`Queue::spill`] could free.
+    /// are left that [`Paging::spill`] could free.
     pub fn evict(&mut self, activity: Activity) -> bool {
-        if self.needs_messages() {
+        if self.residency == Residency::Messages {
             return false;
         }
         let Contents { levels, chunks, shared_bytes, .. } = &mut self.state.contents;
@@ -60,7 +61,7 @@ impl Queue {
     /// ones that consumers need last go first. `write` returns the position of a message, or 0 if it has failed.
     /// Returns whether such messages are left.
     pub fn spill(&mut self, max_bytes: usize, mut write: impl FnMut(Sequence, &NewEntry<'_>) -> u64) -> bool {
-        if self.needs_messages() {
+        if self.residency == Residency::Messages {
             return false;
         }
         let Contents { levels, chunks, shared_bytes, split, .. } = &mut self.state.contents;
@@ -99,15 +100,6 @@ impl Queue {
         has_more
     }
 
-    /// Whether the store has the message of this entry only until the next restart.
-    pub fn is_spilled(&mut self, sequence: Sequence) -> bool {
-        let contents = &mut self.state.contents;
-        match contents.find(sequence) {
-            Some(entry_index) => contents.at(entry_index).has(SPILLED),
-            None => contents.delayed(sequence).is_some_and(|entry| entry.is_spilled),
-        }
-    }
-
     /// Gives as many entries as possible to `write` in pages, and frees their memory. `write` returns `None` if it has
     /// failed.
     pub fn page_out(
@@ -116,38 +108,43 @@ impl Queue {
         mut write: impl FnMut(&[SavedEntry]) -> Option<PagePlace>,
     ) {
         let levels = &self.state.contents.levels;
-        if !self.may_have_stored_pages() || levels.iter().any(|level| level.parked() > 0) {
+        if !self.residency.allows_pages() || levels.iter().any(|level| level.parked() > 0) {
             return;
         }
-        let page =
-            usize::try_from(self.ready().messages / 8).unwrap_or(PAGE_MOST).clamp(SHORT_PAGE, PAGE_MOST);
+        let page = usize::try_from(self.state.contents.ready.messages / 8)
+            .unwrap_or(PAGE_MOST)
+            .clamp(SHORT_PAGE, PAGE_MOST);
         let kept = if activity == Activity::Reading { 2 * PAGE_MOST } else { FRONT_LEAST };
-        let mut make_pages = |queue: &mut Queue, select: &dyn Fn(&Queue) -> Vec<SavedEntry>| {
+        let mut make_pages = |paging: &mut Self, select: &dyn Fn(&Self) -> Vec<SavedEntry>| {
             let mut has_made = false;
-            while let Some(entries) = Some(select(queue)).filter(|entries| entries.len() >= PAGE_LEAST)
+            while let Some(entries) = Some(select(paging)).filter(|entries| entries.len() >= PAGE_LEAST)
                 && let Some(place) = write(&entries)
             {
-                queue.page_made(&entries, place);
+                paging.page_made(&entries, place);
                 has_made = true;
             }
             has_made
         };
-        let end_of_front = |queue: &Queue| {
-            let front = &queue.state.contents.levels[0];
+        let end_of_front = |paging: &Self| {
+            let front = &paging.state.contents.levels[0];
             let count = usize::try_from(front.ready).unwrap_or(usize::MAX).saturating_sub(kept).min(page);
-            let mut entries = queue.pageable(front.iter().rev().take(count));
+            let mut entries = paging.pageable(front.iter().rev().take(count));
             entries.reverse();
             entries
         };
         // The front of a stream has only what retention is about to remove.
-        if self.stream.is_none() && self.state.contents.split_at_end(kept) && make_pages(self, &end_of_front)
+        if !self.residency.is_log()
+            && self.state.contents.split_at_end(kept)
+            && make_pages(self, &end_of_front)
         {
             // The entries of these pages will be added again, which needs the dead ones out of the way.
             self.state.contents.levels[0].compact();
         }
         // Dispatch reads the tail while no page precedes it, so its first entries may be delivered.
-        if self.state.contents.split && (self.stream.is_some() || self.stored_pages().next().is_some()) {
-            make_pages(self, &|queue| queue.pageable(queue.state.contents.levels[1].iter().take(page)));
+        if self.state.contents.split
+            && (self.residency.is_log() || self.state.contents.stored_pages().next().is_some())
+        {
+            make_pages(self, &|paging| paging.pageable(paging.state.contents.levels[1].iter().take(page)));
         }
         self.state.contents.page_from = 0;
         self.state

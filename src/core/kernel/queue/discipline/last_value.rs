@@ -1,12 +1,12 @@
 //! Last-value queues: a new message replaces the older one with the same key.
 
-use crate::command::{CommandLog, NewEntry, SequenceRange, push_sequence};
+use crate::command::{NewEntry, SequenceRange, push_sequence};
 use crate::ids::Sequence;
-use crate::queue::{Queue, Turn};
-use crate::settings::{KEY_RANGE, ROUTING_KEY};
+use crate::message::HeadReaders;
+use crate::queue::{Contents, Discipline};
+use crate::settings::ROUTING_KEY;
 use crate::value::Value;
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::Arc;
 
 /// The newest entry of each key. This is derived from the entries, so it is not part of the state hash.
@@ -15,12 +15,12 @@ pub(crate) struct Keys {
     /// The header whose value is the key.
     header: Box<str>,
     /// The newest entry of each key.
-    newest: BTreeMap<Arc<[u8]>, Sequence>,
+    pub(crate) newest: BTreeMap<Arc<[u8]>, Sequence>,
     /// The key of each entry.
     of: BTreeMap<Sequence, Arc<[u8]>>,
     /// Entries that were replaced since the last step.
     replaced: Vec<Sequence>,
-    /// Whether a pause has kept those entries, so that they must be dropped before the next delivery.
+    /// Whether a frozen queue has kept those entries, so that they must be dropped before the next delivery.
     pub(crate) is_postponed: bool,
     /// Bytes of all keys.
     bytes: usize,
@@ -100,36 +100,47 @@ impl Keys {
             + (self.newest.len() + self.of.len()) * NODE
             + self.replaced.capacity() * size_of::<Sequence>()
     }
-}
 
-/// The keys that a browser has still to read.
-#[derive(Debug)]
-pub(crate) struct KeyRange {
-    next: Bound<Arc<[u8]>>,
-    last: Arc<[u8]>,
-}
-
-impl KeyRange {
-    /// The range that a consumer's arguments ask for.
-    pub(crate) fn of(arguments: &[(String, Value)]) -> Option<Box<KeyRange>> {
-        let (_, Value::List(ends)) = arguments.iter().find(|(name, _)| name == KEY_RANGE)? else {
-            return None;
-        };
-        let (first, last) = (ends.first()?.as_bytes()?, ends.get(1)?.as_bytes()?);
-        Some(Box::new(KeyRange { next: Bound::Included(first.into()), last: last.into() }))
+    /// Note the keys of new entries.
+    pub(crate) fn index(
+        &mut self,
+        contents: &mut Contents,
+        readers: &HeadReaders,
+        sequences: impl Iterator<Item = Sequence>,
+    ) {
+        for sequence in sequences {
+            let Some(message) = contents.find(sequence).and_then(|index| contents.message(index)) else {
+                continue;
+            };
+            if self.are_routing_keys() {
+                self.insert(sequence, message.routing_key.as_bytes().into());
+                self.replaced.extend(message.body.is_empty().then_some(sequence));
+            } else if let Some(value) = readers.of(message.origin).header(message.head, &self.header)
+                && let Some(key) = identity(&value)
+            {
+                self.insert(sequence, key.into());
+            }
+        }
     }
 
-    /// The newest entry of the next key. It stays the next one until [`KeyRange::pass`].
-    pub(crate) fn peek(&mut self, keys: &Keys) -> Option<Sequence> {
-        let mut rest = keys.newest.range::<Arc<[u8]>, _>((self.next.as_ref(), Bound::Unbounded));
-        let (key, sequence) = rest.next().filter(|(key, _)| **key <= self.last)?;
-        self.next = Bound::Included(Arc::clone(key));
-        Some(*sequence)
-    }
-
-    pub(crate) fn pass(&mut self) {
-        if let Bound::Included(key) = &self.next {
-            self.next = Bound::Excluded(Arc::clone(key));
+    /// Lets the replaced entries leave that are ready, and adds them to `ids`. Those that consumers hold leave when they
+    /// come back.
+    pub(crate) fn drop_replaced(
+        &mut self,
+        contents: &mut Contents,
+        is_frozen: bool,
+        ids: &mut Vec<SequenceRange>,
+    ) {
+        // A new leader learns only while it is frozen which entries the consumers hold.
+        self.is_postponed = is_frozen;
+        if is_frozen {
+            return;
+        }
+        for sequence in std::mem::take(&mut self.replaced) {
+            if let Some(entry_index) = contents.find(sequence).filter(|it| contents.at(*it).is_ready()) {
+                push_sequence(ids, sequence);
+                contents.mark_leaving(entry_index);
+            }
         }
     }
 }
@@ -142,55 +153,13 @@ pub(crate) fn identity(value: &Value) -> Option<Vec<u8>> {
     }
 }
 
-impl Queue {
-    /// Note the keys of new entries.
-    pub(crate) fn index_keys(&mut self, sequences: impl Iterator<Item = Sequence>) {
-        let Some(keys) = &mut self.keys else { return };
-        for sequence in sequences {
-            let contents = &mut self.state.contents;
-            let Some(message) = contents.find(sequence).and_then(|index| contents.message(index)) else {
-                continue;
-            };
-            if keys.are_routing_keys() {
-                keys.insert(sequence, message.routing_key.as_bytes().into());
-                keys.replaced.extend(message.body.is_empty().then_some(sequence));
-            } else if let Some(value) = self.readers.of(message.origin).header(message.head, &keys.header)
-                && let Some(key) = identity(&value)
-            {
-                keys.insert(sequence, key.into());
-            }
-        }
-    }
-
-    /// Whether the queue keeps the last message of each routing key.
-    pub(crate) fn keeps_routing_keys(&self) -> bool {
-        self.keys.as_ref().is_some_and(|keys| keys.are_routing_keys())
-    }
-
+impl Discipline {
     /// Whether a full queue takes an entry because it replaces another. The queue would then hold `bytes`, counting both.
     /// Twice its limit is the bound for values that keep growing.
     pub(crate) fn fits_as_replacement(&self, entry: &NewEntry<'_>, bytes: u64, limit: u64) -> bool {
-        let Some(keys) = self.keys.as_ref().filter(|keys| keys.are_routing_keys()) else { return false };
+        let Some(keys) = self.keys().filter(|keys| keys.are_routing_keys()) else { return false };
 
         entry.message.body.is_empty()
             || (bytes / 2 <= limit && keys.newest.contains_key(entry.message.routing_key.as_bytes()))
-    }
-
-    /// Drop replaced entries that are ready. Those that consumers hold are dropped when they come back.
-    pub(crate) fn drop_replaced<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
-        let Some(keys) = &mut self.keys else { return };
-        // A new leader learns only during its pause which entries the consumers hold.
-        keys.is_postponed = self.paused;
-        if self.paused {
-            return;
-        }
-        for sequence in std::mem::take(&mut keys.replaced) {
-            if let Some(entry_index) = self.state.contents.find(sequence)
-                && self.state.contents.at(entry_index).is_ready()
-            {
-                push_sequence(&mut turn.effects.scratch.replaced, sequence);
-                self.state.contents.mark_leaving(entry_index);
-            }
-        }
     }
 }

@@ -3,16 +3,14 @@
 //! Dispatch only decrements a consumer's credit. The delivery count is derived from that credit, so other consumers
 //! pay nothing for it. All counts use serial number arithmetic.
 
-use super::consumers::Consumers;
-use super::delivery_batch::Slot;
-use crate::command::CommandLog;
-use crate::queue::{Queue, QueueGone, SharedWindows, Turn};
+use crate::queue::consumers::Consumers;
+use crate::queue::delivery_batch::Slot;
 
 /// The delivery counts at which a consumer has to stop.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CreditLimit {
     /// The client's limit; `None` if the client has never set one.
-    requested: Option<u32>,
+    pub(crate) requested: Option<u32>,
     /// The count at which too many deliveries are unsettled.
     window_end: Option<u32>,
     /// The count at which the consumer's present credit is used up.
@@ -29,14 +27,14 @@ impl CreditLimit {
         self.requested.is_some()
     }
 
-    fn move_window(&mut self, distance: u32) {
+    pub(crate) fn move_window(&mut self, distance: u32) {
         self.window_end = self.window_end.map(|end| end.wrapping_add(distance));
     }
 }
 
 impl Consumers {
     /// Changes a consumer's limit, and derives its credit again. `change` also gets the delivery count.
-    fn change_limit(&mut self, slot: Slot, change: impl FnOnce(&mut CreditLimit, &mut u32)) {
+    pub(crate) fn change_limit(&mut self, slot: Slot, change: impl FnOnce(&mut CreditLimit, &mut u32)) {
         let Some(consumer) = self.get_mut(slot) else { return };
         let limit = &mut consumer.limit;
         let mut delivered = limit.credit_end.wrapping_sub(consumer.credit);
@@ -58,46 +56,5 @@ impl Consumers {
         if self.get(slot).is_some_and(|consumer| consumer.limit.is_set()) {
             self.change_limit(slot, |limit, _| limit.move_window(messages.cast_unsigned()));
         }
-    }
-}
-
-impl Queue {
-    /// Lets a consumer receive messages until its delivery count reaches `limit`. With `drain`, it loses its credit
-    /// when no more messages are available, and is then listed in [`crate::effect::Effects::drained`].
-    ///
-    /// # Errors
-    /// [`QueueGone`] if the queue is deleted.
-    pub fn set_credit<L: CommandLog, W: SharedWindows>(
-        &mut self,
-        slot: Slot,
-        limit: u32,
-        drain: bool,
-        turn: &mut Turn<'_, L, W>,
-    ) -> Result<(), QueueGone> {
-        self.check_usable()?;
-        self.consumers.change_limit(slot, |it, _| it.requested = Some(limit));
-        self.retry_parked = true;
-        self.dispatch(turn);
-        if drain {
-            self.consumers.flush(slot);
-            if !self.paused && !self.delivery_waits() && self.is_flushed(slot, turn) {
-                self.end_drain(slot, turn);
-            }
-        }
-        self.finish(turn);
-        Ok(())
-    }
-
-    pub(super) fn end_drain<L, W>(&mut self, slot: Slot, turn: &mut Turn<'_, L, W>) {
-        self.consumers.change_limit(slot, |limit, delivered| limit.requested = Some(*delivered));
-        turn.effects.drained.extend(self.consumers.end_flush(slot));
-    }
-
-    /// Lets a new consumer continue with the delivery count that it has reached with an earlier leader.
-    pub fn resume_delivery_count(&mut self, slot: Slot, count: u32) {
-        self.consumers.change_limit(slot, |limit, delivered| {
-            *delivered = count;
-            limit.move_window(count);
-        });
     }
 }

@@ -1,11 +1,11 @@
 //! A read-only walk over the entries, in the order of delivery. Unlike a browser it changes nothing: stored pages and
 //! messages stay in the store, and the caller reads them.
 
-use super::contents::EntryIndex;
-use super::entry::{ACQUIRED, Entry, ExpiryCheck, LEAVING};
 use crate::ids::{Sequence, Time};
 use crate::message::Message;
-use crate::queue::{Queue, STEP_LIMIT, SavedEntry, SavedMessage, StoredRun};
+use crate::queue::entries::contents::EntryIndex;
+use crate::queue::entries::entry::{ACQUIRED, Entry, ExpiryCheck, LEAVING, REDELIVERED};
+use crate::queue::{Contents, STEP_LIMIT, SavedEntry, SavedMessage, StoredRun};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -130,21 +130,18 @@ pub enum Ahead {
     End,
 }
 
-impl Queue {
+impl Contents {
     /// Looks at what follows the cursor, in one bounded step.
-    #[must_use]
-    pub fn look_ahead(&self, cursor: Cursor, state: EntryState, now: Time) -> Ahead {
+    pub(crate) fn walk(&self, cursor: Cursor, state: EntryState, expiry: ExpiryCheck) -> Ahead {
         if state == EntryState::Delayed {
             return self.delayed_from(cursor.sequence);
         }
-        let contents = &self.state.contents;
-        for (level_index, level) in
-            contents.levels.iter().enumerate().filter(|(_, it)| it.number <= cursor.level)
+        for (level_index, level) in self.levels.iter().enumerate().filter(|(_, it)| it.number <= cursor.level)
         {
             let sequence = if level.number == cursor.level { cursor.sequence } else { Sequence(0) };
             let from = Cursor { level: level.number, sequence };
             // Stored pages lie between the two parts of a split level.
-            let pages = &contents.stored_pages;
+            let pages = &self.stored_pages;
             if let (1, Some(page)) =
                 (level_index, pages.get(pages.partition_point(|page| page.last < sequence)))
                 && state != EntryState::Unacknowledged
@@ -157,7 +154,7 @@ impl Queue {
                 };
             }
             if let Some(place) = level.find_from(sequence) {
-                return self.entries_from(EntryIndex { level_index, place }, from, state, now);
+                return self.entries_from(EntryIndex { level_index, place }, from, state, expiry);
             }
         }
         Ahead::End
@@ -168,8 +165,8 @@ impl Queue {
     #[must_use]
     pub fn held_runs(&self, limit: usize) -> Vec<(Cursor, Cursor)> {
         let mut runs: Vec<(Cursor, Cursor)> = Vec::new();
-        let mut left = self.unsettled().messages + self.leaving().messages;
-        for level in &self.state.contents.levels {
+        let mut left = self.unsettled.messages + self.leaving.messages;
+        for level in &self.levels {
             let mut is_open = false;
             for entry in level.iter() {
                 if left == 0 {
@@ -190,35 +187,13 @@ impl Queue {
         runs
     }
 
-    /// The messages that a deletion would remove, including proposed ones and those of open transactions.
-    #[must_use]
-    pub fn deletable(&self) -> u64 {
-        let transacted = self.state.parts.reserved().messages + self.state.parts.delayed();
-        self.depth().messages + self.proposed_volume().messages + self.proposed_delayed() + transacted
-    }
-
-    /// The messages that are delayed, or will be when the proposed commands are applied.
-    #[must_use]
-    pub fn delayed_or_proposed(&self) -> u64 {
-        self.delayed().messages + self.proposed_delayed()
-    }
-
-    /// A number that changes whenever a message is delayed, or becomes a dead letter that may have to wait.
-    #[must_use]
-    pub fn waiting_arrivals(&self) -> u64 {
-        let counters = &self.counters;
-        let deaths = counters.rejected + counters.expired + counters.displaced + counters.exhausted;
-        let letters = if self.state.limits.dead_letters_at_least_once == Some(true) { deaths } else { 0 };
-        self.state.contents.delays_begun + self.proposed_delayed() + letters
-    }
-
     fn delayed_from(&self, first: Sequence) -> Ahead {
-        let (contents, run) = (&self.state.contents, self.run_from(first));
+        let run = self.run_from(first);
         let (mut seen, mut bytes) = (Vec::new(), 0);
         let is_before_run = |entry: &&SavedEntry| run.as_ref().is_none_or(|run| entry.sequence < run.first);
-        for entry in contents.delayed_in(first..).take_while(is_before_run).take(STEP_LIMIT) {
+        for entry in self.delayed_in(first..).take_while(is_before_run).take(STEP_LIMIT) {
             seen.push(Seen::of_delayed(entry));
-            bytes += u64::from(contents.size_of_saved(entry));
+            bytes += u64::from(self.size_of_saved(entry));
             if bytes >= STEP_BYTES {
                 break;
             }
@@ -226,18 +201,21 @@ impl Queue {
         match (seen.last().map(|last| last.cursor.next()), run) {
             (Some(next), _) => Ahead::Entries(seen, next),
             (None, Some(run)) => {
-                let in_memory = contents.delayed_in(first..=run.last).map(Seen::of_delayed).collect();
+                let in_memory = self.delayed_in(first..=run.last).map(Seen::of_delayed).collect();
                 Ahead::Run(run, in_memory)
             }
             (None, None) => Ahead::End,
         }
     }
 
-    fn entries_from(&self, first: EntryIndex, mut cursor: Cursor, state: EntryState, now: Time) -> Ahead {
-        // The entries of a stream have their arrival in place of an expiry.
-        let (contents, expiry) =
-            (&self.state.contents, self.expiry_check(if self.stream.is_some() { Time(0) } else { now }));
-        let level = &contents.levels[first.level_index];
+    fn entries_from(
+        &self,
+        first: EntryIndex,
+        mut cursor: Cursor,
+        state: EntryState,
+        expiry: ExpiryCheck,
+    ) -> Ahead {
+        let level = &self.levels[first.level_index];
         let (mut seen, mut bytes, mut next) = (Vec::new(), 0, Some(first.place));
         for _ in 0..STEP_LIMIT {
             let Some(place) = next.filter(|_| bytes < STEP_BYTES) else { break };
@@ -247,11 +225,9 @@ impl Queue {
                 bytes += u64::from(entry.size);
                 seen.push(Seen {
                     cursor: at,
-                    message: contents
-                        .message(EntryIndex { place, ..first })
-                        .map(|message| message.to_shared()),
+                    message: self.message(EntryIndex { place, ..first }).map(|message| message.to_shared()),
                     position: entry.position,
-                    redelivered: entry.has(super::entry::REDELIVERED),
+                    redelivered: entry.has(REDELIVERED),
                     delivery_count: entry.delivery_count,
                     expires: entry.expires,
                     due: None,

@@ -3,17 +3,19 @@
 //! Decisions must take them into account. A queue whose log applies at once has none, and does no work for
 //! them.
 
-use super::entries::contents::Contents;
-use super::features::fair::KeyVolumes;
-use super::{Queue, Volume};
-use crate::command::{Command, DropReason, SequenceRange, count_of, sequences_of};
+use crate::command::{Apply, Command, CommandLog, DropReason, SequenceRange, count_of, sequences_of};
+use crate::delivery_limits::DeliveryLimits;
 use crate::ids::{Sequence, Time};
+use crate::queue::State;
+use crate::queue::entries::contents::Contents;
+use crate::queue::entries::key_index::KeyVolumes;
+use crate::queue::entries::volume::Volume;
 use crate::settings::Limits;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What the proposed commands will change. They are applied in their order, and no others between them.
 #[derive(Debug, Default)]
-pub(super) struct Proposals {
+pub(crate) struct Proposals {
     commands: u64,
     /// How many of the commands have to be applied before the next delivery.
     before_delivery: u64,
@@ -73,14 +75,24 @@ fn transaction_of(command: &Command<'_>) -> Option<u64> {
     }
 }
 
-impl Queue {
+impl State {
+    /// Logs a command that changes only the part of the queue that has decided it. Returns whether that part has to
+    /// apply it now.
+    pub(crate) fn record_for_part(&mut self, command: &Command<'_>, log: &mut impl CommandLog) -> bool {
+        let is_applied_now = log.record(self.id, command) == Apply::Now;
+        if !is_applied_now {
+            self.proposals.get_or_insert_default().commands += 1;
+        }
+        is_applied_now
+    }
+
     /// The messages that are proposed, including those of transactions.
-    pub(super) fn proposed_volume(&self) -> Volume {
+    pub(crate) fn proposed_volume(&self) -> Volume {
         self.proposals.as_ref().map_or_else(Volume::default, |proposals| proposals.volume)
     }
 
     /// The proposed messages of a fair queue's key.
-    pub(super) fn proposed_of_key(&self, hash: u64) -> Volume {
+    pub(crate) fn proposed_of_key(&self, hash: u64) -> Volume {
         let enqueues = self.proposals.iter().flat_map(|proposals| &proposals.keys);
         enqueues.filter_map(|(_, volumes)| volumes.get(&hash)).fold(Volume::default(), |sum, it| sum + *it)
     }
@@ -88,67 +100,67 @@ impl Queue {
     /// Notes the keys of a proposed enqueue, if the queue's limit needs them.
     fn note_proposed_keys(&mut self, command: &Command<'_>) {
         if let Command::Enqueue { entries, .. } = command
-            && self.is_fair()
+            && self.contents.key_index.is_some()
             && self.refuses_when_full()
         {
-            let volumes = self.key_volumes(entries);
+            let volumes = self.contents.key_volumes(entries);
             self.proposals.get_or_insert_default().keys.push_back((self.proposed, volumes));
         }
     }
 
     /// How many messages the proposed commands will delay.
-    pub(super) fn proposed_delayed(&self) -> u64 {
+    pub(crate) fn proposed_delayed(&self) -> u64 {
         self.proposals.as_ref().map_or(0, |proposals| proposals.delayed)
     }
 
     /// For a purge: the number of messages whose delay is proposed, unless an earlier purge has taken them.
-    pub(super) fn take_proposed_delays(&mut self) -> u64 {
+    pub(crate) fn take_proposed_delays(&mut self) -> u64 {
         self.proposals
             .as_mut()
             .map_or(0, |it| it.scheduled - std::mem::replace(&mut it.unscheduled, it.scheduled))
     }
 
     /// Takes the new sequences of the delayed entries whose activation is proposed.
-    pub(super) fn take_proposed_activations(&mut self) -> Vec<SequenceRange> {
+    pub(crate) fn take_proposed_activations(&mut self) -> Vec<SequenceRange> {
         self.proposals.iter_mut().flat_map(|proposals| proposals.activations.drain(..)).collect()
     }
 
     /// Whether a proposed command will make messages available that later ones must not overtake. Only consumers cause
     /// such commands, so the wait ends by itself.
     #[inline]
-    pub(super) fn delivery_waits(&self) -> bool {
+    pub(crate) fn delivery_waits(&self) -> bool {
         self.proposals.as_ref().is_some_and(|proposals| proposals.before_delivery > 0)
     }
 
     /// Whether the first stored page is unreadable, and only waits for the command that drops it.
-    pub(super) fn first_page_is_lost(&self) -> bool {
+    pub(crate) fn first_page_is_lost(&self) -> bool {
         let lost = self.proposals.as_ref().and_then(|proposals| proposals.lost_page);
-        lost.is_some() && lost == self.stored_pages().next().map(|page| page.first)
+        lost.is_some() && lost == self.contents.stored_pages().next().map(|page| page.first)
     }
 
     /// Whether a proposed purge or expiry already drops this entry with its stored page. The page may have been loaded
     /// since.
-    pub(super) fn page_is_purged(&self, sequence: Sequence) -> bool {
+    pub(crate) fn page_is_purged(&self, sequence: Sequence) -> bool {
         let pages = self.proposals.as_ref().and_then(|proposals| proposals.purged_pages);
         pages.is_some_and(|pages| pages.first <= sequence && sequence <= pages.last)
     }
 
     /// The limits once all proposed commands are applied.
-    pub(super) fn proposed_limits(&self) -> &Limits {
-        self.proposals.as_ref().and_then(|proposals| proposals.limits.as_ref()).unwrap_or(&self.state.limits)
+    pub(crate) fn proposed_limits(&self) -> &Limits {
+        self.proposals.as_ref().and_then(|proposals| proposals.limits.as_ref()).unwrap_or(&self.limits)
     }
 
     /// How many entries a transaction enqueues, and which it accepts, once all proposed commands are applied.
-    pub(super) fn proposed_part(&self, transaction: u64) -> (u64, &[SequenceRange]) {
+    pub(crate) fn proposed_part(&self, transaction: u64) -> (u64, &[SequenceRange]) {
         if let Some(part) = self.proposals.as_ref().and_then(|proposals| proposals.parts.get(&transaction)) {
             return (part.entries, &part.accepted);
         }
-        self.state.parts.get(transaction).map_or((0, &[]), |part| (part.entries.len() as u64, &part.accepted))
+        self.parts.get(transaction).map_or((0, &[]), |part| (part.entries.len() as u64, &part.accepted))
     }
 
     /// Whether a transaction will settle that entry, once all proposed commands are applied.
-    pub(super) fn will_accept(&self, sequence: Sequence) -> bool {
-        let applied = self.state.parts.iter().map(|(transaction, _)| transaction);
+    pub(crate) fn will_accept(&self, sequence: Sequence) -> bool {
+        let applied = self.parts.iter().map(|(transaction, _)| transaction);
         let proposed = self.proposals.iter().flat_map(|proposals| proposals.parts.keys());
         let mut accepted = applied.chain(proposed).flat_map(|transaction| self.proposed_part(*transaction).1);
         accepted.any(|range| range.first <= sequence && sequence <= range.last)
@@ -156,28 +168,28 @@ impl Queue {
 
     /// The ready and unsettled messages and those of open transactions, with the ones that proposed commands will add
     /// or delay.
-    pub(super) fn undecided_messages(&self) -> u64 {
-        let applied = self.state.parts.iter().map(|(transaction, _)| transaction);
+    pub(crate) fn undecided_messages(&self) -> u64 {
+        let applied = self.parts.iter().map(|(transaction, _)| transaction);
         let proposed = self.proposals.iter().flat_map(|proposals| proposals.parts.keys());
         let transactions: BTreeSet<&u64> = applied.chain(proposed).collect();
         let prepared: u64 = transactions.into_iter().map(|it| self.proposed_part(*it).0).sum();
-        let dropped = self.stored_pages().filter(|page| self.page_is_purged(page.last));
-        let ready = self.ready().messages - dropped.map(|page| page.messages).sum::<u64>();
+        let dropped = self.contents.stored_pages().filter(|page| self.page_is_purged(page.last));
+        let ready = self.contents.ready.messages - dropped.map(|page| page.messages).sum::<u64>();
         let retries = self.proposals.as_ref().map_or(0, |proposals| proposals.retries);
-        ready + self.unsettled().messages + prepared + retries + (self.proposed.0 - self.state.next.0)
+        ready + self.contents.unsettled.messages + prepared + retries + (self.proposed.0 - self.next.0)
     }
 
     /// Whether the queue has messages or open transactions, or messages are proposed.
     #[must_use]
     pub fn holds_anything(&self) -> bool {
-        !self.state.contents.is_empty()
-            || !self.state.parts.is_empty()
+        !self.contents.is_empty()
+            || !self.parts.is_empty()
             || self.proposed_volume().messages > 0
-            || self.delayed().messages + self.proposed_delayed() > 0
+            || self.contents.delayed_volume().messages + self.proposed_delayed() > 0
     }
 
     /// The new messages of a command that have no delay, and the number of messages that it delays.
-    fn volume_of(&self, command: &Command<'_>) -> (Volume, u64) {
+    pub(crate) fn volume_of(&self, command: &Command<'_>) -> (Volume, u64) {
         let entries = match *command {
             Command::Enqueue { entries, .. } | Command::TxPart { entries, .. } => entries,
             Command::Retry { ids, .. } => return (Volume::default(), count_of(ids)),
@@ -185,17 +197,16 @@ impl Queue {
         };
         let mut volume = Volume::default();
         for entry in entries.iter().filter(|entry| !entry.is_delayed()) {
-            volume += Volume { messages: 1, bytes: self.size_of(&entry.message) };
+            volume += Volume { messages: 1, bytes: self.contents.size_of(&entry.message) };
         }
         (volume, entries.len() as u64 - volume.messages)
     }
 
-    /// Note a command that the log will apply later.
+    /// Notes a command that the log will apply later. With `has_groups`, a settlement can free other messages.
     #[inline(never)]
-    pub(super) fn note_proposed(&mut self, command: &Command<'_>, now: Time) {
+    pub(crate) fn note_proposed(&mut self, command: &Command<'_>, has_groups: bool, now: Time) {
         self.note_proposed_keys(command);
-        let ((volume, delayed), has_groups) =
-            (self.volume_of(command), self.groups.is_some() || self.orders_keys());
+        let (volume, delayed) = self.volume_of(command);
         let proposals = self.proposals.get_or_insert_default();
         proposals.commands += 1;
         proposals.volume += volume;
@@ -216,13 +227,13 @@ impl Queue {
             proposals.before_delivery = proposals.commands;
         }
         if let Command::Drop { ids: [range], reason: DropReason::Unreadable } = command
-            && self.state.contents.stored_pages.front().is_some_and(|page| page.first == range.first)
+            && self.contents.stored_pages.front().is_some_and(|page| page.first == range.first)
         {
             proposals.lost_page = Some(range.first);
         }
         if let Command::Drop { ids: [.., range], reason: DropReason::Purged | DropReason::Expired } = command
-            && self.state.contents.stored_pages.iter().rev().any(|page| page.last == range.last)
-            && let Some(front) = self.state.contents.stored_pages.front()
+            && self.contents.stored_pages.iter().rev().any(|page| page.last == range.last)
+            && let Some(front) = self.contents.stored_pages.front()
         {
             let earlier_step = proposals.purged_pages.filter(|pages| front.first <= pages.last);
             let first = earlier_step.map_or(front.first, |pages| pages.first);
@@ -241,14 +252,14 @@ impl Queue {
             proposals
                 .activations
                 .push_back(SequenceRange { first, last: Sequence(first.0 + count_of(ids) - 1) });
-            let mut entries = sequences_of(ids).filter_map(|sequence| self.state.contents.delayed(sequence));
+            let mut entries = sequences_of(ids).filter_map(|sequence| self.contents.delayed(sequence));
             if entries.any(|entry| activation.expiry_of(entry) == now) {
                 proposals.immediate.push_back((first, now));
             }
         }
         // Nobody holds a settled entry, so it cannot be settled again or given back.
         if let Command::Settle { ids, .. } = command {
-            self.state.for_each(ids, Contents::mark_leaving);
+            self.for_each(ids, Contents::mark_leaving);
         }
         if let Some(transaction) = transaction_of(command) {
             self.note_proposed_part(transaction, command, volume.messages + delayed);
@@ -258,7 +269,7 @@ impl Queue {
     /// Notes a proposed command of a transaction, which adds this many entries.
     fn note_proposed_part(&mut self, transaction: u64, command: &Command<'_>, entries: u64) {
         let part = self.proposals.get_or_insert_default().parts.entry(transaction).or_insert_with(|| {
-            self.state.parts.get(transaction).map_or_else(ProposedPart::default, |part| ProposedPart {
+            self.parts.get(transaction).map_or_else(ProposedPart::default, |part| ProposedPart {
                 commands: 0,
                 entries: part.entries.len() as u64,
                 accepted: part.accepted.clone(),
@@ -269,27 +280,17 @@ impl Queue {
             part.entries += entries;
             return part.accepted.extend_from_slice(accepted);
         }
+        part.entries = 0;
+        let accepted = std::mem::take(&mut part.accepted);
         if matches!(command, Command::TxCommit { .. }) {
-            self.state.for_each(&part.accepted, Contents::mark_leaving);
+            self.for_each(&accepted, Contents::mark_leaving);
         }
-        (part.entries, part.accepted) = (0, Vec::new());
     }
 
-    /// Apply the oldest of the proposed commands.
-    pub(super) fn apply_proposed(&mut self, command: &Command<'_>, positions: &[u64]) {
-        let (volume, delayed) = self.volume_of(command);
-        let before = (self.entered_bytes(), self.depth().bytes);
-        self.apply_to_state(command, positions);
-        self.retry_parked = true;
-        if matches!(command, Command::TxCommit { .. }) {
-            // The messages were counted with the decision. Their bytes are known only now.
-            self.count_transacted((0, 0), before);
-        }
-        if let (Command::Requeue { ids, .. }, Some(keys)) = (command, &mut self.keys) {
-            keys.find_replaced(ids);
-        }
+    /// Removes the oldest proposed command, whose [volume](State::volume_of) was taken before it was applied.
+    pub(crate) fn note_applied(&mut self, command: &Command<'_>, (volume, delayed): (Volume, u64)) {
         if let Some(proposals) = &mut self.proposals
-            && let Some((_, published)) = proposals.immediate.pop_front_if(|it| it.0 < self.state.next)
+            && let Some((_, published)) = proposals.immediate.pop_front_if(|it| it.0 < self.next)
             && self.offer_at.0 == 0
         {
             self.offer_at = published;
@@ -308,8 +309,8 @@ impl Queue {
         if matches!(command, Command::Retry { .. }) {
             proposals.retries -= delayed;
         }
-        proposals.keys.pop_front_if(|(end, _)| *end <= self.state.next);
-        proposals.activations.pop_front_if(|range| range.first < self.state.next);
+        proposals.keys.pop_front_if(|(end, _)| *end <= self.next);
+        proposals.activations.pop_front_if(|range| range.first < self.next);
         if let Some(transaction) = transaction_of(command)
             && let Some(part) = proposals.parts.get_mut(&transaction)
         {
@@ -319,5 +320,39 @@ impl Queue {
             }
         }
         self.proposals = Some(proposals);
+    }
+
+    /// The messages that a deletion would remove, including proposed ones and those of open transactions.
+    #[must_use]
+    pub fn deletable(&self) -> u64 {
+        let transacted = self.parts.reserved().messages + self.parts.delayed();
+        self.contents.depth().messages
+            + self.proposed_volume().messages
+            + self.proposed_delayed()
+            + transacted
+    }
+
+    /// The messages that are delayed, or will be when the proposed commands are applied.
+    #[must_use]
+    pub fn delayed_or_proposed(&self) -> u64 {
+        self.contents.delayed_volume().messages + self.proposed_delayed()
+    }
+
+    /// The position of the first page in the store, whether it was asked for or not. A page that has proved
+    /// unreadable is not named again.
+    #[must_use]
+    pub fn next_page(&self) -> Option<u64> {
+        let first = self.contents.stored_pages.front();
+        first.filter(|_| !self.first_page_is_lost()).map(|stored_page| stored_page.page)
+    }
+
+    /// These do not wait for the log, so that a pause is in effect when its request is answered.
+    #[inline]
+    pub(crate) fn delivery_limits(&self) -> Option<&DeliveryLimits> {
+        self.proposed_limits().delivery.as_deref()
+    }
+
+    pub(crate) fn max_unacked_per_key(&self) -> u64 {
+        self.delivery_limits().and_then(|limits| limits.max_unacked_per_key).unwrap_or(u64::MAX)
     }
 }

@@ -3,103 +3,24 @@
 //! `apply` always succeeds and needs no clock. Removing an entry that does not exist has no effect. `apply`
 //! also keeps the flags, counts and cursors of dispatch up to date, which are not part of the state hash.
 
-use super::snapshot::saved;
+pub(crate) mod backlog;
+mod proposals;
+pub(crate) mod transactions;
+
 use crate::command::{Activation, Attempt, Command, NewEntry, RecordedEntry, SequenceRange};
-use crate::ids::{Sequence, Time};
+use crate::ids::{QueueId, Sequence, Time};
 use crate::message::HeadReaders;
 use crate::queue::entries::contents::{Contents, EntryIndex};
-use crate::queue::entries::entry::{ACQUIRED, REDELIVERED};
+use crate::queue::entries::entry::{ACQUIRED, FETCHING, LEAVING, REDELIVERED};
 use crate::queue::entries::priority_level::PriorityLevel;
+use crate::queue::entries::saved::saved;
 use crate::queue::entries::stored_pages::StoredPage;
-use crate::queue::entries::volume::Volume;
-use crate::settings::Limits;
-use std::collections::BTreeMap;
+use crate::queue::{Backlog, Part};
+use crate::settings::{Limits, Overflow};
+use proposals::Proposals;
 use std::sync::{Arc, LazyLock};
+use transactions::OpenTransactions;
 use xxhash_rust::xxh3::Xxh3;
-
-/// What a transaction will do to this queue when it is committed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Part {
-    /// Entries to enqueue.
-    pub entries: Vec<RecordedEntry>,
-    /// Where the store has each of them; 0 if it has not.
-    pub positions: Vec<u64>,
-    /// Entries to settle as accepted.
-    pub accepted: Vec<SequenceRange>,
-}
-
-impl Part {
-    fn delayed(&self) -> u64 {
-        self.entries.iter().filter(|entry| entry.due.0 != 0).count() as u64
-    }
-}
-
-/// The parts of all open transactions. Most queues have none.
-#[derive(Debug, Default)]
-pub(super) struct OpenTransactions(Option<Box<TransactionParts>>);
-
-/// The parts of open transactions, and how much they will enqueue together.
-#[derive(Debug, Default)]
-struct TransactionParts {
-    parts: BTreeMap<u64, Part>,
-    reserved: Volume,
-    /// The number of delayed messages, which `reserved` does not include.
-    delayed: u64,
-}
-
-impl OpenTransactions {
-    /// What all open transactions will enqueue.
-    pub(super) fn reserved(&self) -> Volume {
-        self.0.as_ref().map_or_else(Volume::default, |open| open.reserved)
-    }
-
-    /// How many delayed messages all open transactions will add.
-    pub(super) fn delayed(&self) -> u64 {
-        self.0.as_ref().map_or(0, |open| open.delayed)
-    }
-
-    pub(super) fn get(&self, transaction: u64) -> Option<&Part> {
-        self.0.as_ref()?.parts.get(&transaction)
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_none()
-    }
-
-    /// The stored position of a transaction's message, found by its current value.
-    pub(super) fn position_mut(&mut self, transaction: u64, position: u64) -> Option<&mut u64> {
-        let part = self.0.as_mut()?.parts.get_mut(&transaction)?;
-        part.positions.iter_mut().find(|place| **place == position)
-    }
-
-    /// Add to the part of a transaction. The transaction may be new. `bytes` is what the messages count.
-    pub(super) fn add(&mut self, transaction: u64, share: Part, bytes: u64) {
-        let open = self.0.get_or_insert_default();
-        let delayed = share.delayed();
-        open.delayed += delayed;
-        open.reserved += Volume { messages: share.entries.len() as u64 - delayed, bytes };
-        let part = open.parts.entry(transaction).or_default();
-        part.entries.extend(share.entries);
-        part.positions.extend(share.positions);
-        part.accepted.extend(share.accepted);
-    }
-
-    fn remove(&mut self, transaction: u64, bytes: impl FnOnce(&Part) -> u64) -> Option<Part> {
-        let open = self.0.as_mut()?;
-        let part = open.parts.remove(&transaction)?;
-        let delayed = part.delayed();
-        open.delayed -= delayed;
-        open.reserved -= Volume { messages: part.entries.len() as u64 - delayed, bytes: bytes(&part) };
-        if open.parts.is_empty() {
-            self.0 = None;
-        }
-        Some(part)
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&u64, &Part)> {
-        self.0.iter().flat_map(|open| &open.parts)
-    }
-}
 
 /// Bytes that the messages of a part count, apart from delayed ones.
 fn bytes_of(contents: &Contents, part: &Part) -> u64 {
@@ -116,22 +37,37 @@ fn share_limits(limits: &Limits) -> Arc<Limits> {
     if *limits == **UNLIMITED { Arc::clone(&UNLIMITED) } else { Arc::new(limits.clone()) }
 }
 
-/// What the log has made.
+/// What the log has made, and what the proposed commands will add to it.
 #[derive(Debug)]
-pub(super) struct State {
-    pub(super) contents: Contents,
-    /// The sequence that the next entry gets, if all proposed commands are applied.
-    pub(super) next: Sequence,
+pub struct State {
+    pub(crate) id: QueueId,
+    /// The sequence that the next entry gets once all proposed commands are applied.
+    pub(crate) proposed: Sequence,
+    /// Only while the log has commands that it applies later.
+    pub(crate) proposals: Option<Box<Proposals>>,
+    /// When messages with a time to live of 0 were published, if the log has applied them since the last tick.
+    /// Otherwise `Time(0)`.
+    pub(crate) offer_at: Time,
+    /// The messages that were here before the time to live.
+    pub(crate) backlog: Option<Box<Backlog>>,
+    pub(crate) contents: Contents,
+    /// The sequence after the last entry that an applied command has added.
+    pub(crate) next: Sequence,
     /// The limits in force, including those of a policy.
-    pub(super) limits: Arc<Limits>,
-    pub(super) parts: OpenTransactions,
-    pub(super) deleted: bool,
+    pub(crate) limits: Arc<Limits>,
+    pub(crate) parts: OpenTransactions,
+    pub(crate) deleted: bool,
 }
 
 impl State {
     /// `whole` reads messages, if whole messages count and not only bodies.
-    pub(super) fn new(limits: &Limits, whole: Option<Box<HeadReaders>>) -> Self {
+    pub(crate) fn new(id: QueueId, limits: &Limits, whole: Option<Box<HeadReaders>>) -> Self {
         State {
+            id,
+            proposed: Sequence(1),
+            proposals: None,
+            offer_at: Time(0),
+            backlog: None,
             contents: Contents { whole, ..Contents::default() },
             next: Sequence(1),
             limits: share_limits(limits),
@@ -140,7 +76,7 @@ impl State {
         }
     }
 
-    pub(super) fn apply(&mut self, command: &Command<'_>, positions: &[u64]) {
+    pub(crate) fn apply(&mut self, command: &Command<'_>, positions: &[u64]) {
         if self.deleted {
             return;
         }
@@ -174,7 +110,7 @@ impl State {
                 self.next = self.contents.activate(ids, Activation { first, ..activation });
             }
             Command::Unschedule { ids } => self.contents.unschedule(ids),
-            // Few queues have this state, so it is among their extensions.
+            // Few queues have this state, so other parts of the queue keep it.
             Command::Origins(_) | Command::Ids(_) | Command::Stream(_) => {}
             Command::Delete => self.delete(),
             Command::TxPart { transaction, entries, accepted } => {
@@ -198,8 +134,8 @@ impl State {
     }
 
     fn delete(&mut self) {
-        let deleted = State { next: self.next, deleted: true, ..State::new(&self.limits, None) };
-        let State { mut contents, parts, .. } = std::mem::replace(self, deleted);
+        self.deleted = true;
+        let (mut contents, parts) = (std::mem::take(&mut self.contents), std::mem::take(&mut self.parts));
         let all = SequenceRange { first: Sequence(0), last: Sequence(u64::MAX) };
         contents.remove_stored_pages(&[all]);
         contents.remove_runs(all);
@@ -214,7 +150,7 @@ impl State {
     }
 
     /// Add to the part of a transaction.
-    pub(super) fn add_part(&mut self, transaction: u64, share: Part) {
+    pub(crate) fn add_part(&mut self, transaction: u64, share: Part) {
         let bytes = bytes_of(&self.contents, &share);
         self.parts.add(transaction, share, bytes);
     }
@@ -253,7 +189,7 @@ impl State {
 
     /// Call `f` for each living entry of the ranges. The cost depends on the number of entries, not on the
     /// width of the ranges.
-    pub(super) fn for_each(&mut self, ids: &[SequenceRange], mut f: impl FnMut(&mut Contents, EntryIndex)) {
+    pub(crate) fn for_each(&mut self, ids: &[SequenceRange], mut f: impl FnMut(&mut Contents, EntryIndex)) {
         for range in ids {
             for level_index in 0..self.contents.levels.len() {
                 let mut from = range.first;
@@ -274,11 +210,11 @@ impl State {
     }
 
     /// A digest of everything that the log has made, and nothing else.
-    pub(super) fn hash(&self) -> u64 {
+    pub(crate) fn hash(&self) -> u64 {
         self.hash_with(&self.limits)
     }
 
-    pub(super) fn hash_with(&self, limits: &Limits) -> u64 {
+    pub(crate) fn hash_with(&self, limits: &Limits) -> u64 {
         let mut hash = Xxh3::new();
         hash.update(&[u8::from(self.deleted)]);
         hash.update(&self.next.0.to_le_bytes());
@@ -305,6 +241,64 @@ impl State {
             }
         }
         hash.digest()
+    }
+
+    /// Forgets the proposed commands and the requests to the store, and makes all entries ready.
+    pub(crate) fn resign(&mut self) {
+        (self.proposed, self.proposals) = (self.next, None);
+        // The sequences from `next` on may be given again.
+        self.backlog.iter_mut().for_each(|backlog| backlog.before = backlog.before.min(self.next));
+        self.contents.page_wanted = false;
+        self.contents.schedule.iter_mut().for_each(|schedule| schedule.cancel_reservations());
+        self.for_each(&EVERYTHING, |contents, entry_index| {
+            contents.return_to_ready(entry_index, ACQUIRED);
+            contents.return_to_ready(entry_index, LEAVING);
+            contents.at_mut(entry_index).flags &= !FETCHING;
+        });
+    }
+
+    /// Whether the queue refuses new messages when it is full.
+    pub(crate) fn refuses_when_full(&self) -> bool {
+        let limits = &self.limits;
+        (limits.max_messages.is_some() || limits.max_bytes.is_some())
+            && matches!(limits.overflow, Some(Overflow::Reject | Overflow::RejectDeadLetter))
+    }
+
+    /// Set the sequence that the next entry gets, unless it is higher already. Only for a queue that is being
+    /// restored.
+    pub fn restore_next(&mut self, next: Sequence) {
+        self.next = self.next.max(next);
+        self.proposed = self.next;
+    }
+
+    /// The sequence after the last entry that an applied command has added.
+    #[must_use]
+    pub fn next_applied_sequence(&self) -> Sequence {
+        self.next
+    }
+
+    /// After a start: mark the entries that a prepared transaction will settle as delivered, until it ends.
+    pub fn hold_for_transaction(&mut self, transaction: u64) {
+        let Some(part) = self.parts.get(transaction) else { return };
+        let accepted = part.accepted.clone();
+        self.for_each(&accepted, |contents, entry_index| {
+            if contents.at(entry_index).is_ready() {
+                contents.acquire(entry_index);
+            }
+        });
+    }
+
+    /// Transactions that are prepared and not ended, in order.
+    pub fn open_transactions(&self) -> impl Iterator<Item = (u64, &Part)> {
+        self.parts.iter().map(|(transaction, part)| (*transaction, part))
+    }
+
+    /// Note that the store has copied a message of an open transaction. False if nobody needs the copy.
+    pub fn part_relocated(&mut self, transaction: u64, from: u64, to: u64) -> bool {
+        let Some(place) = self.parts.position_mut(transaction, from) else { return false };
+        *place = to;
+        self.contents.released.push(from);
+        true
     }
 }
 
@@ -333,12 +327,5 @@ fn hash_limits(hash: &mut Xxh3, limits: &Limits) {
     }
 }
 
-/// The earlier of two times, of which `Time(0)` is never.
-#[inline]
-pub(super) fn earlier(left: Time, right: Time) -> Time {
-    match (left.0, right.0) {
-        (0, _) => right,
-        (_, 0) => left,
-        _ => left.min(right),
-    }
-}
+pub(crate) const EVERYTHING: [SequenceRange; 1] =
+    [SequenceRange { first: Sequence(0), last: Sequence(u64::MAX) }];

@@ -4,14 +4,18 @@
 //! front of the first ring and moves that consumer to the back. A consumer without credit is not in a ring,
 //! so it costs nothing.
 
-use super::credit_limit::CreditLimit;
-use super::delivery_batch::Slot;
+mod credit;
+mod credit_limit;
+pub(crate) mod selecting;
+
 use crate::effect::Attached;
 use crate::ids::{ConnectionId, ConsumerId, Sequence, SessionId};
 use crate::queue::SharedWindows;
-use crate::queue::features::last_value::KeyRange;
+use crate::queue::delivery_batch::Slot;
 use crate::queue::lists::reserve_sparingly;
 use crate::selector::Selector;
+use credit_limit::CreditLimit;
+use selecting::KeyRange;
 use std::collections::BTreeSet;
 
 /// The outbox room of a consumer that must get nothing more. No credit makes up for it.
@@ -218,6 +222,8 @@ pub(crate) struct Consumers {
     pub(crate) limited: u32,
     /// The number of consumers that are being flushed.
     pub(crate) flushing: u32,
+    /// Something has changed, so parked entries may find a consumer now.
+    pub(crate) retry_parked: bool,
     generation: u32,
 }
 

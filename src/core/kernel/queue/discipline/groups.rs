@@ -7,8 +7,8 @@
 
 use crate::command::SequenceRange;
 use crate::ids::Sequence;
-use crate::queue::dispatch::delivery_batch::Slot;
-use crate::queue::dispatch::sequence_set::SequenceSet;
+use crate::queue::delivery_batch::Slot;
+use crate::queue::entries::sequence_set::SequenceSet;
 use std::collections::{BTreeMap, BTreeSet};
 
 type Group = Box<[u8]>;
@@ -39,10 +39,12 @@ struct Owner {
 }
 
 /// The groups of a queue.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Groups {
     /// The header that names a message's group.
     pub(crate) header: Box<str>,
+    /// The group of messages without that header.
+    pub(super) default: Option<Box<str>>,
     owners: BTreeMap<Group, Owner>,
     /// The messages that consumers hold, with their groups.
     held: BTreeMap<Sequence, Group>,
@@ -59,17 +61,8 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
-    pub(crate) fn new(header: &str) -> Self {
-        Groups {
-            header: header.into(),
-            owners: BTreeMap::new(),
-            held: BTreeMap::new(),
-            bytes: 0,
-            parked: BTreeMap::new(),
-            parked_count: 0,
-            firsts: BTreeMap::new(),
-            freed: BTreeSet::new(),
-        }
+    pub(crate) fn new(header: &str, default: Option<&str>) -> Self {
+        Groups { header: header.into(), default: default.map(Box::from), ..Groups::default() }
     }
 
     /// The consumer that holds messages of the group.

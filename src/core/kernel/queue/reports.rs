@@ -1,10 +1,9 @@
-//! The message groups of a queue as an operator sees them. They are counted in steps of limited size.
+//! What operators ask of a queue beyond its counts.
 
 use crate::effect::Fetch;
-use crate::ids::Sequence;
+use crate::ids::{Sequence, Time};
 use crate::message::MessageView;
-use crate::queue::features::last_value::identity;
-use crate::queue::{Queue, STEP_LIMIT};
+use crate::queue::{Ahead, Cursor, EntryState, Queue, STEP_LIMIT};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -21,18 +20,20 @@ pub struct GroupState {
 }
 
 impl Queue {
-    /// The header that names a message's group, if the queue has groups.
+    /// Looks at what follows the cursor, in one bounded step.
     #[must_use]
-    pub fn group_header(&self) -> Option<&str> {
-        self.groups.as_ref().map(|groups| &*groups.header)
+    pub fn look_ahead(&self, cursor: Cursor, state: EntryState, now: Time) -> Ahead {
+        let now = if self.discipline.expires_entries() { now } else { Time(0) };
+        self.state.contents.walk(cursor, state, self.state.expiry_check(now))
     }
 
-    /// The group of a message.
-    pub(crate) fn group_of(&self, message: &MessageView<'_>) -> Option<Vec<u8>> {
-        let groups = self.groups.as_ref()?;
-        let value = self.readers.of(message.origin).header(message.head, &groups.header);
-        let named = value.and_then(|value| identity(&value));
-        named.or_else(|| self.default_group().map(|group| group.as_bytes().to_vec()))
+    /// A number that changes whenever a message is delayed, or becomes a dead letter that may have to wait.
+    #[must_use]
+    pub fn waiting_arrivals(&self) -> u64 {
+        let counters = &self.counters;
+        let deaths = counters.rejected + counters.expired + counters.displaced + counters.exhausted;
+        let letters = if self.state.limits.dead_letters_at_least_once == Some(true) { deaths } else { 0 };
+        self.state.contents.delays_begun + self.state.proposed_delayed() + letters
     }
 
     /// Adds the messages from `from` on to `groups`, in the order of their sequences. At most 1,024 are read. Returns
@@ -59,13 +60,27 @@ impl Queue {
 
     /// Adds a message of this queue to `groups`.
     pub fn count_in_group(&self, message: &MessageView<'_>, groups: &mut BTreeMap<Vec<u8>, GroupState>) {
-        if let Some(group) = self.group_of(message)
+        if let Some(group) = self.discipline.group_of(&self.settings.readers, message)
             && (groups.len() < GROUPS_TOLD || groups.contains_key(&group))
         {
-            let owner = self.groups.as_ref().and_then(|groups| groups.owner(&group));
+            let owner = self.discipline.groups().and_then(|groups| groups.owner(&group));
             let state = groups.entry(group).or_default();
             state.messages += 1;
             state.owner = owner.map(|slot| slot.index());
         }
+    }
+
+    /// The number of messages that consumers have removed, with or without an acknowledgement.
+    #[must_use]
+    pub fn consumed(&self) -> u64 {
+        let browsed = self.seldom_counters().map_or(0, |counters| counters.browsed_no_ack);
+        self.counters.accepted + self.counters.delivered_no_ack + self.counters.got_no_ack - browsed
+    }
+
+    /// Whether a step has deleted this queue. Unlike [`Queue::is_gone`], this is false for a placeholder, such as that
+    /// of a former leader, whose messages still exist elsewhere.
+    #[must_use]
+    pub fn has_decided_deletion(&self) -> bool {
+        self.deleting
     }
 }

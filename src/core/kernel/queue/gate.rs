@@ -5,14 +5,18 @@
 
 use crate::delivery_limits::DeliveryLimits;
 use crate::ids::Time;
-use crate::queue::Queue;
+use crate::queue::State;
+
+/// Decides whether the next message may go. Only a queue with a rate has a bucket.
+#[derive(Debug, Default)]
+pub(crate) struct Gate(Option<Box<Bucket>>);
 
 /// The token bucket of a queue's delivery rate.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Bucket {
+struct Bucket {
     full_at: Time,
     /// When a dispatch that has run out of tokens continues; `Time(0)` is never.
-    pub(crate) continue_at: Time,
+    continue_at: Time,
 }
 
 /// Why a queue may not deliver a message now.
@@ -30,30 +34,19 @@ fn refill_times(limits: &DeliveryLimits) -> Option<(u64, u64)> {
     Some((rate.interval(), rate.interval() * limits.effective_burst()?))
 }
 
-impl Queue {
-    /// These do not wait for the log, so that a pause is in effect when its request is answered.
-    #[inline]
-    pub(crate) fn delivery_limits(&self) -> Option<&DeliveryLimits> {
-        self.proposed_limits().delivery.as_deref()
+impl Gate {
+    /// When a dispatch that has run out of tokens continues; `Time(0)` is never.
+    pub(crate) fn deadline(&self) -> Time {
+        self.0.as_ref().map_or(Time(0), |bucket| bucket.continue_at)
+    }
+
+    /// The next dispatch sets the deadline again if the rate still holds a message back.
+    pub(crate) fn clear_deadline(&mut self) {
+        self.0.iter_mut().for_each(|bucket| bucket.continue_at = Time(0));
     }
 
     fn bucket(&mut self) -> &mut Bucket {
-        &mut self.extension_state().bucket
-    }
-
-    /// What prevents a delivery at this time, if anything.
-    #[inline]
-    pub(crate) fn hold(&self, now: Time) -> Option<Hold> {
-        let limits = self.delivery_limits()?;
-        if limits.is_paused {
-            return Some(Hold::Paused);
-        }
-        if limits.max_unacked.is_some_and(|most| self.unsettled().messages >= most) {
-            return Some(Hold::MaxUnacked);
-        }
-        let (one, all) = refill_times(limits)?;
-        let next_token = Time(self.extended.as_ref()?.bucket.full_at.0.saturating_sub(all - one));
-        (next_token > now).then_some(Hold::Rate(next_token))
+        self.0.get_or_insert_default()
     }
 
     /// Schedules the end of a hold. A timer fires at most once per millisecond, however high the rate is.
@@ -63,28 +56,43 @@ impl Queue {
         }
     }
 
+    /// What prevents a delivery at this time, if anything.
+    #[inline]
+    pub(crate) fn hold(&self, state: &State, now: Time) -> Option<Hold> {
+        let limits = state.delivery_limits()?;
+        if limits.is_paused {
+            return Some(Hold::Paused);
+        }
+        if limits.max_unacked.is_some_and(|most| state.contents.unsettled.messages >= most) {
+            return Some(Hold::MaxUnacked);
+        }
+        let (one, all) = refill_times(limits)?;
+        let next_token = Time(self.0.as_ref()?.full_at.0.saturating_sub(all - one));
+        (next_token > now).then_some(Hold::Rate(next_token))
+    }
+
     /// Takes the token for a delivery.
     #[inline]
-    pub(crate) fn take_token(&mut self, now: Time) {
-        if let Some((one, _)) = self.delivery_limits().and_then(refill_times) {
+    pub(crate) fn take_token(&mut self, state: &State, now: Time) {
+        if let Some((one, _)) = state.delivery_limits().and_then(refill_times) {
             let bucket = self.bucket();
             bucket.full_at = Time(bucket.full_at.max(now).0.saturating_add(one));
         }
     }
 
     /// Removes all tokens, because an earlier process or leader may have used them a moment ago.
-    pub(crate) fn empty_bucket(&mut self, now: Time) {
-        if let Some((_, all)) = self.delivery_limits().and_then(refill_times) {
+    pub(crate) fn empty_bucket(&mut self, state: &State, now: Time) {
+        if let Some((_, all)) = state.delivery_limits().and_then(refill_times) {
             self.bucket().full_at = Time(now.0.saturating_add(all));
         }
     }
 
     /// Keeps the number of tokens when the limits have changed from `earlier`. Otherwise a lower rate would release a
     /// burst, and a higher one would still wait as long as the earlier one required.
-    pub(crate) fn fit_bucket(&mut self, earlier: Option<DeliveryLimits>, now: Time) {
+    pub(crate) fn fit_bucket(&mut self, state: &State, earlier: Option<DeliveryLimits>, now: Time) {
         let times =
-            earlier.as_ref().and_then(refill_times).zip(self.delivery_limits().and_then(refill_times));
-        let Some(bucket) = self.extended.as_mut().map(|extended| &mut extended.bucket) else { return };
+            earlier.as_ref().and_then(refill_times).zip(state.delivery_limits().and_then(refill_times));
+        let Some(bucket) = &mut self.0 else { return };
         bucket.full_at = times.map_or(Time(0), |((earlier_one, earlier_all), (one, all))| {
             let earned = earlier_all.saturating_sub(bucket.full_at.0.saturating_sub(now.0));
             let kept = u128::from(earned) * u128::from(one) / u128::from(earlier_one);

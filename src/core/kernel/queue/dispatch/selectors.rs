@@ -15,93 +15,15 @@
 
 use crate::effect::Effects;
 use crate::ids::Sequence;
-use crate::message::{HeadReaders, MessageView};
-use crate::queue::dispatch::consumers::{Consumer, Consumers, LevelProgress};
+use crate::message::HeadReaders;
+use crate::queue::SearchBudget;
+use crate::queue::consumers::Consumers;
 use crate::queue::entries::contents::{Contents, EntryIndex};
-use crate::queue::entries::entry::{Entry, REDELIVERED};
-
 use crate::queue::entries::priority_level::{Place, PriorityLevel};
-use crate::queue::{Queue, SearchBudget};
-use crate::selector::MessageProperties;
 
 /// A selector may use one part in this many of a step's search budget. Then others go on without its
 /// consumer.
 const SHARE: usize = 8;
-
-impl Consumer {
-    /// Whether the consumer takes only some messages, because it has a selector or has declined some.
-    pub(crate) fn is_selecting(&self) -> bool {
-        (self.selector.is_some() || !self.declined.is_empty()) && !self.browse
-    }
-
-    /// Whether the consumer wants a message, by its selector, the publisher, and what it has declined.
-    pub(crate) fn wants(
-        &self,
-        message: &MessageView<'_>,
-        entry: &Entry,
-        readers: &HeadReaders,
-        search_budget: &mut SearchBudget,
-    ) -> bool {
-        if (self.no_local && message.publisher == self.connection) || self.declined.contains(&entry.sequence)
-        {
-            return false;
-        }
-        let Some(selector) = &self.selector else { return true };
-        let (redelivered, expires) = (entry.has(REDELIVERED), entry.expires);
-        let properties = MessageProperties { message: *message, readers, redelivered, expires };
-        selector.selects(&properties, &mut search_budget.comparisons)
-    }
-
-    /// The first sequence of a level that the consumer may not have seen.
-    pub(crate) fn first_unseen(&self, level: u8) -> Sequence {
-        let seen = self.progress.iter().find(|seen| seen.level == level);
-        Sequence(seen.map_or(0, |seen| seen.sequence.0 + 1))
-    }
-
-    /// Whether this is the next entry that the consumer is known to want.
-    fn is_next_wanted(&self, level: u8, sequence: Sequence) -> bool {
-        let mut seen = self.progress.iter();
-        seen.any(|seen| seen.level == level && seen.wants_next && seen.sequence.0 + 1 == sequence.0)
-    }
-
-    /// Whether the consumer is asked for an entry although it is still searching: it is known to want this
-    /// one next, and it has searched the levels above.
-    fn is_to_be_asked(&self, level: u8, sequence: Sequence) -> bool {
-        self.searching <= Some(level) && self.is_next_wanted(level, sequence)
-    }
-
-    /// Note that the consumer is done with all entries of a level up to this one.
-    pub(crate) fn mark_seen(&mut self, level: u8, sequence: Sequence) {
-        self.set_progress(LevelProgress { level, sequence, wants_next: false });
-    }
-
-    /// Note that the consumer is done with the entries of a level before this one. `known` says whether it
-    /// wants this one, or only may want it.
-    fn set_next_to_see(&mut self, level: u8, sequence: Sequence, known: bool) {
-        let sequence = Sequence(sequence.0.saturating_sub(1));
-        self.set_progress(LevelProgress { level, sequence, wants_next: known });
-    }
-
-    fn set_progress(&mut self, now: LevelProgress) {
-        match self.progress.iter_mut().find(|seen| seen.level == now.level) {
-            Some(seen) => *seen = now,
-            None => self.progress.push(now),
-        }
-    }
-}
-
-impl Consumers {
-    /// Count one more consumer with a selector.
-    pub(crate) fn begin_selecting(&mut self) {
-        self.selecting += 1;
-        if self.selecting == 1 {
-            // Progress was not kept while no consumer had a selector.
-            self.each_mut()
-                .filter(|consumer| !consumer.browse)
-                .for_each(|consumer| consumer.progress.clear());
-        }
-    }
-}
 
 impl PriorityLevel {
     /// The first parked entry with that sequence or a higher one.
@@ -111,36 +33,21 @@ impl PriorityLevel {
     }
 }
 
-impl Contents {
-    /// Free the memory of a message that nobody wants now, if the store has it and memory is short.
-    pub(crate) fn unload(&mut self, entry_index: EntryIndex) {
-        if self.is_over_budget() && self.at(entry_index).is_ready() {
-            self.leave_to_store(entry_index);
-        }
-    }
-}
-
-impl Queue {
-    /// Whether consumers search through parked entries.
-    pub(crate) fn searches_parked(&self) -> bool {
-        self.consumers.selecting > 0 && self.groups.is_none() && !self.is_fair()
-    }
-
+impl Consumers {
     /// Whether a consumer wants an entry. Its message is in memory.
     pub(crate) fn wants(
         &mut self,
+        contents: &Contents,
+        readers: &HeadReaders,
         index: u32,
         entry_index: EntryIndex,
         search_budget: &mut SearchBudget,
     ) -> bool {
-        let (Some(consumer), Some(message)) =
-            (self.consumers.at_mut(index), self.state.contents.message(entry_index))
-        else {
+        let (Some(consumer), Some(message)) = (self.at_mut(index), contents.message(entry_index)) else {
             return false;
         };
         let before = search_budget.comparisons;
-        let wanted =
-            consumer.wants(&message, self.state.contents.at(entry_index), &self.readers, search_budget);
+        let wanted = consumer.wants(&message, contents.at(entry_index), readers, search_budget);
         consumer.comparisons += search_budget.comparisons - before;
         wanted
     }
@@ -154,18 +61,14 @@ impl Queue {
     /// further.
     pub(crate) fn is_searching(
         &mut self,
+        contents: &Contents,
         index: u32,
         entry_index: EntryIndex,
         effects: &mut Effects,
     ) -> bool {
-        if !self.searches_parked() {
-            return false;
-        }
-        let (level, sequence) = (
-            self.state.contents.levels[entry_index.level_index].number,
-            self.state.contents.at(entry_index).sequence,
-        );
-        let Some(consumer) = self.consumers.at_mut(index) else { return false };
+        let (level, sequence) =
+            (contents.levels[entry_index.level_index].number, contents.at(entry_index).sequence);
+        let Some(consumer) = self.at_mut(index) else { return false };
         let search_budget = &effects.scratch.search_budget;
         let begins = consumer.searching.is_none();
         let has_budget = consumer.selector.is_none()
@@ -178,27 +81,41 @@ impl Queue {
         true
     }
 
+    /// Whether a consumer has not searched all parked entries yet.
+    pub(crate) fn is_behind(&self, contents: &Contents, index: u32) -> bool {
+        self.at(index).is_some_and(|consumer| {
+            let mut levels = contents.levels.iter().take(contents.open_levels());
+            levels.any(|level| level.parked.starting_at(consumer.first_unseen(level.number)).next().is_some())
+        })
+    }
+
     /// Wake the next parked entry that each consumer in turn wants of each level. If `gone` names an entry,
     /// only consumers are searched for that were to get this entry. Consumers that have not finished are
     /// marked as `searching`.
-    pub(crate) fn wake_wanted(&mut self, gone: Option<(u8, Sequence)>, effects: &mut Effects) {
+    pub(crate) fn wake_wanted(
+        &mut self,
+        contents: &mut Contents,
+        readers: &HeadReaders,
+        gone: Option<(u8, Sequence)>,
+        effects: &mut Effects,
+    ) {
         let mut at = 0;
         let mut held_up = None;
-        while let Some(index) = self.consumers.nth_in_turn(at) {
+        while let Some(index) = self.nth_in_turn(at) {
             at += 1;
             let concerned = gone.is_none_or(|(level, sequence)| {
-                self.consumers.at(index).is_some_and(|consumer| consumer.first_unseen(level) == sequence)
+                self.at(index).is_some_and(|consumer| consumer.first_unseen(level) == sequence)
             });
             if !concerned {
                 continue;
             }
-            let search = self.wake_next(index, &mut effects.scratch.search_budget);
-            if let Some(consumer) = self.consumers.at_mut(index) {
+            let search = self.wake_next(contents, readers, index, &mut effects.scratch.search_budget);
+            if let Some(consumer) = self.at_mut(index) {
                 consumer.searching = match search {
                     ParkedSearch::Done => None,
                     ParkedSearch::Later(level) => Some(level),
                     ParkedSearch::Stored(entry_index) => {
-                        Some(self.state.contents.levels[entry_index.level_index].number)
+                        Some(contents.levels[entry_index.level_index].number)
                     }
                 };
                 consumer.comparisons = 0;
@@ -208,7 +125,7 @@ impl Queue {
                 ParkedSearch::Later(_) => effects.more = true,
                 // Fetch one message at a time, because other consumers may want the same.
                 ParkedSearch::Stored(entry_index) if held_up.is_none() => {
-                    self.fetch_message(entry_index, effects)
+                    contents.fetch_message(entry_index, effects)
                 }
                 ParkedSearch::Stored(_) => {}
             }
@@ -216,15 +133,19 @@ impl Queue {
         }
         if let Some(index) = held_up {
             // The next step starts with another consumer.
-            self.consumers.end_turn(index);
+            self.end_turn(index);
         }
     }
 
     /// Wake the next parked entry that one consumer wants of each level.
-    fn wake_next(&mut self, index: u32, search_budget: &mut SearchBudget) -> ParkedSearch {
-        let Queue { state, consumers, readers, .. } = self;
-        let contents = &mut state.contents;
-        let Some(consumer) = consumers.at_mut(index) else { return ParkedSearch::Done };
+    fn wake_next(
+        &mut self,
+        contents: &mut Contents,
+        readers: &HeadReaders,
+        index: u32,
+        search_budget: &mut SearchBudget,
+    ) -> ParkedSearch {
+        let Some(consumer) = self.at_mut(index) else { return ParkedSearch::Done };
         let mut met = None;
         for level_index in 0..contents.open_levels() {
             let level = contents.levels[level_index].number;
@@ -266,15 +187,19 @@ impl Queue {
 
     /// Update the consumers' progress for an entry that is about to be parked, because no consumer that was
     /// asked wants it. Returns true if a consumer was thought to want it, and must search for another.
-    pub(crate) fn note_parked(&mut self, entry_index: EntryIndex, search_budget: &mut SearchBudget) -> bool {
-        let Queue { state, consumers, readers, .. } = self;
-        let contents = &mut state.contents;
+    pub(crate) fn note_parked(
+        &mut self,
+        contents: &mut Contents,
+        readers: &HeadReaders,
+        entry_index: EntryIndex,
+        search_budget: &mut SearchBudget,
+    ) -> bool {
         let parked = &contents.levels[entry_index.level_index].parked;
         let entry = contents.at(entry_index);
         let level = contents.levels[entry_index.level_index].number;
         let sequence = entry.sequence;
         let mut mistaken = false;
-        for consumer in consumers.each_mut().filter(|consumer| !consumer.browse) {
+        for consumer in self.each_mut().filter(|consumer| !consumer.browse) {
             let from = consumer.first_unseen(level);
             if consumer.queued && (consumer.searching.is_none() || consumer.is_to_be_asked(level, sequence)) {
                 if from <= sequence && parked.starting_at(from).next().is_none_or(|next| next >= sequence) {
@@ -291,18 +216,6 @@ impl Queue {
         }
         contents.unload(entry_index);
         mistaken
-    }
-
-    /// Whether a consumer has not searched all parked entries yet.
-    pub(crate) fn is_behind(&self, index: u32) -> bool {
-        let contents = &self.state.contents;
-        self.searches_parked()
-            && self.consumers.at(index).is_some_and(|consumer| {
-                let mut levels = contents.levels.iter().take(contents.open_levels());
-                levels.any(|level| {
-                    level.parked.starting_at(consumer.first_unseen(level.number)).next().is_some()
-                })
-            })
     }
 }
 
