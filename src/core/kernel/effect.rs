@@ -102,6 +102,8 @@ pub struct Effects {
     /// The entries of the last publish or transaction part that the queue's limit refused, by index, in
     /// rising order.
     pub refused: Vec<u32>,
+    /// The entries of the same batch whose ids the queue has known, by index, in rising order.
+    pub duplicates: Vec<u32>,
     /// Messages to publish, at most about 1,024 for each step.
     pub dead_letters: Vec<DeadLetter>,
     /// The numbers of messages that have ended without reaching a consumer or another queue.
@@ -184,6 +186,7 @@ impl Effects {
         self.allowance = Allowance::default();
         self.got.clear(keep);
         self.refused.clear();
+        self.duplicates.clear();
         self.dead_letters.clear();
         self.discarded.clear();
         self.cancelled.clear();

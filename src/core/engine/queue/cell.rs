@@ -260,7 +260,7 @@ impl QueueCell {
             queues
                 .delivery_budget
                 .replace_unsettled(std::mem::replace(&mut inner.unsettled, unsettled), unsettled);
-            inner.ids.set(queues.runtime.memory().ids(), inner.queue.known_ids() * ID_BYTES);
+            inner.ids.set(queues.runtime.memory().ids(), inner.queue.deduplication().known_ids() * ID_BYTES);
             if inner.evictability.note_memory(memory) {
                 queues.evictor.add(Stage::Evict, self);
             }

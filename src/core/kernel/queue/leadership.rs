@@ -20,6 +20,8 @@ impl Queue {
         self.discipline.wake_all(&mut self.state.contents);
         self.discipline.resign();
         self.extended.resign();
+        self.ids.resign();
+        self.origins.resign();
     }
 
     /// Undoes the beginning of a deletion that the log has not kept. Call this after [`Queue::resign`].

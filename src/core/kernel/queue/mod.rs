@@ -1,6 +1,6 @@
 //! A queue: state that is built from a log of commands, and dispatch to consumers.
 //!
-//! A step is one call such as [`Queue::publish`] or [`Queue::settle`]. It has four parts:
+//! A step is one call such as [`Queue::admit`] or [`Queue::settle`]. It has four parts:
 //! 1. Decide what happens, from the state and from what consumers hold.
 //! 2. Give the [`Command`] to the log.
 //! 3. Apply the command, now or when the log says so. No step relies on its commands being applied at once.
@@ -25,6 +25,7 @@
 //! a consumer. If it goes to another queue, a [`crate::effect::DeadLetter`] asks for that, and
 //! [`Queue::departed`] removes the entry once the target queues have the message.
 
+mod admission;
 mod allowance;
 mod consumers;
 mod copying;
@@ -52,10 +53,11 @@ mod turn;
 #[cfg(test)]
 mod tests;
 
+pub use admission::Source;
 pub use allowance::{Allowance, LARGE_MESSAGE, READ_AHEAD};
 pub use copying::Uncopied;
 pub use counters::{Counters, SeldomCounters};
-pub use deduplication::IdChange;
+pub use deduplication::{Deduplication, IdChange};
 pub use delivery_batch::{DeliveryBatch, DeliveryCursor, Run, Slot};
 pub use discards::DiscardReason;
 pub use discipline::Discipline;
@@ -67,7 +69,7 @@ pub use entries::schedule::runs::{PageDelay, StoredRun};
 pub use entries::stored_pages::{PagePlace, ReleasedPages, SpilledPart, StoredPage};
 pub use entries::volume::Volume;
 pub use features::delays::{DelayAdmission, DelayEnd};
-pub use origins::{Generation, OriginChange, OriginId};
+pub use origins::{Generation, OriginChange, OriginId, Origins};
 pub use paging::Paging;
 pub use paging::eviction::Activity;
 pub use reports::{GROUPS_TOLD, GroupState};
@@ -88,10 +90,10 @@ pub use turn::{Attachment, Delivered, Got, NoWindows, QueueError, QueueGone, Sha
 
 pub(crate) use turn::{Scratch, SearchBudget};
 
-use crate::command::{Apply, Command, CommandLog};
+use crate::command::{Apply, Command, CommandLog, NewEntry};
 use crate::extensions::lowest_priority;
 use crate::ids::{QueueId, Sequence, Time};
-use crate::message::HeadReaders;
+use crate::message::{HeadReaders, MessageView};
 use crate::settings::{Limits, Order, QueueKind, QueueSettings};
 use consumers::Consumers;
 use entries::key_index::KeyIndex;
@@ -133,6 +135,8 @@ pub struct Queue {
     gate: Gate,
     consumers: Consumers,
     extended: Extended,
+    ids: Deduplication,
+    origins: Origins,
     pending: steps::pending::PendingSettlements,
     kept_letters: KeptLetters,
     /// See [`Queue::set_frozen`].
@@ -197,6 +201,8 @@ impl Queue {
             gate: Gate::default(),
             consumers: Consumers::default(),
             extended: Extended::new(settings),
+            ids: Deduplication::default(),
+            origins: Origins::default(),
             pending: Default::default(),
             kept_letters: KeptLetters::default(),
             frozen: false,
@@ -248,6 +254,18 @@ impl Queue {
     #[must_use]
     pub fn discipline(&self) -> &Discipline {
         &self.discipline
+    }
+
+    /// The ids by which a repeated publish is stored once.
+    #[must_use]
+    pub fn deduplication(&self) -> &Deduplication {
+        &self.ids
+    }
+
+    /// The ids by which a message from a bridge is stored once.
+    #[must_use]
+    pub fn origins(&self) -> &Origins {
+        &self.origins
     }
 
     /// Access for a store that moves entries and messages out of memory.
@@ -369,6 +387,8 @@ impl Queue {
             + self.consumers.memory()
             + self.discipline.memory()
             + self.extended.memory()
+            + self.ids.memory()
+            + self.origins.memory()
     }
 
     /// A digest of everything that the log has made: the same log gives the same digest. Consumers and what
@@ -398,15 +418,17 @@ impl Queue {
             return;
         }
         self.extended.note_change(&self.state, command);
-        if self.deduplication().is_some() {
-            self.update_ids(command);
+        if self.ids.is_used()
+            && let forgotten @ 1.. = self.ids.prepare_for(command, &self.state)
+        {
+            self.seldom_counters.get_or_insert_default().forgotten_ids += forgotten;
         }
         match command {
             Command::Delete => (self.pending, self.kept_letters) = Default::default(),
-            Command::Origins(change) => self.apply_origins(change),
-            Command::Ids(change) => self.apply_ids(change),
-            Command::Enqueue { first, entries } if self.origins().is_some() => {
-                self.remember_origins(*first, entries.len())
+            Command::Origins(change) => self.origins.apply(change),
+            Command::Ids(change) => self.ids.apply(change),
+            Command::Enqueue { first, entries } if self.origins.is_used() => {
+                self.origins.remember(*first, entries.len())
             }
             _ => {}
         }
@@ -424,14 +446,30 @@ impl Queue {
     fn commit<L: CommandLog, W>(&mut self, command: &Command<'_>, turn: &mut Turn<'_, L, W>) {
         let adds_entries =
             matches!(command, Command::Enqueue { .. } | Command::TxCommit { .. } | Command::Activate { .. });
-        if adds_entries && self.deduplication().is_some() {
-            self.withdraw_stale_ids(turn);
-        }
-        if adds_entries && self.origins().is_some() {
-            self.commit_with_origins(command, turn)
+        if adds_entries && (self.ids.is_used() || self.origins.is_used()) {
+            self.commit_with_ids(command, turn)
         } else {
             self.record(command, turn)
         }
+    }
+
+    /// Commits a command that adds entries. Their messages are stored without origin ids, because a message that
+    /// returns to this queue, for example as a dead letter, is not a duplicate.
+    #[inline(never)]
+    fn commit_with_ids<L: CommandLog, W>(&mut self, command: &Command<'_>, turn: &mut Turn<'_, L, W>) {
+        if self.ids.is_used() {
+            self.ids.lead(&mut self.state, turn.log);
+        }
+        let has_origins = self.origins.is_used() && self.origins.announce(command, &mut self.state, turn.log);
+        let (true, Command::Enqueue { first, entries }) = (has_origins, *command) else {
+            return self.record(command, turn);
+        };
+        let overlays: Vec<_> = entries.iter().map(|entry| entry.message.overlay?.without_origin()).collect();
+        let stripped = entries.iter().zip(&overlays).map(|(entry, overlay)| NewEntry {
+            message: MessageView { overlay: overlay.as_ref(), shared: None, ..entry.message },
+            ..*entry
+        });
+        self.record(&Command::Enqueue { first, entries: &stripped.collect::<Vec<_>>() }, turn);
     }
 
     #[inline]

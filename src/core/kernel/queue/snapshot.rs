@@ -24,9 +24,9 @@ pub struct Snapshot {
     pub entries: Vec<SavedEntry>,
     /// Open transactions.
     pub parts: Vec<(u64, Part)>,
-    /// See [`Queue::saved_origins`].
+    /// See [`Origins::saved_origins`].
     pub origins: Option<OriginChange>,
-    /// See [`Queue::saved_ids`].
+    /// See [`Deduplication::saved_ids`].
     pub ids: Vec<IdChange>,
     /// See [`Queue::saved_stream`].
     pub stream: Option<StreamChange>,
@@ -47,8 +47,8 @@ impl Queue {
             next: self.state.next,
             limits: Limits::clone(&self.state.limits),
             deleted: self.state.deleted,
-            origins: self.saved_origins(),
-            ids: self.saved_ids().collect(),
+            origins: self.origins.saved_origins(),
+            ids: self.ids.saved_ids().collect(),
             stream: self.saved_stream(),
             entries: merge_by_sequence(entries, contents.delayed_in(..).cloned()).collect(),
             parts: self.state.parts.iter().map(|(id, part)| (*id, part.clone())).collect(),
@@ -71,8 +71,8 @@ impl Queue {
         for (transaction, part) in &snapshot.parts {
             queue.state.add_part(*transaction, part.clone());
         }
-        snapshot.origins.iter().for_each(|saved| queue.apply_origins(saved));
-        snapshot.ids.iter().for_each(|saved| queue.apply_ids(saved));
+        snapshot.origins.iter().for_each(|saved| queue.origins.apply(saved));
+        snapshot.ids.iter().for_each(|saved| queue.ids.apply(saved));
         snapshot.stream.iter().for_each(|saved| queue.apply(&Command::Stream(saved), &[]));
         queue.state.restore_next(snapshot.next);
         queue
@@ -80,10 +80,10 @@ impl Queue {
 
     /// Add a saved entry at the end, ready or delayed. Only for a queue that is being restored.
     pub fn restore_entry(&mut self, saved: &SavedEntry) {
-        if self.origins().is_some() {
-            self.remember_origins(saved.sequence, 1);
+        if self.origins.is_used() {
+            self.origins.remember(saved.sequence, 1);
         }
-        self.remember_id(saved.sequence);
+        self.ids.remember(saved.sequence);
         if saved.due.0 != 0 {
             return self.state.contents.add_delayed(saved.clone());
         }

@@ -124,8 +124,7 @@ impl SearchBudget {
 pub(crate) struct Scratch {
     /// The budget of this part of the step.
     pub(crate) search_budget: SearchBudget,
-    /// The number of duplicates so far, while the step checks the ids of publishes.
-    pub(crate) duplicates: Option<u32>,
+
     /// Entries to settle as accepted.
     pub(crate) accepted: Vec<SequenceRange>,
     /// Entries to settle as rejected.

@@ -30,9 +30,9 @@ impl QueueCapture {
     pub(crate) fn of(queue: &Queue, log: &mut Log) -> QueueCapture {
         QueueCapture {
             id: queue.id(),
-            origins: queue.saved_origins(),
+            origins: queue.origins().saved_origins(),
             stream: queue.saved_stream(),
-            ids: queue.saved_ids().collect(),
+            ids: queue.deduplication().saved_ids().collect(),
             next: queue.state().next_applied_sequence(),
             transactions: queue.state().open_transactions().map(|(number, part)| (number, part.clone())).collect(),
             parts: log.journaled_mut().map(|journaled| journaled.parts.clone()).unwrap_or_default(),

@@ -11,11 +11,11 @@ const DEDUPLICATION: [u8; 8] = (u64::MAX - 2).to_le_bytes();
 const STREAM: [u8; 8] = (u64::MAX - 3).to_le_bytes();
 
 pub(crate) fn encode(queue: &Queue) -> impl Iterator<Item = Vec<u8>> {
-    let origins = queue.saved_origins().map(|saved| [&ORIGINS[..], &encode_named(&saved)].concat());
+    let origins = queue.origins().saved_origins().map(|saved| [&ORIGINS[..], &encode_named(&saved)].concat());
     origins
         .into_iter()
         .chain(queue.saved_stream().map(|saved| [&STREAM[..], &encode_named(&saved)].concat()))
-        .chain(queue.saved_ids().map(|saved| [&DEDUPLICATION[..], &encode_named(&saved)].concat()))
+        .chain(queue.deduplication().saved_ids().map(|saved| [&DEDUPLICATION[..], &encode_named(&saved)].concat()))
 }
 
 /// Whether the part is one of these.

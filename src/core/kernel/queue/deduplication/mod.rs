@@ -1,21 +1,23 @@
 //! Drops publishes whose ids a queue has already stored. docs/internals/deduplication.md has the safety argument.
 //!
-//! - `checking`: the leader's decisions.
+//! - `checking`: finds the duplicates of a batch.
+//! - `logging`: the changes that a leader logs.
 //! - `known_ids`: the ids that a queue remembers, with their `id_index`.
 //!
 //! This file has the logged state. A queue has it only after it has checked a publish. The names of the serialised
 //! variants and fields are part of the formats.
 
-mod checking;
+pub(crate) mod checking;
 mod id_index;
 mod known_ids;
+mod logging;
 
 use crate::command::{Command, sequences_of};
 use crate::ids::{Sequence, Time};
-use crate::queue::{Contents, Queue};
+use crate::queue::State;
 use crate::settings::deduplication::Retention;
-use checking::Leading;
 use known_ids::{KnownId, KnownIds};
+use logging::Leading;
 use serde::{Deserialize, Serialize};
 
 /// The most ids in one change of a saved state, which keeps it below 1 MiB.
@@ -70,9 +72,12 @@ impl IdChange {
     }
 }
 
-/// A queue's state for deduplication.
+/// A queue's state for deduplication. A queue that has never checked a publish pays one pointer.
 #[derive(Debug, Default)]
-pub(crate) struct Deduplication {
+pub struct Deduplication(Option<Box<Ids>>);
+
+#[derive(Debug, Default)]
+struct Ids {
     known: KnownIds,
     /// The retention that was logged last.
     retention: Retention,
@@ -81,15 +86,7 @@ pub(crate) struct Deduplication {
     leading: Option<Leading>,
 }
 
-impl Deduplication {
-    pub(crate) fn resign(&mut self) {
-        self.leading = None;
-    }
-
-    pub(crate) fn memory(&self) -> usize {
-        size_of::<Deduplication>() + self.known.memory()
-    }
-
+impl Ids {
     fn apply(&mut self, IdChange(change): &IdChange) {
         self.announced = None;
         match change {
@@ -140,9 +137,14 @@ impl Deduplication {
         displaced
     }
 
-    /// Lets the ids follow their entries. `contents` has not applied the command yet, and its next sequence is `next`.
-    fn follow_entries(&mut self, command: &Command<'_>, contents: &Contents, next: Sequence) {
+    /// Lets the ids follow their entries. `state` has not applied the command yet.
+    fn follow_entries(&mut self, command: &Command<'_>, state: &State) {
+        let (contents, next) = (&state.contents, state.next);
         match *command {
+            Command::TxCommit { transaction, .. } => {
+                let accepted = state.parts.get(transaction).map_or(&[][..], |part| &part.accepted);
+                self.known.forget_entries(accepted, |sequence| contents.delayed(sequence).is_none());
+            }
             Command::Settle { ids, .. } | Command::Drop { ids, .. } => {
                 self.known.forget_entries(ids, |sequence| contents.delayed(sequence).is_none());
             }
@@ -168,27 +170,31 @@ impl Retention {
     }
 }
 
-impl Queue {
+impl Deduplication {
     #[inline]
-    pub(crate) fn deduplication(&self) -> Option<&Deduplication> {
-        self.extended.0.as_ref()?.deduplication.as_deref()
+    pub(crate) fn is_used(&self) -> bool {
+        self.0.is_some()
     }
 
-    fn deduplication_mut(&mut self) -> &mut Deduplication {
-        self.extended.extension_state().deduplication.get_or_insert_default()
+    pub(crate) fn resign(&mut self) {
+        self.0.iter_mut().for_each(|ids| ids.leading = None);
+    }
+
+    pub(crate) fn memory(&self) -> usize {
+        self.0.as_ref().map_or(0, |ids| size_of::<Ids>() + ids.known.memory())
     }
 
     /// The number of ids that the queue remembers.
     #[must_use]
     pub fn known_ids(&self) -> u64 {
-        self.deduplication().map_or(0, |state| state.known.len() as u64)
+        self.0.as_ref().map_or(0, |state| state.known.len() as u64)
     }
 
     /// A change that gives another queue the next durable ids from this sequence on, and the sequence at which to
     /// continue. `None` if there are no more.
     #[must_use]
     pub fn saved_ids_from(&self, sequence: Sequence) -> Option<(IdChange, Sequence)> {
-        let state = self.deduplication()?;
+        let state = self.0.as_ref()?;
         let durable = state.known.starting_at(sequence).filter(|known| known.id().is_durable());
         let ids: Vec<KnownId> = durable.take(IDS_PER_CHANGE).copied().collect();
         let next = Sequence(ids.last()?.sequence().0 + 1);
@@ -200,51 +206,41 @@ impl Queue {
         let chunks =
             std::iter::successors(self.saved_ids_from(Sequence(0)), |(_, next)| self.saved_ids_from(*next));
         // A replica can be between an announcement and its entries.
-        let announced = self.deduplication().and_then(|state| state.announced.clone());
+        let announced = self.0.as_ref().and_then(|state| state.announced.clone());
         chunks.map(|(change, _)| change).chain(announced.map(|it| IdChange(Change::Announce(it))))
     }
 
     #[cold]
-    pub(super) fn apply_ids(&mut self, change: &IdChange) {
-        self.deduplication_mut().apply(change);
+    pub(super) fn apply(&mut self, change: &IdChange) {
+        self.0.get_or_insert_default().apply(change);
     }
 
-    /// Updates the ids for a command that is about to be applied.
+    /// Updates the ids for a command that is about to be applied. Returns how many a leader has had to forget early.
     #[inline(never)]
-    pub(super) fn update_ids(&mut self, command: &Command<'_>) {
-        let Some(state) = self.extended.0.as_mut().and_then(|it| it.deduplication.as_deref_mut()) else {
-            return;
-        };
-        let (contents, next) = (&self.state.contents, self.state.next);
-        let (first, count) = match *command {
-            Command::Enqueue { first, entries } => (first.max(next), entries.len()),
-            Command::TxCommit { transaction, first } => {
-                let Some(part) = self.state.parts.get(transaction) else { return };
-                if state.retention.while_queued {
-                    state
-                        .known
-                        .forget_entries(&part.accepted, |sequence| contents.delayed(sequence).is_none());
-                }
-                (first.max(next), part.entries.len())
-            }
-            Command::Delete => return *state = Deduplication::default(),
-            _ if state.retention.while_queued => return state.follow_entries(command, contents, next),
-            _ => return,
-        };
-        let displaced = state.remember(first, Sequence(first.0 + count as u64));
-        let is_leading = state.leading.is_some();
-        if displaced > 0
-            && is_leading
-            && self.deduplication_settings().is_some_and(|it| !it.is_window_by_number())
-        {
-            self.seldom_counters.get_or_insert_default().forgotten_ids += displaced;
+    pub(super) fn prepare_for(&mut self, command: &Command<'_>, state: &State) -> u64 {
+        let Some(ids) = self.0.as_deref_mut() else { return 0 };
+        if ids.retention.while_queued {
+            ids.follow_entries(command, state);
         }
+        let (first, count) = match *command {
+            Command::Enqueue { first, entries } => (first.max(state.next), entries.len()),
+            Command::TxCommit { transaction, first } => {
+                let Some(part) = state.parts.get(transaction) else { return 0 };
+                (first.max(state.next), part.entries.len())
+            }
+            Command::Delete => {
+                *ids = Ids::default();
+                return 0;
+            }
+            _ => return 0,
+        };
+        let displaced = ids.remember(first, Sequence(first.0 + count as u64));
+        let is_early = state.deduplication_settings().is_some_and(|it| !it.is_window_by_number());
+        if ids.leading.is_some() && is_early { displaced } else { 0 }
     }
 
     /// Makes the announced id of a restored entry known.
-    pub(super) fn remember_id(&mut self, sequence: Sequence) {
-        if self.deduplication().is_some() {
-            self.deduplication_mut().remember(sequence, Sequence(sequence.0 + 1));
-        }
+    pub(super) fn remember(&mut self, sequence: Sequence) {
+        self.0.iter_mut().for_each(|ids| _ = ids.remember(sequence, Sequence(sequence.0 + 1)));
     }
 }

@@ -2,13 +2,12 @@
 //!
 //! `entries/key_index.rs` knows whose turn it is. This file has what the steps of a fair queue do differently.
 
-use crate::command::NewEntry;
 use crate::effect::{Effects, Fetch};
 use crate::ids::Sequence;
 use crate::message::MessageView;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::FETCHING;
-use crate::queue::entries::key_index::{KeyVolumes, SHARED, name_of};
+use crate::queue::entries::key_index::{SHARED, name_of};
 use crate::queue::read_ahead::FETCH_COST;
 use crate::queue::{Contents, State, Volume};
 use std::cmp::Reverse;
@@ -124,19 +123,13 @@ impl State {
         }
     }
 
-    /// Whether a full queue still takes this entry, because its key has less than an equal share of the limit. `total` is
-    /// the queue's volume with the entry. `admitted` has the earlier entries of the batch, and gets this one.
-    pub(crate) fn is_within_share(
-        &self,
-        entry: &NewEntry<'_>,
-        total: Volume,
-        admitted: &mut KeyVolumes,
-    ) -> bool {
+    /// Whether a full queue still takes an entry, because its key has less than an equal share of the limit. `total` is
+    /// the queue's volume with the entry. `in_batch` are the earlier entries of the batch with this key.
+    pub(crate) fn is_within_share(&self, hash: u64, total: Volume, in_batch: Volume) -> bool {
         let (Some(index), limits) = (self.contents.key_index.as_deref(), &self.limits) else { return false };
-        let hash = index.hash_in(&entry.message);
-        let in_batch = admitted.entry(hash).or_default();
+
         let ready = index.number_of(hash).map_or_else(Volume::default, |number| index.key(number).ready);
-        let own = ready + self.proposed_of_key(hash) + *in_batch;
+        let own = ready + self.proposed_of_key(hash) + in_batch;
         let keys = index.waiting_keys() as u64 + u64::from(ready.messages == 0);
         let (ceiling_messages, ceiling_bytes) = limits.ceiling.as_deref().copied().unwrap_or_default();
         let fits = |limit: Option<u64>, ceiling: Option<u64>, total: u64, own: u64| {
@@ -145,11 +138,7 @@ impl State {
                 total <= limit || (total <= highest && own < limit.div_ceil(keys))
             })
         };
-        let is_taken = fits(limits.max_messages, ceiling_messages, total.messages, own.messages)
-            && fits(limits.max_bytes, ceiling_bytes, total.bytes, own.bytes);
-        if is_taken {
-            *in_batch += Volume { messages: 1, bytes: self.contents.size_of(&entry.message) };
-        }
-        is_taken
+        fits(limits.max_messages, ceiling_messages, total.messages, own.messages)
+            && fits(limits.max_bytes, ceiling_bytes, total.bytes, own.bytes)
     }
 }

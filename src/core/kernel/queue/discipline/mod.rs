@@ -156,6 +156,11 @@ impl Discipline {
         if let Kind::Stream(stream) = &mut self.0 { Some(stream) } else { None }
     }
 
+    /// Whether the queue is first in, first out, and keeps nothing about its messages.
+    pub(crate) fn is_plain(&self) -> bool {
+        matches!(self.0, Kind::Plain)
+    }
+
     /// Whether the queue has fair keys.
     #[must_use]
     pub fn is_fair(&self) -> bool {

@@ -190,11 +190,8 @@ impl Queue {
             || self.state.contents.ready.messages > 0
             || !self.consumers.browsers.is_empty()
             || self.is_selective()
-            || self.settings.levels > 1
-            || self.discipline.keys().is_some()
-            || self.origins().is_some()
-            || self.discipline.stream().is_some()
-            || turn.effects.scratch.duplicates.is_some()
+            || !self.discipline.is_plain()
+            || self.origins.is_used()
             || entries.is_empty()
             || turn.effects.allowance.large_bytes == 0
         {
@@ -276,13 +273,15 @@ impl Queue {
         let slot = self.consumers.slot(index);
         let wants_id =
             self.consumers.origin_ids > 0 && self.consumers.get(slot).is_some_and(|it| it.origin_ids);
-        let marked = if wants_id {
-            self.with_origin_id(entry_index)
-        } else {
-            self.extended.with_queue_headers(&self.state.contents, &self.settings.readers, entry_index)
-        };
-        let batch = effects.batch(slot, || new_run(self.state.id, &self.settings, &self.consumers, index));
         let contents = &self.state.contents;
+        let mut marked = self.extended.with_queue_headers(contents, &self.settings.readers, entry_index);
+        if wants_id && let Some(id) = self.origins.origin_id(contents.at(entry_index).sequence) {
+            marked = marked.or_else(|| Some(contents.message(entry_index)?.to_shared()));
+            marked
+                .iter_mut()
+                .for_each(|it| Arc::make_mut(it).overlay.get_or_insert_default().origin_id = Some(id));
+        }
+        let batch = effects.batch(slot, || new_run(self.state.id, &self.settings, &self.consumers, index));
         let cost = match marked {
             Some(message) => append_marked(batch, message, contents.at(entry_index), mark),
             None => append(batch, &contents.chunks, contents.at(entry_index), mark),

@@ -31,7 +31,7 @@ impl Queue {
 
     pub(crate) fn dispatch_selective<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
         if self.consumers.origin_ids > 0 {
-            self.raise_floor(turn.log);
+            self.origins.raise_floor(&self.state, turn.log);
         }
         turn.effects.scratch.search_budget.begin();
         if self.discipline.is_fair() {

@@ -4,9 +4,7 @@
 //! Only these decisions depend on the time. Their commands name each entry, so that a replica or a recovery
 //! gets the same result without a clock, even if it lacks the transient messages.
 
-use crate::command::{
-    Activation, Command, CommandLog, DropReason, NewEntry, SequenceRange, count_of, push_sequence,
-};
+use crate::command::{Activation, Command, CommandLog, DropReason, SequenceRange, count_of, push_sequence};
 use crate::ids::{Sequence, Time};
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::{DiscardReason, Queue, QueueGone, STEP_LIMIT, SharedWindows, State, Turn, Volume};
@@ -31,11 +29,6 @@ pub enum DelayEnd {
     Cancel,
     /// Makes it ready now.
     Deliver,
-}
-
-/// Removes the due times that have passed.
-pub(crate) fn clear_past_due_times(entries: &mut [NewEntry<'_>], now: Time) {
-    entries.iter_mut().filter(|entry| entry.due <= now).for_each(|entry| entry.due = Time(0));
 }
 
 impl State {
@@ -67,52 +60,6 @@ impl Queue {
     #[inline]
     pub fn set_delay_admission(&mut self, admission: DelayAdmission) {
         self.delay_admission = admission;
-    }
-
-    /// How many more delayed publishes the queue accepts.
-    pub(crate) fn delay_capacity(&self) -> usize {
-        if self.delay_admission != DelayAdmission::All {
-            return 0;
-        }
-        let limit = self.state.limits.delays.as_ref().and_then(|delays| delays.max_delayed);
-        let used = self.delayed().messages + self.state.proposed_delayed() + self.state.parts.delayed();
-        usize::try_from(limit.unwrap_or(u64::MAX).saturating_sub(used)).unwrap_or(usize::MAX)
-    }
-
-    /// Publishes a batch in which some entries have a due time.
-    #[cold]
-    pub(crate) fn publish_with_delays<L: CommandLog, W: SharedWindows>(
-        &mut self,
-        entries: &mut [NewEntry<'_>],
-        turn: &mut Turn<'_, L, W>,
-    ) {
-        clear_past_due_times(entries, turn.now);
-        let wanted = self
-            .extended
-            .wanted_entries(&self.consumers, &self.settings.readers, entries)
-            .unwrap_or_else(|| (0..entries.len()).collect());
-        let (delayed, immediate): (Vec<usize>, Vec<usize>) =
-            wanted.iter().partition(|at| entries[**at].is_delayed());
-        let (mut admitted, mut refused): (Vec<usize>, Vec<usize>) = delayed
-            .iter()
-            .partition(|&&at| !self.state.refuses_when_full() || self.room(&entries[at..=at]) > 0);
-        refused.extend(admitted.drain(admitted.len().min(self.delay_capacity())..));
-        let select = |indexes: &[usize]| indexes.iter().map(|at| entries[*at]).collect::<Vec<_>>();
-        let mut admitted = select(&admitted);
-        self.settings.lower_expiry_and_priority(&self.state.limits, &mut admitted, turn.now);
-        self.enqueue(&admitted, turn);
-        refused.retain(|at| !self.drop_if_duplicate(&entries[*at], turn));
-        self.counters.refused += refused.len() as u64;
-        self.publish_wanted(&mut select(&immediate), turn);
-
-        let effects = &mut turn.effects;
-        let narrow = |index: usize| u32::try_from(index).unwrap_or(u32::MAX);
-        effects.refused.iter_mut().for_each(|at| *at = narrow(immediate[*at as usize]));
-        effects.refused.extend(refused.iter().copied().map(narrow));
-        effects.refused.sort_unstable();
-        effects.withheld = effects.withheld.and_then(|at| immediate.get(at as usize)).copied().map(narrow);
-        effects.ignored = narrow(entries.len() - wanted.len());
-        effects.discard(DiscardReason::Filtered, effects.ignored.into());
     }
 
     /// Delays a failed or requeued delivery until `due`, or else as the queue is configured, and returns whether it

@@ -3,7 +3,7 @@
 //! This decides which messages the queue filters out, which headers it adds to deliveries, and when an unused
 //! queue is deleted. Thresholds are in `thresholds.rs`.
 //!
-//! Only `origins` and `deduplication` are logged. The rest takes effect before commands are created. The settings are part of the
+//! None of this state is logged. It takes effect before commands are created. The settings are part of the
 //! declaration, which the catalogue keeps.
 
 use crate::command::{CommandLog, NewEntry, RecordedCommand};
@@ -11,10 +11,8 @@ use crate::extensions::{Extensions, TRACE_HEADER};
 use crate::ids::{ConnectionId, Time};
 use crate::message::{HeadReaders, HeaderValue, Message, MessageView};
 use crate::queue::consumers::Consumers;
-use crate::queue::deduplication::Deduplication;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::features::thresholds::Fullness;
-use crate::queue::origins::Origins;
 use crate::queue::{Contents, Queue, QueueGone, SharedWindows, Turn};
 use crate::selector::{MessageProperties, Selector};
 use crate::settings::QueueSettings;
@@ -40,10 +38,6 @@ pub(crate) struct ExtensionState {
     pub(crate) fullness: Fullness,
     /// Only while the queue is being copied: see [`Queue::take_changes`].
     pub(crate) changes: Option<Vec<RecordedCommand>>,
-    /// Only after a bridge has used the queue.
-    pub(crate) origins: Option<Box<Origins>>,
-    /// Only after the queue has checked the id of a publish.
-    pub(crate) deduplication: Option<Box<Deduplication>>,
     /// The queue wants only messages that this selects.
     filter: Option<Selector>,
     /// The queue is deleted as soon as it is empty, unless it is used again.
@@ -70,8 +64,6 @@ impl ExtensionState {
             succession: Time(0),
             fullness: Fullness::default(),
             changes: None,
-            origins: None,
-            deduplication: None,
         })
     }
 }
@@ -84,18 +76,12 @@ impl Extended {
     }
 
     pub(crate) fn memory(&self) -> usize {
-        self.0.as_ref().map_or(0, |it| {
-            size_of::<ExtensionState>()
-                + it.origins.as_deref().map_or(0, Origins::memory)
-                + it.deduplication.as_deref().map_or(0, Deduplication::memory)
-        })
+        self.0.as_ref().map_or(0, |_| size_of::<ExtensionState>())
     }
 
     /// Forgets what only a leader knows.
     pub(crate) fn resign(&mut self) {
         let Some(it) = &mut self.0 else { return };
-        it.origins.iter_mut().for_each(|origins| origins.resign());
-        it.deduplication.iter_mut().for_each(|state| state.resign());
         (it.owner, it.delete_at, it.delete_when_empty, it.succession, it.fullness) = Default::default();
     }
 
@@ -122,47 +108,24 @@ impl Extended {
                 || consumers.exclusive() == Some(publisher))
     }
 
-    /// The indices of the entries that the queue wants; `None` if it wants all.
-    pub(crate) fn wanted_entries(
+    /// Whether the queue keeps some messages out.
+    pub(crate) fn has_filter(&self) -> bool {
+        self.0.as_ref().is_some_and(|it| {
+            it.settings.no_local || !it.settings.trace_exclude.is_empty() || it.filter.is_some()
+        })
+    }
+
+    /// Whether the queue keeps this message out.
+    pub(crate) fn excludes(
         &self,
         consumers: &Consumers,
         readers: &HeadReaders,
-        entries: &[NewEntry<'_>],
-    ) -> Option<Vec<usize>> {
-        let extensions = self.extensions()?;
-        let filter = self.0.as_ref().and_then(|extended| extended.filter.as_ref());
-        if !extensions.no_local && extensions.trace_exclude.is_empty() && filter.is_none() {
-            return None;
-        }
-        let unwanted = |entry: &NewEntry<'_>| {
-            self.is_local(consumers, entry.message.publisher)
-                || self.is_excluded(readers, &extensions.trace_exclude, &entry.message)
-                || filter.is_some_and(|filter| !self.passes(readers, filter, entry))
-        };
-        let first = entries.iter().position(unwanted)?;
-        Some((0..entries.len()).filter(|at| *at < first || !unwanted(&entries[*at])).collect())
-    }
-
-    /// Whether the queue's filter selects the message.
-    fn passes(&self, readers: &HeadReaders, filter: &Selector, entry: &NewEntry<'_>) -> bool {
-        let (message, readers, expires) = (entry.message, readers, entry.expires);
-        let properties = MessageProperties { message, readers, redelivered: false, expires };
-        let mut budget = FILTER_COMPARISONS;
-        filter.selects_within(&properties, &mut budget)
-    }
-
-    /// Whether the trace of the message has one of these names.
-    fn is_excluded(&self, readers: &HeadReaders, ways: &[String], message: &MessageView<'_>) -> bool {
-        !ways.is_empty()
-            && self
-                .trace(readers, message)
-                .is_some_and(|trace| ways.iter().any(|way| is_in_trace(&trace, way)))
-    }
-
-    /// The trace header of a message: the names of queues or brokers that it has passed.
-    fn trace(&self, readers: &HeadReaders, message: &MessageView<'_>) -> Option<String> {
-        let trace = readers.of(message.origin).header(message.head, TRACE_HEADER)?;
-        Some(String::from_utf8_lossy(trace.as_bytes()?).into_owned())
+        entry: &NewEntry<'_>,
+    ) -> bool {
+        let Some(extended) = &self.0 else { return false };
+        self.is_local(consumers, entry.message.publisher)
+            || is_excluded(readers, &extended.settings.trace_exclude, &entry.message)
+            || extended.filter.as_ref().is_some_and(|filter| !passes(readers, filter, entry))
     }
 
     /// The message with the headers that the queue adds: its sequence number, and a trace that it was here.
@@ -181,7 +144,7 @@ impl Extended {
             marked = Some(message.with_header(header, number));
         }
         if let Some(id) = &extensions.trace_id {
-            let trace = match self.trace(readers, &message).filter(|trace| !trace.is_empty()) {
+            let trace = match trace(readers, &message).filter(|trace| !trace.is_empty()) {
                 Some(trace) if is_in_trace(&trace, id) => trace,
                 Some(trace) => format!("{trace},{id}"),
                 None => id.clone(),
@@ -296,4 +259,24 @@ impl Queue {
 /// Whether a trace has that name. Blanks do not count.
 fn is_in_trace(trace: &str, name: &str) -> bool {
     trace.split([',', ' ']).any(|other| other == name)
+}
+
+/// Whether the queue's filter selects the message.
+fn passes(readers: &HeadReaders, filter: &Selector, entry: &NewEntry<'_>) -> bool {
+    let (message, expires) = (entry.message, entry.expires);
+    let properties = MessageProperties { message, readers, redelivered: false, expires };
+    let mut budget = FILTER_COMPARISONS;
+    filter.selects_within(&properties, &mut budget)
+}
+
+/// Whether the trace of the message has one of these names.
+fn is_excluded(readers: &HeadReaders, ways: &[String], message: &MessageView<'_>) -> bool {
+    !ways.is_empty()
+        && trace(readers, message).is_some_and(|trace| ways.iter().any(|way| is_in_trace(&trace, way)))
+}
+
+/// The trace header of a message: the names of queues or brokers that it has passed.
+fn trace(readers: &HeadReaders, message: &MessageView<'_>) -> Option<String> {
+    let trace = readers.of(message.origin).header(message.head, TRACE_HEADER)?;
+    Some(String::from_utf8_lossy(trace.as_bytes()?).into_owned())
 }

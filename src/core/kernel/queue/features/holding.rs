@@ -1,7 +1,7 @@
 //! The holding queue of a delayed exchange. Its messages wait in the schedule. When they are due, they return to the
 //! exchange as at-least-once dead letters do, so a crash can duplicate one but cannot lose it.
 
-use crate::command::{CommandLog, NewEntry};
+use crate::command::CommandLog;
 use crate::delay::{EXCHANGE_DELAY, exchange_delay};
 use crate::effect::DeadLetter;
 use crate::ids::{QueueId, Time};
@@ -11,7 +11,7 @@ use crate::queue::{Queue, Turn};
 use crate::value::Value;
 use std::sync::Arc;
 
-fn delay_of(message: &MessageView<'_>, reader: &dyn HeadReader) -> Option<u64> {
+pub(crate) fn delay_of(message: &MessageView<'_>, reader: &dyn HeadReader) -> Option<u64> {
     exchange_delay(reader.header(message.head, EXCHANGE_DELAY)).ok().flatten()
 }
 
@@ -36,20 +36,6 @@ impl Queue {
     #[must_use]
     pub fn delayed_exchange(&self) -> Option<&Arc<str>> {
         self.extended.0.as_ref()?.settings.delayed_exchange.as_ref()
-    }
-
-    /// Sets the times of new entries in the queues that do not take them from the publisher.
-    pub(crate) fn set_own_times(&self, entries: &mut [NewEntry<'_>], now: Time) {
-        if self.discipline.stream().is_some() {
-            entries.iter_mut().for_each(|entry| (entry.expires, entry.due) = (now, Time(0)));
-        } else if self.delayed_exchange().is_some() {
-            for entry in entries {
-                let delay = delay_of(&entry.message, self.settings.readers.of(entry.message.origin));
-                // The time to live begins when the message is routed.
-                (entry.expires, entry.due) =
-                    (Time(0), entry.due.max(now.after_milliseconds(delay.unwrap_or(0))));
-            }
-        }
     }
 
     /// Sends the next due messages to the delayed exchange.

@@ -95,28 +95,24 @@ impl Extended {
         }
     }
 
-    /// How many of the published entries, from the first on, were let in before publishers had to wait.
-    /// `None` if publishers need not wait.
-    pub(crate) fn first_withheld(
+    /// The index of the first publish of a batch whose confirm has to wait, or `None` if publishers need not. `stored` has
+    /// the entries that the queue has let in, and `end` is the length of the batch.
+    pub(crate) fn first_withheld<'e>(
         &self,
         contents: &Contents,
-        entries: &[NewEntry<'_>],
-        before: bool,
-    ) -> Option<usize> {
-        let extended = self.0.as_ref().filter(|extended| extended.fullness.stopped)?;
-        if before {
-            return Some(0);
-        }
-        let Hysteresis { messages, bytes } = extended.settings.flow;
+        stored: impl DoubleEndedIterator<Item = (usize, &'e NewEntry<'e>)>,
+        (end, was_stopped): (usize, bool),
+    ) -> Option<u32> {
+        let Hysteresis { messages, bytes } = self.0.as_ref().filter(|it| it.fullness.stopped)?.settings.flow;
         let most = (messages.map_or(u64::MAX, |it| it.up), bytes.map_or(u64::MAX, |it| it.up));
         let mut volume = contents.ready_and_unsettled();
-        let mut free = entries.len();
-        while free > 0 && (volume.messages > most.0 || volume.bytes > most.1) {
-            free -= 1;
+        let withheld = stored.rev().take_while(|(_, entry)| {
+            let is_above = volume.messages > most.0 || volume.bytes > most.1;
             volume.messages = volume.messages.saturating_sub(1);
-            volume.bytes = volume.bytes.saturating_sub(contents.size_of(&entries[free].message));
-        }
-        Some(free)
+            volume.bytes = volume.bytes.saturating_sub(contents.size_of(&entry.message));
+            was_stopped || is_above
+        });
+        u32::try_from(withheld.last().map_or(end, |(at, _)| at)).ok()
     }
 }
 

@@ -13,7 +13,7 @@ mod target;
 
 use crate::command::{Command, CommandLog};
 use crate::ids::Sequence;
-use crate::queue::{Queue, Turn};
+use crate::queue::State;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, VecDeque};
 use stored_ids::StoredIds;
@@ -63,7 +63,10 @@ pub struct OriginChange(Change);
 
 /// A queue's state as a source and as a target.
 #[derive(Debug, Default)]
-pub(crate) struct Origins {
+pub struct Origins(Option<Box<OriginState>>);
+
+#[derive(Debug, Default)]
+struct OriginState {
     spans: Spans,
     stored: StoredIds,
     announced: VecDeque<Announced>,
@@ -84,61 +87,60 @@ struct Leading {
 }
 
 impl Origins {
+    #[inline]
+    pub(crate) fn is_used(&self) -> bool {
+        self.0.is_some()
+    }
+
     pub(crate) fn resign(&mut self) {
-        self.leading = None;
+        self.0.iter_mut().for_each(|origins| origins.leading = None);
     }
 
     pub(crate) fn memory(&self) -> usize {
-        size_of::<Origins>() + self.stored.memory()
-    }
-}
-
-impl Queue {
-    #[inline]
-    pub(crate) fn origins(&self) -> Option<&Origins> {
-        self.extended.0.as_ref()?.origins.as_deref()
-    }
-
-    fn origins_mut(&mut self) -> &mut Origins {
-        self.extended.extension_state().origins.get_or_insert_default()
+        self.0.as_ref().map_or(0, |origins| size_of::<OriginState>() + origins.stored.memory())
     }
 
     /// The change that gives another queue the applied origin state of this one. It must follow that queue's entries.
     #[must_use]
     pub fn saved_origins(&self) -> Option<OriginChange> {
-        self.origins()
+        self.0
+            .as_ref()
             .map(|origins| OriginChange(Change::Restore(origins.spans.clone(), origins.stored.clone())))
     }
 
     #[cold]
-    pub(super) fn apply_origins(&mut self, OriginChange(change): &OriginChange) {
-        let origins = self.origins_mut();
+    pub(super) fn apply(&mut self, OriginChange(change): &OriginChange) {
+        let origins = self.0.get_or_insert_default();
         origins.announced.clear();
         match change {
             Change::Spans(spans) => origins.spans.clone_from(spans),
             Change::Announce(announced) => origins.announced.extend(announced),
             Change::Restore(spans, stored) => {
-                *origins = Origins { spans: spans.clone(), stored: stored.clone(), ..Origins::default() }
+                **origins =
+                    OriginState { spans: spans.clone(), stored: stored.clone(), ..OriginState::default() }
             }
         }
     }
 
-    fn commit_change<L: CommandLog, W>(&mut self, change: Change, turn: &mut Turn<'_, L, W>) {
-        self.record(&Command::Origins(&OriginChange(change)), turn);
+    fn log(&mut self, change: Change, state: &mut State, log: &mut impl CommandLog) {
+        let change = OriginChange(change);
+        if state.record_for_part(&Command::Origins(&change), log) {
+            self.apply(&change);
+        }
     }
 
     /// Ends the generation and the announcement of an earlier process or leader, whose last sequences may be given
     /// again. This must precede every command that adds entries.
-    fn lead_origins<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) -> &mut Leading {
-        let (next, origins) = (self.state.next, self.origins_mut());
+    fn lead(&mut self, state: &mut State, log: &mut impl CommandLog) -> &mut Leading {
+        let (next, origins) = (state.next, self.0.get_or_insert_default());
         if origins.leading.is_none() {
             let mut spans: Spans = origins.spans.iter().copied().filter(|(first, _)| *first < next).collect();
             if spans.last().is_some_and(|(_, generation)| generation.is_some()) {
                 spans.push((next, None));
             }
             origins.leading = Some(Leading { spans: spans.clone(), ..Leading::default() });
-            self.commit_change(Change::Spans(spans), turn);
+            self.log(Change::Spans(spans), state, log);
         }
-        self.origins_mut().leading.get_or_insert_default()
+        self.0.get_or_insert_default().leading.get_or_insert_default()
     }
 }

@@ -11,6 +11,7 @@ use crate::queue::entries::contents::Contents;
 use crate::queue::entries::key_index::KeyVolumes;
 use crate::queue::entries::volume::Volume;
 use crate::settings::Limits;
+use crate::settings::deduplication::{DeduplicationSettings, Retention};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What the proposed commands will change. They are applied in their order, and no others between them.
@@ -354,5 +355,18 @@ impl State {
 
     pub(crate) fn max_unacked_per_key(&self) -> u64 {
         self.delivery_limits().and_then(|limits| limits.max_unacked_per_key).unwrap_or(u64::MAX)
+    }
+
+    /// These do not wait for the log, so that a change is in effect when its request is answered.
+    #[inline]
+    pub(crate) fn deduplication_settings(&self) -> Option<&DeduplicationSettings> {
+        self.proposed_limits().deduplication.as_deref()
+    }
+
+    /// How long the queue remembers ids. `None` if it does not drop repeated publishes.
+    #[must_use]
+    #[inline]
+    pub fn id_retention(&self) -> Option<Retention> {
+        self.deduplication_settings()?.retention()
     }
 }

@@ -6,7 +6,8 @@ use crate::queue::consumers::NewConsumer;
 use crate::queue::consumers::selecting::KeyRange;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::{
-    Attachment, DiscardReason, Queue, QueueError, QueueGone, STEP_LIMIT, SharedWindows, Slot, Turn,
+    Attachment, DiscardReason, Generation, Queue, QueueError, QueueGone, STEP_LIMIT, SharedWindows, Slot,
+    Turn,
 };
 use crate::refusal::{Refusal, Resource};
 use crate::settings::Limits;
@@ -287,15 +288,32 @@ impl Queue {
             if self.state.proposed_limits().message_ttl != limits.message_ttl {
                 self.state.begin_time_to_live(limits.message_ttl, turn.now);
             }
-            let (earlier, deduplicated) = (self.state.delivery_limits().copied(), self.deduplicates());
+            let (earlier, retention) = (self.state.delivery_limits().copied(), self.state.id_retention());
             self.commit(&Command::Configure { limits }, turn);
             self.gate.fit_bucket(&self.state, earlier, turn.now);
-            if deduplicated && !self.deduplicates() {
-                self.clear_ids(turn);
+            if retention.is_some_and(|it| {
+                self.state.id_retention().map(|now| now.while_queued) != Some(it.while_queued)
+            }) {
+                self.ids.clear(&mut self.state, turn.log);
             }
         }
         self.dispatch(turn);
         self.finish(turn);
+        Ok(())
+    }
+
+    /// Gives `unused` to the present and future entries that have no generation. Call this before a consumer with
+    /// origin ids attaches. It always logs a command, and the ids are stable once that command is durable.
+    ///
+    /// # Errors
+    /// [`QueueGone`] if the queue is deleted.
+    pub fn name_generation<L: CommandLog, W>(
+        &mut self,
+        unused: Generation,
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<(), QueueGone> {
+        self.check_usable()?;
+        self.origins.name_generation(unused, &mut self.state, turn.log);
         Ok(())
     }
 }

@@ -39,7 +39,7 @@ impl Queue {
     ) -> Result<(), QueueGone> {
         self.check_usable()?;
         self.remove_consumers(slots, turn);
-        self.settle_without_dispatch(held, outcome, turn);
+        self.settle_without_dispatch(held, outcome, None, turn);
         self.serve_remaining(turn);
         Ok(())
     }

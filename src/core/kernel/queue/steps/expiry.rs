@@ -46,8 +46,8 @@ impl Queue {
         }
         self.activate_due(turn);
         self.retry_kept_letters(turn);
-        if self.ids_expire_at().is_some_and(|time| time <= turn.now) {
-            self.clear_ids(turn);
+        if self.ids.deadline(&self.state).is_some_and(|time| time <= turn.now) {
+            self.ids.clear(&mut self.state, turn.log);
         }
         if self.trim_at.0 != 0 && self.trim_at <= turn.now {
             self.trim_at = Time(0);

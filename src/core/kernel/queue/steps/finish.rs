@@ -93,8 +93,9 @@ impl Queue {
         }
         if let Some(extended) = &self.extended.0 {
             next = earlier(earlier(next, extended.succession), self.delete_time());
-
-            next = earlier(next, self.ids_expire_at().unwrap_or_default());
+        }
+        if let Some(end) = self.ids.deadline(&self.state) {
+            next = earlier(next, end);
         }
         (next.0 != 0).then_some(next)
     }

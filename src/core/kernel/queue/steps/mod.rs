@@ -17,7 +17,7 @@ pub(crate) mod get;
 pub(crate) mod limits;
 pub(crate) mod modify;
 pub(crate) mod pending;
-pub(crate) mod publish;
+
 pub(crate) mod selection;
 pub(crate) mod settle;
 pub(crate) mod stored_messages;

@@ -49,7 +49,7 @@ impl Queue {
                 self.annotate(entry_index, annotations, turn);
             }
             let tail = self.state.proposed;
-            self.settle_with_due_time(&[(sequence, slot)], outcome, due, turn);
+            self.settle_without_dispatch(&[(sequence, slot)], outcome, due, turn);
             if let Some(slot) = slot.filter(|_| held.is_some() && undeliverable_here && !is_rejected) {
                 // A message that is requeued at the tail has a new sequence.
                 let sequence = if self.state.proposed == tail { sequence } else { tail };

@@ -25,25 +25,15 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
         self.check_usable()?;
-        self.settle_without_dispatch(deliveries, outcome, turn);
+        self.settle_without_dispatch(deliveries, outcome, None, turn);
         self.continue_succession(turn.now);
         self.dispatch(turn);
         self.finish(turn);
         Ok(())
     }
 
-    /// Settle deliveries without serving consumers.
-    pub(crate) fn settle_without_dispatch<L: CommandLog, W>(
-        &mut self,
-        deliveries: &[Delivered],
-        outcome: Outcome,
-        turn: &mut Turn<'_, L, W>,
-    ) {
-        self.settle_with_due_time(deliveries, outcome, None, turn);
-    }
-
     /// Settle deliveries without serving consumers. Messages that are requeued wait until `due`, if it is given.
-    pub(super) fn settle_with_due_time<L: CommandLog, W>(
+    pub(super) fn settle_without_dispatch<L: CommandLog, W>(
         &mut self,
         deliveries: &[Delivered],
         mut outcome: Outcome,
@@ -105,7 +95,7 @@ impl Queue {
                 self.accept_late(entry, turn);
             }
         }
-        if !turn.log.records() && self.discipline.keys().is_none() && self.deduplication().is_none() {
+        if !turn.log.records() && self.discipline.keys().is_none() && !self.ids.is_used() {
             // The log does not need the sequences, so one pass removes the entries.
             let ids = &mut turn.effects.scratch.accepted;
             self.counters.accepted += self.state.contents.remove(ids, ACQUIRED);
@@ -229,7 +219,7 @@ impl Queue {
         let copy =
             NewEntry { message: Message::view(&message), expires: entry.expires, due: Time(0), priority };
         contents.mark_leaving(entry_index);
-        self.hand_on_id(old.first, turn);
+        self.ids.hand_on(old.first, &mut self.state, turn);
         let sequence = self.state.proposed;
         self.state.proposed = Sequence(sequence.0 + 1);
         self.pending.renumber(&[old], sequence);

@@ -154,7 +154,7 @@ impl Queue {
     /// [`Contents::run_made`](crate::queue::Contents::run_made).
     pub fn run_to_make(&mut self) -> Option<Vec<Vec<SavedEntry>>> {
         // Deduplication asks for entries by their sequences.
-        if self.deduplication().is_some() { None } else { self.state.contents.plan_run() }
+        if self.ids.is_used() { None } else { self.state.contents.plan_run() }
     }
 
     /// Put the entries of the first page into memory. With `None` the page cannot be read, and its messages

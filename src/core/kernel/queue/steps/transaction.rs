@@ -7,10 +7,7 @@
 use crate::command::{Command, CommandLog, NewEntry, count_of, push_sequence};
 use crate::ids::Sequence;
 use crate::queue::entries::entry::ACQUIRED;
-use crate::queue::features::delays::clear_past_due_times;
-use crate::queue::{
-    BROWSED, Delivered, DiscardReason, Queue, QueueError, QueueGone, SharedWindows, Turn, Volume,
-};
+use crate::queue::{BROWSED, Delivered, Queue, QueueError, QueueGone, SharedWindows, Source, Turn, Volume};
 use crate::refusal::{Refusal, Unavailable};
 use crate::session::Outcome;
 use std::collections::BTreeMap;
@@ -30,7 +27,7 @@ impl Queue {
     pub fn prepare_transaction<L: CommandLog, W: SharedWindows>(
         &mut self,
         transaction: u64,
-        entries: &mut [NewEntry<'_>],
+        (entries, source): (&mut [NewEntry<'_>], Source),
         settlements: Vec<(Outcome, Vec<Delivered>)>,
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueError> {
@@ -41,38 +38,16 @@ impl Queue {
         if accepted.any(|(sequence, _)| sequence.is_revoked()) {
             return Err(Refusal::from(Unavailable::Requeued).into());
         }
-        let offered = entries.len();
-        let mut some: Vec<_>;
-        let entries = match self.extended.wanted_entries(&self.consumers, &self.settings.readers, entries) {
-            None => entries,
-            Some(wanted) => {
-                some = wanted.into_iter().map(|at| entries[at]).collect();
-                &mut some[..]
-            }
-        };
-        let filtered = offered - entries.len();
-        let mut new: Vec<_>;
-        let entries = match turn.effects.scratch.duplicates {
-            None => entries,
-            Some(_) => {
-                new = self.new_transacted_entries(transaction, entries, &settlements, turn);
-                &mut new[..]
-            }
-        };
-        self.set_own_times(entries, turn.now);
-        clear_past_due_times(entries, turn.now);
-        self.settings.lower_expiry_and_priority(&self.state.limits, entries, turn.now);
-        let room = if self.state.refuses_when_full() { self.room(entries) } else { entries.len() };
-        let room =
-            (0..room).filter(|at| entries[*at].is_delayed()).nth(self.delay_capacity()).unwrap_or(room);
-        if room < entries.len() {
-            let without = room..entries.len();
-            self.counters.refused += without.len() as u64;
-            turn.effects.refused.extend(without.map(|at| u32::try_from(at).unwrap_or(u32::MAX)));
+        let Some(entries) = &self.admit_transacted(entries, source, (transaction, &settlements), turn) else {
             return Err(Refusal::QueueFull(self.settings.name.to_string()).into());
-        }
-        turn.effects.discard(DiscardReason::Filtered, filtered as u64);
-        self.note_prepared_ids(transaction, entries, &settlements, turn);
+        };
+        self.ids.note_prepared(
+            transaction,
+            entries,
+            &settlements,
+            (&mut self.state, &self.settings),
+            turn.log,
+        );
         let mut accepted = Vec::new();
         for (outcome, deliveries) in &settlements {
             if *outcome != Outcome::Accepted {
@@ -86,9 +61,7 @@ impl Queue {
                 }
             }
         }
-        if self.discipline.stream().is_some() {
-            self.update_size_rule(turn);
-        }
+
         self.commit(&Command::TxPart { transaction, entries, accepted: &accepted }, turn);
         self.pending.change(|lists| lists.prepared.entry(transaction).or_default().extend(settlements));
         Ok(())
@@ -132,7 +105,7 @@ impl Queue {
         if let Some(stream) = self.discipline.stream_mut() {
             stream.advance_clock(&mut self.state, turn);
         }
-        self.announce_transaction(transaction, entries, turn);
+        self.ids.announce_transaction(transaction, (&mut self.state, &self.settings), turn);
         self.state.proposed = Sequence(first.0 + entries);
         self.counters.published += entries;
         self.counters.accepted += accepted;
@@ -152,7 +125,7 @@ impl Queue {
                     .into_iter()
                     .for_each(|stream| stream.settle(&deliveries, outcome));
             } else {
-                self.settle_without_dispatch(&deliveries, outcome, turn);
+                self.settle_without_dispatch(&deliveries, outcome, None, turn);
             }
         }
         self.dispatch(turn);
@@ -206,7 +179,7 @@ impl Queue {
         self.commit(&Command::TxRollback { transaction }, turn);
         let sequences = accepted.iter().flat_map(|range| range.first.0..=range.last.0);
         let back: Vec<Delivered> = sequences.map(|sequence| (Sequence(sequence), None)).collect();
-        self.settle_without_dispatch(&back, returned, turn);
+        self.settle_without_dispatch(&back, returned, None, turn);
         held.iter().for_each(|(_, deliveries)| self.consumers.return_credit(deliveries));
         self.dispatch(turn);
         self.finish(turn);
@@ -215,7 +188,7 @@ impl Queue {
 
     /// Remove the settlements of a transaction that has ended.
     fn take_prepared(&mut self, transaction: u64) -> Vec<(Outcome, Vec<Delivered>)> {
-        self.forget_prepared_ids(transaction);
+        self.ids.take_prepared(transaction);
         let settlements = self.pending.change(|lists| lists.prepared.remove(&transaction));
         settlements.unwrap_or_default()
     }

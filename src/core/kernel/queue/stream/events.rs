@@ -1,13 +1,13 @@
 //! What applied commands, and consumers that come, settle and go, do to a stream.
 
-use super::history::{Change, MAX_STORED_OFFSETS, StoredOffset, StreamChange, is_copy};
+use super::history::{Change, MAX_STORED_OFFSETS, StoredOffset, StreamChange};
 use super::reader::Reader;
 use super::retention;
 use crate::command::{Command, CommandLog};
 use crate::ids::{Sequence, Time};
 use crate::queue::consumers::Consumers;
-use crate::queue::stream::Stream;
-use crate::queue::{BROWSED, Contents, Delivered, Slot, State, Turn};
+use crate::queue::stream::{CopyVerdict, Stream, is_copy};
+use crate::queue::{BROWSED, Contents, Delivered, OriginId, Slot, State, Turn};
 use crate::refusal::Refusal;
 use crate::session::Outcome;
 use crate::settings::ConsumerSettings;
@@ -200,5 +200,10 @@ impl Stream {
         }
         changes.iter().for_each(|change| self.log(state, change, turn));
         deadline
+    }
+
+    /// Decides on a copy from another stream.
+    pub(crate) fn propose_copy(&mut self, id: OriginId) -> CopyVerdict {
+        self.history.propose_copy(id)
     }
 }

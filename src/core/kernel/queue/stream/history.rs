@@ -26,7 +26,7 @@ pub fn copy_id(source: &str, offset: u64, previous: Option<u64>) -> OriginId {
     }
 }
 
-pub(super) fn is_copy(id: &OriginId) -> bool {
+pub(crate) fn is_copy(id: &OriginId) -> bool {
     id.generation.0 == COPY
 }
 
@@ -78,7 +78,7 @@ pub(super) enum Change {
 pub struct StreamChange(pub(super) Change);
 
 /// What a stream does with a copied message.
-pub(super) enum CopyVerdict {
+pub(crate) enum CopyVerdict {
     /// It appends the message, at this sequence if it has not passed it.
     Append(Sequence),
     /// It has the message already.

@@ -23,6 +23,7 @@ mod retention;
 mod skips;
 mod steps;
 
+pub(crate) use history::{CopyVerdict, is_copy};
 pub use history::{MAX_STORED_OFFSETS, StreamChange, copy_id};
 pub use reading::{ReadAhead, ReadSource, StreamRead};
 pub use report::{ReaderReport, StreamExtent, StreamReport};

@@ -1,9 +1,9 @@
 //! Connects the parts of a stream to the steps of its queue. Each method does nothing for another kind of queue.
 
-use super::history::{CopyVerdict, StoredOffset, is_copy};
+use super::history::StoredOffset;
 use super::reader::Dispatch;
 use super::{ReadAhead, StreamChange, StreamExtent, StreamRead, StreamReport, retention};
-use crate::command::{Command, CommandLog, DropReason, NewEntry, SequenceRange};
+use crate::command::{Command, CommandLog, DropReason, SequenceRange};
 use crate::ids::{Sequence, Time};
 use crate::queue::dispatch::new_run;
 use crate::queue::stream::events::too_many_names;
@@ -19,59 +19,6 @@ impl Queue {
         Some(self.discipline.stream()?.history.saved())
     }
 
-    /// Appends a batch if it has copies from another stream, and returns whether it has.
-    pub(crate) fn append_copies<L: CommandLog, W: SharedWindows>(
-        &mut self,
-        entries: &[NewEntry<'_>],
-        turn: &mut Turn<'_, L, W>,
-    ) -> bool {
-        let id_of = |entry: &NewEntry<'_>| entry.message.origin_id().filter(is_copy);
-        if self.discipline.stream().is_none() {
-            return false;
-        }
-        self.update_size_rule(turn);
-        if entries.iter().all(|entry| id_of(entry).is_none()) {
-            return false;
-        }
-        let mut batch = Vec::new();
-        for (index, entry) in (0..).zip(entries) {
-            let verdict =
-                id_of(entry).zip(self.discipline.stream_mut()).map(|(id, it)| it.history.propose_copy(id));
-            match verdict {
-                Some(CopyVerdict::Repeat) => turn.effects.ignored += 1,
-                Some(CopyVerdict::Refuse) => turn.effects.refused.push(index),
-                Some(CopyVerdict::Append(sequence))
-                    if sequence.0 > self.state.proposed.0 + batch.len() as u64 =>
-                {
-                    self.append_batch(&std::mem::take(&mut batch), turn);
-                    self.state.proposed = sequence;
-                    batch.push(*entry);
-                }
-                Some(CopyVerdict::Append(_)) | None => batch.push(*entry),
-            }
-        }
-        self.append_batch(&batch, turn);
-        if turn.effects.ignored > 0 {
-            // The first copy may not be durable yet. The confirm waits for this command, which follows it in the log.
-            if let Some(stream) = self.discipline.stream_mut() {
-                stream.advance_clock(&mut self.state, turn);
-            }
-        }
-        self.dispatch(turn);
-        self.finish(turn);
-        true
-    }
-
-    /// Appends entries with their origin ids, which other queues remove.
-    fn append_batch<L: CommandLog, W>(&mut self, entries: &[NewEntry<'_>], turn: &mut Turn<'_, L, W>) {
-        if !entries.is_empty() {
-            let first = self.state.proposed;
-            self.state.proposed.0 += entries.len() as u64;
-            self.counters.published += entries.len() as u64;
-            self.record(&Command::Enqueue { first, entries }, turn);
-        }
-    }
-
     /// The offset that the last copy from this source had there. See [`copy_id`](super::copy_id).
     #[must_use]
     pub fn last_copied(&self, source: &str) -> Option<u64> {
@@ -85,7 +32,8 @@ impl Queue {
         let Some(stream) = self.discipline.stream_mut() else { return };
         let store_at = stream.store_offsets(&mut self.state, &self.consumers, turn);
         stream.readers.evict(&mut self.state.contents, stream.budget);
-        turn.effects.deadline = [trim_at, store_at, self.ids_expire_at()].into_iter().flatten().min();
+        turn.effects.deadline =
+            [trim_at, store_at, self.ids.deadline(&self.state)].into_iter().flatten().min();
     }
 
     /// Must precede the first message of a stream, which would otherwise pass for one of an earlier release.

@@ -30,7 +30,10 @@ fn deletion_checks_its_conditions_and_is_final() {
     assert_eq!(bench.effects.deadline, None);
     assert!(bench.queue.is_gone());
     assert_eq!(delete(&mut bench, false, false), Err(QueueError::QueueGone(QueueGone)));
-    assert_eq!(bench.step(|queue, turn| queue.publish(&mut [entry("late")], turn)), Err(QueueGone));
+    assert_eq!(
+        bench.step(|queue, turn| queue.admit(&mut [entry("late")], Source::Client, turn)),
+        Err(QueueGone)
+    );
     assert_eq!(bench.attach(5, &acking(1)), Err(QueueError::QueueGone(QueueGone)));
     let settled = [(Sequence(1), Some(slot))];
     assert_eq!(bench.step(|q, turn| q.settle(&settled, Outcome::Accepted, turn)), Err(QueueGone));
@@ -44,7 +47,10 @@ fn a_queue_is_gone_once_its_deletion_is_decided() {
     let mut bench =
         Bench::with_log(&QueueSettings::default(), MemoryLog { later: Some(0), ..MemoryLog::default() });
     assert_eq!(bench.step(|queue, turn| queue.delete(false, false, turn)), Ok(0));
-    assert_eq!(bench.step(|queue, turn| queue.publish(&mut [entry("late")], turn)), Err(QueueGone));
+    assert_eq!(
+        bench.step(|queue, turn| queue.admit(&mut [entry("late")], Source::Client, turn)),
+        Err(QueueGone)
+    );
     assert!(!bench.queue.snapshot().deleted);
     let command = bench.log.commands[0].clone();
     command.with(|command| bench.queue.apply(command, &[]));

@@ -47,7 +47,9 @@ fn a_transactions_messages_are_stored_when_it_is_prepared() {
     for (transaction, bodies) in [(1, ["a", "b"]), (2, ["c", "d"]), (3, ["e", "f"])] {
         let mut entries = bodies.map(entry);
         bench
-            .step(|queue, turn| queue.prepare_transaction(transaction, &mut entries, Vec::new(), turn))
+            .step(|queue, turn| {
+                queue.prepare_transaction(transaction, (&mut entries, Source::Client), Vec::new(), turn)
+            })
             .expect("there is room");
     }
     bench.step(|queue, turn| queue.commit_transaction(2, turn)).expect("it exists");

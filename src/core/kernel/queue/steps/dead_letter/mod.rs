@@ -155,14 +155,6 @@ impl StepSettings {
 }
 
 impl Queue {
-    /// The alternate exchange, unless the queue has a dead-letter exchange, which comes first.
-    fn alternate(&self) -> Option<Arc<str>> {
-        match self.state.limits.dead_letter_exchange {
-            Some(_) => None,
-            None => self.alternate_exchange().cloned(),
-        }
-    }
-
     /// Asks for an entry to be dead-lettered, and marks it as leaving. Its message is in memory.
     pub(crate) fn dead_letter<L: CommandLog, W>(
         &mut self,
@@ -179,7 +171,10 @@ impl Queue {
             let failures = entry.delivery_count.saturating_add(is_exhausted.into());
             self.commit(&Command::Redeliver { sequence: entry.sequence, failures }, turn);
         }
-        self.dead_letter_to(entry_index, reason, self.alternate(), turn);
+        // A dead-letter exchange comes first.
+        let alternate =
+            self.alternate_exchange().filter(|_| self.state.limits.dead_letter_exchange.is_none());
+        self.dead_letter_to(entry_index, reason, alternate.cloned(), turn);
     }
 
     /// Send an entry to that alternate exchange, or to the dead-letter exchange if `None`, and mark it as

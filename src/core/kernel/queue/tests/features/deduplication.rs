@@ -36,9 +36,7 @@ fn with_entries<R>(ids: &str, due: Time, step: impl FnOnce(&mut [NewEntry<'_>]) 
 fn publish_at(bench: &mut Bench, ids: &str, due: Time) -> u32 {
     bench.effects.ignored = 0;
     with_entries(ids, due, |entries| {
-        bench
-            .step(|queue, turn| queue.without_duplicates(turn, |queue, turn| queue.publish(entries, turn)))
-            .unwrap()
+        bench.step(|queue, turn| queue.admit(entries, Source::Client, turn)).unwrap()
     });
     bench.effects.ignored
 }
@@ -50,9 +48,7 @@ fn publish(bench: &mut Bench, ids: &str) -> u32 {
 fn prepare(bench: &mut Bench, transaction: u64, ids: &str) {
     with_entries(ids, Time(0), |entries| {
         bench.step(|queue, turn| {
-            queue.without_duplicates(turn, |queue, turn| {
-                queue.prepare_transaction(transaction, entries, Vec::new(), turn)
-            })
+            queue.prepare_transaction(transaction, (entries, Source::Client), Vec::new(), turn)
         })
     })
     .unwrap();
@@ -76,7 +72,7 @@ fn a_window_outlasts_the_message_and_then_frees_its_memory() {
         "a duplicate does not extend the window"
     );
     wait(&mut bench, 1);
-    assert_eq!((bench.queue.known_ids(), publish(&mut bench, "a")), (0, 0));
+    assert_eq!((bench.queue.ids.known_ids(), publish(&mut bench, "a")), (0, 0));
 }
 
 #[test]
@@ -90,7 +86,7 @@ fn a_changed_window_applies_to_the_stored_ids() {
         assert_eq!(publish(&mut bench, "a"), duplicates);
     }
     bench.step(|queue, turn| queue.reconfigure(&Limits::default(), turn)).unwrap();
-    assert_eq!((bench.queue.known_ids(), publish(&mut bench, "a")), (0, 0));
+    assert_eq!((bench.queue.ids.known_ids(), publish(&mut bench, "a")), (0, 0));
 }
 
 #[test]
@@ -134,9 +130,7 @@ fn an_expired_message_that_is_still_in_the_queue_does_not_suppress_its_replaceme
             bench.effects.ignored = 0;
             with_entries("a", Time(0), |entries| {
                 entries[0].expires = expires;
-                bench.step(|queue, turn| {
-                    queue.without_duplicates(turn, |queue, turn| queue.publish(entries, turn))
-                })
+                bench.step(|queue, turn| queue.admit(entries, Source::Client, turn))
             })
             .unwrap();
             bench.effects.ignored
@@ -155,10 +149,8 @@ fn an_expired_message_that_is_still_in_the_queue_does_not_suppress_its_replaceme
 fn a_transient_message_neither_replaces_a_persistent_one_nor_saves_its_id() {
     let mut bench = Bench::limited(window(100));
     let mut transient = [NewEntry { message: message("x-deduplication-header=a", "a"), ..entry("") }; 2];
-    bench
-        .step(|queue, turn| queue.without_duplicates(turn, |queue, turn| queue.publish(&mut transient, turn)))
-        .unwrap();
-    assert_eq!((bench.queue.ready().messages, bench.queue.saved_ids().count()), (1, 0));
+    bench.step(|queue, turn| queue.admit(&mut transient, Source::Client, turn)).unwrap();
+    assert_eq!((bench.queue.ready().messages, bench.queue.ids.saved_ids().count()), (1, 0));
     assert_eq!((publish(&mut bench, "a"), publish(&mut bench, "a")), (0, 1));
 }
 
@@ -293,7 +285,7 @@ proptest! {
         restore_at(&mut bench, &settings, point);
         let before = queued(&bench.queue);
         prop_assert_eq!(BTreeSet::from_iter(&before).len(), before.len());
-        prop_assert_eq!(bench.queue.known_ids(), before.len() as u64);
+        prop_assert_eq!(bench.queue.ids.known_ids(), before.len() as u64);
         prop_assert_eq!(publish(&mut bench, ALL) as usize, before.len());
     }
 }

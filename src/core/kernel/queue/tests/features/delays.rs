@@ -48,7 +48,12 @@ fn ready_and_delayed_messages_have_separate_limits() {
         assert_eq!(bench.effects.refused, [1, 3]);
         assert!(
             bench
-                .step(|queue, turn| queue.prepare_transaction(1, &mut [after(5, "")], Vec::new(), turn))
+                .step(|queue, turn| queue.prepare_transaction(
+                    1,
+                    (&mut [after(5, "")], Source::Client),
+                    Vec::new(),
+                    turn
+                ))
                 .is_err()
         );
         wait(&mut bench, 5);

@@ -46,7 +46,7 @@ fn messages_of_the_exclusive_consumers_connection_are_dropped() {
     bench.publish(&[from(1, "own"), from(2, "other")]);
     let mut own = [from(1, "own, in a transaction"), from(2, "other, in a transaction")];
     bench
-        .step(|queue, turn| queue.prepare_transaction(7, &mut own, Vec::new(), turn))
+        .step(|queue, turn| queue.prepare_transaction(7, (&mut own, Source::Client), Vec::new(), turn))
         .expect("there is room");
     bench.step(|queue, turn| queue.commit_transaction(7, turn)).expect("it exists");
     assert_eq!(bench.bodies(), ["other", "other, in a transaction"]);
@@ -221,7 +221,9 @@ fn a_queue_may_count_whole_messages() {
     assert_eq!(bench.bodies(), ["body"]);
     bench.settle(1, "body", Outcome::Accepted);
     let mut part = [with_head];
-    bench.step(|queue, turn| queue.prepare_transaction(1, &mut part, Vec::new(), turn)).expect("it has room");
+    bench
+        .step(|queue, turn| queue.prepare_transaction(1, (&mut part, Source::Client), Vec::new(), turn))
+        .expect("it has room");
     bench.publish(&[entry("1234567")]);
     assert_eq!(bench.effects.refused, [0], "what the transaction holds counts as well");
     bench.step(|queue, turn| queue.roll_back_transaction(1, turn)).expect("it exists");

@@ -19,7 +19,8 @@ fn streams() -> [Bench; 2] {
 }
 
 fn read(bench: &mut Bench, consumer: u32, name: &str, offset: u64) {
-    let arguments = [(CONSUMER_NAME.into(), Value::from(name)), (OFFSET.into(), Value::UInt64(offset))];
+    let arguments =
+        [(CONSUMER_NAME.into(), Value::Text(name.into())), (OFFSET.into(), Value::UInt64(offset))];
     let settings = ConsumerSettings { arguments: arguments.into_iter().collect(), ..acking(10) };
     bench.attach(consumer, &settings).unwrap();
     bench.apply_all();

@@ -327,7 +327,7 @@ impl World {
             })
             .collect();
         let mut sequence = self.bench.queue.next_sequence();
-        self.step(|queue, turn| queue.publish(&mut entries, turn));
+        self.step(|queue, turn| queue.admit(&mut entries, Source::Client, turn));
         for (index, (head, body, _)) in (0u32..).zip(texts.iter()) {
             if !self.bench.effects.refused.contains(&index) {
                 self.texts.insert(sequence, (head.clone(), body.clone(), publisher));
@@ -410,9 +410,9 @@ impl World {
             .collect();
         let taken = self.take_prepared(0, settle);
         let settlements = vec![(Outcome::Accepted, self.delivered(&taken))];
-        let prepared = self
-            .bench
-            .step(|queue, turn| queue.prepare_transaction(transaction, &mut entries, settlements, turn));
+        let prepared = self.bench.step(|queue, turn| {
+            queue.prepare_transaction(transaction, (&mut entries, Source::Client), settlements, turn)
+        });
         assert!(!matches!(prepared, Err(QueueError::QueueGone(_))), "the queue exists");
         if prepared.is_ok() {
             self.reserved.entry(transaction).or_default().extend(taken);

@@ -57,7 +57,9 @@ impl World {
             return self.bench.publish(&entries);
         }
         self.bench.step(|queue, turn| {
-            queue.prepare_transaction(first as u64, &mut entries, Vec::new(), turn).unwrap();
+            queue
+                .prepare_transaction(first as u64, (&mut entries, Source::Client), Vec::new(), turn)
+                .unwrap();
             queue.commit_transaction(first as u64, turn).unwrap();
         });
     }

@@ -4,6 +4,7 @@ use crate::command::{Apply, Command, CommandLog, NewEntry, RecordedCommand};
 use crate::effect::{DeliveryCursor, Effects, Slot};
 use crate::ids::{ConnectionId, ConsumerId, Origin, QueueId, Sequence, SessionId, Time};
 use crate::message::{Body, DeathReason, HeadReader, HeadReaders, Message, MessageView};
+pub(crate) use crate::queue::Source;
 use crate::queue::entries::entry::{ACQUIRED, LEAVING, MessageLocation};
 use crate::queue::entries::message_memory::release_message;
 use crate::queue::{Attachment, Delivered, Got, Queue, QueueError, SharedWindows, Turn};
@@ -218,7 +219,7 @@ impl<L: CommandLog> Bench<L> {
 
     pub(crate) fn publish(&mut self, entries: &[NewEntry<'_>]) {
         let mut entries = entries.to_vec();
-        self.step(|queue, turn| queue.publish(&mut entries, turn)).expect("the queue exists");
+        self.step(|queue, turn| queue.admit(&mut entries, Source::Client, turn)).expect("the queue exists");
     }
 
     pub(crate) fn publish_bodies(&mut self, bodies: &[&str]) {

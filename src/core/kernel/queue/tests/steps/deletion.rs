@@ -38,7 +38,10 @@ fn held_messages_of_a_deleted_queue_leave_in_order_and_the_deletion_is_logged_la
     delete(&mut bench);
     assert!(bench.queue.is_emptying() && !bench.queue.is_gone());
     assert_eq!(bench.effects.cancelled.len(), 1);
-    assert_eq!(bench.step(|queue, turn| queue.publish(&mut [entry("late")], turn)), Err(QueueGone));
+    assert_eq!(
+        bench.step(|queue, turn| queue.admit(&mut [entry("late")], Source::Client, turn)),
+        Err(QueueGone)
+    );
     let again = bench.step(|queue, turn| queue.delete(false, false, turn));
     assert_eq!(again, Err(QueueError::QueueGone(QueueGone)));
     let held = bench.held[&1][0].0;
@@ -105,7 +108,12 @@ fn a_deletion_waits_for_transactions_and_includes_their_messages() {
     for transaction in [1, 2] {
         bench
             .step(|queue, turn| {
-                queue.prepare_transaction(transaction, &mut [entry("of it")], Vec::new(), turn)
+                queue.prepare_transaction(
+                    transaction,
+                    (&mut [entry("of it")], Source::Client),
+                    Vec::new(),
+                    turn,
+                )
             })
             .expect("there is room");
     }
@@ -136,7 +144,7 @@ fn entries_of_a_prepared_transaction_wait_for_its_end() {
         let (a, ..) = bench.get(true).expect("it is there");
         let settlements = vec![(Outcome::Accepted, vec![(a, None)])];
         bench
-            .step(|queue, turn| queue.prepare_transaction(1, &mut [], settlements, turn))
+            .step(|queue, turn| queue.prepare_transaction(1, (&mut [], Source::Client), settlements, turn))
             .expect("there is room");
         delete(&mut bench);
         assert_eq!(depart(&mut bench), ["b"]);

@@ -31,7 +31,9 @@ fn a_transaction_takes_its_room_once_however_far_it_is_applied() {
     for applied in 0..3 {
         let mut bench = with_room_for_ten_bytes();
         let entries = &mut [entry("123456")];
-        bench.step(|queue, turn| queue.prepare_transaction(1, entries, Vec::new(), turn)).expect("it fits");
+        bench
+            .step(|queue, turn| queue.prepare_transaction(1, (entries, Source::Client), Vec::new(), turn))
+            .expect("it fits");
         bench.step(|queue, turn| queue.commit_transaction(1, turn)).expect("it exists");
         bench.apply(applied);
         bench.publish_bodies(&["7890", "x"]);

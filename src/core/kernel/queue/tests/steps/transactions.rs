@@ -15,7 +15,9 @@ type Settlements = Vec<(Outcome, Vec<Delivered>)>;
 fn prepare(bench: &mut Bench, transaction: u64, bodies: &[&str], settlements: Settlements) {
     let mut entries: Vec<_> = bodies.iter().map(|body| entry(body)).collect();
     bench
-        .step(|queue, turn| queue.prepare_transaction(transaction, &mut entries, settlements, turn))
+        .step(|queue, turn| {
+            queue.prepare_transaction(transaction, (&mut entries, Source::Client), settlements, turn)
+        })
         .expect("it exists");
 }
 
@@ -140,7 +142,8 @@ fn bounded(messages: u64) -> Bench {
 fn a_transaction_part_without_room_is_refused_as_a_whole() {
     let mut bench = bounded(2);
     let mut entries = [entry("a"), entry("b"), entry("c")];
-    let refused = bench.step(|queue, turn| queue.prepare_transaction(1, &mut entries, Vec::new(), turn));
+    let refused = bench
+        .step(|queue, turn| queue.prepare_transaction(1, (&mut entries, Source::Client), Vec::new(), turn));
     assert_eq!(refused, Err(QueueError::Refused(Refusal::QueueFull("q".to_owned()))));
     assert_eq!((&bench.effects.refused[..], bench.queue.counters().refused), (&[2][..], 1));
     commit(&mut bench, 1);
