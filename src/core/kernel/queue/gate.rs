@@ -3,9 +3,10 @@
 //! The rate is a token bucket, stored as the time at which it is full again. Only the leader has it, so a queue that is
 //! restarted or has a new leader assumes that the bucket is empty.
 
+use crate::command::count_of;
 use crate::delivery_limits::DeliveryLimits;
 use crate::ids::Time;
-use crate::queue::State;
+use crate::queue::{State, Turn};
 
 /// Decides whether the next message may go. Only a queue with a rate has a bucket.
 #[derive(Debug, Default)]
@@ -19,13 +20,22 @@ struct Bucket {
     continue_at: Time,
 }
 
-/// Why a queue may not deliver a message now.
+/// Which consumers may take the next message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hold {
-    Paused,
-    MaxUnacked,
+pub(crate) enum Passage {
+    Open,
+    /// The queue is at `max-unacked`, which does not limit consumers without acknowledgements.
+    WithoutAcknowledgement,
     /// The bucket has its next token at this time.
-    Rate(Time),
+    Later(Time),
+    Paused,
+}
+
+impl Passage {
+    /// Whether a delivery may go that has to be acknowledged, or one that does not.
+    pub(crate) fn admits(self, acknowledge: bool) -> bool {
+        self == Passage::Open || (self == Passage::WithoutAcknowledgement && !acknowledge)
+    }
 }
 
 /// The nanoseconds that the bucket takes to gain one token, and to fill up.
@@ -49,26 +59,31 @@ impl Gate {
         self.0.get_or_insert_default()
     }
 
-    /// Schedules the end of a hold. A timer fires at most once per millisecond, however high the rate is.
-    pub(crate) fn continue_after(&mut self, hold: Hold, now: Time) {
-        if let Hold::Rate(next_token) = hold {
+    /// Schedules the dispatch for the next token. A timer fires at most once per millisecond, however high the rate is.
+    pub(crate) fn continue_after(&mut self, passage: Passage, now: Time) {
+        if let Passage::Later(next_token) = passage {
             self.bucket().continue_at = next_token.max(now.after_milliseconds(1));
         }
     }
 
-    /// What prevents a delivery at this time, if anything.
     #[inline]
-    pub(crate) fn hold(&self, state: &State, now: Time) -> Option<Hold> {
-        let limits = state.delivery_limits()?;
+    pub(crate) fn passage<L, W>(&self, state: &State, turn: &Turn<'_, L, W>) -> Passage {
+        let Some(limits) = state.delivery_limits() else { return Passage::Open };
+        let bucket = self.0.as_ref().zip(refill_times(limits));
+        let next_token =
+            bucket.map_or(Time(0), |(it, (one, all))| Time(it.full_at.0.saturating_sub(all - one)));
+        // Deliveries without acknowledgement are only settled at the end of the dispatch.
+        let in_progress =
+            || state.contents.unsettled.messages.saturating_sub(count_of(&turn.effects.scratch.accepted));
         if limits.is_paused {
-            return Some(Hold::Paused);
+            Passage::Paused
+        } else if next_token > turn.now {
+            Passage::Later(next_token)
+        } else if limits.max_unacked.is_some_and(|most| in_progress() >= most) {
+            Passage::WithoutAcknowledgement
+        } else {
+            Passage::Open
         }
-        if limits.max_unacked.is_some_and(|most| state.contents.unsettled.messages >= most) {
-            return Some(Hold::MaxUnacked);
-        }
-        let (one, all) = refill_times(limits)?;
-        let next_token = Time(self.0.as_ref()?.full_at.0.saturating_sub(all - one));
-        (next_token > now).then_some(Hold::Rate(next_token))
     }
 
     /// Takes the token for a delivery.

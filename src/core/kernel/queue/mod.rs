@@ -113,7 +113,7 @@ const BROWSED: u64 = 1 << 63;
 
 /// The queue settings that its steps read.
 #[derive(Debug)]
-struct StepSettings {
+pub(crate) struct StepSettings {
     name: Arc<str>,
     readers: HeadReaders,
     /// The number of priority levels.

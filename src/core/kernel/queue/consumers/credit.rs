@@ -1,7 +1,7 @@
 //! Returns credit to consumers, and takes it away.
 
 use crate::queue::consumers::Consumers;
-use crate::queue::{Delivered, Slot, Turn};
+use crate::queue::{Delivered, SharedWindows, Slot, Turn};
 
 impl Consumers {
     pub(crate) fn void_credit(&mut self, slot: Slot) {
@@ -52,5 +52,21 @@ impl Consumers {
     pub(crate) fn cancel_all<L, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         self.iter().for_each(|(slot, _)| self.cancel_consumer(slot, turn));
         *self = Consumers::default();
+    }
+
+    /// Takes a place in the window of a consumer's session. If that is full, the consumer leaves its ring. `delivered` is
+    /// how many messages the queue has delivered so far.
+    #[inline]
+    pub(crate) fn window_open(
+        &mut self,
+        index: u32,
+        windows: &mut impl SharedWindows,
+        delivered: u64,
+    ) -> bool {
+        let is_open = self.at_mut(index).is_some_and(|it| it.take_window_place(windows, delivered));
+        if !is_open {
+            self.end_turn(index);
+        }
+        is_open
     }
 }

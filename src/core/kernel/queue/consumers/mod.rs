@@ -6,6 +6,7 @@
 
 mod credit;
 mod credit_limit;
+mod searching;
 pub(crate) mod selecting;
 
 use crate::effect::Attached;
@@ -214,6 +215,8 @@ pub(crate) struct Consumers {
     pub(crate) standby: u32,
     /// The number of consumers that do not want what their own connection publishes.
     pub(crate) no_local: u32,
+    /// The number of consumers that do not acknowledge, without browsers.
+    pub(crate) no_ack: u32,
     /// The number of consumers whose deliveries have origin ids.
     pub(crate) origin_ids: u32,
     /// The number of consumers with selectors, without browsers.
@@ -296,6 +299,7 @@ impl Consumers {
         self.observers += u32::from(new.observer);
         self.standby += u32::from(!new.observer && (new.browse || new.priority < 0));
         self.no_local += u32::from(new.no_local);
+        self.no_ack += u32::from(!new.acknowledge && !new.browse);
         self.origin_ids += u32::from(new.origin_ids);
         if new.selector.is_some() && !new.browse {
             self.begin_selecting();
@@ -315,6 +319,7 @@ impl Consumers {
         self.observers -= u32::from(consumer.observer);
         self.standby -= u32::from(!consumer.observer && (consumer.browse || consumer.priority < 0));
         self.no_local -= u32::from(consumer.no_local);
+        self.no_ack -= u32::from(!consumer.acknowledge && !consumer.browse);
         self.origin_ids -= u32::from(consumer.origin_ids);
         self.selecting -= u32::from(consumer.is_selecting());
         self.limited -= u32::from(consumer.is_limited());

@@ -24,7 +24,7 @@ pub struct FairKey {
     pub ready: Volume,
     /// The number of its messages that are delivered and not settled.
     pub unsettled: u64,
-    /// Its oldest ready message.
+    /// Its oldest ready message, or else its oldest unsettled one.
     pub oldest: Fetch,
     /// Its name, if that message is in memory. Otherwise [`Contents::key_name`] reads it from the stored message.
     pub name: Option<Vec<u8>>,
@@ -33,7 +33,7 @@ pub struct FairKey {
 /// The keys of a fair queue that have the most ready messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FairKeys {
-    /// The number of all keys that have ready messages.
+    /// The number of all keys that have ready or unsettled messages.
     pub total: u64,
     /// The longest keys, in descending order.
     pub longest: Vec<FairKey>,
@@ -51,16 +51,19 @@ impl Contents {
     #[must_use]
     pub fn longest_keys(&self, count: usize) -> Option<FairKeys> {
         let index = self.key_index.as_deref()?;
-        let waiting = index
-            .keys()
-            .filter_map(|(number, key)| Some((Reverse(key.ready.messages), index.first_of(number)?, number)));
-        let mut longest: Vec<_> = waiting.collect();
+        let listed = index.keys().filter(|(_, key)| key.ready.messages > 0 || key.unsettled > 0);
+        let mut longest: Vec<_> = listed
+            .map(|(number, key)| (Reverse(key.ready.messages), index.first_of(number), number))
+            .collect();
+        let total = longest.len() as u64;
         if count < longest.len() {
             longest.select_nth_unstable(count);
             longest.truncate(count);
         }
         longest.sort_unstable();
-        let describe = |(_, sequence, number)| {
+        let held = index.unsettled_of(longest.iter().filter(|it| it.1.is_none()).map(|it| it.2).collect());
+        let describe = |(_, first, number): (_, Option<Sequence>, u32)| {
+            let sequence = first.or(held.get(&number).copied())?;
             let key = index.key(number);
             let (_, entry_index) = self.first_from(sequence)?;
             let entry = self.at(entry_index);
@@ -72,10 +75,7 @@ impl Contents {
                 name: self.message(entry_index).map(|message| self.key_name(&message)),
             })
         };
-        Some(FairKeys {
-            total: index.waiting_keys() as u64,
-            longest: longest.into_iter().filter_map(describe).collect(),
-        })
+        Some(FairKeys { total, longest: longest.into_iter().filter_map(describe).collect() })
     }
 }
 

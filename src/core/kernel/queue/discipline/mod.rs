@@ -14,11 +14,12 @@ mod waking;
 
 use crate::command::Command;
 use crate::effect::Effects;
-use crate::ids::Sequence;
+use crate::ids::{Sequence, Time};
 use crate::message::{HeadReaders, MessageView};
 use crate::queue::consumers::Consumers;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::key_index::Measure;
+use crate::queue::entries::priority_level::{Place, PriorityLevel};
 use crate::queue::stream::Stream;
 use crate::queue::{Contents, State};
 use crate::refusal::Refusal;
@@ -260,12 +261,6 @@ impl Discipline {
             .or_else(|| Some(groups.default.as_ref()?.as_bytes().to_vec()))
     }
 
-    /// The index of the level to try after `tried` others.
-    pub(crate) fn level_in_turn(&self, contents: &Contents, tried: usize) -> usize {
-        let fairshare = self.ordered().and_then(|ordered| ordered.fairshare.as_ref());
-        fairshare.map_or(tried, |fairshare| fairshare.level_in_turn(&contents.levels, tried))
-    }
-
     /// Notes that a message of this level was delivered.
     pub(crate) fn served_level(&mut self, level: u8) {
         if let Some(Ordered { fairshare: Some(fairshare), .. }) = self.ordered_mut() {
@@ -273,15 +268,32 @@ impl Discipline {
         }
     }
 
-    /// The ready entry that a Get receives.
-    pub(crate) fn next_for_get(&self, state: &mut State) -> Option<EntryIndex> {
+    /// The ready entry that a Get receives, even if it is parked.
+    pub(crate) fn next_for_get(&self, state: &mut State, now: Time) -> Option<EntryIndex> {
+        state.contents.key_index.iter_mut().for_each(|index| index.end_skipping());
+        self.next(state, now, PriorityLevel::next_ready)
+    }
+
+    /// The entry that dispatch offers next.
+    pub(crate) fn next_to_try(&self, state: &mut State, now: Time) -> Option<EntryIndex> {
+        self.next(state, now, PriorityLevel::next_to_try)
+    }
+
+    fn next(
+        &self,
+        state: &mut State,
+        now: Time,
+        first: impl Fn(&mut PriorityLevel) -> Option<Place>,
+    ) -> Option<EntryIndex> {
         if let Some(index) = &mut state.contents.key_index {
-            index.end_skipping();
+            index.find_overdue(now);
             return state.next_fair();
         }
-        (0..state.contents.open_levels()).find_map(|tried| {
-            let level_index = self.level_in_turn(&state.contents, tried);
-            Some(EntryIndex { level_index, place: state.contents.levels[level_index].next_ready()? })
+        let (contents, fairshare) =
+            (&mut state.contents, self.ordered().and_then(|it| it.fairshare.as_ref()));
+        (0..contents.open_levels()).find_map(|tried| {
+            let level_index = fairshare.map_or(tried, |it| it.level_in_turn(&contents.levels, tried));
+            Some(EntryIndex { level_index, place: first(&mut contents.levels[level_index])? })
         })
     }
 

@@ -1,5 +1,8 @@
 //! Wakes the parked entries that may find a consumer now.
 
+use crate::effect::Effects;
+use crate::ids::Sequence;
+use crate::message::HeadReaders;
 use crate::queue::consumers::{Consumer, Consumers};
 use crate::queue::discipline::groups::{Groups, ParkedEntry};
 use crate::queue::entries::priority_level::PriorityLevel;
@@ -14,12 +17,22 @@ impl Discipline {
         consumers.selecting > 0 && self.groups().is_none() && !self.is_fair()
     }
 
-    /// Wake parked entries on queues whose consumers do not search through them.
-    pub(crate) fn wake_waiting(&mut self, contents: &mut Contents, consumers: &mut Consumers) {
+    /// Wakes the parked entries that may find a consumer now.
+    pub(crate) fn wake(
+        &mut self,
+        contents: &mut Contents,
+        consumers: &mut Consumers,
+        readers: &HeadReaders,
+        effects: &mut Effects,
+    ) {
+        if self.searches_parked(consumers) {
+            return consumers.wake_wanted(contents, readers, None, effects);
+        }
         if consumers.front().is_none() {
             return;
         }
         let retry_parked = std::mem::take(&mut consumers.retry_parked);
+        contents.key_index.iter_mut().filter(|_| retry_parked).for_each(|index| index.end_skipping());
         let parked: usize = contents.levels.iter().map(PriorityLevel::parked).sum();
         if parked == 0 {
             return;
@@ -36,7 +49,7 @@ impl Discipline {
     }
 
     /// Wake the next entry for the owner of its group, if the owner can take one.
-    pub(crate) fn wake_for(&mut self, contents: &mut Contents, consumers: &Consumers, slot: Slot) {
+    fn wake_for(&mut self, contents: &mut Contents, consumers: &Consumers, slot: Slot) {
         if consumers.get(slot).is_some_and(Consumer::can_take) {
             self.wake_first(contents, |groups| groups.take_first(slot));
         }
@@ -51,7 +64,7 @@ impl Discipline {
     }
 
     /// Wake the next entry of a group that has no owner.
-    pub(crate) fn wake_group(&mut self, contents: &mut Contents, group: &[u8]) {
+    fn wake_group(&mut self, contents: &mut Contents, group: &[u8]) {
         self.wake_first(contents, |groups| groups.take_first_of(group));
     }
 
@@ -66,6 +79,23 @@ impl Discipline {
             if level.is_some_and(|level| level.wake(parked.sequence())) {
                 return;
             }
+        }
+    }
+
+    /// Notes that a consumer has received a message of a group, and wakes the entry that may follow it.
+    pub(crate) fn served_group(
+        &mut self,
+        contents: &mut Contents,
+        consumers: &Consumers,
+        group: Box<[u8]>,
+        (slot, sequence): (Slot, Sequence),
+    ) {
+        match self.groups_mut().filter(|_| consumers.get(slot).is_some_and(|it| it.acknowledge)) {
+            Some(groups) => {
+                groups.claim(group, slot, sequence);
+                self.wake_for(contents, consumers, slot);
+            }
+            None => self.wake_group(contents, &group),
         }
     }
 }

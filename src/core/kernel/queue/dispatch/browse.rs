@@ -43,7 +43,7 @@ impl Queue {
                     || !self
                         .consumers
                         .affords(index, || size_of(&self.state.contents, &self.settings.readers, entry_index))
-                    || !self.window_open(index, turn)
+                    || !self.consumers.window_open(index, turn.windows, self.counters.delivered)
                 {
                     break;
                 }

@@ -86,7 +86,7 @@ impl Queue {
     pub(super) fn is_flushed<L, W>(&mut self, slot: Slot, turn: &mut Turn<'_, L, W>) -> bool {
         let has_credit = self.consumers.get(slot).is_some_and(|consumer| consumer.has_credit());
         if let Some(stream) = self.discipline.stream_mut() {
-            let can_get_more = has_credit && self.gate.hold(&self.state, turn.now).is_none();
+            let can_get_more = has_credit && self.gate.passage(&self.state, turn).admits(false);
             return stream.has_reader_drained(&self.state, slot, can_get_more).unwrap_or(true);
         }
         let Some(consumer) = self.consumers.get(slot).filter(|_| has_credit) else { return true };
@@ -95,7 +95,8 @@ impl Queue {
             return false;
         }
         if !browse
-            && (self.gate.hold(&self.state, turn.now).is_some() || turn.effects.allowance.lacks_entries)
+            && (!self.gate.passage(&self.state, turn).admits(consumer.acknowledge)
+                || turn.effects.allowance.lacks_entries)
         {
             return true;
         }

@@ -5,13 +5,11 @@
 //! `selective.rs` has the slow path for queues where a consumer does not simply take the next entry.
 //!
 //! - `credit.rs`: granting and revoking credit.
-//! - `selectors.rs`: consumers that filter messages.
 //! - `browse.rs`: consumers that read messages without removing them.
 
 pub(crate) mod browse;
 pub(crate) mod credit;
 pub(crate) mod selective;
-mod selectors;
 
 use super::{Queue, STEP_LIMIT, SharedWindows, StepSettings, Turn};
 use crate::command::{Command, CommandLog, NewEntry, Settled, push_sequence};
@@ -231,18 +229,6 @@ impl Queue {
         self.counters.delivered_no_ack += passed as u64;
         self.state.contents.entered_bytes += bytes;
         passed
-    }
-
-    /// Whether the consumer's session has room for a message. If not, the consumer waits for
-    /// [`Queue::window_opened`].
-    #[inline]
-    pub(super) fn window_open<L, W: SharedWindows>(&mut self, index: u32, turn: &mut Turn<'_, L, W>) -> bool {
-        let Some(consumer) = self.consumers.at_mut(index) else { return false };
-        let takes = consumer.take_window_place(turn.windows, self.counters.delivered);
-        if !takes {
-            self.consumers.end_turn(index);
-        }
-        takes
     }
 
     /// Deliver a ready entry to a consumer that can take it. Its message is in memory.

@@ -6,7 +6,7 @@
 use super::volume::Volume;
 use crate::command::SequenceRange;
 use crate::extensions::{DEFAULT_FAIR_KEYS, Extensions};
-use crate::ids::Sequence;
+use crate::ids::{Sequence, Time};
 use crate::message::{HeadReaders, MessageView};
 use crate::value::Value;
 use std::borrow::Cow;
@@ -19,6 +19,10 @@ pub(crate) const SHARED: u32 = 0;
 const SHARED_COUNTERS: usize = 1 << 16;
 /// A list is compacted when it has this many more stale items than valid ones.
 const MAX_STALE: usize = 32;
+/// A key that is passed over for a whole period of this many milliseconds is overdue.
+const AGEING_PERIOD: u64 = 5000;
+/// The other keys must also have had this many turns each, so that a slow queue does not make every key overdue.
+const AGEING_ROUNDS: u64 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Status {
@@ -99,6 +103,8 @@ pub(crate) struct Key {
     entries: u32,
     /// Orders the keys by when they were last served, or began to wait.
     ticket: u64,
+    /// The unsettled entry that the key has received out of turn, or 0. With one at a time, slow jobs cannot take all workers.
+    out_of_turn: Sequence,
     /// The ready entries in order. Others are removed when they become the first.
     waiting: VecDeque<Sequence>,
 }
@@ -146,6 +152,10 @@ pub(crate) struct KeyIndex {
     /// The keys whose first entry no consumer has wanted.
     skipped: BTreeSet<Turn>,
     last_ticket: u64,
+    /// The keys in `turns` that come first, although they have more unsettled entries than others.
+    overdue: BTreeSet<Turn>,
+    /// When the current period of ageing ends, and the last ticket before it.
+    period: (Time, u64),
     /// The keys with ready entries by length, for each measure that a limit has needed.
     lengths: [Option<BTreeSet<(u64, u32)>>; 2],
 }
@@ -183,6 +193,8 @@ impl KeyIndex {
             turns: BTreeSet::new(),
             skipped: BTreeSet::new(),
             last_ticket: 0,
+            overdue: BTreeSet::new(),
+            period: (Time(0), 0),
             lengths: [None, None],
         }
     }
@@ -300,8 +312,14 @@ impl KeyIndex {
             key.ready.add_one(label.size);
             key.insert(label.sequence);
         }
+        if key.out_of_turn == label.sequence {
+            key.out_of_turn = Sequence(0);
+        }
         let (turn, ready) = (key.turn(number), key.ready);
         if turn != earlier_turn || label.status == Status::Ready {
+            if earlier_turn.is_some_and(|it| self.overdue.remove(&it)) && status == Status::Acquired {
+                key.out_of_turn = label.sequence;
+            }
             earlier_turn.iter().for_each(|it| _ = self.turns.remove(it) || self.skipped.remove(it));
             self.turns.extend(turn);
         }
@@ -330,7 +348,32 @@ impl KeyIndex {
 
     /// The keys that have ready entries, in the order of their turns, as far as they have fewer unsettled ones than this.
     pub(crate) fn in_turn(&self, max_unsettled: u64) -> impl Iterator<Item = u32> {
-        self.turns.iter().take_while(move |turn| u64::from(turn.0) < max_unsettled).map(|turn| turn.2)
+        let has_room = move |turn: &&Turn| u64::from(turn.0) < max_unsettled;
+        self.overdue
+            .iter()
+            .take_while(has_room)
+            .chain(self.turns.iter().take_while(has_room))
+            .map(|turn| turn.2)
+    }
+
+    /// Once per period, finds the keys that have had no turn in it. A worker that keeps a scheduled job unacknowledged
+    /// would otherwise stop that job's key for as long as any other has a backlog.
+    pub(crate) fn find_overdue(&mut self, now: Time) {
+        if now < self.period.0 {
+            return;
+        }
+        let before =
+            self.period.1.min(self.last_ticket.saturating_sub(AGEING_ROUNDS * self.turns.len() as u64));
+        let is_overdue = |turn: &&Turn| turn.1 <= before && self.keys[turn.2 as usize].out_of_turn.0 == 0;
+        self.overdue = self.turns.range((1, 0, 0)..).filter(is_overdue).copied().collect();
+        self.period = (now.after_milliseconds(AGEING_PERIOD), self.last_ticket);
+    }
+
+    /// One unsettled entry of each of these keys. Such entries are among the oldest, so the search is usually short.
+    pub(crate) fn unsettled_of(&self, mut numbers: BTreeSet<u32>) -> BTreeMap<u32, Sequence> {
+        let (count, labels) = (numbers.len(), self.labels.list.iter());
+        let found = labels.filter(|it| it.status == Status::Acquired && numbers.remove(&it.key()));
+        found.map(|it| (it.key(), it.sequence)).take(count).collect()
     }
 
     /// The first ready entry of a key.
@@ -357,9 +400,12 @@ impl KeyIndex {
         self.first_of(number)
     }
 
-    /// Passes over the key whose turn it is, until [`KeyIndex::end_skipping`].
-    pub(crate) fn skip_turn(&mut self) {
-        self.skipped.extend(self.turns.pop_first());
+    /// Passes over the key of this entry, until [`KeyIndex::end_skipping`].
+    pub(crate) fn skip_key_of(&mut self, sequence: Sequence) {
+        if let Some(turn) = self.labels.get(sequence).and_then(|it| self.key(it.key()).turn(it.key())) {
+            self.overdue.remove(&turn);
+            self.skipped.extend(self.turns.take(&turn));
+        }
     }
 
     pub(crate) fn end_skipping(&mut self) {

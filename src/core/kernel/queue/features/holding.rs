@@ -6,7 +6,9 @@ use crate::delay::{EXCHANGE_DELAY, exchange_delay};
 use crate::effect::DeadLetter;
 use crate::ids::{QueueId, Time};
 use crate::message::{DeathReason, HeadEdit, HeadReader, Message, MessageView};
+use crate::properties::Field;
 use crate::queue::entries::contents::EntryIndex;
+use crate::queue::entries::entry::earlier;
 use crate::queue::{Queue, Turn};
 use crate::value::Value;
 use std::sync::Arc;
@@ -31,6 +33,17 @@ pub(crate) fn released(message: &MessageView<'_>, reader: &dyn HeadReader) -> Ar
     Arc::new(message)
 }
 
+/// When a message expires that is routed now. Its time to live only begins now, but an absolute time is not postponed.
+fn expiry_of(message: &MessageView<'_>, reader: &dyn HeadReader, now: Time) -> Time {
+    if message.overlay.is_some_and(|overlay| overlay.expiry_removed) {
+        return Time(0);
+    }
+    let absolute =
+        reader.field(message.head, Field::Property("absolute_expiry_time")).and_then(|it| it.as_count());
+    let relative = reader.time_to_live(message.head).map_or(Time(0), |it| now.after_milliseconds(it));
+    earlier(relative, Time(0).after_milliseconds(absolute.unwrap_or(0)))
+}
+
 impl Queue {
     /// The delayed exchange whose messages this queue holds.
     #[must_use]
@@ -42,7 +55,7 @@ impl Queue {
     pub(crate) fn release_due<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         if self.delayed_exchange().is_none()
             || self.deleting
-            || self.gate.hold(&self.state, turn.now).is_some()
+            || !self.gate.passage(&self.state, turn).admits(false)
         {
             return;
         }
@@ -66,15 +79,14 @@ impl Queue {
     ) -> Option<DeadLetter> {
         let (exchange, message) = (self.delayed_exchange()?, self.state.contents.message(entry_index)?);
         let reader = self.settings.readers.of(message.origin);
-        let time_to_live =
-            reader.time_to_live(message.head).filter(|_| message.overlay.is_none_or(|it| !it.expiry_removed));
+
         Some(DeadLetter {
             queue: self.state.id,
             sequence: Some(self.state.contents.at(entry_index).sequence),
             reason: DeathReason::Rejected,
             alternate: Some(Arc::clone(exchange)),
             message: released(&message, reader),
-            expires: time_to_live.map_or(Time(0), |milliseconds| now.after_milliseconds(milliseconds)),
+            expires: expiry_of(&message, reader, now),
             taken_by: Some(taken_by),
         })
     }

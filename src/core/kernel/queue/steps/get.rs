@@ -37,7 +37,7 @@ impl Queue {
         let expiry = self.state.expiry_check(turn.now);
         let mut expired = 0;
         loop {
-            let Some(entry_index) = self.discipline.next_for_get(&mut self.state) else {
+            let Some(entry_index) = self.discipline.next_for_get(&mut self.state, turn.now) else {
                 return Err(if self.state.next_page().is_some() { Got::Waiting } else { Got::Empty });
             };
             let entry = self.state.contents.at(entry_index);
@@ -63,7 +63,7 @@ impl Queue {
     ) -> Got {
         let browse = self.settings.browse_only;
         let is_at_limit = acknowledge && turn.effects.allowance.deliveries(self.unsettled().messages) == 0;
-        if !browse && (is_at_limit || self.gate.hold(&self.state, turn.now).is_some()) {
+        if !browse && (is_at_limit || !self.gate.passage(&self.state, turn).admits(acknowledge)) {
             return Got::Empty;
         }
         let entry_index = match self.next_to_get(turn) {

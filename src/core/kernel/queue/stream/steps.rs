@@ -85,7 +85,7 @@ impl Queue {
     }
 
     pub(crate) fn dispatch_readers<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
-        let is_open = self.gate.hold(&self.state, turn.now).is_none();
+        let is_open = self.gate.passage(&self.state, turn).admits(false);
         let Queue { discipline, state, consumers, settings, .. } = self;
         let Some(stream) = discipline.stream_mut().filter(|_| is_open) else { return };
         stream.readers.follow_log(state.next, turn.log, turn.effects);
