@@ -5,7 +5,7 @@ use fairlead_amqp_0_9_1::translate::HEAD_READER;
 use fairlead_kernel::command::{NewEntry, NoLog};
 use fairlead_kernel::effect::{DeliveryBatch, DeliveryCursor, Effects, Slot};
 use fairlead_kernel::message::{Body, HeadReaders, MessageView};
-use fairlead_kernel::queue::{Attachment, NoWindows, Queue, Turn};
+use fairlead_kernel::queue::{Source, Attachment, NoWindows, Queue, Turn};
 use fairlead_kernel::settings::{ConsumerSettings, Limits, QueueSettings};
 use fairlead_kernel::{ConnectionId, ConsumerId, Origin, QueueId, SessionId, Time};
 use std::hint::black_box;
@@ -77,7 +77,7 @@ fn publish(queue: &mut Queue, count: usize, effects: &mut Effects) -> Result<(),
     };
     let entry = NewEntry { message: black_box(message), expires: Time(0), due: Time(0), priority: 0 };
     let mut entries = vec![entry; count];
-    queue.publish(&mut entries, &mut turn(effects)).map_err(|gone| gone.to_string())
+    queue.admit(&mut entries, Source::Client, &mut turn(effects)).map_err(|gone| gone.to_string())
 }
 
 fn deliver(

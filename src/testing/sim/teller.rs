@@ -2,6 +2,7 @@
 //! dedicated queues, prepares, commits and rolls back, and recovers in-doubt branches after a restart. A
 //! token is a numbered message. The invariant is in `oracle::tokens`.
 
+use fairlead_kernel::queue::Source;
 use crate::bug::Bug;
 use crate::client::{Client, Mode, SESSION};
 use crate::oracle::tokens::{Branch, FoundTokens, Move, Phase, Tokens};
@@ -239,7 +240,7 @@ impl Teller {
             extra_keys: false,
             due: None,
             independent: false,
-            is_transfer: false,
+            source: Source::Client,
             user_id: None,
             confirm: None,
         };

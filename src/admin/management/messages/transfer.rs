@@ -15,7 +15,7 @@ use fairlead_engine::operations::Operations;
 use fairlead_engine::search::{self, Collect, Discarded, Found, Search};
 use fairlead_kernel::MessageView;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::{Cursor, DelayEnd, EntryState, Volume};
+use fairlead_kernel::queue::{Source, Cursor, DelayEnd, EntryState, Volume};
 use fairlead_kernel::session::{Outcome, Publish};
 use fairlead_kernel::topology::QueueUse;
 use schemars::JsonSchema;
@@ -385,7 +385,7 @@ fn as_publish<'a>(session: &Session, received: &'a Received) -> Publish<'a> {
         extra_keys: false,
         due: None,
         independent: false,
-        is_transfer: true,
+        source: Source::Transfer,
         user_id: None,
         confirm: None,
     }

@@ -1,5 +1,6 @@
 //! An end in this broker: an engine connection that no list shows, with the rights of the bridge's owner.
 
+use fairlead_kernel::queue::Source;
 use super::returning::LocalQueues;
 use crate::pump::end::{Cause, Depth, End, Event, Failure, Peer, Product, Request, Room, size_of_message};
 use crate::route::{Arguments, PRIORITY};
@@ -253,7 +254,7 @@ impl LocalEnd {
             extra_keys: self.target_queue.is_none() && !reader.extra_keys(view.head, false).is_empty(),
             due: None,
             independent: false,
-            is_transfer: self.queues.is_returning(&self.broker, &view, self.target_queue.as_deref()),
+            source: match self.queues.is_returning(&self.broker, &view, self.target_queue.as_deref()) { true => Source::Transfer, false => Source::Client },
             user_id: None,
             confirm: Some(number),
         }
@@ -270,7 +271,7 @@ impl LocalEnd {
                 numbered.map(|(message, number)| self.as_publish(message, number)).collect();
             self.published += messages.len() as u64;
             // A queue checks the ids of either all messages of a batch or none.
-            for batch in publishes.chunk_by(|left, right| left.is_transfer == right.is_transfer) {
+            for batch in publishes.chunk_by(|left, right| left.source == right.source) {
                 self.connection.publish_batch(batch, now, answers);
                 self.connection.tell_confirms(answers);
             }

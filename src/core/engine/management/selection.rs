@@ -14,7 +14,7 @@ use crate::services::Services;
 use crate::store::with_recorded_position;
 use fairlead_kernel::command::{DropReason, NewEntry};
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::DiscardReason;
+use fairlead_kernel::queue::{DiscardReason, Source};
 use fairlead_kernel::queue::Moving;
 use fairlead_kernel::refusal::{Resource, Unavailable};
 use fairlead_kernel::settings::Destination;
@@ -319,7 +319,7 @@ impl LocalOperations<'_> {
         }
         let taken = cells.iter().all(|cell| {
             let entered =
-                cell.enter(self.0.queues(), scratch, now, |q| q.queue.publish(&mut [entry], &mut q.turn));
+                cell.enter(self.0.queues(), scratch, now, |q| q.queue.admit(&mut [entry], Source::Transfer, &mut q.turn));
             entered.is_err() || scratch.effects.refused.is_empty()
         });
         taken.then(|| {

@@ -19,7 +19,7 @@ use crate::store::with_shared_bodies;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::effect::DeadLetter;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::{DiscardReason, would_cycle};
+use fairlead_kernel::queue::{Source, DiscardReason, would_cycle};
 use fairlead_kernel::router::Routable;
 use fairlead_kernel::settings::RESERVED_EXCHANGES;
 use fairlead_kernel::topology::Topology;
@@ -105,7 +105,8 @@ impl Queues {
         }
         with_shared_bodies(|| {
             for (cell, indexes) in targets.values() {
-                self.enqueue_dead_letters(cell, indexes, (dead_letters, &mut attempts), scratch, now);
+                let is_released = |index: &usize| dead_letters[*index].0.is_holding();
+for batch in indexes.chunk_by(|left, right| is_released(left) == is_released(right)) { self.enqueue_dead_letters(cell, batch, (dead_letters, &mut attempts), scratch, now); }
             }
         });
         if !targets.is_empty() {
@@ -198,7 +199,7 @@ impl Queues {
         Attempt { targets: Vec::new(), progress: Progress { incomplete: false, taken_by: Some(Vec::new()) } }
     }
 
-    /// Gives a queue of this node the dead letters with these indexes.
+    /// Gives a queue of this node the dead letters with these indexes. Either all or none come from delayed exchanges.
     fn enqueue_dead_letters(
         &self,
         target: &Arc<QueueCell>,
@@ -209,8 +210,9 @@ impl Queues {
     ) {
         let mut entries: Vec<NewEntry<'_>> =
             indexes.iter().map(|index| self.dead_letter_entry(&dead_letters[*index].1)).collect();
-        let refused = target.enter(self, scratch, now, |q| {
-            q.queue.publish(&mut entries, &mut q.turn).ok()?;
+        let source = if dead_letters[indexes[0]].0.is_holding() { Source::ReleasedDelay } else { Source::Transfer };
+let refused = target.enter(self, scratch, now, |q| {
+            self.admit(q, &mut entries, source).ok()?;
             // With `reject-publish-dlx`, refused messages go on as dead letters of the target.
             let go_on = q.turn.effects.dead_letters.iter().any(|it| it.sequence.is_none());
             Some(if go_on { Vec::new() } else { q.turn.effects.refused.clone() })

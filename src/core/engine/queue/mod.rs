@@ -69,7 +69,7 @@ use deletion::EmptyingQueues;
 use fairlead_journal::{Position, Space};
 use fairlead_kernel::command::{CommandLog, NewEntry};
 use fairlead_kernel::effect::Fetch;
-use fairlead_kernel::queue::{Queue, QueueGone, StreamRead};
+use fairlead_kernel::queue::{Source, Queue, QueueGone, StreamRead};
 use fairlead_kernel::session::Event;
 use fairlead_kernel::settings::{Limits, QueueSettings};
 use fairlead_kernel::topology::Topology;
@@ -297,26 +297,18 @@ impl Queues {
         })
     }
 
-    /// Whether this queue checks the ids of publishes. Earlier releases stored the arguments for that without acting on
-    /// them, and their nodes can neither replicate ids nor mark their dead letters.
+    /// The source as which a queue treats publishes. Earlier releases stored the arguments for deduplication without
+    /// acting on them, and their nodes can neither replicate ids nor mark their dead letters, so nothing is checked then.
     #[inline]
-    pub(crate) fn checks_ids(&self, queue: &Queue) -> bool {
-        queue.deduplicates() && self.remote.has_deduplication()
+    pub(crate) fn effective_source(&self, queue: &Queue, source: Source) -> Source {
+        let is_unchecked = queue.state().id_retention().is_some() && !self.remote.has_deduplication();
+        if is_unchecked { Source::Transfer } else { source }
     }
 
-    /// Publishes what clients have sent, without duplicates. Nothing is checked if the batch `has_transfers`.
+    /// Gives a queue a batch of publishes.
     #[inline]
-    pub(crate) fn publish(
-        &self,
-        q: &mut LockedQueue<'_>,
-        entries: &mut [NewEntry<'_>],
-        has_transfers: impl FnOnce() -> bool,
-    ) -> Result<(), QueueGone> {
-        if self.checks_ids(q.queue) && !has_transfers() {
-            q.queue.without_duplicates(&mut q.turn, |queue, turn| queue.publish(entries, turn))
-        } else {
-            q.queue.publish(entries, &mut q.turn)
-        }
+    pub(crate) fn admit(&self, q: &mut LockedQueue<'_>, entries: &mut [NewEntry<'_>], source: Source) -> Result<(), QueueGone> {
+        q.queue.admit(entries, self.effective_source(q.queue, source), &mut q.turn)
     }
 
     /// A snapshot of all queues by id.

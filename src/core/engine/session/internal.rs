@@ -1,5 +1,6 @@
 //! Messages that the broker itself publishes, such as management events. They are routed like a client's.
 
+use fairlead_kernel::queue::Source;
 use crate::access::reserved::is_reserved_queue;
 use crate::queue::{QueueCell, Scratch};
 use crate::runtime::counters::Counter;
@@ -64,7 +65,7 @@ pub(crate) fn publish_own(
             taken +=
                 usize::from(services.queues().depart(std::slice::from_ref(&cell), &entries[0], None, now));
             let entered =
-                cell.enter(services.queues(), scratch, now, |q| q.queue.publish(&mut entries, &mut q.turn));
+                cell.enter(services.queues(), scratch, now, |q| q.queue.admit(&mut entries, Source::Transfer, &mut q.turn));
             cell.count_refused(services.runtime(), &scratch.effects, |_| true);
             taken += usize::from(entered.is_ok() && scratch.effects.refused.is_empty());
         }

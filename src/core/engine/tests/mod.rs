@@ -1,5 +1,6 @@
 //! Tests of the engine without sockets. They drive connections directly and check their output.
 
+use fairlead_kernel::queue::Source;
 use crate::administration::{Command, Done, Fault};
 mod access;
 mod administration;
@@ -136,7 +137,7 @@ pub(super) fn publish<'a>(exchange: &'a str, key: &'a str, body: &'a str) -> Pub
         extra_keys: false,
         due: None,
         independent: false,
-        is_transfer: false,
+        source: Source::Client,
         user_id: None,
         confirm: None,
     }

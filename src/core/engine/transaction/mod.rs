@@ -24,7 +24,7 @@ pub(crate) use buffered::BufferedPublishes;
 use buffered::buffered_size;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::{Delivered, QueueError, Volume};
+use fairlead_kernel::queue::{Source, Delivered, QueueError, Volume};
 use fairlead_kernel::session::{Outcome, Publish};
 use fairlead_kernel::{QueueId, Refusal, SessionId, Time};
 use std::collections::BTreeMap;
@@ -81,12 +81,8 @@ impl Coordinator {
         now: Time,
     ) -> Result<bool, Refusal> {
         match cell.enter(&self.queues, scratch, now, |q| {
-            if !self.queues.checks_ids(q.queue) {
-                return q.queue.prepare_transaction(parts.number, entries, settlements, &mut q.turn);
-            }
-            q.queue.without_duplicates(&mut q.turn, |queue, turn| {
-                queue.prepare_transaction(parts.number, entries, settlements, turn)
-            })
+            let source = self.queues.effective_source(q.queue, Source::Client);
+q.queue.prepare_transaction(parts.number, (entries, source), settlements, &mut q.turn)
         }) {
             Ok(()) => {
                 parts.enqueued += entries.len() as u64;
@@ -260,7 +256,7 @@ impl WaitingPublish {
             extra_keys: self.extra_keys,
             due: self.due,
             independent: false,
-            is_transfer: false,
+            source: Source::Client,
             user_id: None,
             confirm: None,
         }

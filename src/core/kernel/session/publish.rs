@@ -3,6 +3,7 @@
 use crate::command::NewEntry;
 use crate::ids::{SessionId, Time};
 use crate::message::{Message, MessageView};
+use crate::queue::Source;
 use std::sync::Arc;
 
 /// A message that a client publishes.
@@ -27,9 +28,8 @@ pub struct Publish<'a> {
     /// Whether a refusal affects only this message, and not its session. Such a publish has a `confirm` number and
     /// is not `mandatory`. It is always confirmed, after its [`Event::Verdict`](super::Event::Verdict) if it has one.
     pub independent: bool,
-    /// Whether the message comes from another queue, as a dead letter or by an operator's move. It is then never dropped
-    /// as a duplicate.
-    pub is_transfer: bool,
+    /// Where the message comes from. All publishes of a batch have the same source.
+    pub source: Source,
     /// The user that the head names. It must be the connection's user.
     pub user_id: Option<&'a str>,
     /// The number under which the message must be confirmed, if at all.
@@ -50,7 +50,7 @@ impl<'a> Publish<'a> {
             extra_keys,
             due,
             independent,
-            is_transfer,
+            source,
             confirm,
             ..
         } = *self;
@@ -64,7 +64,7 @@ impl<'a> Publish<'a> {
             extra_keys,
             due,
             independent,
-            is_transfer,
+            source,
             user_id: None,
             confirm,
         }
@@ -153,7 +153,7 @@ impl OwnedPublish {
             extra_keys: self.extra_keys,
             due: self.due,
             independent: self.independent,
-            is_transfer: false,
+            source: Source::Client,
             user_id: self.user_id.as_deref(),
             confirm: self.confirm,
         }

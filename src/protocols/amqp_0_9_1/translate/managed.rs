@@ -1,5 +1,6 @@
 //! Messages that management and other protocols publish or show. They get the same checks and headers as a client's messages.
 
+use fairlead_kernel::queue::Source;
 use super::overlay::{delivered_head, needs_rewriting};
 use super::{inspect, translated_head};
 use fairlead_kernel::message::HeadReaders;
@@ -31,7 +32,7 @@ pub fn checked_publish(
         extra_keys: facts.extra_keys,
         due: facts.due,
         independent: false,
-        is_transfer: false,
+        source: Source::Client,
         user_id: facts.user_id,
         confirm: None,
     })

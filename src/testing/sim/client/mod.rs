@@ -5,6 +5,7 @@
 mod ask;
 mod receive;
 
+use fairlead_kernel::queue::Source;
 use crate::bug::Bug;
 use crate::disk::Seen;
 use crate::message::Message;
@@ -165,7 +166,7 @@ pub(crate) fn send_batch(
             extra_keys: false,
             due: None,
             independent: false,
-            is_transfer: false,
+            source: Source::Client,
             user_id: None,
             confirm: confirms[at],
         });

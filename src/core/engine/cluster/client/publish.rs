@@ -202,7 +202,7 @@ impl Publishing {
             Way::Detour(queue) => {
                 let held = publishes.map(|(index, mandatory, confirm)| HeldPublish {
                     entry: (&batch.entry(index as u32)).into(),
-                    is_transfer: batch.publishes[index].is_transfer,
+                    source: batch.publishes[index].source,
                     mandatory,
                     confirm,
                 });

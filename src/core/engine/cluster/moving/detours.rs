@@ -14,7 +14,7 @@ use crate::services::Services;
 use crate::store::group::QueueHead;
 use fairlead_cluster_api::LinkEnd;
 use fairlead_kernel::command::RecordedEntry;
-use fairlead_kernel::queue::DiscardReason;
+use fairlead_kernel::queue::{DiscardReason, Source};
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::{QueueId, Time};
 use parking_lot::Mutex;
@@ -52,7 +52,7 @@ enum Detour {
 pub(crate) struct HeldPublish {
     pub(crate) entry: RecordedEntry,
     pub(crate) mandatory: bool,
-    pub(crate) is_transfer: bool,
+    pub(crate) source: Source,
     pub(crate) confirm: Option<Unconfirmed>,
 }
 
@@ -167,15 +167,15 @@ fn pass_on(node: &Node, destination: Option<QueueId>, mut publishes: Vec<HeldPub
     count_silent(node, queue, &oversized, DiscardReason::Refused);
     let mut unsent = confirms_of(oversized);
     if let Some(peer) = nodes.peers.get(&place) {
-        // A batch with a transfer is not checked for duplicates.
-        let runs = publishes.chunk_by_mut(|left, right| left.is_transfer == right.is_transfer);
+        // All publishes of a batch have the same source.
+        let runs = publishes.chunk_by_mut(|left, right| left.source == right.source);
         for some in runs.flat_map(|run| run.chunks_mut(PUBLISHES_PER_RECORD)) {
             let record = Record::Publish(vec![(queue, std::iter::once(0..some.len() as u32).collect())]);
-            let publishes = some.iter_mut().map(|HeldPublish { entry, mandatory, is_transfer, confirm }| {
+            let publishes = some.iter_mut().map(|HeldPublish { entry, mandatory, source, confirm }| {
                 (
                     Publish {
                         mandatory: *mandatory,
-                        is_transfer: *is_transfer,
+                        source: *source,
                         ..as_publish(&RecordedEntry::view(entry), now)
                     },
                     confirm.take(),
@@ -198,7 +198,9 @@ fn enqueue_held(node: &Node, queue: QueueId, mut publishes: Vec<HeldPublish>) {
         let mut entries: Vec<_> = publishes.iter().map(|publish| publish.entry.view()).collect();
         // A queue that is gone counts as deleted after it has received the messages.
         let _ = cell.enter(services.queues(), &mut scratch, now, |q| {
-            services.queues().publish(q, &mut entries, || publishes.iter().any(|it| it.is_transfer))
+            // Transfers among other publishes must not be dropped as duplicates.
+let source = publishes.iter().map(|it| it.source).reduce(|all, it| if all == it { all } else { Source::Transfer });
+services.queues().admit(q, &mut entries, source.unwrap_or(Source::Client))
         });
         cell.count_refused(services.runtime(), &scratch.effects, |at| publishes[at].confirm.is_none());
     }

@@ -18,6 +18,7 @@ pub(super) mod held;
 pub(super) mod statistics;
 pub(super) mod step;
 
+use fairlead_kernel::queue::Source;
 use crate::model::{decode, write_compact, write_named};
 use crate::queue::{QueueCell, TotalTraffic};
 use crate::runtime::events::Actor;
@@ -181,6 +182,8 @@ const EXTRA_KEYS: u8 = 1;
 const DELAYED: u8 = 2;
 /// Cluster format 13. Earlier formats ignore this flag.
 const TRANSFER: u8 = 4;
+/// A transfer from a delayed exchange. A node before format 16 ignores this flag.
+const RELEASED: u8 = 8;
 
 /// Writes the messages of a record.
 pub(crate) struct Writer<'o, 'm> {
@@ -196,7 +199,7 @@ impl<'m> Writer<'_, 'm> {
         self.out.put_u64_le(publish.confirm.unwrap_or(NONE));
         let flags = if publish.extra_keys { EXTRA_KEYS } else { 0 }
             | publish.due.map_or(0, |_| DELAYED)
-            | if publish.is_transfer { TRANSFER } else { 0 };
+            | match publish.source { Source::Client | Source::StreamCopy => 0, Source::Transfer => TRANSFER, Source::ReleasedDelay => TRANSFER | RELEASED };
         self.out.put_slice(&[publish.priority, publish.mandatory.into(), flags]);
         if let Some(due) = publish.due {
             self.out.put_u64_le(due.0);
@@ -309,7 +312,7 @@ impl<'a> Reader<'a> {
                 extra_keys,
                 due,
                 independent: false,
-                is_transfer: flags & TRANSFER != 0,
+                source: match flags & (TRANSFER | RELEASED) { 0 => Source::Client, TRANSFER => Source::Transfer, _ => Source::ReleasedDelay },
                 user_id,
                 confirm,
             });

@@ -21,7 +21,7 @@ pub(super) fn enqueue_groups(batch: &mut Batch<'_, '_>, scratch: &mut Scratch, r
         let (cell, to, mut entries) = batch.group_entries(&mut scratch.batch, at, from);
         let queues = batch.caller.services.queues();
         let taken = cell.enter(queues, scratch, batch.now, |q| {
-            queues.publish(q, &mut entries, || batch.publishes.iter().any(|it| it.is_transfer))
+            queues.admit(q, &mut entries, batch.publishes[0].source)
         });
         outpaces |= cell.is_behind();
         let Scratch { batch: lists, effects, .. } = scratch;
@@ -74,7 +74,7 @@ pub(super) fn route_missed(batch: &mut Batch<'_, '_>, scratch: &mut Scratch) {
                     .caller
                     .services
                     .queues()
-                    .publish(q, &mut entries, || batch.publishes[index as usize].is_transfer)
+                    .admit(q, &mut entries, batch.publishes[index as usize].source)
             });
             reached |= taken.is_ok();
             if !scratch.effects.duplicates.is_empty() {

@@ -1,5 +1,6 @@
 //! Turns a message.transfer of the peer into a publish.
 
+use fairlead_kernel::queue::Source;
 use super::batch::Batch;
 use crate::codec::frame::split_command;
 use crate::connection::Connection;
@@ -67,7 +68,7 @@ impl Connection {
             extra_keys: false,
             due: received.due,
             independent: false,
-            is_transfer: false,
+            source: Source::Client,
             user_id: received.user_id,
             confirm: received.confirm,
         });

@@ -7,6 +7,7 @@
 //! The general path ([`Connection::handle_frame`]) handles the same bytes frame by frame, with the same
 //! result and about three times the instructions. It handles all unusual input, including protocol errors.
 
+use fairlead_kernel::queue::Source;
 use super::batch::Batch;
 use super::transfer::user_of;
 use crate::codec::SegmentKind;
@@ -145,7 +146,7 @@ impl<'a> PublishPrefix<'a> {
             extra_keys: false,
             due: None,
             independent: false,
-            is_transfer: false,
+            source: Source::Client,
             user_id: None,
             confirm: None,
         }

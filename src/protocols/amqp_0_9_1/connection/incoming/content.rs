@@ -8,6 +8,7 @@
 //!
 //! Spec: AMQP 0-9-1, clause 4.2.6 "Content Framing".
 
+use fairlead_kernel::queue::Source;
 use super::batch::{Batch, Partial, PartialHead};
 use crate::channel::{
     PendingPublish, State, body_too_long, expected_body, expected_header, expected_method, wrong_class,
@@ -172,7 +173,7 @@ impl Connection {
             extra_keys: head.facts.extra_keys,
             due: head.facts.due,
             independent: false,
-            is_transfer: false,
+            source: Source::Client,
             user_id: head.facts.user_id,
             confirm,
         });

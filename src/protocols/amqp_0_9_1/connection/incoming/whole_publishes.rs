@@ -7,6 +7,7 @@
 //! The general path ([`Connection::handle_frame`]) handles the same bytes frame by frame, with the same
 //! result and about four times the instructions. It handles all unusual input, including protocol errors.
 
+use fairlead_kernel::queue::Source;
 use super::batch::{Batch, HeadFacts};
 use crate::channel::{Mode, State};
 use crate::connection::{Connection, Phase};
@@ -107,7 +108,7 @@ impl Connection {
             extra_keys: facts.extra_keys,
             due: facts.due,
             independent: false,
-            is_transfer: false,
+            source: Source::Client,
             user_id: facts.user_id,
             confirm,
         })

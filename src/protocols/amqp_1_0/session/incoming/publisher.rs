@@ -1,5 +1,6 @@
 //! Turns the complete messages of a session into publishes.
 
+use fairlead_kernel::queue::Source;
 use super::batch::Batch;
 use super::link::{Assembly, IncomingLink, Sink};
 use super::relay::Relay;
@@ -229,7 +230,7 @@ fn to_publish<'a>(
         confirm: Some(number),
         due: message.due,
         independent: true,
-        is_transfer: false,
+        source: Source::Client,
     }
 }
 
@@ -244,7 +245,7 @@ fn to_owned(publish: &Publish<'_>, route: &Route, body: Bytes) -> OwnedPublish {
         confirm,
         due,
         independent,
-        is_transfer: _,
+        source: _,
         ..
     } = *publish;
     let routing_key = route.key.as_deref().unwrap_or(publish.message.routing_key);

@@ -20,7 +20,7 @@ use crate::services::Services;
 use backlog::Backlog;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::DiscardReason;
+use fairlead_kernel::queue::{DiscardReason, Source};
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::{QueueId, Sequence, SessionId, Time};
 use parking_lot::Mutex;
@@ -31,7 +31,7 @@ mod backlog;
 /// A message that no queue holds is dropped if this many wait for its node.
 const WAITING_MOST: usize = 65_536;
 /// The approximate memory of a transfer without its message, including its targets and its source.
-const RECORD_BYTES: usize = size_of::<Departure>() + size_of::<Source>() + 64;
+const RECORD_BYTES: usize = size_of::<Departure>() + size_of::<SourceEntry>() + 64;
 
 /// Messages that wait for each node. Rank: above a queue and a peer.
 #[derive(Default)]
@@ -49,18 +49,20 @@ pub(crate) struct Departure {
     due: Time,
     priority: u8,
     /// The entry that the message leaves, shared with its other departures. Rank: leaf.
-    source: Option<Arc<Mutex<Source>>>,
+    source: Option<Arc<Mutex<SourceEntry>>>,
     /// Whether a target that has gone counts as a refusal, so that the message stays in its source.
     must_arrive: bool,
     /// Whether this is a copy for an observer. Its node refuses it if the queue has gone, because only this node can
     /// still tell it from a lost message.
     is_copy: bool,
+/// Whether a delayed exchange has routed the message.
+is_released: bool,
     /// Whether the source queue has set the entry aside.
     is_set_aside: bool,
 }
 
 /// The queue that a message leaves, and its entry there.
-pub(crate) type Source = (Arc<QueueCell>, Leaving);
+pub(crate) type SourceEntry = (Arc<QueueCell>, Leaving);
 
 impl Departure {
     fn bytes(&self) -> i64 {
@@ -102,7 +104,8 @@ impl Departure {
             due: self.due,
             priority: self.priority,
         };
-        let publish = Publish { mandatory: self.must_arrive || self.is_copy, ..as_publish(&entry, now) };
+        let source = if self.is_released { Source::ReleasedDelay } else { Source::Transfer };
+let publish = Publish { mandatory: self.must_arrive || self.is_copy, source, ..as_publish(&entry, now) };
         let record = Record::publish_one(&self.targets);
         peer.publish([(publish, Some(Unconfirmed::Departure(Box::new(self))))].into_iter(), record).pop()
     }
@@ -120,7 +123,7 @@ pub(crate) fn as_publish<'m>(entry: &NewEntry<'m>, now: Time) -> Publish<'m> {
         extra_keys: false,
         due: (entry.due.0 != 0).then_some(entry.due),
         independent: false,
-        is_transfer: true,
+        source: Source::Transfer,
         user_id: None,
         confirm: None,
     }
@@ -140,11 +143,12 @@ impl Departures {
         runtime: &Runtime,
         targets: &[Arc<QueueCell>],
         entry: &NewEntry<'_>,
-        source: Option<Source>,
+        source: Option<SourceEntry>,
         now: Time,
     ) -> bool {
         let must_arrive = source.as_ref().is_some_and(|(_, leaving)| leaving.must_arrive());
-        let is_retried = source.as_ref().is_some_and(|(_, leaving)| leaving.progress.taken_by.is_some());
+        let is_released = source.as_ref().is_some_and(|(cell, it)| cell.is_holding() && it.cause != Cause::Move);
+let is_retried = source.as_ref().is_some_and(|(_, leaving)| leaving.progress.taken_by.is_some());
         // A confirm covers all queues of its record. A message that may be sent again needs one for each target.
         let mut groups: BTreeMap<(Place, Option<QueueId>), Vec<Arc<QueueCell>>> = BTreeMap::new();
         for (cell, home) in targets.iter().filter_map(|cell| Some((cell, owner_of(cell)?))) {
@@ -164,8 +168,7 @@ impl Departures {
                 due,
                 priority,
                 source,
-                must_arrive,
-                is_set_aside: false,
+                must_arrive, is_released, is_set_aside: false,
             };
             let mut all = self.0.lock();
             let (waiting, peer) = (all.entry(node).or_default(), nodes.peers.get(&node));
