@@ -17,7 +17,7 @@ const MAX_NAME: usize = 1024;
 /// The keys of a fair queue that have the most ready messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyReports {
-    /// The number of all keys that have ready messages.
+    /// The number of all keys that have ready or unacknowledged messages.
     pub total: u64,
     /// The longest keys, in descending order.
     pub longest: Vec<KeyReport>,
@@ -59,7 +59,7 @@ impl Action for ListKeys {
             } else {
                 Some(key.name.clone().or_else(|| read_name(services, &cell, key))?)
             };
-            let arrived = arrivals.iter().find(|(next, _)| key.oldest.sequence < *next);
+            let arrived = arrivals.iter().find(|(next, _)| key.ready.messages > 0 && key.oldest.sequence < *next);
             Some(KeyReport {
                 is_exact: name
                     .as_ref()

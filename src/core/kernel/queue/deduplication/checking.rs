@@ -5,7 +5,7 @@ use super::{Change, Id};
 use crate::command::{CommandLog, NewEntry};
 use crate::ids::{Sequence, Time};
 use crate::message::MessageView;
-use crate::queue::entries::entry::{ACQUIRED, LEAVING};
+use crate::queue::entries::entry::{ACQUIRED, LEAVING, REDELIVERED};
 use crate::queue::{Deduplication, Delivered, State, StepSettings, Turn};
 use crate::session::Outcome;
 use crate::settings::deduplication::Retention;
@@ -43,6 +43,20 @@ impl Id {
                 Sha256::new_with_prefix([1]).chain_update(i128::from(value.as_integer()?).to_le_bytes())
             }
         };
+        Id::of_hash(hash, is_durable)
+    }
+
+    /// The id with the value of one more header, which may be missing.
+    fn with(self, value: Option<&Value>) -> Option<Id> {
+        let part = match value.filter(|it| it.as_bytes() != Some(&[]) && **it != Value::Void) {
+            Some(value) => Id::of(value, false)?.digest(),
+            None => 0,
+        };
+        let hash = Sha256::new_with_prefix([2]).chain_update(self.digest().to_le_bytes());
+        Id::of_hash(hash.chain_update(part.to_le_bytes()), self.is_durable())
+    }
+
+    fn of_hash(hash: Sha256, is_durable: bool) -> Option<Id> {
         let digest = u128::from_le_bytes(*hash.finalize().first_chunk()?);
         Some(Id((digest >> 64) as u64, digest as u64, is_durable))
     }
@@ -65,12 +79,14 @@ pub(super) fn id_of(
     log: &impl CommandLog,
 ) -> Option<Id> {
     let (settings, reader) = (state.deduplication_settings()?, queue.readers.of(message.origin));
-    let value = match reader.header(message.head, settings.header()) {
+    let mut values = settings.headers().map(|name| reader.header(message.head, name));
+    let value = match values.next()? {
         None if settings.uses_message_id() => reader.message_id(message.head),
         header => header,
     };
     let stores_all = queue.kind.stores_all() || log.is_handed_over();
-    Id::of(&value?, log.records() && (message.persistent || stores_all))
+    let first = Id::of(&value?, log.records() && (message.persistent || stores_all))?;
+    values.try_fold(first, |id, value| id.with(value.as_ref()))
 }
 
 /// Whether a message may be the only copy that is left: a dead letter that has waited in a delayed exchange, or one that
@@ -86,6 +102,8 @@ fn is_dead_letter(message: &MessageView<'_>, queue: &StepSettings) -> bool {
 pub(crate) struct IdCheck {
     retention: Retention,
     now: Time,
+    /// Whether the queue has yet to learn which entries its consumers hold.
+    is_frozen: bool,
     /// The id of each entry of the batch.
     ids: Vec<Option<Id>>,
     /// The ids of the entries that are admitted and not announced yet, in their order.
@@ -105,6 +123,7 @@ impl IdCheck {
         entries: &[NewEntry<'_>],
         known: &Deduplication,
         (state, queue): (&State, &StepSettings),
+        is_frozen: bool,
         turn: &Turn<'_, L, W>,
     ) -> Option<IdCheck> {
         let retention = state.id_retention()?;
@@ -113,6 +132,7 @@ impl IdCheck {
         Some(IdCheck {
             retention,
             now: turn.now,
+            is_frozen,
             ids,
             admitted: Vec::with_capacity(entries.len()),
             earlier: PendingIds(HashTable::with_capacity(entries.len())),
@@ -176,15 +196,20 @@ impl IdCheck {
     /// Whether the first message with an id can still reach a consumer, or has reached one that has not settled it.
     fn is_queued(&self, first: &KnownId, later: &NewEntry<'_>, state: &mut State) -> bool {
         let (sequence, expiry) = (first.sequence(), state.expiry_check(self.now));
+        // A consumer may still work on a message that was returned by a timeout or a failover, and then acknowledge it.
+        let only_waiting = state.deduplication_settings().is_some_and(|it| it.only_waiting());
+        let may_be_running = |was_delivered: bool| only_waiting && (was_delivered || self.is_frozen);
         if self.removed.contains(&sequence) {
             return false;
         }
         if let Some(entry_index) = state.contents.find(sequence) {
             let entry = state.contents.at(entry_index);
-            return !entry.has(LEAVING) && (entry.has(ACQUIRED) || !entry.expired_at(expiry));
+            return !entry.has(LEAVING)
+                && !may_be_running(entry.has(ACQUIRED) || entry.has(REDELIVERED))
+                && (entry.has(ACQUIRED) || !entry.expired_at(expiry));
         }
-        if state.contents.is_delayed(sequence) {
-            return true;
+        if let Some(entry) = state.contents.delayed(sequence) {
+            return !may_be_running(entry.redelivered);
         }
         let pages = &state.contents.stored_pages;
         let page = pages.get(pages.partition_point(|page| page.last < sequence));
@@ -192,7 +217,7 @@ impl IdCheck {
         let own = (later.expires.0 != 0).then(|| later.expires.since(self.now.max(later.due)));
         let of_queue = state.limits.message_ttl.map(Duration::from_millis);
         let has_expired = |time_to_live| first.published().after(time_to_live) <= self.now;
-        page.is_some_and(|page| page.first <= sequence)
+        page.is_some_and(|page| page.first <= sequence && !may_be_running(page.redelivered))
             && !state.page_is_purged(sequence)
             && sequence >= expiry.expired_below
             && !own.into_iter().chain(of_queue).any(has_expired)
