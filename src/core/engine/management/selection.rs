@@ -100,7 +100,7 @@ impl<'a> Walk<'a> {
             q.queue.contents_mut().unload_all(&stored);
             let read_request =
                 q.queue.next_fetch().map(|fetch| services.queues().read_request_for(vec![fetch]));
-            let read_request = read_request.or_else(|| q.queue.state().next_page().map(ReadRequest::Page));
+            let read_request = read_request.or_else(|| q.queue.state_mut().next_page().map(ReadRequest::Page));
             (taken, next.filter(|next| *next < mark), read_request.filter(|_| picked.is_empty()))
         };
         let (taken, next, read_request) = match services.queues().pager().filter(|_| !stored.is_empty()) {

@@ -3,12 +3,12 @@
 //! The caller reads the entries in the order of their sequences, and collects the commands that change them
 //! meanwhile. The other queue gets both as commands, so it ends with the same entries under the same sequences.
 
-use super::{Queue, QueueGone, Turn};
+use super::{QueueGone, Turn};
 use crate::command::{Command, CommandLog, DropReason, NewEntry, RecordedCommand};
 use crate::ids::{Sequence, Time};
 use crate::queue::entries::saved::saved;
 use crate::queue::features::extensions::Extended;
-use crate::queue::{SavedEntry, SavedMessage, State};
+use crate::queue::{Queue, SavedEntry, SavedMessage, State};
 
 /// The most entries that one call reads.
 const ENTRIES_PER_STEP: usize = 4096;

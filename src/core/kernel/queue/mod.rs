@@ -64,9 +64,9 @@ pub use discipline::Discipline;
 pub use discipline::fair::{FairKey, FairKeys};
 pub use entries::contents::Contents;
 pub use entries::lookup::cursor::{Ahead, Cursor, EntryState, Seen};
+pub use entries::pages::{PagePlace, ReleasedPages, SpilledPart, StoredPage};
 pub use entries::saved::{SavedEntry, SavedMessage};
 pub use entries::schedule::runs::{PageDelay, StoredRun};
-pub use entries::stored_pages::{PagePlace, ReleasedPages, SpilledPart, StoredPage};
 pub use entries::volume::Volume;
 pub use features::delays::{DelayAdmission, DelayEnd};
 pub use origins::{Generation, OriginChange, OriginId, Origins};
@@ -96,6 +96,7 @@ use crate::ids::{QueueId, Sequence, Time};
 use crate::message::{HeadReaders, MessageView};
 use crate::settings::{Limits, Order, QueueKind, QueueSettings};
 use consumers::Consumers;
+use discipline::mixes_levels;
 use entries::key_index::KeyIndex;
 use features::extensions::Extended;
 use gate::Gate;
@@ -184,6 +185,7 @@ impl Queue {
         let whole = extensions.is_some_and(|extensions| extensions.whole_sizes);
         let mut state = State::new(id, limits, whole.then(|| Box::new(readers)));
         state.contents.key_index = extensions.and_then(|extensions| KeyIndex::new(extensions, readers));
+        state.contents.mixes_levels = mixes_levels(settings);
         Queue {
             settings: StepSettings {
                 name,

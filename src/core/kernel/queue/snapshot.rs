@@ -1,12 +1,12 @@
 //! The logged state of a queue as plain data.
 
-use super::{IdChange, OriginChange, Queue, StreamChange};
+use super::{IdChange, OriginChange, StreamChange};
 use crate::command::Command;
 use crate::ids::{QueueId, Sequence, Time};
 use crate::message::HeadReaders;
 use crate::queue::entries::message_memory::view;
 use crate::queue::entries::saved::merge_by_sequence;
-use crate::queue::{Backlog, Part, SavedEntry, SavedMessage};
+use crate::queue::{Backlog, Part, Queue, SavedEntry, SavedMessage};
 use crate::settings::{Limits, QueueSettings};
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 
 use super::Parts;
 use crate::cluster::format::THIRTEENTH_FORMAT;
-use crate::cluster::link::departures::{Source, as_publish};
+use crate::cluster::link::departures::{SourceEntry, as_publish};
 use crate::cluster::link::nodes::owner_of;
 use crate::cluster::map::Proposal;
 use crate::cluster::transaction::verdict_for;
@@ -85,7 +85,7 @@ impl RemoteQueues for Parts {
         runtime: &Runtime,
         targets: &[Arc<QueueCell>],
         entry: &NewEntry<'_>,
-        source: Option<Source>,
+        source: Option<SourceEntry>,
         now: Time,
     ) -> bool {
         self.cluster.links.departures.begin(&self.cluster.links, runtime, targets, entry, source, now)

@@ -161,7 +161,7 @@ impl Pager<'_> {
 
     fn fetch_page(&self, cell: &Arc<QueueCell>, page: u64, now: Time) {
         self.with_page((cell, page), ReadRequest::Page, now, |q, read| {
-            if let (Some(read), true) = (read, q.queue.state().next_page() == Some(page)) {
+            if let (Some(read), true) = (read, q.queue.state().page_to_load(page).is_some()) {
                 q.turn.log.page_loaded(read);
             }
             // This fails only if the queue was deleted meanwhile, and the entries are then not needed.

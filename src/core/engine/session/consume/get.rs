@@ -106,6 +106,6 @@ fn next_read_request(queues: &Queues, q: &mut LockedQueue<'_>) -> Option<ReadReq
     }
     match fetches.is_empty() {
         false => Some(queues.read_request_for(fetches)),
-        true => q.queue.state().next_page().map(ReadRequest::Page),
+        true => q.queue.state_mut().next_page().map(ReadRequest::Page),
     }
 }

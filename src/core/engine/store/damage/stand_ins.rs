@@ -7,14 +7,15 @@
 use fairlead_kernel::queue::{Queue, SavedEntry, SavedMessage, StoredPage};
 use fairlead_kernel::{Sequence, Time};
 
-/// Loads stand-ins for the first page of a replicated queue, if it `is_damaged` and has no gaps. Returns that page. The
+/// Loads stand-ins for a page that a replicated queue can load, if it `is_damaged` and has no gaps. Returns that page. The
 /// caller must release the page's messages, and count one live record at its position for each of them.
 pub(in crate::store) fn load_stand_ins(
     queue: &mut Queue,
-    is_damaged: impl FnOnce(u64) -> bool,
+    is_damaged: impl Fn(u64) -> bool,
 ) -> Option<StoredPage> {
     let has_no_gaps = |page: &&StoredPage| page.last.0 - page.first.0 + 1 == page.messages;
-    let page = queue.contents().stored_pages().next().filter(has_no_gaps).filter(|it| is_damaged(it.page))?.clone();
+    let loadable = queue.contents().stored_pages().filter_map(|page| queue.state().page_to_load(page.page));
+let page = loadable.filter(has_no_gaps).find(|it| is_damaged(it.page))?.clone();
     let stand_in = |index: u64| SavedEntry {
         sequence: Sequence(page.first.0 + index),
         // No message may be removed earlier than its true time allows.
@@ -29,6 +30,6 @@ pub(in crate::store) fn load_stand_ins(
         key: 0,
         message: SavedMessage::Stored { length: ((page.bytes + index) / page.messages) as u32 },
     };
-    queue.contents_mut().unfold(&Vec::from_iter((0..page.messages).map(stand_in)));
+    queue.contents_mut().unfold(page.page, &Vec::from_iter((0..page.messages).map(stand_in)));
     Some(page)
 }

@@ -50,6 +50,7 @@ struct Ordered {
     fairshare: Option<Fairshare>,
     groups: Option<Box<Groups>>,
     keys: Option<Box<Keys>>,
+    /// Whether there are priority levels that no page can hold.
     has_levels: bool,
 }
 
@@ -76,6 +77,13 @@ impl Residency {
     }
 }
 
+/// Whether a queue has the two priorities of a quorum queue, whose entries can share pages.
+pub(crate) fn mixes_levels(settings: &QueueSettings) -> bool {
+    settings.kind == QueueKind::Quorum
+        && settings.order == Order::Priority { levels: 2 }
+        && Fairshare::new(settings).is_some()
+}
+
 impl Ordered {
     fn new(settings: &QueueSettings) -> Ordered {
         let default = settings.extensions.as_ref().and_then(|it| it.default_group.as_deref());
@@ -86,7 +94,7 @@ impl Ordered {
                 Order::LastValue { key } => Some(Box::new(Keys::new(key))),
                 Order::Fifo | Order::Priority { .. } => None,
             },
-            has_levels: matches!(settings.order, Order::Priority { levels: 2.. }),
+            has_levels: matches!(settings.order, Order::Priority { levels: 2.. }) && !mixes_levels(settings),
         }
     }
 
@@ -276,10 +284,11 @@ impl Discipline {
 
     /// The entry that dispatch offers next.
     pub(crate) fn next_to_try(&self, state: &mut State, now: Time) -> Option<EntryIndex> {
-        self.next(state, now, PriorityLevel::next_to_try)
+        self.next(state, now, PriorityLevel::next_to_try).filter(|it| !state.contents.follows_page(*it))
     }
 
-    fn next(
+    /// The next entry, where `first` finds the candidate of a level.
+    pub(crate) fn next(
         &self,
         state: &mut State,
         now: Time,
@@ -291,6 +300,9 @@ impl Discipline {
         }
         let (contents, fairshare) =
             (&mut state.contents, self.ordered().and_then(|it| it.fairshare.as_ref()));
+        if contents.awaited_page().is_some() {
+            return None;
+        }
         (0..contents.open_levels()).find_map(|tried| {
             let level_index = fairshare.map_or(tried, |it| it.level_in_turn(&contents.levels, tried));
             Some(EntryIndex { level_index, place: first(&mut contents.levels[level_index])? })

@@ -115,6 +115,9 @@ impl Queue {
                     return NextToBrowse::Later;
                 }
                 let entry_index = EntryIndex { level_index, place };
+                if contents.follows_page(entry_index) {
+                    return NextToBrowse::Nothing;
+                }
                 let entry = contents.at(entry_index);
                 let wanted = !entry.expired_before(expiry)
                     && contents

@@ -11,7 +11,7 @@ pub(crate) mod browse;
 pub(crate) mod credit;
 pub(crate) mod selective;
 
-use super::{Queue, STEP_LIMIT, SharedWindows, StepSettings, Turn};
+use super::{STEP_LIMIT, SharedWindows, StepSettings, Turn};
 use crate::command::{Command, CommandLog, NewEntry, Settled, push_sequence};
 use crate::effect::Effects;
 use crate::ids::{QueueId, Sequence, SessionId};
@@ -22,7 +22,7 @@ use crate::queue::entries::chunk::Chunks;
 use crate::queue::entries::contents::{EntryIndex, StopReason};
 use crate::queue::entries::entry::{Entry, MessageLocation, REDELIVERED};
 use crate::queue::entries::message_memory::shared_size;
-use crate::queue::{DeliveryBatch, Run};
+use crate::queue::{DeliveryBatch, Queue, Run};
 use std::sync::Arc;
 
 impl Queue {

@@ -8,7 +8,6 @@ use super::entry::{
 };
 use super::key_index::{KeyIndex, Status};
 use super::message_memory::{keep_message, release_message, shared_size, view};
-use super::page_list::PageList;
 use super::priority_level::{Place, PriorityLevel};
 use super::schedule::Schedule;
 use super::volume::Volume;
@@ -16,6 +15,7 @@ use crate::command::{NewEntry, SequenceRange};
 use crate::ids::Sequence;
 use crate::message::{HeadReaders, Message, MessageView};
 use crate::queue::allowance::{Allowance, LARGE_MESSAGE};
+use crate::queue::entries::pages::list::PageList;
 use crate::queue::entries::saved::{SavedEntry, SavedMessage};
 use std::num::NonZeroUsize;
 
@@ -76,6 +76,8 @@ pub struct Contents {
     pub(crate) stored_pages: PageList,
     /// The queue has one level in two parts: the first of `levels` is its front, the last is its tail.
     pub(crate) split: bool,
+    /// The queue has two levels, and is never split. See `pages/mixed.rs`.
+    pub(crate) mixes_levels: bool,
     /// The length that the tail must have before the next page is tried.
     pub(crate) page_from: u32,
     /// The store was asked for the first page.
@@ -265,6 +267,9 @@ impl Contents {
     /// The first ready entry, from the highest level down.
     #[inline]
     pub(crate) fn next_ready(&mut self) -> Option<EntryIndex> {
+        if self.mixes_levels && self.awaited_page().is_some() {
+            return None;
+        }
         let open = self.open_levels();
         self.levels.iter_mut().take(open).enumerate().find_map(|(level_index, entries)| {
             entries.next_ready().map(|place| EntryIndex { level_index, place })
@@ -273,8 +278,8 @@ impl Contents {
 
     /// The first ready entry of the lowest level that has one.
     pub(crate) fn lowest_ready(&mut self) -> Option<EntryIndex> {
-        if self.split {
-            // A split queue has only one level.
+        if self.split || self.awaited_page().is_some() {
+            // A split queue has only one level. The other has to wait.
             return self.next_ready();
         }
         let levels = self.levels.iter_mut().enumerate().rev();
@@ -575,7 +580,7 @@ fn whole_size(readers: &HeadReaders, message: &MessageView<'_>) -> u32 {
 
 /// The index of the level with that number. The level is added if there is none.
 #[inline]
-fn level_index_of(levels: &mut Vec<PriorityLevel>, number: u8) -> usize {
+pub(crate) fn level_index_of(levels: &mut Vec<PriorityLevel>, number: u8) -> usize {
     match levels.first() {
         Some(first) if first.number == number => 0,
         _ => levels.binary_search_by(|level| number.cmp(&level.number)).unwrap_or_else(|index| {

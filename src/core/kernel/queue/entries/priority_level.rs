@@ -460,4 +460,16 @@ impl PriorityLevel {
         }
         self.hint = (0, 0);
     }
+
+    /// Moves the entries from this sequence on to a new level. No entry stays parked.
+    pub(crate) fn split_off(&mut self, sequence: Sequence) -> PriorityLevel {
+        let (old, mut later) =
+            (std::mem::replace(self, PriorityLevel::new(self.number)), PriorityLevel::new(self.number));
+        for entry in old.blocks.into_iter().flat_map(|block| block.entries).filter(Entry::is_live) {
+            let level = if entry.sequence < sequence { &mut *self } else { &mut later };
+            level.ready += u64::from(entry.is_ready());
+            level.open_block(entry.sequence).push(entry);
+        }
+        later
+    }
 }

@@ -12,8 +12,8 @@ use crate::queue::discipline::Residency;
 use crate::queue::entries::contents::Contents;
 use crate::queue::entries::entry::{ACQUIRED, Entry, LEAVING, LOADED, MessageLocation, SPILLED};
 use crate::queue::entries::message_memory::{release_message, view};
+use crate::queue::entries::pages::{FRONT_LEAST, PAGE_LEAST, PAGE_MOST, PagePlace};
 use crate::queue::entries::priority_level::PriorityLevel;
-use crate::queue::entries::stored_pages::{FRONT_LEAST, PAGE_LEAST, PAGE_MOST, PagePlace};
 use crate::queue::read_ahead::FETCH_COST;
 use crate::queue::{Paging, SavedEntry};
 
@@ -115,6 +115,12 @@ impl Paging<'_> {
             .unwrap_or(PAGE_MOST)
             .clamp(SHORT_PAGE, PAGE_MOST);
         let kept = if activity == Activity::Reading { 2 * PAGE_MOST } else { FRONT_LEAST };
+        while self.state.contents.mixes_levels
+            && let Some(entries) = self.find_mixed_page(page, kept)
+            && let Some(place) = write(&entries)
+        {
+            self.page_made(&entries, place);
+        }
         let mut make_pages = |paging: &mut Self, select: &dyn Fn(&Self) -> Vec<SavedEntry>| {
             let mut has_made = false;
             while let Some(entries) = Some(select(paging)).filter(|entries| entries.len() >= PAGE_LEAST)
@@ -160,7 +166,7 @@ impl Contents {
     /// Prepares for pages from the end of the front. Unless there are pages already, the front gets all entries. Returns
     /// false if the queue is too short to keep `kept` entries and to fill a page.
     fn split_at_end(&mut self, kept: usize) -> bool {
-        if self.ready.messages < (kept + PAGE_LEAST) as u64 {
+        if self.mixes_levels || self.ready.messages < (kept + PAGE_LEAST) as u64 {
             return false;
         }
         if self.stored_pages.is_empty() {

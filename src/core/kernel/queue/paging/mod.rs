@@ -1,7 +1,8 @@
-//! Decides which entries leave memory, and when they return. `entries/stored_pages.rs` has the pages themselves, and
+//! Decides which entries leave memory, and when they return. `entries/pages` has the pages themselves, and
 //! `eviction.rs` frees memory on demand.
 
 pub(crate) mod eviction;
+mod mixed;
 
 use crate::command::{Command, SequenceRange};
 use crate::effect::Effects;
@@ -9,9 +10,9 @@ use crate::ids::Sequence;
 use crate::queue::discipline::Residency;
 use crate::queue::entries::entry::{Entry, FETCHING};
 use crate::queue::entries::message_memory::release_message;
+use crate::queue::entries::pages::{FRONT_LEAST, PAGE_LEAST, PAGE_MOST};
 use crate::queue::entries::priority_level::PriorityLevel;
 use crate::queue::entries::saved::saved;
-use crate::queue::entries::stored_pages::{FRONT_LEAST, PAGE_LEAST, PAGE_MOST};
 use crate::queue::{Contents, PagePlace, SavedEntry, SavedMessage, State, StoredPage};
 
 /// The entries of a queue, together with what its discipline needs of them in memory.
@@ -27,16 +28,21 @@ const BYTES_AN_ENTRY: usize = 1024;
 impl Paging<'_> {
     /// Saves these entries, up to the first one that may not go into a page.
     pub(crate) fn pageable<'e>(&self, entries: impl Iterator<Item = &'e Entry>) -> Vec<SavedEntry> {
-        // A replica that begins to lead must find the entries that transactions will settle.
-        let accepted = self.state.parts.iter().flat_map(|(_, part)| &part.accepted);
-        let last_accepted = accepted.map(|range| range.last).max();
-        let is_plain = |entry: &Entry| {
-            entry.position != 0 && entry.priority == 0 && entry.is_ready() && !entry.has(FETCHING)
-        };
-        entries
-            .take_while(|entry| is_plain(entry) && Some(entry.sequence) > last_accepted)
-            .map(saved)
-            .collect()
+        let last_accepted = self.last_accepted();
+        entries.take_while(|entry| self.is_pageable(entry, last_accepted)).map(saved).collect()
+    }
+
+    /// The last entry that a transaction will settle. A replica that begins to lead must find these in memory.
+    fn last_accepted(&self) -> Option<Sequence> {
+        self.state.parts.iter().flat_map(|(_, part)| &part.accepted).map(|range| range.last).max()
+    }
+
+    fn is_pageable(&self, entry: &Entry, last_accepted: Option<Sequence>) -> bool {
+        entry.position != 0
+            && (entry.priority == 0 || self.state.contents.mixes_levels)
+            && entry.is_ready()
+            && !entry.has(FETCHING)
+            && Some(entry.sequence) > last_accepted
     }
 
     /// The number of entries in the front, and in a page.
@@ -54,6 +60,9 @@ impl Paging<'_> {
             return None;
         }
         let (front, page) = self.front_and_page_size()?;
+        if self.state.contents.mixes_levels {
+            return self.mixed_page_to_make(page);
+        }
         let contents = &mut self.state.contents;
         if !contents.split && self.residency.is_log() {
             // The front of a stream has only the rest of a page that retention has reached.
@@ -93,6 +102,7 @@ impl Paging<'_> {
             first,
             last,
             messages: 0,
+            high: entries.iter().filter(|entry| entry.priority > 0).count() as u64,
             bytes: 0,
             hash: 0,
             redelivered: false,
@@ -118,17 +128,23 @@ impl Paging<'_> {
             }
         }
         stored_page.set_place(place);
-        let Contents { levels, chunks, shared_bytes, stored_pages, .. } = contents;
-        let is_from_front = levels[0].find(first).is_some();
-        levels[usize::from(!is_from_front)].remove(SequenceRange { first, last }, 0, |_, location| {
-            release_message(chunks, shared_bytes, &location);
-        });
-        if is_from_front { stored_pages.push_front(stored_page) } else { stored_pages.push_back(stored_page) }
+        let Contents { levels, chunks, shared_bytes, .. } = contents;
+        for level in levels {
+            level.remove(SequenceRange { first, last }, 0, |_, location| {
+                release_message(chunks, shared_bytes, &location)
+            });
+        }
+        if contents.mixes_levels {
+            contents.insert_mixed_page(stored_page)
+        } else {
+            contents.stored_pages.insert(stored_page)
+        }
     }
 
     /// Ask for the first page if the front runs short.
     pub(crate) fn fetch_page(&mut self, has_consumers: bool, effects: &mut Effects) {
         self.state.contents.join();
+        let is_awaited = self.state.contents.awaited_page().is_some();
         let contents = &self.state.contents;
         let Some(next) = contents.stored_pages.front().filter(|_| !contents.page_wanted) else { return };
         // A queue without consumers would only load the entries that an eviction has just written.
@@ -137,11 +153,13 @@ impl Paging<'_> {
             Some((_, page)) => next.messages.min(page as u64),
             None => 0,
         };
-        let short = contents.levels.first().is_none_or(|front| front.ready < low);
+        let short =
+            is_awaited || (contents.split && contents.levels.first().is_none_or(|front| front.ready < low));
         let needs_all = !short && !self.residency.allows_pages();
         effects.allowance.lacks_entries |= needs_all && !effects.allowance.loads_index;
         if short || (needs_all && effects.allowance.loads_index) {
-            effects.page = self.state.next_page();
+            let front = self.state.page_to_load(next.page).filter(|_| !short).map(|it| it.page);
+            effects.page = front.or_else(|| self.state.next_page());
             self.state.contents.page_wanted = effects.page.is_some();
         }
     }

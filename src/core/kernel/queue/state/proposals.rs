@@ -6,10 +6,10 @@
 use crate::command::{Apply, Command, CommandLog, DropReason, SequenceRange, count_of, sequences_of};
 use crate::delivery_limits::DeliveryLimits;
 use crate::ids::{Sequence, Time};
-use crate::queue::State;
 use crate::queue::entries::contents::Contents;
 use crate::queue::entries::key_index::KeyVolumes;
 use crate::queue::entries::volume::Volume;
+use crate::queue::{State, StoredPage};
 use crate::settings::Limits;
 use crate::settings::deduplication::{DeduplicationSettings, Retention};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -41,8 +41,8 @@ pub(crate) struct Proposals {
     immediate: VecDeque<(Sequence, Time)>,
     /// The first sequence of the stored page that was last found unreadable.
     lost_page: Option<Sequence>,
-    /// The sequences of the stored pages that the last purge or expiry has dropped.
-    purged_pages: Option<SequenceRange>,
+    /// The first and last sequence of each stored page that a purge or an expiry drops.
+    purged_pages: BTreeMap<Sequence, Sequence>,
 }
 
 /// The part of a transaction as it will be when all proposed commands are applied.
@@ -133,17 +133,16 @@ impl State {
         self.proposals.as_ref().is_some_and(|proposals| proposals.before_delivery > 0)
     }
 
-    /// Whether the first stored page is unreadable, and only waits for the command that drops it.
-    pub(crate) fn first_page_is_lost(&self) -> bool {
-        let lost = self.proposals.as_ref().and_then(|proposals| proposals.lost_page);
-        lost.is_some() && lost == self.contents.stored_pages().next().map(|page| page.first)
+    /// Whether a stored page is unreadable, and only waits for the command that drops it.
+    pub(crate) fn page_is_lost(&self, first: Sequence) -> bool {
+        self.proposals.as_ref().is_some_and(|proposals| proposals.lost_page == Some(first))
     }
 
     /// Whether a proposed purge or expiry already drops this entry with its stored page. The page may have been loaded
     /// since.
     pub(crate) fn page_is_purged(&self, sequence: Sequence) -> bool {
-        let pages = self.proposals.as_ref().and_then(|proposals| proposals.purged_pages);
-        pages.is_some_and(|pages| pages.first <= sequence && sequence <= pages.last)
+        let page = self.proposals.as_ref().and_then(|it| it.purged_pages.range(..=sequence).next_back());
+        page.is_some_and(|(_, last)| sequence <= *last)
     }
 
     /// The limits once all proposed commands are applied.
@@ -228,17 +227,15 @@ impl State {
             proposals.before_delivery = proposals.commands;
         }
         if let Command::Drop { ids: [range], reason: DropReason::Unreadable } = command
-            && self.contents.stored_pages.front().is_some_and(|page| page.first == range.first)
+            && self.contents.stored_pages.iter().any(|page| page.first == range.first)
         {
             proposals.lost_page = Some(range.first);
         }
-        if let Command::Drop { ids: [.., range], reason: DropReason::Purged | DropReason::Expired } = command
-            && self.contents.stored_pages.iter().rev().any(|page| page.last == range.last)
-            && let Some(front) = self.contents.stored_pages.front()
-        {
-            let earlier_step = proposals.purged_pages.filter(|pages| front.first <= pages.last);
-            let first = earlier_step.map_or(front.first, |pages| pages.first);
-            proposals.purged_pages = Some(SequenceRange { first, last: range.last });
+        if let Command::Drop { ids, reason: DropReason::Purged | DropReason::Expired } = command {
+            let pages = &self.contents.stored_pages;
+            let dropped =
+                ids.iter().filter(|it| pages.binary_search_by_key(&it.first, |page| page.first).is_ok());
+            proposals.purged_pages.extend(dropped.map(|range| (range.first, range.last)));
         }
         if let Command::Configure { limits } = command {
             proposals.limits = Some(Limits::clone(limits));
@@ -300,6 +297,9 @@ impl State {
             return;
         };
         proposals.commands -= 1;
+        if let Command::Drop { ids, .. } = command {
+            ids.iter().for_each(|range| _ = proposals.purged_pages.remove(&range.first));
+        }
         proposals.before_delivery = proposals.before_delivery.saturating_sub(1);
         proposals.volume -= volume;
         proposals.delayed -= delayed;
@@ -339,12 +339,23 @@ impl State {
         self.contents.delayed_volume().messages + self.proposed_delayed()
     }
 
-    /// The position of the first page in the store, whether it was asked for or not. A page that has proved
+    /// The position of the page to load next, whether it was asked for or not. A page that has proved
     /// unreadable is not named again.
     #[must_use]
-    pub fn next_page(&self) -> Option<u64> {
-        let first = self.contents.stored_pages.front();
-        first.filter(|_| !self.first_page_is_lost()).map(|stored_page| stored_page.page)
+    pub fn next_page(&mut self) -> Option<u64> {
+        let contents = &mut self.contents;
+        let page =
+            if contents.mixes_levels { contents.awaited_page() } else { contents.stored_pages.front() }?.page;
+        self.page_to_load(page).map(|_| page)
+    }
+
+    /// The page at this position, if the queue can load it now.
+    #[must_use]
+    pub fn page_to_load(&self, page: u64) -> Option<&StoredPage> {
+        self.contents
+            .stored_pages
+            .get(self.contents.loadable(page)?)
+            .filter(|it| !self.page_is_lost(it.first))
     }
 
     /// These do not wait for the log, so that a pause is in effect when its request is answered.

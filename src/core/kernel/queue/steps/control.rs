@@ -1,6 +1,6 @@
 //! Consumers attach and get credit; the queue is purged, configured or deleted.
 
-use crate::command::{Command, CommandLog, DropReason, SequenceRange, count_of, push_sequence};
+use crate::command::{Command, CommandLog, DropReason, count_of, push_sequence};
 use crate::ids::{ConnectionId, Sequence, SessionId};
 use crate::queue::consumers::NewConsumer;
 use crate::queue::consumers::selecting::KeyRange;
@@ -199,13 +199,9 @@ impl Queue {
                 self.state.contents.mark_leaving(entry_index);
             }
         }
-        for stored_page in self.state.contents.stored_pages().filter(|stored_page| stored_page.last < before)
-        {
-            ids.push(SequenceRange { first: stored_page.first, last: stored_page.last });
-            if !self.state.page_is_purged(stored_page.last) {
-                purged += stored_page.messages;
-            }
-        }
+        let pages = || self.state.contents.stored_pages().filter(|page| page.last < before);
+        ids.extend(self.state.contents.ranges_of(pages()));
+        purged += pages().filter(|it| !self.state.page_is_purged(it.last)).map(|it| it.messages).sum::<u64>();
         if !ids.is_empty() {
             self.commit(&Command::Drop { ids: &ids, reason: DropReason::Purged }, turn);
         }

@@ -3,7 +3,7 @@
 //! As in RabbitMQ, only the first message of each priority level is checked. A message that has expired behind one
 //! that lives longer is dropped when it becomes the first, and is never delivered.
 
-use crate::command::{Command, CommandLog, DropReason, SequenceRange, push_sequence};
+use crate::command::{Command, CommandLog, DropReason, push_sequence};
 use crate::ids::{Sequence, Time};
 use crate::message::DeathReason;
 use crate::queue::entries::contents::EntryIndex;
@@ -165,19 +165,16 @@ impl Queue {
             .take_while(|stored_page| stored_page.last < before)
             .filter(|stored_page| !self.state.page_is_purged(stored_page.last))
             .take(STEP_LIMIT);
-        let (mut range, mut count, mut messages) = (None, 0, 0);
-        for stored_page in expired {
-            // There are no entries between two stored pages, so one range covers them.
-            let first = range.map_or(stored_page.first, |range: SequenceRange| range.first);
-            range = Some(SequenceRange { first, last: stored_page.last });
-            count += 1;
-            messages += stored_page.messages;
-        }
-        if let Some(range) = range {
-            turn.effects.more |= count == STEP_LIMIT;
+        let expired: Vec<_> = expired.collect();
+        let (ids, messages) = (
+            self.state.contents.ranges_of(expired.iter().copied()),
+            expired.iter().map(|it| it.messages).sum(),
+        );
+        if !ids.is_empty() {
+            turn.effects.more |= expired.len() == STEP_LIMIT;
             self.counters.expired += messages;
             turn.effects.discard(DiscardReason::Expired, messages);
-            self.commit(&Command::Drop { ids: &[range], reason: DropReason::Expired }, turn);
+            self.commit(&Command::Drop { ids: &ids, reason: DropReason::Expired }, turn);
         }
     }
 }

@@ -40,7 +40,7 @@ impl Queue {
         if self.extended.0.is_some() {
             self.release_due(turn);
         }
-        if self.state.contents.split {
+        if self.state.contents.split || self.state.contents.has_mixed_pages() {
             let has_consumers = self.consumers.len() > 0;
             self.paging().fetch_page(has_consumers, turn.effects);
         }

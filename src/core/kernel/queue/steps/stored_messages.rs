@@ -5,10 +5,11 @@
 
 use crate::command::{Command, CommandLog, DropReason, SequenceRange, count_of, push_sequence};
 use crate::effect::Fetch;
-use crate::ids::Sequence;
+use crate::ids::{Sequence, Time};
 use crate::message::MessageView;
 use crate::queue::entries::entry::{Entry, FETCHING, MessageLocation};
-use crate::queue::{DiscardReason, Queue, QueueGone, SavedEntry, SharedWindows, Turn};
+use crate::queue::entries::priority_level::PriorityLevel;
+use crate::queue::{DiscardReason, Queue, QueueGone, SavedEntry, SharedWindows, StoredPage, Turn};
 use std::num::NonZeroUsize;
 
 impl Queue {
@@ -122,11 +123,7 @@ impl Queue {
 
     /// The stored message that a Get waits for, whether it was asked for or not.
     pub fn next_fetch(&mut self) -> Option<Fetch> {
-        let entry_index = if self.discipline.is_fair() {
-            self.state.next_fair()
-        } else {
-            self.state.contents.next_ready()
-        }?;
+        let entry_index = self.discipline.next(&mut self.state, Time(0), PriorityLevel::next_ready)?;
         let entry = self.state.contents.at(entry_index);
         let Entry { sequence, position, size: length, .. } = *entry;
         matches!(entry.location, MessageLocation::Stored).then_some(Fetch { sequence, position, length })
@@ -157,8 +154,8 @@ impl Queue {
         if self.ids.is_used() { None } else { self.state.contents.plan_run() }
     }
 
-    /// Put the entries of the first page into memory. With `None` the page cannot be read, and its messages
-    /// are lost. Does nothing if another page is the first by now.
+    /// Put the entries of a page into memory. With `None` the page cannot be read, and its messages
+    /// are lost. Does nothing if the queue cannot load that page now.
     ///
     /// # Errors
     /// [`QueueGone`] if the queue is deleted.
@@ -170,23 +167,19 @@ impl Queue {
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
         self.state.contents.page_wanted = false;
-        if self.state.next_page() == Some(page) {
-            match entries {
-                Some(entries) => self.state.contents.unfold(entries),
-                None => self.lose_page(turn),
+        match (self.state.page_to_load(page), entries) {
+            (None, _) => {}
+            (Some(_), Some(entries)) => self.state.contents.unfold(page, entries),
+            (Some(&StoredPage { first, last, messages, .. }), None) => {
+                self.seldom_counters.get_or_insert_default().unreadable += messages;
+                turn.effects.discard(DiscardReason::Unreadable, messages);
+                let ids = &[SequenceRange { first, last }];
+                self.commit(&Command::Drop { ids, reason: DropReason::Unreadable }, turn);
             }
         }
         self.dispatch(turn);
         self.finish(turn);
         Ok(())
-    }
-
-    fn lose_page<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
-        let Some(stored_page) = self.state.contents.stored_pages.front() else { return };
-        let ids = [SequenceRange { first: stored_page.first, last: stored_page.last }];
-        self.seldom_counters.get_or_insert_default().unreadable += stored_page.messages;
-        turn.effects.discard(DiscardReason::Unreadable, stored_page.messages);
-        self.commit(&Command::Drop { ids: &ids, reason: DropReason::Unreadable }, turn);
     }
 
     /// Puts the entries of a requested page into memory. With `None` the page cannot be read, and its messages are lost.

@@ -113,7 +113,7 @@ impl Seen {
 pub enum Ahead {
     /// These entries, perhaps none, and the position behind them.
     Entries(Vec<Seen>, Cursor),
-    /// The entries of a stored page, as far as the cursor has not passed them.
+    /// The entries of a stored page, as far as they have the level of the cursor and it has not passed them.
     Page {
         /// Where the store has the page.
         position: u64,
@@ -140,11 +140,13 @@ impl Contents {
         {
             let sequence = if level.number == cursor.level { cursor.sequence } else { Sequence(0) };
             let from = Cursor { level: level.number, sequence };
-            // Stored pages lie between the two parts of a split level.
-            let pages = &self.stored_pages;
-            if let (1, Some(page)) =
-                (level_index, pages.get(pages.partition_point(|page| page.last < sequence)))
-                && state != EntryState::Unacknowledged
+            // Stored pages lie between the two parts of a split level, or among the entries of mixed levels.
+            let (pages, place) = (&self.stored_pages, level.find_from(sequence));
+            let mut later = pages.range(pages.partition_point(|page| page.last < sequence)..);
+            let page = later
+                .find(|page| page.has_level(level.number))
+                .filter(|_| state != EntryState::Unacknowledged && (self.mixes_levels || level_index == 1));
+            if let Some(page) = page.filter(|page| place.is_none_or(|it| page.first < level.at(it).sequence))
             {
                 return Ahead::Page {
                     position: page.page,
@@ -153,8 +155,9 @@ impl Contents {
                     last: page.last,
                 };
             }
-            if let Some(place) = level.find_from(sequence) {
-                return self.entries_from(EntryIndex { level_index, place }, from, state, expiry);
+            if let Some(place) = place {
+                let end = page.map_or(Sequence(u64::MAX), |page| page.first);
+                return self.entries_from(EntryIndex { level_index, place }, (from, end), state, expiry);
             }
         }
         Ahead::End
@@ -211,14 +214,16 @@ impl Contents {
     fn entries_from(
         &self,
         first: EntryIndex,
-        mut cursor: Cursor,
+        (mut cursor, end): (Cursor, Sequence),
         state: EntryState,
         expiry: ExpiryCheck,
     ) -> Ahead {
         let level = &self.levels[first.level_index];
         let (mut seen, mut bytes, mut next) = (Vec::new(), 0, Some(first.place));
         for _ in 0..STEP_LIMIT {
-            let Some(place) = next.filter(|_| bytes < STEP_BYTES) else { break };
+            let Some(place) = next.filter(|it| bytes < STEP_BYTES && level.at(*it).sequence < end) else {
+                break;
+            };
             let entry = level.at(place);
             let at = Cursor { sequence: entry.sequence, ..cursor };
             if state.includes(entry, expiry) {

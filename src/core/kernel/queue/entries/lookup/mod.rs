@@ -35,7 +35,8 @@ impl Contents {
     pub fn oldest_ready_sequence(&mut self) -> Option<Sequence> {
         let stored = self.stored_pages.front().map(|page| page.first);
         // The level after the stored pages has only newer entries.
-        let levels = self.levels.iter_mut().take(if stored.is_some() { 1 } else { usize::MAX });
+        let open = self.open_levels();
+        let levels = self.levels.iter_mut().take(open);
         levels
             .filter_map(|level| level.next_ready().map(|place| level.at(place).sequence))
             .chain(stored)

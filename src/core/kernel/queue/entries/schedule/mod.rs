@@ -9,12 +9,12 @@ mod spilling;
 
 use super::contents::Contents;
 use super::message_memory::{shared_size, to_u32};
-use super::stored_pages::StoredPage;
 use super::volume::Volume;
 use crate::command::{Activation, NewEntry, SequenceRange, sequences_of};
 use crate::ids::{Sequence, Time};
 use crate::message::{Message, MessageView};
 use crate::queue::entries::entry::earlier;
+use crate::queue::entries::pages::StoredPage;
 use crate::queue::entries::saved::{SavedEntry, SavedMessage};
 use runs::Runs;
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,7 +4,7 @@
 //! overlap, so a sequence names the only run that can have it. Entries leave a run only with its first page.
 
 use crate::ids::{Sequence, Time};
-use crate::queue::entries::stored_pages::StoredPage;
+use crate::queue::entries::pages::StoredPage;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What a page of delayed entries has besides the fields of every page.

@@ -9,7 +9,7 @@ use super::runs::{PageDelay, StoredRun};
 use crate::command::SequenceRange;
 use crate::ids::{Sequence, Time};
 use crate::queue::entries::contents::Contents;
-use crate::queue::entries::stored_pages::StoredPage;
+use crate::queue::entries::pages::StoredPage;
 use crate::queue::{SavedEntry, SavedMessage};
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -139,6 +139,7 @@ impl Contents {
             let first_due = entries.iter().map(|entry| entry.due).min().unwrap_or_default();
             self.add_run_page(StoredPage {
                 spilled: None,
+                high: 0,
                 first,
                 last,
                 messages: entries.len() as u64,

@@ -289,3 +289,82 @@ proptest! {
         prop_assert_eq!(publish(&mut bench, ALL) as usize, before.len());
     }
 }
+
+fn with_key(limits: Limits, key: &str, value: Value) -> Limits {
+    limits.with_keys([(key, &value)])
+}
+
+#[test]
+fn an_id_of_several_headers_differs_if_any_of_them_does() {
+    let names = Value::List(vec![Value::Text("id".into()), Value::Text("retries".into())]);
+    let mut bench = Bench::limited(with_key(window(1000), "deduplication-header", names));
+    let heads =
+        ["id=1;retries=0", "id=1;retries=1", "retries=1;id=1", "id=11", "id=11", "retries=0", "retries=0"];
+    bench.publish(&heads.map(|head| NewEntry { message: message(head, ""), ..entry("") }));
+    assert_eq!(bench.effects.duplicates, [2, 4], "a message without the first header has no id");
+}
+
+#[test]
+fn with_the_scope_waiting_a_running_job_suppresses_nothing() {
+    let mut bench =
+        Bench::limited(with_key(while_queued(), "deduplication-scope", Value::Text("waiting".into())));
+    assert_eq!([publish(&mut bench, "a b"), publish(&mut bench, "a")], [0, 1]);
+    bench.attach(1, &acking(1)).unwrap();
+    assert_eq!(bench.bodies(), ["a"]);
+    assert_eq!([publish(&mut bench, "a"), publish(&mut bench, "a")], [0, 1]);
+    bench.settle(1, "a", Outcome::Accepted);
+    assert_eq!(publish(&mut bench, "a"), 1, "the retry keeps the id");
+    assert_eq!(bench.bodies(), ["b"]);
+    bench.settle(1, "b", Outcome::TimedOut);
+    assert_eq!(publish(&mut bench, "b"), 0, "a late acknowledgement would remove the first copy");
+}
+
+#[test]
+fn a_duplicate_that_differs_from_a_running_job_is_counted_apart() {
+    let mut bench = Bench::limited(while_queued());
+    publish(&mut bench, "a");
+    bench.attach(1, &acking(1)).unwrap();
+    publish(&mut bench, "a");
+    bench.publish(&[NewEntry { message: message("x-deduplication-header=a;retries=1", "a"), ..entry("") }]);
+    let counters = bench.queue.seldom_counters().unwrap();
+    assert_eq!((counters.duplicates, counters.duplicates_of_held), (2, 1));
+}
+
+#[test]
+fn a_change_of_the_mode_forgets_the_ids_even_if_nothing_is_stored_meanwhile() {
+    let mut bench = Bench::limited(window(1000));
+    publish(&mut bench, "a");
+    for limits in [while_queued(), window(1000)] {
+        bench.step(|queue, turn| queue.reconfigure(&limits, turn)).unwrap();
+    }
+    assert_eq!(publish(&mut bench, "a"), 0);
+}
+
+proptest! {
+    #[test]
+    fn splitting_a_batch_does_not_change_its_verdicts(
+        messages in prop::collection::vec((0..8u8, 0..2u64), 1..16),
+        (split, max_messages) in (0..16usize, 1..10u64),
+        (has_window, is_late) in any::<(bool, bool)>(),
+    ) {
+        let heads: Vec<_> = messages.iter().map(|(id, _)| format!("x-deduplication-header={id}")).collect();
+        let entries = heads.iter().zip(&messages).map(|(head, (_, delay))| {
+            NewEntry { message: message(head, ""), due: START.after_milliseconds(*delay), ..entry("") }
+        });
+        let entries: Vec<_> = entries.collect();
+        let [whole, divided] = [0, split.min(entries.len())].map(|split| {
+            let limits = if has_window { window(1000) } else { while_queued() };
+            let limits = Limits { max_messages: Some(max_messages), overflow: Some(Overflow::Reject), ..limits };
+            let settings = QueueSettings { limits, ..QueueSettings::default() };
+            let mut bench = if is_late { Bench::late(&settings) } else { Bench::new(&settings) };
+            let (mut duplicates, mut refused) = (Vec::new(), Vec::new());
+            for (first, batch) in [(0, &entries[..split]), (split as u32, &entries[split..])] {
+                bench.publish(batch);
+                duplicates.extend(bench.effects.duplicates.iter().map(|at| first + at));
+                refused.extend(bench.effects.refused.iter().map(|at| first + at));
+            }
+            (duplicates, refused)
+        });
+        prop_assert_eq!(whole, divided);
+    }
+}

@@ -129,3 +129,31 @@ fn an_entry_with_a_stored_message_takes_less_than_100_bytes() {
         .for_each(|at| queue.apply(&Command::Enqueue { first: Sequence(at), entries: &entries }, &[at]));
     assert!(queue.memory() < 65_000 * 100, "{}", queue.memory());
 }
+
+#[test]
+fn a_key_that_holds_a_scheduled_job_gets_one_turn_at_a_time() {
+    let mut bench = Bench::new(&fair(Limits::default(), None));
+    publish(&mut bench, &format!("a1 a2 a3{}", " b".repeat(100)));
+    bench.attach(1, &acking(2)).unwrap();
+    assert_eq!(bench.bodies(), ["a1", "b"]);
+    let serve = |bench: &mut Bench, consumer| {
+        bench.now = bench.now.after_milliseconds(1000);
+        bench.settle(consumer, "b", Outcome::Accepted);
+        bench.bodies().concat()
+    };
+    assert_eq!((0..10).map(|_| serve(&mut bench, 1)).collect::<String>(), "bbbbbbbbba2");
+    bench.attach(2, &acking(1)).unwrap();
+    assert_eq!(bench.bodies(), ["b"]);
+    assert!((0..30).all(|_| serve(&mut bench, 2) == "b"), "slow jobs do not take one worker after the other");
+}
+
+#[test]
+fn a_key_whose_messages_are_all_unacknowledged_is_listed() {
+    let mut bench = Bench::new(&fair(Limits::default(), None));
+    publish(&mut bench, "a1 b1 b2");
+    bench.attach(1, &acking(1)).unwrap();
+    let keys = bench.queue.contents().longest_keys(5).unwrap().longest;
+    let keys: Vec<_> =
+        keys.iter().map(|it| (it.name.as_ref().unwrap()[0], it.ready.messages, it.unsettled)).collect();
+    assert_eq!(keys, [(b'b', 2, 0), (b'a', 0, 1)]);
+}

@@ -6,6 +6,9 @@ mod delays;
 pub(crate) mod harness;
 pub(crate) mod late;
 pub(crate) mod orders;
+mod pairs;
+mod priorities;
+mod stored;
 
 use crate::ids::Time;
 use crate::message::DeathReason;

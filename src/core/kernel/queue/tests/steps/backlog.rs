@@ -268,7 +268,7 @@ fn an_unreadable_page_is_not_asked_for_while_its_drop_is_proposed() {
     bench.log.later = Some(bench.log.commands.len());
 
     bench.step(|queue, turn| queue.page_loaded(lost.page, None, turn)).expect("it exists");
-    assert_eq!((bench.effects.page, bench.queue.state().next_page()), (None, None));
+    assert_eq!((bench.effects.page, bench.queue.state_mut().next_page()), (None, None));
     assert_eq!(bench.step(|queue, turn| queue.get(SessionId(1), true, turn)), Ok(Got::Empty));
     bench.step(|queue, turn| queue.page_loaded(lost.page, None, turn)).expect("it exists");
     assert_eq!(bench.commands().1.len(), 1);

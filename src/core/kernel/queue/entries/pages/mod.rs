@@ -8,15 +8,18 @@
 //! A queue has stored pages unless a feature looks beyond its front: priorities, keys, groups, selectors or browsers. A
 //! queue that grows beyond its memory budget is split ([`Paging::page_to_make`]). Then the store gets the
 //! oldest entries of the tail, and is asked for the first page when the front runs short. So memory stays the
-//! same however long the queue is.
+//! same however long the queue is. `mixed.rs` does the same for the two priorities of a quorum queue.
 
-use super::contents::Contents;
-use super::priority_level::PriorityLevel;
-use super::schedule::runs::PageDelay;
-use super::volume::Volume;
+pub(crate) mod list;
+mod mixed;
+
 use crate::command::SequenceRange;
 use crate::ids::{Sequence, Time};
+use crate::queue::entries::contents::Contents;
+use crate::queue::entries::priority_level::PriorityLevel;
 use crate::queue::entries::saved::SavedEntry;
+use crate::queue::entries::schedule::runs::PageDelay;
+use crate::queue::entries::volume::Volume;
 use std::borrow::Cow;
 
 /// The fewest entries in a page.
@@ -37,6 +40,8 @@ pub struct StoredPage {
     pub last: Sequence,
     /// The number of entries.
     pub messages: u64,
+    /// How many of them have the higher of two priority levels.
+    pub high: u64,
     /// Bytes of their bodies.
     pub bytes: u64,
     /// The part of these entries in the queue's state hash.
@@ -148,7 +153,7 @@ impl Contents {
     /// The number of levels that dispatch may read: those before the first stored page.
     #[inline]
     pub(crate) fn open_levels(&self) -> usize {
-        if self.stored_pages.is_empty() { self.levels.len() } else { 1 }
+        if !self.split || self.stored_pages.is_empty() { self.levels.len() } else { 1 }
     }
 
     /// The number of levels whose first ready entry is the next of its priority.
@@ -192,30 +197,44 @@ impl Contents {
         }
     }
 
-    /// Put the entries of the first page into memory.
-    pub fn unfold(&mut self, entries: &[SavedEntry]) {
-        let Some(stored_page) = self.stored_pages.pop_front() else { return };
+    /// The index of the page at this position, if it can be loaded. In a queue with one level, only the first can.
+    pub(crate) fn loadable(&self, page: u64) -> Option<usize> {
+        self.stored_pages
+            .iter()
+            .take(if self.mixes_levels { usize::MAX } else { 1 })
+            .position(|it| it.page == page)
+    }
+
+    /// Puts the entries of the page at this position into memory.
+    pub fn unfold(&mut self, page: u64, entries: &[SavedEntry]) {
+        let Some(stored_page) = self.loadable(page).and_then(|at| self.stored_pages.remove(at..at + 1).pop())
+        else {
+            return;
+        };
         self.stored_pages.released().pages.push(stored_page.page);
         self.ready -= stored_page.volume();
+        if self.mixes_levels {
+            return self.merge_page(entries, stored_page.redelivered);
+        }
         for saved in entries {
             self.add_saved_to_level(0, saved, stored_page.redelivered);
         }
     }
 
-    /// The first page, if it must be loaded before a command is applied to these entries. That is so if the
+    /// The next page that must be loaded before a command is applied to these entries. That is so if the
     /// command takes only some entries of a page, or does anything else than removing them.
     #[must_use]
     pub fn page_touched(&self, ids: &[SequenceRange], removes: bool) -> Option<u64> {
         let stored_pages = &self.stored_pages;
-        let touched = ids.iter().any(|range| {
+        let touched = ids.iter().find_map(|range| {
             let from = stored_pages.partition_point(|stored_page| stored_page.last < range.first);
             let mut touched =
                 stored_pages.range(from..).take_while(|stored_page| stored_page.first <= range.last);
-            touched.any(|stored_page| {
+            touched.find(|stored_page| {
                 !removes || stored_page.first < range.first || range.last < stored_page.last
             })
-        });
-        stored_pages.front().filter(|_| touched).map(|stored_page| stored_page.page)
+        })?;
+        Some(if self.mixes_levels { touched } else { stored_pages.front()? }.page)
     }
 
     /// Load pages until a command can be applied to these entries: see [`Contents::page_touched`]. `read` gives
@@ -230,7 +249,7 @@ impl Contents {
         mut read: impl FnMut(u64) -> Result<Vec<SavedEntry>, E>,
     ) -> Result<(), E> {
         while let Some(page) = self.page_touched(ids, removes) {
-            self.unfold(&read(page)?);
+            self.unfold(page, &read(page)?);
         }
         Ok(())
     }
@@ -277,16 +296,32 @@ impl Contents {
         if stored_page.delay.is_some() {
             return self.add_run_page(stored_page);
         }
+        self.ready += stored_page.volume();
+        if self.mixes_levels {
+            return self.insert_mixed_page(stored_page);
+        }
         while self.levels.len() < 2 {
             self.levels.push(PriorityLevel::new(0));
         }
         self.split = true;
-        self.ready += stored_page.volume();
-        self.stored_pages.push_back(stored_page);
+        self.stored_pages.insert(stored_page);
     }
 
     /// What former pages have left in the store, since the last call.
     pub fn take_released_pages(&mut self) -> Option<Box<ReleasedPages>> {
         self.stored_pages.take_released()
+    }
+
+    /// The ranges that remove these consecutive pages. They are as few as possible, because another replica has other
+    /// pages, and must load each one that no single range covers.
+    pub(crate) fn ranges_of<'p>(&self, pages: impl Iterator<Item = &'p StoredPage>) -> Vec<SequenceRange> {
+        let mut ranges: Vec<SequenceRange> = Vec::new();
+        for &StoredPage { first, last, .. } in pages {
+            match ranges.last_mut().filter(|it| self.first_from(it.last).is_none_or(|next| next.0 > last)) {
+                Some(range) => range.last = last,
+                None => ranges.push(SequenceRange { first, last }),
+            }
+        }
+        ranges
     }
 }

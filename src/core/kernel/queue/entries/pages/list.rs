@@ -3,7 +3,7 @@
 //! Every step of a queue reads that total, so it is updated as pages are added and removed. Most queues never
 //! have a page, and pay one pointer.
 
-use super::stored_pages::{ReleasedPages, StoredPage};
+use crate::queue::entries::pages::{ReleasedPages, StoredPage};
 use std::collections::VecDeque;
 use std::ops::{Deref, Range};
 
@@ -14,6 +14,8 @@ pub(crate) struct PageList(Option<Box<Pages>>);
 struct Pages {
     list: VecDeque<StoredPage>,
     bytes: usize,
+    /// For each of two levels, the number of pages at the front that have no entry of it.
+    without_level: [usize; 2],
     released: Option<Box<ReleasedPages>>,
 }
 
@@ -41,12 +43,18 @@ impl PageList {
         self.0.as_mut()?.released.take()
     }
 
-    pub(crate) fn push_back(&mut self, page: StoredPage) {
-        self.make_room(&page).push_back(page);
+    pub(crate) fn first_of_level(&self, level: u8) -> Option<&StoredPage> {
+        self.get(self.0.as_ref()?.without_level[usize::from(level)])
     }
 
-    pub(crate) fn push_front(&mut self, page: StoredPage) {
-        self.make_room(&page).push_front(page);
+    /// Adds a page in the order of the sequences.
+    pub(crate) fn insert(&mut self, page: StoredPage) {
+        let at = self.partition_point(|it| it.last < page.first);
+        self.make_room(&page).insert(at, page);
+        let Some(Pages { list, without_level, .. }) = self.0.as_deref_mut() else { return };
+        for (level, count) in (0..).zip(without_level).filter(|(_, count)| at <= **count) {
+            *count = if list[at].has_level(level) { at } else { *count + 1 };
+        }
     }
 
     /// The list grows by a quarter, because its unused capacity is in no account.
@@ -59,13 +67,14 @@ impl PageList {
         list
     }
 
-    pub(crate) fn pop_front(&mut self) -> Option<StoredPage> {
-        self.remove(0..self.len().min(1)).pop()
-    }
-
     pub(crate) fn remove(&mut self, indexes: Range<usize>) -> Vec<StoredPage> {
-        let Some(Pages { list, bytes, .. }) = self.0.as_deref_mut() else { return Vec::new() };
-        list.drain(indexes).inspect(|page| *bytes -= page.memory()).collect()
+        let Some(Pages { list, bytes, without_level, .. }) = self.0.as_deref_mut() else { return Vec::new() };
+        let removed = list.drain(indexes.clone()).inspect(|page| *bytes -= page.memory()).collect();
+        for (level, count) in (0..).zip(without_level) {
+            *count -= indexes.end.min(*count).saturating_sub(indexes.start);
+            *count += list.range(*count..).take_while(|page| !page.has_level(level)).count();
+        }
+        removed
     }
 
     pub(crate) fn edit(&mut self, indexes: Range<usize>, mut edit: impl FnMut(&mut StoredPage)) {
