@@ -6,7 +6,7 @@ use super::findings::Findings;
 use super::members::{self, conditions};
 use super::watched::{self, Changes};
 use super::{
-    Stop, configuration, diagnosis, live, missing, pods, reports, restore, services, single_broker, volumes,
+    Stop, configuration, diagnosis, live, missing, reports, restore, services, single_broker, volumes,
 };
 use crate::context::{Context, Guarded};
 use crate::crd::{BrokerCluster, BrokerClusterStatus};

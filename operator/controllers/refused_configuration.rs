@@ -9,7 +9,7 @@ use super::pods;
 use crate::crd::{BrokerCluster, BrokerClusterStatus};
 use crate::error::{Error, truncated};
 use crate::resources::config_map::{self, FILE, sha256};
-use crate::status;
+
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::api::DynamicObject;
 use kube::core::ApiResource;

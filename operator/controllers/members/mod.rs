@@ -17,7 +17,7 @@ use super::apply::{find, kind};
 use super::broker_objects::{self, Files};
 use super::configuration::{self, ConfigurationState, WantedFile};
 use super::findings::Findings;
-use super::{diagnosis, pods, refused_configuration, restore};
+use super::{diagnosis, refused_configuration, restore};
 use crate::context::Context;
 use crate::crd::{BrokerCluster, BrokerClusterStatus};
 use crate::error::Error;

@@ -5,7 +5,7 @@ use fairlead_amqp_0_9_1::translate::HEAD_READER;
 use fairlead_kernel::command::{NewEntry, NoLog};
 use fairlead_kernel::effect::{DeliveryBatch, DeliveryCursor, Effects, Slot};
 use fairlead_kernel::message::{Body, HeadReaders, MessageView};
-use fairlead_kernel::queue::{Source, Attachment, NoWindows, Queue, Turn};
+use fairlead_kernel::queue::{Attachment, NoWindows, Queue, Source, Turn};
 use fairlead_kernel::settings::{ConsumerSettings, Limits, QueueSettings};
 use fairlead_kernel::{ConnectionId, ConsumerId, Origin, QueueId, SessionId, Time};
 use std::hint::black_box;

@@ -2,7 +2,6 @@
 //! dedicated queues, prepares, commits and rolls back, and recovers in-doubt branches after a restart. A
 //! token is a numbered message. The invariant is in `oracle::tokens`.
 
-use fairlead_kernel::queue::Source;
 use crate::bug::Bug;
 use crate::client::{Client, Mode, SESSION};
 use crate::oracle::tokens::{Branch, FoundTokens, Move, Phase, Tokens};
@@ -12,6 +11,7 @@ use fairlead_engine::Broker;
 use fairlead_journal::backend::simulated::Random;
 use fairlead_kernel::branch::{BranchStep, Standing, Xid};
 use fairlead_kernel::message::Body;
+use fairlead_kernel::queue::Source;
 use fairlead_kernel::session::{Event, Outcome, Publish, Reply, Request, SessionEnd, Unsettled};
 use fairlead_kernel::settings::{ConsumerSettings, QueueSettings};
 use fairlead_kernel::{ConsumerId, MessageView, Origin, Time};

@@ -15,7 +15,7 @@ use fairlead_engine::operations::Operations;
 use fairlead_engine::search::{self, Collect, Discarded, Found, Search};
 use fairlead_kernel::MessageView;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::{Source, Cursor, DelayEnd, EntryState, Volume};
+use fairlead_kernel::queue::{Cursor, DelayEnd, EntryState, Source, Volume};
 use fairlead_kernel::session::{Outcome, Publish};
 use fairlead_kernel::topology::QueueUse;
 use schemars::JsonSchema;

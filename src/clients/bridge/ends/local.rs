@@ -1,6 +1,5 @@
 //! An end in this broker: an engine connection that no list shows, with the rights of the bridge's owner.
 
-use fairlead_kernel::queue::Source;
 use super::returning::LocalQueues;
 use crate::pump::end::{Cause, Depth, End, Event, Failure, Peer, Product, Request, Room, size_of_message};
 use crate::route::{Arguments, PRIORITY};
@@ -12,6 +11,7 @@ use fairlead_engine::auth::needs::Right;
 use fairlead_engine::events::Actor;
 use fairlead_engine::{BridgeBuffers, Broker, Connection, RouteFilter, explain};
 use fairlead_kernel::message::HeaderValue;
+use fairlead_kernel::queue::Source;
 use fairlead_kernel::refusal::{Bound, Resource};
 use fairlead_kernel::session::{self as engine, CloseReason, Outcome, Publish, Reply, SessionEnd, Unsettled};
 use fairlead_kernel::settings::{ConsumerSettings, Destination};
@@ -254,7 +254,10 @@ impl LocalEnd {
             extra_keys: self.target_queue.is_none() && !reader.extra_keys(view.head, false).is_empty(),
             due: None,
             independent: false,
-            source: match self.queues.is_returning(&self.broker, &view, self.target_queue.as_deref()) { true => Source::Transfer, false => Source::Client },
+            source: match self.queues.is_returning(&self.broker, &view, self.target_queue.as_deref()) {
+                true => Source::Transfer,
+                false => Source::Client,
+            },
             user_id: None,
             confirm: Some(number),
         }

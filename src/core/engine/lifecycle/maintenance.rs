@@ -54,7 +54,8 @@ impl Running<'_> {
             items.retain(|item| matches!(item, CatalogueItem::Queue(id, ..) if queues.get(*id).is_some_and(|cell| cell.is_local())));
         }
         for record in topology.queues().filter(|record| outlives_restart(record.settings())) {
-            let backlog = queues.get(record.id()).and_then(|cell| cell.with_log(|queue, _| queue.state().backlog()));
+            let backlog =
+                queues.get(record.id()).and_then(|cell| cell.with_log(|queue, _| queue.state().backlog()));
             items.extend(backlog.map(|backlog| CatalogueItem::Backlog(record.id(), Some(backlog))));
         }
         let emptying = queues

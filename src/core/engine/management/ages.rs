@@ -55,9 +55,11 @@ impl Ages {
         cell.with_log(|queue, _| {
             let new = Mark { next: queue.state().next_applied_sequence(), seconds };
             let since = match queue.contents().oldest_sequence() {
-                Some(oldest) => {
-                    self.0.entry(cell.id()).or_default().update(new, oldest, queue.contents_mut().oldest_ready_sequence())
-                }
+                Some(oldest) => self.0.entry(cell.id()).or_default().update(
+                    new,
+                    oldest,
+                    queue.contents_mut().oldest_ready_sequence(),
+                ),
                 None => self.0.remove(&cell.id()).and(None),
             };
             if let Some(marks) = self.0.get(&cell.id()).filter(|_| queue.discipline().is_fair()) {

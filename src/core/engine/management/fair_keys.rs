@@ -49,7 +49,8 @@ impl Action for ListKeys {
     fn run(self, services: &Arc<Services>) -> Result<Completion<Self::Output>, Refusal> {
         let ListKeys(vhost, queue, count) = &self;
         let cell = LocalOperations(services).find_source(vhost, queue)?;
-        let keys = cell.with_log(|queue, _| queue.contents().longest_keys(*count)).ok_or(Unavailable::Leader)?;
+        let keys =
+            cell.with_log(|queue, _| queue.contents().longest_keys(*count)).ok_or(Unavailable::Leader)?;
         let now = services.clock().now().0 / 1_000_000_000;
         let arrivals = cell.figures.rare().arrivals.lock().clone();
         let report = |key: &FairKey| {
@@ -59,7 +60,8 @@ impl Action for ListKeys {
             } else {
                 Some(key.name.clone().or_else(|| read_name(services, &cell, key))?)
             };
-            let arrived = arrivals.iter().find(|(next, _)| key.ready.messages > 0 && key.oldest.sequence < *next);
+            let arrived =
+                arrivals.iter().find(|(next, _)| key.ready.messages > 0 && key.oldest.sequence < *next);
             Some(KeyReport {
                 is_exact: name
                     .as_ref()
@@ -82,7 +84,8 @@ impl Action for ListKeys {
 fn read_name(services: &Services, cell: &Arc<QueueCell>, key: &FairKey) -> Option<Vec<u8>> {
     let mut name = None;
     services.store()?.read_messages((cell.host.name(), &cell.name), &[key.oldest], |messages| {
-        name = messages.first().map(|(_, message)| cell.with_log(|queue, _| queue.contents().key_name(message)));
+        name =
+            messages.first().map(|(_, message)| cell.with_log(|queue, _| queue.contents().key_name(message)));
     });
     name
 }

@@ -14,8 +14,8 @@ use crate::services::Services;
 use crate::store::with_recorded_position;
 use fairlead_kernel::command::{DropReason, NewEntry};
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::{DiscardReason, Source};
 use fairlead_kernel::queue::Moving;
+use fairlead_kernel::queue::{DiscardReason, Source};
 use fairlead_kernel::refusal::{Resource, Unavailable};
 use fairlead_kernel::settings::Destination;
 use fairlead_kernel::topology::QueueUse;
@@ -78,11 +78,12 @@ impl<'a> Walk<'a> {
         let Walk { cell, selection, mark, now, .. } = self;
         let mut budget = self.left.min(STEP);
         // The messages of a group or a key lie among others that stay, so loading the first ones is not enough.
-        let (stored, unread) =
-            cell.with_log(|queue, _| match queue.discipline().group_header().is_some() || queue.discipline().is_fair() {
+        let (stored, unread) = cell.with_log(|queue, _| {
+            match queue.discipline().group_header().is_some() || queue.discipline().is_fair() {
                 true => queue.contents().skipped_by_select(from, STEP_BYTES),
                 false => (Vec::new(), None),
-            });
+            }
+        });
         let step = |q: &mut LockedQueue<'_>| {
             let mark = *mark.get_or_insert(q.queue.next_sequence());
             let (mut picked, mut next) = q.queue.contents().select(from, |message| {
@@ -100,7 +101,8 @@ impl<'a> Walk<'a> {
             q.queue.contents_mut().unload_all(&stored);
             let read_request =
                 q.queue.next_fetch().map(|fetch| services.queues().read_request_for(vec![fetch]));
-            let read_request = read_request.or_else(|| q.queue.state_mut().next_page().map(ReadRequest::Page));
+            let read_request =
+                read_request.or_else(|| q.queue.state_mut().next_page().map(ReadRequest::Page));
             (taken, next.filter(|next| *next < mark), read_request.filter(|_| picked.is_empty()))
         };
         let (taken, next, read_request) = match services.queues().pager().filter(|_| !stored.is_empty()) {
@@ -318,8 +320,9 @@ impl LocalOperations<'_> {
             self.0.queues().copy_to_observers(&observers, &entry, scratch, now);
         }
         let taken = cells.iter().all(|cell| {
-            let entered =
-                cell.enter(self.0.queues(), scratch, now, |q| q.queue.admit(&mut [entry], Source::Transfer, &mut q.turn));
+            let entered = cell.enter(self.0.queues(), scratch, now, |q| {
+                q.queue.admit(&mut [entry], Source::Transfer, &mut q.turn)
+            });
             entered.is_err() || scratch.effects.refused.is_empty()
         });
         taken.then(|| {

@@ -1,11 +1,11 @@
 //! The last step of a topology change: committed commands are applied to the topology and to the affected
 //! queues.
 
-use fairlead_kernel::queue::Source;
 use crate::queue::Queues;
 use crate::queue::scratch::Scratch;
 use crate::topology::{Change, TopologyPair, VirtualHost};
 use fairlead_kernel::Time;
+use fairlead_kernel::queue::Source;
 use fairlead_kernel::topology::TopologyCommand;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -92,7 +92,9 @@ pub(crate) fn send_last_message(
             queues.remote.forward_last_message(&cells, &entry, now);
             for cell in cells {
                 // A queue that was deleted meanwhile needs no message.
-                let _ = cell.enter(queues, scratch, now, |q| q.queue.admit(&mut [entry], Source::Transfer, &mut q.turn));
+                let _ = cell.enter(queues, scratch, now, |q| {
+                    q.queue.admit(&mut [entry], Source::Transfer, &mut q.turn)
+                });
             }
         }
         drop(histories);

@@ -19,7 +19,7 @@ use crate::store::with_shared_bodies;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::effect::DeadLetter;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::{Source, DiscardReason, would_cycle};
+use fairlead_kernel::queue::{DiscardReason, Source, would_cycle};
 use fairlead_kernel::router::Routable;
 use fairlead_kernel::settings::RESERVED_EXCHANGES;
 use fairlead_kernel::topology::Topology;
@@ -106,7 +106,9 @@ impl Queues {
         with_shared_bodies(|| {
             for (cell, indexes) in targets.values() {
                 let is_released = |index: &usize| dead_letters[*index].0.is_holding();
-for batch in indexes.chunk_by(|left, right| is_released(left) == is_released(right)) { self.enqueue_dead_letters(cell, batch, (dead_letters, &mut attempts), scratch, now); }
+                for batch in indexes.chunk_by(|left, right| is_released(left) == is_released(right)) {
+                    self.enqueue_dead_letters(cell, batch, (dead_letters, &mut attempts), scratch, now);
+                }
             }
         });
         if !targets.is_empty() {
@@ -210,8 +212,9 @@ for batch in indexes.chunk_by(|left, right| is_released(left) == is_released(rig
     ) {
         let mut entries: Vec<NewEntry<'_>> =
             indexes.iter().map(|index| self.dead_letter_entry(&dead_letters[*index].1)).collect();
-        let source = if dead_letters[indexes[0]].0.is_holding() { Source::ReleasedDelay } else { Source::Transfer };
-let refused = target.enter(self, scratch, now, |q| {
+        let source =
+            if dead_letters[indexes[0]].0.is_holding() { Source::ReleasedDelay } else { Source::Transfer };
+        let refused = target.enter(self, scratch, now, |q| {
             self.admit(q, &mut entries, source).ok()?;
             // With `reject-publish-dlx`, refused messages go on as dead letters of the target.
             let go_on = q.turn.effects.dead_letters.iter().any(|it| it.sequence.is_none());

@@ -207,7 +207,9 @@ impl Queues {
         let mut held = 0;
         let deleted = cell.enter(self, scratch, now, |q| {
             held = q.queue.depth().messages;
-            if (conditions.drained && q.queue.state().holds_anything()) || q.queue.state().deletable() > at_most {
+            if (conditions.drained && q.queue.state().holds_anything())
+                || q.queue.state().deletable() > at_most
+            {
                 return Err(Refusal::NotEmpty(cell.name.to_string()).into());
             }
             let deleted = q.queue.delete(conditions.unused, conditions.empty, &mut q.turn);

@@ -69,7 +69,7 @@ use deletion::EmptyingQueues;
 use fairlead_journal::{Position, Space};
 use fairlead_kernel::command::{CommandLog, NewEntry};
 use fairlead_kernel::effect::Fetch;
-use fairlead_kernel::queue::{Source, Queue, QueueGone, StreamRead};
+use fairlead_kernel::queue::{Queue, QueueGone, Source, StreamRead};
 use fairlead_kernel::session::Event;
 use fairlead_kernel::settings::{Limits, QueueSettings};
 use fairlead_kernel::topology::Topology;
@@ -307,7 +307,12 @@ impl Queues {
 
     /// Gives a queue a batch of publishes.
     #[inline]
-    pub(crate) fn admit(&self, q: &mut LockedQueue<'_>, entries: &mut [NewEntry<'_>], source: Source) -> Result<(), QueueGone> {
+    pub(crate) fn admit(
+        &self,
+        q: &mut LockedQueue<'_>,
+        entries: &mut [NewEntry<'_>],
+        source: Source,
+    ) -> Result<(), QueueGone> {
         q.queue.admit(entries, self.effective_source(q.queue, source), &mut q.turn)
     }
 

@@ -1,6 +1,5 @@
 //! Messages that the broker itself publishes, such as management events. They are routed like a client's.
 
-use fairlead_kernel::queue::Source;
 use crate::access::reserved::is_reserved_queue;
 use crate::queue::{QueueCell, Scratch};
 use crate::runtime::counters::Counter;
@@ -8,6 +7,7 @@ use crate::services::Services;
 use fairlead_kernel::Time;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
+use fairlead_kernel::queue::Source;
 use fairlead_kernel::router::Routable;
 use std::sync::Arc;
 
@@ -64,8 +64,9 @@ pub(crate) fn publish_own(
             let mut entries = [entry];
             taken +=
                 usize::from(services.queues().depart(std::slice::from_ref(&cell), &entries[0], None, now));
-            let entered =
-                cell.enter(services.queues(), scratch, now, |q| q.queue.admit(&mut entries, Source::Transfer, &mut q.turn));
+            let entered = cell.enter(services.queues(), scratch, now, |q| {
+                q.queue.admit(&mut entries, Source::Transfer, &mut q.turn)
+            });
             cell.count_refused(services.runtime(), &scratch.effects, |_| true);
             taken += usize::from(entered.is_ok() && scratch.effects.refused.is_empty());
         }

@@ -79,8 +79,12 @@ fn snapshot(store: &Store, queue: &Queue, log: &mut Log) -> QueueSnapshot {
         return QueueSnapshot::Unchanged(from);
     }
     let mut live = store.journal.live_counts();
-    let pages: Vec<_> =
-        queue.contents().stored_pages().chain(queue.contents().delayed_pages()).filter_map(StoredPage::without_spilled).collect();
+    let pages: Vec<_> = queue
+        .contents()
+        .stored_pages()
+        .chain(queue.contents().delayed_pages())
+        .filter_map(StoredPage::without_spilled)
+        .collect();
     let pages = || pages.iter().map(|page| &**page);
     for stored_page in pages() {
         live.add(Position(stored_page.page), 1);
@@ -89,7 +93,8 @@ fn snapshot(store: &Store, queue: &Queue, log: &mut Log) -> QueueSnapshot {
     let entries = queue.contents().stored_entries().inspect(|entry| {
         message_records(entry.position, &journaled.parts).for_each(|record| live.add(Position(record), 1));
     });
-    let mut parts = entries::encode(queue.state().next_applied_sequence(), pages(), entries, &journaled.parts);
+    let mut parts =
+        entries::encode(queue.state().next_applied_sequence(), pages(), entries, &journaled.parts);
     for (number, part) in queue.state().open_transactions() {
         for position in part.positions.iter().filter(|position| **position != 0) {
             message_records(*position, &journaled.parts).for_each(|record| live.add(Position(record), 1));

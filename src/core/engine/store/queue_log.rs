@@ -268,10 +268,9 @@ impl Log {
         queue.apply(&Command::Delete, &[]);
         let ReleasedPages { mut pages, mut messages, .. } =
             queue.contents_mut().take_released_pages().map(|it| *it).unwrap_or_default();
-        messages.extend(
-            log.store
-                .count_by_segment(queue.contents_mut().take_released().flat_map(|position| log.journaled.remove(position))),
-        );
+        messages.extend(log.store.count_by_segment(
+            queue.contents_mut().take_released().flat_map(|position| log.journaled.remove(position)),
+        ));
         pages.append(&mut log.journaled.old_pages);
         messages.append(&mut log.journaled.old_messages);
         log.store.release_after_checkpoint(pages, messages);
@@ -286,7 +285,9 @@ impl Log {
         to: PagePlace,
         old: Vec<(u64, u64)>,
     ) -> bool {
-        let Some(log) = self.journal_mut().filter(|_| queue.contents_mut().page_moved(page, to)) else { return false };
+        let Some(log) = self.journal_mut().filter(|_| queue.contents_mut().page_moved(page, to)) else {
+            return false;
+        };
         log.journaled.changed = true;
         log.journaled.old_pages.push(page);
         log.journaled.old_messages.extend(old);

@@ -335,11 +335,14 @@ impl RecoveredQueue {
             kind::REMOVE | kind::REQUEUE | kind::RETURNED => {
                 queue.contents_mut().load_touched_pages(&ids_after(0), record.kind == kind::REMOVE, read)
             }
-            kind::PART_ACCEPTED | kind::RETRY => queue.contents_mut().load_touched_pages(&ids_after(8), false, read),
-            kind::REDELIVER => ids_after(8).first().map_or(Ok(()), |id| queue.contents_mut().load_entry(id.first, read)),
-            kind::MOVED | kind::ANNOTATED => {
-                StoredMessage::decode(record.payload).map_or(Ok(()), |it| queue.contents_mut().load_entry(it.sequence, read))
+            kind::PART_ACCEPTED | kind::RETRY => {
+                queue.contents_mut().load_touched_pages(&ids_after(8), false, read)
             }
+            kind::REDELIVER => {
+                ids_after(8).first().map_or(Ok(()), |id| queue.contents_mut().load_entry(id.first, read))
+            }
+            kind::MOVED | kind::ANNOTATED => StoredMessage::decode(record.payload)
+                .map_or(Ok(()), |it| queue.contents_mut().load_entry(it.sequence, read)),
             kind::ACTIVATE => queue.contents_mut().load_delayed_pages(&ids_after(24), false, read),
             kind::UNSCHEDULE => queue.contents_mut().load_delayed_pages(&ids_after(0), true, read),
             _ => Ok(()),

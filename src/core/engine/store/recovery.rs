@@ -155,7 +155,7 @@ fn recover_with(
     recovery.queues.retain(|_, queue| !queue.queue.is_gone());
     recovery.hosts.values_mut().for_each(|host| host.keep_queues(|id| recovery.queues.contains_key(&id)));
     let transactions = recovery.queues.iter().flat_map(|(id, queue)| {
-        queue.state().open_transactions().map(|number| (*id, number, recovery.outcome(number)))
+        queue.open_transactions().map(|number| (*id, number, recovery.outcome(number)))
     });
     let mut transactions: Vec<_> = transactions.collect();
     // The order is that of their beginnings, whatever the maps' order, because their ends are recorded again.
@@ -514,7 +514,7 @@ impl Recovery {
                 None => handed_over?,
             }
             let holds = |number: &u64| self.prepared.contains_key(number) || self.committed.contains(number);
-            let holding: Vec<u64> = queue.state().open_transactions().filter(holds).collect();
+            let holding: Vec<u64> = queue.open_transactions().filter(holds).collect();
             holding.into_iter().for_each(|number| queue.hold_for(number));
         }
         Ok(())

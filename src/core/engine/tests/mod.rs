@@ -1,7 +1,7 @@
 //! Tests of the engine without sockets. They drive connections directly and check their output.
 
-use fairlead_kernel::queue::Source;
 use crate::administration::{Command, Done, Fault};
+use fairlead_kernel::queue::Source;
 mod access;
 mod administration;
 mod consuming;

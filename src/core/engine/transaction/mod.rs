@@ -24,7 +24,7 @@ pub(crate) use buffered::BufferedPublishes;
 use buffered::buffered_size;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::{Source, Delivered, QueueError, Volume};
+use fairlead_kernel::queue::{Delivered, QueueError, Source, Volume};
 use fairlead_kernel::session::{Outcome, Publish};
 use fairlead_kernel::{QueueId, Refusal, SessionId, Time};
 use std::collections::BTreeMap;
@@ -82,7 +82,7 @@ impl Coordinator {
     ) -> Result<bool, Refusal> {
         match cell.enter(&self.queues, scratch, now, |q| {
             let source = self.queues.effective_source(q.queue, Source::Client);
-q.queue.prepare_transaction(parts.number, (entries, source), settlements, &mut q.turn)
+            q.queue.prepare_transaction(parts.number, (entries, source), settlements, &mut q.turn)
         }) {
             Ok(()) => {
                 parts.enqueued += entries.len() as u64;

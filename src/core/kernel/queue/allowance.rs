@@ -118,3 +118,14 @@ impl Allowance {
         self.max_unsettled.saturating_sub(unsettled)
     }
 }
+
+/// Which further messages the broker lets a queue delay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DelayAdmission {
+    /// Publishes and retries may be delayed.
+    All,
+    /// Delayed publishes are refused.
+    RetriesOnly,
+    /// Delayed publishes are refused, and failed deliveries are requeued without a delay.
+    Nothing,
+}

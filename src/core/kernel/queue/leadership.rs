@@ -15,7 +15,7 @@ impl Queue {
         for slot in slots {
             self.consumers.remove(slot);
         }
-        (self.pending, self.kept_letters, self.deleting) = Default::default();
+        (self.pending, self.kept_letters, self.state.deleting) = Default::default();
         self.state.resign();
         self.discipline.wake_all(&mut self.state.contents);
         self.discipline.resign();
@@ -26,7 +26,7 @@ impl Queue {
 
     /// Undoes the beginning of a deletion that the log has not kept. Call this after [`Queue::resign`].
     pub fn abandon_emptying(&mut self, settings: &QueueSettings) {
-        if !std::mem::take(&mut self.emptying) {
+        if !std::mem::take(&mut self.state.emptying) {
             return;
         }
         self.discipline.rebuild_indexes(settings, &mut self.state.contents, &self.settings.readers);

@@ -6,20 +6,23 @@
 //! 3. Apply the command, now or when the log says so. No step relies on its commands being applied at once.
 //! 4. Deliver ready entries to consumers with credit. The deliveries go into [`crate::effect::Effects`].
 //!
-//! The modules:
-//! - `entries`: the messages of a queue, in memory and in the store.
-//! - `dispatch`: consumers, their credit, and which consumer gets the next message.
-//! - `steps`: the operations on a queue. `steps/finish.rs` ends every step.
-//! - `features`: optional features, such as message groups and selectors.
-//! - `origins`: the ids by which a message from a bridge is stored once.
-//! - `deduplication`: the ids by which a repeated publish is stored once.
-//! - `stream`: queues whose consumers read without removing anything.
-//! - `discards`: the reasons for which messages are discarded.
-//! - `copying`: copies a queue to another one while it serves.
-//! - `lists`: how the lists of consumers grow.
+//! The parts of a queue own their state, and know nothing of [`Queue`]:
+//! - `entries`: what the queue stores, in memory and in pages. `paging` and `read_ahead` move it in between.
+//! - `state`: what the log has made of the entries, and the commands that are proposed.
+//! - `consumers`: the consumers with their credit, their turns and their selectors.
+//! - `discipline`: which message is next. `stream` is the discipline whose consumers remove nothing.
+//! - `gate`: whether that message may go.
+//! - `deduplication`, `origins`: the ids by which a repeated publish, or a message from a bridge, is stored once.
 //!
-//! `state.rs` holds the state that is built from the log. It is hashed, and a [`Snapshot`] has it as plain
-//! data. Everything else is never logged: it is lost with the process, and rebuilt as consumers attach.
+//! The methods of [`Queue`] combine them:
+//! - `admission`: the one way into a queue.
+//! - `dispatch`: gives messages to consumers.
+//! - `steps`: the other operations. `steps/finish.rs` ends every step.
+//! - `features`: delays, thresholds and Qpid's extensions.
+//! - `snapshot`, `copying`, `leadership`, `reports`: what the store, the cluster and operators need.
+//!
+//! The logged state is hashed, and a [`Snapshot`] has it as plain data. Everything else is lost with the process, and
+//! rebuilt as consumers attach.
 //!
 //! A message that is dropped or dead-lettered first gets the state *leaving*: it is neither ready nor held by
 //! a consumer. If it goes to another queue, a [`crate::effect::DeadLetter`] asks for that, and
@@ -43,6 +46,7 @@ pub mod lists;
 mod origins;
 mod paging;
 mod read_ahead;
+mod recording;
 mod reports;
 mod snapshot;
 mod state;
@@ -54,7 +58,7 @@ mod turn;
 mod tests;
 
 pub use admission::Source;
-pub use allowance::{Allowance, LARGE_MESSAGE, READ_AHEAD};
+pub use allowance::{Allowance, DelayAdmission, LARGE_MESSAGE, READ_AHEAD};
 pub use copying::Uncopied;
 pub use counters::{Counters, SeldomCounters};
 pub use deduplication::{Deduplication, IdChange};
@@ -68,7 +72,7 @@ pub use entries::pages::{PagePlace, ReleasedPages, SpilledPart, StoredPage};
 pub use entries::saved::{SavedEntry, SavedMessage};
 pub use entries::schedule::runs::{PageDelay, StoredRun};
 pub use entries::volume::Volume;
-pub use features::delays::{DelayAdmission, DelayEnd};
+pub use features::delays::DelayEnd;
 pub use origins::{Generation, OriginChange, OriginId, Origins};
 pub use paging::Paging;
 pub use paging::eviction::Activity;
@@ -90,10 +94,9 @@ pub use turn::{Attachment, Delivered, Got, NoWindows, QueueError, QueueGone, Sha
 
 pub(crate) use turn::{Scratch, SearchBudget};
 
-use crate::command::{Apply, Command, CommandLog, NewEntry};
 use crate::extensions::lowest_priority;
 use crate::ids::{QueueId, Sequence, Time};
-use crate::message::{HeadReaders, MessageView};
+use crate::message::HeadReaders;
 use crate::settings::{Limits, Order, QueueKind, QueueSettings};
 use consumers::Consumers;
 use discipline::mixes_levels;
@@ -140,17 +143,12 @@ pub struct Queue {
     origins: Origins,
     pending: steps::pending::PendingSettlements,
     kept_letters: KeptLetters,
-    /// See [`Queue::set_frozen`].
-    frozen: bool,
-    delay_admission: DelayAdmission,
+
     /// When the queue last had a consumer, a Get or a declaration.
     last_used: Time,
     /// When an empty queue gives its memory back; `Time(0)` is never.
     trim_at: Time,
-    /// The deletion is decided. The queue is marked as deleted when the command is applied.
-    deleting: bool,
-    /// The deletion is decided, but the messages go to the alternate exchange first.
-    emptying: bool,
+
     counters: Counters,
     /// Created when there is something to count.
     seldom_counters: Option<Box<SeldomCounters>>,
@@ -207,12 +205,10 @@ impl Queue {
             origins: Origins::default(),
             pending: Default::default(),
             kept_letters: KeptLetters::default(),
-            frozen: false,
-            delay_admission: DelayAdmission::All,
+
             last_used: now,
             trim_at: Time(0),
-            deleting: false,
-            emptying: false,
+
             counters: Counters::default(),
             seldom_counters: None,
         }
@@ -285,7 +281,7 @@ impl Queue {
     /// Freezes or thaws the queue. A frozen queue takes messages and settlements, but does not deliver, expire, displace
     /// or delete anything by itself. Call [`Queue::tick`] after thawing it. An operator's pause is one of its limits.
     pub fn set_frozen(&mut self, frozen: bool) {
-        self.frozen = frozen;
+        self.state.frozen = frozen;
     }
 
     /// Messages that wait for a consumer.
@@ -370,13 +366,13 @@ impl Queue {
     pub fn is_at_rest(&self) -> bool {
         let accepted = self.state.parts.iter().flat_map(|(_, part)| &part.accepted);
         let prepared: u64 = accepted.map(|range| range.last.0 - range.first.0 + 1).sum();
-        self.emptying || (self.leaving().messages == 0 && self.unsettled().messages <= prepared)
+        self.state.emptying || (self.leaving().messages == 0 && self.unsettled().messages <= prepared)
     }
 
     /// Whether the queue was deleted and nothing is left of it.
     #[must_use]
     pub fn is_gone(&self) -> bool {
-        self.deleting || self.state.deleted
+        self.state.deleting || self.state.deleted
     }
 
     /// Bytes that the queue takes: the struct itself, blocks and chunks as allocated, and each shared message
@@ -401,114 +397,14 @@ impl Queue {
         self.state.hash() ^ self.discipline.hash()
     }
 
-    /// Apply a command of the log. This always succeeds and is deterministic: entries that the command names
-    /// and the queue does not have are ignored. `positions` says where the new entries are in the store, in
-    /// order; it may be empty. A leader calls [`Queue::tick`] afterwards, so that new ready messages are
-    /// delivered. A replica that has stored pages calls [`Paging::load_pages_for`] first.
-    pub fn apply(&mut self, command: &Command<'_>, positions: &[u64]) {
-        if self.state.proposals.is_some() {
-            return self.apply_proposed(command, positions);
-        }
-        self.apply_to_state(command, positions);
-        if let Some(keys) = self.discipline.keys_mut() {
-            keys.trim_replaced();
-        }
-    }
-
-    fn apply_to_state(&mut self, command: &Command<'_>, positions: &[u64]) {
-        if !self.discipline.prepare_for(command, &self.state) {
-            return;
-        }
-        self.extended.note_change(&self.state, command);
-        if self.ids.is_used()
-            && let forgotten @ 1.. = self.ids.prepare_for(command, &self.state)
-        {
-            self.seldom_counters.get_or_insert_default().forgotten_ids += forgotten;
-        }
-        match command {
-            Command::Delete => (self.pending, self.kept_letters) = Default::default(),
-            Command::Origins(change) => self.origins.apply(change),
-            Command::Ids(change) => self.ids.apply(change),
-            Command::Enqueue { first, entries } if self.origins.is_used() => {
-                self.origins.remember(*first, entries.len())
-            }
-            _ => {}
-        }
-        let first = self.state.next;
-        self.state.apply(command, positions);
-        self.state.proposed = self.state.proposed.max(self.state.next);
-        if let Some(stream) = self.discipline.stream_mut() {
-            stream.apply(&mut self.state, &self.consumers, command);
-        }
-        self.discipline.note_added(&mut self.state.contents, &self.settings.readers, first..self.state.next);
-    }
-
-    /// Give a command to the log, and apply it if the log says so.
-    #[inline]
-    fn commit<L: CommandLog, W>(&mut self, command: &Command<'_>, turn: &mut Turn<'_, L, W>) {
-        let adds_entries =
-            matches!(command, Command::Enqueue { .. } | Command::TxCommit { .. } | Command::Activate { .. });
-        if adds_entries && (self.ids.is_used() || self.origins.is_used()) {
-            self.commit_with_ids(command, turn)
-        } else {
-            self.record(command, turn)
-        }
-    }
-
-    /// Commits a command that adds entries. Their messages are stored without origin ids, because a message that
-    /// returns to this queue, for example as a dead letter, is not a duplicate.
-    #[inline(never)]
-    fn commit_with_ids<L: CommandLog, W>(&mut self, command: &Command<'_>, turn: &mut Turn<'_, L, W>) {
-        if self.ids.is_used() {
-            self.ids.lead(&mut self.state, turn.log);
-        }
-        let has_origins = self.origins.is_used() && self.origins.announce(command, &mut self.state, turn.log);
-        let (true, Command::Enqueue { first, entries }) = (has_origins, *command) else {
-            return self.record(command, turn);
-        };
-        let overlays: Vec<_> = entries.iter().map(|entry| entry.message.overlay?.without_origin()).collect();
-        let stripped = entries.iter().zip(&overlays).map(|(entry, overlay)| NewEntry {
-            message: MessageView { overlay: overlay.as_ref(), shared: None, ..entry.message },
-            ..*entry
-        });
-        self.record(&Command::Enqueue { first, entries: &stripped.collect::<Vec<_>>() }, turn);
-    }
-
-    #[inline]
-    fn record<L: CommandLog, W>(&mut self, command: &Command<'_>, turn: &mut Turn<'_, L, W>) {
-        match turn.log.record(self.state.id, command) {
-            Apply::Now => self.apply_to_state(command, turn.log.positions()),
-            Apply::Later => {
-                let holds_groups = self.discipline.holds_groups(&self.state);
-                self.state.note_proposed(command, holds_groups, turn.now);
-            }
-        }
-    }
-
     /// Fails once the queue is deleted, even while it still hands on its messages. For steps that clients ask
     /// for.
     fn check_usable(&self) -> Result<(), QueueGone> {
-        if self.is_gone() || self.emptying { Err(QueueGone) } else { Ok(()) }
+        if self.is_gone() || self.state.emptying { Err(QueueGone) } else { Ok(()) }
     }
 
     /// Fails only when nothing is left of the queue. For steps that complete what the queue has begun.
     fn check_exists(&self) -> Result<(), QueueGone> {
         if self.is_gone() { Err(QueueGone) } else { Ok(()) }
-    }
-
-    /// Apply the oldest of the proposed commands.
-    pub(crate) fn apply_proposed(&mut self, command: &Command<'_>, positions: &[u64]) {
-        let added = self.state.volume_of(command);
-        let before = (self.state.contents.entered_bytes(), self.depth().bytes);
-        self.apply_to_state(command, positions);
-        self.consumers.retry_parked = true;
-        if matches!(command, Command::TxCommit { .. }) {
-            // The messages were counted with the decision. Their bytes are known only now.
-            self.count_transacted((0, 0), before);
-        }
-        if let (Command::Requeue { ids, .. }, Some(keys)) = (command, self.discipline.keys_mut()) {
-            keys.find_replaced(ids);
-        }
-        self.state.note_applied(command, added);
     }
 }

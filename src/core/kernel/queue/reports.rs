@@ -81,6 +81,6 @@ impl Queue {
     /// of a former leader, whose messages still exist elsewhere.
     #[must_use]
     pub fn has_decided_deletion(&self) -> bool {
-        self.deleting
+        self.state.deleting
     }
 }

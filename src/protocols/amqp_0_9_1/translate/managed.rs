@@ -1,9 +1,9 @@
 //! Messages that management and other protocols publish or show. They get the same checks and headers as a client's messages.
 
-use fairlead_kernel::queue::Source;
 use super::overlay::{delivered_head, needs_rewriting};
 use super::{inspect, translated_head};
 use fairlead_kernel::message::HeadReaders;
+use fairlead_kernel::queue::Source;
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::{MessageView, Origin, SessionId, Time};
 use std::borrow::Cow;

@@ -5,7 +5,6 @@
 mod ask;
 mod receive;
 
-use fairlead_kernel::queue::Source;
 use crate::bug::Bug;
 use crate::disk::Seen;
 use crate::message::Message;
@@ -16,6 +15,7 @@ use crate::trace::Trace;
 use fairlead_engine::{Broker, Connection, Endpoints};
 use fairlead_journal::backend::simulated::Random;
 use fairlead_kernel::message::Body;
+use fairlead_kernel::queue::Source;
 use fairlead_kernel::session::{Event, Mechanism, Outcome, Publish, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{ConnectionId, ConsumerId, MessageView, Origin, Sequence, SessionId, Time};
 use parking_lot::Mutex;

@@ -127,7 +127,8 @@ fn local_queues(store: &Arc<Store>, recovered: &mut RecoveredQueues, is_node: bo
         let source = SourceQueue::new(store, queue.into_parts(store), backlog);
         queues.push(Found { id, head, is_emptying, source });
     }
-    let mut undeclared = Vec::from_iter(recovered.queues.drain().filter(|(_, it)| it.queue.state().holds_anything()));
+    let mut undeclared =
+        Vec::from_iter(recovered.queues.drain().filter(|(_, it)| it.queue.state().holds_anything()));
     undeclared.sort_by_key(|(id, _)| *id);
     let settings = Arc::new(QueueSettings { durable: true, ..QueueSettings::default() });
     for (id, queue) in undeclared {

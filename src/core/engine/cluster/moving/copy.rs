@@ -99,14 +99,19 @@ impl QueueCopy {
                 // The ids follow the entries, one portion in each shipment.
                 let is_end = matches!(uncopied, Ok(Uncopied::Entries { is_end: true, .. })) && run.is_none();
                 let ids = is_end.then(|| queue.deduplication().saved_ids_from(self.next_id)).flatten();
-                let ids = ids.map(|(ids, next)| (ids, next, queue.deduplication().saved_ids_from(next).is_some()));
+                let ids =
+                    ids.map(|(ids, next)| (ids, next, queue.deduplication().saved_ids_from(next).is_some()));
                 (
                     queue.take_changes(),
                     (uncopied, run),
                     queue.state().backlog(),
                     queue.next_sequence(),
                     busy,
-                    if is_last { (queue.origins().saved_origins(), queue.saved_stream()) } else { (None, None) },
+                    if is_last {
+                        (queue.origins().saved_origins(), queue.saved_stream())
+                    } else {
+                        (None, None)
+                    },
                     ids,
                 )
             });

@@ -199,8 +199,11 @@ fn enqueue_held(node: &Node, queue: QueueId, mut publishes: Vec<HeldPublish>) {
         // A queue that is gone counts as deleted after it has received the messages.
         let _ = cell.enter(services.queues(), &mut scratch, now, |q| {
             // Transfers among other publishes must not be dropped as duplicates.
-let source = publishes.iter().map(|it| it.source).reduce(|all, it| if all == it { all } else { Source::Transfer });
-services.queues().admit(q, &mut entries, source.unwrap_or(Source::Client))
+            let source = publishes
+                .iter()
+                .map(|it| it.source)
+                .reduce(|all, it| if all == it { all } else { Source::Transfer });
+            services.queues().admit(q, &mut entries, source.unwrap_or(Source::Client))
         });
         cell.count_refused(services.runtime(), &scratch.effects, |at| publishes[at].confirm.is_none());
     }

@@ -18,7 +18,6 @@ pub(super) mod held;
 pub(super) mod statistics;
 pub(super) mod step;
 
-use fairlead_kernel::queue::Source;
 use crate::model::{decode, write_compact, write_named};
 use crate::queue::{QueueCell, TotalTraffic};
 use crate::runtime::events::Actor;
@@ -30,6 +29,7 @@ use fairlead_cluster_api::{FIRST_FORMAT, Unreadable};
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::effect::{Run, Slot};
 use fairlead_kernel::message::{Body, Message, Overlay};
+use fairlead_kernel::queue::Source;
 use fairlead_kernel::session::{Delivery, Publish, Request, SessionEnd};
 use fairlead_kernel::{
     ConnectionId, ConsumerId, MessageView, Origin, QueueId, Refusal, Sequence, SessionId, Time,
@@ -199,7 +199,11 @@ impl<'m> Writer<'_, 'm> {
         self.out.put_u64_le(publish.confirm.unwrap_or(NONE));
         let flags = if publish.extra_keys { EXTRA_KEYS } else { 0 }
             | publish.due.map_or(0, |_| DELAYED)
-            | match publish.source { Source::Client | Source::StreamCopy => 0, Source::Transfer => TRANSFER, Source::ReleasedDelay => TRANSFER | RELEASED };
+            | match publish.source {
+                Source::Client | Source::StreamCopy => 0,
+                Source::Transfer => TRANSFER,
+                Source::ReleasedDelay => TRANSFER | RELEASED,
+            };
         self.out.put_slice(&[publish.priority, publish.mandatory.into(), flags]);
         if let Some(due) = publish.due {
             self.out.put_u64_le(due.0);
@@ -312,7 +316,11 @@ impl<'a> Reader<'a> {
                 extra_keys,
                 due,
                 independent: false,
-                source: match flags & (TRANSFER | RELEASED) { 0 => Source::Client, TRANSFER => Source::Transfer, _ => Source::ReleasedDelay },
+                source: match flags & (TRANSFER | RELEASED) {
+                    0 => Source::Client,
+                    TRANSFER => Source::Transfer,
+                    _ => Source::ReleasedDelay,
+                },
                 user_id,
                 confirm,
             });

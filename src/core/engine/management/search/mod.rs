@@ -21,7 +21,7 @@ pub use filter::Filter;
 pub use message::FoundMessage;
 
 use crate::management::action::{Action, Completion, served_queue};
-use crate::queue::QueueCell;
+
 use crate::services::Services;
 use fairlead_kernel::message::{DeathReason, Message};
 use fairlead_kernel::queue::{Cursor, Seen};

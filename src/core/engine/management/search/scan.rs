@@ -138,7 +138,9 @@ impl<'a> Scan<'a> {
                 let page = self.services.store().map(|store| store.read_page(position)).transpose()?;
                 self.ahead = Cursor { sequence: last, ..from }.next();
                 let entries = page.map(|page| page.entries).unwrap_or_default();
-                for entry in entries.iter().filter(|it| it.sequence >= from.sequence && it.priority == from.level) {
+                for entry in
+                    entries.iter().filter(|it| it.sequence >= from.sequence && it.priority == from.level)
+                {
                     let SavedMessage::Stored { length } = entry.message else { continue };
                     let seen = Seen {
                         cursor: Cursor { sequence: entry.sequence, ..from },

@@ -5,7 +5,7 @@
 use crate::queue::{Queues, Scratch};
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::History;
-use fairlead_kernel::queue::{Source, DiscardReason, would_cycle};
+use fairlead_kernel::queue::{DiscardReason, Source, would_cycle};
 use fairlead_kernel::{QueueId, Time};
 
 impl Queues {
@@ -27,7 +27,9 @@ impl Queues {
                 cell.count_discarded(&self.runtime, DiscardReason::Unavailable, 1);
             } else if !self.depart(std::slice::from_ref(&cell), entry, None, now) {
                 // A queue that was deleted meanwhile needs no copy.
-                let _ = cell.enter(self, scratch, now, |q| q.queue.admit(&mut [*entry], Source::Transfer, &mut q.turn));
+                let _ = cell.enter(self, scratch, now, |q| {
+                    q.queue.admit(&mut [*entry], Source::Transfer, &mut q.turn)
+                });
                 cell.count_refused(&self.runtime, &scratch.effects, |_| true);
             }
         }

@@ -327,6 +327,8 @@ fn load_entries(q: &mut LockedQueue<'_>, entries: &[Sequence]) {
     entries.iter().for_each(|sequence| push_sequence(&mut ids, *sequence));
     // The queue meets an unreadable page again when it needs the page itself.
     if q.queue.contents().page_touched(&ids, false).is_some() {
-        let _ = run_blocking(|| q.queue.contents_mut().load_touched_pages(&ids, false, |page| q.turn.log.read_page(page)));
+        let _ = run_blocking(|| {
+            q.queue.contents_mut().load_touched_pages(&ids, false, |page| q.turn.log.read_page(page))
+        });
     }
 }

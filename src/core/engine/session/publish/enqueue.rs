@@ -20,9 +20,8 @@ pub(super) fn enqueue_groups(batch: &mut Batch<'_, '_>, scratch: &mut Scratch, r
         }
         let (cell, to, mut entries) = batch.group_entries(&mut scratch.batch, at, from);
         let queues = batch.caller.services.queues();
-        let taken = cell.enter(queues, scratch, batch.now, |q| {
-            queues.admit(q, &mut entries, batch.publishes[0].source)
-        });
+        let taken = cell
+            .enter(queues, scratch, batch.now, |q| queues.admit(q, &mut entries, batch.publishes[0].source));
         outpaces |= cell.is_behind();
         let Scratch { batch: lists, effects, .. } = scratch;
         match taken {
@@ -70,11 +69,7 @@ pub(super) fn route_missed(batch: &mut Batch<'_, '_>, scratch: &mut Scratch) {
             }
             let mut entries = [batch.entry(index)];
             let taken = cell.enter(batch.caller.services.queues(), scratch, batch.now, |q| {
-                batch
-                    .caller
-                    .services
-                    .queues()
-                    .admit(q, &mut entries, batch.publishes[index as usize].source)
+                batch.caller.services.queues().admit(q, &mut entries, batch.publishes[index as usize].source)
             });
             reached |= taken.is_ok();
             if !scratch.effects.duplicates.is_empty() {

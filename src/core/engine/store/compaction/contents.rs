@@ -36,10 +36,16 @@ impl<Q> SegmentContents<Q> {
                 let is_concerned = |page: &&StoredPage| {
                     segment.contains(&page.page) || page.stored.iter().any(|(at, _)| segment.contains(at))
                 };
-                let concerned = queue.contents().stored_pages().chain(queue.contents().delayed_pages()).filter(is_concerned);
+                let concerned = queue
+                    .contents()
+                    .stored_pages()
+                    .chain(queue.contents().delayed_pages())
+                    .filter(is_concerned);
                 pages.extend(concerned.map(|page| (index, *stream, page.page)));
-                let entries =
-                    queue.contents().stored_within(1..u64::MAX).map(|(it, position)| (position, Owner::Entry(it)));
+                let entries = queue
+                    .contents()
+                    .stored_within(1..u64::MAX)
+                    .map(|(it, position)| (position, Owner::Entry(it)));
                 let in_transactions = queue.state().open_transactions().flat_map(|(number, part)| {
                     part.positions.iter().map(move |position| (*position, Owner::Transaction(number)))
                 });

@@ -120,7 +120,12 @@ fn add_from_memory(state: &impl LiveState, measurement: &mut Measurement) -> (Ve
                 records.any(|position| measurement.covers(Position(*position)))
             };
             pages.extend(
-                queue.contents().stored_pages().chain(queue.contents().delayed_pages()).filter(is_concerned).map(|it| it.page),
+                queue
+                    .contents()
+                    .stored_pages()
+                    .chain(queue.contents().delayed_pages())
+                    .filter(is_concerned)
+                    .map(|it| it.page),
             );
             let entries = queue.contents().stored_within(1..u64::MAX).map(|(_, position)| position);
             let in_transactions =

@@ -119,7 +119,10 @@ impl Unreadable {
         };
         match self.owner {
             Owner::Entry(sequence) if queue.contents_mut().position_of(sequence) == Some(self.position) => {
-                queue.contents_mut().in_memory(sequence).map_or(Remains::Entry(sequence), |entry| encoded(sequence, entry))
+                queue
+                    .contents_mut()
+                    .in_memory(sequence)
+                    .map_or(Remains::Entry(sequence), |entry| encoded(sequence, entry))
             }
             Owner::Entry(sequence) if self.page.is_some_and(|page| has_page(queue, page)) => {
                 Remains::Entry(sequence)

@@ -109,7 +109,10 @@ fn put_message(
     });
     let Err(error) = result else { return Some(true) };
     let from_memory = with_queue(state, queue, |queue, _| {
-        queue.contents_mut().in_memory(entry.sequence).map(|entry| put_with_length(out, |out| encode_whole(out, &entry)))
+        queue
+            .contents_mut()
+            .in_memory(entry.sequence)
+            .map(|entry| put_with_length(out, |out| encode_whole(out, &entry)))
     });
     from_memory.flatten().map(|()| true).or(error.is_damage().then_some(false))
 }

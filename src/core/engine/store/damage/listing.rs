@@ -44,7 +44,8 @@ impl<'r> Index<'r> {
         Index {
             ranges,
             in_memory: queue
-                .contents().stored_entries()
+                .contents()
+                .stored_entries()
                 .filter(|it| overlaps(ranges, it.sequence, it.sequence))
                 .collect(),
             pages: pages.filter(|page| overlaps(ranges, page.first, page.last)).cloned().collect(),

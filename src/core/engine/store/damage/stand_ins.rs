@@ -15,7 +15,7 @@ pub(in crate::store) fn load_stand_ins(
 ) -> Option<StoredPage> {
     let has_no_gaps = |page: &&StoredPage| page.last.0 - page.first.0 + 1 == page.messages;
     let loadable = queue.contents().stored_pages().filter_map(|page| queue.state().page_to_load(page.page));
-let page = loadable.filter(has_no_gaps).find(|it| is_damaged(it.page))?.clone();
+    let page = loadable.filter(has_no_gaps).find(|it| is_damaged(it.page))?.clone();
     let stand_in = |index: u64| SavedEntry {
         sequence: Sequence(page.first.0 + index),
         // No message may be removed earlier than its true time allows.

@@ -34,10 +34,18 @@ impl QueueCapture {
             stream: queue.saved_stream(),
             ids: queue.deduplication().saved_ids().collect(),
             next: queue.state().next_applied_sequence(),
-            transactions: queue.state().open_transactions().map(|(number, part)| (number, part.clone())).collect(),
+            transactions: queue
+                .state()
+                .open_transactions()
+                .map(|(number, part)| (number, part.clone()))
+                .collect(),
             parts: log.journaled_mut().map(|journaled| journaled.parts.clone()).unwrap_or_default(),
             in_memory: queue.contents().stored_entries().collect(),
-            pages: queue.contents().stored_pages().map(|page| (page.first, page.page, page.redelivered)).collect(),
+            pages: queue
+                .contents()
+                .stored_pages()
+                .map(|page| (page.first, page.page, page.redelivered))
+                .collect(),
             in_page: VecDeque::new(),
             runs: std::iter::successors(queue.contents().run_from(Sequence(0)), |run| {
                 queue.contents().run_from(Sequence(run.last.0 + 1))

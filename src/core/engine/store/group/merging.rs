@@ -330,7 +330,8 @@ impl Target<'_> {
             return Ok(());
         }
         let entry = message.entry(body);
-        let saved = saved.cloned().unwrap_or_else(|| self.queue.contents().saved_form(item.sequence, &entry, 0));
+        let saved =
+            saved.cloned().unwrap_or_else(|| self.queue.contents().saved_form(item.sequence, &entry, 0));
         let expires = if source.is_declared { saved.expires } else { Time(0) };
         self.add(SavedEntry { expires, ..saved }, &entry)
     }

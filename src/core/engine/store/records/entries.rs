@@ -128,11 +128,14 @@ fn put_stored_pages(part: &mut Vec<u8>, stored_pages: &[&StoredPage]) {
             page,
             stored,
             arrivals,
-            delay, high, spilled: _,
+            delay,
+            high,
+            spilled: _,
         } = stored_page;
         let flags = flag(REDELIVERED, *redelivered)
             | flag(ARRIVALS, arrivals.is_some())
-            | flag(DELAYED, delay.is_some()) | flag(HIGH, *high > 0);
+            | flag(DELAYED, delay.is_some())
+            | flag(HIGH, *high > 0);
         for number in [first.0, last.0, *messages, *bytes, *hash, flags, *page] {
             put(part, number);
         }
@@ -143,7 +146,9 @@ fn put_stored_pages(part: &mut Vec<u8>, stored_pages: &[&StoredPage]) {
         }
         arrivals.iter().flat_map(|(first, last)| [first, last]).for_each(|time| put(part, time.0));
         delay.iter().flat_map(|it| [it.first_due, it.suspect_until]).for_each(|time| put(part, time.0));
-if *high > 0 { put(part, *high); }
+        if *high > 0 {
+            put(part, *high);
+        }
     }
 }
 
@@ -169,7 +174,9 @@ fn get_stored_pages(fields: &mut Fields<'_>, mut each: impl FnMut(StoredPage)) -
             page,
             stored: stored?,
             arrivals,
-            delay, high: if flags & HIGH == 0 { 0 } else { get(fields)? }, spilled: None,
+            delay,
+            high: if flags & HIGH == 0 { 0 } else { get(fields)? },
+            spilled: None,
         });
     }
     Some(())
@@ -327,7 +334,8 @@ mod tests {
     fn what_is_encoded_is_read_back_and_nothing_cut_short_is_taken_for_it() {
         let entries: Vec<SavedEntry> = (0..200_000).map(entry).collect();
         let parts_of: HashMap<u64, Box<[u64]>> = [(1077, vec![5, u64::MAX, 1077].into())].into();
-        let stored_page = |first: u64| StoredPage { high: first % 3,
+        let stored_page = |first: u64| StoredPage {
+            high: first % 3,
             arrivals: first.is_multiple_of(2).then_some((Time(first), Time(first << 20))),
             delay: first
                 .is_multiple_of(3)

@@ -15,7 +15,12 @@ pub(crate) fn encode(queue: &Queue) -> impl Iterator<Item = Vec<u8>> {
     origins
         .into_iter()
         .chain(queue.saved_stream().map(|saved| [&STREAM[..], &encode_named(&saved)].concat()))
-        .chain(queue.deduplication().saved_ids().map(|saved| [&DEDUPLICATION[..], &encode_named(&saved)].concat()))
+        .chain(
+            queue
+                .deduplication()
+                .saved_ids()
+                .map(|saved| [&DEDUPLICATION[..], &encode_named(&saved)].concat()),
+        )
 }
 
 /// Whether the part is one of these.

@@ -180,7 +180,7 @@ impl Queue {
     }
 
     fn room(&self) -> Room {
-        Room::new(&self.state, self.counted(), self.delay_admission)
+        Room::new(&self.state, self.counted())
     }
 
     #[inline(never)]
@@ -196,7 +196,7 @@ impl Queue {
         if self.discipline.stream().is_some() && !is_transacted && origins.any(|id| is_copy(&id)) {
             source = Source::StreamCopy;
         }
-        let check = || IdCheck::new(entries, &self.ids, (&self.state, &self.settings), self.frozen, turn);
+        let check = || IdCheck::new(entries, &self.ids, (&self.state, &self.settings), turn);
         let mut ids = source.checks_ids().then(check).flatten();
         if let (Some(check), Some((number, settlements))) = (&mut ids, transaction) {
             check.join_transaction(&mut self.ids, number, settlements);

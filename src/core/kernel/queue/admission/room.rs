@@ -20,7 +20,7 @@ pub(crate) struct Room {
 impl Room {
     /// `counted` are the entries that count against the queue's limit.
     #[inline]
-    pub(super) fn new(state: &State, counted: Volume, admission: DelayAdmission) -> Room {
+    pub(super) fn new(state: &State, counted: Volume) -> Room {
         let limits = &state.limits;
         let [messages, bytes] = [limits.max_messages, limits.max_bytes].map(|it| it.unwrap_or(u64::MAX));
         let max_delayed = limits.delays.as_ref().and_then(|delays| delays.max_delayed).unwrap_or(u64::MAX);
@@ -28,7 +28,11 @@ impl Room {
         Room {
             used: counted + state.parts.reserved() + state.proposed_volume(),
             limit: state.refuses_when_full().then_some(Volume { messages, bytes }),
-            delays: if admission == DelayAdmission::All { max_delayed.saturating_sub(delayed) } else { 0 },
+            delays: if state.delay_admission == DelayAdmission::All {
+                max_delayed.saturating_sub(delayed)
+            } else {
+                0
+            },
             keys: KeyVolumes::new(),
             is_closed: false,
         }

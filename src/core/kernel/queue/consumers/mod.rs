@@ -202,11 +202,13 @@ fn remove_member(members: &mut Vec<u32>, index: u32) {
 #[derive(Debug, Default)]
 pub(crate) struct Consumers {
     slots: Vec<Option<Consumer>>,
-    free: Vec<u32>,
+
     rings: Vec<Ring>,
     /// All consumers in the order in which they came. On a queue with a single active consumer, the first of
-    /// the highest priority is active.
+    /// the highest priority is active. The free slots follow them.
     by_arrival: Vec<u32>,
+    /// The number of consumers, including observers.
+    attached: u32,
     /// Consumers that look at messages without taking them.
     pub(crate) browsers: Vec<u32>,
     /// How many of the browsers do not count as consumers.
@@ -233,7 +235,7 @@ pub(crate) struct Consumers {
 impl Consumers {
     /// The number of attached consumers.
     pub(crate) fn len(&self) -> usize {
-        self.by_arrival.len() - self.observers as usize
+        (self.attached - self.observers) as usize
     }
 
     /// Whether a new consumer must be refused, because it or another one is exclusive.
@@ -252,11 +254,12 @@ impl Consumers {
 
     /// Attach a consumer. It stands in no ring yet.
     pub(crate) fn insert(&mut self, new: &NewConsumer) -> Slot {
-        let index = self.free.pop().unwrap_or_else(|| {
+        if self.attached as usize == self.slots.len() {
             reserve_sparingly(&mut self.slots);
             self.slots.push(None);
-            u32::try_from(self.slots.len() - 1).unwrap_or(u32::MAX)
-        });
+            self.by_arrival.push(self.attached);
+        }
+        let index = self.by_arrival[self.attached as usize];
         self.generation = self.generation.wrapping_add(1);
         let slot = Slot { index, generation: self.generation };
         self.slots[slot.index()] = Some(Consumer {
@@ -292,7 +295,7 @@ impl Consumers {
             searching: None,
             comparisons: 0,
         });
-        self.by_arrival.push(index);
+        self.attached += 1;
         if new.browse {
             self.browsers.push(index);
         }
@@ -311,8 +314,9 @@ impl Consumers {
     pub(crate) fn remove(&mut self, slot: Slot) -> Option<Consumer> {
         self.get_mut(slot)?;
         let consumer = self.slots[slot.index()].take()?;
-        self.free.push(slot.index);
-        remove_member(&mut self.by_arrival, slot.index);
+        let at = self.by_arrival.iter().position(|index| *index == slot.index)?;
+        self.by_arrival[at..self.attached as usize].rotate_left(1);
+        self.attached -= 1;
         if consumer.browse {
             remove_member(&mut self.browsers, slot.index);
         }
@@ -328,7 +332,7 @@ impl Consumers {
             self.rings.iter_mut().for_each(|ring| ring.leave(slot.index));
         }
         self.rings.retain(|ring| !ring.members.is_empty());
-        if self.by_arrival.is_empty() {
+        if self.attached == 0 {
             *self = Consumers { generation: self.generation, ..Consumers::default() };
         }
         Some(consumer)
@@ -372,7 +376,7 @@ impl Consumers {
 
     /// All attached consumers in the order in which they came.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Slot, &Consumer)> {
-        self.by_arrival.iter().filter_map(|&index| {
+        self.by_arrival[..self.attached as usize].iter().filter_map(|&index| {
             let consumer = self.slots[index as usize].as_ref()?;
             Some((Slot { index, generation: consumer.generation }, consumer))
         })
@@ -535,8 +539,7 @@ impl Consumers {
     /// Bytes that the consumers take.
     pub(crate) fn memory(&self) -> usize {
         self.slots.capacity() * size_of::<Option<Consumer>>()
-            + (self.free.capacity() + self.by_arrival.capacity() + self.browsers.capacity())
-                * size_of::<u32>()
+            + (self.by_arrival.capacity() + self.browsers.capacity()) * size_of::<u32>()
             + self
                 .rings
                 .iter()

@@ -102,8 +102,7 @@ fn is_dead_letter(message: &MessageView<'_>, queue: &StepSettings) -> bool {
 pub(crate) struct IdCheck {
     retention: Retention,
     now: Time,
-    /// Whether the queue has yet to learn which entries its consumers hold.
-    is_frozen: bool,
+
     /// The id of each entry of the batch.
     ids: Vec<Option<Id>>,
     /// The ids of the entries that are admitted and not announced yet, in their order.
@@ -123,7 +122,7 @@ impl IdCheck {
         entries: &[NewEntry<'_>],
         known: &Deduplication,
         (state, queue): (&State, &StepSettings),
-        is_frozen: bool,
+
         turn: &Turn<'_, L, W>,
     ) -> Option<IdCheck> {
         let retention = state.id_retention()?;
@@ -132,7 +131,7 @@ impl IdCheck {
         Some(IdCheck {
             retention,
             now: turn.now,
-            is_frozen,
+
             ids,
             admitted: Vec::with_capacity(entries.len()),
             earlier: PendingIds(HashTable::with_capacity(entries.len())),
@@ -198,7 +197,7 @@ impl IdCheck {
         let (sequence, expiry) = (first.sequence(), state.expiry_check(self.now));
         // A consumer may still work on a message that was returned by a timeout or a failover, and then acknowledge it.
         let only_waiting = state.deduplication_settings().is_some_and(|it| it.only_waiting());
-        let may_be_running = |was_delivered: bool| only_waiting && (was_delivered || self.is_frozen);
+        let may_be_running = |was_delivered: bool| only_waiting && (was_delivered || state.frozen);
         if self.removed.contains(&sequence) {
             return false;
         }

@@ -30,15 +30,13 @@ use groups::Groups;
 use last_value::{Keys, identity};
 use std::ops::Range;
 
-/// The state that selects a queue's next message.
+/// The state that selects a queue's next message. A queue that is simply first in, first out has none.
 #[derive(Debug)]
-pub struct Discipline(Kind);
+pub struct Discipline(Option<Box<Kind>>);
 
 #[derive(Debug)]
 enum Kind {
-    /// First in, first out.
-    Plain,
-    Ordered(Box<Ordered>),
+    Ordered(Ordered),
     /// The keys take turns. Their index is part of the contents, because it follows every change of an entry.
     Fair,
     Stream(Box<Stream>),
@@ -118,23 +116,24 @@ impl Ordered {
 
 impl Discipline {
     pub(crate) fn new(settings: &QueueSettings) -> Discipline {
-        Discipline(if settings.kind == QueueKind::Stream {
+        let kind = if settings.kind == QueueKind::Stream {
             Kind::Stream(Box::default())
         } else if settings.fair_key().is_some() {
             Kind::Fair
-        } else if settings.order == Order::Fifo && settings.group_header.is_none() {
-            Kind::Plain
+        } else if settings.order != Order::Fifo || settings.group_header.is_some() {
+            Kind::Ordered(Ordered::new(settings))
         } else {
-            Kind::Ordered(Box::new(Ordered::new(settings)))
-        })
+            return Discipline(None);
+        };
+        Discipline(Some(Box::new(kind)))
     }
 
     fn ordered(&self) -> Option<&Ordered> {
-        if let Kind::Ordered(ordered) = &self.0 { Some(ordered) } else { None }
+        if let Some(Kind::Ordered(ordered)) = self.0.as_deref() { Some(ordered) } else { None }
     }
 
     fn ordered_mut(&mut self) -> Option<&mut Ordered> {
-        if let Kind::Ordered(ordered) = &mut self.0 { Some(ordered) } else { None }
+        if let Some(Kind::Ordered(ordered)) = self.0.as_deref_mut() { Some(ordered) } else { None }
     }
 
     #[inline]
@@ -158,22 +157,22 @@ impl Discipline {
     }
 
     pub(crate) fn stream(&self) -> Option<&Stream> {
-        if let Kind::Stream(stream) = &self.0 { Some(stream) } else { None }
+        if let Some(Kind::Stream(stream)) = self.0.as_deref() { Some(stream) } else { None }
     }
 
     pub(crate) fn stream_mut(&mut self) -> Option<&mut Stream> {
-        if let Kind::Stream(stream) = &mut self.0 { Some(stream) } else { None }
+        if let Some(Kind::Stream(stream)) = self.0.as_deref_mut() { Some(stream) } else { None }
     }
 
     /// Whether the queue is first in, first out, and keeps nothing about its messages.
     pub(crate) fn is_plain(&self) -> bool {
-        matches!(self.0, Kind::Plain)
+        self.0.is_none()
     }
 
     /// Whether the queue has fair keys.
     #[must_use]
     pub fn is_fair(&self) -> bool {
-        matches!(self.0, Kind::Fair)
+        matches!(self.0.as_deref(), Some(Kind::Fair))
     }
 
     /// Whether the queue works only with all its messages in memory.
@@ -186,18 +185,18 @@ impl Discipline {
     #[inline]
     pub(crate) fn residency(&self, consumers: &Consumers) -> Residency {
         let searches = consumers.no_local + consumers.selecting > 0 || !consumers.browsers.is_empty();
-        match &self.0 {
-            Kind::Stream(stream) => Residency::Log { budget: stream.budget },
-            Kind::Ordered(it) if it.keys.is_some() => Residency::Messages,
-            Kind::Ordered(it) if it.has_levels || it.groups.is_some() => Residency::Index,
-            Kind::Plain | Kind::Ordered(_) if !searches => Residency::Front,
-            Kind::Plain | Kind::Ordered(_) | Kind::Fair => Residency::Index,
+        match self.0.as_deref() {
+            Some(Kind::Stream(stream)) => Residency::Log { budget: stream.budget },
+            Some(Kind::Ordered(it)) if it.keys.is_some() => Residency::Messages,
+            Some(Kind::Ordered(it)) if it.has_levels || it.groups.is_some() => Residency::Index,
+            None | Some(Kind::Ordered(_)) if !searches => Residency::Front,
+            None | Some(Kind::Ordered(_)) | Some(Kind::Fair) => Residency::Index,
         }
     }
 
     /// The entries of a stream have their arrival in place of an expiry.
     pub(crate) fn expires_entries(&self) -> bool {
-        !matches!(self.0, Kind::Stream(_))
+        !matches!(self.0.as_deref(), Some(Kind::Stream(_)))
     }
 
     /// Whether a consumer may not simply take the first ready entry.
@@ -222,9 +221,9 @@ impl Discipline {
         queue: &str,
         consumer: &ConsumerSettings,
     ) -> Result<Option<ReaderOptions>, Refusal> {
-        match (&self.0, &consumer.selector) {
-            (Kind::Stream(stream), _) => stream.reader_options(queue, consumer).map(Some),
-            (Kind::Fair, Some(_)) if !consumer.browse => {
+        match (self.0.as_deref(), &consumer.selector) {
+            (Some(Kind::Stream(stream)), _) => stream.reader_options(queue, consumer).map(Some),
+            (Some(Kind::Fair), Some(_)) if !consumer.browse => {
                 Err(Refusal::Forbidden(format!("a consumer with a selector on the fair queue '{queue}'")))
             }
             (_, Some(selector)) if selector.uses_time() => {
@@ -237,10 +236,10 @@ impl Discipline {
     /// Call this before a command is applied. Returns false if it must not be, because a stream never redelivers.
     #[inline]
     pub(crate) fn prepare_for(&mut self, command: &Command<'_>, state: &State) -> bool {
-        match &mut self.0 {
-            Kind::Plain | Kind::Fair => {}
-            Kind::Ordered(ordered) => ordered.prepare_for(command, state),
-            Kind::Stream(_) => return !matches!(command, Command::Suspect { .. }),
+        match self.0.as_deref_mut() {
+            None | Some(Kind::Fair) => {}
+            Some(Kind::Ordered(ordered)) => ordered.prepare_for(command, state),
+            Some(Kind::Stream(_)) => return !matches!(command, Command::Suspect { .. }),
         }
         true
     }
@@ -316,8 +315,8 @@ impl Discipline {
         measure: Measure,
         is_lowest: bool,
     ) -> Option<EntryIndex> {
-        match self.0 {
-            Kind::Fair => {
+        match self.0.as_deref() {
+            Some(Kind::Fair) => {
                 contents.key_index.as_mut()?.first_of_longest(measure).and_then(|it| contents.find(it))
             }
             _ if is_lowest => contents.lowest_ready(),
@@ -332,8 +331,8 @@ impl Discipline {
         entry_index: EntryIndex,
         effects: &mut Effects,
     ) {
-        match self.0 {
-            Kind::Fair => _ = contents.fetch_one(entry_index, effects),
+        match self.0.as_deref() {
+            Some(Kind::Fair) => _ = contents.fetch_one(entry_index, effects),
             _ => contents.fetch_message(entry_index, effects),
         }
     }
@@ -374,10 +373,12 @@ impl Discipline {
     }
 
     pub(crate) fn memory(&self) -> usize {
-        match &self.0 {
-            Kind::Plain | Kind::Fair => 0,
-            Kind::Ordered(_) => self.groups().map_or(0, Groups::memory) + self.keys().map_or(0, Keys::memory),
-            Kind::Stream(stream) => stream.memory(),
+        match self.0.as_deref() {
+            None | Some(Kind::Fair) => 0,
+            Some(Kind::Ordered(_)) => {
+                self.groups().map_or(0, Groups::memory) + self.keys().map_or(0, Keys::memory)
+            }
+            Some(Kind::Stream(stream)) => stream.memory(),
         }
     }
 

@@ -136,7 +136,7 @@ impl Queue {
         self.dispatch(turn);
         if drain {
             self.consumers.flush(slot);
-            if !self.frozen && !self.state.delivery_waits() && self.is_flushed(slot, turn) {
+            if !self.state.frozen && !self.state.delivery_waits() && self.is_flushed(slot, turn) {
                 self.consumers.end_drain(slot, turn);
             }
         }

@@ -28,7 +28,7 @@ use std::sync::Arc;
 impl Queue {
     /// Deliver ready entries until there are no more, or no consumer has credit.
     pub(super) fn dispatch<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
-        if self.frozen || self.state.delivery_waits() {
+        if self.state.frozen || self.state.delivery_waits() {
             return;
         }
         self.dispatch_ready(turn);

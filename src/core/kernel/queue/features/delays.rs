@@ -7,20 +7,11 @@
 use crate::command::{Activation, Command, CommandLog, DropReason, SequenceRange, count_of, push_sequence};
 use crate::ids::{Sequence, Time};
 use crate::queue::entries::contents::EntryIndex;
-use crate::queue::{DiscardReason, Queue, QueueGone, STEP_LIMIT, SharedWindows, State, Turn, Volume};
+use crate::queue::{
+    DelayAdmission, DiscardReason, Queue, QueueGone, STEP_LIMIT, SharedWindows, State, Turn, Volume,
+};
 use crate::session::Outcome;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
-
-/// Which further messages the broker lets a queue delay.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DelayAdmission {
-    /// Publishes and retries may be delayed.
-    All,
-    /// Delayed publishes are refused.
-    RetriesOnly,
-    /// Delayed publishes are refused, and failed deliveries are requeued without a delay.
-    Nothing,
-}
 
 /// What an operator does with a delayed message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -59,7 +50,7 @@ impl Queue {
     /// Sets which messages the next steps may delay.
     #[inline]
     pub fn set_delay_admission(&mut self, admission: DelayAdmission) {
-        self.delay_admission = admission;
+        self.state.delay_admission = admission;
     }
 
     /// Delays a failed or requeued delivery until `due`, or else as the queue is configured, and returns whether it
@@ -75,7 +66,7 @@ impl Queue {
         let is_retry = outcome.is_failure() || outcome == Outcome::Requeued;
         if !is_retry
             || self.discipline.keeps_order(&self.state)
-            || self.delay_admission == DelayAdmission::Nothing
+            || self.state.delay_admission == DelayAdmission::Nothing
         {
             return false;
         }
@@ -115,7 +106,7 @@ impl Queue {
     /// now, and drops the messages that must not be delivered yet.
     pub(crate) fn activate_due<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         let Some(schedule) = &mut self.state.contents.schedule else { return };
-        let until = if self.emptying { Time(u64::MAX) } else { turn.now };
+        let until = if self.state.emptying { Time(u64::MAX) } else { turn.now };
         let (mut ids, mut dropped) = (Vec::new(), Vec::new());
         for _ in 0..STEP_LIMIT {
             let Some(entry) = schedule.reserve_next(until) else { break };

@@ -245,7 +245,7 @@ impl Queue {
 
     /// When the auto-delete delay of an unused queue ends; `Time(0)` is never.
     pub(crate) fn delete_time(&self) -> Time {
-        let extended = self.extended.0.as_ref().filter(|_| !self.emptying);
+        let extended = self.extended.0.as_ref().filter(|_| !self.state.emptying);
         extended.map_or(Time(0), |extended| extended.delete_at)
     }
 

@@ -54,7 +54,7 @@ impl Queue {
     /// Sends the next due messages to the delayed exchange.
     pub(crate) fn release_due<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         if self.delayed_exchange().is_none()
-            || self.deleting
+            || self.state.deleting
             || !self.gate.passage(&self.state, turn).admits(false)
         {
             return;

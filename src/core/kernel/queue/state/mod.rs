@@ -15,7 +15,7 @@ use crate::queue::entries::entry::{ACQUIRED, FETCHING, LEAVING, REDELIVERED};
 use crate::queue::entries::pages::StoredPage;
 use crate::queue::entries::priority_level::PriorityLevel;
 use crate::queue::entries::saved::saved;
-use crate::queue::{Backlog, Part};
+use crate::queue::{Backlog, DelayAdmission, Part};
 use crate::settings::{Limits, Overflow};
 use proposals::Proposals;
 use std::sync::{Arc, LazyLock};
@@ -57,6 +57,13 @@ pub struct State {
     pub(crate) limits: Arc<Limits>,
     pub(crate) parts: OpenTransactions,
     pub(crate) deleted: bool,
+    /// The deletion is decided. The queue is marked as deleted when the command is applied.
+    pub(crate) deleting: bool,
+    /// The deletion is decided, but the messages go to the alternate exchange first.
+    pub(crate) emptying: bool,
+    /// The queue proposes nothing by itself, and does not know yet which entries its consumers hold.
+    pub(crate) frozen: bool,
+    pub(crate) delay_admission: DelayAdmission,
 }
 
 impl State {
@@ -73,6 +80,10 @@ impl State {
             limits: share_limits(limits),
             parts: OpenTransactions::default(),
             deleted: false,
+            deleting: false,
+            emptying: false,
+            frozen: false,
+            delay_admission: DelayAdmission::All,
         }
     }
 

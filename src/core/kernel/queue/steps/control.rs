@@ -266,7 +266,7 @@ impl Queue {
         let unread = self.pending.take_unread().len() as u64;
         turn.effects
             .discard(DiscardReason::QueueDeleted, self.state.undecided_messages() + delayed + kept + unread);
-        self.deleting = true;
+        self.state.deleting = true;
         self.commit(&Command::Delete, turn);
     }
 

@@ -21,7 +21,7 @@ impl Queue {
     /// Whether the queue was deleted, and still hands its messages on to its alternate exchange.
     #[must_use]
     pub fn is_emptying(&self) -> bool {
-        self.emptying && !self.is_gone()
+        self.state.emptying && !self.is_gone()
     }
 
     /// Continue to hand on the messages of a queue that was deleted before the broker started.
@@ -37,7 +37,7 @@ impl Queue {
 
     /// Make everything ready again that consumers held. The queue has no users from now on.
     pub(crate) fn begin_emptying<L, W>(&mut self, turn: &mut Turn<'_, L, W>) {
-        self.emptying = true;
+        self.state.emptying = true;
         let keys = self.discipline.drop_indexes();
         let contents = &self.state.contents;
         let most = usize::try_from(contents.unsettled.messages).unwrap_or(usize::MAX);
@@ -83,7 +83,7 @@ impl Queue {
         // If all entries of a step had expired, no departure will cause the next step.
         turn.effects.more |= was_full && self.state.contents.may_send_more(1);
         if !self.state.holds_anything() {
-            self.deleting = true;
+            self.state.deleting = true;
             self.commit(&Command::Delete, turn);
             turn.effects.emptied = true;
         }

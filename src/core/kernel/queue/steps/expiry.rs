@@ -29,14 +29,18 @@ impl Queue {
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
         let offer_at = std::mem::replace(&mut self.state.offer_at, Time(0));
-        if self.frozen {
+        if self.state.frozen {
             return Ok(());
         }
-        if !self.emptying {
+        if !self.state.emptying {
             self.extended.check_alerts_before_dispatch(&self.state.contents, turn.now, turn.effects);
         }
         if let Some(keys) = self.discipline.keys_mut().filter(|keys| keys.is_postponed) {
-            keys.drop_replaced(&mut self.state.contents, self.frozen, &mut turn.effects.scratch.replaced);
+            keys.drop_replaced(
+                &mut self.state.contents,
+                self.state.frozen,
+                &mut turn.effects.scratch.replaced,
+            );
         }
         if offer_at.0 != 0 {
             // A time to live of 0 means "deliver now or drop", so the wait for the log must not count.
@@ -82,7 +86,7 @@ impl Queue {
     pub(crate) fn idle_end(&self) -> Option<Time> {
         let expires = self.state.limits.expires?;
         // Dead letters that are set aside would be deleted with the queue.
-        (self.consumers.len() == 0 && !self.emptying && self.state.contents.set_aside.messages == 0)
+        (self.consumers.len() == 0 && !self.state.emptying && self.state.contents.set_aside.messages == 0)
             .then(|| self.last_used.after_milliseconds(expires))
     }
 

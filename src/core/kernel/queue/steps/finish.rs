@@ -17,12 +17,16 @@ impl Queue {
     /// deadline.
     pub(crate) fn finish<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         if let Some(keys) = self.discipline.keys_mut() {
-            keys.drop_replaced(&mut self.state.contents, self.frozen, &mut turn.effects.scratch.replaced);
+            keys.drop_replaced(
+                &mut self.state.contents,
+                self.state.frozen,
+                &mut turn.effects.scratch.replaced,
+            );
         }
         if self.pending.has_unread() {
             self.continue_unread_settlements(turn);
         }
-        if self.frozen {
+        if self.state.frozen {
             return self.flush_drops(turn);
         }
         if self.discipline.stream().is_some() {
@@ -34,7 +38,7 @@ impl Queue {
             self.expire_heads(turn);
         }
         self.flush_drops(turn);
-        if self.emptying && !self.deleting {
+        if self.state.emptying && !self.state.deleting {
             self.continue_emptying(turn);
         }
         if self.extended.0.is_some() {
@@ -60,7 +64,7 @@ impl Queue {
         if turn.effects.allowance.lacks_bytes && turn.effects.deadline.is_some_and(|due| due <= turn.now) {
             turn.effects.deadline = Some(turn.now.after_milliseconds(OVERDUE_RETRY));
         }
-        if self.extended.0.is_some() && !self.emptying {
+        if self.extended.0.is_some() && !self.state.emptying {
             self.delete_if_empty(turn);
             self.extended.check_thresholds(&self.state.contents, turn.now, turn.effects);
         }

@@ -41,7 +41,7 @@ impl Queue {
             Overflow::SelfDestruct => {
                 let counted = self.counted();
                 turn.effects.destroy |=
-                    !self.emptying && (counted.messages > most.0 || counted.bytes > most.1);
+                    !self.state.emptying && (counted.messages > most.0 || counted.bytes > most.1);
                 return 0;
             }
         };

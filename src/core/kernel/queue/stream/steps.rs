@@ -40,9 +40,11 @@ impl Queue {
     pub(crate) fn update_size_rule<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         let is_new = self.state.proposed == Sequence(1);
         // A frozen stream may not have the limits of its policies yet.
-        let may_change = turn.effects.allowance.changes_size_rule && (is_new || !self.frozen);
-        let stream =
-            self.discipline.stream_mut().filter(|_| may_change && !self.deleting && !self.state.deleted);
+        let may_change = turn.effects.allowance.changes_size_rule && (is_new || !self.state.frozen);
+        let stream = self
+            .discipline
+            .stream_mut()
+            .filter(|_| may_change && !self.state.deleting && !self.state.deleted);
         if let Some(change) =
             stream.and_then(|it| it.history.propose_size_rule(self.state.limits.max_bytes, is_new))
         {
@@ -54,7 +56,7 @@ impl Queue {
     fn trim<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) -> Option<Time> {
         let (first, stream) = (self.state.contents.oldest_sequence()?, self.discipline.stream_mut()?);
         // The log causes another step when it has applied the last removal.
-        if first < stream.trimmed_below || self.deleting {
+        if first < stream.trimmed_below || self.state.deleting {
             return None;
         }
         let trim = retention::plan(&self.state.contents, &self.state.limits, turn.now);
@@ -114,7 +116,8 @@ impl Queue {
         buffer: Option<ReadAhead>,
         turn: &mut Turn<'_, L, W>,
     ) -> bool {
-        let Some(stream) = self.discipline.stream_mut().filter(|_| !self.deleting && !self.state.deleted)
+        let Some(stream) =
+            self.discipline.stream_mut().filter(|_| !self.state.deleting && !self.state.deleted)
         else {
             return true;
         };

@@ -1,6 +1,5 @@
 //! Turns a message.transfer of the peer into a publish.
 
-use fairlead_kernel::queue::Source;
 use super::batch::Batch;
 use crate::codec::frame::split_command;
 use crate::connection::Connection;
@@ -14,6 +13,7 @@ use bytes::Bytes;
 use fairlead_kernel::delay::due_time;
 use fairlead_kernel::ids::{ConnectionId, Origin, SessionId};
 use fairlead_kernel::message::{Body, Message, MessageView};
+use fairlead_kernel::queue::Source;
 use fairlead_kernel::session::{OwnedPublish, Publish};
 use fairlead_kernel::{HeadReader, Time};
 use std::sync::Arc;

@@ -7,7 +7,6 @@
 //! The general path ([`Connection::handle_frame`]) handles the same bytes frame by frame, with the same
 //! result and about three times the instructions. It handles all unusual input, including protocol errors.
 
-use fairlead_kernel::queue::Source;
 use super::batch::Batch;
 use super::transfer::user_of;
 use crate::codec::SegmentKind;
@@ -19,6 +18,7 @@ use crate::spec::message::{AcceptMode, Transfer};
 use crate::translate::{HeadFacts, inspect};
 use fairlead_kernel::ids::{ConnectionId, Origin, SessionId, Time};
 use fairlead_kernel::message::{Body, MessageView};
+use fairlead_kernel::queue::Source;
 use fairlead_kernel::session::Publish;
 
 /// The flags of a segment with one frame.

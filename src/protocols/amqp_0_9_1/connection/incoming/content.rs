@@ -8,7 +8,6 @@
 //!
 //! Spec: AMQP 0-9-1, clause 4.2.6 "Content Framing".
 
-use fairlead_kernel::queue::Source;
 use super::batch::{Batch, Partial, PartialHead};
 use crate::channel::{
     PendingPublish, State, body_too_long, expected_body, expected_header, expected_method, wrong_class,
@@ -22,6 +21,7 @@ use bytes::Bytes;
 use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{Origin, SessionId};
 use fairlead_kernel::message::{Body, MessageView};
+use fairlead_kernel::queue::Source;
 use fairlead_kernel::session::Publish;
 
 impl Connection {

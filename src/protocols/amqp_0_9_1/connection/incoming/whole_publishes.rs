@@ -7,7 +7,6 @@
 //! The general path ([`Connection::handle_frame`]) handles the same bytes frame by frame, with the same
 //! result and about four times the instructions. It handles all unusual input, including protocol errors.
 
-use fairlead_kernel::queue::Source;
 use super::batch::{Batch, HeadFacts};
 use crate::channel::{Mode, State};
 use crate::connection::{Connection, Phase};
@@ -15,6 +14,7 @@ use crate::spec::{CLASS_BASIC, FRAME_BODY, FRAME_END, FRAME_HEADER, FRAME_METHOD
 use crate::translate::inspect;
 use fairlead_kernel::ids::{Origin, SessionId, Time};
 use fairlead_kernel::message::{Body, MessageView};
+use fairlead_kernel::queue::Source;
 use fairlead_kernel::session::Publish;
 
 /// The size of a content header before the properties: class, weight, body size.

@@ -1,6 +1,5 @@
 //! Turns the complete messages of a session into publishes.
 
-use fairlead_kernel::queue::Source;
 use super::batch::Batch;
 use super::link::{Assembly, IncomingLink, Sink};
 use super::relay::Relay;
@@ -13,6 +12,7 @@ use crate::nodes::{MAX_NAME, Route};
 use crate::session::Handled;
 use crate::spec::{Transfer, amqp_error};
 use bytes::Bytes;
+use fairlead_kernel::queue::Source;
 use fairlead_kernel::session::{OwnedPublish, Publish};
 use fairlead_kernel::{Body, Message, MessageView, Origin, Overlay, SessionId};
 use std::borrow::Cow;

@@ -133,7 +133,7 @@ impl Queue {
             published: Vec::new(),
             arrivals: Vec::new(),
         };
-        queue.set_frozen(world, probe, feature == Feature::Paused)?;
+        queue.set_paused(world, probe, feature == Feature::Paused)?;
         Ok(queue)
     }
 
@@ -279,7 +279,7 @@ pub(super) fn run(world: &mut World) -> Checked {
         work(world, &mut probe, &mut queues)?;
         world.heal()?;
     }
-    queues.iter_mut().try_for_each(|queue| queue.set_frozen(world, &mut probe, false))?;
+    queues.iter_mut().try_for_each(|queue| queue.set_paused(world, &mut probe, false))?;
     let mut result = Ok(());
     world.wait_for(|world| {
         result = receive(world, &mut probe, &mut queues);

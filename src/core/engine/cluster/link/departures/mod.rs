@@ -55,8 +55,8 @@ pub(crate) struct Departure {
     /// Whether this is a copy for an observer. Its node refuses it if the queue has gone, because only this node can
     /// still tell it from a lost message.
     is_copy: bool,
-/// Whether a delayed exchange has routed the message.
-is_released: bool,
+    /// Whether a delayed exchange has routed the message.
+    is_released: bool,
     /// Whether the source queue has set the entry aside.
     is_set_aside: bool,
 }
@@ -105,7 +105,8 @@ impl Departure {
             priority: self.priority,
         };
         let source = if self.is_released { Source::ReleasedDelay } else { Source::Transfer };
-let publish = Publish { mandatory: self.must_arrive || self.is_copy, source, ..as_publish(&entry, now) };
+        let publish =
+            Publish { mandatory: self.must_arrive || self.is_copy, source, ..as_publish(&entry, now) };
         let record = Record::publish_one(&self.targets);
         peer.publish([(publish, Some(Unconfirmed::Departure(Box::new(self))))].into_iter(), record).pop()
     }
@@ -147,8 +148,9 @@ impl Departures {
         now: Time,
     ) -> bool {
         let must_arrive = source.as_ref().is_some_and(|(_, leaving)| leaving.must_arrive());
-        let is_released = source.as_ref().is_some_and(|(cell, it)| cell.is_holding() && it.cause != Cause::Move);
-let is_retried = source.as_ref().is_some_and(|(_, leaving)| leaving.progress.taken_by.is_some());
+        let is_released =
+            source.as_ref().is_some_and(|(cell, it)| cell.is_holding() && it.cause != Cause::Move);
+        let is_retried = source.as_ref().is_some_and(|(_, leaving)| leaving.progress.taken_by.is_some());
         // A confirm covers all queues of its record. A message that may be sent again needs one for each target.
         let mut groups: BTreeMap<(Place, Option<QueueId>), Vec<Arc<QueueCell>>> = BTreeMap::new();
         for (cell, home) in targets.iter().filter_map(|cell| Some((cell, owner_of(cell)?))) {
@@ -168,7 +170,9 @@ let is_retried = source.as_ref().is_some_and(|(_, leaving)| leaving.progress.tak
                 due,
                 priority,
                 source,
-                must_arrive, is_released, is_set_aside: false,
+                must_arrive,
+                is_released,
+                is_set_aside: false,
             };
             let mut all = self.0.lock();
             let (waiting, peer) = (all.entry(node).or_default(), nodes.peers.get(&node));

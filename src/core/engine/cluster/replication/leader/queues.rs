@@ -81,7 +81,9 @@ impl LedQueues {
         let (services, now) = (&scope.node.services, scope.now);
         let queues = services.queues();
         for (cell, stored) in self.cells.iter().filter_map(|(id, cell)| Some((cell, state.queues.get(id)?))) {
-            if let Some(pager) = queues.pager().filter(|_| cell.with_log(|queue, _| queue.discipline().needs_messages())) {
+            if let Some(pager) =
+                queues.pager().filter(|_| cell.with_log(|queue, _| queue.discipline().needs_messages()))
+            {
                 pager.continue_without(cell, &run_blocking(|| pager.load_needed_messages(cell, now)), now);
             }
             if stored.is_emptying {

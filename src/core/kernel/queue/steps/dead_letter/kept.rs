@@ -85,7 +85,7 @@ impl Queue {
     /// Whether dead letters stay in this queue until a target has taken them.
     #[must_use]
     pub fn keeps_dead_letters(&self) -> bool {
-        self.state.limits.dead_letters_at_least_once == Some(true) && !self.emptying
+        self.state.limits.dead_letters_at_least_once == Some(true) && !self.state.emptying
     }
 
     /// Takes back dead letters that have not reached all their targets. A later [`Queue::tick`] sends them again.
