@@ -4,12 +4,15 @@ use crate::config::rabbitmq::Translation;
 use crate::config::{self, Overrides};
 use clap::Parser;
 use fairlead_cli::USAGE;
-use std::env;
+use fairlead_engine::JOURNAL_FOLDER;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
+use std::{env, fs};
 
 const SERVER: &str = "rabbitmq-server";
+/// The file that marks a data directory whose quorum queues get RabbitMQ 4's defaults.
+const QUORUM_DEFAULTS_MARKER: &str = "rabbitmq-4-quorum-defaults";
 
 /// Runs the program that the binary's name stands for. `None` if it has another name.
 pub fn run() -> Option<ExitCode> {
@@ -47,6 +50,23 @@ fn find_socket() -> Result<PathBuf, String> {
         .ok_or_else(|| "no socket is known: set FAIRLEAD_SOCKET to the broker's management.socket".to_owned())
 }
 
+/// Turns RabbitMQ 4's quorum defaults on, unless the data directory was created without them. The applications of such a
+/// directory may not expect a delivery limit.
+fn with_quorum_defaults(mut overrides: Overrides) -> Overrides {
+    // The startup reports an invalid configuration, and a directory that cannot be written.
+    let Ok(directory) = config::load(&overrides).map(|config| config.data_dir) else { return overrides };
+    let marker = directory.join(QUORUM_DEFAULTS_MARKER);
+    let mark = || {
+        fs::create_dir_all(&directory)?;
+        fs::write(&marker, "")?;
+        fs::File::open(&directory)?.sync_all()
+    };
+    if marker.exists() || (!directory.join(JOURNAL_FOLDER).exists() && mark().is_ok()) {
+        overrides.rabbitmq.iter_mut().for_each(Translation::preset_quorum_defaults);
+    }
+    overrides
+}
+
 fn server(words: &[String]) -> ExitCode {
     let fail = |error: &dyn std::fmt::Display| {
         eprintln!("{error}");
@@ -57,7 +77,7 @@ fn server(words: &[String]) -> ExitCode {
         Err(error) => return fail(&error),
     };
     match words {
-        [] => crate::start(&overrides),
+        [] => crate::start(&with_quorum_defaults(overrides)),
         [word] if word == "-detached" => {
             let detach = || {
                 let mut broker = Command::new(env::current_exe()?);

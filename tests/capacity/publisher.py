@@ -16,6 +16,8 @@ Message = tuple[str, int, bool]
 BATCH_BYTES, BATCH_MESSAGES = 1 << 18, 250
 # A whole content header frame, whose only property is the delivery mode.
 CONTENT_HEADER = struct.Struct(">BHIHHQHBB")
+# The same with a priority.
+PRIORITY_HEADER = struct.Struct(">BHIHHQHBBB")
 CONFIRM = struct.Struct(">IQB")
 OUTCOMES = {spec.Basic.Ack.INDEX: CONFIRMED, spec.Basic.Nack.INDEX: NACKED}
 
@@ -28,9 +30,9 @@ def publish_frame(queue: str) -> bytes:
 class Publisher(Connection):
     """`window` is the number of unconfirmed messages at which it waits. With None, it does not use confirms."""
 
-    def __init__(self, node: Node, ledger: Ledger, window: int | None = 5000) -> None:
+    def __init__(self, node: Node, ledger: Ledger, window: int | None = 5000, priority: int | None = None) -> None:
         super().__init__(node)
-        self.book, self.window = ledger.open_book(), window
+        self.book, self.window, self.priority = ledger.open_book(), window, priority
         # All messages before this sequence number have an outcome.
         self._settled = 0
         if window:
@@ -46,7 +48,7 @@ class Publisher(Connection):
         parts, batch_bytes, batch_messages, step = [], 0, 0, self.frame_size - 8
         for queue, size, is_persistent in messages:
             body = memoryview(self.book.body(queue, size))
-            parts += publish_frame(queue), CONTENT_HEADER.pack(HEADER, 1, 15, 60, 0, size, 0x1000, 1 + is_persistent, 0xCE)
+            parts += publish_frame(queue), self._content_header(size, is_persistent)
             for offset in range(0, size, step):
                 piece = body[offset : offset + step]
                 parts += FRAME_HEADER.pack(BODY, 1, len(piece)), piece, b"\xce"
@@ -58,6 +60,11 @@ class Publisher(Connection):
                 if self.window:
                     self._await_confirms(self.window - 1)
         self.write(b"".join(parts))
+
+    def _content_header(self, size: int, is_persistent: bool) -> bytes:
+        if self.priority is None:
+            return CONTENT_HEADER.pack(HEADER, 1, 15, 60, 0, size, 0x1000, 1 + is_persistent, 0xCE)
+        return PRIORITY_HEADER.pack(HEADER, 1, 16, 60, 0, size, 0x1800, 1 + is_persistent, self.priority, 0xCE)
 
     def _await_confirms(self, outstanding: int) -> None:
         while len(self.book) - self._settled > outstanding:

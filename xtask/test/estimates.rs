@@ -16,7 +16,7 @@ const DEFAULT: usize = 3;
 /// The minutes of all long tests of a suite, by the name in the output without the number of the part.
 const MINUTES: &[(&str, usize)] = &[
     // About 80 tests of up to 8 minutes, so that a job has at most two of them.
-    ("capacity-long", 400),
+    ("capacity-long", 410),
     ("cluster-long", 180),
     ("kubernetes", 140),
     ("bridges-long", 90),

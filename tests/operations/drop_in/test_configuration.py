@@ -2,6 +2,7 @@
 
 import json
 import re
+import signal
 import socket
 import ssl
 import subprocess
@@ -15,6 +16,7 @@ import pytest
 from operations.drop_in.server import Server
 from support.certificates import Authority
 from support.client import Client
+from support.jobs import count_attempts, declare
 from support.node import binary
 from support.waiting import TIMEOUT, until
 
@@ -150,6 +152,16 @@ def test_a_directory_with_rabbitmqs_data_is_refused_and_left_alone(make_node):
     (server.folder / "mnesia/rabbit@host/msg_stores").mkdir(parents=True)
     assert "docs/operating/migration.md" in server.refusal()
     assert [entry.name for entry in (server.folder / "mnesia").iterdir()] == ["rabbit@host"]
+
+
+def test_only_a_new_data_directory_gets_the_quorum_defaults_of_rabbitmq_4(make_node):
+    server = make_node(kind=Server).start()
+    assert count_attempts(declare(server, "first", queue_type="quorum"), "first") == 21
+    server.restart(signal.SIGTERM)
+    assert count_attempts(declare(server, "second", queue_type="quorum"), "second") == 21
+    (server.folder / "mnesia/fairlead/rabbitmq-4-quorum-defaults").unlink()
+    server.restart(signal.SIGTERM)
+    assert count_attempts(declare(server, "third", queue_type="quorum"), "third") == 30
 
 
 def test_variables_override_conf_d_which_overrides_the_file(make_node):

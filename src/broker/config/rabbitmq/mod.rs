@@ -58,6 +58,12 @@ impl Translation {
         }
     }
 
+    /// Turns RabbitMQ 4's defaults for quorum queues on. The broker's own files can still turn them off.
+    pub fn preset_quorum_defaults(&mut self) {
+        let node = Node { place: draft::PRESET, value: true.into() };
+        self.tree.set(&["declarations", "rabbitmq_4_quorum_defaults"], node);
+    }
+
     /// Translates these files, or the `*.conf` files of these directories.
     ///
     /// # Errors
