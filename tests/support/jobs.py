@@ -33,15 +33,15 @@ def take_all(channel, queue="q"):
 def acknowledge_late(node, owner):
     """A worker on `node` has spare prefetch, and finishes three jobs after their timeout. `owner` runs the queue `q`."""
     channel = node.channel()
-    submit(channel, "a b c")
+    submit(channel, "a1 a2 b1")
     worker = Inbox(channel, "q", consumer_tag="slow-worker", arguments={"x-consumer-timeout": 100})
     until(lambda: owner.queue("q")["message_stats"]["timed_out"] == 3, "the timeouts")
     until(lambda: any("timed out" in line and "slow-worker" in line for line in owner.log.splitlines()), "the log line")
-    submit(channel, "next")
+    submit(channel, "a3")
     for tag in (1, 2, 3):
-        assert worker.settled() == [b"a", b"b", b"c"]
+        assert sorted(worker.settled()) == [b"a1", b"a2", b"b1"]
         channel.basic_ack(tag)
-    assert worker.wait(4)[3] == b"next"
+    assert worker.wait(4)[3] == b"a3"
     channel.basic_ack(4)
     until(lambda: owner.queue("q")["message_stats"]["ack"] == 4, "the acknowledgements")
 

@@ -24,7 +24,9 @@ def test_requeue_returns_the_late_message_and_keeps_its_place_in_the_prefetch(no
     assert hanging.wait(2) == [b"late", b"next"]
 
 
-@pytest.mark.parametrize("settings", [{}, {"requeue_position": "tail"}, {"delayed_retry_min": 3_600_000}, {"fair_key": "tenant"}], ids=str)
+@pytest.mark.parametrize(
+    "settings", [{}, {"requeue_position": "tail"}, {"delayed_retry_min": 3_600_000}, {"fair_key": "tenant"}, {"group_key": "tenant"}], ids=str
+)
 def test_jobs_that_are_acknowledged_late_run_once(node, settings):
     declare(node, consumer_timeout_action="requeue", **settings)
     acknowledge_late(node, node)
