@@ -18,6 +18,12 @@ pub struct Order {
     module: &'static str,
 }
 
+const KERNEL: Order = Order {
+    page: PAGE,
+    heading: "## The kernel's modules",
+    directory: "src/core/kernel/",
+    module: "crate::",
+};
 const ENGINE: Order = Order {
     page: PAGE,
     heading: "## The engine's components",
@@ -32,7 +38,7 @@ const CLUSTER: Order = Order {
 };
 const OPERATOR: Order =
     Order { page: PAGE, heading: "## The operator's modules", directory: "operator/", module: "crate::" };
-pub const ORDERS: &[Order] = &[ENGINE, CLUSTER, OPERATOR];
+pub const ORDERS: &[Order] = &[KERNEL, ENGINE, CLUSTER, OPERATOR];
 
 /// The parts in a table, each with the index of its row.
 struct Layers<'a>(Vec<(usize, &'a str)>);

@@ -1,7 +1,9 @@
 //! How clients ask for delayed delivery: message headers, and the retry settings of a queue.
 
+pub use crate::exchange_kind::DELAYED_TYPE;
+
+use crate::delivery::Outcome;
 use crate::ids::Time;
-use crate::session::Outcome;
 use crate::settings::EXPIRY_MAX;
 use crate::value::Value;
 
@@ -10,8 +12,6 @@ pub const DELIVERY_TIME: &str = "x-opt-delivery-time";
 /// The header with the delay before delivery, in milliseconds.
 pub const DELIVERY_DELAY: &str = "x-opt-delivery-delay";
 
-/// The type of a delayed exchange.
-pub const DELAYED_TYPE: &str = "x-delayed-message";
 /// The header with the milliseconds for which a delayed exchange holds a message.
 pub const EXCHANGE_DELAY: &str = "x-delay";
 

@@ -8,7 +8,7 @@
 //! with [`command::Command`]s, which a log must keep, and with [`effect::Effects`], which the caller must
 //! carry out.
 //!
-//! The modules:
+//! The main modules, whose order is in docs/internals/architecture.md:
 //! - `queue`: queues, with their consumers and messages.
 //! - `topology`: exchanges, bindings, queue declarations and policies of a virtual host.
 //! - `router`: which bindings of an exchange match a message.
@@ -22,8 +22,10 @@
 pub mod branch;
 pub mod command;
 pub mod delay;
+mod delivery;
 pub mod delivery_limits;
 pub mod effect;
+mod exchange_kind;
 pub mod extensions;
 pub mod hops;
 pub mod ids;

@@ -3,9 +3,8 @@
 //! An adapter gives a [`MessageView`], which is borrowed from its read buffer. A queue copies small messages
 //! into its chunks, and keeps larger ones as a shared [`Message`]. Both are read as a [`MessageView`] again.
 
-use crate::ids::{ConnectionId, Origin, Time};
+use crate::ids::{ConnectionId, Origin, OriginId, Time};
 use crate::properties::{BodyKind, CommonProperties, Field};
-use crate::queue::OriginId;
 use crate::value::Value;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -240,14 +240,14 @@ pub enum Unavailable {
 type Word = &'static str;
 
 fn known_word<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Word, D::Error> {
-    use crate::settings::ExchangeKind::{
+    use crate::exchange_kind::ExchangeKind::{
         ConsistentHash, Direct, Fanout, Headers, JmsTopic, ModulusHash, Random, Topic,
     };
     let word = String::deserialize(from)?;
     let kinds = [Direct, Topic, Fanout, Headers, ConsistentHash, Random, ModulusHash, JmsTopic]
         .map(|kind| kind.name());
     let mut known =
-        kinds.into_iter().chain([crate::delay::DELAYED_TYPE, "durable", "auto_delete", "internal"]);
+        kinds.into_iter().chain([crate::exchange_kind::DELAYED_TYPE, "durable", "auto_delete", "internal"]);
     Ok(known.find(|known| *known == word).unwrap_or("unknown"))
 }
 
@@ -255,7 +255,7 @@ fn known_word<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Word, D::Erro
 #[derive(Clone, Debug, PartialEq, thiserror::Error, Serialize, Deserialize)]
 pub enum BadBinding {
     /// For a consistent-hash exchange, the binding key must be a weight.
-    #[error("binding key '{0}' is not a whole number from 1 to {max}", max = crate::router::MAX_WEIGHT)]
+    #[error("binding key '{0}' is not a whole number from 1 to {max}", max = crate::exchange_kind::MAX_WEIGHT)]
     Weight(String),
     /// There is already a binding of that queue and key with other arguments.
     #[error("a binding with key '{0}' exists with different arguments")]

@@ -1,8 +1,10 @@
 //! Identifiers and time.
 
 mod origin;
+mod origin_id;
 
 pub use origin::{Origin, ProtocolTraits};
+pub use origin_id::{Generation, OriginId};
 use std::time::Duration;
 
 /// A point in time, in nanoseconds since the Unix epoch, always given by the caller.

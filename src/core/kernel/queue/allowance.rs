@@ -3,6 +3,9 @@
 //! The caller sets an [`Allowance`] before each step. The queue reports what it has held back, and the caller ticks it
 //! when there is memory again.
 
+/// The most entries that one step takes away, besides those it delivers.
+pub(crate) const STEP_LIMIT: usize = 1024;
+
 /// A message with more bytes than this is always large. Smaller ones are bounded by the transfer windows of their consumers.
 pub const LARGE_MESSAGE: u32 = 64 << 10;
 /// The bytes to ask the store for at a time: enough for one read, and little beside a queue's memory budget.

@@ -1,6 +1,6 @@
 //! Counts of what has happened in a queue. They are never logged.
 
-use super::Volume;
+use crate::queue::entries::volume::Volume;
 
 /// What has happened in a queue since it was created, in messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

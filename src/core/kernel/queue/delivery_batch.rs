@@ -6,12 +6,12 @@
 //!
 //! A batch copies its first small messages. Once it is long, it refers to the queue's full chunks instead.
 
+use crate::delivery::Delivery;
 use crate::ids::{ConsumerId, QueueId, Sequence, SessionId, Time};
 use crate::message::{Message, MessageView};
 use crate::queue::entries::chunk::Chunks;
 use crate::queue::entries::message_memory::shared_size;
 use crate::queue::entries::packed::{self, Lengths, PackedMessages};
-use crate::session::Delivery;
 use serde::{Deserialize, Serialize};
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -22,6 +22,9 @@ const OVERHEAD: u32 = 64;
 /// A batch may refer to one chunk per this many bytes of its deliveries. A client that stops reading can therefore keep
 /// only a fixed multiple of its transfer window in memory, even if each of its messages lies in another chunk.
 const COST_PER_CHUNK: u64 = 16 << 10;
+
+/// A bit that marks the sequence of a delivery to a browser. Settling such a delivery only returns credit.
+pub(crate) const BROWSED: u64 = 1 << 63;
 
 /// The place of a consumer in its queue. A later consumer in the same place has a different `Slot`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -439,7 +442,7 @@ impl Run {
     #[inline]
     #[must_use]
     pub fn is_large_get(&self) -> bool {
-        self.consumer.is_none() && self.cost > u64::from(crate::queue::LARGE_MESSAGE)
+        self.consumer.is_none() && self.cost > u64::from(crate::queue::allowance::LARGE_MESSAGE)
     }
 
     /// A delivery of this run, without a message yet.

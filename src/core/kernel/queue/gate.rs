@@ -6,7 +6,8 @@
 use crate::command::count_of;
 use crate::delivery_limits::DeliveryLimits;
 use crate::ids::Time;
-use crate::queue::{State, Turn};
+use crate::queue::state::State;
+use crate::queue::turn::Turn;
 
 /// Decides whether the next message may go. Only a queue with a rate has a bucket.
 #[derive(Debug, Default)]

@@ -2,8 +2,9 @@
 
 use crate::command::{Command, CommandLog};
 use crate::ids::Sequence;
+use crate::queue::delivery_batch::BROWSED;
 use crate::queue::state::EVERYTHING;
-use crate::queue::{BROWSED, Queue, QueueGone, Slot, Turn};
+use crate::queue::{Queue, QueueGone, Slot, Turn};
 use crate::settings::{Limits, QueueSettings};
 
 impl Queue {

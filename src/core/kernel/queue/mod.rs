@@ -29,16 +29,16 @@
 //! [`Queue::departed`] removes the entry once the target queues have the message.
 
 mod admission;
-mod allowance;
+pub(crate) mod allowance;
 mod consumers;
 mod copying;
 mod counters;
 mod deduplication;
-mod delivery_batch;
-mod discards;
+pub(crate) mod delivery_batch;
+pub(crate) mod discards;
 mod discipline;
 mod dispatch;
-mod entries;
+pub(crate) mod entries;
 mod features;
 mod gate;
 mod leadership;
@@ -50,6 +50,7 @@ mod recording;
 mod reports;
 mod snapshot;
 mod state;
+mod step_settings;
 mod steps;
 mod stream;
 mod turn;
@@ -57,11 +58,16 @@ mod turn;
 #[cfg(test)]
 mod tests;
 
+pub use crate::command::deduplication::IdChange;
+pub use crate::command::origins::OriginChange;
+pub use crate::command::stream::StreamChange;
+pub use crate::effect::stream_read::{ReadSource, StreamRead};
+pub use crate::ids::{Generation, OriginId};
 pub use admission::Source;
 pub use allowance::{Allowance, DelayAdmission, LARGE_MESSAGE, READ_AHEAD};
 pub use copying::Uncopied;
 pub use counters::{Counters, SeldomCounters};
-pub use deduplication::{Deduplication, IdChange};
+pub use deduplication::Deduplication;
 pub use delivery_batch::{DeliveryBatch, DeliveryCursor, Run, Slot};
 pub use discards::DiscardReason;
 pub use discipline::Discipline;
@@ -73,7 +79,7 @@ pub use entries::saved::{SavedEntry, SavedMessage};
 pub use entries::schedule::runs::{PageDelay, StoredRun};
 pub use entries::volume::Volume;
 pub use features::delays::DelayEnd;
-pub use origins::{Generation, OriginChange, OriginId, Origins};
+pub use origins::Origins;
 pub use paging::Paging;
 pub use paging::eviction::Activity;
 pub use reports::{GROUPS_TOLD, GroupState};
@@ -86,13 +92,8 @@ pub use steps::dead_letter::waiting::RebuiltLetter;
 pub use steps::dead_letter::would_cycle;
 pub use steps::modify::{MAX_ANNOTATION_BYTES, Modification};
 pub use steps::selection::Moving;
-pub use stream::{
-    MAX_STORED_OFFSETS, ReadAhead, ReadSource, ReaderReport, StreamChange, StreamExtent, StreamRead,
-    StreamReport, copy_id,
-};
+pub use stream::{MAX_STORED_OFFSETS, ReadAhead, ReaderReport, StreamExtent, StreamReport, copy_id};
 pub use turn::{Attachment, Delivered, Got, NoWindows, QueueError, QueueGone, SharedWindows, Turn};
-
-pub(crate) use turn::{Scratch, SearchBudget};
 
 use crate::extensions::lowest_priority;
 use crate::ids::{QueueId, Sequence, Time};
@@ -104,32 +105,11 @@ use entries::key_index::KeyIndex;
 use features::extensions::Extended;
 use gate::Gate;
 use std::sync::Arc;
+use step_settings::StepSettings;
 use steps::dead_letter::kept::KeptLetters;
-
-/// The most entries that one step takes away, besides those it delivers.
-const STEP_LIMIT: usize = 1024;
 
 /// Memory that an empty queue may keep: about what its next few messages need.
 const IDLE_MEMORY: usize = 6 * 1024;
-
-/// A bit that marks the sequence of a delivery to a browser. Settling such a delivery only returns credit.
-const BROWSED: u64 = 1 << 63;
-
-/// The queue settings that its steps read.
-#[derive(Debug)]
-pub(crate) struct StepSettings {
-    name: Arc<str>,
-    readers: HeadReaders,
-    /// The number of priority levels.
-    levels: u16,
-    /// The highest priority that still belongs to the lowest level.
-    lowest: u8,
-    kind: QueueKind,
-    tell_delivery_count: bool,
-    browse_only: bool,
-    single_active: bool,
-    auto_delete: bool,
-}
 
 /// One queue. The module's documentation says how it works.
 pub struct Queue {

@@ -6,8 +6,7 @@
 use crate::command::SequenceRange;
 use crate::effect::{Effects, Fetch};
 use crate::ids::Sequence;
-use crate::queue::Contents;
-use crate::queue::entries::contents::EntryIndex;
+use crate::queue::entries::contents::{Contents, EntryIndex};
 use crate::queue::entries::entry::{Entry, FETCHING, MessageLocation};
 
 /// Bytes that a stored message has besides its body, roughly.

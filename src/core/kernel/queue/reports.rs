@@ -3,7 +3,8 @@
 use crate::effect::Fetch;
 use crate::ids::{Sequence, Time};
 use crate::message::MessageView;
-use crate::queue::{Ahead, Cursor, EntryState, Queue, STEP_LIMIT};
+use crate::queue::allowance::STEP_LIMIT;
+use crate::queue::{Ahead, Cursor, EntryState, Queue};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -6,6 +6,8 @@
 //! gets the same keys as before. If a destination has several bindings, the one with the highest weight
 //! counts.
 
+pub use crate::exchange_kind::MAX_WEIGHT;
+
 use super::{Matches, Routable, Target};
 use crate::topology::{BindingRecord, canonical};
 use crate::value::Value;
@@ -15,9 +17,6 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// Points for each unit of weight. With this number, the shares of equal weights differ by about 12 %.
 const POINTS_PER_WEIGHT: u64 = 64;
-
-/// The highest weight of a binding. It gives about 60,000 points, which take 6 MB.
-pub const MAX_WEIGHT: u32 = 1000;
 
 /// For the limit on bindings, a unit of weight counts as this many bindings, because its points take as much
 /// memory.

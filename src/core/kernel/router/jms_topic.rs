@@ -3,9 +3,9 @@
 //! RabbitMQ's JMS client binds such an exchange to the topic's exchange, and copies the JMS properties into headers.
 
 use super::{Headers, Matches, Routable};
-use crate::Value;
 use crate::selector::{Operand, Properties, Selector};
 use crate::topology::BindingRecord;
+use crate::value::Value;
 use rpds::RedBlackTreeMapSync;
 
 /// The binding argument with the compiled selector.

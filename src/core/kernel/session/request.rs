@@ -307,7 +307,7 @@ pub enum Request {
     OpenTransaction,
     /// Apply the [traits](crate::Origin::traits) of a protocol to the connection, and check that every node can read its
     /// messages. A protocol with absolute credit or a newer cluster format must send this. The answer is for session 0.
-    UseProtocol(crate::Origin),
+    UseProtocol(crate::ids::Origin),
     /// Claim a name among the connections of this node, virtual host and user, until the connection ends.
     ClaimName {
         /// The name.

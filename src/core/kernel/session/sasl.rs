@@ -4,7 +4,7 @@
 //! at most four messages and has one attempt per connection.
 
 use super::{Mechanism, Reply, Request, ScramHash, Transport};
-use crate::Refusal;
+use crate::refusal::Refusal;
 use std::mem::replace;
 
 /// A SASL mechanism that can be offered to clients.

@@ -14,6 +14,7 @@ mod tests;
 mod update;
 mod values;
 
+pub use crate::exchange_kind::ExchangeKind;
 pub use conflicts::Conflict;
 pub use declaration::InvalidDeclaration;
 pub use role::{Role, is_parking_queue};
@@ -42,44 +43,6 @@ pub struct Argument {
     pub value: Value,
     /// Whether a redeclaration must give the same value. That is so for arguments that the broker knows.
     pub compared: bool,
-}
-
-/// How an exchange routes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum ExchangeKind {
-    /// The binding key equals the routing key.
-    Direct,
-    /// The binding key is a pattern of words: `*` is one word, `#` is any number of words.
-    Topic,
-    /// Every binding matches.
-    Fanout,
-    /// The binding's arguments are compared with the message's headers.
-    Headers,
-    /// One binding is chosen by a hash of the routing key or of a header. The binding key is its weight.
-    ConsistentHash,
-    /// One binding is chosen at random.
-    Random,
-    /// One destination is chosen by the hash of the routing key, modulo the number of destinations. Cluster format 2.
-    ModulusHash,
-    /// Each binding has a selector, as RabbitMQ's JMS client compiles it. Cluster format 2.
-    JmsTopic,
-}
-
-impl ExchangeKind {
-    /// The name in the kernel. Adapters use the names of their protocols.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            ExchangeKind::Direct => "direct",
-            ExchangeKind::Topic => "topic",
-            ExchangeKind::Fanout => "fanout",
-            ExchangeKind::Headers => "headers",
-            ExchangeKind::ConsistentHash => "consistent-hash",
-            ExchangeKind::Random => "random",
-            ExchangeKind::ModulusHash => "modulus-hash",
-            ExchangeKind::JmsTopic => "jms-topic",
-        }
-    }
 }
 
 /// An exchange as declared.

@@ -6,12 +6,12 @@
 //! exchange. Of the operator policies, the first one that applies to a queue is also selected, and can only
 //! lower its limits.
 
-use crate::Value;
 use crate::pattern::Pattern;
 use crate::settings::{
     Conflict, InvalidValue, Limits, Overflow, QueueKind, QueueSettings, Reservation, Role, Setting,
     is_parking_queue,
 };
+use crate::value::Value;
 use serde::{Deserialize, Serialize};
 use std::ops::Deref;
 use std::sync::Arc;

@@ -6,15 +6,16 @@
 mod room;
 
 use crate::command::{Command, CommandLog, NewEntry};
+use crate::delivery::Outcome;
 use crate::effect::DeadLetter;
 use crate::ids::Time;
 use crate::message::DeathReason;
 use crate::queue::deduplication::checking::IdCheck;
 use crate::queue::entries::entry::earlier;
 use crate::queue::features::holding::delay_of;
+use crate::queue::step_settings::StepSettings;
 use crate::queue::stream::{CopyVerdict, is_copy};
-use crate::queue::{Delivered, DiscardReason, Queue, QueueGone, SharedWindows, StepSettings, Turn};
-use crate::session::Outcome;
+use crate::queue::{Delivered, DiscardReason, Queue, QueueGone, SharedWindows, Turn};
 use crate::settings::{Limits, Overflow};
 use room::Room;
 

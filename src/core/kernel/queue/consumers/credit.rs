@@ -1,7 +1,8 @@
 //! Returns credit to consumers, and takes it away.
 
 use crate::queue::consumers::Consumers;
-use crate::queue::{Delivered, SharedWindows, Slot, Turn};
+use crate::queue::delivery_batch::Slot;
+use crate::queue::turn::{Delivered, SharedWindows, Turn};
 
 impl Consumers {
     pub(crate) fn void_credit(&mut self, slot: Slot) {

@@ -11,9 +11,9 @@ pub(crate) mod selecting;
 
 use crate::effect::Attached;
 use crate::ids::{ConnectionId, ConsumerId, Sequence, SessionId};
-use crate::queue::SharedWindows;
 use crate::queue::delivery_batch::Slot;
 use crate::queue::lists::reserve_sparingly;
+use crate::queue::turn::SharedWindows;
 use crate::selector::Selector;
 use credit_limit::CreditLimit;
 use selecting::KeyRange;

@@ -14,9 +14,9 @@
 //! Queues with message groups do not search. They try all parked entries again whenever something changes.
 
 use crate::effect::Effects;
+use crate::effect::scratch::SearchBudget;
 use crate::ids::Sequence;
 use crate::message::HeadReaders;
-use crate::queue::SearchBudget;
 use crate::queue::consumers::Consumers;
 use crate::queue::entries::contents::{Contents, EntryIndex};
 use crate::queue::entries::priority_level::{Place, PriorityLevel};

@@ -1,11 +1,13 @@
 //! Which messages a consumer wants, and how far it has searched for them.
 
 use crate::command::{SequenceRange, sequences_of};
+use crate::effect::scratch::SearchBudget;
 use crate::ids::Sequence;
 use crate::message::{HeadReaders, MessageView};
 use crate::queue::consumers::{Consumer, Consumers, LevelProgress};
+use crate::queue::delivery_batch::Slot;
 use crate::queue::entries::entry::{Entry, REDELIVERED};
-use crate::queue::{SearchBudget, Slot, State};
+use crate::queue::state::State;
 use crate::selector::MessageProperties;
 use crate::settings::KEY_RANGE;
 use crate::value::Value;

@@ -1,13 +1,15 @@
 //! Finds the duplicates among publishes.
 
-use super::known_ids::KnownId;
-use super::{Change, Id};
+use crate::command::deduplication::{Change, Id, KnownId};
 use crate::command::{CommandLog, NewEntry};
+use crate::delivery::Outcome;
 use crate::ids::{Sequence, Time};
 use crate::message::MessageView;
+use crate::queue::deduplication::Deduplication;
 use crate::queue::entries::entry::{ACQUIRED, LEAVING, REDELIVERED};
-use crate::queue::{Deduplication, Delivered, State, StepSettings, Turn};
-use crate::session::Outcome;
+use crate::queue::state::State;
+use crate::queue::step_settings::StepSettings;
+use crate::queue::turn::{Delivered, Turn};
 use crate::settings::deduplication::Retention;
 use crate::value::Value;
 use hashbrown::HashTable;

@@ -1,45 +1,15 @@
 //! The ids of the messages that a queue has stored. Forgetting an id can cause a duplicate, but never a loss.
 
-use super::Id;
 use super::id_index::IdIndex;
 use crate::command::SequenceRange;
-use crate::ids::{Sequence, Time};
-use serde::{Deserialize, Serialize};
+use crate::command::deduplication::{Id, KnownId};
+use crate::ids::Sequence;
 use std::collections::VecDeque;
 use std::num::NonZeroU32;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// The flags of an id are in the highest bits of its sequence, so that it takes 32 bytes.
-const DURABLE: u64 = 1 << 63;
-const FORGOTTEN: u64 = 1 << 62;
 /// The list is rebuilt when it has this many more forgotten ids than remembered ones.
 const MAX_EXCESS: usize = 1024;
-
-/// The two halves of a digest, the time of the publish, and the entry's sequence with the flags.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct KnownId(u64, u64, Time, u64);
-
-impl KnownId {
-    pub(super) fn new(Id(high, low, is_durable): Id, published: Time, sequence: Sequence) -> KnownId {
-        KnownId(high, low, published, sequence.0 | if is_durable { DURABLE } else { 0 })
-    }
-
-    pub(super) fn id(&self) -> Id {
-        Id(self.0, self.1, self.3 & DURABLE != 0)
-    }
-
-    pub(super) fn published(&self) -> Time {
-        self.2
-    }
-
-    pub(super) fn sequence(&self) -> Sequence {
-        Sequence(self.3 & !(DURABLE | FORGOTTEN))
-    }
-
-    fn is_forgotten(&self) -> bool {
-        self.3 & FORGOTTEN != 0
-    }
-}
 
 /// Ids in the order of their sequences, with an index by digest.
 #[derive(Debug, Default)]
@@ -140,7 +110,7 @@ impl KnownIds {
 
     fn forget_at(&mut self, place: usize) {
         let (known, number) = (&mut self.list[place], self.first.wrapping_add(place as u32));
-        known.3 |= FORGOTTEN;
+        known.forget();
         self.index.remove(hash(known.id(), self.seed), number);
     }
 

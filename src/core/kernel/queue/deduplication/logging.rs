@@ -1,13 +1,15 @@
 //! Logs the ids of the messages that a leader stores.
 
 use super::checking::{PendingIds, id_of, removed_by};
-use super::known_ids::KnownId;
-use super::{Announcement, Change, Id, IdChange};
+use crate::command::deduplication::{Announcement, Change, Id, IdChange, KnownId};
 use crate::command::{Command, CommandLog, NewEntry};
+use crate::delivery::Outcome;
 use crate::ids::{Sequence, Time};
 use crate::message::Message;
-use crate::queue::{Deduplication, Delivered, State, StepSettings, Turn};
-use crate::session::Outcome;
+use crate::queue::deduplication::Deduplication;
+use crate::queue::state::State;
+use crate::queue::step_settings::StepSettings;
+use crate::queue::turn::{Delivered, Turn};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The ids that a queue may remember however many the other queues have.

@@ -4,73 +4,23 @@
 //! - `logging`: the changes that a leader logs.
 //! - `known_ids`: the ids that a queue remembers, with their `id_index`.
 //!
-//! This file has the logged state. A queue has it only after it has checked a publish. The names of the serialised
-//! variants and fields are part of the formats.
+//! This file has the logged state. A queue has it only after it has checked a publish.
 
 pub(crate) mod checking;
 mod id_index;
 mod known_ids;
 mod logging;
 
+use crate::command::deduplication::{Announcement, Change, IdChange, KnownId};
 use crate::command::{Command, sequences_of};
 use crate::ids::{Sequence, Time};
-use crate::queue::State;
+use crate::queue::state::State;
 use crate::settings::deduplication::Retention;
-use known_ids::{KnownId, KnownIds};
+use known_ids::KnownIds;
 use logging::Leading;
-use serde::{Deserialize, Serialize};
 
 /// The most ids in one change of a saved state, which keeps it below 1 MiB.
 const IDS_PER_CHANGE: usize = 16_384;
-
-/// The two halves of an id's digest, and whether the message survives a restart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Id(u64, u64, bool);
-
-impl Id {
-    fn digest(self) -> u128 {
-        u128::from(self.0) << 64 | u128::from(self.1)
-    }
-
-    fn is_durable(self) -> bool {
-        self.2
-    }
-}
-
-/// The ids of consecutive entries that are about to be added.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Announcement {
-    first: Sequence,
-    time: Time,
-    retention: Retention,
-    ids: Vec<Option<Id>>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Change {
-    /// Gives the ids of the entries that the next command adds. An id becomes known only when its entry is added.
-    Announce(Announcement),
-    /// Withdraws the announcement.
-    Withdraw,
-    /// Adds ids of a saved state.
-    Restore(Retention, Vec<KnownId>),
-    /// Forgets all ids.
-    Clear,
-}
-
-/// The contents of a [`Command::Ids`]. A log stores it without interpreting it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct IdChange(Change);
-
-impl IdChange {
-    /// Whether a journal needs this change. It does not need the ids of messages that it does not store.
-    #[must_use]
-    pub fn is_durable(&self) -> bool {
-        let Change::Announce(announcement) = &self.0 else { return true };
-        announcement.ids.iter().flatten().any(|id| id.is_durable())
-    }
-}
 
 /// A queue's state for deduplication. A queue that has never checked a publish pays one pointer.
 #[derive(Debug, Default)]

@@ -5,11 +5,12 @@
 use crate::effect::{Effects, Fetch};
 use crate::ids::Sequence;
 use crate::message::MessageView;
-use crate::queue::entries::contents::EntryIndex;
+use crate::queue::entries::contents::{Contents, EntryIndex};
 use crate::queue::entries::entry::FETCHING;
 use crate::queue::entries::key_index::{SHARED, name_of};
+use crate::queue::entries::volume::Volume;
 use crate::queue::read_ahead::FETCH_COST;
-use crate::queue::{Contents, State, Volume};
+use crate::queue::state::State;
 use std::cmp::Reverse;
 
 /// The most keys whose next messages are read ahead.

@@ -3,7 +3,8 @@
 use crate::command::{NewEntry, SequenceRange, push_sequence};
 use crate::ids::Sequence;
 use crate::message::HeadReaders;
-use crate::queue::{Contents, Discipline};
+use crate::queue::discipline::Discipline;
+use crate::queue::entries::contents::Contents;
 use crate::settings::ROUTING_KEY;
 use crate::value::Value;
 use std::collections::BTreeMap;

@@ -4,9 +4,11 @@ use crate::effect::Effects;
 use crate::ids::Sequence;
 use crate::message::HeadReaders;
 use crate::queue::consumers::{Consumer, Consumers};
+use crate::queue::delivery_batch::Slot;
+use crate::queue::discipline::Discipline;
 use crate::queue::discipline::groups::{Groups, ParkedEntry};
+use crate::queue::entries::contents::Contents;
 use crate::queue::entries::priority_level::PriorityLevel;
-use crate::queue::{Contents, Discipline, Slot};
 
 /// Groups may list this many entries that are gone.
 const STALE: usize = 64;

@@ -2,11 +2,14 @@
 //! level.
 
 use crate::command::CommandLog;
+use crate::effect::scratch::SearchBudget;
 use crate::ids::Time;
 use crate::message::HeadReaders;
+use crate::queue::delivery_batch::BROWSED;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::MessageLocation;
-use crate::queue::{BROWSED, Contents, Queue, SearchBudget, SharedWindows, StepSettings, Turn};
+use crate::queue::step_settings::StepSettings;
+use crate::queue::{Contents, Queue, SharedWindows, Turn};
 
 /// What a browser gets next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,11 +11,12 @@ pub(crate) mod browse;
 pub(crate) mod credit;
 pub(crate) mod selective;
 
-use super::{STEP_LIMIT, SharedWindows, StepSettings, Turn};
+use super::{SharedWindows, StepSettings, Turn};
 use crate::command::{Command, CommandLog, NewEntry, Settled, push_sequence};
 use crate::effect::Effects;
 use crate::ids::{QueueId, Sequence, SessionId};
 use crate::message::Message;
+use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::consumers::Consumers;
 use crate::queue::delivery_batch::DeliveryProperties;
 use crate::queue::entries::chunk::Chunks;

@@ -12,10 +12,11 @@
 
 use crate::command::CommandLog;
 use crate::effect::Effects;
+use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::discipline::groups::ParkedEntry;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::gate::Passage;
-use crate::queue::{Queue, STEP_LIMIT, SharedWindows, Turn};
+use crate::queue::{Queue, SharedWindows, Turn};
 
 impl Queue {
     /// Whether a consumer may not simply take the next entry.

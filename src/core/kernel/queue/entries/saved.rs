@@ -3,7 +3,7 @@
 use crate::command::NewEntry;
 use crate::ids::{Sequence, Time};
 use crate::message::Message;
-use crate::queue::Contents;
+use crate::queue::entries::contents::Contents;
 use crate::queue::entries::entry::{Entry, REDELIVERED, SPILLED};
 use std::sync::Arc;
 

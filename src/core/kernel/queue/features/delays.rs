@@ -5,12 +5,11 @@
 //! gets the same result without a clock, even if it lacks the transient messages.
 
 use crate::command::{Activation, Command, CommandLog, DropReason, SequenceRange, count_of, push_sequence};
+use crate::delivery::Outcome;
 use crate::ids::{Sequence, Time};
+use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::entries::contents::EntryIndex;
-use crate::queue::{
-    DelayAdmission, DiscardReason, Queue, QueueGone, STEP_LIMIT, SharedWindows, State, Turn, Volume,
-};
-use crate::session::Outcome;
+use crate::queue::{DelayAdmission, DiscardReason, Queue, QueueGone, SharedWindows, State, Turn, Volume};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// What an operator does with a delayed message.

@@ -3,63 +3,18 @@
 //!
 //! - `source`: gives ids to the deliveries for a bridge.
 //! - `target`: drops the publishes whose ids are known, and logs the ids of the others.
-//! - `stored_ids`: the ids that a target queue knows.
 //!
-//! A queue has this state only after a bridge has used it. The names of the serialised fields are part of the formats.
+//! A queue has this state only after a bridge has used it.
 
 mod source;
-mod stored_ids;
 mod target;
 
+use crate::command::origins::{Announced, Change, OriginChange, Spans};
+use crate::command::stored_ids::StoredIds;
 use crate::command::{Command, CommandLog};
-use crate::ids::Sequence;
-use crate::queue::State;
-use serde::{Deserialize, Serialize};
+use crate::ids::{Generation, OriginId, Sequence};
+use crate::queue::state::State;
 use std::collections::{BTreeSet, VecDeque};
-use stored_ids::StoredIds;
-
-/// A random name for a span of a queue's sequences. A crash or a restored backup can give a sequence to a second
-/// message, but never within one generation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Generation(pub u64, pub u64);
-
-/// The identity of a message in the queue from which a bridge has taken it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct OriginId {
-    /// The generation of the sequence.
-    pub generation: Generation,
-    /// The message's sequence in the source queue.
-    pub sequence: Sequence,
-    /// The source will not deliver lower sequences again, even after a crash. This is not part of the identity.
-    pub floor: Sequence,
-}
-
-/// The first sequence of each span in ascending order, with its generation if a bridge has needed one.
-type Spans = Vec<(Sequence, Option<Generation>)>;
-
-/// Consecutive entries that have consecutive origin ids.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Announced {
-    first: Sequence,
-    count: u64,
-    /// The id of the first entry.
-    id: OriginId,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Change {
-    /// Replaces the spans, and withdraws the announcement.
-    Spans(Spans),
-    /// Gives the ids of the entries that the next command adds. An id becomes known only when its entry is added.
-    Announce(Vec<Announced>),
-    /// Replaces the whole state.
-    Restore(Spans, StoredIds),
-}
-
-/// The contents of a [`Command::Origins`]. A log stores it without interpreting it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct OriginChange(Change);
 
 /// A queue's state as a source and as a target.
 #[derive(Debug, Default)]

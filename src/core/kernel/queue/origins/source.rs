@@ -3,7 +3,8 @@
 use super::{Change, Generation, OriginId};
 use crate::command::CommandLog;
 use crate::ids::Sequence;
-use crate::queue::{Origins, State};
+use crate::queue::origins::Origins;
+use crate::queue::state::State;
 
 /// The most spans that a queue keeps. Each restart can add one. The entries of a dropped span get no ids.
 const MAX_SPANS: usize = 64;

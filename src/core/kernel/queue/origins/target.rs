@@ -3,7 +3,7 @@
 use super::{Announced, Change, OriginId, OriginState, Origins};
 use crate::command::{Command, CommandLog, NewEntry};
 use crate::ids::Sequence;
-use crate::queue::State;
+use crate::queue::state::State;
 
 impl Announced {
     /// The id that the entry with this sequence has, or would have if the series went on.

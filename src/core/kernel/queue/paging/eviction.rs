@@ -14,8 +14,9 @@ use crate::queue::entries::entry::{ACQUIRED, Entry, LEAVING, LOADED, MessageLoca
 use crate::queue::entries::message_memory::{release_message, view};
 use crate::queue::entries::pages::{FRONT_LEAST, PAGE_LEAST, PAGE_MOST, PagePlace};
 use crate::queue::entries::priority_level::PriorityLevel;
+use crate::queue::entries::saved::SavedEntry;
+use crate::queue::paging::Paging;
 use crate::queue::read_ahead::FETCH_COST;
-use crate::queue::{Paging, SavedEntry};
 
 /// The entries in a page of a short queue. Longer pages would make many short queues load too much at once.
 const SHORT_PAGE: usize = 512;

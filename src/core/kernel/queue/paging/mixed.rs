@@ -1,8 +1,8 @@
 //! Chooses the pages of a queue with two priority levels. `entries/pages/mixed.rs` explains them.
 
 use crate::queue::entries::pages::PAGE_LEAST;
-use crate::queue::entries::saved::saved;
-use crate::queue::{Paging, SavedEntry};
+use crate::queue::entries::saved::{SavedEntry, saved};
+use crate::queue::paging::Paging;
 
 impl Paging<'_> {
     /// The next page of this size. The search reads all entries in memory, so it waits until half a page more are there.

@@ -8,12 +8,13 @@ use crate::command::{Command, SequenceRange};
 use crate::effect::Effects;
 use crate::ids::Sequence;
 use crate::queue::discipline::Residency;
+use crate::queue::entries::contents::Contents;
 use crate::queue::entries::entry::{Entry, FETCHING};
 use crate::queue::entries::message_memory::release_message;
-use crate::queue::entries::pages::{FRONT_LEAST, PAGE_LEAST, PAGE_MOST};
+use crate::queue::entries::pages::{FRONT_LEAST, PAGE_LEAST, PAGE_MOST, PagePlace, StoredPage};
 use crate::queue::entries::priority_level::PriorityLevel;
-use crate::queue::entries::saved::saved;
-use crate::queue::{Contents, PagePlace, SavedEntry, SavedMessage, State, StoredPage};
+use crate::queue::entries::saved::{SavedEntry, SavedMessage, saved};
+use crate::queue::state::State;
 
 /// The entries of a queue, together with what its discipline needs of them in memory.
 #[derive(Debug)]

@@ -6,7 +6,8 @@
 
 use crate::ids::{Sequence, Time};
 use crate::queue::entries::entry::{ExpiryCheck, earlier};
-use crate::queue::{SavedEntry, State};
+use crate::queue::entries::saved::SavedEntry;
+use crate::queue::state::State;
 use serde::{Deserialize, Serialize};
 
 /// The messages that were in a queue before it got its time to live.

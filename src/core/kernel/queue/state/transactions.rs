@@ -1,7 +1,7 @@
 //! The parts that open transactions have prepared in a queue.
 
 use crate::command::{RecordedEntry, SequenceRange};
-use crate::queue::Volume;
+use crate::queue::entries::volume::Volume;
 use std::collections::BTreeMap;
 
 /// What a transaction will do to this queue when it is committed.

@@ -2,12 +2,12 @@
 
 use crate::command::{Command, CommandLog, DropReason, count_of, push_sequence};
 use crate::ids::{ConnectionId, Sequence, SessionId};
+use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::consumers::NewConsumer;
 use crate::queue::consumers::selecting::KeyRange;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::{
-    Attachment, DiscardReason, Generation, Queue, QueueError, QueueGone, STEP_LIMIT, SharedWindows, Slot,
-    Turn,
+    Attachment, DiscardReason, Generation, Queue, QueueError, QueueGone, SharedWindows, Slot, Turn,
 };
 use crate::refusal::{Refusal, Resource};
 use crate::settings::Limits;

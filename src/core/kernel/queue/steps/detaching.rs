@@ -4,9 +4,9 @@
 //! active consumer receives all messages in order.
 
 use crate::command::CommandLog;
+use crate::delivery::Outcome;
 use crate::ids::Time;
 use crate::queue::{Delivered, Queue, QueueGone, SharedWindows, Slot, Turn};
-use crate::session::Outcome;
 
 /// How long the next single active consumer waits for what a cancelled one still holds, in milliseconds. Many
 /// clients cancel before they close the connection, and what they hold comes back a few round trips later.

@@ -6,9 +6,10 @@
 use crate::command::{Command, CommandLog, DropReason, push_sequence};
 use crate::ids::{Sequence, Time};
 use crate::message::DeathReason;
+use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::MessageLocation;
-use crate::queue::{DiscardReason, Queue, QueueGone, STEP_LIMIT, SharedWindows, State, Turn};
+use crate::queue::{DiscardReason, Queue, QueueGone, SharedWindows, State, Turn};
 
 impl State {
     /// Whether expired entries can leave now. They wait if too many dead letters are leaving.

@@ -2,11 +2,12 @@
 
 use crate::command::{CommandLog, push_sequence};
 use crate::ids::{Sequence, SessionId};
-use crate::queue::delivery_batch::DeliveryProperties;
+use crate::queue::allowance::STEP_LIMIT;
+use crate::queue::delivery_batch::{BROWSED, DeliveryProperties};
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::{MessageLocation, REDELIVERED};
 use crate::queue::entries::message_memory::shared_size;
-use crate::queue::{BROWSED, Got, Queue, QueueGone, Run, STEP_LIMIT, SharedWindows, Turn};
+use crate::queue::{Got, Queue, QueueGone, Run, SharedWindows, Turn};
 use std::sync::Arc;
 
 /// Expired messages must leave before a Get can have the message behind them. If the dead letters of this

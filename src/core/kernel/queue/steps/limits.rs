@@ -2,10 +2,11 @@
 
 use crate::command::{CommandLog, push_sequence};
 use crate::message::DeathReason;
+use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::entries::entry::MessageLocation;
 use crate::queue::entries::key_index::Measure;
 use crate::queue::features::extensions::Extended;
-use crate::queue::{Queue, STEP_LIMIT, Turn, Volume};
+use crate::queue::{Queue, Turn, Volume};
 use crate::settings::Overflow;
 
 impl Extended {

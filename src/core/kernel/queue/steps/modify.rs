@@ -1,12 +1,12 @@
 //! The `modified` outcome of AMQP 1.0: a consumer returns a message, and may annotate or decline it.
 
 use crate::command::{Command, CommandLog, NewEntry};
+use crate::delivery::Outcome;
 use crate::ids::Time;
 use crate::message::{Annotations, Message};
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::ACQUIRED;
 use crate::queue::{Delivered, Queue, QueueGone, SharedWindows, Turn};
-use crate::session::Outcome;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -3,9 +3,11 @@
 use crate::command::{Command, CommandLog, DropReason, push_sequence};
 use crate::ids::{Sequence, Time};
 use crate::message::Message;
+use crate::queue::allowance::STEP_LIMIT;
+use crate::queue::delivery_batch::BROWSED;
 use crate::queue::entries::entry::LEAVING;
 use crate::queue::entries::key_index::hash_of_name;
-use crate::queue::{BROWSED, DiscardReason, Queue, QueueGone, STEP_LIMIT, SharedWindows, Turn};
+use crate::queue::{DiscardReason, Queue, QueueGone, SharedWindows, Turn};
 use std::sync::Arc;
 
 /// A message on its way to another queue.

@@ -3,14 +3,15 @@
 use crate::command::{
     Attempt, Command, CommandLog, DropReason, NewEntry, SequenceRange, Settled, count_of, push_sequence,
 };
+use crate::delivery::Outcome;
 use crate::ids::{Sequence, Time};
 use crate::message::{DeathReason, Message};
+use crate::queue::delivery_batch::BROWSED;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::ACQUIRED;
 use crate::queue::steps::pending::late::Claimed;
 use crate::queue::steps::pending::unread::Disposal;
-use crate::queue::{BROWSED, Delivered, DiscardReason, Queue, QueueGone, SharedWindows, Turn};
-use crate::session::Outcome;
+use crate::queue::{Delivered, DiscardReason, Queue, QueueGone, SharedWindows, Turn};
 
 impl Queue {
     /// Settle deliveries, and give window credit back to their consumers. Deliveries that were settled before

@@ -5,11 +5,12 @@
 //! after the commit.
 
 use crate::command::{Command, CommandLog, NewEntry, count_of, push_sequence};
+use crate::delivery::Outcome;
 use crate::ids::Sequence;
+use crate::queue::delivery_batch::BROWSED;
 use crate::queue::entries::entry::ACQUIRED;
-use crate::queue::{BROWSED, Delivered, Queue, QueueError, QueueGone, SharedWindows, Source, Turn, Volume};
+use crate::queue::{Delivered, Queue, QueueError, QueueGone, SharedWindows, Source, Turn, Volume};
 use crate::refusal::{Refusal, Unavailable};
-use crate::session::Outcome;
 use std::collections::BTreeMap;
 
 /// The settlements of prepared transactions, by transaction.

@@ -1,15 +1,19 @@
 //! What applied commands, and consumers that come, settle and go, do to a stream.
 
-use super::history::{Change, MAX_STORED_OFFSETS, StoredOffset, StreamChange};
+use super::history::MAX_STORED_OFFSETS;
 use super::reader::Reader;
 use super::retention;
+use crate::command::stream::{Change, StoredOffset, StreamChange};
 use crate::command::{Command, CommandLog};
-use crate::ids::{Sequence, Time};
+use crate::delivery::Outcome;
+use crate::ids::{OriginId, Sequence, Time};
 use crate::queue::consumers::Consumers;
+use crate::queue::delivery_batch::{BROWSED, Slot};
+use crate::queue::entries::contents::Contents;
+use crate::queue::state::State;
 use crate::queue::stream::{CopyVerdict, Stream, is_copy};
-use crate::queue::{BROWSED, Contents, Delivered, OriginId, Slot, State, Turn};
+use crate::queue::turn::{Delivered, Turn};
 use crate::refusal::Refusal;
-use crate::session::Outcome;
 use crate::settings::ConsumerSettings;
 use crate::stream::ReaderOptions;
 

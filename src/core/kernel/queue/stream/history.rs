@@ -1,9 +1,8 @@
-//! The logged state of a stream besides its entries. The names of the serialised fields are part of the formats.
+//! The logged state of a stream besides its entries.
 
-use crate::ids::{Sequence, Time};
-use crate::queue::{Generation, OriginId};
+use crate::command::stream::{Change, Logged, SizeRule, StoredOffset, StreamChange};
+use crate::ids::{Generation, OriginId, Sequence, Time};
 use crate::stream::MAX_OFFSET;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -29,53 +28,6 @@ pub fn copy_id(source: &str, offset: u64, previous: Option<u64>) -> OriginId {
 pub(crate) fn is_copy(id: &OriginId) -> bool {
     id.generation.0 == COPY
 }
-
-/// The position of a named consumer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct StoredOffset {
-    /// The first sequence that the next consumer of this name gets.
-    pub(super) next: Sequence,
-    /// The first message that the present consumer has returned. A new leader must not store a later position either.
-    pub(super) returned: Option<Sequence>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Logged {
-    /// No later message gets an earlier time of arrival.
-    clock: Time,
-    offsets: BTreeMap<Arc<str>, StoredOffset>,
-    /// For each stream that a bridge copies: the sequence that its last copied message had there.
-    copied: BTreeMap<u64, Sequence>,
-    /// `None` until a release with cluster format 16 has run the stream.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    size_rule: Option<SizeRule>,
-}
-
-/// What a stream's new messages count towards its limit on bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum SizeRule {
-    /// Their bodies, as in earlier releases, for as long as the stream has this limit.
-    Bodies(u64),
-    /// Their disk space.
-    Stored,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Change {
-    /// Advances the clock.
-    Clock(Time),
-    /// Stores an offset, or deletes it.
-    Offset(Arc<str>, Option<StoredOffset>),
-    /// Replaces the whole state.
-    Restore(Logged),
-    /// Cluster format 16.
-    SizeRule(SizeRule),
-}
-
-/// The contents of a [`Command::Stream`](crate::command::Command::Stream). A log stores it without interpreting it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct StreamChange(pub(super) Change);
 
 /// What a stream does with a copied message.
 pub(crate) enum CopyVerdict {

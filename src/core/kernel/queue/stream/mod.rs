@@ -24,8 +24,8 @@ mod skips;
 mod steps;
 
 pub(crate) use history::{CopyVerdict, is_copy};
-pub use history::{MAX_STORED_OFFSETS, StreamChange, copy_id};
-pub use reading::{ReadAhead, ReadSource, StreamRead};
+pub use history::{MAX_STORED_OFFSETS, copy_id};
+pub use reading::ReadAhead;
 pub use report::{ReaderReport, StreamExtent, StreamReport};
 
 use crate::ids::Sequence;

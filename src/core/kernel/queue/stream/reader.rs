@@ -1,16 +1,18 @@
 //! One consumer of a stream: its position, its read-ahead, and the deliveries that hold its stored offset back.
 
-use super::history::StoredOffset;
-use super::reading::{Location, ReadAhead, Wanted, locate, seek};
+use super::reading::{Location, ReadAhead, locate, seek};
 use super::skips::Skips;
+use crate::command::stream::StoredOffset;
+use crate::delivery::Outcome;
+use crate::effect::stream_read::Wanted;
 use crate::ids::{Sequence, Time};
 use crate::message::{HeadReaders, MessageView};
 use crate::queue::consumers::Consumers;
+use crate::queue::delivery_batch::{BROWSED, Run, Slot};
 use crate::queue::entries::contents::Contents;
 use crate::queue::entries::message_memory::to_u32;
-use crate::queue::{BROWSED, Run, SharedWindows, Slot, Turn};
+use crate::queue::turn::{SharedWindows, Turn};
 use crate::selector::MessageProperties;
-use crate::session::Outcome;
 use crate::stream::{ReaderOptions, Start};
 use std::collections::{BTreeSet, VecDeque};
 

@@ -2,15 +2,17 @@
 
 use super::history::History;
 use super::reader::{Dispatch, Reader};
-use super::reading::{ReadAhead, StreamRead, source_of};
+use super::reading::{ReadAhead, source_of};
 use super::retention;
 use super::skips::IdleOffsets;
 use crate::command::CommandLog;
 use crate::effect::Effects;
+use crate::effect::stream_read::StreamRead;
 use crate::ids::Sequence;
 use crate::queue::consumers::Consumers;
+use crate::queue::delivery_batch::Slot;
 use crate::queue::entries::contents::Contents;
-use crate::queue::{SharedWindows, Slot, Turn};
+use crate::queue::turn::{SharedWindows, Turn};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::Saturating;
 use std::ops::Range;

@@ -2,45 +2,14 @@
 //! do not enter the queue, so a reader of old messages costs the same in a stream of any length.
 
 use crate::effect::Fetch;
+use crate::effect::stream_read::{ReadSource, StreamRead, Wanted};
 use crate::ids::{QueueId, Sequence, SessionId, Time};
 use crate::message::MessageView;
+use crate::queue::delivery_batch::{DeliveryBatch, DeliveryCursor, Run};
 use crate::queue::entries::contents::{Contents, EntryIndex};
 use crate::queue::entries::entry::MessageLocation;
-use crate::queue::entries::saved::saved;
+use crate::queue::entries::saved::{SavedEntry, SavedMessage, saved};
 use crate::queue::read_ahead::FETCH_COST;
-use crate::queue::{DeliveryBatch, DeliveryCursor, Run, SavedEntry, SavedMessage, Slot};
-
-/// Where the entries of a [`StreamRead`] are.
-#[derive(Clone, Debug)]
-pub enum ReadSource {
-    /// In the page at this position of the store.
-    Page(u64),
-    /// In the request itself.
-    Entries(Vec<SavedEntry>),
-}
-
-/// A reader's request to the store. The answer is [`Queue::stream_read`](crate::queue::Queue::stream_read).
-#[derive(Clone, Debug)]
-pub struct StreamRead {
-    /// The reader.
-    pub slot: Slot,
-    /// Where its next entries are.
-    pub source: ReadSource,
-    pub(super) wanted: Wanted,
-}
-
-/// The entries that a reader wants next.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted {
-    pub(super) from: Sequence,
-    /// The first sequence that is not durable.
-    pub(super) until: Sequence,
-    pub(super) not_before: Time,
-    /// The last message may exceed this. A message that is longer by itself is read alone, when the reader needs it.
-    pub(super) bytes: usize,
-    /// Whether the reader still has earlier messages.
-    pub(super) is_early: bool,
-}
 
 impl StreamRead {
     /// Chooses the messages to read among the entries of the source, and returns an empty buffer for them.

@@ -3,7 +3,7 @@
 use super::Stream;
 use super::reading::first_from;
 use crate::ids::{Sequence, Time};
-use crate::queue::State;
+use crate::queue::state::State;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,13 +1,15 @@
 //! Connects the parts of a stream to the steps of its queue. Each method does nothing for another kind of queue.
 
-use super::history::StoredOffset;
 use super::reader::Dispatch;
-use super::{ReadAhead, StreamChange, StreamExtent, StreamRead, StreamReport, retention};
+use super::{ReadAhead, StreamExtent, StreamReport, retention};
+use crate::command::stream::{StoredOffset, StreamChange};
 use crate::command::{Command, CommandLog, DropReason, SequenceRange};
+use crate::effect::stream_read::StreamRead;
 use crate::ids::{Sequence, Time};
+use crate::queue::delivery_batch::BROWSED;
 use crate::queue::dispatch::new_run;
 use crate::queue::stream::events::too_many_names;
-use crate::queue::{BROWSED, DiscardReason, Queue, QueueError, SharedWindows, Slot, Turn};
+use crate::queue::{DiscardReason, Queue, QueueError, SharedWindows, Slot, Turn};
 use crate::refusal::Refusal;
 use crate::stream::{MAX_NAME_BYTES, MAX_OFFSET};
 

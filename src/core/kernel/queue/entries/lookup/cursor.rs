@@ -3,9 +3,11 @@
 
 use crate::ids::{Sequence, Time};
 use crate::message::Message;
-use crate::queue::entries::contents::EntryIndex;
+use crate::queue::allowance::STEP_LIMIT;
+use crate::queue::entries::contents::{Contents, EntryIndex};
 use crate::queue::entries::entry::{ACQUIRED, Entry, ExpiryCheck, LEAVING, REDELIVERED};
-use crate::queue::{Contents, STEP_LIMIT, SavedEntry, SavedMessage, StoredRun};
+use crate::queue::entries::saved::{SavedEntry, SavedMessage};
+use crate::queue::entries::schedule::runs::StoredRun;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::sync::Arc;

@@ -9,10 +9,12 @@ mod positions;
 use crate::command::{NewEntry, SequenceRange, push_sequence};
 use crate::ids::Sequence;
 use crate::message::MessageView;
+use crate::queue::allowance::STEP_LIMIT;
+use crate::queue::entries::contents::Contents;
 use crate::queue::entries::entry::{Entry, MessageLocation};
 use crate::queue::entries::key_index::KeyVolumes;
 use crate::queue::entries::priority_level::PriorityLevel;
-use crate::queue::{Contents, STEP_LIMIT, Volume};
+use crate::queue::entries::volume::Volume;
 
 impl Contents {
     #[inline]

@@ -3,8 +3,9 @@
 use crate::command::NewEntry;
 use crate::ids::{Sequence, Time};
 use crate::message::Message;
+use crate::queue::entries::contents::Contents;
 use crate::queue::entries::entry::{Entry, SPILLED};
-use crate::queue::{Contents, SavedEntry, SavedMessage};
+use crate::queue::entries::saved::{SavedEntry, SavedMessage};
 use std::ops::Range;
 
 impl Contents {

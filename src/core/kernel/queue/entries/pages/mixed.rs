@@ -8,8 +8,9 @@
 //! next of the low level | pages without high entries | next of the high level | pages of both levels | newest
 //! ```
 
-use crate::queue::entries::contents::{EntryIndex, level_index_of};
-use crate::queue::{Contents, SavedEntry, StoredPage};
+use crate::queue::entries::contents::{Contents, EntryIndex, level_index_of};
+use crate::queue::entries::pages::StoredPage;
+use crate::queue::entries::saved::SavedEntry;
 
 /// The levels in the order of [`Contents::levels`]. While a queue has such pages, it has both.
 const LEVELS: [u8; 2] = [1, 0];

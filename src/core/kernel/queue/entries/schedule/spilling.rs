@@ -10,7 +10,7 @@ use crate::command::SequenceRange;
 use crate::ids::{Sequence, Time};
 use crate::queue::entries::contents::Contents;
 use crate::queue::entries::pages::StoredPage;
-use crate::queue::{SavedEntry, SavedMessage};
+use crate::queue::entries::saved::{SavedEntry, SavedMessage};
 use std::ops::Bound::{Excluded, Unbounded};
 
 /// The most entries in a run. A queue with a small memory budget has shorter ones.

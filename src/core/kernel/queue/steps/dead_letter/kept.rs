@@ -5,10 +5,11 @@
 
 use crate::command::{CommandLog, DropReason, SequenceRange, push_sequence};
 use crate::effect::DeadLetter;
+use crate::ids::{QueueId, Sequence, Time};
 use crate::message::DeathReason;
+use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::entries::entry::LOADED;
-use crate::queue::{Queue, STEP_LIMIT, State, Turn};
-use crate::{QueueId, Sequence, Time};
+use crate::queue::{Queue, State, Turn};
 use std::collections::VecDeque;
 
 /// The pause between attempts, in milliseconds. It doubles while no letter leaves.

@@ -7,9 +7,11 @@ use crate::command::{Command, CommandLog};
 use crate::effect::DeadLetter;
 use crate::ids::Time;
 use crate::message::{Death, DeathReason, HeadReader, History, Message, MessageView, Overlay};
+use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::TO_ALTERNATE;
-use crate::queue::{Contents, Queue, STEP_LIMIT, StepSettings, Turn};
+use crate::queue::step_settings::StepSettings;
+use crate::queue::{Contents, Queue, Turn};
 use crate::settings::Limits;
 use std::sync::Arc;
 

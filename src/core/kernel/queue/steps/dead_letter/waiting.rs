@@ -5,12 +5,12 @@
 //! leaves memory, and the letter is built again when the target is back.
 
 use super::to_alternate;
+use crate::ids::{Sequence, Time};
 use crate::message::{DeathReason, Message};
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::{LEAVING, SET_ASIDE, TO_ALTERNATE};
 use crate::queue::features::holding::released;
 use crate::queue::{Contents, Queue, Turn};
-use crate::{Sequence, Time};
 use std::sync::Arc;
 
 /// The result of [`Queue::rebuild_dead_letter`].

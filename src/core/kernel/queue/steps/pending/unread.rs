@@ -6,10 +6,11 @@
 use crate::command::{Command, CommandLog, DropReason, SequenceRange};
 use crate::ids::Sequence;
 use crate::message::DeathReason;
+use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::{FETCHING, LEAVING, MessageLocation};
 use crate::queue::read_ahead::FETCH_COST;
-use crate::queue::{Contents, DiscardReason, Queue, STEP_LIMIT, Turn};
+use crate::queue::{Contents, DiscardReason, Queue, Turn};
 use std::collections::VecDeque;
 
 /// What a settlement does with its message.

@@ -4,7 +4,7 @@
 use crate::command::NewEntry;
 use crate::ids::Sequence;
 use crate::message::MessageView;
-use crate::queue::STEP_LIMIT;
+use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::entries::message_memory::view;
 use crate::queue::entries::priority_level::PriorityLevel;
 use crate::queue::tests::model::harness::*;

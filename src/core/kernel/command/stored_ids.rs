@@ -1,8 +1,7 @@
 //! The origin ids of the messages that a queue has stored, as ranges of sequences. Forgetting an id can cause a
 //! duplicate, but never a loss.
 
-use super::{Generation, OriginId};
-use crate::ids::Sequence;
+use crate::ids::{Generation, OriginId, Sequence};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -45,19 +44,19 @@ impl Sequences {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct StoredIds {
+pub(crate) struct StoredIds {
     generations: BTreeMap<Generation, Sequences>,
     /// The number of ranges in all generations.
     ranges: usize,
 }
 
 impl StoredIds {
-    pub(super) fn contains(&self, id: OriginId) -> bool {
+    pub(crate) fn contains(&self, id: OriginId) -> bool {
         self.generations.get(&id.generation).is_some_and(|sequences| sequences.contains(id.sequence.0))
     }
 
     /// Adds the id of the entry that has the sequence `own` in this queue.
-    pub(super) fn insert(&mut self, id: OriginId, own: Sequence) {
+    pub(crate) fn insert(&mut self, id: OriginId, own: Sequence) {
         let sequences = self.generations.entry(id.generation).or_default();
         let others = self.ranges.saturating_sub(sequences.ranges.len());
         sequences.forget_below(id.floor.0, MIN_RANGES);
@@ -82,7 +81,7 @@ impl StoredIds {
         }
     }
 
-    pub(super) fn memory(&self) -> usize {
+    pub(crate) fn memory(&self) -> usize {
         self.ranges.min(MAX_RANGES) * RANGE_BYTES + self.generations.len() * GENERATION_BYTES
     }
 }

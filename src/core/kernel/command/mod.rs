@@ -5,11 +5,18 @@
 //! [`crate::queue::Queue::apply`], for example after a Raft group has committed it. A command names entries
 //! by sequence, and has absolute times. So applying it needs neither a clock nor the state of dispatch.
 
+pub(crate) mod deduplication;
+pub(crate) mod origins;
+pub(crate) mod stored_ids;
+pub(crate) mod stream;
+
 use crate::ids::{QueueId, Sequence, Time};
 use crate::message::{Message, MessageView};
-use crate::queue::{IdChange, OriginChange, StreamChange};
 use crate::settings::Limits;
+use deduplication::IdChange;
+use origins::OriginChange;
 use std::sync::Arc;
+use stream::StreamChange;
 
 /// The entries from `first` to `last`, including both. Sequences in between may have no entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -4,11 +4,17 @@
 //! queue, it moves the deliveries into outboxes. Then it carries out the other effects, and calls
 //! [`Effects::clear`].
 
-pub use crate::queue::{DeliveryBatch, DeliveryCursor, Run, Slot};
+pub(crate) mod scratch;
+pub(crate) mod stream_read;
 
+pub use crate::queue::delivery_batch::{DeliveryBatch, DeliveryCursor, Run, Slot};
+
+use crate::effect::stream_read::StreamRead;
 use crate::ids::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
 use crate::message::{DeathReason, Message};
-use crate::queue::{Allowance, DiscardReason, StreamRead, Volume};
+use crate::queue::allowance::Allowance;
+use crate::queue::discards::DiscardReason;
+use crate::queue::entries::volume::Volume;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -94,7 +100,7 @@ pub struct Effects {
     /// By slot: the index in `batches` for the higher slots, or 0. So a step costs nothing for consumers that it skips.
     batch_indexes: Vec<u32>,
     touched: Vec<Slot>,
-    pub(crate) scratch: crate::queue::Scratch,
+    pub(crate) scratch: scratch::Scratch,
     /// What the step may deliver and read. The caller sets this after [`Effects::clear`].
     pub allowance: Allowance,
     /// The message that a Get found.
