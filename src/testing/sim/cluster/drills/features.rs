@@ -37,7 +37,7 @@ enum Feature {
     Paused,
     /// A fair queue with one message in progress for each key.
     Fair,
-    /// Each publish is followed by the repetition of an earlier one.
+    /// Deduplication alone. Half of the other queues have it too.
     Deduplicated,
     /// The queue gets its limit on messages in progress by a change in place.
     Updated,
@@ -51,6 +51,8 @@ enum Feature {
 /// What the client knows about one queue. Its consumers have consecutive ids, beginning with an even one.
 struct Queue {
     feature: Feature,
+    /// Whether each publish is followed by the repetition of an earlier one.
+    deduplicates: bool,
     /// The messages that were published and have not arrived.
     waiting: BTreeSet<u64>,
     held: Vec<(u64, Unsettled)>,
@@ -62,7 +64,7 @@ struct Queue {
 }
 
 impl Feature {
-    fn settings(self) -> QueueSettings {
+    fn settings(self, deduplicates: bool) -> QueueSettings {
         let order = match self {
             Feature::Priorities => Order::Priority { levels: 3 },
             Feature::LastValues => Order::LastValue { key: KEY_HEADER.to_owned() },
@@ -72,18 +74,18 @@ impl Feature {
         let argument = match self {
             Feature::MaxUnacked => Some(("x-max-unacked", MAX_UNACKED as i64)),
             Feature::Fair => Some(("x-max-unacked-per-key", 1)),
-            Feature::Deduplicated => Some(("x-deduplication-window", 3_600_000)),
             Feature::Rate => Some(("x-max-delivery-rate", RATE.cast_signed())),
             _ => None,
         };
-        let argument = argument.map(|(name, number)| Argument {
+        let window = deduplicates.then_some(("x-deduplication-window", 3_600_000));
+        let arguments = argument.into_iter().chain(window).map(|(name, number)| Argument {
             name: name.into(),
             value: Value::Int64(number),
             compared: false,
         });
         let fair = Extensions { fair_key: Some(KEY_HEADER.to_owned()), ..Extensions::default() };
         QueueSettings {
-            arguments: Vec::from_iter(argument),
+            arguments: arguments.collect(),
             kind: if self == Feature::Stream { QueueKind::Stream } else { QueueKind::Classic },
             extensions: (self == Feature::Fair).then(|| fair.into()),
             order,
@@ -102,15 +104,16 @@ impl Feature {
 impl Queue {
     fn open(world: &mut World, probe: &mut Probe, feature: Feature) -> Checked<Queue> {
         let (name, leader) = (format!("{feature:?}"), 1 + world.random.below(2) as usize);
+        let deduplicates = feature == Feature::Deduplicated || world.random.below(2) == 0;
         let settings = if world.witness.bug == Bug::FeatureIgnored {
             QueueSettings::default()
         } else {
-            feature.settings()
+            feature.settings(deduplicates)
         };
         probe.declare(world, name.clone(), leader, settings)?;
         if feature == Feature::Updated {
             let (settings, arguments) =
-                (Box::new(Feature::MaxUnacked.settings()), vec!["x-max-unacked".to_owned()]);
+                (Box::new(Feature::MaxUnacked.settings(false)), vec!["x-max-unacked".to_owned()]);
             probe.ask(world, Request::UpdateQueue { name: name.clone(), settings, arguments })?;
         }
         for side in 0..feature.width() {
@@ -126,6 +129,7 @@ impl Queue {
         }
         let mut queue = Queue {
             feature,
+            deduplicates,
             waiting: BTreeSet::new(),
             held: Vec::new(),
             least_priority: 0,
@@ -228,7 +232,7 @@ fn work(world: &mut World, probe: &mut Probe, queues: &mut [Queue]) -> Checked {
                 let delay = world.random.below(MAX_DELAY);
                 queue.waiting.insert(probe.publish_delayed(world, &name, delay)?);
             }
-            if queue.feature == Feature::Deduplicated {
+            if queue.deduplicates {
                 queue.published.push(id);
                 let earlier = queue.published[world.random.below(queue.published.len() as u64) as usize];
                 probe.send(world, &name, earlier, (None, 0))?;
