@@ -17,7 +17,7 @@ from support.delays import HOUR, now, receive
 from support.jobs import declare
 from support.messages import browse, transfer
 from support.steps import Inbox, get_one
-from support.streams import NAME, Reader, append, declare_delayed, send_delayed
+from support.streams import NAME, Reader, append, declare_delayed, release_into_full_and_deduplicating_queues, repeat_with_a_delay_in_one_batch, send_delayed
 from support.waiting import pump_until, until
 
 PATH = "queues/%2F/q"
@@ -232,3 +232,8 @@ def test_delayed_messages_on_disk_survive_a_move_a_backup_and_the_leader(members
     assert sorted(int(body) for body, _ in receive(survivor.channel(), "q", COUNT)) == list(range(COUNT))
     for node in (survivor, as_single_broker(members, members.folder / "backup")):
         assert waiting(node) == {number: time for number, time in due.items() if number % 7}
+
+
+def test_replicated_queues_check_delayed_messages_and_take_them_when_full(nodes):
+    release_into_full_and_deduplicating_queues(nodes[0], nodes[1])
+    repeat_with_a_delay_in_one_batch(nodes[2])

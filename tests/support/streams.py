@@ -1,9 +1,12 @@
 """Steps that the tests of streams and delayed exchanges share."""
 
+import socket
+
 import pika
 
+from support.jobs import declare, take_all
 from support.steps import Inbox
-from support.waiting import pump_until
+from support.waiting import pump_until, until
 
 STREAM = {"x-queue-type": "stream"}
 OFFSET, NAME = "x-stream-offset", "x-stream-consumer-name"
@@ -47,3 +50,26 @@ def declare_delayed(channel, exchange, inner="direct", **arguments):
 
 def send_delayed(channel, exchange, key, body, delay, **properties):
     channel.basic_publish(exchange, key, str(body), pika.BasicProperties(headers={"x-delay": delay}, delivery_mode=2, **properties))
+
+
+def release_into_full_and_deduplicating_queues(node, owner):
+    """`node` holds 20 delayed jobs, which are each published twice. `owner` declares their queues, and `audit` keeps all 40."""
+    channel, jobs = node.channel(), [str(number) for number in range(20)]
+    declare_delayed(channel, "spread", "fanout")
+    declare(owner, "full", max_length=5, overflow="reject-publish", deduplication_window=600_000).queue_bind("full", "spread")
+    declare(owner, "audit").queue_bind("audit", "spread")
+    for job in jobs * 2:
+        send_delayed(channel, "spread", "", job, 1, message_id=job)
+    until(lambda: [owner.queue(name)["messages"] for name in ("full", "audit")] == [20, 40], "the due messages")
+    until(lambda: owner.queue("full")["message_stats"]["duplicates"] == 20, "the duplicates")
+    assert take_all(channel, "full").split() == jobs
+
+
+def repeat_with_a_delay_in_one_batch(node):
+    channel = node.channel(confirms=False)
+    declare(node, "batch", deduplication_window=600_000)
+    # The kernel holds the frames for up to 200 ms, so the broker reads them together.
+    channel.connection._impl._transport._sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+    for body, headers in [("original", {}), ("repeat", {"x-opt-delivery-delay": 3_600_000})]:
+        channel.basic_publish("", "batch", body, pika.BasicProperties(delivery_mode=2, message_id="job", headers=headers))
+    assert Inbox(node.channel(), "batch").wait(1) == [b"original"]

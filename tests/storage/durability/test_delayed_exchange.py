@@ -1,5 +1,6 @@
 """The exchange type `x-delayed-message` on a single broker."""
 
+import signal
 import time
 from decimal import Decimal
 
@@ -13,7 +14,7 @@ from support.jobs import declare, take_all
 from support.messages import browse, transfer
 from support.previews import Previewed
 from support.steps import Inbox, channel_refused, get_one, is_empty
-from support.streams import declare_delayed, send_delayed
+from support.streams import declare_delayed, release_into_full_and_deduplicating_queues, repeat_with_a_delay_in_one_batch, send_delayed
 from support.waiting import until
 
 HOLDING = "amq.delayed.later"
@@ -78,11 +79,22 @@ def test_a_message_without_a_route_is_counted(node, channel):
     until(lambda: Client(node).get("discards")["reasons"]["unroutable"] == 1)
 
 
-def test_a_full_queue_gets_its_message_later_and_holds_up_no_other(node, channel):
+def test_a_full_queue_takes_a_due_message_and_holds_up_no_other(node, channel):
     declare(node, "full", max_length=1, overflow="reject-publish").queue_bind("full", "later", "full")
     for key, body in [("full", "first"), ("full", "second"), ("k", "other")]:
         send_delayed(channel, "later", key, body, 1)
     assert [get_one(channel, queue).body for queue in ("q", "full", "full")] == [b"other", b"first", b"second"]
+
+
+def test_a_due_message_is_checked_and_routed_once(node):
+    release_into_full_and_deduplicating_queues(node, node)
+    node.restart(signal.SIGTERM)
+    send_delayed(node.channel(), "spread", "", "last", 1)
+    assert Inbox(node.channel(), "audit").wait(41)[40] == b"last"
+
+
+def test_a_delayed_repeat_does_not_suppress_its_original(node):
+    repeat_with_a_delay_in_one_batch(node)
 
 
 def test_the_time_to_live_begins_at_the_due_time(channel):

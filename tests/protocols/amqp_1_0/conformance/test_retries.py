@@ -3,7 +3,7 @@
 import time
 
 import pytest
-from proton import Delivery, Endpoint, symbol, timestamp
+from proton import Delivery, Endpoint, Message, symbol, timestamp
 
 from protocols.amqp_1_0.conformance.checks import refused
 from protocols.amqp_1_0.peer import Transaction
@@ -115,3 +115,12 @@ def test_a_timeout_ends_only_the_stuck_link_and_fails_only_its_oldest_delivery(p
     assert stuck.error() == "amqp:precondition-failed"
     assert [(it.message.body, it.message.delivery_count) for it in peer.receiver(queue).drain()] == [("stuck", 1), ("unseen", 0)]
     assert busy.link.state & Endpoint.REMOTE_ACTIVE
+
+
+def test_a_delayed_exchange_does_not_postpone_an_absolute_expiry(api, peer, queue, name):
+    api.put(f"exchanges/%2F/{name}", type="x-delayed-message", durable=True, arguments={"x-delayed-type": "fanout"})
+    api.post(f"bindings/%2F/e/{name}/q/{name}", routing_key="")
+    lifetimes = {"expired": 0.05, "alive": 3600}
+    messages = [Message(body=body, expiry_time=time.time() + seconds, annotations={symbol("x-delay"): 200}) for body, seconds in lifetimes.items()]
+    peer.publish(f"/exchanges/{name}/k", *messages)
+    assert peer.receiver(queue).receive().message.body == "alive"
