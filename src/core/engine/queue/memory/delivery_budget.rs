@@ -26,6 +26,8 @@ const LARGEST_WAIT: u64 = 4000;
 const LARGE_WHEN_FULL: u32 = 4 << 10;
 /// The bytes that a queue reads ahead while memory is short.
 const SHORT_READ_AHEAD: usize = 64 << 10;
+/// The same for each delivery that the queue may have. Thousands of queues would otherwise evict each other's reads.
+const READ_AHEAD_PER_DELIVERY: usize = 1 << 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct DeliveryBudget {
@@ -115,17 +117,20 @@ impl DeliveryBudget {
         let (bound, unsettled) = (memory.max_unsettled(), self.unsettled.load(Ordering::Relaxed));
         let up_to = |bound: u64| own_unsettled + bound.saturating_sub(unsettled);
         let least = memory.for_deliveries(LEAST_UNSETTLED);
-        let is_overdrawn = room == 0 && held(memory) > memory.limit() / 16 * 3;
+        let is_overdrawn = room == 0 && held(memory) > memory.for_deliveries(memory.limit() / 16 * 3);
+        let max_unsettled = up_to(bound / 4 * 3).max(up_to(bound).clamp(least, FEW_UNSETTLED));
         Allowance {
             large_above: if is_overdrawn { LARGE_WHEN_FULL } else { LARGE_MESSAGE },
             large_bytes: if self.has_waiting() { 0 } else { room },
             // Steps run at the same time, and each would find the same room. Larger messages line up for one thread.
             largest: memory.limit() / 16,
             is_open: Self::is_open(memory),
-            max_unsettled: up_to(bound / 4 * 3).max(up_to(bound).clamp(least, FEW_UNSETTLED)),
+            max_unsettled,
             read_ahead: match room {
                 0 => 1,
-                _ if memory.is_short() || room < memory.delivery_share() / 2 => SHORT_READ_AHEAD,
+                _ if memory.is_short() || room < memory.delivery_share() / 2 => {
+                    SHORT_READ_AHEAD.min((max_unsettled as usize).saturating_mul(READ_AHEAD_PER_DELIVERY))
+                }
                 _ => READ_AHEAD,
             },
             loads_index: !runtime.pressure().memory(),
