@@ -7,6 +7,7 @@ from proton import Delivery, Endpoint, Message, symbol, timestamp
 
 from protocols.amqp_1_0.conformance.checks import refused
 from protocols.amqp_1_0.peer import Transaction
+from support.waiting import until
 
 HOUR = 3_600_000
 TIME, DELAY = symbol("x-opt-delivery-time"), symbol("x-opt-delivery-delay")
@@ -123,4 +124,5 @@ def test_a_delayed_exchange_does_not_postpone_an_absolute_expiry(api, peer, queu
     lifetimes = {"expired": 0.05, "alive": 3600}
     messages = [Message(body=body, expiry_time=time.time() + seconds, annotations={symbol("x-delay"): 200}) for body, seconds in lifetimes.items()]
     peer.publish(f"/exchanges/{name}/k", *messages)
+    until(lambda: api.get(f"queues/%2F/{name}")["messages"] == 1, "only one message is left")
     assert peer.receiver(queue).receive().message.body == "alive"
