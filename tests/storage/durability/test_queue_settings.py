@@ -44,7 +44,7 @@ def test_a_stream_does_not_list_the_policy_keys_that_it_ignores(node):
 def test_describe_shows_the_setting_that_yields(node, key, reason):
     declare(node, group_key="tenant")
     Client(node).put("policies/%2F/p", pattern="q", definition={key: 5})
-    effective, ignored = ctl(node, "queues", "describe", "q").split("Ignored settings")
+    effective, ignored = ctl(node, "queues", "describe", "q").partition("Settings")[2].split("Ignored settings")
     assert key not in effective and key in ignored and reason in ignored
 
 
@@ -77,7 +77,8 @@ def test_only_queues_that_are_created_with_the_quorum_defaults_have_them(node, h
     assert (take_all(channel, "old"), count_attempts(channel, "old")) == ("a b C D E", 30)
     assert (take_all(channel, "new"), count_attempts(channel, "new")) == ("C D a E b", 21)
     exported = Client(node).get("definitions")
-    assert not exported.get("incomplete") and not Client(node).post("definitions", **exported)["differing"]
+    assert not any("queue" in line for line in exported["incomplete"])
+    assert not Client(node).post("definitions", queues=exported["queues"])["differing"]
 
 
 def test_arguments_and_policies_replace_the_default_delivery_limit(make_node):

@@ -667,6 +667,11 @@ export interface IfUnused {
   "if-unused"?: boolean;
 }
 
+export interface IgnoredSetting {
+  name: string;
+  reason: string;
+}
+
 export interface Imported {
   changed: string[];
   differing: string[];
@@ -675,6 +680,7 @@ export interface Imported {
   paused?: string[];
   preview?: Preview;
   unchanged: number;
+  warnings?: string[];
 }
 
 export interface InHost {
@@ -1126,7 +1132,8 @@ export interface PolicyDefinition {
   "dead-letter-exchange"?: string;
   "dead-letter-routing-key"?: string;
   "dead-letter-strategy"?: string;
-  "deduplication-header"?: string;
+  "deduplication-header"?: string | string[];
+  "deduplication-scope"?: string;
   "deduplication-window"?: number;
   "delayed-retry-jitter"?: number;
   "delayed-retry-max"?: number;
@@ -1258,6 +1265,7 @@ export interface Queue {
   finding: QueueFinding | null;
   first_offset?: number;
   group?: number;
+  ignored_settings?: IgnoredSetting[];
   leader?: string | null;
   members?: string[];
   memory?: number;
