@@ -17,7 +17,15 @@ from support.delays import HOUR, now, receive
 from support.jobs import declare
 from support.messages import browse, transfer
 from support.steps import Inbox, get_one
-from support.streams import NAME, Reader, append, declare_delayed, release_into_full_and_deduplicating_queues, repeat_with_a_delay_in_one_batch, send_delayed
+from support.streams import (
+    NAME,
+    Reader,
+    append,
+    declare_delayed,
+    release_into_full_and_deduplicating_queues,
+    repeat_with_a_delay_in_one_batch,
+    send_delayed,
+)
 from support.waiting import pump_until, until
 
 PATH = "queues/%2F/q"
