@@ -36,7 +36,7 @@ def acknowledge_late(node, owner):
     submit(channel, "a1 a2 b1")
     worker = Inbox(channel, "q", consumer_tag="slow-worker", arguments={"x-consumer-timeout": 100})
     until(lambda: owner.queue("q")["message_stats"]["timed_out"] == 3, "the timeouts")
-    until(lambda: any("timed out" in line and "slow-worker" in line for line in owner.log.splitlines()), "the log line")
+    until(lambda: any("timed out" in line and "slow-worker" in line for line in owner.log().splitlines()), "the log line")
     submit(channel, "a3")
     for tag in (1, 2, 3):
         assert sorted(worker.settled()) == [b"a1", b"a2", b"b1"]

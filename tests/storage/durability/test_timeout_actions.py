@@ -60,7 +60,7 @@ def test_a_late_acknowledgement_does_not_settle_the_next_delivery_of_the_message
     other.close()
     assert take_all(node.channel()) == "job"
     assert node.queue("q")["message_stats"]["ack_ignored"] == 1
-    until(lambda: "late acknowledgement ignored" in node.log)
+    until(lambda: "late acknowledgement ignored" in node.log())
 
 
 def test_cancel_ends_only_the_late_consumer(make_node):
