@@ -31,7 +31,8 @@ def test_jobs_that_are_acknowledged_late_run_once(node, settings):
     declare(node, consumer_timeout_action="requeue", **settings)
     acknowledge_late(node, node)
     node.terminate()
-    assert [node.start().queue("q")[count] for count in ("messages", "messages_delayed")] == [0, 0]
+    node.start()
+    assert [node.queue("q")[count] for count in ("messages", "messages_delayed")] == [0, 0]
 
 
 @pytest.mark.long
