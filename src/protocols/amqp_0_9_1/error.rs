@@ -161,6 +161,10 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
         Refusal::Unavailable(Unavailable::Format(_)) => (Code::PreconditionFailed, refusal.to_string()),
         Refusal::Unavailable(Unavailable::Node(_)) => (Code::NotFound, refusal.to_string()),
         Refusal::NeedsQuorum(text) => (Code::PreconditionFailed, text.clone()),
+        // This is how `NeedsQuorum` arrives from another node.
+        Refusal::Invalid(text) if text.ends_with("rabbit_classic_queue") => {
+            (Code::PreconditionFailed, text.clone())
+        }
         Refusal::Invalid(text) => (Code::PreconditionFailed, format!("{text} in vhost '{vhost}'")),
         Refusal::Unsupported(text) => (Code::NotImplemented, format!("{text} in vhost '{vhost}'")),
         Refusal::SeveralNodes | Refusal::UnknownNode(_) => (Code::PreconditionFailed, refusal.to_string()),

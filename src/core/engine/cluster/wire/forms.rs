@@ -326,7 +326,7 @@ pub(crate) enum RefusalForm {
     Invalid(String),
     /// Cluster format 14.
     Unsupported(String),
-    /// The node of a client refuses a new queue itself, so this needs no variant of its own in the cluster format.
+    /// Sent as `Invalid`, which older nodes know.
     #[serde(rename = "Invalid", skip_deserializing)]
     NeedsQuorum(String),
 }
