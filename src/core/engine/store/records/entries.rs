@@ -1,10 +1,12 @@
 //! The entries of a queue in its checkpoint: the metadata of messages that were recorded before it.
 //!
 //! A part begins with the queue's next sequence (8 bytes). The number of stored pages follows, and for each
-//! page these numbers: first and last sequence, messages, bytes, hash, flags (1 redelivered, 2 arrivals, 4 delayed, 8 high),
+//! page these numbers: first and last sequence, messages, bytes, hash, flags (1 redelivered, 2 arrivals, 4 delayed, 8 high,
+//! 16 expiry),
 //! the page's position, the number of segments, for each segment a position and a number of messages, and in a
 //! stream the arrivals of the first and the last message. A page of delayed entries ends with its first due time, and
-//! the time until which they are suspect. A page with entries of the higher of two priority levels ends with their number.
+//! the time until which they are suspect. A page with entries of the higher of two priority levels
+//! continues with their number, and one with expiring entries ends with the first expiry.
 //! The entries follow. Numbers have seven bits per byte, lowest first, with the highest bit set where more
 //! bytes follow:
 //!
@@ -39,6 +41,8 @@ const ARRIVALS: u64 = 2;
 const DELAYED: u64 = 4;
 /// The flag of a stored page that has entries of a higher priority level.
 const HIGH: u64 = 8;
+/// The flag of a stored page with entries that expire.
+const FIRST_EXPIRY: u64 = 16;
 
 /// The most stored pages in one part.
 const PAGES_PER_PART: usize = 1024;
@@ -130,12 +134,14 @@ fn put_stored_pages(part: &mut Vec<u8>, stored_pages: &[&StoredPage]) {
             arrivals,
             delay,
             high,
+            first_expiry,
             spilled: _,
         } = stored_page;
         let flags = flag(REDELIVERED, *redelivered)
             | flag(ARRIVALS, arrivals.is_some())
             | flag(DELAYED, delay.is_some())
-            | flag(HIGH, *high > 0);
+            | flag(HIGH, *high > 0)
+            | flag(FIRST_EXPIRY, first_expiry.0 > 0);
         for number in [first.0, last.0, *messages, *bytes, *hash, flags, *page] {
             put(part, number);
         }
@@ -146,9 +152,7 @@ fn put_stored_pages(part: &mut Vec<u8>, stored_pages: &[&StoredPage]) {
         }
         arrivals.iter().flat_map(|(first, last)| [first, last]).for_each(|time| put(part, time.0));
         delay.iter().flat_map(|it| [it.first_due, it.suspect_until]).for_each(|time| put(part, time.0));
-        if *high > 0 {
-            put(part, *high);
-        }
+        [*high, first_expiry.0].into_iter().filter(|number| *number > 0).for_each(|number| put(part, number));
     }
 }
 
@@ -176,6 +180,7 @@ fn get_stored_pages(fields: &mut Fields<'_>, mut each: impl FnMut(StoredPage)) -
             arrivals,
             delay,
             high: if flags & HIGH == 0 { 0 } else { get(fields)? },
+            first_expiry: Time(if flags & FIRST_EXPIRY == 0 { 0 } else { get(fields)? }),
             spilled: None,
         });
     }
@@ -336,6 +341,7 @@ mod tests {
         let parts_of: HashMap<u64, Box<[u64]>> = [(1077, vec![5, u64::MAX, 1077].into())].into();
         let stored_page = |first: u64| StoredPage {
             high: first % 3,
+            first_expiry: Time(first % 7),
             arrivals: first.is_multiple_of(2).then_some((Time(first), Time(first << 20))),
             delay: first
                 .is_multiple_of(3)

@@ -214,11 +214,12 @@ impl IdCheck {
         }
         let pages = &state.contents.stored_pages;
         let page = pages.get(pages.partition_point(|page| page.last < sequence));
-        // The expiry of a paged entry is on disk, so the later message's time to live stands in for its own.
+        let page = page.filter(|it| it.first_expiry.0 == 0 || it.first_expiry > self.now);
+        // An older page has no expiry, so the later message's time to live stands in for its own.
         let own = (later.expires.0 != 0).then(|| later.expires.since(self.now.max(later.due)));
         let of_queue = state.limits.message_ttl.map(Duration::from_millis);
         let has_expired = |time_to_live| first.published().after(time_to_live) <= self.now;
-        page.is_some_and(|page| page.first <= sequence && !may_be_running(page.redelivered))
+        page.is_some_and(|page| page.first <= sequence && !may_be_running(page.has_redelivered()))
             && !state.page_is_purged(sequence)
             && sequence >= expiry.expired_below
             && !own.into_iter().chain(of_queue).any(has_expired)

@@ -38,7 +38,7 @@ pub struct SavedEntry {
     pub position: u64,
     /// Whether the store has the message only until the next restart.
     pub is_spilled: bool,
-    /// See [`Queue::key_of`].
+    /// See [`Contents::key_of`].
     pub key: u64,
     /// Where the message is.
     pub message: SavedMessage,

@@ -6,10 +6,10 @@ mod mixed;
 
 use crate::command::{Command, SequenceRange};
 use crate::effect::Effects;
-use crate::ids::Sequence;
+use crate::ids::{Sequence, Time};
 use crate::queue::discipline::Residency;
 use crate::queue::entries::contents::Contents;
-use crate::queue::entries::entry::{Entry, FETCHING};
+use crate::queue::entries::entry::{Entry, FETCHING, earlier};
 use crate::queue::entries::message_memory::release_message;
 use crate::queue::entries::pages::{FRONT_LEAST, PAGE_LEAST, PAGE_MOST, PagePlace, StoredPage};
 use crate::queue::entries::priority_level::PriorityLevel;
@@ -104,6 +104,11 @@ impl Paging<'_> {
             last,
             messages: 0,
             high: entries.iter().filter(|entry| entry.priority > 0).count() as u64,
+            first_expiry: entries
+                .iter()
+                .filter(|_| arrivals.is_none())
+                .map(|it| it.expires)
+                .fold(Time(0), earlier),
             bytes: 0,
             hash: 0,
             redelivered: false,

@@ -42,6 +42,8 @@ pub struct StoredPage {
     pub messages: u64,
     /// How many of them have the higher of two priority levels.
     pub high: u64,
+    /// When the first of them expires. `Time(0)` is never, or unknown in a page of an earlier release.
+    pub first_expiry: Time,
     /// Bytes of their bodies.
     pub bytes: u64,
     /// The part of these entries in the queue's state hash.
@@ -106,6 +108,11 @@ impl StoredPage {
             spilled.stored = place.spilled;
             spilled.stored.shrink_to_fit();
         }
+    }
+
+    /// Whether any of the messages may have been delivered before.
+    pub(crate) fn has_redelivered(&self) -> bool {
+        self.current_hash() & REDELIVERED_COUNT != 0
     }
 
     /// The part of these entries in the state hash, with the marks that they got after the page was made.

@@ -140,6 +140,7 @@ impl Contents {
             self.add_run_page(StoredPage {
                 spilled: None,
                 high: 0,
+                first_expiry: Time(0),
                 first,
                 last,
                 messages: entries.len() as u64,

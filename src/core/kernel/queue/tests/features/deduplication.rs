@@ -290,6 +290,39 @@ proptest! {
     }
 }
 
+#[test]
+fn a_paged_message_suppresses_nothing_if_it_has_timed_out_or_expired() {
+    for times_out in [true, false] {
+        let limits = with_key(while_queued(), "deduplication-scope", Value::Text("waiting".into()));
+        let mut bench = Bench::limited(Limits { requeue_at_tail: Some(true), ..limits });
+        bench.log.stores = true;
+        bench.queue.set_memory_budget(64 << 10);
+        let mut store = Store::default();
+        let mut fill = |bench: &mut Bench| {
+            for _ in 0..100 {
+                bench.publish_bodies(&["other"]);
+                store.make_pages(&mut bench.queue);
+            }
+        };
+        if times_out {
+            publish(&mut bench, "a");
+            bench.attach(1, &acking(1)).unwrap();
+            fill(&mut bench);
+            assert_eq!(bench.bodies(), ["a"]);
+            bench.settle(1, "a", Outcome::TimedOut);
+        } else {
+            fill(&mut bench);
+            with_entries("a", Time(0), |it| {
+                bench.publish(&[NewEntry { expires: START.after_milliseconds(5), ..it[0] }])
+            });
+        }
+        fill(&mut bench);
+        assert!(bench.queue.state.contents.find(Sequence(101 + u64::from(times_out))).is_none());
+        bench.now = START.after_milliseconds(5);
+        assert_eq!(publish(&mut bench, "a"), 0);
+    }
+}
+
 fn with_key(limits: Limits, key: &str, value: Value) -> Limits {
     limits.with_keys([(key, &value)])
 }
