@@ -320,6 +320,8 @@ impl Discipline {
                 contents.key_index.as_mut()?.first_of_longest(measure).and_then(|it| contents.find(it))
             }
             _ if is_lowest => contents.lowest_ready(),
+            // These priorities were not asked for, so the oldest message makes room, as in any quorum queue.
+            _ if contents.mixes_levels => contents.oldest_ready_sequence().and_then(|it| contents.find(it)),
             _ => contents.next_ready(),
         }
     }

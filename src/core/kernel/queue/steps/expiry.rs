@@ -104,7 +104,9 @@ impl Queue {
         while level_index < self.state.contents.head_levels() {
             while let Some(place) = self.state.contents.levels[level_index].next_ready() {
                 let entry_index = EntryIndex { level_index, place };
-                if !self.state.contents.at(entry_index).expired_at(expiry) {
+                if !self.state.contents.at(entry_index).expired_at(expiry)
+                    || self.state.contents.follows_page(entry_index)
+                {
                     break;
                 }
                 if swept == STEP_LIMIT {

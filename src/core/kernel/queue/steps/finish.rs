@@ -76,7 +76,9 @@ impl Queue {
         let mut next = earlier(self.trim_at, self.gate.deadline());
         // If too many dead letters are leaving, the next departure continues the expiry.
         if self.state.contents.expiring > 0 && self.state.may_expire(1) && self.discipline.expires_entries() {
-            let heads = self.state.contents.head_levels();
+            // The arrival of a page continues the expiry too.
+            let contents = &mut self.state.contents;
+            let heads = if contents.awaited_page().is_some() { 0 } else { contents.head_levels() };
             for level in self.state.contents.levels.iter_mut().take(heads) {
                 // If the message is being fetched, its arrival continues the expiry.
                 if let Some(place) = level.next_ready()

@@ -156,3 +156,18 @@ fn few_entries_are_in_memory_while_a_long_queue_fills_and_drains() {
         assert_eq!(world.bench.queue.depth().messages, 0);
     }
 }
+
+#[test]
+fn the_oldest_messages_make_room_and_each_level_expires_in_order() {
+    let mut world = Stored::new(&settings(), &Limits::default(), true);
+    apply(&mut world, &Op::Publish(600, 3));
+    let limits =
+        Limits { dead_letter_exchange: Some(String::new()), max_messages: Some(400), ..Limits::default() };
+    world.reconfigure(&limits);
+    assert_eq!(std::mem::take(&mut world.dead), Vec::from_iter((1..=200).map(|it| it.to_string())));
+    world.reconfigure(&Limits { message_ttl: Some(1), ..limits });
+    world.wait(2);
+    let (high, low): (Vec<_>, Vec<_>) =
+        world.dead.iter().map(|it| it.parse::<u32>().unwrap()).partition(|it| it % 3 == 0);
+    assert!(high.is_sorted() && low.is_sorted() && world.dead.len() == 400);
+}
