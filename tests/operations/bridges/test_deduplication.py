@@ -32,6 +32,22 @@ def test_messages_that_a_shovel_took_from_the_queue_return_and_others_are_checke
     assert status["duplicates"] == 3
 
 
+@pytest.mark.parametrize("source", ["q", "first"])
+def test_messages_that_an_operator_has_moved_return(here, source):
+    channel = declare(here, deduplication_window=HOUR)
+    declare(here, "first")
+    declare(here, "aside")
+    submit(channel, "a b")
+    if source == "first":
+        shovel(here, "out", "q", {"dest-queue": "first", "src-delete-after": 2})
+        wait_depth(channel, "first", 2)
+        until(lambda: channel.queue_declare("q", passive=True).method.consumer_count == 0)
+    here.api.post(f"queues/%2F/{source}/move", destination="aside")
+    shovel(here, "back", "aside", {"dest-queue": "q"})
+    here.wait("back", forwarded=2)
+    assert take_all(channel) == "a b"
+
+
 def test_messages_from_a_queue_of_the_same_name_on_another_broker_are_checked(here, there):
     channel = declare(here, deduplication_window=HOUR)
     submit(declare(there), "a a b")

@@ -13,11 +13,12 @@ use axum::Json;
 use fairlead_engine::auth::needs::Right;
 use fairlead_engine::operations::Operations;
 use fairlead_engine::search::{self, Collect, Discarded, Found, Search};
-use fairlead_kernel::MessageView;
-use fairlead_kernel::message::Message;
+use fairlead_kernel::message::{HeadEdit, Message};
 use fairlead_kernel::queue::{Cursor, DelayEnd, EntryState, Source, Volume};
 use fairlead_kernel::session::{Outcome, Publish};
+use fairlead_kernel::settings::deduplication::MOVED_FROM;
 use fairlead_kernel::topology::QueueUse;
+use fairlead_kernel::{MessageView, Value};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -335,10 +336,31 @@ impl Transfer {
         Ok(())
     }
 
+    /// Marks messages whose ids the source remembers, so that it stores them if a shovel or a client returns them.
+    fn mark_source(&self, messages: &mut [Received]) {
+        let (source, topology) = (self.finder.queue.to_string(), self.session.connection.topology());
+        let retention =
+            topology.and_then(|it| it.queue(&source)?.effective_limits().deduplication.as_ref()?.retention());
+        if retention.is_none_or(|it| it.while_queued) {
+            return;
+        }
+        let edit =
+            HeadEdit { set: vec![(MOVED_FROM.to_owned(), Value::Text(source))], ..HeadEdit::default() };
+        for message in messages.iter_mut().map(|it| Arc::make_mut(&mut it.message)) {
+            let reader = self.session.broker.readers().of(message.origin);
+            if let Some(head) =
+                reader.edited(&message.head, &edit).filter(|_| !reader.may_be_signed(&message.head))
+            {
+                message.head = head.into();
+            }
+        }
+    }
+
     /// Moves browsed messages to one queue, as far as it has room.
     pub(super) async fn send(&mut self, queue: &str, mut messages: Vec<Received>) -> Result<(), Failure> {
         self.session.broker.figures_caught_up().await;
         self.address(queue, &mut messages)?;
+        self.mark_source(&mut messages);
         let (room, readers) = (room(&self.session, queue)?, *self.session.broker.readers());
         let (wanted, mut taken) = (messages.len(), Volume::default());
         messages.retain(|it| {

@@ -4,6 +4,8 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The header with the name of the deduplicating queue from which an operator has moved a message.
+pub const MOVED_FROM: &str = "x-moved-from";
 /// The header that holds the id unless `deduplication-header` names another.
 pub const DEFAULT_HEADER: &str = "x-deduplication-header";
 /// What a client is told that asks an exchange to deduplicate.

@@ -113,11 +113,10 @@ impl Stamper {
         let trace = header(TRACE_HEADER);
         let mut trace = String::from_utf8_lossy(trace.as_ref().and_then(Value::as_bytes).unwrap_or_default());
         if is_new {
-            // Dead-lettering can change the key. The queues that the message has left must still recognise its return.
-            let is_dead_letter = header(fingerprint::HEADER).is_some_and(|it| !print.differs_from(&it))
-                && !self.readers.of(origin).history(&head).deaths.is_empty();
+            // Dead-lettering and moves change the key. The queues that the message has left must recognise its return.
+            let has_same_body = header(fingerprint::HEADER).is_some_and(|it| !print.differs_from(&it));
             let is_move = route.is_shovel && !matches!(route.source, Source::Exchange(_));
-            trace = if is_move && is_dead_letter { self.queues_at_target(&trace).into() } else { "".into() };
+            trace = if is_move && has_same_body { self.queues_at_target(&trace).into() } else { "".into() };
         }
         let mut headers = match self.trace_headers(header, &trace, is_new) {
             Ok(headers) => headers,

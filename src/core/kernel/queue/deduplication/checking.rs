@@ -10,7 +10,7 @@ use crate::queue::entries::entry::{ACQUIRED, LEAVING, REDELIVERED};
 use crate::queue::state::State;
 use crate::queue::step_settings::StepSettings;
 use crate::queue::turn::{Delivered, Turn};
-use crate::settings::deduplication::Retention;
+use crate::settings::deduplication::{MOVED_FROM, Retention};
 use crate::value::Value;
 use hashbrown::HashTable;
 use sha2::{Digest, Sha256};
@@ -91,13 +91,14 @@ pub(super) fn id_of(
     values.try_fold(first, |id, value| id.with(value.as_ref()))
 }
 
-/// Whether a message may be the only copy that is left: a dead letter that has waited in a delayed exchange, or one that
-/// a bridge or a client returns to a queue in which it has died.
+/// Whether a message may be the only copy that is left: a dead letter that has waited in a delayed exchange, one that
+/// returns to a queue in which it has died, or a message that an operator has set aside.
 #[cold]
-fn is_dead_letter(message: &MessageView<'_>, queue: &StepSettings) -> bool {
-    let published = queue.readers.of(message.origin).history(message.head);
+fn may_be_last_copy(message: &MessageView<'_>, queue: &StepSettings) -> bool {
+    let reader = queue.readers.of(message.origin);
     message.overlay.is_some_and(|overlay| !overlay.deaths.is_empty() || !overlay.displaced_from.is_empty())
-        || published.deaths.iter().any(|death| *death.queue == *queue.name)
+        || reader.header(message.head, MOVED_FROM).is_some()
+        || reader.history(message.head).deaths.iter().any(|death| *death.queue == *queue.name)
 }
 
 /// The search for duplicates in one batch.
@@ -178,7 +179,7 @@ impl IdCheck {
         if first.is_none() && !is_proposed && !self.earlier.covers(id) {
             return false;
         }
-        if is_dead_letter(&entry.message, queue) {
+        if may_be_last_copy(&entry.message, queue) {
             // Like any dead letter, it does not extend the window of its id.
             self.ids[at] = None;
             return false;
