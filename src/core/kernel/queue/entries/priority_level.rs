@@ -462,34 +462,31 @@ impl PriorityLevel {
     }
 
     /// Moves the entries from this sequence on to a new level, in which none is parked.
-pub(crate) fn split_off(&mut self, sequence: Sequence) -> PriorityLevel {
-let mut later = PriorityLevel::new(self.number);
-let at = self.blocks.partition_point(|block| block.last < sequence);
-let mut blocks = self.blocks.split_off(at);
-for block in &mut blocks {
-    let first = block.entries.partition_point(|entry| entry.sequence < sequence);
-    for entry in block.entries.drain(first..).filter(Entry::is_live) {
-        self.unlist(entry.sequence);
-        block.live -= 1;
-        later.ready += u64::from(entry.is_ready());
-        later.open_block(entry.sequence).push(entry);
-    }
-}
-self.ready -= later.ready;
-if let Some(mut block) = blocks.pop_front_if(|block| block.live > 0) {
-    block.last = block.entries.last().map_or(block.first, |entry| entry.sequence);
-    self.blocks.push_back(block);
-}
-// The last block must be able to take entries, which a freed one is not.
-blocks.extend(std::iter::from_fn(|| self.blocks.pop_back_if(|block| block.live == 0)));
-self.allocated -= blocks.iter().map(|block| block.entries.capacity() * size_of::<Entry>()).sum::<usize>();
-let last = self.first_block + self.blocks.len().saturating_sub(1) as u64;
-self.cursor = self.cursor.min((last, self.blocks.back().map_or(0, |block| block.entries.len())));
-self.hint = (0, 0);
-later };
-            level.ready += u64::from(entry.is_ready());
-            level.open_block(entry.sequence).push(entry);
+    pub(crate) fn split_off(&mut self, sequence: Sequence) -> PriorityLevel {
+        let mut later = PriorityLevel::new(self.number);
+        let at = self.blocks.partition_point(|block| block.last < sequence);
+        let mut blocks = self.blocks.split_off(at);
+        for block in &mut blocks {
+            let first = block.entries.partition_point(|entry| entry.sequence < sequence);
+            for entry in block.entries.drain(first..).filter(Entry::is_live) {
+                self.unlist(entry.sequence);
+                block.live -= 1;
+                later.ready += u64::from(entry.is_ready());
+                later.open_block(entry.sequence).push(entry);
+            }
         }
+        self.ready -= later.ready;
+        if let Some(mut block) = blocks.pop_front_if(|block| block.live > 0) {
+            block.last = block.entries.last().map_or(block.first, |entry| entry.sequence);
+            self.blocks.push_back(block);
+        }
+        // The last block must be able to take entries, which a freed one is not.
+        blocks.extend(std::iter::from_fn(|| self.blocks.pop_back_if(|block| block.live == 0)));
+        self.allocated -=
+            blocks.iter().map(|block| block.entries.capacity() * size_of::<Entry>()).sum::<usize>();
+        let last = self.first_block + self.blocks.len().saturating_sub(1) as u64;
+        self.cursor = self.cursor.min((last, self.blocks.back().map_or(0, |block| block.entries.len())));
+        self.hint = (0, 0);
         later
     }
 }
