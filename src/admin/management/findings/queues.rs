@@ -237,10 +237,10 @@ impl Round<'_> {
             ),
         ]
         .map(|(code, summary, count)| {
-let is_full = matches!(code, Code::LimitRefuses | Code::LimitDrops);
-let action = (is_full && self.purpose.delivery.is_paused).then_some(RESUME);
-Symptom::event(code, self.object, summary, count).map(|it| it.with_action(action))
-})
+            let is_full = matches!(code, Code::LimitRefuses | Code::LimitDrops);
+            let action = (is_full && self.purpose.delivery.is_paused).then_some(RESUME);
+            Symptom::event(code, self.object, summary, count).map(|it| it.with_action(action))
+        })
     }
 
     fn paused(&self) -> Option<Symptom> {

@@ -166,7 +166,10 @@ impl Scan {
                 symptoms.push(Symptom::new(Code::QueueDown, object(), summary, &[]));
                 self.queues.insert(record.id(), (self.count, History::starting_with(&now)));
             } else if now != (Figures { consumers: now.consumers, ..Figures::default() }) {
-                let new = if self.count == 0 { History::starting_with(&now) } else { History::default() };
+                // Other nodes may have counted for long. A single broker's counts are news, such as what its streams have
+                // removed at startup.
+                let is_old = self.count == 0 && !outages.nodes.is_empty();
+                let new = if is_old { History::starting_with(&now) } else { History::default() };
                 let (seen, history) = self.queues.entry(record.id()).or_insert((0, new));
                 *seen = self.count;
                 let observed = history.observe(time, now, routes.purpose(record), &object);

@@ -133,12 +133,15 @@ impl Stream {
         turn: &mut Turn<'_, L, W>,
     ) {
         let reader = self.readers.remove(slot).filter(|_| was_served);
-        let Some((position, name)) = reader.and_then(|it| Some((it.position(), it.options.name?))) else {
+        let Some((reader, name)) = reader.as_ref().and_then(|it| Some((it, it.options.name.as_ref()?)))
+        else {
             return;
         };
-        let change = self.history.propose_offset(&name, Some(StoredOffset { returned: None, ..position }));
+        let change =
+            self.history.propose_offset(name, Some(StoredOffset { returned: None, ..reader.position() }));
         let oldest = retention::oldest(&state.contents, state.next);
-        self.readers.activate(&name, consumers, &self.history, oldest);
+        self.readers.skipped += reader.count_abandoned(oldest);
+        self.readers.activate(name, consumers, &self.history, oldest);
         self.log(state, &change, turn);
     }
 
@@ -153,12 +156,27 @@ impl Stream {
         let oldest = retention::oldest(&state.contents, state.next);
         reader.resume_at(Sequence(unmarked(seen).0 + 1).max(settled), oldest);
         reader.returned = stored.and_then(|stored| stored.returned).filter(|_| !consumer.suspended);
+        // A standby was served too, so the active reader's position can be past messages that nobody has processed.
+        if let Some(stored) = stored.filter(|_| consumer.suspended) {
+            let name = reader.options.name.clone();
+            for other in self.readers.iter_mut().filter(|it| it.options.name == name && it.has_just_resumed())
+            {
+                other.resume_at(stored.next.min(other.next), oldest);
+                other.returned = None;
+            }
+        }
     }
 
     /// Notes the deliveries of an earlier leader that a reader has not settled.
     pub(crate) fn reclaim(&mut self, slot: Slot, deliveries: &[Sequence]) {
         if let Some(reader) = self.readers.get_mut(slot) {
-            deliveries.iter().for_each(|sequence| reader.hold(unmarked(*sequence)));
+            // Another consumer of the name has processed those below the stored offset.
+            let stored = reader.options.name.as_ref().and_then(|name| self.history.offset(name));
+            let open = deliveries
+                .iter()
+                .map(|it| unmarked(*it))
+                .filter(|it| stored.is_none_or(|stored| *it >= stored.next));
+            open.for_each(|sequence| reader.hold(sequence));
         }
     }
 

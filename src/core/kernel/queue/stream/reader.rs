@@ -40,6 +40,8 @@ pub(super) struct Reader {
     pub(super) returned: Option<Sequence>,
     /// The earliest time at which the offset is stored again.
     pub(super) store_at: Time,
+    /// Where the reader has continued after a change of the leader.
+    resumed_at: Option<Sequence>,
 }
 
 /// What a reader needs of its queue to deliver messages.
@@ -90,6 +92,7 @@ impl Reader {
             unsettled: BTreeSet::new(),
             returned: None,
             store_at: Time(0),
+            resumed_at: None,
         }
     }
 
@@ -97,16 +100,27 @@ impl Reader {
     pub(super) fn continue_at(&mut self, next: Sequence, oldest: Sequence) {
         self.skips = Skips::continuing(next, oldest);
         (self.next, self.start, self.not_before) = (next, next, Time(0));
+        self.unsettled.clear();
     }
 
     /// Continues where an earlier leader has left off.
     pub(super) fn resume_at(&mut self, next: Sequence, oldest: Sequence) {
         self.skips = Skips::continuing(next, oldest);
-        self.next = next;
+        (self.next, self.resumed_at) = (next, Some(next));
         // An interval would begin later now than it did for the earlier leader.
         if let Start::Age(_) = self.options.start {
             self.not_before = Time(0);
         }
+    }
+
+    /// Whether the reader has done nothing since [`Reader::resume_at`].
+    pub(super) fn has_just_resumed(&self) -> bool {
+        self.resumed_at == Some(self.next) && self.ahead.is_empty() && !self.is_reading
+    }
+
+    /// The removed offsets that the reader was given but leaves unprocessed, which the next one of its name misses.
+    pub(super) fn count_abandoned(&self, oldest: Sequence) -> u64 {
+        oldest.0.saturating_sub(self.position().next.0).saturating_sub(self.skips.count)
     }
 
     fn first_unread(&self) -> Sequence {

@@ -1,5 +1,6 @@
 //! What a stream reports about consumers that retention has overtaken, or that have requeued a message.
 
+use crate::ids::Sequence;
 use crate::message::Overlay;
 use crate::queue::tests::model::harness::{Bench, acking, entry};
 use crate::queue::{ReaderReport, copy_id};
@@ -18,12 +19,13 @@ fn streams() -> [Bench; 2] {
     [Bench::new(&settings), Bench::late(&settings)]
 }
 
-fn read(bench: &mut Bench, consumer: u32, name: &str, offset: u64) {
+fn read(bench: &mut Bench, consumer: u32, name: &str, offset: u64) -> crate::queue::Slot {
     let arguments =
         [(CONSUMER_NAME.into(), Value::Text(name.into())), (OFFSET.into(), Value::UInt64(offset))];
     let settings = ConsumerSettings { arguments: arguments.into_iter().collect(), ..acking(10) };
-    bench.attach(consumer, &settings).unwrap();
+    let slot = bench.attach(consumer, &settings).unwrap();
     bench.apply_all();
+    slot
 }
 
 fn set_offset(bench: &mut Bench, name: &str, offset: Option<u64>) {
@@ -111,5 +113,32 @@ fn the_report_names_the_requeued_message_that_holds_an_offset() {
         bench.settle(1, "c", Outcome::Accepted);
         bench.apply_all();
         assert_eq!((stored(bench)[0].offset, stored(bench)[0].held_at), (1, Some(1)));
+    }
+}
+
+#[test]
+fn removed_messages_that_a_consumer_leaves_unacknowledged_count() {
+    for bench in &mut streams() {
+        let slot = read(bench, 1, "n", 0);
+        publish_and_age(bench, 8);
+        assert_eq!(skips(bench), (vec![0], 0));
+        bench.step(|queue, turn| queue.detach(slot, turn)).unwrap();
+        bench.apply_all();
+        assert_eq!(skips(bench), (vec![8], 8));
+    }
+}
+
+#[test]
+fn a_new_leader_starts_at_the_stored_offset_if_two_consumers_of_a_name_were_served() {
+    for bench in &mut streams() {
+        set_offset(bench, "n", Some(1));
+        bench.apply_all();
+        let slots = [1, 2].map(|consumer| read(bench, consumer, "n", 0));
+        for slot in slots {
+            bench.queue.resume_browsing(slot, Sequence(3));
+        }
+        bench.publish_bodies(&["a", "b", "c", "d"]);
+        bench.apply_all();
+        assert_eq!(bench.bodies(), ["b", "c", "d"]);
     }
 }
