@@ -62,7 +62,7 @@ def test_delayed_and_transacted_messages_keep_their_keys(node, how, qpid):
     send(channel, "q", "d1", headers={"tenant": "d", "x-opt-delivery-delay": 1500})
     node.restart(how)
     assert [body[:1] for body in sorted(Inbox(node.channel(), "q").wait(4))] == [b"a", b"b", b"c", b"d"]
-    assert sorted((it["key"], it["messages_unacknowledged"]) for it in Client(node).get(KEYS)["keys"]) == [("a", 1), ("b", 1)]
+    assert sorted((it["key"], it["messages_unacknowledged"]) for it in Client(node).get(KEYS)["keys"]) == [(key, 1) for key in "abcd"]
 
 
 def test_a_selector_is_refused(node):
