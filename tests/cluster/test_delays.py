@@ -7,7 +7,7 @@ from cluster.members import free_address, start, together
 from cluster.replicas import are_current, leader_of
 from cluster.test_backup import as_single_broker
 from support import provided
-from support.delays import DELAY, HOUR, TIME, bodies, now, send
+from support.delays import DELAY, HOUR, TIME, bodies, burst_into_limited_queues, now, send
 from support.messages import transfer
 from support.node import binary
 from support.steps import get_one, is_empty
@@ -129,3 +129,7 @@ def test_a_message_that_is_cancelled_as_it_becomes_due_is_delivered_or_cancelled
     received = set(bodies(channel, "q", expected))
     assert len(received) == expected and {"retried", *NUMBERS[::2]} <= received <= {"retried", *NUMBERS}
     assert channel.queue_purge("q").method.message_count == 0
+
+
+def test_limits_do_not_drop_due_messages_that_a_consumer_waits_for(nodes):
+    burst_into_limited_queues(nodes[0].channel(), **{"x-queue-type": "quorum"})

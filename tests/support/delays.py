@@ -5,6 +5,8 @@ import time
 
 import pika
 
+from support.steps import Inbox
+
 TIME, DELAY = "x-opt-delivery-time", "x-opt-delivery-delay"
 HOUR = 3_600_000
 
@@ -32,3 +34,13 @@ def receive(channel, queue, count):
 
 def bodies(channel, queue, count):
     return [body for body, _ in receive(channel, queue, count)]
+
+
+def burst_into_limited_queues(channel, **arguments):
+    """A consumer with credit gets all messages that are due together, although their bodies are on disk."""
+    for queue, limit in {"short": {"x-max-length": 5}, "immediate": {"x-message-ttl": 0}}.items():
+        channel.queue_declare(queue, durable=True, arguments=limit | arguments)
+        inbox, due = Inbox(channel, queue), now() + 1500
+        for number in range(20):
+            send(channel, queue, number, {TIME: due})
+        assert sorted(map(int, inbox.wait(20))) == list(range(20))

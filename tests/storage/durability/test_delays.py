@@ -11,7 +11,7 @@ import pika
 import pytest
 
 from support.client import Client
-from support.delays import DELAY, HOUR, TIME, bodies, now, receive, send
+from support.delays import DELAY, HOUR, TIME, bodies, burst_into_limited_queues, now, receive, send
 from support.messages import pages, transfer
 from support.qpid_clients import Qpid
 from support.raw import Raw
@@ -236,3 +236,7 @@ def test_an_early_delivery_keeps_the_order_of_due_times_and_displaces_nothing(no
     assert report["moved"] == 2 and "is full" in report["stopped"]
     node.restart(signal.SIGKILL)
     assert (bodies(node.channel(), "q", 3), delayed(node, "q")) == (["0", "1", "2"], 2)
+
+
+def test_limits_do_not_drop_due_messages_that_a_consumer_waits_for(node):
+    burst_into_limited_queues(node.channel())

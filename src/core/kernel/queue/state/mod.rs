@@ -47,8 +47,8 @@ pub struct State {
     pub(crate) proposed: Sequence,
     /// Only while the log has commands that it applies later.
     pub(crate) proposals: Option<Box<Proposals>>,
-    /// When messages with a time to live of 0 were published, if the log has applied them since the last tick.
-    /// Otherwise `Time(0)`.
+    /// When messages became ready that a time to live of 0 or a length limit would drop, while they still wait for the
+    /// log or the store to be offered to the consumers. Otherwise `Time(0)`.
     pub(crate) offer_at: Time,
     /// The messages that were here before the time to live.
     pub(crate) backlog: Option<Box<Backlog>>,

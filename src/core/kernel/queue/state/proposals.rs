@@ -7,6 +7,7 @@ use crate::command::{Apply, Command, CommandLog, DropReason, SequenceRange, coun
 use crate::delivery_limits::DeliveryLimits;
 use crate::ids::{Sequence, Time};
 use crate::queue::entries::contents::Contents;
+use crate::queue::entries::entry::FETCHING;
 use crate::queue::entries::key_index::KeyVolumes;
 use crate::queue::entries::pages::StoredPage;
 use crate::queue::entries::volume::Volume;
@@ -14,6 +15,9 @@ use crate::queue::state::State;
 use crate::settings::Limits;
 use crate::settings::deduplication::{DeduplicationSettings, Retention};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// Milliseconds for which reads from the store may postpone expiry and length limits.
+const MAX_OFFER: u64 = 2000;
 
 /// What the proposed commands will change. They are applied in their order, and no others between them.
 #[derive(Debug, Default)]
@@ -38,7 +42,7 @@ pub(crate) struct Proposals {
     keys: VecDeque<(Sequence, KeyVolumes)>,
     /// The limits that were proposed last.
     limits: Option<Limits>,
-    /// The first sequence and the time of each command that adds a message with a time to live of 0.
+    /// The first sequence and the time of each command whose messages need [`State::offer_at`].
     immediate: VecDeque<(Sequence, Time)>,
     /// The first sequence of the stored page that was last found unreadable.
     lost_page: Option<Sequence>,
@@ -208,6 +212,7 @@ impl State {
     pub(crate) fn note_proposed(&mut self, command: &Command<'_>, has_groups: bool, now: Time) {
         self.note_proposed_keys(command);
         let (volume, delayed) = self.volume_of(command);
+        let needs_offer = self.needs_offer(command);
         let proposals = self.proposals.get_or_insert_default();
         proposals.commands += 1;
         proposals.volume += volume;
@@ -251,8 +256,7 @@ impl State {
             proposals
                 .activations
                 .push_back(SequenceRange { first, last: Sequence(first.0 + count_of(ids) - 1) });
-            let mut entries = sequences_of(ids).filter_map(|sequence| self.contents.delayed(sequence));
-            if entries.any(|entry| activation.expiry_of(entry) == now) {
+            if needs_offer {
                 proposals.immediate.push_back((first, now));
             }
         }
@@ -284,6 +288,25 @@ impl State {
         if matches!(command, Command::TxCommit { .. }) {
             self.for_each(&accepted, Contents::mark_leaving);
         }
+    }
+
+    /// Whether an activation's messages may be dropped unless a consumer takes them immediately.
+    pub(crate) fn needs_offer(&self, command: &Command<'_>) -> bool {
+        let Command::Activate { ids, activation } = command else { return false };
+        let mut entries = sequences_of(ids).filter_map(|sequence| self.contents.delayed(sequence));
+        self.limits.max_messages.or(self.limits.max_bytes).is_some()
+            || entries.any(|entry| activation.expiry_of(entry) == activation.at)
+    }
+
+    /// Whether the offer continues, because the store is reading the next message. Ends it otherwise.
+    pub(crate) fn continue_offer(&mut self, has_taker: bool, now: Time) -> bool {
+        let continues = has_taker
+            && now < self.offer_at.after_milliseconds(MAX_OFFER)
+            && self.contents.next_ready().is_some_and(|index| self.contents.at(index).has(FETCHING));
+        if !continues {
+            self.offer_at = Time(0);
+        }
+        continues
     }
 
     /// Removes the oldest proposed command, whose [volume](State::volume_of) was taken before it was applied.

@@ -29,8 +29,8 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
-        let offer_at = std::mem::replace(&mut self.state.offer_at, Time(0));
         if self.state.frozen {
+            self.state.offer_at = Time(0);
             return Ok(());
         }
         if !self.state.emptying {
@@ -43,12 +43,7 @@ impl Queue {
                 &mut turn.effects.scratch.replaced,
             );
         }
-        if offer_at.0 != 0 {
-            // A time to live of 0 means "deliver now or drop", so the wait for the log must not count.
-            let now = std::mem::replace(&mut turn.now, offer_at);
-            self.dispatch_ready(turn);
-            turn.now = now;
-        }
+        self.dispatch_offered(turn);
         self.activate_due(turn);
         self.retry_kept_letters(turn);
         if self.ids.deadline(&self.state).is_some_and(|time| time <= turn.now) {
@@ -71,6 +66,15 @@ impl Queue {
         self.dispatch(turn);
         self.finish(turn);
         Ok(())
+    }
+
+    /// A time to live of 0 means "deliver now or drop", so the waits for the log and for the store must not count.
+    pub(crate) fn dispatch_offered<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
+        if self.state.offer_at.0 != 0 && self.state.contents.expiring > 0 && !self.state.frozen {
+            let now = std::mem::replace(&mut turn.now, self.state.offer_at);
+            self.dispatch_ready(turn);
+            turn.now = now;
+        }
     }
 
     /// Start the queue's idle time again, because it was declared again.

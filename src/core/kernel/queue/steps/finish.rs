@@ -32,10 +32,14 @@ impl Queue {
         if self.discipline.stream().is_some() {
             return self.finish_stream(turn);
         }
-        self.expire_heads(turn);
-        if self.enforce_limits(turn) > 0 {
-            // An entry that is the first now may have expired already.
+        if self.state.offer_at.0 == 0
+            || !self.state.continue_offer(self.consumers.front().is_some(), turn.now)
+        {
             self.expire_heads(turn);
+            if self.enforce_limits(turn) > 0 {
+                // An entry that is the first now may have expired already.
+                self.expire_heads(turn);
+            }
         }
         self.flush_drops(turn);
         if self.state.emptying && !self.state.deleting {
