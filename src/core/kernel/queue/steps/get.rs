@@ -7,6 +7,7 @@ use crate::queue::delivery_batch::{BROWSED, DeliveryProperties};
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::{MessageLocation, REDELIVERED};
 use crate::queue::entries::message_memory::shared_size;
+use crate::queue::gate::Passage;
 use crate::queue::{Got, Queue, QueueGone, Run, SharedWindows, Turn};
 use std::sync::Arc;
 
@@ -64,7 +65,7 @@ impl Queue {
     ) -> Got {
         let browse = self.settings.browse_only;
         let is_at_limit = acknowledge && turn.effects.allowance.deliveries(self.unsettled().messages) == 0;
-        if !browse && (is_at_limit || !self.gate.passage(&self.state, turn).admits(acknowledge)) {
+        if !browse && (is_at_limit || self.gate.passage(&self.state, turn) != Passage::Open) {
             return Got::Empty;
         }
         let entry_index = match self.next_to_get(turn) {
