@@ -29,7 +29,7 @@ use std::sync::Arc;
 impl Queue {
     /// Deliver ready entries until there are no more, or no consumer has credit.
     pub(super) fn dispatch<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
-        if self.state.frozen || self.state.delivery_waits() {
+        if self.state.frozen || self.state.delivery_waits() || self.state.offer_awaits_store(turn.now) {
             return;
         }
         self.dispatch_ready(turn);

@@ -298,15 +298,12 @@ impl State {
             || entries.any(|entry| activation.expiry_of(entry) == activation.at)
     }
 
-    /// Whether the offer continues, because the store is reading the next message. Ends it otherwise.
-    pub(crate) fn continue_offer(&mut self, has_taker: bool, now: Time) -> bool {
-        let continues = has_taker
+    /// Whether an offer waits for the store to read the next message.
+    #[inline]
+    pub(crate) fn offer_awaits_store(&mut self, now: Time) -> bool {
+        self.offer_at.0 != 0
             && now < self.offer_at.after_milliseconds(MAX_OFFER)
-            && self.contents.next_ready().is_some_and(|index| self.contents.at(index).has(FETCHING));
-        if !continues {
-            self.offer_at = Time(0);
-        }
-        continues
+            && self.contents.next_ready().is_some_and(|index| self.contents.at(index).has(FETCHING))
     }
 
     /// Removes the oldest proposed command, whose [volume](State::volume_of) was taken before it was applied.

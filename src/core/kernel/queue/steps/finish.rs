@@ -32,9 +32,8 @@ impl Queue {
         if self.discipline.stream().is_some() {
             return self.finish_stream(turn);
         }
-        if self.state.offer_at.0 == 0
-            || !self.state.continue_offer(self.consumers.front().is_some(), turn.now)
-        {
+        if !self.state.offer_awaits_store(turn.now) || self.consumers.front().is_none() {
+            self.state.offer_at = Time(0);
             self.expire_heads(turn);
             if self.enforce_limits(turn) > 0 {
                 // An entry that is the first now may have expired already.
