@@ -97,6 +97,7 @@ impl From<DecodeError> for Fault {
     }
 }
 
+const NO_REPLY_CONSUMER: &str = "fast reply consumer does not exist";
 const ON_DEFAULT_EXCHANGE: &str = "operation not permitted on the default exchange";
 
 /// The error for a refusal of the engine. `vhost` is the connection's virtual host, `user` its user.
@@ -134,7 +135,10 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
         Refusal::BadBinding(BadBinding::Weight(key)) => (Code::PreconditionFailed, bad_weight(key)),
         Refusal::BadBinding(
             BadBinding::OtherArguments(_) | BadBinding::Selector(_) | BadBinding::Observer,
-        ) => (Code::PreconditionFailed, refusal.to_string()),
+        )
+        | Refusal::Unavailable(Unavailable::Format(_))
+        | Refusal::SeveralNodes
+        | Refusal::UnknownNode(_) => (Code::PreconditionFailed, refusal.to_string()),
         Refusal::NoVirtualHost(name) => (Code::NotAllowed, format!("vhost {name} not found")),
         Refusal::LoginRefused => {
             (Code::AccessRefused, format!("access to vhost '{vhost}' refused for user '{user}'"))
@@ -149,16 +153,13 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
             Code::PreconditionFailed,
             format!("user_id property set to '{claimed}' but authenticated user was '{user}'"),
         ),
-        Refusal::NoReplyConsumer => {
-            (Code::PreconditionFailed, "fast reply consumer does not exist".to_owned())
-        }
+        Refusal::NoReplyConsumer => (Code::PreconditionFailed, NO_REPLY_CONSUMER.to_owned()),
         Refusal::SessionWindow(name) => {
             (Code::NotImplemented, format!("queue '{name}' in vhost '{vhost}' does not support global qos"))
         }
         // No request of this protocol is about a distributed transaction.
         Refusal::Branch(fault) => (Code::NotImplemented, fault.to_string()),
         Refusal::TooMany { bound, limit } => too_many(*bound, *limit, vhost, user),
-        Refusal::Unavailable(Unavailable::Format(_)) => (Code::PreconditionFailed, refusal.to_string()),
         Refusal::Unavailable(Unavailable::Node(_)) => (Code::NotFound, refusal.to_string()),
         Refusal::NeedsQuorum(text) => (Code::PreconditionFailed, text.clone()),
         // This is how `NeedsQuorum` arrives from another node.
@@ -167,7 +168,6 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
         }
         Refusal::Invalid(text) => (Code::PreconditionFailed, format!("{text} in vhost '{vhost}'")),
         Refusal::Unsupported(text) => (Code::NotImplemented, format!("{text} in vhost '{vhost}'")),
-        Refusal::SeveralNodes | Refusal::UnknownNode(_) => (Code::PreconditionFailed, refusal.to_string()),
         Refusal::Unavailable(Unavailable::Drained) => (Code::ConnectionForced, forced_closure("drained")),
         Refusal::Unavailable(Unavailable::Moving) => (Code::ConnectionForced, forced_closure("queue moved")),
         Refusal::Unavailable(_) => (Code::ResourceError, refusal.to_string()),
