@@ -6,6 +6,7 @@
 
 use crate::refusal::Resource;
 use crate::value::Value;
+use std::borrow::Cow;
 
 /// The header in which RabbitMQ's federation lists the upstreams that a message has come from.
 pub const RECEIVED_FROM: &str = "x-received-from";
@@ -26,6 +27,15 @@ pub fn trace_name(broker: &str, vhost: &str, kind: Resource, name: &str) -> Stri
     let escape =
         |text: &str| text.replace('%', "%25").replace('/', "%2F").replace(',', "%2C").replace(' ', "%20");
     format!("{}/{}/{kind}/{}", escape(broker), escape(vhost), escape(name))
+}
+
+/// Reverses the escaping of [`trace_name`].
+#[must_use]
+pub fn unescape(name: &str) -> Cow<'_, str> {
+    if !name.contains('%') {
+        return name.into();
+    }
+    name.replace("%20", " ").replace("%2C", ",").replace("%2F", "/").replace("%25", "%").into()
 }
 
 /// The names in a trace. qpidd separates them by commas or spaces.

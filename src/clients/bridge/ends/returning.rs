@@ -34,7 +34,7 @@ impl LocalQueues {
             topology.queue(name).is_some_and(|queue| queue.effective_limits().deduplication.is_some())
         };
         let names = hops::trace_names(&trace).filter_map(|name| name.strip_prefix(&self.prefix));
-        let mut left = names.map(unescape).filter(deduplicates).peekable();
+        let mut left = names.map(hops::unescape).filter(deduplicates).peekable();
         if target.is_some() || left.peek().is_none() {
             return left.any(|name| Some(&*name) == target);
         }
@@ -42,12 +42,4 @@ impl LocalQueues {
         let queues = broker.bridging().queues_of(&self.vhost, message, &RouteFilter::default());
         queues.is_none_or(|queues| left.any(|name| queues.iter().any(|queue| **queue == *name)))
     }
-}
-
-/// Reverses the escaping of [`hops::trace_name`].
-fn unescape(name: &str) -> Cow<'_, str> {
-    if !name.contains('%') {
-        return name.into();
-    }
-    name.replace("%20", " ").replace("%2C", ",").replace("%2F", "/").replace("%25", "%").into()
 }

@@ -77,7 +77,7 @@ impl Sequence {
     /// The bit that marks the sequence of a delivery from a stream.
     pub(crate) const STREAMED: u64 = 1 << 52;
     /// The bit that marks the sequence of a delivery to a browser. Settling such a delivery only returns credit.
-    const BROWSED: u64 = 1 << 63;
+    pub(crate) const BROWSED: u64 = 1 << 63;
     /// The bits that mark a revoked delivery whose entry is known.
     const REVOKED: u64 = Sequence::BROWSED | 1 << 51;
     /// A revoked delivery that names no entry. Before cluster format 16, every revoked delivery has this sequence.

@@ -23,8 +23,7 @@ const OVERHEAD: u32 = 64;
 /// only a fixed multiple of its transfer window in memory, even if each of its messages lies in another chunk.
 const COST_PER_CHUNK: u64 = 16 << 10;
 
-/// A bit that marks the sequence of a delivery to a browser. Settling such a delivery only returns credit.
-pub(crate) const BROWSED: u64 = 1 << 63;
+pub(crate) const BROWSED: u64 = Sequence::BROWSED;
 
 /// The place of a consumer in its queue. A later consumer in the same place has a different `Slot`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

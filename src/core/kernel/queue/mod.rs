@@ -352,7 +352,7 @@ impl Queue {
     /// Whether the queue was deleted and nothing is left of it.
     #[must_use]
     pub fn is_gone(&self) -> bool {
-        self.state.deleting || self.state.deleted
+        self.state.is_gone()
     }
 
     /// Bytes that the queue takes: the struct itself, blocks and chunks as allocated, and each shared message

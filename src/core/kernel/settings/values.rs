@@ -33,11 +33,14 @@ pub enum Values {
 
 /// What a number counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "each variant is named after its unit")]
 pub enum Unit {
+    /// A number of messages.
     Messages,
+    /// A size.
     Bytes,
+    /// A duration.
     Milliseconds,
+    /// Another unit, with its label in the console.
     Other(&'static str),
 }
 

@@ -96,7 +96,7 @@ impl Contents {
         }
     }
 
-    /// Free the memory of a message that nobody wants now, if the store has it and memory is short.
+    /// Free the memory of a message that is not needed now, if the store has it and memory is short.
     pub(crate) fn unload(&mut self, entry_index: EntryIndex) {
         if self.is_over_budget() && self.at(entry_index).is_ready() {
             self.leave_to_store(entry_index);

@@ -149,7 +149,7 @@ impl State {
     fn delete(&mut self) {
         self.deleted = true;
         let (mut contents, parts) = (std::mem::take(&mut self.contents), std::mem::take(&mut self.parts));
-        let all = SequenceRange { first: Sequence(0), last: Sequence(u64::MAX) };
+        let [all] = EVERYTHING;
         contents.remove_stored_pages(&[all]);
         contents.remove_runs(all);
         let mut released = std::mem::take(&mut contents.released);
@@ -256,6 +256,12 @@ impl State {
         hash.digest()
     }
 
+    /// Whether the queue is deleted, or its deletion is proposed.
+    #[inline]
+    pub(crate) fn is_gone(&self) -> bool {
+        self.deleting || self.deleted
+    }
+
     /// Forgets the proposed commands and the requests to the store, and makes all entries ready.
     pub(crate) fn resign(&mut self) {
         (self.proposed, self.proposals) = (self.next, None);
@@ -306,7 +312,7 @@ impl State {
         self.parts.iter().map(|(transaction, part)| (*transaction, part))
     }
 
-    /// Note that the store has copied a message of an open transaction. False if nobody needs the copy.
+    /// Note that the store has copied a message of an open transaction. False if the copy is not needed.
     pub fn part_relocated(&mut self, transaction: u64, from: u64, to: u64) -> bool {
         let Some(place) = self.parts.position_mut(transaction, from) else { return false };
         *place = to;

@@ -163,7 +163,7 @@ impl Queue {
         true
     }
 
-    /// Drop stored pages that have expired without reading them, because nobody needs their messages.
+    /// Drop stored pages that have expired without reading them, because their messages are not needed.
     pub(crate) fn drop_expired_pages<L: CommandLog, W>(
         &mut self,
         before: Sequence,

@@ -156,7 +156,7 @@ impl Stream {
         let oldest = retention::oldest(&state.contents, state.next);
         reader.resume_at(Sequence(unmarked(seen).0 + 1).max(settled), oldest);
         reader.returned = stored.and_then(|stored| stored.returned).filter(|_| !consumer.suspended);
-        // A standby was served too, so the active reader's position can be past messages that nobody has processed.
+        // A standby was served too, so the active reader's position can be past unprocessed messages.
         if let Some(stored) = stored.filter(|_| consumer.suspended) {
             let name = reader.options.name.clone();
             for other in self.readers.iter_mut().filter(|it| it.options.name == name && it.has_just_resumed())

@@ -43,10 +43,7 @@ impl Queue {
         let is_new = self.state.proposed == Sequence(1);
         // A frozen stream may not have the limits of its policies yet.
         let may_change = turn.effects.allowance.changes_size_rule && (is_new || !self.state.frozen);
-        let stream = self
-            .discipline
-            .stream_mut()
-            .filter(|_| may_change && !self.state.deleting && !self.state.deleted);
+        let stream = self.discipline.stream_mut().filter(|_| may_change && !self.state.is_gone());
         if let Some(change) =
             stream.and_then(|it| it.history.propose_size_rule(self.state.limits.max_bytes, is_new))
         {
@@ -118,9 +115,7 @@ impl Queue {
         buffer: Option<ReadAhead>,
         turn: &mut Turn<'_, L, W>,
     ) -> bool {
-        let Some(stream) =
-            self.discipline.stream_mut().filter(|_| !self.state.deleting && !self.state.deleted)
-        else {
+        let Some(stream) = self.discipline.stream_mut().filter(|_| !self.state.is_gone()) else {
             return true;
         };
         let is_readable = stream.readers.receive(read, buffer);

@@ -132,7 +132,7 @@ impl StoredPage {
     }
 }
 
-/// What the store has of former pages and nobody needs any more.
+/// The stored records of former pages, which the store can release.
 #[derive(Debug, Default)]
 pub struct ReleasedPages {
     /// Where the pages are in the store.
