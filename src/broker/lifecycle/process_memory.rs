@@ -12,7 +12,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 /// How often the memory is checked while there is enough of it.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -25,6 +25,10 @@ const OBSERVATIONS: usize = 5;
 const MIN_RELEASED: u64 = 64 << 20;
 /// Memory is also returned after this many queues and connections have gone, once no more follow.
 const MIN_DELETED: u64 = 2000;
+/// The free bytes that each arena may keep at its end, so that a busy thread does not map them again and again.
+const KEPT_PER_ARENA: i32 = 8 << 20;
+/// The same near the limit. A release shortens only the main arena, and each thread may have another one.
+const TIGHT_KEPT_PER_ARENA: i32 = 256 << 10;
 
 /// Starts to watch the memory of the process. The task ends with the runtime.
 pub fn watch(broker: &Arc<Broker>) {
@@ -34,7 +38,7 @@ pub fn watch(broker: &Arc<Broker>) {
             tracing::warn!(%error, "cannot measure the memory of the process; only its accounts limit it")
         }
     }
-    configure_allocator();
+    configure_allocator(KEPT_PER_ARENA);
     tokio::spawn(release_near_limit(Arc::clone(broker)));
     tokio::spawn(release_when_unused(Arc::clone(broker)));
 }
@@ -50,7 +54,11 @@ fn anonymous_bytes(statm: &File) -> Option<u64> {
 
 async fn release_near_limit(broker: Arc<Broker>) {
     loop {
-        broker.memory().tightened().await;
+        if timeout(INTERVAL, broker.memory().tightened()).await.is_err() {
+            configure_allocator(KEPT_PER_ARENA);
+            broker.memory().tightened().await;
+        }
+        configure_allocator(TIGHT_KEPT_PER_ARENA);
         let (mut least, mut released_at) = (0, Instant::now());
         while broker.memory().sample() > MemoryLevel::Ample {
             let (report, began) = (broker.memory().report(), Instant::now());
@@ -124,7 +132,7 @@ impl MemoryWatch {
 /// seen one, in the arena of each thread. Returns whether it has accepted the settings.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code, reason = "no safe call sets this; measured in docs/decisions/0045-memory-budget.md")]
-fn configure_allocator() -> bool {
+fn configure_allocator(kept_per_arena: i32) -> bool {
     use std::ffi::c_int;
     const M_TRIM_THRESHOLD: c_int = -1;
     const M_MMAP_THRESHOLD: c_int = -3;
@@ -133,11 +141,11 @@ fn configure_allocator() -> bool {
     unsafe extern "C" {
         safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
     }
-    mallopt(M_MMAP_THRESHOLD, 4 << 20) == 1 && mallopt(M_TRIM_THRESHOLD, 8 << 20) == 1
+    mallopt(M_MMAP_THRESHOLD, 4 << 20) == 1 && mallopt(M_TRIM_THRESHOLD, kept_per_arena) == 1
 }
 
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-fn configure_allocator() -> bool {
+fn configure_allocator(_kept_per_arena: i32) -> bool {
     false
 }
 
@@ -184,7 +192,7 @@ mod tests {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     #[test]
     fn the_allocator_accepts_its_settings() {
-        assert!(configure_allocator());
+        assert!(configure_allocator(TIGHT_KEPT_PER_ARENA) && configure_allocator(KEPT_PER_ARENA));
     }
 
     #[test]
