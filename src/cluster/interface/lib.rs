@@ -156,6 +156,13 @@ pub trait Link: Send + Sync {
     /// # Errors
     /// The frame is not understood. The layer closes the link.
     fn receive(&self, frame: &[u8]) -> Result<(), Unreadable>;
+    /// Takes a long frame that has its own buffer, so that its messages need not be copied.
+    ///
+    /// # Errors
+    /// As for [`Link::receive`].
+    fn receive_shared(&self, frame: &Bytes) -> Result<(), Unreadable> {
+        self.receive(frame)
+    }
     /// End the link. Frames under way are lost.
     fn close(&self, end: LinkEnd);
 }

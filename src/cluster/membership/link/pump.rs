@@ -12,7 +12,7 @@ use fairlead_consensus::Boxed;
 use super::Session;
 use super::window::{ASK, DATA, HEADER, Header};
 use crate::Stream;
-use crate::net::input::Input;
+use crate::net::input::{Input, LARGE};
 use crate::net::{Failure, KEEP_ALIVE, MAX_SILENT_PERIODS};
 
 /// Other tasks get their turn after so many bytes were handed over.
@@ -118,8 +118,16 @@ impl<'a> Pump<'a> {
                     Some(Box::pin(async move { shared.until(|state| state.applied >= index).await }));
                 continue;
             }
-            if flags & DATA != 0 {
-                let taken = session.handle.gate.lock().as_ref().ok_or_else(closed)?.receive(&frame[HEADER..]);
+            if flags & DATA == 0 {
+                self.input.consume(length);
+            } else {
+                let gate = session.handle.gate.lock();
+                let link = gate.as_ref().ok_or_else(closed)?;
+                let taken = if length > LARGE {
+                    link.receive_shared(&self.input.take(length).slice(HEADER..))
+                } else {
+                    link.receive(&frame[HEADER..]).inspect(|()| self.input.consume(length))
+                };
                 taken
                     .map_err(|error| Failure::Rejected(format!("it has sent an invalid message: {error}")))?;
                 session.received += 1;
@@ -128,7 +136,6 @@ impl<'a> Pump<'a> {
             if flags & ASK != 0 {
                 self.owed.get_or_insert(0);
             }
-            self.input.consume(length);
             bytes += length;
         }
         context.waker().wake_by_ref();

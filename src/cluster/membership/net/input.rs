@@ -4,6 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use bytes::Bytes;
 use tokio::io::ReadBuf;
 
 use super::Failure;
@@ -11,7 +12,7 @@ use crate::Stream;
 
 const SMALL: usize = 32 << 10;
 /// A buffer that has grown beyond this is given back when it is not in use.
-const LARGE: usize = 2 << 20;
+pub const LARGE: usize = 2 << 20;
 
 pub struct Input {
     buffer: Vec<u8>,
@@ -75,6 +76,15 @@ impl Input {
             self.end += space.filled().len();
             *heard = true;
         }
+    }
+
+    /// Consumes the next frame and gives the buffer away with it.
+    pub fn take(&mut self, length: usize) -> Bytes {
+        let frame = self.start..self.start + length;
+        let mut rest = self.buffer[frame.end..self.end].to_vec();
+        (self.start, self.end) = (0, rest.len());
+        rest.resize(rest.len().max(SMALL), 0);
+        Bytes::from(std::mem::replace(&mut self.buffer, rest)).slice(frame)
     }
 
     pub fn consume(&mut self, length: usize) {

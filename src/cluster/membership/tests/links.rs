@@ -74,3 +74,11 @@ async fn a_stop_flushes_the_links_and_ends_the_run() {
         assert_eq!(toy.ends(), [Some(PeerEnded)]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn frames_behind_one_that_takes_the_input_buffer_arrive_whole() {
+    let world = World::founded(2).await;
+    let frames = [9, 3 << 20, 5000, 3 << 20, 3 << 20, 1].map(|length| vec![(length % 251) as u8; length]);
+    frames.iter().for_each(|frame| world.toy(0).send(frame.clone()));
+    world.until(3000, |world| world.toy(1).links[0].received == frames).await;
+}

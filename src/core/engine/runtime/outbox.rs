@@ -377,7 +377,7 @@ impl TakenEvents {
     }
 
     /// Pass on what has been walked since the last call, as runs.
-    pub(crate) fn walked_runs(&mut self, mut each: impl FnMut(Run)) {
+    pub(crate) fn walked_runs(&mut self, account: &MemoryAccount, mut each: impl FnMut(Run)) {
         let runs = self.contents.deliveries.runs();
         for (index, run) in runs.iter().enumerate().take(self.cursor.run + 1).skip(self.credited.run) {
             let (count, cost) = if index < self.cursor.run {
@@ -391,12 +391,17 @@ impl TakenEvents {
                 each(Run { count: count - before, cost: cost - cost_before, ..*run });
             }
         }
-        self.credited = self.cursor;
-        // The settlements may arrive before the next batch does, and their queue can reuse only unshared chunks.
-        if self.contents.deliveries.is_walked(&self.cursor) {
-            self.contents.deliveries.release_chunks();
-            self.contents.charge.clear();
+        let Contents { deliveries, cost, charge, .. } = &mut self.contents;
+        if deliveries.is_walked(&self.cursor) {
+            // The settlements may arrive before the next batch does, and their queue can reuse only unshared chunks.
+            deliveries.release_chunks();
+            charge.clear();
+        } else {
+            // With their credit, other nodes send more, however long the rest of this batch takes.
+            *cost -= deliveries.release_messages(&self.credited, &self.cursor);
+            charge.set(account, *cost);
         }
+        self.credited = self.cursor;
     }
 
     /// Show `each` the deliveries that have not been walked.
@@ -426,7 +431,9 @@ impl TakenEvents {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use fairlead_kernel::message::{Body, Message};
     use fairlead_kernel::session::CloseReason;
+    use fairlead_kernel::{MessageView, QueueId, SessionId};
     use std::sync::atomic::AtomicUsize;
 
     #[derive(Default)]
@@ -435,6 +442,38 @@ mod tests {
     impl std::task::Wake for Count {
         fn wake(self: Arc<Self>) {
             self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    #[test]
+    fn a_large_message_is_freed_before_the_rest_of_its_batch_is_sent() {
+        let (outbox, mut taken, mut batch) =
+            (Outbox::default(), TakenEvents::default(), DeliveryBatch::default());
+        let message = MessageView { body: Body::Slice(&vec![0; 1 << 20]), ..MessageView::EMPTY }.to_shared();
+        let run = Run {
+            queue: QueueId(1),
+            slot: None,
+            session: SessionId(1),
+            consumer: None,
+            acknowledge: false,
+            tell_delivery_count: false,
+            remaining: 0,
+            count: 0,
+            cost: 0,
+        };
+        batch.begin(run);
+        for _ in 0..3 {
+            batch.push_remote(&Delivery { message: Message::view(&message), ..run.delivery() }, 1 << 20);
+        }
+        outbox.deliver(&mut batch).unwrap();
+        assert!(outbox.take(&mut taken));
+        for left in [2, 1, 0] {
+            taken.walk(|_| true, |_| ControlFlow::Break(()));
+            taken.walked_runs(outbox.account(), |run| assert_eq!(run.count, 1));
+            assert_eq!(
+                (Arc::strong_count(&message) as u64 - 1, outbox.account().bytes()),
+                (left, left << 20)
+            );
         }
     }
 

@@ -17,7 +17,7 @@ pub(super) fn count_encoded(
     sessions: &mut SessionTable,
 ) {
     let (mut unsettled, mut settled, mut bytes) = (0, 0, 0);
-    taken.walked_runs(|run| {
+    taken.walked_runs(caller.outbox().account(), |run| {
         let count = u64::from(run.count);
         bytes += run.cost;
         let Some(consumer) =

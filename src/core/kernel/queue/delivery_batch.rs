@@ -181,6 +181,21 @@ impl DeliveryBatch {
         }
     }
 
+    /// Lets go of the shared messages between two cursors, and returns their cost. They may not be read afterwards.
+    pub fn release_messages(&mut self, from: &DeliveryCursor, to: &DeliveryCursor) -> u64 {
+        if self.shared_bytes == 0 {
+            return 0;
+        }
+        let mut cost = 0;
+        for record in &mut self.records[from.record..to.record] {
+            if let Source::Shared(_) = record.source {
+                record.source = Source::Packed { offset: 0, label: 0 };
+                cost += u64::from(record.cost);
+            }
+        }
+        cost
+    }
+
     /// Move all deliveries of `other` to the end of this batch. An empty batch takes the other's buffers.
     pub fn append(&mut self, other: &mut DeliveryBatch) {
         if self.is_empty() {

@@ -6,6 +6,7 @@ use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::link::LinkScope;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::settings::REQUEST_TIMEOUT;
+use crate::cluster::wire::Reader;
 use crate::cluster::wire::group::ToSource;
 use crate::model::Place;
 use crate::runtime::Memory;
@@ -149,7 +150,7 @@ impl Group {
         node: LinkScope<'_>,
         from: (Conversation, Route),
         message: ToSource,
-        records: &[u8],
+        records: Reader<'_>,
     ) -> Result<(), Unreadable> {
         if self.source.lock().receive(node, from, message, records)? {
             self.waker.wake_by_ref();

@@ -388,7 +388,7 @@ impl Source {
         node: LinkScope<'_>,
         (conversation, route): (Conversation, Route),
         message: ToSource,
-        records: &[u8],
+        records: Reader<'_>,
     ) -> Result<bool, Unreadable> {
         let now = node.services.clock().now();
         self.follow_run(node, now);
@@ -461,8 +461,12 @@ impl Source {
         self.conclude(node, 0..=last_done, Fate::Taken, now);
     }
 
-    fn take_responses(&mut self, node: LinkScope<'_>, records: &[u8], now: Time) -> Result<(), Unreadable> {
-        let mut records = Reader::new(records);
+    fn take_responses(
+        &mut self,
+        node: LinkScope<'_>,
+        mut records: Reader<'_>,
+        now: Time,
+    ) -> Result<(), Unreadable> {
         while !records.rest.is_empty() {
             let (record, messages) = records.record()?;
             self.take_response(node, record, messages, now)?;

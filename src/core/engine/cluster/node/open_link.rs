@@ -91,6 +91,17 @@ impl OpenLink {
         }
         Ok(())
     }
+
+    fn take_all(&self, mut records: Reader<'_>) -> Result<(), Unreadable> {
+        let mut serving = self.serving.lock();
+        let Some(serving) = serving.as_mut() else { return Ok(()) };
+        let now = self.own.services.clock().now();
+        while !records.rest.is_empty() {
+            let (record, messages) = records.record()?;
+            self.take(serving, record, messages, now)?;
+        }
+        Ok(())
+    }
 }
 
 impl Link for OpenLink {
@@ -107,14 +118,11 @@ impl Link for OpenLink {
     }
 
     fn receive(&self, frame: &[u8]) -> Result<(), Unreadable> {
-        let mut serving = self.serving.lock();
-        let Some(serving) = serving.as_mut() else { return Ok(()) };
-        let (mut records, now) = (Reader::new(frame), self.own.services.clock().now());
-        while !records.rest.is_empty() {
-            let (record, messages) = records.record()?;
-            self.take(serving, record, messages, now)?;
-        }
-        Ok(())
+        self.take_all(Reader::new(frame))
+    }
+
+    fn receive_shared(&self, frame: &Bytes) -> Result<(), Unreadable> {
+        self.take_all(Reader::sharing(frame))
     }
 
     fn close(&self, end: LinkEnd) {

@@ -11,6 +11,7 @@ use crate::cluster::group::entry::Group;
 use crate::cluster::group::route::{Route, send};
 use crate::cluster::link::peer::Peer;
 use crate::cluster::map::layout::GroupPlan;
+use crate::cluster::wire::Reader;
 use crate::cluster::wire::group::GroupMessage;
 use crate::model::Place;
 use crate::queue::QueueCell;
@@ -123,7 +124,7 @@ impl Member {
         node: &Node,
         (run, peer): (RunId, &Arc<Peer>),
         message: GroupMessage,
-        records: &[u8],
+        records: Reader<'_>,
     ) -> Result<(), Unreadable> {
         match message {
             GroupMessage::ToSource(conversation, message) => self.group.tell_source(
@@ -135,7 +136,7 @@ impl Member {
             GroupMessage::ToLeader(conversation, message) => self
                 .with_replica(None, |replica| {
                     let scope = self.scope(node);
-                    replica.take(scope, (run, conversation), message, records)?;
+                    replica.take(scope, (run, conversation), message, records.rest)?;
                     replica.advance(scope);
                     Ok(())
                 })

@@ -129,7 +129,7 @@ impl Replicas {
             .get(&group)
             .cloned()
             .ok_or_else(|| unreadable("it names an unknown group"))?;
-        member.receive(node, from, message, records.rest)
+        member.receive(node, from, message, records)
     }
 
     /// Wakes the leaders whose replies wait until every node knows a change of the metadata.

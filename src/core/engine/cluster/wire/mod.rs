@@ -22,7 +22,7 @@ use crate::model::{decode, write_compact, write_named};
 use crate::queue::{QueueCell, TotalTraffic};
 use crate::runtime::events::Actor;
 use crate::session::{Answer, RoutedTargets};
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use calls::Call;
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_cluster_api::{FIRST_FORMAT, Unreadable};
@@ -255,17 +255,22 @@ impl<'m> Writer<'_, 'm> {
     }
 }
 
+/// A shorter body is copied out of its frame, because the frame's buffer may be one that links reuse.
+const SHARED_BODY: usize = 1 << 20;
+
 /// Reads the records of a frame, or the messages of a record.
 #[derive(Clone, Copy)]
 pub(crate) struct Reader<'a> {
     pub(crate) rest: &'a [u8],
+    /// The buffer that contains `rest`, if a message may keep it.
+    frame: Option<&'a Bytes>,
     last: MessageView<'a>,
 }
 
 /// A message that was read.
 pub(crate) struct Read<'a> {
     view: MessageView<'a>,
-    /// The same message with its overlay, if it has one. That cannot be borrowed from the frame.
+    /// The same message, if it has an overlay, which cannot be borrowed, or if it shares the frame.
     owned: Option<Arc<Message>>,
 }
 
@@ -282,12 +287,17 @@ pub(crate) fn unreadable(what: impl std::fmt::Display) -> Unreadable {
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(rest: &'a [u8]) -> Reader<'a> {
-        Reader { rest, last: MessageView::EMPTY }
+        Reader { rest, frame: None, last: MessageView::EMPTY }
+    }
+
+    /// A large body that fills nearly all of this frame shares its buffer.
+    pub(crate) fn sharing(frame: &'a Bytes) -> Reader<'a> {
+        Reader { frame: Some(frame), ..Reader::new(frame) }
     }
 
     pub(crate) fn record(&mut self) -> Result<(Record, Reader<'a>), Unreadable> {
         let (messages, record) = (self.number()?, u32::from_le_bytes(self.array()?));
-        let messages = Reader::new(self.take(messages)?);
+        let messages = Reader { frame: self.frame, ..Reader::new(self.take(messages)?) };
         Ok((decode(self.take(record.into())?).map_err(unreadable)?, messages))
     }
 
@@ -355,13 +365,17 @@ impl<'a> Reader<'a> {
             self.last.exchange = str::from_utf8(self.bytes()?).map_err(unreadable)?;
             self.last.routing_key = str::from_utf8(self.bytes()?).map_err(unreadable)?;
         }
-        let view = MessageView { head: self.bytes()?, body: Body::Slice(self.bytes()?), ..self.last };
-        let mut owned = None;
-        if has_overlay {
-            let overlay: Overlay = decode(self.bytes()?).map_err(unreadable)?;
-            owned = Some(MessageView { overlay: Some(&overlay), ..view }.to_shared());
+        let (head, body) = (self.bytes()?, self.bytes()?);
+        let view = MessageView { head, body: Body::Slice(body), ..self.last };
+        let frame = self.frame.filter(|frame| body.len() >= SHARED_BODY.max(frame.len() / 8 * 7));
+        if !has_overlay && frame.is_none() {
+            return Ok(Read { view, owned: None });
         }
-        Ok(Read { view, owned })
+        let overlay: Option<Overlay> =
+            if has_overlay { Some(decode(self.bytes()?).map_err(unreadable)?) } else { None };
+        let segments = frame.map(|frame| [frame.slice_ref(body)]);
+        let body = segments.as_ref().map_or(view.body, |segments| Body::Segments(segments));
+        Ok(Read { view, owned: Some(MessageView { body, overlay: overlay.as_ref(), ..view }.to_shared()) })
     }
 
     fn take(&mut self, length: u64) -> Result<&'a [u8], Unreadable> {
@@ -396,6 +410,24 @@ mod tests {
     fn read(frame: &[u8]) -> Result<Vec<Arc<Message>>, Unreadable> {
         let (_, mut messages) = Reader::new(frame).record()?;
         (0..3).map(|_| Ok(messages.message()?.view().to_shared())).collect()
+    }
+
+    #[test]
+    fn only_a_large_body_that_fills_its_frame_keeps_the_buffer() {
+        for (length, count, is_shared) in
+            [(SHARED_BODY, 1, true), (SHARED_BODY, 2, false), (SHARED_BODY - 1, 1, false)]
+        {
+            let (body, mut frame) = (vec![7; length], BytesMut::new());
+            let sent = MessageView { body: Body::Slice(&body), ..MessageView::EMPTY };
+            write_record(&mut frame, crate::tests::formats::CURRENT, |writer| {
+                (0..count).for_each(|_| writer.message(&sent));
+                Record::Room(1)
+            });
+            let frame = frame.freeze();
+            let read = Reader::sharing(&frame).record().unwrap().1.message().unwrap().view().to_shared();
+            assert!(read == sent.to_shared());
+            assert_eq!(frame.is_unique(), !is_shared);
+        }
     }
 
     #[test]

@@ -165,11 +165,13 @@ impl Memory {
     }
 
     /// What a bound on deliveries allows now. A node cannot wait until its own memory is nearly full, because the
-    /// consumer's node holds what all nodes have sent, and probably has as little room.
+    /// consumer's node holds what all nodes have sent, and probably has as little room. With thousands of queues, the
+    /// smallest transfer windows alone would fill that node.
     #[inline]
     pub(crate) fn for_deliveries(&self, bound: u64) -> u64 {
-        let is_tight = self.process.level() > MemoryLevel::Ample;
-        if is_tight && self.shares_consumers() { bound / 4 } else { bound }
+        let is_tight =
+            || self.process.level() > MemoryLevel::Ample || self.queue_overhead.bytes() > self.limit() / 8;
+        if self.shares_consumers() && is_tight() { bound / 4 } else { bound }
     }
 
     /// Above this much message memory, queues leave what they can to the journal.

@@ -226,7 +226,7 @@ impl Attachment {
     pub(super) fn release_output(&mut self, scope: Scope<'_>, state: &GroupState) {
         while let Some((_, message, records)) = self.held.pop_front_if(|(mark, ..)| *mark <= state.number) {
             if let (ToSource::Leads(_), Some(source)) = (&message, state.sources.get(&self.source)) {
-                let kept: Vec<u8> = source.kept.iter().flat_map(|(_, response)| response).copied().collect();
+                let kept: Bytes = source.kept.iter().flat_map(|(_, response)| response).copied().collect();
                 self.send(scope, ToSource::Leads(source.last), &kept);
             } else {
                 self.send(scope, message, &records);
@@ -234,7 +234,7 @@ impl Attachment {
         }
     }
 
-    fn send(&self, scope: Scope<'_>, message: ToSource, records: &[u8]) {
+    fn send(&self, scope: Scope<'_>, message: ToSource, records: &Bytes) {
         match &self.route {
             Route::Link(peer) => {
                 send(peer, scope.group.id(), GroupMessage::ToSource(self.conversation, message), records)
@@ -244,7 +244,7 @@ impl Attachment {
                     scope.node.link_scope(),
                     (self.conversation, Route::Here),
                     message,
-                    records,
+                    Reader::sharing(records),
                 ) {
                     tracing::error!(group = scope.group.id().0, %error, "cannot read this node's own responses");
                 }
@@ -279,7 +279,7 @@ impl Attachment {
 
     /// Tells the source that this leader has resigned. The output that is held is never sent.
     pub(super) fn abandon(self, scope: Scope<'_>) {
-        self.send(scope, ToSource::Closed { complete: false }, &[]);
+        self.send(scope, ToSource::Closed { complete: false }, &Bytes::new());
         self.detach(scope);
     }
 }
