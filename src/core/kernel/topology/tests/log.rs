@@ -7,7 +7,6 @@ use crate::extensions::ExchangeExtensions;
 use crate::settings::Limits;
 use crate::topology::{Policy, PolicyDefinition, TopologyCommand};
 use proptest::prelude::*;
-use std::collections::BTreeSet;
 
 proptest! {
     /// The log also has commands that no decision has checked and that do not fit the state.
@@ -20,11 +19,9 @@ proptest! {
         let at_once = Topology::new(WIDE).apply_all(&log);
         let before = Topology::new(WIDE).apply_all(&log[..cut]);
         let restored = Topology::restore(WIDE, before.snapshot());
-        prop_assert_eq!(restored.state_hash(), before.state_hash());
         prop_assert_eq!(restored.snapshot(), before.snapshot());
         let restored = restored.apply_all(&log[cut..]);
         for other in [&at_once, &restored] {
-            prop_assert_eq!(other.state_hash(), one_by_one.state_hash());
             prop_assert_eq!(other.snapshot(), one_by_one.snapshot());
             prop_assert_eq!(other.binding_units, one_by_one.binding_units);
             for name in Operation::EXCHANGES {
@@ -42,17 +39,17 @@ proptest! {
         let mut state = Topology::new(WIDE);
         let mut kept = Vec::new();
         for command in commands(&operations) {
-            kept.push((state.clone(), state.state_hash()));
+            kept.push((state.clone(), state.snapshot()));
             state = state.apply(&command);
         }
-        for (old, hash) in kept {
-            prop_assert_eq!(old.state_hash(), hash);
+        for (old, snapshot) in kept {
+            prop_assert_eq!(old.snapshot(), snapshot);
         }
     }
 }
 
 #[test]
-fn every_property_is_part_of_the_hash() {
+fn every_property_is_part_of_the_snapshot() {
     let text = |text: &str| Some(text.to_owned());
     let declare = |settings: ExchangeSettings| TopologyCommand::DeclareExchange {
         name: "x".into(),
@@ -103,7 +100,10 @@ fn every_property_is_part_of_the_hash() {
         TopologyCommand::DeletePolicy { name: String::new() },
     ];
     let empty = Topology::new(WIDE);
-    let hashes: BTreeSet<u64> = one_command.iter().map(|command| empty.apply(command).state_hash()).collect();
-    assert_eq!(hashes.len(), one_command.len());
-    assert!(!hashes.contains(&empty.state_hash()));
+    let mut seen = vec![empty.snapshot()];
+    for command in &one_command {
+        let snapshot = empty.apply(command).snapshot();
+        assert!(!seen.contains(&snapshot), "{command:?}");
+        seen.push(snapshot);
+    }
 }
