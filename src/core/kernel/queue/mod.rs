@@ -21,7 +21,7 @@
 //! - `features`: delays, thresholds and Qpid's extensions.
 //! - `snapshot`, `copying`, `leadership`, `reports`: what the store, the cluster and operators need.
 //!
-//! The logged state is hashed, and a [`Snapshot`] has it as plain data. Everything else is lost with the process, and
+//! The logged state is hashed, and the store saves it as plain data. Everything else is lost with the process, and
 //! rebuilt as consumers attach.
 //!
 //! A message that is dropped or dead-lettered first gets the state *leaving*: it is neither ready nor held by
@@ -83,7 +83,6 @@ pub use origins::Origins;
 pub use paging::Paging;
 pub use paging::eviction::Activity;
 pub use reports::{GROUPS_TOLD, GroupState};
-pub use snapshot::Snapshot;
 pub use state::State;
 pub use state::backlog::Backlog;
 pub use state::transactions::Part;

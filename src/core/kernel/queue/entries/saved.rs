@@ -19,7 +19,7 @@ pub enum SavedMessage {
     },
 }
 
-/// An entry of a [`Snapshot`].
+/// An entry as plain data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedEntry {
     /// The sequence of the entry.

@@ -8,6 +8,7 @@ pub(crate) mod late;
 pub(crate) mod orders;
 mod pairs;
 mod priorities;
+mod snapshot;
 mod stored;
 
 use crate::ids::Time;
