@@ -180,12 +180,6 @@ impl Effects {
         }
     }
 
-    /// Whether any consumer has been served.
-    #[must_use]
-    pub fn has_deliveries(&self) -> bool {
-        !self.touched.is_empty()
-    }
-
     /// Make the buffer ready for the next queue. Buffers keep up to `keep` bytes each.
     pub fn clear(&mut self, keep: usize) {
         self.drain_deliveries(|_, batch| batch.clear(keep));

@@ -5,7 +5,7 @@ use crate::ids::Sequence;
 use crate::queue::delivery_batch::BROWSED;
 use crate::queue::state::EVERYTHING;
 use crate::queue::{Queue, QueueGone, Slot, Turn};
-use crate::settings::{Limits, QueueSettings};
+use crate::settings::QueueSettings;
 
 impl Queue {
     /// Stop leading: forget consumers, proposed commands and requests to the store, and make all entries ready.
@@ -116,9 +116,11 @@ impl Queue {
         }
     }
 
-    /// Like [`Queue::state_hash`], without the limits, which only the leader of a replicated queue has.
+    /// The state hash: the same log gives the same digest. It leaves out consumers and what they hold, and the limits,
+    /// which only the leader of a replicated queue has. Messages count only by the lengths of their bodies, because their
+    /// bytes need not be in memory. Sizes of whole messages are left out, because two versions may count them differently.
     #[must_use]
     pub fn replica_hash(&self) -> u64 {
-        self.state.hash_with(&Limits::default()) ^ self.discipline.hash()
+        self.state.hash() ^ self.discipline.hash()
     }
 }

@@ -368,14 +368,6 @@ impl Queue {
             + self.origins.memory()
     }
 
-    /// A digest of everything that the log has made: the same log gives the same digest. Consumers and what
-    /// they hold are left out. Messages count only by the lengths of their bodies, because their bytes need
-    /// not be in memory. Sizes of whole messages are left out, because two versions may count them differently.
-    #[must_use]
-    pub fn state_hash(&self) -> u64 {
-        self.state.hash() ^ self.discipline.hash()
-    }
-
     /// Fails once the queue is deleted, even while it still hands on its messages. For steps that clients ask
     /// for.
     fn check_usable(&self) -> Result<(), QueueGone> {

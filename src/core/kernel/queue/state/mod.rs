@@ -222,16 +222,11 @@ impl State {
         }
     }
 
-    /// A digest of everything that the log has made, and nothing else.
+    /// A digest of everything that the log has made, except the limits.
     pub(crate) fn hash(&self) -> u64 {
-        self.hash_with(&self.limits)
-    }
-
-    pub(crate) fn hash_with(&self, limits: &Limits) -> u64 {
         let mut hash = Xxh3::new();
         hash.update(&[u8::from(self.deleted)]);
         hash.update(&self.next.0.to_le_bytes());
-        hash_limits(&mut hash, limits);
         let entries = self.contents.levels.iter().flat_map(PriorityLevel::iter);
         let entries = entries.map(|entry| self.contents.hash_of(&saved(entry), entry.size));
         let stored_pages = self.contents.stored_pages.iter().map(StoredPage::current_hash);
@@ -318,31 +313,6 @@ impl State {
         *place = to;
         self.contents.released.push(from);
         true
-    }
-}
-
-fn hash_limits(hash: &mut Xxh3, limits: &Limits) {
-    let number = |hash: &mut Xxh3, value: Option<u64>| {
-        hash.update(&[u8::from(value.is_some())]);
-        hash.update(&value.unwrap_or_default().to_le_bytes());
-    };
-    number(hash, limits.max_messages);
-    number(hash, limits.max_bytes);
-    number(hash, limits.overflow.map(|overflow| overflow as u64));
-    number(hash, limits.message_ttl);
-    number(hash, limits.expires);
-    number(hash, limits.delivery_limit.map(u64::from));
-    for name in [&limits.dead_letter_exchange, &limits.dead_letter_key] {
-        number(hash, name.as_ref().map(|name| name.len() as u64));
-        hash.update(name.as_deref().unwrap_or_default().as_bytes());
-    }
-    // Hashed only if set, so that older digests stay valid.
-    if limits.consumer_timeout.is_some() {
-        number(hash, limits.consumer_timeout);
-    }
-    if limits.dead_letters_at_least_once.is_some() || limits.requeue_at_tail.is_some() {
-        number(hash, limits.dead_letters_at_least_once.map(u64::from));
-        number(hash, limits.requeue_at_tail.map(u64::from));
     }
 }
 

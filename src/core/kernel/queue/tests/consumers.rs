@@ -79,7 +79,7 @@ fn a_consumer_waits_while_its_outbox_is_full() {
         cost = batch.runs()[0].cost;
     });
     bench.step(|queue, turn| queue.grant(slot, 0, cost - 1, turn)).expect("it exists");
-    assert!(!bench.effects.has_deliveries(), "the window is not open yet");
+    assert!(bench.deliveries().is_empty(), "the window is not open yet");
     bench.step(|queue, turn| queue.grant(slot, 0, 1, turn)).expect("it exists");
     assert_eq!(bench.bodies(), ["b"]);
 }

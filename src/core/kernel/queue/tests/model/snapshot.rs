@@ -7,6 +7,7 @@ use crate::queue::entries::message_memory::view;
 use crate::queue::entries::saved::merge_by_sequence;
 use crate::queue::{IdChange, OriginChange, Part, Queue, SavedEntry, SavedMessage, StreamChange};
 use crate::settings::{Limits, QueueSettings};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 /// Everything that the log has made of a queue. With the later commands it gives the same state as the whole
@@ -32,6 +33,11 @@ pub(crate) struct Snapshot {
 }
 
 impl Queue {
+    /// Like [`Queue::replica_hash`], with the limits.
+    pub(crate) fn state_hash(&self) -> u64 {
+        BuildHasherDefault::<DefaultHasher>::default().hash_one((self.replica_hash(), self.limits()))
+    }
+
     /// The state that the log has made, without consumers and what they hold.
     #[must_use]
     pub(crate) fn snapshot(&self) -> Snapshot {
