@@ -147,7 +147,7 @@ impl Startup<'_> {
                     // This cannot fail: nobody can have deleted the queue yet.
                     let _ = match outcome {
                         TransactionOutcome::Committed => {
-                            q.queue.commit_transaction_after_crash(transaction, &mut q.turn)
+                            q.queue.commit_transaction(transaction, true, &mut q.turn)
                         }
                         TransactionOutcome::RolledBack => {
                             q.queue.roll_back_transaction(transaction, &mut q.turn)

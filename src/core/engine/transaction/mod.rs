@@ -62,11 +62,11 @@ impl Coordinator {
         for cell in prepared_parts.cells.values() {
             cell.enter(&self.queues, scratch, now, |q| {
                 // If the queue was deleted, its part went with it.
-                let _ = if prepared_parts.outlived_crash {
-                    q.queue.commit_transaction_after_crash(prepared_parts.number, &mut q.turn)
-                } else {
-                    q.queue.commit_transaction(prepared_parts.number, &mut q.turn)
-                };
+                let _ = q.queue.commit_transaction(
+                    prepared_parts.number,
+                    prepared_parts.outlived_crash,
+                    &mut q.turn,
+                );
             });
         }
     }

@@ -70,6 +70,13 @@ pub struct Attachment<'a> {
     pub shared_window: bool,
 }
 
+impl Attachment<'_> {
+    /// Only a browser can be an observer.
+    pub(crate) fn is_observer(&self) -> bool {
+        self.settings.observer && self.settings.browse
+    }
+}
+
 /// A delivery to be settled, and the consumer that got it if it is still attached.
 pub type Delivered = (Sequence, Option<Slot>);
 

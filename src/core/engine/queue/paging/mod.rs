@@ -14,7 +14,7 @@ use crate::runtime::{Charge, run_blocking};
 use crate::store::{Condition, Page, Store};
 use fairlead_kernel::Sequence;
 use fairlead_kernel::Time;
-use fairlead_kernel::command::push_sequence;
+use fairlead_kernel::command::{DropReason, push_sequence};
 use fairlead_kernel::effect::{Fetch, Slot};
 use parking_lot::{Condvar, Mutex};
 use postponed::{Obstacle, Read};
@@ -246,9 +246,9 @@ impl Pager<'_> {
         self.give_to_queue(cell, now, |q| {
             // If the queue was deleted meanwhile, nobody misses the messages.
             if !lost.is_empty() {
-                let _ = q.queue.lost_everywhere(&lost, &mut q.turn);
+                let _ = q.queue.lost(&lost, DropReason::Lost, &mut q.turn);
             }
-            let _ = q.queue.lost(&unreadable, &mut q.turn);
+            let _ = q.queue.lost(&unreadable, DropReason::Unreadable, &mut q.turn);
         });
     }
 

@@ -13,7 +13,7 @@ use crate::effect::Attached;
 use crate::ids::{ConnectionId, ConsumerId, Sequence, SessionId};
 use crate::queue::delivery_batch::Slot;
 use crate::queue::lists::reserve_sparingly;
-use crate::queue::turn::SharedWindows;
+use crate::queue::turn::{Attachment, SharedWindows};
 use crate::selector::Selector;
 use credit_limit::CreditLimit;
 use selecting::KeyRange;
@@ -89,27 +89,6 @@ pub(crate) struct LevelProgress {
     pub(crate) sequence: Sequence,
     /// The consumer is known to want the entry behind that.
     pub(crate) wants_next: bool,
-}
-
-/// The properties of a consumer to be attached.
-#[derive(Debug)]
-pub(crate) struct NewConsumer {
-    pub(crate) connection: ConnectionId,
-    pub(crate) session: SessionId,
-    pub(crate) id: ConsumerId,
-    pub(crate) priority: i32,
-    pub(crate) window: Option<u32>,
-    /// Credit starts at zero, and the client gives it.
-    pub(crate) explicit_credit: bool,
-    pub(crate) outbox_room: u32,
-    pub(crate) acknowledge: bool,
-    pub(crate) exclusive: bool,
-    pub(crate) no_local: bool,
-    pub(crate) origin_ids: bool,
-    pub(crate) browse: bool,
-    pub(crate) observer: bool,
-    pub(crate) selector: Option<Selector>,
-    pub(crate) shared_window: bool,
 }
 
 impl Consumer {
@@ -253,7 +232,10 @@ impl Consumers {
     }
 
     /// Attach a consumer. It stands in no ring yet.
-    pub(crate) fn insert(&mut self, new: &NewConsumer) -> Slot {
+    /// The queue decides whether it browses, and whether its deliveries have origin ids.
+    pub(crate) fn insert(&mut self, attachment: &Attachment<'_>, browse: bool, origin_ids: bool) -> Slot {
+        let new = attachment.settings;
+        let (window, observer) = (new.window.filter(|_| new.acknowledge), attachment.is_observer());
         if self.attached as usize == self.slots.len() {
             reserve_sparingly(&mut self.slots);
             self.slots.push(None);
@@ -263,27 +245,27 @@ impl Consumers {
         self.generation = self.generation.wrapping_add(1);
         let slot = Slot { index, generation: self.generation };
         self.slots[slot.index()] = Some(Consumer {
-            connection: new.connection,
-            session: new.session,
-            id: new.id,
+            connection: attachment.connection,
+            session: attachment.session,
+            id: attachment.consumer,
             priority: new.priority,
-            credit: if new.explicit_credit { 0 } else { new.window.unwrap_or(u32::MAX) },
-            limit: CreditLimit::new(new.window),
-            window: new.window.unwrap_or(u32::MAX).min(u32::MAX - 1),
-            windowed: new.window.is_some() && !new.explicit_credit,
-            outbox_room: new.outbox_room.into(),
-            byte_credit: if new.explicit_credit { 0 } else { u64::MAX },
-            starved: new.explicit_credit,
+            credit: if new.granted { 0 } else { window.unwrap_or(u32::MAX) },
+            limit: CreditLimit::new(window),
+            window: window.unwrap_or(u32::MAX).min(u32::MAX - 1),
+            windowed: window.is_some() && !new.granted,
+            outbox_room: attachment.transfer_window.into(),
+            byte_credit: if new.granted { 0 } else { u64::MAX },
+            starved: new.granted,
             acknowledge: new.acknowledge,
             exclusive: new.exclusive,
             no_local: new.no_local,
-            origin_ids: new.origin_ids,
-            browse: new.browse,
-            observer: new.observer,
+            origin_ids,
+            browse,
+            observer,
             selector: new.selector.clone(),
             key_range: None,
             declined: BTreeSet::new(),
-            shared_window: new.shared_window,
+            shared_window: attachment.shared_window && new.acknowledge,
             waiting: false,
             placed_at: 0,
             suspended: false,
@@ -296,15 +278,15 @@ impl Consumers {
             comparisons: 0,
         });
         self.attached += 1;
-        if new.browse {
+        if browse {
             self.browsers.push(index);
         }
-        self.observers += u32::from(new.observer);
-        self.standby += u32::from(!new.observer && (new.browse || new.priority < 0));
+        self.observers += u32::from(observer);
+        self.standby += u32::from(!observer && (browse || new.priority < 0));
         self.no_local += u32::from(new.no_local);
-        self.no_ack += u32::from(!new.acknowledge && !new.browse);
-        self.origin_ids += u32::from(new.origin_ids);
-        if new.selector.is_some() && !new.browse {
+        self.no_ack += u32::from(!new.acknowledge && !browse);
+        self.origin_ids += u32::from(origin_ids);
+        if new.selector.is_some() && !browse {
             self.begin_selecting();
         }
         slot

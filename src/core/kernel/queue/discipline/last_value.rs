@@ -5,13 +5,14 @@ use crate::ids::Sequence;
 use crate::message::HeadReaders;
 use crate::queue::discipline::Discipline;
 use crate::queue::entries::contents::Contents;
+use crate::queue::state::State;
 use crate::settings::ROUTING_KEY;
 use crate::value::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The newest entry of each key. This is derived from the entries, so it is not part of the state hash.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Keys {
     /// The header whose value is the key.
     header: Box<str>,
@@ -29,14 +30,7 @@ pub(crate) struct Keys {
 
 impl Keys {
     pub(crate) fn new(header: &str) -> Self {
-        Keys {
-            header: header.into(),
-            newest: BTreeMap::new(),
-            of: BTreeMap::new(),
-            replaced: Vec::new(),
-            is_postponed: false,
-            bytes: 0,
-        }
+        Keys { header: header.into(), ..Keys::default() }
     }
 
     /// Add an entry that is new, or whose message was read back. In the second case a newer one may be known.
@@ -126,17 +120,13 @@ impl Keys {
 
     /// Lets the replaced entries leave that are ready, and adds them to `ids`. Those that consumers hold leave when they
     /// come back.
-    pub(crate) fn drop_replaced(
-        &mut self,
-        contents: &mut Contents,
-        is_frozen: bool,
-        ids: &mut Vec<SequenceRange>,
-    ) {
+    pub(crate) fn drop_replaced(&mut self, state: &mut State, ids: &mut Vec<SequenceRange>) {
         // A new leader learns only while it is frozen which entries the consumers hold.
-        self.is_postponed = is_frozen;
-        if is_frozen {
+        self.is_postponed = state.frozen;
+        if state.frozen {
             return;
         }
+        let contents = &mut state.contents;
         for sequence in std::mem::take(&mut self.replaced) {
             if let Some(entry_index) = contents.find(sequence).filter(|it| contents.at(*it).is_ready()) {
                 push_sequence(ids, sequence);

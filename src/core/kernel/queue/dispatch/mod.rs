@@ -282,7 +282,7 @@ impl Queue {
 
 /// Add an entry's message to a batch. Returns what it costs.
 #[inline]
-fn append(batch: &mut DeliveryBatch, chunks: &Chunks, entry: &Entry, mark: u64) -> u32 {
+pub(super) fn append(batch: &mut DeliveryBatch, chunks: &Chunks, entry: &Entry, mark: u64) -> u32 {
     let properties = delivery_properties(entry, mark);
     let cost = match &entry.location {
         MessageLocation::Inline { chunk, offset } => batch.push_packed(properties, chunks, (*chunk, *offset)),
@@ -304,7 +304,12 @@ fn delivery_properties(entry: &Entry, mark: u64) -> DeliveryProperties {
 }
 
 /// Add a message with the queue's own headers to a batch. Returns what it costs.
-fn append_marked(batch: &mut DeliveryBatch, message: Arc<Message>, entry: &Entry, mark: u64) -> u32 {
+pub(super) fn append_marked(
+    batch: &mut DeliveryBatch,
+    message: Arc<Message>,
+    entry: &Entry,
+    mark: u64,
+) -> u32 {
     let size = shared_size(&message);
     let cost = batch.push_shared(delivery_properties(entry, mark), message, size);
     batch.expires(entry.expires);

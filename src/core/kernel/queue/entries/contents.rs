@@ -458,54 +458,41 @@ impl Contents {
     pub(crate) fn remove(&mut self, ids: &[SequenceRange], wanted: u8) -> u64 {
         let mut dead = Dead::default();
         let mut removed = 0;
-        let Contents {
-            levels,
-            chunks,
-            ready,
-            unsettled,
-            leaving,
-            set_aside,
-            expiring,
-            released,
-            shared_bytes,
-            unstored_bytes,
-            ..
-        } = self;
-        for level in levels {
+        for level in &mut self.levels {
             for range in ids {
                 level.remove(*range, wanted, |entry, location| {
                     removed += 1;
                     let volume = if entry.has(ACQUIRED) {
-                        &mut *unsettled
+                        &mut self.unsettled
                     } else if entry.has(LEAVING) {
                         if entry.has(SET_ASIDE) {
-                            set_aside.remove_one(entry.size);
+                            self.set_aside.remove_one(entry.size);
                         }
-                        &mut *leaving
+                        &mut self.leaving
                     } else {
-                        &mut *ready
+                        &mut self.ready
                     };
                     volume.remove_one(entry.size);
-                    *expiring -= u64::from(entry.expires.0 != 0);
+                    self.expiring -= u64::from(entry.expires.0 != 0);
                     if entry.position != 0 {
-                        released.push(entry.position);
+                        self.released.push(entry.position);
                     }
                     if entry.is_transient() {
-                        *unstored_bytes -= u64::from(entry.size);
+                        self.unstored_bytes -= u64::from(entry.size);
                     }
                     match location {
                         MessageLocation::Inline { chunk, .. } if chunk == dead.chunk => dead.messages += 1,
                         MessageLocation::Inline { chunk, .. } => {
-                            chunks.release(dead.chunk, dead.messages);
+                            self.chunks.release(dead.chunk, dead.messages);
                             dead = Dead { chunk, messages: 1 };
                         }
-                        MessageLocation::Shared(message) => *shared_bytes -= shared_size(&message),
+                        MessageLocation::Shared(message) => self.shared_bytes -= shared_size(&message),
                         MessageLocation::Stored | MessageLocation::Removed => {}
                     }
                 });
             }
         }
-        chunks.release(dead.chunk, dead.messages);
+        self.chunks.release(dead.chunk, dead.messages);
         if let Some(index) = &mut self.key_index {
             index.remove(ids, wanted == ACQUIRED);
         }

@@ -23,7 +23,7 @@ use std::sync::Arc;
 pub(crate) struct Extended(pub(crate) Option<Box<ExtensionState>>);
 
 /// What a queue needs besides the common settings.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ExtensionState {
     pub(crate) settings: Arc<Extensions>,
     /// Where rejected and displaced messages go if there is no dead-letter exchange.
@@ -49,21 +49,15 @@ pub(crate) struct ExtensionState {
 const FILTER_COMPARISONS: usize = 10_000;
 
 impl ExtensionState {
-    /// The state for a queue, even if its settings do not need any.
-    pub(crate) fn with(settings: &QueueSettings) -> Box<ExtensionState> {
+    fn with(settings: &QueueSettings) -> Box<ExtensionState> {
         let extensions = settings.extensions.clone().unwrap_or_default();
         // The filter was parsed once before, when the queue was declared.
         let filter = extensions.filter.as_deref().and_then(|text| Selector::parse(text).ok().flatten());
         Box::new(ExtensionState {
             settings: extensions,
             filter,
-            delete_when_empty: false,
             alternate: settings.alternate.as_deref().map(Arc::from),
-            owner: None,
-            delete_at: Time(0),
-            succession: Time(0),
-            fullness: Fullness::default(),
-            changes: None,
+            ..ExtensionState::default()
         })
     }
 }
@@ -93,7 +87,7 @@ impl Extended {
 
     /// The extension state, which is created if the queue's settings have not needed it.
     pub(crate) fn extension_state(&mut self) -> &mut ExtensionState {
-        self.0.get_or_insert_with(|| ExtensionState::with(&QueueSettings::default()))
+        self.0.get_or_insert_default()
     }
 
     #[inline]

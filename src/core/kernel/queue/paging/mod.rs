@@ -102,21 +102,14 @@ impl Paging<'_> {
         let mut stored_page = StoredPage {
             first,
             last,
-            messages: 0,
             high: entries.iter().filter(|entry| entry.priority > 0).count() as u64,
             first_expiry: entries
                 .iter()
                 .filter(|_| arrivals.is_none())
                 .map(|it| it.expires)
                 .fold(Time(0), earlier),
-            bytes: 0,
-            hash: 0,
-            redelivered: false,
-            page: 0,
-            stored: Vec::new(),
             arrivals,
-            delay: None,
-            spilled: None,
+            ..StoredPage::default()
         };
         let contents = &mut self.state.contents;
         for entry in entries {
@@ -180,30 +173,25 @@ impl Paging<'_> {
         command: &Command<'_>,
         mut read: impl FnMut(u64) -> Result<Vec<SavedEntry>, E>,
     ) -> Result<(), E> {
+        let contents = &mut self.state.contents;
         match *command {
-            Command::Activate { ids, .. } => self.state.contents.load_delayed_pages(ids, false, read),
-            Command::Unschedule { ids } => self.state.contents.load_delayed_pages(ids, true, read),
+            Command::Activate { ids, .. } => contents.load_delayed_pages(ids, false, read),
+            Command::Unschedule { ids } => contents.load_delayed_pages(ids, true, read),
             Command::Settle { ids, .. } | Command::Drop { ids, .. } => {
-                self.state.contents.load_touched_pages(ids, true, read)
+                contents.load_touched_pages(ids, true, read)
             }
             Command::Requeue { ids, .. }
             | Command::Retry { ids, .. }
-            | Command::TxPart { accepted: ids, .. } => {
-                self.state.contents.load_touched_pages(ids, false, read)
-            }
-            Command::Redeliver { sequence, .. } => self.state.contents.load_entry(sequence, &mut read),
+            | Command::TxPart { accepted: ids, .. } => contents.load_touched_pages(ids, false, read),
+            Command::Redeliver { sequence, .. } => contents.load_entry(sequence, &mut read),
             Command::Annotate { sequence, .. } => {
-                self.state.contents.load_touched_pages(&[SequenceRange::one(sequence)], false, read)
+                contents.load_touched_pages(&[SequenceRange::one(sequence)], false, read)
             }
             Command::Suspect { .. } if self.residency.is_log() => Ok(()),
             Command::Suspect { below } => {
                 // A whole page is marked as it is removed: without being read.
                 let last = Sequence(below.0.saturating_sub(1));
-                self.state.contents.load_touched_pages(
-                    &[SequenceRange { first: Sequence(0), last }],
-                    true,
-                    read,
-                )
+                contents.load_touched_pages(&[SequenceRange { first: Sequence(0), last }], true, read)
             }
             Command::Enqueue { .. }
             | Command::Configure { .. }

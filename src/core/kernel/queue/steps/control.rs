@@ -3,7 +3,6 @@
 use crate::command::{Command, CommandLog, DropReason, count_of, push_sequence};
 use crate::ids::{ConnectionId, Sequence, SessionId};
 use crate::queue::allowance::STEP_LIMIT;
-use crate::queue::consumers::NewConsumer;
 use crate::queue::consumers::selecting::KeyRange;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::{
@@ -25,7 +24,7 @@ impl Queue {
     ) -> Result<Slot, QueueError> {
         self.check_usable()?;
         let settings = attachment.settings;
-        let observer = settings.observer && settings.browse;
+        let observer = attachment.is_observer();
         // A queue with a single active consumer has others waiting, so none can be exclusive.
         if (!observer && self.consumers.refuses(settings.exclusive))
             || (settings.exclusive && self.settings.single_active)
@@ -33,23 +32,8 @@ impl Queue {
             return Err(Refusal::InExclusiveUse(self.settings.name.to_string()).into());
         }
         let reader = self.discipline.check_consumer(&self.settings.name, settings)?;
-        let slot = self.consumers.insert(&NewConsumer {
-            connection: attachment.connection,
-            session: attachment.session,
-            id: attachment.consumer,
-            priority: settings.priority,
-            window: if settings.acknowledge { settings.window } else { None },
-            explicit_credit: settings.granted,
-            outbox_room: attachment.transfer_window,
-            acknowledge: settings.acknowledge,
-            exclusive: settings.exclusive,
-            no_local: settings.no_local,
-            origin_ids: settings.origin_ids && reader.is_none(),
-            browse: settings.browse || self.settings.browse_only,
-            observer,
-            selector: settings.selector.clone(),
-            shared_window: attachment.shared_window && settings.acknowledge,
-        });
+        let browse = settings.browse || self.settings.browse_only;
+        let slot = self.consumers.insert(attachment, browse, settings.origin_ids && reader.is_none());
         if self.settings.single_active {
             if let Some(consumer) = self.consumers.get_mut(slot) {
                 consumer.suspended = !consumer.browse;

@@ -37,11 +37,7 @@ impl Queue {
             self.extended.check_alerts_before_dispatch(&self.state.contents, turn.now, turn.effects);
         }
         if let Some(keys) = self.discipline.keys_mut().filter(|keys| keys.is_postponed) {
-            keys.drop_replaced(
-                &mut self.state.contents,
-                self.state.frozen,
-                &mut turn.effects.scratch.replaced,
-            );
+            keys.drop_replaced(&mut self.state, &mut turn.effects.scratch.replaced);
         }
         self.dispatch_offered(turn);
         self.activate_due(turn);

@@ -17,11 +17,7 @@ impl Queue {
     /// deadline.
     pub(crate) fn finish<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         if let Some(keys) = self.discipline.keys_mut() {
-            keys.drop_replaced(
-                &mut self.state.contents,
-                self.state.frozen,
-                &mut turn.effects.scratch.replaced,
-            );
+            keys.drop_replaced(&mut self.state, &mut turn.effects.scratch.replaced);
         }
         if self.pending.has_unread() {
             self.continue_unread_settlements(turn);

@@ -1,15 +1,14 @@
 //! Get: a client asks for one message.
 
 use crate::command::{CommandLog, push_sequence};
-use crate::ids::{Sequence, SessionId};
+use crate::ids::SessionId;
 use crate::queue::allowance::STEP_LIMIT;
-use crate::queue::delivery_batch::{BROWSED, DeliveryProperties};
+use crate::queue::delivery_batch::BROWSED;
+use crate::queue::dispatch::{append, append_marked};
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::{MessageLocation, REDELIVERED};
-use crate::queue::entries::message_memory::shared_size;
 use crate::queue::gate::Passage;
 use crate::queue::{Got, Queue, QueueGone, Run, SharedWindows, Turn};
-use std::sync::Arc;
 
 /// Expired messages must leave before a Get can have the message behind them. If the dead letters of this
 /// many steps are leaving, the Get finds nothing. Otherwise it could bring a queue of any length into memory.
@@ -74,11 +73,6 @@ impl Queue {
         };
         let entry = self.state.contents.at(entry_index);
         let sequence = entry.sequence;
-        let properties = DeliveryProperties {
-            sequence: Sequence(sequence.0 | if browse { BROWSED } else { 0 }),
-            delivery_count: entry.delivery_count,
-            redelivered: entry.has(REDELIVERED),
-        };
         if matches!(entry.location, MessageLocation::Stored) {
             self.discipline.fetch_next(&mut self.state, entry_index, turn.effects);
             return Got::Waiting;
@@ -98,25 +92,13 @@ impl Queue {
             cost: 0,
         });
         let level = self.state.contents.levels[entry_index.level_index].number;
-        match (
-            self.extended.with_queue_headers(&self.state.contents, &self.settings.readers, entry_index),
-            &entry.location,
-        ) {
-            (Some(message), _) => {
-                let size = shared_size(&message);
-                turn.effects.got.push_shared(properties, message, size);
-            }
-            (None, MessageLocation::Inline { chunk, offset }) => {
-                turn.effects.got.push_packed(properties, &self.state.contents.chunks, (*chunk, *offset));
-            }
-            (None, MessageLocation::Shared(message)) => {
-                turn.effects.got.push_shared(properties, Arc::clone(message), shared_size(message));
-            }
-            (None, MessageLocation::Stored | MessageLocation::Removed) => {}
-        }
-        turn.effects.got.expires(entry.expires);
+        let mark = if browse { BROWSED } else { 0 };
+        match self.extended.with_queue_headers(&self.state.contents, &self.settings.readers, entry_index) {
+            Some(message) => append_marked(&mut turn.effects.got, message, entry, mark),
+            None => append(&mut turn.effects.got, &self.state.contents.chunks, entry, mark),
+        };
         self.discipline.served_level(level);
-        self.counters.redelivered += u64::from(properties.redelivered);
+        self.counters.redelivered += u64::from(entry.has(REDELIVERED));
         let counters = &mut self.counters;
         *if acknowledge { &mut counters.got } else { &mut counters.got_no_ack } += 1;
         if browse {

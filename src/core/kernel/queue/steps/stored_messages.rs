@@ -66,31 +66,12 @@ impl Queue {
     }
 
     /// Drop messages that the store cannot read at these positions. A message that was moved in the meantime
-    /// is asked for again.
+    /// is asked for again. The reason is [`DropReason::Unreadable`], or [`DropReason::Lost`] if the store has already
+    /// established and counted the loss.
     ///
     /// # Errors
     /// [`QueueGone`] if the queue is deleted.
     pub fn lost<L: CommandLog, W: SharedWindows>(
-        &mut self,
-        fetches: &[Fetch],
-        turn: &mut Turn<'_, L, W>,
-    ) -> Result<(), QueueGone> {
-        self.drop_stored(fetches, DropReason::Unreadable, turn)
-    }
-
-    /// Like [`Queue::lost`], for messages whose loss the store has already established and counted.
-    ///
-    /// # Errors
-    /// [`QueueGone`] if the queue is deleted.
-    pub fn lost_everywhere<L: CommandLog, W: SharedWindows>(
-        &mut self,
-        fetches: &[Fetch],
-        turn: &mut Turn<'_, L, W>,
-    ) -> Result<(), QueueGone> {
-        self.drop_stored(fetches, DropReason::Lost, turn)
-    }
-
-    fn drop_stored<L: CommandLog, W: SharedWindows>(
         &mut self,
         fetches: &[Fetch],
         reason: DropReason,

@@ -34,9 +34,9 @@ impl Queue {
     ) -> Result<(), QueueError> {
         self.check_usable()?;
         turn.effects.refused.clear();
-        let mut accepted =
+        let deliveries =
             settlements.iter().filter(|(outcome, _)| *outcome == Outcome::Accepted).flat_map(|it| &it.1);
-        if accepted.any(|(sequence, _)| sequence.is_revoked()) {
+        if deliveries.clone().any(|(sequence, _)| sequence.is_revoked()) {
             return Err(Refusal::from(Unavailable::Requeued).into());
         }
         let Some(entries) = &self.admit_transacted(entries, source, (transaction, &settlements), turn) else {
@@ -50,16 +50,11 @@ impl Queue {
             turn.log,
         );
         let mut accepted = Vec::new();
-        for (outcome, deliveries) in &settlements {
-            if *outcome != Outcome::Accepted {
-                continue;
-            }
-            for (sequence, _) in deliveries.iter().filter(|(sequence, _)| sequence.0 & BROWSED == 0) {
-                if let Some(entry_index) = self.state.contents.find(*sequence)
-                    && self.state.contents.at(entry_index).has(ACQUIRED)
-                {
-                    push_sequence(&mut accepted, *sequence);
-                }
+        for (sequence, _) in deliveries.filter(|(sequence, _)| sequence.0 & BROWSED == 0) {
+            if let Some(entry_index) = self.state.contents.find(*sequence)
+                && self.state.contents.at(entry_index).has(ACQUIRED)
+            {
+                push_sequence(&mut accepted, *sequence);
             }
         }
 
@@ -68,35 +63,15 @@ impl Queue {
         Ok(())
     }
 
-    /// Do what a prepared transaction asked for.
+    /// Do what a prepared transaction asked for. The messages of a part that has outlived a crash are marked as
+    /// redelivered, because an earlier commit may have delivered them without reaching the disk.
     ///
     /// # Errors
     /// [`QueueGone`] if the queue is deleted.
     pub fn commit_transaction<L: CommandLog, W: SharedWindows>(
         &mut self,
         transaction: u64,
-        turn: &mut Turn<'_, L, W>,
-    ) -> Result<(), QueueGone> {
-        self.commit_part(transaction, false, turn)
-    }
-
-    /// Like [`Queue::commit_transaction`], for a part that was recovered after a crash. Its messages are marked as
-    /// redelivered, because an earlier commit may have delivered them without reaching the disk.
-    ///
-    /// # Errors
-    /// [`QueueGone`] if the queue is deleted.
-    pub fn commit_transaction_after_crash<L: CommandLog, W: SharedWindows>(
-        &mut self,
-        transaction: u64,
-        turn: &mut Turn<'_, L, W>,
-    ) -> Result<(), QueueGone> {
-        self.commit_part(transaction, true, turn)
-    }
-
-    fn commit_part<L: CommandLog, W: SharedWindows>(
-        &mut self,
-        transaction: u64,
-        is_suspect: bool,
+        outlived_crash: bool,
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
@@ -112,7 +87,7 @@ impl Queue {
         self.counters.accepted += accepted;
         let before = (self.state.contents.entered_bytes, self.depth().bytes);
         self.commit(&Command::TxCommit { transaction, first }, turn);
-        if is_suspect {
+        if outlived_crash {
             for sequence in (first.0..first.0 + entries).map(Sequence) {
                 self.commit(&Command::Redeliver { sequence, failures: 0 }, turn);
             }
@@ -140,11 +115,8 @@ impl Queue {
         let entered = self.state.contents.entered_bytes - entered;
         let gone = (held + entered).saturating_sub(self.depth().bytes);
         let counters = self.seldom_counters.get_or_insert_default();
-        for (volume, messages, bytes) in
-            [(&mut counters.transacted_in, entries, entered), (&mut counters.transacted_out, accepted, gone)]
-        {
-            *volume += Volume { messages, bytes };
-        }
+        counters.transacted_in += Volume { messages: entries, bytes: entered };
+        counters.transacted_out += Volume { messages: accepted, bytes: gone };
     }
 
     /// Forget a prepared transaction. Its deliveries stay with their consumers.

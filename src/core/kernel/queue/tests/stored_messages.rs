@@ -52,7 +52,7 @@ fn a_transactions_messages_are_stored_when_it_is_prepared() {
             })
             .expect("there is room");
     }
-    bench.step(|queue, turn| queue.commit_transaction(2, turn)).expect("it exists");
+    bench.step(|queue, turn| queue.commit_transaction(2, false, turn)).expect("it exists");
     bench.step(|queue, turn| queue.roll_back_transaction(1, turn)).expect("it exists");
     assert_eq!(released(&mut bench), [1, 2], "what was rolled back");
     let positions: Vec<u64> = bench.queue.snapshot().entries.iter().map(|saved| saved.position).collect();

@@ -19,7 +19,7 @@ use crate::queue::entries::volume::Volume;
 impl Contents {
     #[inline]
     pub(crate) fn delayed_volume(&self) -> Volume {
-        self.schedule.as_ref().map_or_else(Volume::default, |schedule| schedule.volume())
+        self.schedule.as_ref().map_or_else(Volume::default, |schedule| schedule.volume)
     }
 
     pub(crate) fn depth(&self) -> Volume {

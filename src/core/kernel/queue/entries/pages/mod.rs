@@ -32,7 +32,7 @@ pub(crate) const FRONT_LEAST: usize = 8;
 const REDELIVERED_COUNT: u64 = 0xffff;
 
 /// Entries that are in one page of the store. All are ready. They expire only after they are loaded.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredPage {
     /// The sequence of the first entry.
     pub first: Sequence,

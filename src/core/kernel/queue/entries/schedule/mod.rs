@@ -40,14 +40,6 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    pub(crate) fn volume(&self) -> Volume {
-        self.volume
-    }
-
-    pub(crate) fn memory(&self) -> usize {
-        self.memory + self.runs.memory()
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.entries.is_empty() && self.runs.is_empty()
     }
@@ -63,11 +55,6 @@ impl Schedule {
     /// The first due time and the last sequence of the run that has the next entry, unless that entry is in memory.
     pub(super) fn blocking_run(&self) -> Option<(Time, Sequence)> {
         self.runs.horizon().filter(|horizon| self.order.first().is_none_or(|next| next > horizon))
-    }
-
-    /// When the next entry can be activated or has to be loaded. `None` while a page is being read for it.
-    pub(crate) fn deadline(&self) -> Option<Time> {
-        self.next_due().filter(|_| self.runs.wanted.is_none() || self.blocking_run().is_none())
     }
 
     pub(crate) fn next_due(&self) -> Option<Time> {
@@ -96,12 +83,6 @@ impl Schedule {
         if self.order.len() < self.entries.len() {
             self.order = self.entries.values().map(|entry| (entry.due, entry.sequence)).collect();
         }
-    }
-
-    /// Marks the entries that are due by `time` as redelivered.
-    pub(crate) fn suspect_due(&mut self, time: Time) {
-        self.entries.values_mut().for_each(|entry| entry.redelivered |= entry.due <= time);
-        self.runs.suspect_due(time);
     }
 }
 
@@ -263,7 +244,7 @@ impl Contents {
     #[must_use]
     #[inline]
     pub fn delayed_memory(&self) -> usize {
-        self.schedule.as_ref().map_or(0, |schedule| schedule.memory())
+        self.schedule.as_ref().map_or(0, |schedule| schedule.memory + schedule.runs.memory())
     }
 
     /// The earliest due time of a delayed message.
@@ -273,9 +254,10 @@ impl Contents {
         self.schedule.as_ref()?.next_due()
     }
 
-    /// When [`Queue::activate_due`] has work next.
+    /// When the next entry can be activated or has to be loaded. `None` while a page is being read for it.
     pub(crate) fn activation_deadline(&self) -> Option<Time> {
-        self.schedule.as_ref()?.deadline()
+        let schedule = self.schedule.as_ref()?;
+        schedule.next_due().filter(|_| schedule.runs.wanted.is_none() || schedule.blocking_run().is_none())
     }
 
     /// Whether this is the sequence of a delayed entry in memory.
@@ -287,7 +269,9 @@ impl Contents {
     /// Marks the delayed messages that were due by `time` as redelivered. A process that has crashed may have
     /// delivered them before their activation reached the disk.
     pub fn suspect_due(&mut self, time: Time) {
-        self.schedule.iter_mut().for_each(|schedule| schedule.suspect_due(time));
+        let Some(schedule) = &mut self.schedule else { return };
+        schedule.entries.values_mut().for_each(|entry| entry.redelivered |= entry.due <= time);
+        schedule.runs.suspect_due(time);
     }
 }
 

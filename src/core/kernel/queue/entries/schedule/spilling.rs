@@ -138,19 +138,15 @@ impl Contents {
         for (entries, (page, stored)) in pages.iter().zip(places) {
             let first_due = entries.iter().map(|entry| entry.due).min().unwrap_or_default();
             self.add_run_page(StoredPage {
-                spilled: None,
-                high: 0,
-                first_expiry: Time(0),
                 first,
                 last,
                 messages: entries.len() as u64,
                 bytes: entries.iter().map(|entry| u64::from(self.size_of_saved(entry))).sum(),
                 hash: entries.iter().map(|entry| self.hash_of_delayed(entry)).fold(0, u64::wrapping_add),
-                redelivered: false,
                 page,
                 stored,
-                arrivals: None,
                 delay: Some(PageDelay { first_due, suspect_until: Time(0) }),
+                ..StoredPage::default()
             });
             entries.iter().for_each(|entry| drop(self.take_delayed(entry.sequence)));
         }

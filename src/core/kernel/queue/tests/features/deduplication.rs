@@ -105,7 +105,7 @@ fn only_a_commit_makes_the_ids_of_a_transaction_known() {
     bench.step(|queue, turn| queue.roll_back_transaction(1, turn)).unwrap();
     prepare(&mut bench, 2, "a a");
     prepare(&mut bench, 2, "a b");
-    bench.step(|queue, turn| queue.commit_transaction(2, turn)).unwrap();
+    bench.step(|queue, turn| queue.commit_transaction(2, false, turn)).unwrap();
     assert_eq!((bench.queue.ready().messages, publish(&mut bench, "a b")), (2, 2));
 }
 
@@ -210,7 +210,7 @@ fn run(bench: &mut Bench, op: &Op) {
         Op::Transact(ids) => {
             let transaction = bench.log.commands.len() as u64 + bench.now.0;
             prepare(bench, transaction, &text(ids));
-            bench.step(|queue, turn| queue.commit_transaction(transaction, turn)).unwrap();
+            bench.step(|queue, turn| queue.commit_transaction(transaction, false, turn)).unwrap();
         }
         Op::Consume(outcome) => {
             if let Some((sequence, ..)) = bench.get(true) {

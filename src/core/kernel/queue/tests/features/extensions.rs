@@ -48,7 +48,7 @@ fn messages_of_the_exclusive_consumers_connection_are_dropped() {
     bench
         .step(|queue, turn| queue.prepare_transaction(7, (&mut own, Source::Client), Vec::new(), turn))
         .expect("there is room");
-    bench.step(|queue, turn| queue.commit_transaction(7, turn)).expect("it exists");
+    bench.step(|queue, turn| queue.commit_transaction(7, false, turn)).expect("it exists");
     assert_eq!(bench.bodies(), ["other", "other, in a transaction"]);
     bench.step(|queue, turn| queue.detach(slot, turn)).expect("it exists");
     bench.publish(&[from(1, "nobody's")]);

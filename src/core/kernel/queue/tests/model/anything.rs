@@ -428,7 +428,7 @@ impl World {
         let first = self.bench.queue.next_sequence().0;
         let part = self.parts.remove(&transaction).unwrap_or_default();
         self.texts.extend((first..).map(Sequence).zip(part));
-        self.step(|queue, turn| queue.commit_transaction(transaction, turn));
+        self.step(|queue, turn| queue.commit_transaction(transaction, false, turn));
         self.reserved.remove(&transaction);
     }
 

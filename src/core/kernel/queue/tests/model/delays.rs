@@ -60,7 +60,7 @@ impl World {
             queue
                 .prepare_transaction(first as u64, (&mut entries, Source::Client), Vec::new(), turn)
                 .unwrap();
-            queue.commit_transaction(first as u64, turn).unwrap();
+            queue.commit_transaction(first as u64, false, turn).unwrap();
         });
     }
 
@@ -87,7 +87,7 @@ impl World {
                 self.not_before.clear();
                 self.bench.attach(1, &acking(4)).unwrap();
                 for open in self.bench.queue.snapshot().parts {
-                    self.bench.step(|queue, turn| queue.commit_transaction(open.0, turn)).unwrap();
+                    self.bench.step(|queue, turn| queue.commit_transaction(open.0, false, turn)).unwrap();
                 }
             }
         }

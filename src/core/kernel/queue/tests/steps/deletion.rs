@@ -119,7 +119,7 @@ fn a_deletion_waits_for_transactions_and_includes_their_messages() {
     }
     delete(&mut bench);
     assert!(bench.queue.is_emptying(), "they may commit");
-    bench.step(|queue, turn| queue.commit_transaction(1, turn)).expect("it waits");
+    bench.step(|queue, turn| queue.commit_transaction(1, false, turn)).expect("it waits");
     assert_eq!(depart(&mut bench), ["of it"]);
     bench.step(|queue, turn| queue.roll_back_transaction(2, turn)).expect("it waits");
     assert!(bench.queue.is_gone());
@@ -150,7 +150,7 @@ fn entries_of_a_prepared_transaction_wait_for_its_end() {
         assert_eq!(depart(&mut bench), ["b"]);
         assert!(bench.queue.is_emptying(), "the other may be settled yet");
         let ended = bench.step(|queue, turn| match commit {
-            true => queue.commit_transaction(1, turn),
+            true => queue.commit_transaction(1, false, turn),
             false => queue.undo_transaction(1, Outcome::Released { delivered: true }, turn),
         });
         assert_eq!(ended, Ok(()));

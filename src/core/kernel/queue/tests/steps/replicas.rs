@@ -34,7 +34,7 @@ fn a_transaction_takes_its_room_once_however_far_it_is_applied() {
         bench
             .step(|queue, turn| queue.prepare_transaction(1, (entries, Source::Client), Vec::new(), turn))
             .expect("it fits");
-        bench.step(|queue, turn| queue.commit_transaction(1, turn)).expect("it exists");
+        bench.step(|queue, turn| queue.commit_transaction(1, false, turn)).expect("it exists");
         bench.apply(applied);
         bench.publish_bodies(&["7890", "x"]);
         assert_eq!(bench.effects.refused, [1]);

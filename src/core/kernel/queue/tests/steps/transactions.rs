@@ -22,7 +22,7 @@ fn prepare(bench: &mut Bench, transaction: u64, bodies: &[&str], settlements: Se
 }
 
 fn commit(bench: &mut Bench, transaction: u64) {
-    bench.step(|queue, turn| queue.commit_transaction(transaction, turn)).expect("it exists");
+    bench.step(|queue, turn| queue.commit_transaction(transaction, false, turn)).expect("it exists");
 }
 
 fn delivered(bench: &Bench, body: &str) -> Delivered {
