@@ -78,11 +78,9 @@ impl<'a> Walk<'a> {
         let Walk { cell, selection, mark, now, .. } = self;
         let mut budget = self.left.min(STEP);
         // The messages of a group or a key lie among others that stay, so loading the first ones is not enough.
-        let (stored, unread) = cell.with_log(|queue, _| {
-            match queue.discipline().group_header().is_some() || queue.discipline().is_fair() {
-                true => queue.contents().skipped_by_select(from, STEP_BYTES),
-                false => (Vec::new(), None),
-            }
+        let (stored, unread) = cell.with_log(|queue, _| match queue.discipline().delivers_by_key() {
+            true => queue.contents().skipped_by_select(from, STEP_BYTES),
+            false => (Vec::new(), None),
         });
         let step = |q: &mut LockedQueue<'_>| {
             let mark = *mark.get_or_insert(q.queue.next_sequence());

@@ -149,7 +149,7 @@ impl Queue {
         }
         match *command {
             // The arrival of a stream's message travels as its due time, because publishes have no absolute expiry.
-            Command::Enqueue { first, entries } if self.discipline.stream().is_some() => {
+            Command::Enqueue { first, entries } if !self.discipline.expires_entries() => {
                 let arrived = entries.iter().map(|it| NewEntry { expires: it.due, due: Time(0), ..*it });
                 self.record(&Command::Enqueue { first, entries: &arrived.collect::<Vec<_>>() }, turn);
             }

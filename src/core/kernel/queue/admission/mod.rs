@@ -193,8 +193,7 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Admission<'e> {
         let is_transacted = transaction.is_some();
-        let mut origins = entries.iter().filter_map(|entry| entry.message.origin_id());
-        if self.discipline.stream().is_some() && !is_transacted && origins.any(|id| is_copy(&id)) {
+        if !is_transacted && self.discipline.takes_as_copies(entries) {
             source = Source::StreamCopy;
         }
         let check = || IdCheck::new(entries, &self.ids, (&self.state, &self.settings), turn);

@@ -78,7 +78,6 @@ impl Room {
     }
 
     pub(super) fn note_refusal(&mut self, entry: &NewEntry<'_>, discipline: &Discipline) {
-        // The next entry may have a key that is below its share, or may replace another entry.
-        self.is_closed |= !entry.is_delayed() && !discipline.is_fair() && !discipline.keeps_routing_keys();
+        self.is_closed |= !entry.is_delayed() && !discipline.admits_by_key();
     }
 }

@@ -12,7 +12,7 @@ pub(crate) mod groups;
 pub(crate) mod last_value;
 mod waking;
 
-use crate::command::Command;
+use crate::command::{Command, NewEntry};
 use crate::effect::Effects;
 use crate::ids::{Sequence, Time};
 use crate::message::{HeadReaders, MessageView};
@@ -21,7 +21,7 @@ use crate::queue::entries::contents::{Contents, EntryIndex};
 use crate::queue::entries::key_index::Measure;
 use crate::queue::entries::priority_level::{Place, PriorityLevel};
 use crate::queue::state::State;
-use crate::queue::stream::Stream;
+use crate::queue::stream::{Stream, is_copy};
 use crate::refusal::Refusal;
 use crate::settings::{ConsumerSettings, Order, QueueKind, QueueSettings};
 use crate::stream::ReaderOptions;
@@ -208,6 +208,35 @@ impl Discipline {
     /// Whether an unsettled message holds back the others of its group, or of its key.
     pub(crate) fn holds_groups(&self, state: &State) -> bool {
         self.has_groups() || (self.is_fair() && state.max_unacked_per_key() == 1)
+    }
+
+    /// Whether the messages of a group or a key leave while others between them stay.
+    #[must_use]
+    pub fn delivers_by_key(&self) -> bool {
+        self.has_groups() || self.is_fair()
+    }
+
+    /// Whether a full queue may take an entry after it has refused an earlier one. The entry's key may be below its
+    /// share, or the entry may replace another.
+    pub(crate) fn admits_by_key(&self) -> bool {
+        self.is_fair() || self.keeps_routing_keys()
+    }
+
+    /// Whether a bridge copies these entries from another stream into this one.
+    pub(crate) fn takes_as_copies(&self, entries: &[NewEntry<'_>]) -> bool {
+        let mut origins = entries.iter().filter_map(|entry| entry.message.origin_id());
+        self.stream().is_some() && origins.any(|id| is_copy(&id))
+    }
+
+    /// Whether the consumer at this index may get more once the store has read a message, or its search has ended.
+    pub(crate) fn may_have_more(&self, state: &mut State, consumers: &Consumers, index: u32) -> bool {
+        if self.is_fair() {
+            let next = self.next(state, Time(0), PriorityLevel::next_ready);
+            return next.is_some_and(|it| state.contents.message(it).is_none());
+        }
+        // Messages in memory would have been delivered, and the consumer does not wait for parked ones.
+        state.contents.waits_for_store()
+            || (self.searches_parked(consumers) && consumers.is_behind(&state.contents, index))
     }
 
     /// Whether a returned message must keep its place.

@@ -106,13 +106,9 @@ impl Queue {
                 search_budget.begin();
                 self.next_to_browse(slot.index, turn.now, search_budget) != NextToBrowse::Nothing
             }
-            false if self.discipline.is_fair() => self.next_fetch().is_some() || !self.state.may_expire(1),
-            // Messages in memory would have been delivered, and the consumer does not wait for parked ones.
             false => {
-                self.state.contents.waits_for_store()
+                self.discipline.may_have_more(&mut self.state, &self.consumers, slot.index)
                     || !self.state.may_expire(1)
-                    || (self.discipline.searches_parked(&self.consumers)
-                        && self.consumers.is_behind(&self.state.contents, slot.index))
             }
         };
         !waits && !turn.effects.more && self.state.contents.stored_pages().next().is_none()
