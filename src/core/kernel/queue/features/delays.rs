@@ -136,11 +136,11 @@ impl Queue {
         self.consumers.renumber_declined(ids, activation.first);
         self.pending.renumber(ids, activation.first);
         self.state.proposed.0 += count_of(ids);
-        let command = Command::Activate { ids, activation };
-        if self.state.offer_at.0 == 0 && self.state.needs_offer(&command) {
-            self.state.offer_at = turn.now;
+        let needs_offer = self.state.needs_offer(ids, activation);
+        self.commit(&Command::Activate { ids, activation }, turn);
+        if needs_offer {
+            self.state.begin_offer(activation);
         }
-        self.commit(&command, turn);
     }
 
     /// Ends the wait of those of these messages that are still delayed, and returns their number. The caller first

@@ -3,7 +3,9 @@
 //! Decisions must take them into account. A queue whose log applies at once has none, and does no work for
 //! them.
 
-use crate::command::{Apply, Command, CommandLog, DropReason, SequenceRange, count_of, sequences_of};
+use crate::command::{
+    Activation, Apply, Command, CommandLog, DropReason, SequenceRange, count_of, sequences_of,
+};
 use crate::delivery_limits::DeliveryLimits;
 use crate::ids::{Sequence, Time};
 use crate::queue::entries::contents::Contents;
@@ -212,7 +214,6 @@ impl State {
     pub(crate) fn note_proposed(&mut self, command: &Command<'_>, has_groups: bool, now: Time) {
         self.note_proposed_keys(command);
         let (volume, delayed) = self.volume_of(command);
-        let needs_offer = self.needs_offer(command);
         let proposals = self.proposals.get_or_insert_default();
         proposals.commands += 1;
         proposals.volume += volume;
@@ -256,9 +257,6 @@ impl State {
             proposals
                 .activations
                 .push_back(SequenceRange { first, last: Sequence(first.0 + count_of(ids) - 1) });
-            if needs_offer {
-                proposals.immediate.push_back((first, now));
-            }
         }
         // Nobody holds a settled entry, so it cannot be settled again or given back.
         if let Command::Settle { ids, .. } = command {
@@ -291,11 +289,20 @@ impl State {
     }
 
     /// Whether an activation's messages may be dropped unless a consumer takes them immediately.
-    pub(crate) fn needs_offer(&self, command: &Command<'_>) -> bool {
-        let Command::Activate { ids, activation } = command else { return false };
+    pub(crate) fn needs_offer(&self, ids: &[SequenceRange], activation: Activation) -> bool {
         let mut entries = sequences_of(ids).filter_map(|sequence| self.contents.delayed(sequence));
         self.limits.max_messages.or(self.limits.max_bytes).is_some()
             || entries.any(|entry| activation.expiry_of(entry) == activation.at)
+    }
+
+    /// Begins the offer for an activation that was just logged. It begins again if the log applies that command later.
+    pub(crate) fn begin_offer(&mut self, Activation { first, at, .. }: Activation) {
+        if self.offer_at.0 == 0 {
+            self.offer_at = at;
+        }
+        if let Some(proposals) = &mut self.proposals {
+            proposals.immediate.push_back((first, at));
+        }
     }
 
     /// Whether an offer waits for the store to read the next message.
