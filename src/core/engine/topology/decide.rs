@@ -9,7 +9,7 @@ use fairlead_arguments::declare::check_classic_queue;
 use fairlead_kernel::refusal::{BadBinding, Bound, Resource};
 use fairlead_kernel::session::Request;
 use fairlead_kernel::settings::{
-    Argument, Binding, Destination, ExchangeKind, Order, QueueKind, QueueSettings,
+    Argument, Binding, Destination, ExchangeKind, Order, QueueKind, QueueSettings, is_bridge_queue,
 };
 use fairlead_kernel::topology::{QueueDecision, Topology, TopologyCommand};
 use fairlead_kernel::{ConnectionId, QueueId, Refusal, Value};
@@ -167,7 +167,7 @@ impl Decider<'_> {
     ) -> Cow<'s, QueueSettings> {
         let settings = self.with_default_type(name, settings);
         // A bridge's own queues must keep their order, and must not discard what their target keeps refusing.
-        if !self.settings.declarations.rabbitmq_4_quorum_defaults || name.starts_with("bridge.") {
+        if !self.settings.declarations.rabbitmq_4_quorum_defaults || is_bridge_queue(name) {
             return settings;
         }
         settings.with_quorum_defaults().map_or(settings, Cow::Owned)

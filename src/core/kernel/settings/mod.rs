@@ -17,7 +17,7 @@ mod values;
 pub use crate::exchange_kind::ExchangeKind;
 pub use conflicts::Conflict;
 pub use declaration::InvalidDeclaration;
-pub use role::{Role, is_parking_queue};
+pub use role::{Role, is_bridge_queue, is_parking_queue};
 pub use row::Setting;
 pub use table::SETTINGS;
 pub use update::QueueUpdate;

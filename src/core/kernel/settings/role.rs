@@ -3,6 +3,9 @@
 
 use super::{QueueKind, QueueSettings, Reservation};
 
+/// The names of the queues that bridges declare for themselves begin with this.
+const BRIDGE_PREFIX: &str = "bridge.";
+
 /// The purpose of a queue. It follows from the queue's name and stored settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -38,8 +41,14 @@ impl Role {
     }
 }
 
+/// Whether a queue of this name is a bridge's buffer or parking queue.
+#[must_use]
+pub fn is_bridge_queue(name: &str) -> bool {
+    name.starts_with(BRIDGE_PREFIX)
+}
+
 /// Whether a bridge keeps its undeliverable messages in a queue of this name.
 #[must_use]
 pub fn is_parking_queue(name: &str) -> bool {
-    name.strip_prefix("bridge.").is_some_and(|rest| rest.ends_with(".parked"))
+    name.strip_prefix(BRIDGE_PREFIX).is_some_and(|rest| rest.ends_with(".parked"))
 }
