@@ -9,7 +9,7 @@
 //! Dead-lettering pauses if it appends records faster than the disk writes them. A million messages that
 //! expire at once must neither exhaust memory nor delay other records.
 
-use super::Queues;
+use super::{Passage, Queues};
 use crate::queue::cell::QueueCell;
 use crate::queue::leaving::{Cause, Leaving, Progress, conclude};
 use crate::queue::scratch::Scratch;
@@ -47,14 +47,17 @@ struct Attempt {
 }
 
 impl Queues {
-    /// Whether dead letters have to wait: for the disk, for memory, for the end of a move, or because this node may not
-    /// know all bindings.
+    /// Whether dead letters have to wait for the disk, or are blocked.
     pub(super) fn dead_letters_wait(&self) -> bool {
         let most = self.runtime.pressure().pending_most().saturating_mul(BEHIND);
         self.store.as_ref().is_some_and(|store| store.is_behind(most))
-            || self.runtime.memory().holds_back_letters()
-            || self.remote.is_cut_off()
-            || !self.closing.enter().is_empty()
+            || self.blocks_dead_letters(&self.closing.enter())
+    }
+
+    /// Whether dead letters have to wait even during a shutdown: for memory, for the end of a move, or because this node
+    /// may not know all bindings.
+    fn blocks_dead_letters(&self, closing: &Passage) -> bool {
+        self.runtime.memory().holds_back_letters() || self.remote.is_cut_off() || !closing.is_empty()
     }
 
     /// When to go on with dead letters that earlier turns have left, if there are any.
@@ -66,7 +69,7 @@ impl Queues {
     /// Send dead letters that earlier turns have left. Returns true if there are more.
     pub(crate) fn send_left_dead_letters(&self, now: Time) -> bool {
         let closing = self.closing.enter();
-        if self.remote.is_cut_off() || !closing.is_empty() || self.runtime.memory().holds_back_letters() {
+        if self.blocks_dead_letters(&closing) {
             return false;
         }
         let sources: Vec<Arc<QueueCell>> = {
