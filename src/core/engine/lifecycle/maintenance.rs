@@ -22,6 +22,7 @@ pub(crate) struct Running<'a>(pub(crate) &'a Services);
 /// `None` without a journal, and until the recovered queues are registered.
 pub(crate) fn maintenance(services: &Services) -> Option<Maintenance<'_, Running<'_>>> {
     let store = services.store().filter(|_| services.queues().has_its_queues())?;
+    store.keep_room_for_ids(services.runtime().memory().ids().bytes());
     Some(Maintenance::new(store, Running(services)))
 }
 
@@ -29,9 +30,6 @@ pub(crate) fn maintenance(services: &Services) -> Option<Maintenance<'_, Running
 pub(crate) fn serve_upkeep(services: &Services) {
     while services.store().is_some() && !services.queues().read_requests().closed_within(CHECK_INTERVAL) {
         while let Some(maintenance) = maintenance(services) {
-            services
-                .store()
-                .inspect(|store| store.keep_room_for_ids(services.runtime().memory().ids().bytes()));
             match maintenance.maintain_storage(services.clock().now()) {
                 Ok(true) => continue,
                 // The repair of the segment reports damage.
