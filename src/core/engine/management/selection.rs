@@ -29,29 +29,10 @@ const STEP_BYTES: u64 = 4 << 20;
 /// A move ends early when this many bytes of it wait for other nodes.
 const LEAVING_MOST: u64 = 64 << 20;
 
-/// The target of a move.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum MoveTo<'a> {
-    /// A queue.
-    Queue(&'a str),
-    /// The queues to which an exchange sends each message by its own keys. It is fine if there are none.
-    Exchange(&'a str),
-}
-
-/// The messages that an operation is about.
-struct Selection<'a> {
-    /// The most messages to take; `None` takes all.
-    most: Option<u64>,
-    /// Says which messages to take.
-    picks: &'a dyn Fn(&MessageView<'_>) -> bool,
-    /// Changes each message on its way.
-    rewrite: &'a dyn Fn(Arc<Message>) -> Arc<Message>,
-}
-
 /// A walk over the messages that are in a queue when it begins.
 struct Walk<'a> {
     cell: Arc<QueueCell>,
-    selection: &'a Selection<'a>,
+    operation: &'a Operation,
     now: Time,
     /// The next sequence to look at; `None` at the end.
     from: Option<Sequence>,
@@ -63,9 +44,9 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    fn new(cell: Arc<QueueCell>, selection: &'a Selection<'a>, now: Time) -> Walk<'a> {
-        let left = selection.most.unwrap_or(u64::MAX);
-        Walk { cell, selection, now, from: Some(Sequence(0)), mark: None, left, read: None }
+    fn new(cell: Arc<QueueCell>, operation: &'a Operation, now: Time) -> Walk<'a> {
+        let left = operation.most.unwrap_or(u64::MAX);
+        Walk { cell, operation, now, from: Some(Sequence(0)), mark: None, left, read: None }
     }
 
     /// Let `take` have the next messages; it returns how many it took. Returns `None` at the end.
@@ -75,17 +56,23 @@ impl<'a> Walk<'a> {
         take: impl FnOnce(&mut LockedQueue<'_>, &[Sequence]) -> (R, u64),
     ) -> Option<R> {
         let from = self.from.filter(|_| self.left > 0)?;
-        let Walk { cell, selection, mark, now, .. } = self;
+        let Walk { cell, operation, mark, now, .. } = self;
         let mut budget = self.left.min(STEP);
         // The messages of a group or a key lie among others that stay, so loading the first ones is not enough.
         let (stored, unread) = cell.with_log(|queue, _| match queue.discipline().delivers_by_key() {
             true => queue.contents().skipped_by_select(from, STEP_BYTES),
             false => (Vec::new(), None),
         });
+        let picks = |message: &MessageView<'_>| {
+            operation.header.as_ref().is_none_or(|(name, value)| {
+                let found = services.readers().of(message.origin).header(message.head, name);
+                found.is_some_and(|found| found.means_same(value))
+            })
+        };
         let step = |q: &mut LockedQueue<'_>| {
             let mark = *mark.get_or_insert(q.queue.next_sequence());
             let (mut picked, mut next) = q.queue.contents().select(from, |message| {
-                let wanted = budget > 0 && (selection.picks)(message);
+                let wanted = budget > 0 && picks(message);
                 budget -= u64::from(wanted);
                 wanted
             });
@@ -146,37 +133,21 @@ impl LocalOperations<'_> {
         } else {
             QueueUse::Purge
         })?;
-        let picks = |message: &MessageView<'_>| {
-            header.as_ref().is_none_or(|(name, value)| {
-                self.0
-                    .readers()
-                    .of(message.origin)
-                    .header(message.head, name)
-                    .is_some_and(|found| found.means_same(value))
-            })
-        };
-        let without_trace =
-            |message: Arc<Message>| match self.0.readers().of(message.origin).without_trace(&message.head) {
-                Some(head) => Arc::new(Message { head: head.into(), ..Arc::unwrap_or_clone(message) }),
-                None => message,
-            };
-        let selection = Selection { most: *most, picks: &picks, rewrite: &|message| message };
+        let (source, now) = (self.find_source(vhost, queue)?, self.0.clock().now());
         match to {
-            None if most.is_none() && header.is_none() => {
-                let cell = self.find_source(vhost, queue)?;
-                Ok(self.run(|| self.0.queues().purge_cell(&cell, self.0.clock().now())))
+            Some(Destination::Queue(name)) => self.find_queue(vhost, name)?.check_use(QueueUse::Ordinary)?,
+            Some(Destination::Exchange(name)) if source.host.topology().exchange(name).is_none() => {
+                return Err(Refusal::NotFound(Resource::Exchange, name.clone()));
             }
-            None => self.purge_selected(vhost, queue, &selection),
-            Some(Destination::Queue(name)) => {
-                self.move_selected(vhost, queue, MoveTo::Queue(name), &selection)
-            }
-            Some(Destination::Exchange(name)) => self.move_selected(
-                vhost,
-                queue,
-                MoveTo::Exchange(name),
-                &Selection { rewrite: &without_trace, ..selection },
-            ),
+            Some(Destination::Exchange(_)) | None => {}
         }
+        let work = || match to {
+            None if most.is_none() && header.is_none() => self.0.queues().purge_cell(&source, now),
+            None => self.purge_selected(Walk::new(source, operation, now)),
+            Some(to) => self.move_selected(Walk::new(source, operation, now), to),
+        };
+        let (messages, recorded) = run_blocking(|| with_recorded_position(work));
+        Ok(Operated::new(messages, self.0.store(), recorded))
     }
 
     /// Like [`Self::find_queue`], with the queue itself in place of its proxy if this node leads its group.
@@ -193,65 +164,36 @@ impl LocalOperations<'_> {
     }
 
     /// Drop chosen ready messages of a queue, oldest first.
-    fn purge_selected(
-        &self,
-        vhost: &str,
-        queue: &str,
-        selection: &Selection<'_>,
-    ) -> Result<Operated, Refusal> {
-        let mut walk = Walk::new(self.find_source(vhost, queue)?, selection, self.0.clock().now());
-        let purge = || {
-            let mut purged = 0;
-            while let Some(count) = walk.step(self.0, |q, picked| {
-                // A queue that is gone has no messages.
-                let count = q.queue.purge_selected(picked, &mut q.turn).unwrap_or(0);
-                (count, count)
-            }) {
-                purged += count;
-            }
-            purged
-        };
-        Ok(self.run(purge))
+    fn purge_selected(&self, mut walk: Walk<'_>) -> u64 {
+        let mut purged = 0;
+        while let Some(count) = walk.step(self.0, |q, picked| {
+            // A queue that is gone has no messages.
+            let count = q.queue.purge_selected(picked, &mut q.turn).unwrap_or(0);
+            (count, count)
+        }) {
+            purged += count;
+        }
+        purged
     }
 
     /// Move chosen ready messages of a queue, oldest first. The move ends early if a target refuses a
     /// message.
-    fn move_selected(
-        &self,
-        vhost: &str,
-        queue: &str,
-        to: MoveTo<'_>,
-        selection: &Selection<'_>,
-    ) -> Result<Operated, Refusal> {
-        let source = self.find_source(vhost, queue)?;
-        match to {
-            MoveTo::Queue(name) => self.find_queue(vhost, name)?.check_use(QueueUse::Ordinary)?,
-            MoveTo::Exchange(name) => {
-                if source.host.topology().exchange(name).is_none() {
-                    return Err(Refusal::NotFound(Resource::Exchange, name.to_owned()));
-                }
+    fn move_selected(&self, mut walk: Walk<'_>, to: &Destination) -> u64 {
+        let mut moved = 0;
+        while let Some(moving) = walk.step(self.0, |q, picked| {
+            let moving = q.queue.move_out(picked, &mut q.turn).unwrap_or_default();
+            let count = moving.len() as u64;
+            (moving, count)
+        }) {
+            let sent = self.publish_moving(&walk.cell, &moving, to, walk.now);
+            moved += sent as u64;
+            let is_ahead = self.0.queues().remote().confirms_later()
+                && walk.cell.with_log(|queue, _| queue.leaving().bytes > LEAVING_MOST);
+            if sent < moving.len() || is_ahead {
+                break;
             }
         }
-        let now = self.0.clock().now();
-        let mut walk = Walk::new(Arc::clone(&source), selection, now);
-        let move_all = || {
-            let mut moved = 0;
-            while let Some(moving) = walk.step(self.0, |q, picked| {
-                let moving = q.queue.move_out(picked, &mut q.turn).unwrap_or_default();
-                let count = moving.len() as u64;
-                (moving, count)
-            }) {
-                let sent = self.publish_moving(&source, &moving, to, selection, now);
-                moved += sent as u64;
-                let is_ahead = self.0.queues().remote().confirms_later()
-                    && source.with_log(|queue, _| queue.leaving().bytes > LEAVING_MOST);
-                if sent < moving.len() || is_ahead {
-                    break;
-                }
-            }
-            moved
-        };
-        Ok(self.run(move_all))
+        moved
     }
 
     /// Publish messages that are moving. Returns how many were taken before one was refused.
@@ -259,15 +201,13 @@ impl LocalOperations<'_> {
         &self,
         source: &Arc<QueueCell>,
         moving: &[Moving],
-        to: MoveTo<'_>,
-        selection: &Selection<'_>,
+        to: &Destination,
         now: Time,
     ) -> usize {
         Scratch::with(|scratch| {
             let mut arrived = Vec::new();
             let taken = moving.iter().position(|one| {
-                let message = (selection.rewrite)(Arc::clone(&one.message));
-                let published = self.publish_one(source, (&message, one), to, scratch, now);
+                let published = self.publish_one(source, one, to, scratch, now);
                 arrived.extend((published == Some(true)).then_some(one.sequence));
                 published.is_none()
             });
@@ -289,31 +229,33 @@ impl LocalOperations<'_> {
     fn publish_one(
         &self,
         source: &Arc<QueueCell>,
-        (message, one): (&Arc<Message>, &Moving),
-        to: MoveTo<'_>,
+        one: &Moving,
+        to: &Destination,
         scratch: &mut Scratch,
         now: Time,
     ) -> Option<bool> {
-        let cells: Vec<Arc<QueueCell>> = match to {
-            MoveTo::Queue(name) => self.find_queue(source.host.name(), name).into_iter().collect(),
-            MoveTo::Exchange(name) => self.0.queues().queues_reached_internally(
-                &source.host.topology(),
-                name,
-                message,
-                &[],
-                scratch,
-            ),
-        };
-        let priority = match to {
-            MoveTo::Queue(_) => one.priority,
-            MoveTo::Exchange(_) => self.0.readers().of(message.origin).priority(&message.head),
+        let mut message = Arc::clone(&one.message);
+        let (cells, priority) = match to {
+            Destination::Queue(name) => {
+                (Vec::from_iter(self.find_queue(source.host.name(), name)), one.priority)
+            }
+            // The exchange routes each message by its own keys, perhaps to no queue.
+            Destination::Exchange(name) => {
+                let (reader, topology) = (self.0.readers().of(message.origin), source.host.topology());
+                if let Some(head) = reader.without_trace(&message.head) {
+                    Arc::make_mut(&mut message).head = head.into();
+                }
+                let cells =
+                    self.0.queues().queues_reached_internally(&topology, name, &message, &[], scratch);
+                (cells, reader.priority(&message.head))
+            }
         };
         let entry =
-            NewEntry { message: Message::view(message), expires: one.expires, due: Time(0), priority };
+            NewEntry { message: Message::view(&message), expires: one.expires, due: Time(0), priority };
         if cells.is_empty() {
             source.count_discarded(self.0.runtime(), DiscardReason::Unroutable, 1);
         }
-        if let MoveTo::Exchange(_) = to {
+        if let Destination::Exchange(_) = to {
             let observers = scratch.targets.observers().to_vec();
             self.0.queues().copy_to_observers(&observers, &entry, scratch, now);
         }
@@ -359,11 +301,5 @@ impl LocalOperations<'_> {
             }
         }
         look
-    }
-
-    /// Runs blocking work that returns a number of messages.
-    fn run(&self, work: impl FnOnce() -> u64) -> Operated {
-        let (messages, recorded) = run_blocking(|| with_recorded_position(work));
-        Operated::new(messages, self.0.store(), recorded)
     }
 }

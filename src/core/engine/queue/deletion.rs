@@ -186,10 +186,12 @@ impl Queues {
         let _replaced = Arc::clone(&self.registry.load());
         self.registry.change(|queues| cells.iter().for_each(|cell| _ = queues.remove_mut(&cell.id())));
         cells.iter().for_each(|cell| self.release_cell(cell));
-        for cell in cells {
-            let (vhost, name) = (Arc::clone(cell.host.name()), Arc::clone(&cell.name));
-            self.runtime.emit(|| BrokerEvent::QueueDeleted { actor: None, vhost, name });
-        }
+        cells.into_iter().for_each(|cell| self.emit_deleted(&cell, None));
+    }
+
+    fn emit_deleted(&self, cell: &QueueCell, actor: Option<Actor>) {
+        let (vhost, name) = (Arc::clone(cell.host.name()), Arc::clone(&cell.name));
+        self.runtime.emit(|| BrokerEvent::QueueDeleted { actor, vhost, name });
     }
 
     fn try_delete(
@@ -252,11 +254,7 @@ impl Queues {
                 } else {
                     self.remove_cell(cell);
                 }
-                self.runtime.emit(|| BrokerEvent::QueueDeleted {
-                    actor,
-                    vhost: Arc::clone(cell.host.name()),
-                    name: Arc::clone(&cell.name),
-                });
+                self.emit_deleted(cell, actor);
                 self.hosts.emit_exchanges_gone(&cell.host, &before, &after);
                 self.delete_holding_queues(&before, &after);
                 Ok(messages)
@@ -328,11 +326,7 @@ impl Queues {
         self.emptying_queues.remove(cell.id());
         self.deleted_queue_traffic.count_abandoned(held, false);
         self.remove_cell(cell);
-        self.runtime.emit(|| BrokerEvent::QueueDeleted {
-            actor,
-            vhost: Arc::clone(cell.host.name()),
-            name: Arc::clone(&cell.name),
-        });
+        self.emit_deleted(cell, actor);
         messages
     }
 

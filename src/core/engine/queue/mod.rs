@@ -459,19 +459,15 @@ impl Queues {
             self.acknowledgement_timeouts.set(queue, Some(limits));
             return;
         }
-        let outboxes: Vec<Arc<Outbox>> = Scratch::with(|scratch| {
-            let outboxes = cell.enter(self, scratch, now, |q| {
-                // A deletion of the queue comes after this, and removes the timeout.
-                if self.take_limits(q, limits, &cell.host)
-                    && self.acknowledgement_timeouts.set(queue, Some(limits))
-                {
-                    q.outboxes()
-                } else {
-                    Vec::new()
-                }
-            });
-            self.follow_up(scratch, now);
-            outboxes
+        let outboxes = self.step(&cell, now, |q| {
+            // A deletion of the queue comes after this, and removes the timeout.
+            if self.take_limits(q, limits, &cell.host)
+                && self.acknowledgement_timeouts.set(queue, Some(limits))
+            {
+                q.outboxes()
+            } else {
+                Vec::new()
+            }
         });
         // A connection that sleeps while it holds messages has to learn when to look for them.
         outboxes.iter().for_each(|outbox| outbox.wake_reader());

@@ -38,11 +38,15 @@ impl Statistics {
         // A proxy also allocates its rare counters only when it needs them.
         let received = RareCounters::default();
         store(&received);
-        if figures.has_rare() || !received.are_zero() {
+        if figures.has_rare() || !are_zero(&received) {
             store(figures.rare_for_update());
         }
         figures.oldest_ready.store(self.0.get(OLDEST_READY).map_or(0, |it| *it as u32), Ordering::Relaxed);
     }
+}
+
+fn are_zero(rare: &RareCounters) -> bool {
+    fields(&Figures::default(), rare).chain(later_fields(rare)).all(|it| it.load(Ordering::Relaxed) == 0)
 }
 
 fn later_fields(rare: &RareCounters) -> [&AtomicU64; 11] {

@@ -125,57 +125,6 @@ impl StreamFigures {
 }
 
 impl RareCounters {
-    pub(crate) fn are_zero(&self) -> bool {
-        let RareCounters {
-            unconsumed,
-            replaced,
-            moved,
-            browsed,
-            acquired,
-            transacted_in,
-            transacted_out,
-            delayed,
-            next_due,
-            delayed_memory: _,
-            forgotten_ids,
-            duplicates,
-            duplicates_of_held,
-            timed_out,
-            ignored_acknowledgements,
-            stream,
-            arrivals: _,
-        } = self;
-        let UnconsumedCounters { rejected, purged, refused, expired, displaced, exhausted, dead_lettered } =
-            unconsumed;
-        [
-            rejected,
-            purged,
-            refused,
-            expired,
-            displaced,
-            exhausted,
-            dead_lettered,
-            replaced,
-            moved,
-            browsed,
-            acquired,
-            delayed,
-            next_due,
-            forgotten_ids,
-            duplicates,
-            duplicates_of_held,
-            timed_out,
-            ignored_acknowledgements,
-            &stream.first_offset,
-            &stream.next_offset,
-            &stream.oldest,
-            &stream.skipped,
-        ]
-        .iter()
-        .all(|counter| counter.load(Ordering::Relaxed) == 0)
-            && [transacted_in.get(), transacted_out.get()] == [Volume::default(); 2]
-    }
-
     #[cold]
     fn publish(&self, counters: &SeldomCounters) {
         self.replaced.store(counters.replaced, Ordering::Relaxed);

@@ -171,22 +171,14 @@ impl Pager<'_> {
 
     /// Take a step that gives a queue what it has asked for, or says that it is lost.
     fn give_to_queue(&self, cell: &Arc<QueueCell>, now: Time, step: impl FnOnce(&mut LockedQueue<'_>)) {
-        let unreadable = Scratch::with(|scratch| {
-            let unreadable = cell.enter(self.queues, scratch, now, |q| {
-                let unreadable =
-                    |q: &LockedQueue<'_>| q.queue.seldom_counters().map_or(0, |seldom| seldom.unreadable);
-                let before = unreadable(q);
-                q.evictability.note_read(self.queues.runtime.clock().now());
-                step(q);
-                // A leader that cannot read resigns, and the other replicas keep the messages.
-                if q.turn.log.open_entry().is_some_and(|it| it.is_damaged()) {
-                    0
-                } else {
-                    unreadable(q) - before
-                }
-            });
-            self.queues.follow_up(scratch, now);
-            unreadable
+        let unreadable = self.queues.step(cell, now, |q| {
+            let unreadable =
+                |q: &LockedQueue<'_>| q.queue.seldom_counters().map_or(0, |seldom| seldom.unreadable);
+            let before = unreadable(q);
+            q.evictability.note_read(self.queues.runtime.clock().now());
+            step(q);
+            // A leader that cannot read resigns, and the other replicas keep the messages.
+            if q.turn.log.open_entry().is_some_and(|it| it.is_damaged()) { 0 } else { unreadable(q) - before }
         });
         if unreadable > 0 {
             self.queues.runtime.counters().add(Counter::MessagesUnreadable, unreadable);
