@@ -119,7 +119,8 @@ impl Value {
     }
 
     /// The whole number of a setting, given as an integer or as a text.
-    pub(crate) fn as_count(&self) -> Option<u64> {
+    #[must_use]
+    pub fn as_count(&self) -> Option<u64> {
         self.as_integer().and_then(|number| u64::try_from(number).ok()).or_else(|| self.parse())
     }
 

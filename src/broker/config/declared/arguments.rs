@@ -24,10 +24,13 @@ pub(crate) enum ItemKind {
 /// Reads the arguments of an item. `None` if one of them is wrong, which was reported then.
 pub(crate) fn read(item: &Section, of: ItemKind) -> Option<Vec<(String, Value)>> {
     item.free("arguments", |name, value| {
-        match of {
-            ItemKind::Queue => check_queue(name, value)?,
-            ItemKind::Exchange => check_exchange(name, value)?,
-            ItemKind::Binding => check_binding(name, value)?,
+        match (of, name) {
+            (ItemKind::Queue, _) => check_queue(name, value)?,
+            (ItemKind::Exchange, "alternate-exchange" | "hash-header" | "hash-property") => _ = key(value)?,
+            (ItemKind::Binding, "x-match") => {
+                choice(&[("all", ()), ("any", ()), ("all-with-x", ()), ("any-with-x", ())])(value)?;
+            }
+            _ => {}
         }
         to_value(value, DEPTH)
     })
@@ -46,20 +49,6 @@ fn check_queue(name: &str, value: &Yaml) -> Parsed<()> {
 pub(super) fn describe_invalid(value: &Yaml, values: Values, source: ValueSource) -> String {
     let of_text = key(value).err().filter(|_| matches!(values, Values::Text | Values::Name));
     of_text.unwrap_or_else(|| unexpected(value, &values.expected(source)))
-}
-
-fn check_exchange(name: &str, value: &Yaml) -> Parsed<()> {
-    match name {
-        "alternate-exchange" | "hash-header" | "hash-property" => key(value).map(drop),
-        _ => Ok(()),
-    }
-}
-
-fn check_binding(name: &str, value: &Yaml) -> Parsed<()> {
-    match name {
-        "x-match" => choice(&[("all", ()), ("any", ()), ("all-with-x", ()), ("any-with-x", ())])(value),
-        _ => Ok(()),
-    }
 }
 
 /// Converts a YAML value to an AMQP value, within the limit on nesting.

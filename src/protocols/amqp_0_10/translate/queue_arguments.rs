@@ -52,12 +52,7 @@ impl Arguments {
 
     /// Reads the first of these arguments that is given, as a number.
     pub(super) fn number_of(&self, names: &[&str]) -> Result<Option<u64>, Fault> {
-        for name in names {
-            if let Some(number) = self.number(name)? {
-                return Ok(Some(number));
-            }
-        }
-        Ok(None)
+        names.iter().find_map(|name| self.number(name).transpose()).transpose()
     }
 
     /// Reads all arguments with this prefix. The rest of their names and their values are numbers.
@@ -92,11 +87,7 @@ impl Arguments {
 fn number(name: &str, value: &Value) -> Result<u64, Fault> {
     let number = match value {
         Value::UInt64(number) => Some(*number),
-        other => match (other.as_integer(), other.as_bytes()) {
-            (Some(number), _) => u64::try_from(number).ok(),
-            (None, Some(text)) => std::str::from_utf8(text).ok().and_then(|text| text.trim().parse().ok()),
-            (None, None) => None,
-        },
+        other => other.as_count(),
     };
     number.ok_or_else(|| {
         let found = match (value.as_integer(), value.as_bytes()) {

@@ -7,6 +7,7 @@ use super::to_map;
 use crate::error::Fault;
 use crate::spec::queue;
 use fairlead_kernel::extensions::{Alerts, Extensions, Hysteresis, Marks};
+use fairlead_kernel::hops::trace_names;
 use fairlead_kernel::ids::ConnectionId;
 use fairlead_kernel::selector::Selector;
 use fairlead_kernel::settings::{InvalidDeclaration, Limits, Order, Overflow, QueueSettings, Setting};
@@ -46,6 +47,7 @@ pub(crate) fn queue_settings(command: &queue::Declare<'_>) -> Result<QueueSettin
     let auto_delete_delay = given.number("qpid.auto_delete_timeout")?;
     let lifetime = lifetime(&given)?;
     let (order, limits) = (order(&given)?, limits(&given, levels(&given)?.is_some())?);
+    let excluded = given.text("qpid.trace.exclude").unwrap_or_default();
     let extensions = Extensions {
         centred_levels: matches!(order, Order::Priority { .. }),
         fairshare: fairshare(&given, &order)?,
@@ -58,7 +60,7 @@ pub(crate) fn queue_settings(command: &queue::Declare<'_>) -> Result<QueueSettin
         flow: flow(&given, &limits)?,
         alerts: alerts(&given)?,
         trace_id: short_text(&given, "qpid.trace.id")?,
-        trace_exclude: names(&given, "qpid.trace.exclude"),
+        trace_exclude: trace_names(&excluded).map(str::to_owned).collect(),
         filter: filter(&given)?,
         spares_messages: lifetime == Some(Lifetime::WhileUsedOrFilled),
         ..Extensions::default()
@@ -131,12 +133,6 @@ fn short_text(given: &Arguments, argument: &str) -> Result<Option<String>, Fault
         }
         name => Ok(name),
     }
-}
-
-/// Reads names that are separated by commas or blanks.
-fn names(given: &Arguments, argument: &str) -> Vec<String> {
-    let text = given.text(argument).unwrap_or_default();
-    text.split([',', ' ']).filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
 /// The number of priority levels, if there are any.

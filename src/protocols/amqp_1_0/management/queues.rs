@@ -8,7 +8,7 @@ use fairlead_arguments::declare::{Declared, REPLY_TO_PREFIX, queue_settings};
 use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::session::{QueueDescribed, QueueLocation, Reply, Request};
-use fairlead_kernel::settings::{QueueKind, QueueSettings};
+use fairlead_kernel::settings::QueueSettings;
 
 /// A request whose response describes a queue.
 #[derive(Debug)]
@@ -108,11 +108,7 @@ impl Lookup {
 
 fn write_queue(map: &mut Writer<'_>, queue: QueueDescribed) {
     let QueueDescribed { settings, exclusive, messages, consumers } = queue;
-    entry(map, "type").string(match settings.kind {
-        QueueKind::Classic => "classic",
-        QueueKind::Quorum => "quorum",
-        QueueKind::Stream => "stream",
-    });
+    entry(map, "type").string(settings.kind.name());
     entry(map, "durable").boolean(settings.durable);
     entry(map, "auto_delete").boolean(settings.auto_delete);
     entry(map, "exclusive").boolean(exclusive);
