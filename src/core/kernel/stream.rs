@@ -108,6 +108,12 @@ pub fn stores_offset(settings: &ConsumerSettings) -> bool {
     settings.arguments.iter().any(|(name, _)| name == CONSUMER_NAME || name == AUTOMATIC_TRACKING)
 }
 
+/// Whether a stream would store the offset of this consumer.
+#[must_use]
+pub fn has_consumer_name(settings: &ConsumerSettings) -> bool {
+    ReaderOptions::of(settings).is_ok_and(|options| options.name.is_some())
+}
+
 impl ReaderOptions {
     /// Returns the name of an invalid argument, and what was expected.
     pub(crate) fn of(settings: &ConsumerSettings) -> Result<ReaderOptions, (&'static str, &'static str)> {

@@ -262,7 +262,7 @@ impl Ledger {
 
     /// Forgets all deliveries, because the group has requeued them.
     pub(crate) fn void_deliveries(&mut self) {
-        self.guests.values_mut().for_each(|guest| held::void(&mut guest.held));
+        self.guests.values_mut().for_each(GuestClaim::void);
     }
 }
 

@@ -8,6 +8,7 @@ use crate::runtime::events::Actor;
 use crate::store::group::Conversation;
 use fairlead_cluster_api::replication::ReplicaId;
 use fairlead_kernel::settings::ConsumerSettings;
+use fairlead_kernel::stream::has_consumer_name;
 use fairlead_kernel::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,6 +71,21 @@ pub(crate) struct GuestClaim {
     pub(crate) held: HeldDeliveries,
 }
 
+impl GuestClaim {
+    /// Forgets the deliveries that the group has requeued while the source was detached. A named reader also loses its
+    /// position, because a standby or an operator may have changed the stored offset. Other readers continue.
+    pub(crate) fn void(&mut self) {
+        let mut restarted = BTreeSet::new();
+        for (id, claim) in self.consumers.iter_mut().filter(|(_, claim)| claim.follows_stored_offset()) {
+            claim.seen = Sequence(0);
+            restarted.insert(Some(*id));
+        }
+        self.held.retain(|(_, _, sequence), consumer| {
+            sequence.stream_offset().is_some() && !restarted.contains(consumer)
+        });
+    }
+}
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SessionClaim {
     pub(crate) window: Option<u32>,
@@ -92,6 +108,18 @@ pub(crate) struct ConsumerClaim {
     /// Replaces `credit` if the client sets its credit as a delivery count. Cluster format 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) counted: Option<CountedCredit>,
+}
+
+impl ConsumerClaim {
+    /// Without acknowledgements, a stored offset can include deliveries that never arrived.
+    fn follows_stored_offset(&self) -> bool {
+        self.settings.acknowledge && has_consumer_name(&self.settings)
+    }
+
+    /// Whether this is a named reader of a stream that has been served, and not a standby.
+    pub(crate) fn has_position(&self) -> bool {
+        self.seen.0 != 0 && has_consumer_name(&self.settings)
+    }
 }
 
 /// The last `SetCredit` request of a consumer, and its progress.

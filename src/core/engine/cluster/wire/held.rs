@@ -53,11 +53,6 @@ pub(crate) fn keep(held: &mut HeldDeliveries, session: SessionId, deliveries: &[
     }
 }
 
-/// Forgets the deliveries that a group has requeued. Those of streams stay, because they hold a stored offset back.
-pub(crate) fn void(held: &mut HeldDeliveries) {
-    held.retain(|(_, _, sequence), _| sequence.stream_offset().is_some());
-}
-
 /// Whether a delivery went to a browser. The queue marks those in the highest bit.
 pub(crate) fn is_browsed(sequence: Sequence) -> bool {
     sequence.0 >> 63 == 1

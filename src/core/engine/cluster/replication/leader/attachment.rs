@@ -11,7 +11,7 @@ use crate::cluster::link::peer::Peer;
 use crate::cluster::replication::member::Scope;
 use crate::cluster::serving::Serving;
 use crate::cluster::wire::calls::{Call, Returned};
-use crate::cluster::wire::group::{Claims, GroupMessage, ToSource};
+use crate::cluster::wire::group::{Claims, GroupMessage, GuestClaim, ToSource};
 use crate::cluster::wire::{Reader, Record, ToGuest};
 use crate::model::Place;
 use crate::store::group::{Conversation, GroupState, Item, OpenEntry};
@@ -136,7 +136,7 @@ impl Attachment {
             return None;
         };
         if self.continues.is_none() {
-            claims.guests.values_mut().for_each(|guest| crate::cluster::wire::held::void(&mut guest.held));
+            claims.guests.values_mut().for_each(GuestClaim::void);
             self.entry.add(&Item::Attached(self.source, self.conversation));
         }
         self.hold(ToSource::Restored(self.continues.unwrap_or(self.conversation)), Bytes::new());

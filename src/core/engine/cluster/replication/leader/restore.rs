@@ -48,14 +48,11 @@ pub(super) fn restore_claims(scope: Scope<'_>, queues: &LedQueues, attachments: 
     let mut consumers = Vec::new();
     for (run, connection, claim) in &guests {
         let holders: BTreeSet<ConsumerId> = claim.held.values().flatten().copied().collect();
-        consumers.extend(
-            claim
-                .consumers
-                .iter()
-                .map(|(id, it)| ((!holders.contains(id), it.since), (*run, *connection), *id, it)),
-        );
+        consumers.extend(claim.consumers.iter().map(|(id, it)| {
+            ((!holders.contains(id) && !it.has_position(), it.since), (*run, *connection), *id, it)
+        }));
     }
-    // The first consumer of a queue with a single active consumer becomes the active one.
+    // The first consumer of a queue with a single active consumer, or of a name in a stream, becomes the active one.
     consumers.sort_by_key(|(order, ..)| *order);
     for (_, client, id, claim) in consumers {
         guest_of(attachments, client)
