@@ -255,3 +255,15 @@ def test_repeated_publishes_are_stored_exactly_once(nodes, kills):
     repeated = sum(it.repeated for it in publishers)
     print(f"{kills} kills: {len(confirmed)} messages stored once, {repeated} repeated")
     assert stored == confirmed and repeated > 0
+
+
+def test_a_waiting_consumer_gets_transacted_messages_with_a_time_to_live_of_zero(nodes):
+    for name in ("q", "other"):
+        declare(nodes[0], name, queue_type="quorum", message_ttl=0)
+    worker, channel = Inbox(nodes[1].channel(), "q"), nodes[2].channel(confirms=False)
+    channel.tx_select()
+    for queues in (["q"], ["q", "other"]):
+        for queue in queues:
+            submit(channel, "job", queue)
+        channel.tx_commit()
+    assert worker.wait(2) == [b"job", b"job"]

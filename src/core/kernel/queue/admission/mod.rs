@@ -199,7 +199,7 @@ impl Queue {
         let check = || IdCheck::new(entries, &self.ids, (&self.state, &self.settings), turn);
         let mut ids = source.checks_ids().then(check).flatten();
         if let (Some(check), Some((number, settlements))) = (&mut ids, transaction) {
-            check.join_transaction(&mut self.ids, number, settlements);
+            check.join_transaction(&mut self.ids, &mut self.state, number, settlements);
         }
         let (verdicts, admitted) = (Vec::with_capacity(entries.len()), Vec::with_capacity(entries.len()));
         let mut admission = Admission { source, is_transacted, ids, room: self.room(), verdicts, admitted };
@@ -246,7 +246,7 @@ impl Queue {
             return Verdict::Filtered;
         }
         if let Some(check) = &mut admission.ids
-            && check.is_duplicate((at, entry), &self.ids, &mut self.state, &self.settings)
+            && check.is_duplicate((at, entry), (&self.ids, &self.pending), &mut self.state, &self.settings)
         {
             return Verdict::Duplicate;
         }

@@ -9,6 +9,7 @@ use crate::queue::deduplication::Deduplication;
 use crate::queue::entries::entry::{ACQUIRED, LEAVING, REDELIVERED};
 use crate::queue::state::State;
 use crate::queue::step_settings::StepSettings;
+use crate::queue::steps::pending::PendingSettlements;
 use crate::queue::turn::{Delivered, Turn};
 use crate::settings::deduplication::{MOVED_FROM, Retention};
 use crate::value::Value;
@@ -69,9 +70,21 @@ impl Id {
     }
 }
 
-pub(super) fn removed_by(settlements: &[(Outcome, Vec<Delivered>)]) -> impl Iterator<Item = Sequence> {
-    let removing = settlements.iter().filter(|it| matches!(it.0, Outcome::Accepted | Outcome::Rejected));
-    removing.flat_map(|(_, deliveries)| deliveries).map(|(sequence, _)| *sequence)
+/// The entries that leave the queue with these settlements.
+pub(super) fn removed_by(settlements: &[(Outcome, Vec<Delivered>)], state: &mut State) -> Vec<Sequence> {
+    let mut removed = Vec::new();
+    for (outcome, deliveries) in settlements {
+        let limit = state.limits.delivery_limit.filter(|_| state.effective_outcome(*outcome).is_failure());
+        let contents = &mut state.contents;
+        let mut exceeds = |sequence, limit| {
+            contents.find(sequence).is_some_and(|it| u32::from(contents.at(it).delivery_count) >= limit)
+        };
+        removed.extend(deliveries.iter().map(|(sequence, _)| *sequence).filter(|sequence| {
+            matches!(outcome, Outcome::Accepted | Outcome::Rejected)
+                || limit.is_some_and(|limit| exceeds(*sequence, limit))
+        }));
+    }
+    removed
 }
 
 pub(super) fn id_of(
@@ -149,10 +162,11 @@ impl IdCheck {
     pub(crate) fn join_transaction(
         &mut self,
         known: &mut Deduplication,
+        state: &mut State,
         transaction: u64,
         settlements: &[(Outcome, Vec<Delivered>)],
     ) {
-        self.removed.extend(removed_by(settlements));
+        self.removed.extend(removed_by(settlements, state));
         let leading = known.0.get_or_insert_default().leading.as_ref();
         if let Some(prepared) = leading.and_then(|it| it.prepared.get(&transaction)) {
             prepared.ids.iter().flatten().for_each(|id| self.earlier.insert(*id));
@@ -164,7 +178,7 @@ impl IdCheck {
     pub(crate) fn is_duplicate(
         &mut self,
         (at, entry): (usize, &NewEntry<'_>),
-        known: &Deduplication,
+        (known, pending): (&Deduplication, &PendingSettlements),
         state: &mut State,
         queue: &StepSettings,
     ) -> bool {
@@ -174,7 +188,10 @@ impl IdCheck {
             .filter(|ids| ids.retention.while_queued == self.retention.while_queued)
             .and_then(|ids| ids.known.get(id))
             .filter(|first| first.id().covers(id) && !self.retention.has_expired(first, self.now))
-            .filter(|first| !self.retention.while_queued || self.is_queued(first, entry, state));
+            .filter(|first| {
+                !self.retention.while_queued
+                    || (self.is_queued(first, entry, state) && !pending.is_acknowledged(first.sequence()))
+            });
         let is_proposed = ids.and_then(|ids| ids.leading.as_ref()).is_some_and(|it| it.proposed.covers(id));
         if first.is_none() && !is_proposed && !self.earlier.covers(id) {
             return false;
@@ -208,10 +225,11 @@ impl IdCheck {
             let entry = state.contents.at(entry_index);
             return !entry.has(LEAVING)
                 && !may_be_running(entry.has(ACQUIRED) || entry.has(REDELIVERED))
-                && (entry.has(ACQUIRED) || !entry.expired_at(expiry));
+                && !entry.expired_at(expiry);
         }
         if let Some(entry) = state.contents.delayed(sequence) {
-            return !may_be_running(entry.redelivered);
+            let expires_unseen = entry.expires.0 != 0 && entry.expires <= self.now.max(entry.due);
+            return !may_be_running(entry.redelivered) && !expires_unseen && !state.may_unschedule(entry);
         }
         let pages = &state.contents.stored_pages;
         let page = pages.get(pages.partition_point(|page| page.last < sequence));

@@ -94,7 +94,7 @@ impl Deduplication {
         if self.is_used() {
             let prepared = self.lead(state, log).prepared.entry(transaction).or_default();
             prepared.ids.extend(entries.iter().map(|entry| id_of(&entry.message, state, queue, log)));
-            prepared.removed.extend(removed_by(settlements));
+            prepared.removed.extend(removed_by(settlements, state));
         }
     }
 
@@ -129,7 +129,9 @@ impl Deduplication {
         state: &mut State,
         turn: &mut Turn<'_, L, W>,
     ) {
-        let ids = self.0.as_ref().filter(|ids| ids.retention.while_queued);
+        // The copy is marked as redelivered, so it must suppress nothing in the scope `waiting`.
+        let only_waiting = state.deduplication_settings().is_some_and(|it| it.only_waiting());
+        let ids = self.0.as_ref().filter(|ids| ids.retention.while_queued && !only_waiting);
         if let Some(id) = ids.and_then(|ids| ids.known.of_entry(sequence)).map(KnownId::id) {
             self.announce(vec![Some(id)], state, turn);
         }

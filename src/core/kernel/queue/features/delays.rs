@@ -139,7 +139,7 @@ impl Queue {
         let needs_offer = self.state.needs_offer(ids, activation);
         self.commit(&Command::Activate { ids, activation }, turn);
         if needs_offer {
-            self.state.begin_offer(activation);
+            self.state.begin_offer(activation.first, activation.at);
         }
     }
 

@@ -12,14 +12,15 @@ use crate::queue::entries::contents::Contents;
 use crate::queue::entries::entry::FETCHING;
 use crate::queue::entries::key_index::KeyVolumes;
 use crate::queue::entries::pages::StoredPage;
+use crate::queue::entries::saved::SavedEntry;
 use crate::queue::entries::volume::Volume;
 use crate::queue::state::State;
 use crate::settings::Limits;
 use crate::settings::deduplication::{DeduplicationSettings, Retention};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Milliseconds for which reads from the store may postpone expiry and length limits.
-const MAX_OFFER: u64 = 2000;
+/// Milliseconds for which reads from the store or a commit may postpone expiry and length limits.
+pub(crate) const MAX_OFFER: u64 = 2000;
 
 /// What the proposed commands will change. They are applied in their order, and no others between them.
 #[derive(Debug, Default)]
@@ -27,6 +28,8 @@ pub(crate) struct Proposals {
     commands: u64,
     /// How many of the commands have to be applied before the next delivery.
     before_delivery: u64,
+    /// How many of the commands have to be applied until no `Unschedule` is left.
+    until_unscheduled: u64,
     /// The new messages, including those of transactions.
     volume: Volume,
     /// The number of messages that will be delayed. `volume` does not include them.
@@ -244,6 +247,9 @@ impl State {
                 ids.iter().filter(|it| pages.binary_search_by_key(&it.first, |page| page.first).is_ok());
             proposals.purged_pages.extend(dropped.map(|range| (range.first, range.last)));
         }
+        if let Command::Unschedule { .. } = command {
+            proposals.until_unscheduled = proposals.commands;
+        }
         if let Command::Configure { limits } = command {
             proposals.limits = Some(Limits::clone(limits));
         }
@@ -288,6 +294,12 @@ impl State {
         }
     }
 
+    /// Whether a proposed command may remove this delayed entry.
+    pub(crate) fn may_unschedule(&self, entry: &SavedEntry) -> bool {
+        self.proposals.as_ref().is_some_and(|it| it.until_unscheduled > 0)
+            && self.contents.schedule.as_ref().is_some_and(|it| it.is_reserved(entry))
+    }
+
     /// Whether an activation's messages may be dropped unless a consumer takes them immediately.
     pub(crate) fn needs_offer(&self, ids: &[SequenceRange], activation: Activation) -> bool {
         let mut entries = sequences_of(ids).filter_map(|sequence| self.contents.delayed(sequence));
@@ -295,8 +307,8 @@ impl State {
             || entries.any(|entry| activation.expiry_of(entry) == activation.at)
     }
 
-    /// Begins the offer for an activation that was just logged. It begins again if the log applies that command later.
-    pub(crate) fn begin_offer(&mut self, Activation { first, at, .. }: Activation) {
+    /// Begins the offer for the entries that were just logged. It begins again if the log applies their command later.
+    pub(crate) fn begin_offer(&mut self, first: Sequence, at: Time) {
         if self.offer_at.0 == 0 {
             self.offer_at = at;
         }
@@ -329,6 +341,7 @@ impl State {
             ids.iter().for_each(|range| _ = proposals.purged_pages.remove(&range.first));
         }
         proposals.before_delivery = proposals.before_delivery.saturating_sub(1);
+        proposals.until_unscheduled = proposals.until_unscheduled.saturating_sub(1);
         proposals.volume -= volume;
         proposals.delayed -= delayed;
         if transaction_of(command).is_none() {

@@ -122,8 +122,16 @@ impl Queue {
     #[cold]
     fn time_out<L, W>(&mut self, deliveries: &[Delivered], turn: &mut Turn<'_, L, W>) {
         self.seldom_counters.get_or_insert_default().timed_out += deliveries.len() as u64;
-        for &(sequence, slot) in deliveries.iter().filter(|(sequence, _)| sequence.0 & BROWSED == 0) {
-            slot.into_iter().for_each(|slot| self.consumers.add_revoked(slot));
+        for &(sequence, slot) in deliveries {
+            let sequence = match sequence.revoked_entry() {
+                // The consumer is about to be cancelled, which requeues the message.
+                Some(entry) => entry,
+                None if sequence.0 & BROWSED != 0 => continue,
+                None => {
+                    slot.into_iter().for_each(|slot| self.consumers.add_revoked(slot));
+                    sequence
+                }
+            };
             if self.pending.change(|lists| lists.late.time_out(sequence, &mut self.state.contents)) {
                 push_sequence(&mut turn.effects.scratch.accepted, sequence);
                 self.counters.accepted += 1;

@@ -9,12 +9,10 @@ use crate::delivery::Outcome;
 use crate::ids::Sequence;
 use crate::queue::delivery_batch::BROWSED;
 use crate::queue::entries::entry::ACQUIRED;
+use crate::queue::state::proposals::MAX_OFFER;
+use crate::queue::steps::pending::Prepared;
 use crate::queue::{Delivered, Queue, QueueError, QueueGone, SharedWindows, Source, Turn, Volume};
 use crate::refusal::{Refusal, Unavailable};
-use std::collections::BTreeMap;
-
-/// The settlements of prepared transactions, by transaction.
-pub(crate) type PreparedSettlements = BTreeMap<u64, Vec<(Outcome, Vec<Delivered>)>>;
 
 impl Queue {
     /// Keep a part of a transaction until [`Queue::commit_transaction`] or [`Queue::roll_back_transaction`].
@@ -59,7 +57,13 @@ impl Queue {
         }
 
         self.commit(&Command::TxPart { transaction, entries, accepted: &accepted }, turn);
-        self.pending.change(|lists| lists.prepared.entry(transaction).or_default().extend(settlements));
+        self.pending.change(|lists| {
+            let prepared = lists.prepared.entry(transaction).or_default();
+            prepared.settlements.extend(settlements);
+            if entries.iter().any(|entry| entry.expires == turn.now) {
+                prepared.offer_at.get_or_insert(turn.now);
+            }
+        });
         Ok(())
     }
 
@@ -93,7 +97,11 @@ impl Queue {
             }
         }
         self.count_transacted((entries, accepted), before);
-        for (outcome, deliveries) in self.take_prepared(transaction) {
+        let Prepared { settlements, offer_at } = self.take_prepared(transaction);
+        if let Some(at) = offer_at.filter(|at| turn.now < at.after_milliseconds(MAX_OFFER)) {
+            self.state.begin_offer(first, at);
+        }
+        for (outcome, deliveries) in settlements {
             if outcome == Outcome::Accepted {
                 self.consumers.return_credit(&deliveries);
                 self.discipline
@@ -148,7 +156,7 @@ impl Queue {
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
         let accepted = self.state.proposed_part(transaction).1.to_vec();
-        let held = self.take_prepared(transaction);
+        let held = self.take_prepared(transaction).settlements;
         self.commit(&Command::TxRollback { transaction }, turn);
         let sequences = accepted.iter().flat_map(|range| range.first.0..=range.last.0);
         let back: Vec<Delivered> = sequences.map(|sequence| (Sequence(sequence), None)).collect();
@@ -160,9 +168,8 @@ impl Queue {
     }
 
     /// Remove the settlements of a transaction that has ended.
-    fn take_prepared(&mut self, transaction: u64) -> Vec<(Outcome, Vec<Delivered>)> {
+    fn take_prepared(&mut self, transaction: u64) -> Prepared {
         self.ids.take_prepared(transaction);
-        let settlements = self.pending.change(|lists| lists.prepared.remove(&transaction));
-        settlements.unwrap_or_default()
+        self.pending.change(|lists| lists.prepared.remove(&transaction)).unwrap_or_default()
     }
 }

@@ -72,6 +72,10 @@ impl Schedule {
         self.entries.get(&sequence).is_some_and(|entry| self.order.remove(&(entry.due, sequence)))
     }
 
+    pub(crate) fn is_reserved(&self, entry: &SavedEntry) -> bool {
+        !self.order.contains(&(entry.due, entry.sequence))
+    }
+
     /// Reserves all remaining entries for a command, and returns their number.
     pub(crate) fn reserve_all(&mut self) -> u64 {
         std::mem::take(&mut self.order).len() as u64 + self.runs.reserve_all()

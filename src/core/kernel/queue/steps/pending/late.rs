@@ -44,6 +44,10 @@ impl LateMessages {
         self.0.is_empty()
     }
 
+    pub(super) fn is_acknowledged(&self, sequence: Sequence) -> bool {
+        self.0.get(&sequence) == Some(&Record::Acknowledged)
+    }
+
     /// Notes a timeout. Returns true, and marks the entry as leaving, if an earlier consumer has acknowledged the message
     /// in the meantime. Otherwise, two slow consumers would pass a finished job to each other for ever.
     pub(crate) fn time_out(&mut self, sequence: Sequence, contents: &mut Contents) -> bool {

@@ -59,6 +59,68 @@ fn wait(bench: &mut Bench, milliseconds: u64) {
     bench.tick();
 }
 
+/// A local and a replicated queue without a window, each with the sequence of the job "a" that a worker holds.
+fn with_held_job(keys: &[(&str, i64)]) -> [(Bench, Sequence); 2] {
+    let limits = limits(&[keys, &[("message-deduplication", 1)]].concat());
+    let settings = QueueSettings { limits, ..QueueSettings::default() };
+    [Bench::new(&settings), Bench::late(&settings)].map(|mut bench| {
+        publish(&mut bench, "a");
+        bench.apply_all();
+        let job = bench.get(true).unwrap().0;
+        (bench, job)
+    })
+}
+
+fn settle(bench: &mut Bench, job: Sequence, outcome: Outcome) {
+    bench.step(|queue, turn| queue.settle(&[(job, None)], outcome, turn)).unwrap();
+}
+
+#[test]
+fn a_job_that_expires_before_its_next_attempt_suppresses_nothing() {
+    for (delay, duplicates) in [(50, 1), (300, 0)] {
+        for (mut bench, job) in with_held_job(&[("message-ttl", 100), ("delayed-retry-min", delay)]) {
+            settle(&mut bench, job, Outcome::Released { delivered: true });
+            bench.apply_all();
+            assert_eq!(publish(&mut bench, "a"), duplicates);
+        }
+    }
+    for (mut bench, job) in with_held_job(&[("message-ttl", 100)]) {
+        wait(&mut bench, 200);
+        settle(&mut bench, job, Outcome::Nacked);
+        assert_eq!(publish(&mut bench, "a"), 0);
+    }
+}
+
+#[test]
+fn a_job_that_is_acknowledged_late_does_not_suppress_its_successor() {
+    for keys in [&[][..], &[("delayed-retry-min", 50)]] {
+        for (mut bench, job) in with_held_job(keys) {
+            settle(&mut bench, job, Outcome::TimedOut);
+            bench.apply_all();
+            assert_eq!((bench.get(true).is_some(), publish(&mut bench, "a")), (keys.is_empty(), 1));
+            settle(&mut bench, job.revoked(), Outcome::Accepted);
+            assert_eq!(publish(&mut bench, "a a"), 1);
+        }
+    }
+}
+
+#[test]
+fn a_transaction_that_fails_a_job_and_publishes_it_again_leaves_one_job() {
+    for limit in [0, 1] {
+        for (mut bench, job) in with_held_job(&[("delivery-limit", limit)]) {
+            let failed = vec![(Outcome::Released { delivered: true }, vec![(job, None)])];
+            with_entries("a", Time(0), |entries| {
+                bench
+                    .step(|queue, turn| queue.prepare_transaction(1, (entries, Source::Client), failed, turn))
+                    .unwrap();
+            });
+            bench.step(|queue, turn| queue.commit_transaction(1, false, turn)).unwrap();
+            bench.apply_all();
+            assert_eq!(bench.queue.depth().messages, 1);
+        }
+    }
+}
+
 #[test]
 fn a_window_outlasts_the_message_and_then_frees_its_memory() {
     let mut bench = Bench::limited(window(100));

@@ -90,3 +90,23 @@ fn a_message_that_was_delivered_again_stays_until_that_delivery_times_out() {
         assert_eq!(counts(&bench), [0, 1, 2, 1]);
     }
 }
+
+#[test]
+fn a_late_acknowledgement_follows_a_message_that_a_cancellation_has_requeued() {
+    for mut bench in queues() {
+        let sequence = bench.held[&1][0].0;
+        let settle = |bench: &mut Bench, sequence, outcome| {
+            bench.step(|queue, turn| queue.settle(&[(sequence, None)], outcome, turn)).unwrap()
+        };
+        bench.attach(2, &acking(9)).unwrap();
+        settle(&mut bench, sequence.revoked(), Outcome::TimedOut);
+        settle(&mut bench, sequence, Outcome::Released { delivered: true });
+        assert_eq!(after(&mut bench, 100), ["job"]);
+        settle(&mut bench, sequence.revoked(), Outcome::Accepted);
+        let again = bench.held.values().flatten().map(|it| it.0).max().unwrap();
+        settle(&mut bench, again.revoked(), Outcome::TimedOut);
+        settle(&mut bench, again, Outcome::Released { delivered: true });
+        assert!(after(&mut bench, 1000).is_empty());
+        assert_eq!(counts(&bench)[..3], [0, 1, 2]);
+    }
+}
