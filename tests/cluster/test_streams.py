@@ -21,6 +21,7 @@ from support.streams import (
     NAME,
     Reader,
     append,
+    check_skips_at_startup,
     declare_delayed,
     release_into_full_and_deduplicating_queues,
     repeat_with_a_delay_in_one_batch,
@@ -245,3 +246,8 @@ def test_delayed_messages_on_disk_survive_a_move_a_backup_and_the_leader(members
 def test_replicated_queues_check_delayed_messages_and_take_them_when_full(nodes):
     release_into_full_and_deduplicating_queues(nodes[0], nodes[1])
     repeat_with_a_delay_in_one_batch(nodes[2])
+
+
+@pytest.mark.long
+def test_a_restarted_cluster_reports_the_stored_offsets_that_retention_has_passed(nodes):
+    check_skips_at_startup(nodes, lambda: together(*start(*nodes)))

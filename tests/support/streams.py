@@ -1,10 +1,13 @@
 """Steps that the tests of streams and delayed exchanges share."""
 
 import socket
+import time
 
 import pika
 
+from support.client import Client
 from support.jobs import declare, take_all
+from support.node import after
 from support.steps import Inbox
 from support.waiting import pump_until, until
 
@@ -73,3 +76,21 @@ def repeat_with_a_delay_in_one_batch(node):
     for body, headers in [("original", {}), ("repeat", {"x-opt-delivery-delay": 3_600_000})]:
         channel.basic_publish("", "batch", body, pika.BasicProperties(delivery_mode=2, message_id="job", headers=headers))
     assert Inbox(node.channel(), "batch").wait(1) == [b"original"]
+
+
+def check_skips_at_startup(nodes, start):
+    """Retention passes a stored offset while all `nodes` are stopped. Each must report that after `start`."""
+    channel = declare(nodes[0], queue_type="stream", max_age="5s")
+    Client(nodes[0]).put("queues/%2F/q/offsets/billing", offset=0)
+    append(channel, "q", range(5))
+    expiry = time.time() + 5
+    # The second start finds the messages already removed, so only the stored state shows the skip.
+    for _ in range(2):
+        for node in nodes:
+            node.kill()
+        after(expiry)
+        start()
+        for api in map(Client, nodes):
+            until(lambda api=api: any('5 by "billing"' in it["summary"] for it in api.get("findings")), "the finding", pause=0.2)
+        # The reply follows the removal to the disk.
+        Client(nodes[0]).put("queues/%2F/q/offsets/current", offset=5)

@@ -13,7 +13,7 @@ from support.messages import browse, fill, transfer
 from support.node import after
 from support.previews import Previewed
 from support.steps import channel_refused
-from support.streams import NAME, STREAM, Reader, append
+from support.streams import NAME, STREAM, Reader, append, check_skips_at_startup
 from support.waiting import until
 
 PATH = "queues/%2F/q"
@@ -240,3 +240,8 @@ def test_a_backup_and_an_export_keep_the_stream(node, make_node, tmp_path):
     imported = make_node().start()
     assert not (Client(imported).post("definitions", **api.get("definitions")) or {}).get("left_out")
     assert (imported.queue("q")["arguments"], imported.queue("q")["policy"]) == (STREAM | {"x-max-age": "7D"}, "p")
+
+
+@pytest.mark.long
+def test_a_restarted_broker_reports_the_stored_offsets_that_retention_has_passed(node):
+    check_skips_at_startup([node], node.start)

@@ -10,6 +10,8 @@ use fairlead_kernel::settings::{Limits, Reservation};
 /// The bytes above which a stream should have a retention.
 const LARGE_STREAM: u64 = 1 << 30;
 
+pub(super) const OVERTAKEN: &str = "The stream has removed messages before a consumer got to them.";
+
 // These actions replace the usual ones if a setting of the queue is the likely cause.
 const RESUME: &str = "Resume the queue with `fairlead ctl queues resume`, or raise its limit.";
 const RAISE_LIMIT: &str = "Raise the limit if the consumers hold scheduled tasks or acknowledge in batches. Otherwise, check whether they hang.";
@@ -144,6 +146,11 @@ impl History {
         History { counts: figures.counts, ..History::default() }
     }
 
+    /// Keeps the next round from reporting the skips up to this count.
+    pub(super) fn ignore_skips(&mut self, skipped: u64) {
+        self.counts.skipped = skipped;
+    }
+
     pub(super) fn is_settled(&self) -> bool {
         !self.awaits_rate && self.window.as_deref().is_none_or(Window::is_settled)
     }
@@ -232,7 +239,7 @@ impl Round<'_> {
             ),
             (
                 Code::ReaderOvertaken,
-                "The stream has removed messages before a consumer got to them.",
+                OVERTAKEN,
                 self.growth(|it| it.skipped),
             ),
         ]
