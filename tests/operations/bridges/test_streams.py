@@ -1,11 +1,13 @@
-"""Bridges that copy streams, and the migration of streams."""
+"""Bridges that read or copy streams, and the migration of streams."""
 
+import pika
 import pytest
 
 from cluster.members import start, together
-from operations.bridges.parts import ClusterNode, numbers
+from cluster.replicas import leader_of
+from operations.bridges.parts import ClusterNode, Relay, numbers
 from operations.bridges.test_migration import api_of, migrate
-from support.streams import STREAM, Reader, append
+from support.streams import OFFSET, STREAM, Reader, append
 from support.waiting import until
 
 
@@ -75,6 +77,134 @@ def test_an_ordinary_bridge_from_a_local_stream_misses_nothing_while_it_is_gone(
         until(lambda: here.queue("log")["consumers"] == 0)
         fill(here, total, 3)
     assert here.bodies("out", here.depth("out")) == numbers(6)
+
+
+def take(side, last):
+    """The numbers that a slow consumer of the queue `out` gets, up to `last`."""
+    with side.open() as connection:
+        return Reader(connection, "out", prefetch=2).through(last)
+
+
+def check_pacing(here, source, protocol, **pacing):
+    """The target's consumer leaves and returns, and then the connection breaks. Each message must arrive once."""
+    source.declare("log", arguments=STREAM)
+    here.declare("out", arguments={"x-max-length": 20, "x-overflow": "reject-publish"} if "wait_for_room" in pacing else None)
+    with Relay(source.port) as relay:
+        origin = {"queue": "log", **({"remote": source.remote(relay.port, protocol=protocol)} if protocol else {})}
+        with here.open() as connection:
+            reader = Reader(connection, "out", prefetch=2)
+            here.bridge("b", origin, {"queue": "out"}, **pacing)
+            until(lambda: source.api.get("queues/%2F/log").get("consumers"), pause=0.05)
+            fill(source, 0, 200)
+            assert reader.through(199) == list(range(200))
+        here.wait("b", state="idle" if "when" in pacing else "running")
+        fill(source, 200, 50)
+        assert take(here, 249) == list(range(200, 250))
+        relay.cut()
+        fill(source, 250, 50)
+        assert take(here, 299) == list(range(250, 300))
+        here.wait("b", forwarded=300, backlog=None if protocol else 0)
+
+
+@pytest.mark.parametrize("protocol", ["0-9-1", *(pytest.param(it, marks=pytest.mark.long) for it in (None, "0-10", "1.0"))])
+def test_a_bridge_that_follows_consumers_forwards_each_message_of_a_stream_once(here, there, protocol):
+    check_pacing(here, there if protocol else here, protocol, when="consumers")
+
+
+def test_a_bridge_that_waits_for_room_forwards_each_message_of_a_stream_once(here, there):
+    check_pacing(here, there, "0-9-1", wait_for_room=True)
+
+
+@pytest.mark.long
+def test_a_bridge_recognises_a_stream_whose_leader_is_on_another_node(here, members):
+    nodes = members.started(3, kind=ClusterNode)
+    nodes[0].declare("log", arguments=STREAM)
+    leader = until(lambda: leader_of(nodes[0], "log"))
+    check_pacing(here, next(node for node in nodes if node.name != leader), "0-9-1", when="consumers")
+
+
+def check_moved_messages(here, source, protocol, kind):
+    """All messages have the same offset, as if they came from different streams."""
+    source.declare(kind, arguments={"x-queue-type": kind})
+    source.send(kind, *numbers(50), properties=pika.BasicProperties(headers={OFFSET: 7}))
+    here.declare("out")
+    here.bridge(kind, {"queue": kind, "remote": source.remote(protocol=protocol)}, {"queue": "out"}, wait="idle", when="consumers")
+    assert take(here, 49) == list(range(50))
+    here.wait(kind, forwarded=50, failures=0, backlog=0, source_consumers=0)
+
+
+def test_a_queue_whose_messages_have_offsets_is_not_taken_for_a_stream(here, there):
+    check_moved_messages(here, there, "0-9-1", "classic")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("protocol", ["0-9-1", "1.0"])
+def test_a_bridge_tells_the_streams_of_rabbitmq_from_its_queues(here, rabbit, protocol):
+    try:
+        for kind in ("classic", "quorum"):
+            check_moved_messages(here, rabbit, protocol, kind)
+        check_pacing(here, rabbit, protocol, when="consumers")
+    finally:
+        rabbit.api.request("DELETE", "queues/%2F/log")
+
+
+def test_each_run_of_a_once_bridge_forwards_what_a_local_stream_has_gained(here):
+    here.declare("log", arguments=STREAM)
+    fill(here, 0, 300)
+    here.bridge("b", {"queue": "log"}, {"queue": "out", "declare": True}, wait="finished", when="once", prefetch=100)
+    fill(here, 300, 10)
+    here.ctl("bridges", "restart", "b")
+    assert take(here, 309) == list(range(310))
+    here.wait("b", state="finished")
+
+
+@pytest.mark.parametrize("declare", [True, False])
+def test_a_copy_begins_again_after_its_target_is_deleted(here, declare):
+    for name in ("log", "copy"):
+        here.declare(name, arguments=STREAM)
+    fill(here, 0, 10)
+    here.bridge("b", {"queue": "log"}, {"queue": "copy", "declare": declare}, copy_stream=True)
+    here.wait("b", forwarded=10)
+    here.api.delete("queues/%2F/copy")
+    if not declare:
+        here.declare("copy", arguments=STREAM)
+    fill(here, 10, 10)
+    here.wait("b", forwarded=30, state="running")
+    assert read(here, "first", 19, "copy") == [(number, number) for number in range(20)]
+
+
+@pytest.mark.parametrize(("count", "error"), [(15, "has another message"), pytest.param(5, "delivers no message", marks=pytest.mark.long)])
+def test_a_copy_stops_at_a_source_with_another_history(here, there, count, error):
+    for side, first, length in [(there, 0, 10), (here, 100, count)]:
+        side.declare("log", arguments=STREAM)
+        fill(side, first, length)
+
+    def copy_from(side, protocol):
+        origin = {"queue": "log", "remote": side.remote(protocol=protocol)}
+        here.bridge("b", origin, {"queue": "copy", "declare": True}, wait=None, copy_stream=True)
+
+    copy_from(there, "0-9-1")
+    here.wait("b", forwarded=10)
+    copy_from(here, "0-9-1")
+    here.wait("b", state="retrying", error=f"{error} at offset 9")
+    copy_from(there, "1.0")
+    fill(there, 10, 1)
+    assert read(here, "first", 10, "copy") == [(number, number) for number in range(11)]
+
+
+@pytest.mark.long
+def test_an_ordinary_bridge_stops_at_a_stream_with_another_history(here, there):
+    for side in (here, there):
+        side.declare("log", arguments=STREAM)
+    fill(here, 100, 15)
+    with Relay(there.port) as relay:
+        here.bridge("b", {"queue": "log", "remote": there.remote(relay.port)}, {"queue": "out", "declare": True})
+        until(lambda: there.queue("log")["consumers"])
+        fill(there, 0, 10)
+        here.wait("b", forwarded=10, backlog=None)
+        relay.destination = here.port
+        relay.cut()
+        here.wait("b", forwarded=10, error="has another message at offset 9")
 
 
 def check_migration(here, old, count):

@@ -6,12 +6,13 @@
 use super::socket::{Decoded, Session, malformed};
 use super::unreadable;
 use crate::pump::end::{Cause, Depth, Event, Failure, Request, Room};
+use crate::route::Arguments;
 use bytes::Bytes;
 use fairlead_amqp_0_10::codec::frame::{self, FIRST_FRAME};
 use fairlead_amqp_0_10::codec::{Composite, Map, SegmentKind};
 use fairlead_amqp_0_10::spec::message::{AcceptMode, AcquireMode, CreditUnit, FlowMode};
 use fairlead_amqp_0_10::spec::{connection, exchange, execution, message, queue};
-use fairlead_amqp_0_10::translate::{kind_name, map_content, received_message};
+use fairlead_amqp_0_10::translate::{kind_name, map_content, received_message, to_value};
 use fairlead_client::amqp_0_10::{self as client, CommandNumber, Content, Limits, SessionEnd, SessionState};
 use fairlead_kernel::{Body, Message, MessageView};
 use std::collections::VecDeque;
@@ -104,18 +105,20 @@ impl Amqp010 {
         }
     }
 
-    fn subscribe(&mut self, queue: &str, tag: &str, out: &mut Vec<u8>) {
+    fn subscribe(&mut self, queue: &str, tag: &str, arguments: &Arguments, out: &mut Vec<u8>) {
         if self.destination.is_some() {
             return;
         }
         let (destination, accept_mode) = (Some(tag), Some(AcceptMode::EXPLICIT));
         let acquire_mode = Some(AcquireMode::PRE_ACQUIRED);
+        let content = map_content(arguments);
         self.send(
             &message::Subscribe {
                 queue: Some(queue),
                 destination,
                 accept_mode,
                 acquire_mode,
+                arguments: (!arguments.is_empty()).then(|| Map::from_content(&content)),
                 ..Default::default()
             },
             out,
@@ -199,14 +202,16 @@ fn query_result(code: u16, fields: &[u8]) -> Result<Option<Depth>, Failure> {
     let found = queue::QueueQueryResult::decode(fields).map_err(malformed)?;
     let [messages, consumers] =
         [found.message_count, found.subscriber_count].map(|it| it.unwrap_or(0).into());
-    Ok(found.queue.filter(|name| !name.is_empty()).map(|_| Depth { messages, consumers }))
+    let kind = found.arguments.and_then(|it| to_value(it.get("x-queue-type")?).ok());
+    let is_stream = kind.is_some_and(|it| matches!(it.as_bytes(), Some(b"stream")));
+    Ok(found.queue.filter(|name| !name.is_empty()).map(|_| Depth { messages, consumers, is_stream }))
 }
 
 impl Session for Amqp010 {
     fn request(&mut self, request: Request, out: &mut Vec<u8>) {
         let mut subject = String::new();
         match &request {
-            Request::InspectQueue(name) => {
+            Request::InspectQueue(name) | Request::InspectKind(name) => {
                 subject = format!("queue '{name}'");
                 self.send(&queue::Query { queue: Some(name) }, out);
             }
@@ -254,8 +259,8 @@ impl Session for Amqp010 {
                     self.send(&exchange::Unbind { queue, exchange, binding_key }, out);
                 }
             }
-            Request::Consume { queue, tag, window, .. } => {
-                self.subscribe(queue, tag, out);
+            Request::Consume { queue, tag, window, arguments, .. } => {
+                self.subscribe(queue, tag, arguments, out);
                 self.open_window(*window, out);
             }
             Request::Resize(window) => self.close_window(Some(*window), out),

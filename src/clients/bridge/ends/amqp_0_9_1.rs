@@ -10,13 +10,23 @@ use fairlead_amqp_0_9_1::codec::Payload;
 use fairlead_amqp_0_9_1::codec::frame::{self, CONTENT_HEAD_SIZE, ENVELOPE_SIZE, encode_method};
 use fairlead_amqp_0_9_1::spec::{CLASS_BASIC, Method, basic, channel, confirm, connection, exchange, queue};
 use fairlead_amqp_0_9_1::translate::{exchange_type_of, table_of};
-use fairlead_kernel::Message;
+use fairlead_kernel::{Message, Value, stream};
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
 const MESSAGES: u16 = 1;
 const DECLARATIONS: u16 = 2;
+/// The phrase with which the streams of RabbitMQ and Fairlead refuse [`Amqp091::probe`].
+const LACKS_PREFETCH: &str = "consumer prefetch count is not set";
+
+/// The state of [`Amqp091::probe`].
+#[derive(PartialEq, Eq)]
+enum Probe {
+    Sent,
+    /// The connection must end, so that the consumer's deliveries return to their queue.
+    Accepted,
+}
 
 /// The fields of the last [`Request::Consume`].
 #[derive(Default)]
@@ -40,6 +50,7 @@ pub(super) struct Amqp091 {
     /// Whether a delivery is held, which a cumulative acknowledgement would include.
     has_held: bool,
     unsettled: VecDeque<u64>,
+    probe: Option<Probe>,
     confirms: bool,
     blocked: Option<String>,
     is_closing: bool,
@@ -73,6 +84,18 @@ impl Amqp091 {
         std::mem::replace(&mut self.consumer_tag, tag)
     }
 
+    /// No method reports the kind of a queue, so this requests a consumer that each kind refuses for another reason. A
+    /// stream needs a prefetch count. Other queues refuse the offset, or an exclusive consumer beside the bridge's own.
+    fn probe(&mut self, queue: &str, out: &mut Vec<u8>) {
+        let table = table_of(&[(stream::OFFSET.to_owned(), Value::Text("next".to_owned()))]);
+        let consume =
+            basic::Consume { queue, exclusive: true, arguments: table.as_table(), ..Default::default() };
+        // The broker may have a default prefetch count.
+        encode_method(out, DECLARATIONS, &basic::Qos::default());
+        encode_method(out, DECLARATIONS, &consume);
+        self.probe = Some(Probe::Sent);
+    }
+
     fn begin_content(&mut self, arriving: Arriving) -> Result<Option<Event>, Failure> {
         if self.is_closing || self.arriving.replace(arriving).is_none() {
             Ok(None)
@@ -93,12 +116,17 @@ impl Amqp091 {
             Method::BasicReturn(it) => {
                 return self.begin_content(Arriving::returned(it.exchange, it.routing_key));
             }
+            Method::BasicConsumeOk(_) if number == DECLARATIONS => {
+                self.probe = Some(Probe::Accepted);
+                Event::Reply(Ok(Depth::default()))
+            }
             Method::BasicConsumeOk(_) if std::mem::take(&mut self.is_resizing) => return Ok(None),
             Method::BasicAck(it) => confirmed(it.delivery_tag, it.multiple, true),
             Method::BasicNack(it) => confirmed(it.delivery_tag, it.multiple, false),
             Method::QueueDeclareOk(it) => Event::Reply(Ok(Depth {
                 messages: it.message_count.into(),
                 consumers: it.consumer_count.into(),
+                is_stream: false,
             })),
             Method::QueueDeleteOk(_)
             | Method::QueueBindOk(_)
@@ -109,7 +137,12 @@ impl Amqp091 {
             Method::ChannelClose(it) if number == DECLARATIONS => {
                 encode_method(out, number, &channel::CloseOk);
                 encode_method(out, number, &channel::Open);
-                Event::Reply(Err(Failure::of_peer(it.reply_code, it.reply_text)))
+                Event::Reply(match (self.probe.take(), it.reply_code) {
+                    (Some(_), 403 | 406) => {
+                        Ok(Depth { is_stream: it.reply_text.contains(LACKS_PREFETCH), ..Depth::default() })
+                    }
+                    _ => Err(Failure::of_peer(it.reply_code, it.reply_text)),
+                })
             }
             Method::ChannelClose(it) => return Err(Failure::of_peer(it.reply_code, it.reply_text)),
             Method::ConnectionClose(it) => return Err(Failure::of_peer(it.reply_code, it.reply_text)),
@@ -149,12 +182,10 @@ impl Session for Amqp091 {
     fn request(&mut self, request: Request, out: &mut Vec<u8>) {
         match &request {
             Request::InspectQueue(queue) => {
-                encode_method(
-                    out,
-                    DECLARATIONS,
-                    &queue::Declare { queue, passive: true, ..Default::default() },
-                );
+                let declare = queue::Declare { queue, passive: true, ..Default::default() };
+                encode_method(out, DECLARATIONS, &declare);
             }
+            Request::InspectKind(queue) => self.probe(queue, out),
             Request::DeclareQueue(queue, arguments) => {
                 let table = table_of(arguments);
                 let declare = queue::Declare {
@@ -287,6 +318,9 @@ impl Session for Amqp091 {
                 _ => None,
             };
             events.extend(event);
+            if self.probe == Some(Probe::Accepted) {
+                return Err(Failure::other("the test for a stream has started a second consumer"));
+            }
             consumed += length;
         }
         Ok(Decoded { consumed, is_stalled: false })

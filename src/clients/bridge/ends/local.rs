@@ -15,9 +15,7 @@ use fairlead_kernel::queue::Source;
 use fairlead_kernel::refusal::{Bound, Resource};
 use fairlead_kernel::session::{self as engine, CloseReason, Outcome, Publish, Reply, SessionEnd, Unsettled};
 use fairlead_kernel::settings::{ConsumerSettings, Destination};
-use fairlead_kernel::{
-    Body, ConsumerId, Message, MessageView, Origin, Refusal, SessionId, Time, Value, stream,
-};
+use fairlead_kernel::{Body, ConsumerId, Message, MessageView, Origin, Refusal, SessionId, Time, stream};
 use std::collections::VecDeque;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::ops::{ControlFlow, Range};
@@ -144,7 +142,7 @@ impl LocalEnd {
             declared_binding(&it.exchange, &Destination::Queue(queue), &it.key, &it.arguments)
         };
         Ok(match request {
-            Request::InspectQueue(name) => {
+            Request::InspectQueue(name) | Request::InspectKind(name) => {
                 self.described = Some((Resource::Queue, name.clone()));
                 engine::Request::DescribeQueue { name }
             }
@@ -170,12 +168,7 @@ impl LocalEnd {
             }
             Request::Bind(queue, it) => engine::Request::Bind(binding(queue, it)?),
             Request::Unbind(queue, it) => engine::Request::Unbind(binding(queue, it)?),
-            Request::Consume { queue, tag, window, mut arguments, origin_ids } => {
-                if arguments.is_empty() && self.broker.reports().is_stream(vhost, &queue) {
-                    // Without a stored offset, the bridge would miss what arrives while it is stopped.
-                    let text = |name: &str, text: &str| (name.to_owned(), Value::Text(text.to_owned()));
-                    arguments = vec![text(stream::OFFSET, "first"), text(stream::CONSUMER_NAME, &tag)];
-                }
+            Request::Consume { queue, tag, window, arguments, origin_ids } => {
                 let settings = ConsumerSettings {
                     tag,
                     acknowledge: true,
@@ -288,7 +281,9 @@ impl LocalEnd {
         events.push(match event {
             engine::Event::Reply { result: Ok(_), .. } if std::mem::take(&mut self.is_resizing) => return Ok(()),
             engine::Event::Reply { result, .. } => Event::Reply(match (result, self.described.take()) {
-                (Ok(Reply::QueueDescribed(Some(it))), _) => Ok(Depth { messages: it.messages, consumers: it.consumers.into() }),
+                (Ok(Reply::QueueDescribed(Some(it))), _) => {
+                    Ok(Depth { messages: it.messages, consumers: it.consumers.into(), ..Depth::default() })
+                }
                 (Ok(Reply::QueueDescribed(None) | Reply::ExchangeDescribed(None)), Some((kind, name))) => {
                     Err(failure(&Refusal::NotFound(kind, name)))
                 }

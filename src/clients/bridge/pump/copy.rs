@@ -1,152 +1,65 @@
-//! Copies a stream: starts after the last message that the target has, and gives each delivery its offset as an id.
+//! Copies a stream: finds the last message that the target has, and gives each delivery its offset as an id.
 //!
 //! The target stream stores that id with the message. It drops a repeat, and refuses a message whose predecessor it
 //! lacks, so the bridge needs no state of its own. See [`copy_id`].
 
-use super::end::{End, Event, Failure, Peer, Request, Room};
+use super::stamp::fingerprint::{self, Fingerprint};
 use super::{Job, Key};
+use fairlead_engine::Broker;
+use fairlead_engine::search::{Collect, Filter, Search};
 use fairlead_engine::streams::StreamRequest;
-use fairlead_engine::{Broker, explain};
-use fairlead_kernel::message::{HeadReaders, HeaderValue};
-use fairlead_kernel::queue::copy_id;
-use fairlead_kernel::stream::OFFSET;
-use fairlead_kernel::{Message, Overlay, Time, Value};
-use std::ops::Range;
+use fairlead_kernel::queue::{Cursor, copy_id};
+use fairlead_kernel::refusal::Resource;
+use fairlead_kernel::{Message, QueueId, Refusal, Sequence};
 use std::sync::Arc;
-use std::task::{Context, Poll};
-
-/// The connection to a source stream.
-pub(super) struct StreamSource {
-    end: Box<dyn End>,
-    readers: HeadReaders,
-    /// The name under which the target knows this source.
-    name: String,
-    /// The offset after the last delivery.
-    next: u64,
-    key: Key,
-    /// The number of gaps between the offsets that this connection has delivered.
-    gaps: u64,
-}
 
 /// The name under which the target knows a source. Streams store its hash, so another spelling would repeat every copy.
-fn source_name((vhost, bridge): &Key, source: &str) -> String {
+pub(super) fn source_name((vhost, bridge): &Key, source: &str) -> String {
     format!("(({vhost:?}, {bridge:?}), {source:?})")
 }
 
-impl StreamSource {
-    /// Asks the target stream where to continue.
-    pub(super) async fn open(end: Box<dyn End>, broker: &Broker, job: &Job) -> Result<Box<dyn End>, Failure> {
-        let (vhost, target) = job.route.local_target_queue().unwrap_or_default();
-        let name = source_name(&job.key, &job.source_queue());
-        let next =
-            broker.operations().ask_stream(vhost, target, StreamRequest::NextToCopy(name.clone())).await;
-        let next = next.map_err(|it| {
-            Failure::other(format!("the copy into the target cannot begin: {}", explain(&it)))
-        })?;
-        Ok(Box::new(StreamSource {
-            end,
-            readers: *broker.readers(),
-            name,
-            next,
-            key: job.key.clone(),
-            gaps: 0,
-        }))
-    }
-
-    /// RabbitMQ also uses offsets for records of its own, so a gap is no error, and later ones are logged less often.
-    fn report_gap(&mut self, offset: u64) {
-        self.gaps += 1;
-        if self.gaps.is_power_of_two() {
-            let (vhost, bridge) = (&*self.key.0, &*self.key.1);
-            let (first, last, gaps) = (self.next, offset - 1, self.gaps);
-            tracing::warn!(
-                vhost,
-                bridge,
-                first,
-                last,
-                gaps,
-                "the source stream has no messages at these offsets; its retention may have removed them before they were copied"
-            );
-        }
-    }
-
-    /// A message that cannot be copied ends the connection, because the copy must not pass it.
-    fn identify(&mut self, event: Event) -> Result<Event, Failure> {
-        let stop = |reason: &str| Failure::other(format!("the copy stops at offset {}: {reason}", self.next));
-        let message = match event {
-            Event::Delivery(message) => message,
-            Event::Malformed(_, reason) => return Err(stop(reason)),
-            Event::Held(reason) => return Err(stop(&reason)),
-            other => return Ok(other),
-        };
-        let view = Message::view(&message);
-        // A local source has the offset in the overlay.
-        let offset =
-            match view.overlay.and_then(|overlay| overlay.headers.iter().find(|(name, _)| &**name == OFFSET))
-            {
-                Some((_, HeaderValue::Number(offset))) => Some(*offset),
-                _ => self
-                    .readers
-                    .of(view.origin)
-                    .header(view.head, OFFSET)
-                    .and_then(|it| u64::try_from(it.as_integer()?).ok()),
-            };
-        let offset =
-            offset.filter(|offset| *offset >= self.next).ok_or_else(|| stop("the source is not a stream"))?;
-        if self.next > 0 && offset > self.next {
-            self.report_gap(offset);
-        }
-        let origin_id = Some(copy_id(&self.name, offset, self.next.checked_sub(1)));
-        self.next = offset.saturating_add(1);
-        let mut message = Arc::unwrap_or_clone(message);
-        message.overlay = Some(Box::new(Overlay { origin_id, ..*message.overlay.unwrap_or_default() }));
-        Ok(Event::Delivery(Arc::new(message)))
-    }
+/// The target stream, if it exists.
+pub(super) fn target_id(broker: &Broker, job: &Job) -> Option<QueueId> {
+    let (vhost, target) = job.route.local_target_queue()?;
+    Some(broker.bridging().topology(vhost)?.queue(target)?.id())
 }
 
-impl End for StreamSource {
-    fn peer(&self) -> &Peer {
-        self.end.peer()
-    }
-
-    fn request(&mut self, mut request: Request) {
-        if let Request::Consume { arguments, origin_ids, .. } = &mut request {
-            (*arguments, *origin_ids) =
-                (vec![(OFFSET.to_owned(), Value::Int64(self.next.cast_signed()))], false);
+/// The source's offset of the last copy, and the copy's fingerprint. The fingerprint is empty if the copy is not found.
+pub(super) async fn last_copy(broker: &Broker, job: &Job) -> Result<Option<(u64, Fingerprint)>, Refusal> {
+    let (vhost, target) = job.route.local_target_queue().unwrap_or_default();
+    let (name, operations) = (source_name(&job.key, &job.source_queue()), broker.operations());
+    let next = operations.ask_stream(vhost, target, StreamRequest::NextToCopy(name.clone())).await?;
+    let Some(offset) = next.checked_sub(1) else { return Ok(None) };
+    let queue =
+        target_id(broker, job).ok_or_else(|| Refusal::NotFound(Resource::Queue, target.to_owned()))?;
+    let wanted = copy_id(&name, offset, None);
+    // A copy that could not keep its offset is usually the newest message.
+    let newest = Sequence(operations.stream_report(vhost, target).await?.extent.next_offset);
+    for sequence in [wanted.sequence, newest] {
+        let search = Search {
+            queue,
+            epoch: None,
+            from: Cursor { level: 0, sequence },
+            filter: Filter::default(),
+            collect: Collect::Messages { offset: 0, length: 0 },
+            count: 1,
+            milliseconds: 1000,
+        };
+        if let Some(copy) = operations.search(search).await?.messages.pop().map(|it| it.message)
+            && let Some(id) = Message::view(&copy).origin_id()
+            && (id.generation, id.sequence) == (wanted.generation, wanted.sequence)
+            && let Some(header) = broker.readers().of(copy.origin).header(&copy.head, fingerprint::HEADER)
+        {
+            return Ok(Some((offset, Fingerprint::from_header(&header))));
         }
-        self.end.request(request);
     }
+    Ok(Some((offset, Fingerprint::default())))
+}
 
-    fn publish(&mut self, message: &Arc<Message>) -> Result<(), String> {
-        self.end.publish(message)
-    }
-
-    fn accept(&mut self, positions: Range<usize>) {
-        self.end.accept(positions);
-    }
-
-    fn blocked(&self) -> Option<String> {
-        self.end.blocked()
-    }
-
-    fn poll(
-        &mut self,
-        context: &mut Context<'_>,
-        now: Time,
-        room: &mut Room,
-        events: &mut Vec<Event>,
-    ) -> Result<(), Failure> {
-        let mut received = Vec::new();
-        let polled = self.end.poll(context, now, room, &mut received);
-        for event in received {
-            events.push(self.identify(event)?);
-        }
-        polled
-    }
-
-    fn poll_close(&mut self, context: &mut Context<'_>, now: Time) -> Poll<()> {
-        self.end.poll_close(context, now)
-    }
+/// Gives a delivery the id by which the target recognises it.
+pub(super) fn identify(message: &mut Arc<Message>, source: &str, offset: u64, previous: Option<u64>) {
+    Arc::make_mut(message).overlay.get_or_insert_default().origin_id =
+        Some(copy_id(source, offset, previous));
 }
 
 #[cfg(test)]

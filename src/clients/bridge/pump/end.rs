@@ -114,6 +114,8 @@ pub struct Binding {
 pub enum Request {
     /// Asks for the depth of a queue, or fails with [`Cause::NotFound`].
     InspectQueue(String),
+    /// Asks for [`Depth::is_stream`]. The broker may log an error, so this is sent only when in doubt.
+    InspectKind(String),
     /// Declares a durable queue with these arguments.
     DeclareQueue(String, Arguments),
     /// Deletes a queue with its messages.
@@ -153,6 +155,8 @@ pub struct Depth {
     pub messages: u64,
     /// The number of consumers.
     pub consumers: u64,
+    /// Whether the reply shows that a remote queue is a stream.
+    pub is_stream: bool,
 }
 
 /// What an end reports.

@@ -5,11 +5,12 @@ use super::demand::Pace;
 use super::end::{Cause, Depth, Event, Failure, Request, Room};
 use super::link::Link;
 use super::mirror::Mirror;
+use super::position::Position;
 use crate::route::Source;
 use fairlead_engine::Broker;
 use fairlead_kernel::Time;
 use std::sync::Arc;
-use std::task::Context;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 /// How often the depth of the source queue is read, in milliseconds.
@@ -23,6 +24,7 @@ const MAX_WITHHELD: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pending {
     Inspection,
+    Kind,
     Unbinding,
     Cancellation,
     Resizing,
@@ -54,6 +56,9 @@ pub(super) struct Intake {
     broker: Arc<Broker>,
     job: Arc<Job>,
     mirror: Option<Mirror>,
+    pub(super) position: Position,
+    /// Whether the pace wants messages. The consumer of a stream stays even if it does not.
+    is_wanted: bool,
     pending: Option<Pending>,
     /// The window of the consumer, until its cancellation is sent.
     window: Option<u32>,
@@ -77,6 +82,8 @@ impl Intake {
     pub(super) fn new(link: Link, broker: Arc<Broker>, job: Arc<Job>) -> Intake {
         Intake {
             link,
+            position: Position::new(Arc::clone(&broker), Arc::clone(&job)),
+            is_wanted: false,
             broker,
             job,
             mirror: None,
@@ -115,7 +122,8 @@ impl Intake {
 
     /// Whether more deliveries may arrive.
     pub(super) fn is_consuming(&self) -> bool {
-        self.window.is_some() || self.pending == Some(Pending::Cancellation)
+        (self.window.is_some() || self.pending == Some(Pending::Cancellation))
+            && (self.is_wanted || !self.position.is_stream())
     }
 
     /// Follows the pace, and appends what has arrived. Returns whether anything has happened.
@@ -127,6 +135,14 @@ impl Intake {
         arrivals: &mut Vec<Arrival>,
     ) -> bool {
         let is_new = self.link.poll_open(context, now);
+        if is_new {
+            self.position.begin();
+        } else if self.link.lacks_queue {
+            self.position = Position::new(Arc::clone(&self.broker), Arc::clone(&self.job));
+        }
+        self.is_wanted = pace.window.is_some();
+        let (pace, room) =
+            if self.position.is_stream() { self.pace_stream(pace, room) } else { (pace, room) };
         if is_new && matches!(self.job.route.source, Source::Exchange(_)) {
             let peer = self.link.end().map(|end| end.peer().clone());
             self.mirror = peer.map(|peer| Mirror::new(Arc::clone(&self.broker), Arc::clone(&self.job), peer));
@@ -134,14 +150,35 @@ impl Intake {
         match self.send(context, now, pace).and_then(|()| self.receive(context, now, room, arrivals)) {
             Ok(has_events) => is_new || has_events,
             Err(failure) => {
-                self.link.fail(&Failure { cause: Cause::Other, ..failure }, now);
-                (self.mirror, self.pending, self.window, self.depth) = (None, None, None, None);
-                (self.unsettled, self.done, self.next_inspection) = (0, 0, Time(0));
-                (self.withheld_since, self.held) = (None, Held::default());
+                self.fail(failure, now);
                 arrivals.push(Arrival::Loss);
                 true
             }
         }
+    }
+
+    /// Drops the connection.
+    pub(super) fn fail(&mut self, failure: Failure, now: Time) {
+        self.link.fail(&Failure { cause: Cause::Other, ..failure }, now);
+        (self.mirror, self.pending, self.window, self.depth) = (None, None, None, None);
+        (self.unsettled, self.done, self.next_inspection) = (0, 0, Time(0));
+        (self.withheld_since, self.held) = (None, Held::default());
+    }
+
+    /// Two consumers of a stream would get the same messages, and a settlement after a cancellation does not move a stored
+    /// offset. The bridge therefore keeps one consumer with the full window, which takes nothing from other readers, and
+    /// follows the pace by leaving deliveries unread.
+    fn pace_stream(&self, pace: Pace, room: Room) -> (Pace, Room) {
+        let allowed = pace.window.filter(|_| !pace.holds_settlements).unwrap_or(0) as usize;
+        let messages = room.messages.min(allowed.saturating_sub(self.unsettled - self.done));
+        let full = self.job.route.window;
+        let is_blocked = |window: u32| self.held.in_window >= window as usize;
+        let window = match self.window {
+            // A consumer is replaced if it began before the kind was known, or if held deliveries fill its window.
+            Some(window) if (window < full && self.position.is_known()) || is_blocked(window) => None,
+            current => current.or(pace.window.map(|_| full)),
+        };
+        (Pace { window, holds_settlements: false }, Room { messages, ..room })
     }
 
     fn send(&mut self, context: &mut Context<'_>, now: Time, pace: Pace) -> Result<(), Failure> {
@@ -151,10 +188,11 @@ impl Intake {
         if self.window.is_none() {
             self.settle();
         }
-        let is_resize_due = self
-            .window
-            .zip(pace.window)
-            .is_some_and(|(current, wanted)| current != wanted || self.held.in_window > 0);
+        let is_resize_due = !self.position.is_stream()
+            && self
+                .window
+                .zip(pace.window)
+                .is_some_and(|(current, wanted)| current != wanted || self.held.in_window > 0);
         self.resize_due_since = is_resize_due.then(|| self.resize_due_since.unwrap_or(now));
         if self.pending.is_none()
             && let Some((pending, request)) = self.next_request(context, now, pace)?
@@ -199,6 +237,12 @@ impl Intake {
         now: Time,
         pace: Pace,
     ) -> Result<Option<(Pending, Request)>, Failure> {
+        if self.position.is_querying() {
+            return Ok(None);
+        }
+        if self.position.is_in_doubt() {
+            return Ok(Some((Pending::Kind, Request::InspectKind(self.job.source_queue()))));
+        }
         if self.window.take_if(|_| pace.window.is_none()).is_some() {
             return Ok(Some((Pending::Cancellation, Request::Cancel)));
         }
@@ -220,7 +264,8 @@ impl Intake {
         if let Some(window) = wanted.filter(|_| may_consume) {
             (self.window, self.held.in_window) = (Some(window), 0);
             let (queue, tag) = (self.job.source_queue(), self.job.consumer_tag());
-            let (arguments, origin_ids) = (self.job.route.consumer_arguments.clone(), self.origin_ids);
+            let arguments = self.position.consumer_arguments();
+            let origin_ids = self.origin_ids && !self.position.is_stream();
             return Ok(Some((
                 Pending::Other,
                 Request::Consume { queue, tag, window, arguments, origin_ids },
@@ -242,14 +287,36 @@ impl Intake {
     ) -> Result<bool, Failure> {
         let Some(end) = self.link.end() else { return Ok(false) };
         let mut events = std::mem::take(&mut self.events);
+        let is_reading = self.window.is_some() && !room.is_full();
         let polled = end.poll(context, now, &mut room, &mut events);
         let has_events = !events.is_empty();
-        let handled = events.drain(..).try_for_each(|event| self.handle(event, now, arrivals));
+        let handled = events.drain(..).try_for_each(|event| self.handle(event, now, is_reading, arrivals));
         self.events = events;
-        handled.and(polled).map(|()| has_events)
+        handled.and(polled)?;
+        let Poll::Ready(depth) = self.position.poll(context)? else { return Ok(has_events) };
+        self.note_depth(depth, arrivals);
+        Ok(true)
     }
 
-    fn handle(&mut self, event: Event, now: Time, arrivals: &mut Vec<Arrival>) -> Result<(), Failure> {
+    fn note_depth(&mut self, depth: Option<Depth>, arrivals: &mut Vec<Arrival>) {
+        let Some(depth) = depth else { return };
+        self.depth = Some(depth);
+        self.other_consumers = depth.consumers.saturating_sub(self.window.is_some().into());
+        arrivals.push(Arrival::Depth(depth));
+    }
+
+    fn handle(
+        &mut self,
+        mut event: Event,
+        now: Time,
+        is_reading: bool,
+        arrivals: &mut Vec<Arrival>,
+    ) -> Result<(), Failure> {
+        if !self.position.advance(&mut event)? {
+            // The repeat is the first delivery of its connection.
+            self.link.end().into_iter().for_each(|end| end.accept(0..1));
+            return Ok(());
+        }
         match event {
             Event::Delivery(_) | Event::Malformed(..) => {
                 self.unsettled += 1;
@@ -264,9 +331,12 @@ impl Intake {
             }
             Event::Reply(result) => match (self.pending.take(), result) {
                 (Some(Pending::Inspection), Ok(depth)) => {
-                    self.depth = Some(depth);
-                    self.other_consumers = depth.consumers.saturating_sub(self.window.is_some().into());
-                    arrivals.push(Arrival::Depth(depth));
+                    let depth = self.position.inspected(depth, is_reading)?;
+                    self.note_depth(depth, arrivals);
+                }
+                (Some(Pending::Kind), Ok(depth)) => self.position.set_kind(depth.is_stream),
+                (Some(Pending::Kind), Err(Failure { cause: Cause::Forbidden, .. })) => {
+                    self.position.set_kind(false);
                 }
                 // The bridge works without knowing its backlog, and each refusal is logged by the other broker.
                 (Some(Pending::Inspection), Err(Failure { cause: Cause::Forbidden, .. })) => {

@@ -10,7 +10,7 @@
 //!
 //! - `end`: the interface of a connection. `link`: its retries. `setup`: its declarations.
 //! - `intake`, `mirror`, `demand`: the consumer, the bindings of a buffer queue, and the pace of `when: consumers`.
-//! - `copy`: the source of a bridge that copies a stream.
+//! - `position`: where the consumer of a stream starts. `copy`: the ids of the messages in the copy of a stream.
 //! - `stamp`: changes to messages, and loop prevention.
 //! - `outlet`: publishes and confirms. `lanes`: retries for single queues. `ledger`: the messages in flight.
 //! - `capacity`, `oversize`: whether a message fits into a local or a remote target queue.
@@ -26,6 +26,7 @@ mod link;
 mod mirror;
 mod outlet;
 mod oversize;
+mod position;
 pub(crate) mod setup;
 mod stamp;
 mod status;
@@ -180,9 +181,6 @@ fn open_link(broker: &Arc<Broker>, job: &Arc<Job>, connector: &Arc<dyn Connector
                 Role::Target => setup::target(&mut *end, broker.clock(), &job).await?,
                 Role::Parking => setup::parking(&mut *end, broker.clock(), &job).await?,
             }
-            if role == Role::Source && job.route.copy_stream {
-                return copy::StreamSource::open(end, &broker, &job).await;
-            }
             Ok(end)
         })
     };
@@ -259,6 +257,7 @@ impl Pump {
     /// Returns whether another round may find more to do.
     fn round(&mut self, context: &mut Context<'_>, now: Time) -> bool {
         let (mut arrivals, mut outcomes) = (Vec::new(), Vec::new());
+        self.check_copy(now);
         self.update_stamper(now, &mut outcomes);
         self.ledger.update_budget(&self.broker);
         let wanted = (self.pace(now), self.room());
@@ -296,6 +295,24 @@ impl Pump {
         }
         self.once.iter_mut().for_each(|once| once.settled += settled as u64);
         is_busy || settled > 0
+    }
+
+    /// A target that was deleted lacks the predecessors of the messages in flight, and would refuse them for ever. The
+    /// source still has them, so the copy begins again after whatever the target has now.
+    fn check_copy(&mut self, now: Time) {
+        if !self.job.route.copy_stream || !self.target.link.is_up() {
+            return;
+        }
+        let reason = if copy::target_id(&self.broker, &self.job).is_none() {
+            "the stream was deleted"
+        } else if self.target.is_refusing() && self.obstacle.is_none() {
+            "the stream refuses copies, because it is unavailable, was replaced or has too many sources"
+        } else {
+            return;
+        };
+        self.target.abandon(&Failure::other(reason), now);
+        self.intake.fail(Failure::other("the copy will continue after the target's last message"), now);
+        (self.ledger, self.obstacle) = Default::default();
     }
 
     fn update_stamper(&mut self, now: Time, outcomes: &mut Vec<(u64, Outcome)>) {
@@ -441,6 +458,7 @@ impl Pump {
         let links = || [&self.intake.link].into_iter().chain(outlets().map(|outlet| &outlet.link));
         let failure =
             links().filter_map(|link| link.error.clone()).reduce(|first, next| format!("{first}; {next}"));
+        let failure = failure.or_else(|| self.intake.position.conflict.clone());
         let alarm = self.target.link.blocked();
         let age = self.ledger.oldest().map_or(Duration::ZERO, |oldest| now.since(oldest));
         let state = if alarm.is_some() || self.obstacle.is_some() || age >= BLOCKED_AFTER {
@@ -483,8 +501,12 @@ impl Pump {
             failures: links().map(|link| link.failures).sum(),
             unconfirmed: self.ledger.len() as u64,
             oldest_unconfirmed_seconds: age.as_secs_f64(),
-            // The length of a stream includes what is copied.
-            backlog: self.intake.depth.filter(|_| !self.job.route.copy_stream).map(|depth| depth.messages),
+            // The length of a stream includes what was read.
+            backlog: self
+                .intake
+                .depth
+                .filter(|_| self.intake.position.knows_backlog())
+                .map(|depth| depth.messages),
             source_consumers: self.intake.depth.map(|depth| depth.consumers),
             other_consumers: self.intake.depth.map(|_| self.intake.other_consumers),
             ..self.counts.clone()

@@ -340,6 +340,13 @@ impl Outlet {
         self.link.fail(&Failure { cause, ..failure.clone() }, now);
     }
 
+    /// Drops the connection and all messages.
+    pub(super) fn abandon(&mut self, failure: &Failure, now: Time) {
+        self.fail(failure, now, &mut Vec::new());
+        self.waiting.clear();
+        (self.paused_until, self.pauses) = (None, 0);
+    }
+
     /// Whether the broker has refused the last message that it has answered for.
     pub(super) fn is_refusing(&self) -> bool {
         self.pauses > 0

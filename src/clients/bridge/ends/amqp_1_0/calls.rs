@@ -132,6 +132,11 @@ impl Call {
         let count = |name| {
             body.entries().get(name).and_then(|it| it.value().as_integer()).map_or(0, i64::unsigned_abs)
         };
-        Ok(Progress::Done(Depth { messages: count("message_count"), consumers: count("consumer_count") }))
+        let is_stream = body.entries().get("type").is_some_and(|it| it.value().as_text() == Some("stream"));
+        Ok(Progress::Done(Depth {
+            messages: count("message_count"),
+            consumers: count("consumer_count"),
+            is_stream,
+        }))
     }
 }

@@ -136,7 +136,9 @@ impl Session for Amqp100 {
             Request::Cancel => self.receiver.drain(&mut self.session, None, out),
             Request::InspectQueue(address) if self.is_address => self.management.probe(&address, out),
             Request::InspectExchange(name) => self.management.probe(&address_of(&name, ""), out),
-            Request::InspectQueue(name) => self.management.call(calls::on_queue("GET", &name), out),
+            Request::InspectQueue(name) | Request::InspectKind(name) => {
+                self.management.call(calls::on_queue("GET", &name), out)
+            }
             Request::DeleteQueue(name) => self.management.call(calls::on_queue("DELETE", &name), out),
             Request::DeclareQueue(name, arguments) => {
                 self.management.call(calls::declare_queue(&name, &arguments), out)

@@ -10,17 +10,17 @@ use fairlead_kernel::{Message, Value};
 use std::sync::Arc;
 
 /// Its value is `KEY.BODY`, where each part is a hexadecimal checksum or empty.
-pub(super) const HEADER: &str = "x-bridge-fingerprint";
+pub(crate) const HEADER: &str = "x-bridge-fingerprint";
 
-#[derive(Clone, Copy)]
-pub(super) struct Fingerprint {
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Fingerprint {
     key: Option<u32>,
     body: Option<u32>,
 }
 
 impl Fingerprint {
     /// A map or a list is left out, because each protocol has its own encoding for it.
-    pub(super) fn of_body(message: &Arc<Message>, reader: &dyn HeadReader) -> Fingerprint {
+    pub(crate) fn of_body(message: &Arc<Message>, reader: &dyn HeadReader) -> Fingerprint {
         let view = Message::view(message);
         let is_opaque =
             reader.body_kind(&view) != BodyKind::Sections && reader.structured_body(&view).is_none();
@@ -35,9 +35,19 @@ impl Fingerprint {
 
     /// Whether this header was certainly written for another message.
     pub(super) fn differs_from(self, header: &Value) -> bool {
+        self.contradicts(Fingerprint::from_header(header))
+    }
+
+    pub(crate) fn from_header(header: &Value) -> Fingerprint {
         let text = String::from_utf8_lossy(header.as_bytes().unwrap_or_default());
-        let recorded = text.split('.').map(|part| u32::from_str_radix(part, 16).ok());
-        recorded
+        let mut parts = text.split('.').map(|part| u32::from_str_radix(part, 16).ok());
+        Fingerprint { key: parts.next().flatten(), body: parts.next().flatten() }
+    }
+
+    /// Whether the two certainly belong to different messages.
+    pub(crate) fn contradicts(self, other: Fingerprint) -> bool {
+        [other.key, other.body]
+            .into_iter()
             .zip([self.key, self.body])
             .any(|pair| matches!(pair, (Some(recorded), Some(own)) if recorded != own))
     }

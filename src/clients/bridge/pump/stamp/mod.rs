@@ -1,6 +1,6 @@
 //! Prepares a message for its target: the protocol, the address, the user id, and the headers that end loops.
 
-mod fingerprint;
+pub(super) mod fingerprint;
 
 use super::Job;
 use super::end::{Peer, Product};

@@ -25,13 +25,14 @@ impl Queue {
         self.check_usable()?;
         let settings = attachment.settings;
         let observer = attachment.is_observer();
+        // This check is first, because a bridge recognises a stream by how it refuses an exclusive consumer.
+        let reader = self.discipline.check_consumer(&self.settings.name, settings)?;
         // A queue with a single active consumer has others waiting, so none can be exclusive.
         if (!observer && self.consumers.refuses(settings.exclusive))
             || (settings.exclusive && self.settings.single_active)
         {
             return Err(Refusal::InExclusiveUse(self.settings.name.to_string()).into());
         }
-        let reader = self.discipline.check_consumer(&self.settings.name, settings)?;
         let browse = settings.browse || self.settings.browse_only;
         let slot = self.consumers.insert(attachment, browse, settings.origin_ids && reader.is_none());
         if self.settings.single_active {
