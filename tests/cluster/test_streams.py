@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import signal
 import threading
 import time
 
@@ -251,3 +252,33 @@ def test_replicated_queues_check_delayed_messages_and_take_them_when_full(nodes)
 @pytest.mark.long
 def test_a_restarted_cluster_reports_the_stored_offsets_that_retention_has_passed(nodes):
     check_skips_at_startup(nodes, lambda: together(*start(*nodes)))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("cause", ["standby", "operator"])
+def test_a_returning_consumer_continues_at_the_stored_offset(nodes, cause):
+    channel = declare(nodes[0], queue_type="stream")
+    leader, follower, _ = leader_first(nodes)
+    append(channel, "q", range(10))
+    first = Reader(leader.connect(), "q", "first", {NAME: "billing"}, prefetch=10, acks=False)
+    first.through(9)
+    if cause == "standby":
+        first.channel.basic_nack(6)
+        standby = Reader(follower.connect(), "q", "first", {NAME: "billing"}, acks=False)
+    first.channel.basic_ack(8, multiple=True)
+    until(lambda: [row["offset"] for row in follower.api.get(f"{PATH}/offsets")["readers"]] == [5 if cause == "standby" else 8], "the stored offset")
+    leader.pause()
+    until(lambda: leader_of(follower, "q") not in (None, leader.name), "a new leader")
+    if cause == "standby":
+        assert standby.through(9) == [5, 6, 7, 8, 9]
+        standby.channel.close()
+    else:
+        # A delivery shows that the new leader no longer waits for the paused node.
+        Reader(follower.connect(), "q", "first").through(9)
+        follower.api.put(f"{PATH}/offsets/billing", offset=5)
+    leader.process.send_signal(signal.SIGCONT)
+    assert first.numbers(15)[10:] == [5, 6, 7, 8, 9]
+    # Two messages were delivered twice, and must not cost the consumer any of its prefetch.
+    first.channel.basic_ack(15, multiple=True)
+    append(follower.channel(), "q", range(10, 20))
+    assert first.numbers(25)[15:] == list(range(10, 20))
