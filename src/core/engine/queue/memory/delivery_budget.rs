@@ -21,6 +21,9 @@ const FEW_UNSETTLED: u64 = 1000;
 const STALLED_AFTER: u64 = 1000;
 /// The further milliseconds that the largest messages wait, because a consumer that is only slow would pile them up.
 const LARGEST_WAIT: u64 = 4000;
+/// The same on a node with little room. A large message can wait for seconds behind those of thousands of other queues,
+/// and each node would add a second one.
+const SPARING_LARGEST_WAIT: u64 = 20_000;
 /// Thousands of consumers can each hold one message beyond their windows. Once deliveries are well above their share,
 /// a message with more bytes than this therefore counts as large.
 const LARGE_WHEN_FULL: u32 = 4 << 10;
@@ -94,7 +97,8 @@ impl DeliveryBudget {
         let has_memory = memory.process().level() < MemoryLevel::High && held < most;
         // Within the share, a message has at most a quarter of the limit, which gives the same total.
         let mut largest = if room > 0 { u64::MAX } else { memory.max_deliveries().saturating_sub(held) };
-        if room == 0 && now < Time(stalled_at).after_milliseconds(LARGEST_WAIT) {
+        let wait = if memory.spares_other_nodes() { SPARING_LARGEST_WAIT } else { LARGEST_WAIT };
+        if room == 0 && now < Time(stalled_at).after_milliseconds(wait) {
             largest = largest.min(memory.limit() / 64);
         }
         Room { bytes: room.max(u64::from(has_memory && largest > 0 && stalled_at <= now.0)), largest }
@@ -199,6 +203,23 @@ impl WaitingQueues {
 mod tests {
     use super::*;
     use crate::model::Settings;
+
+    #[test]
+    fn a_node_with_thousands_of_queues_waits_longer_before_it_adds_a_largest_message() {
+        for (queue_overhead, expected) in [(0, [false, true, true]), (40 << 20, [false, false, true])] {
+            let memory = Memory::new(&Settings {
+                memory_limit: 256 << 20,
+                shares_consumers: true,
+                ..Settings::default()
+            });
+            memory.queue_overhead().change(queue_overhead);
+            memory.account(Holder::Deliveries).change(32 << 20);
+            let budget = DeliveryBudget::default();
+            let rooms = [0, 6000, 22_000]
+                .map(|at| budget.room_after_waiting(&memory, Time(1).after_milliseconds(at)));
+            assert_eq!(rooms.map(|room| room.bytes > 0 && room.largest >= 16 << 20), expected);
+        }
+    }
 
     #[test]
     fn a_queue_that_cannot_use_the_room_is_offered_it_once_and_wakes_no_task() {

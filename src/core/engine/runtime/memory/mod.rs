@@ -164,14 +164,19 @@ impl Memory {
         self.shares_consumers.load(Ordering::Relaxed)
     }
 
-    /// What a bound on deliveries allows now. A node cannot wait until its own memory is nearly full, because the
-    /// consumer's node holds what all nodes have sent, and probably has as little room. With thousands of queues, the
-    /// smallest transfer windows alone would fill that node.
+    /// Whether this node has to spare the nodes of its consumers. It cannot wait until its own memory is nearly full,
+    /// because a consumer's node holds what all nodes have sent, and probably has as little room. With thousands of queues,
+    /// the smallest transfer windows alone would fill that node.
+    #[inline]
+    pub(crate) fn spares_other_nodes(&self) -> bool {
+        self.shares_consumers()
+            && (self.process.level() > MemoryLevel::Ample || self.queue_overhead.bytes() > self.limit() / 8)
+    }
+
+    /// What a bound on deliveries allows now.
     #[inline]
     pub(crate) fn for_deliveries(&self, bound: u64) -> u64 {
-        let is_tight =
-            || self.process.level() > MemoryLevel::Ample || self.queue_overhead.bytes() > self.limit() / 8;
-        if self.shares_consumers() && is_tight() { bound / 4 } else { bound }
+        if self.spares_other_nodes() { bound / 4 } else { bound }
     }
 
     /// Above this much message memory, queues leave what they can to the journal.
