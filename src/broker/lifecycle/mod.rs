@@ -197,6 +197,7 @@ const READERS: HeadReaders = HeadReaders::new([
 pub fn run(config: Config, overrides: &Overrides, levels: &Levels) -> Result<ExitCode, StartError> {
     let files = file_limit::raise();
     tracing::info!(files, "limit of open files");
+    process_memory::limit_arenas(config.memory.effective_limit());
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let code = runtime.block_on(run_broker(config, overrides, levels));
     shut_down(runtime);

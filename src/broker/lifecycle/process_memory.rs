@@ -30,6 +30,22 @@ const KEPT_PER_ARENA: i32 = 8 << 20;
 /// The same near the limit. A release shortens only the main arena, and each thread may have another one.
 const TIGHT_KEPT_PER_ARENA: i32 = 256 << 10;
 
+/// Below this limit, all threads share two arenas.
+const SMALL_LIMIT: u64 = 384 << 20;
+
+// The parameters of `mallopt`, from malloc.h.
+const M_TRIM_THRESHOLD: i32 = -1;
+const M_MMAP_THRESHOLD: i32 = -3;
+const M_ARENA_MAX: i32 = -8;
+
+/// Trades speed for memory under a small limit, because a thread cannot reuse the gaps in the arena of another one.
+/// Call this before the runtime starts its threads.
+pub fn limit_arenas(memory_limit: u64) {
+    if memory_limit < SMALL_LIMIT {
+        set_allocator_option(M_ARENA_MAX, 2);
+    }
+}
+
 /// Starts to watch the memory of the process. The task ends with the runtime.
 pub fn watch(broker: &Arc<Broker>) {
     match File::open("/proc/self/statm") {
@@ -130,22 +146,24 @@ impl MemoryWatch {
 
 /// Makes the allocator return large blocks when they are freed. By default, it keeps blocks of up to 32 MiB once it has
 /// seen one, in the arena of each thread. Returns whether it has accepted the settings.
+fn configure_allocator(kept_per_arena: i32) -> bool {
+    set_allocator_option(M_MMAP_THRESHOLD, 4 << 20) && set_allocator_option(M_TRIM_THRESHOLD, kept_per_arena)
+}
+
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code, reason = "no safe call sets this; measured in docs/decisions/0045-memory-budget.md")]
-fn configure_allocator(kept_per_arena: i32) -> bool {
+fn set_allocator_option(parameter: i32, value: i32) -> bool {
     use std::ffi::c_int;
-    const M_TRIM_THRESHOLD: c_int = -1;
-    const M_MMAP_THRESHOLD: c_int = -3;
-    // SAFETY: the declaration and the constants are those of malloc.h, `int mallopt(int, int)`. These two parameters only
+    // SAFETY: the declaration is that of malloc.h, `int mallopt(int, int)`. The parameters in this file only
     // decide where later blocks come from and when free memory is returned, so any value is safe at any time.
     unsafe extern "C" {
         safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
     }
-    mallopt(M_MMAP_THRESHOLD, 4 << 20) == 1 && mallopt(M_TRIM_THRESHOLD, kept_per_arena) == 1
+    mallopt(parameter, value) == 1
 }
 
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-fn configure_allocator(_kept_per_arena: i32) -> bool {
+fn set_allocator_option(_parameter: i32, _value: i32) -> bool {
     false
 }
 
@@ -192,6 +210,7 @@ mod tests {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     #[test]
     fn the_allocator_accepts_its_settings() {
+        assert!(set_allocator_option(M_ARENA_MAX, 64));
         assert!(configure_allocator(TIGHT_KEPT_PER_ARENA) && configure_allocator(KEPT_PER_ARENA));
     }
 
