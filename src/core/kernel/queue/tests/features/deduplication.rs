@@ -60,8 +60,8 @@ fn wait(bench: &mut Bench, milliseconds: u64) {
 }
 
 /// A local and a replicated queue without a window, each with the sequence of the job "a" that a worker holds.
-fn with_held_job(keys: &[(&str, i64)]) -> [(Bench, Sequence); 2] {
-    let limits = limits(&[keys, &[("message-deduplication", 1)]].concat());
+fn with_held_job(limits: Limits) -> [(Bench, Sequence); 2] {
+    let limits = limits.with_keys([("message-deduplication", &Value::Int64(1))]);
     let settings = QueueSettings { limits, ..QueueSettings::default() };
     [Bench::new(&settings), Bench::late(&settings)].map(|mut bench| {
         publish(&mut bench, "a");
@@ -78,13 +78,15 @@ fn settle(bench: &mut Bench, job: Sequence, outcome: Outcome) {
 #[test]
 fn a_job_that_expires_before_its_next_attempt_suppresses_nothing() {
     for (delay, duplicates) in [(50, 1), (300, 0)] {
-        for (mut bench, job) in with_held_job(&[("message-ttl", 100), ("delayed-retry-min", delay)]) {
+        for (mut bench, job) in
+            with_held_job(Limits { message_ttl: Some(100), ..limits(&[("delayed-retry-min", delay)]) })
+        {
             settle(&mut bench, job, Outcome::Released { delivered: true });
             bench.apply_all();
             assert_eq!(publish(&mut bench, "a"), duplicates);
         }
     }
-    for (mut bench, job) in with_held_job(&[("message-ttl", 100)]) {
+    for (mut bench, job) in with_held_job(Limits { message_ttl: Some(100), ..Limits::default() }) {
         wait(&mut bench, 200);
         settle(&mut bench, job, Outcome::Nacked);
         assert_eq!(publish(&mut bench, "a"), 0);
@@ -94,7 +96,7 @@ fn a_job_that_expires_before_its_next_attempt_suppresses_nothing() {
 #[test]
 fn a_job_that_is_acknowledged_late_does_not_suppress_its_successor() {
     for keys in [&[][..], &[("delayed-retry-min", 50)]] {
-        for (mut bench, job) in with_held_job(keys) {
+        for (mut bench, job) in with_held_job(limits(keys)) {
             settle(&mut bench, job, Outcome::TimedOut);
             bench.apply_all();
             assert_eq!((bench.get(true).is_some(), publish(&mut bench, "a")), (keys.is_empty(), 1));
@@ -107,7 +109,7 @@ fn a_job_that_is_acknowledged_late_does_not_suppress_its_successor() {
 #[test]
 fn a_transaction_that_fails_a_job_and_publishes_it_again_leaves_one_job() {
     for limit in [0, 1] {
-        for (mut bench, job) in with_held_job(&[("delivery-limit", limit)]) {
+        for (mut bench, job) in with_held_job(Limits { delivery_limit: Some(limit), ..Limits::default() }) {
             let failed = vec![(Outcome::Released { delivered: true }, vec![(job, None)])];
             with_entries("a", Time(0), |entries| {
                 bench
