@@ -56,23 +56,24 @@ def check_format(node, older, before):
     expected = before if older else 16
     until(lambda: (node.status()["cluster_format"], sorted(node.status()["format_waits_for"])) == (expected, older), "the format")
     assert all(name in node.ctl("status").splitlines()[-1] for name in older)
-    for path, body in {
-        "queues/%2F/log": {"durable": True, "arguments": {"x-queue-type": "stream"}},
-        "exchanges/%2F/later": {"type": "x-delayed-message", "arguments": {"x-delayed-type": "direct"}},
-    }.items():
+    requests = {"queues/%2F/jobs": {"durable": True, "arguments": {"x-message-deduplication": True, "x-deduplication-scope": "waiting"}}}
+    if before <= 9:
+        requests |= {
+            "queues/%2F/log": {"durable": True, "arguments": {"x-queue-type": "stream"}},
+            "exchanges/%2F/later": {"type": "x-delayed-message", "arguments": {"x-delayed-type": "direct"}},
+        }
+    if before == 1:
+        requests |= {
+            "exchanges/%2F/shards": {"type": "x-modulus-hash"},
+            "users/strong": company.user("strong", "sha512"),
+            "policies/%2F/safe": {"pattern": "^safe$", "definition": {"dead-letter-strategy": "at-least-once"}},
+            "vhosts/safe": {"protected_from_deletion": True},
+        }
+    for path, body in requests.items():
         status, answer = node.api.request("PUT", path, body)
         assert "needs a newer cluster format" in answer["reason"] if older else status == 201, path
     if before > 1:
         return
-    requests = {
-        "exchanges/%2F/shards": {"type": "x-modulus-hash"},
-        "users/strong": company.user("strong", "sha512"),
-        "policies/%2F/safe": {"pattern": "^safe$", "definition": {"dead-letter-strategy": "at-least-once"}},
-        "vhosts/safe": {"protected_from_deletion": True},
-    }
-    for path, body in requests.items():
-        status, answer = node.api.request("PUT", path, body)
-        assert "needs a newer cluster format" in answer["reason"] if older else status == 201, path
     node.api.put("users/rotated", password="old", tags="")
     status, answer = node.api.request("PUT", "users/rotated", {"password": "new", "previous_password_seconds": 60})
     assert "needs a newer cluster format" in answer["reason"] if older else status == 204
@@ -90,7 +91,7 @@ def declare_with_backlog(node, name):
 def check_replication(nodes):
     """The queues from before the format was raised are whole and still local. A new one survives its leader."""
     until(lambda: all(node.status()["groups"] for node in nodes), "the cluster has groups")
-    older = [queue for queue in nodes[0].api.get("queues") if queue["name"] not in ("log", "amq.delayed.later")]
+    older = [queue for queue in nodes[0].api.get("queues") if queue["name"] not in ("jobs", "log", "amq.delayed.later")]
     assert nodes[0].status()["local_durable_queues"] == sum(queue["durable"] for queue in older)
     for home in nodes:
         queue = nodes[0].api.get(f"queues/%2F/{home.name}.backlog")
@@ -105,7 +106,7 @@ def check_replication(nodes):
 
 
 @pytest.mark.parametrize("leader_first", [True, False], ids=["leader_first", "leader_last"])
-@pytest.mark.parametrize(("release", "before"), [("EARLIER_FAIRLEAD", 1), ("PREVIOUS_FAIRLEAD", 9)])
+@pytest.mark.parametrize(("release", "before"), [("EARLIER_FAIRLEAD", 1), ("PREVIOUS_FAIRLEAD", 9), ("LATEST_FAIRLEAD", 15)])
 def test_a_rolling_upgrade_loses_nothing(members, leader_first, release, before):
     nodes, names = members.planned(3), (f"q{number}" for number in itertools.count())
     for node in nodes:

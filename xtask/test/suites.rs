@@ -134,7 +134,19 @@ pub static ALL: &[Suite] = &[
         &[
             (Core, &[Python]),
             (Extended, &[QpidPython]),
-            (Long, &[Libraries, NetworkFaults, Strace, EarlierRelease, PreviousRelease, Jms, Spring]),
+            (
+                Long,
+                &[
+                    Libraries,
+                    NetworkFaults,
+                    Strace,
+                    EarlierRelease,
+                    PreviousRelease,
+                    LatestRelease,
+                    Jms,
+                    Spring,
+                ],
+            ),
         ],
     )
     .in_parts(3),

@@ -138,6 +138,8 @@ const DEBIAN: &str = "bookworm";
 const EARLIER_RELEASE: &str = "2b5480d";
 /// The commit that the shop test upgrades from. It has replicated queues and cluster format 9.
 const PREVIOUS_RELEASE: &str = "3d2e9f7";
+/// The newest commit from which upgrades are promised. It has cluster format 15.
+const LATEST_RELEASE: &str = "ad7aede";
 
 /// Something that is built or installed for tests. Tools are prepared in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -158,6 +160,8 @@ pub enum Tool {
     EarlierRelease,
     /// The broker of [`PREVIOUS_RELEASE`].
     PreviousRelease,
+    /// The broker of [`LATEST_RELEASE`].
+    LatestRelease,
     /// The operator and the charts of [`PREVIOUS_RELEASE`].
     PreviousOperator,
     /// The operator and the charts of [`EARLIER_RELEASE`].
@@ -250,6 +254,7 @@ impl Tool {
             Tool::Kubernetes => installer.kubernetes(),
             Tool::EarlierRelease => installer.script("earlier-release", EARLIER_RELEASE),
             Tool::PreviousRelease => installer.script("earlier-release", PREVIOUS_RELEASE),
+            Tool::LatestRelease => installer.script("earlier-release", LATEST_RELEASE),
             Tool::PreviousOperator => installer.script("earlier-operator", PREVIOUS_RELEASE),
             Tool::EarlierOperator => installer.script("earlier-operator", EARLIER_RELEASE),
             Tool::Fuzzer => installer.run(&mut fuzz::build(root)),
@@ -349,6 +354,7 @@ pub fn variables(root: &Path) -> Vec<(Tool, &'static str, PathBuf)> {
         (Distribution, "FAIRLEAD_DIST", dist::directory(root)),
         (Images, "FAIRLEAD_IMAGES", root.join("target/image")),
         (Distribution, "HELM_4", helm_directory(root).join("helm")),
+        (LatestRelease, "LATEST_FAIRLEAD", at("earlier-release").join(LATEST_RELEASE).join("fairlead")),
         (Libraries, "LIBRARIES", at("libraries")),
         (Mosquitto, "MOSQUITTO", at("mosquitto").join(MOSQUITTO)),
         (MqttClients, "MQTT_CLIENTS", at("mqtt-clients")),
