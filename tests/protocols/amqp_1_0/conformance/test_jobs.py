@@ -49,3 +49,23 @@ def test_a_late_acceptance_removes_the_waiting_message(peer, declare, name):
     assert slow.drain() == []
     late.accept()
     assert [it.message.body for it in slow.drain()] == ["next"]
+
+
+def test_a_workers_successor_is_stored_although_the_acceptance_follows_it(peer, declare, name):
+    queue, properties = declare(name, message_deduplication=True), {"x-deduplication-header": "job"}
+    sender, receiver = peer.sender(queue), peer.receiver(queue)
+    sender.send(Message(body="first", properties=properties))
+    [first] = receiver.drain()
+    for body in ("successor", "duplicate"):
+        sender.send(Message(body=body, properties=properties))
+    first.accept()
+    assert [it.message.body for it in receiver.drain()] == ["successor"]
+
+
+def test_a_declined_job_stays_declined_when_another_link_requeues_it_at_the_tail(peer, declare, name):
+    queue = declare(name, requeue_position="tail")
+    peer.publish(queue, "job")
+    declining = peer.receiver(queue)
+    declining.receive().settle(Delivery.MODIFIED, undeliverable=True)
+    peer.receiver(queue, credit=1).receive().settle(Delivery.MODIFIED, failed=True)
+    assert (declining.take(), peer.take(queue)) == ([], ["job"])

@@ -246,7 +246,13 @@ impl Queue {
             return Verdict::Filtered;
         }
         if let Some(check) = &mut admission.ids
-            && check.is_duplicate((at, entry), (&self.ids, &self.pending), &mut self.state, &self.settings)
+            && check.is_duplicate(
+                (at, entry),
+                &self.ids,
+                (&self.consumers, &self.pending),
+                &mut self.state,
+                &self.settings,
+            )
         {
             return Verdict::Duplicate;
         }

@@ -4,7 +4,8 @@ use crate::command::deduplication::{Change, Id, KnownId};
 use crate::command::{CommandLog, NewEntry};
 use crate::delivery::Outcome;
 use crate::ids::{Sequence, Time};
-use crate::message::MessageView;
+use crate::message::{MessageView, Origin};
+use crate::queue::consumers::Consumers;
 use crate::queue::deduplication::Deduplication;
 use crate::queue::entries::entry::{ACQUIRED, LEAVING, REDELIVERED};
 use crate::queue::state::State;
@@ -114,6 +115,20 @@ fn may_be_last_copy(message: &MessageView<'_>, queue: &StepSettings) -> bool {
         || reader.history(message.head).deaths.iter().any(|death| *death.queue == *queue.name)
 }
 
+/// Whether a worker may have settled an entry before it published `later`, although the queue still has the entry.
+fn may_be_settled(
+    sequence: Sequence,
+    later: &MessageView<'_>,
+    (consumers, pending): (&Consumers, &PendingSettlements),
+    state: &mut State,
+) -> bool {
+    // AMQP 1.0 libraries such as Proton send a disposition after the transfers that the application has made since.
+    pending.is_acknowledged(sequence)
+        || (later.origin == Origin::Amqp100
+            && state.contents.find(sequence).is_some_and(|it| state.contents.at(it).has(ACQUIRED))
+            && consumers.iter().any(|(_, consumer)| consumer.connection == later.publisher))
+}
+
 /// The search for duplicates in one batch.
 pub(crate) struct IdCheck {
     retention: Retention,
@@ -178,7 +193,8 @@ impl IdCheck {
     pub(crate) fn is_duplicate(
         &mut self,
         (at, entry): (usize, &NewEntry<'_>),
-        (known, pending): (&Deduplication, &PendingSettlements),
+        known: &Deduplication,
+        holders: (&Consumers, &PendingSettlements),
         state: &mut State,
         queue: &StepSettings,
     ) -> bool {
@@ -190,7 +206,8 @@ impl IdCheck {
             .filter(|first| first.id().covers(id) && !self.retention.has_expired(first, self.now))
             .filter(|first| {
                 !self.retention.while_queued
-                    || (self.is_queued(first, entry, state) && !pending.is_acknowledged(first.sequence()))
+                    || (self.is_queued(first, entry, state)
+                        && !may_be_settled(first.sequence(), &entry.message, holders, state))
             });
         let is_proposed = ids.and_then(|ids| ids.leading.as_ref()).is_some_and(|it| it.proposed.covers(id));
         if first.is_none() && !is_proposed && !self.earlier.covers(id) {

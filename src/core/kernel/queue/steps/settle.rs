@@ -231,6 +231,7 @@ impl Queue {
         self.ids.hand_on(old.first, &mut self.state, turn);
         let sequence = self.state.proposed;
         self.state.proposed = Sequence(sequence.0 + 1);
+        self.consumers.renumber_declined(&[old], sequence);
         self.pending.renumber(&[old], sequence);
         // The copy is recorded first, so a crash in between duplicates the message and does not lose it.
         self.commit(&Command::Enqueue { first: sequence, entries: &[copy] }, turn);
