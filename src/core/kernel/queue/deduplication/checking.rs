@@ -3,8 +3,8 @@
 use crate::command::deduplication::{Change, Id, KnownId};
 use crate::command::{CommandLog, NewEntry};
 use crate::delivery::Outcome;
-use crate::ids::{Sequence, Time};
-use crate::message::{MessageView, Origin};
+use crate::ids::{Origin, Sequence, Time};
+use crate::message::MessageView;
 use crate::queue::consumers::Consumers;
 use crate::queue::deduplication::Deduplication;
 use crate::queue::entries::entry::{ACQUIRED, LEAVING, REDELIVERED};
