@@ -7,6 +7,7 @@ from cluster.members import start, together
 from cluster.replicas import leader_of
 from operations.bridges.parts import ClusterNode, Relay, numbers
 from operations.bridges.test_migration import api_of, migrate
+from operations.bridges.test_one_bad_message import LARGE, SMALL_LIMITS
 from support.streams import OFFSET, STREAM, Reader, append
 from support.waiting import until
 
@@ -43,6 +44,7 @@ def test_a_copy_keeps_its_offsets_and_continues_after_a_kill(here, there, protoc
     here.bridge("c", origin, {"queue": "late", "declare": True}, copy_stream=True)
     assert read(here, "first", 22, "late") == read(source, "first", 22) == [(number, number) for number in range(2, 23)]
     here.api.delete(here.path("c"))
+    until(lambda: source.queue("log")["consumers"] == 1, "the deleted bridge to stop")
     fill(source, 23, 25, 1000)
     here.bridge("c", origin, {"queue": "late"}, copy_stream=True)
     until(lambda: "first=23" in here.log(), "the warning about the missed offsets")
@@ -123,6 +125,106 @@ def test_a_bridge_recognises_a_stream_whose_leader_is_on_another_node(here, memb
     check_pacing(here, next(node for node in nodes if node.name != leader), "0-9-1", when="consumers")
 
 
+@pytest.mark.parametrize("protocol", [None, *(pytest.param(it, marks=pytest.mark.long) for it in ("0-9-1", "0-10", "1.0"))])
+def test_a_bridge_that_wants_nothing_leaves_no_deliveries_of_a_stream_unread(here, there, protocol):
+    source = there if protocol else here
+    source.declare("log", arguments=STREAM)
+    here.declare("out")
+    origin = {"queue": "log", **({"remote": there.remote(protocol=protocol)} if protocol else {})}
+    with here.open() as connection:
+        Reader(connection, "out", prefetch=1, acks=False)
+        here.bridge("b", origin, {"queue": "out"}, when="consumers")
+        until(lambda: source.queue("log")["consumers"])
+        fill(source, 0, 100, 20_000)
+        until(lambda: here.depth("out"), "a backlog")
+        until(lambda: not source.queue("log")["consumers"], "the bridge to leave while its target has a backlog", pause=0.05)
+    assert take(here, 99) == list(range(100))
+    fill(source, 100, 50, 20_000)
+    until(lambda: not source.queue("log")["consumers"], "the idle bridge to leave", pause=0.05)
+    here.wait("b", state="idle", source_consumers=0)
+    assert take(here, 149) == list(range(100, 150))
+    here.wait("b", forwarded=150, failures=0)
+
+
+@pytest.mark.long
+def test_an_idle_bridge_takes_one_message_to_learn_its_position(here, there):
+    there.declare("log", arguments=STREAM)
+    here.declare("out")
+    with here.open() as connection:
+        Reader(connection, "out")
+        here.bridge("b", {"queue": "log", "remote": there.remote(protocol="1.0")}, {"queue": "out"}, when="consumers")
+        here.wait("b", source_consumers=1)
+    here.wait("b", state="idle")
+    fill(there, 0, 10)
+    here.wait("b", forwarded=1, source_consumers=0, failures=0)
+    assert take(here, 9) == list(range(10))
+
+
+def test_bridges_of_one_name_in_different_virtual_hosts_have_their_own_offsets(here):
+    here.declare("log", arguments=STREAM)
+    fill(here, 0, 5)
+    here.bridge("b", {"queue": "log"}, {"queue": "out", "declare": True})
+    here.api.put("vhosts/other")
+    here.api.put("permissions/other/guest", configure=".*", read=".*", write=".*")
+    here.api.put("bridges/other/b", **{"from": {"queue": "log", "vhost": "/"}, "to": {"queue": "out", "declare": True}})
+    until(lambda: [here.api.get(f"bridges/{vhost}/b").get("forwarded") for vhost in ("%2F", "other")] == [5, 5], pause=0.05)
+    assert {it["name"] for it in here.api.get("queues/%2F/log/offsets")["readers"]} == {"bridge.b", "bridge.b@other"}
+
+
+@pytest.mark.parametrize(
+    ("protocol", "offset"), [("0-9-1", 1), *(pytest.param(*it, marks=pytest.mark.long) for it in [("0-9-1", 0), ("0-10", 1), ("1.0", 2)])]
+)
+def test_a_skipped_message_of_a_stream_is_still_reported_after_a_reconnect(broker, there, protocol, offset):
+    here = broker(limits=SMALL_LIMITS)
+    there.declare("log", arguments=STREAM)
+    with Relay(there.port) as relay:
+        here.bridge("b", {"queue": "log", "remote": there.remote(relay.port, protocol=protocol)}, {"queue": "out", "declare": True})
+        until(lambda: there.queue("log")["consumers"])
+        there.send("log", *numbers(2)[:offset], LARGE, *numbers(2)[offset:])
+        here.wait("b", forwarded=2, held=1, error=f"skipped at offset {offset}")
+        relay.cut()
+        there.send("log", "2")
+        here.wait("b", forwarded=3, held=1, error=f"skipped at offset {offset}")
+    assert here.bodies("out", 3) == numbers(3)
+
+
+def test_a_queue_that_begins_with_a_held_message_is_not_taken_for_a_stream(broker, there):
+    here = broker(limits=SMALL_LIMITS)
+    there.declare("q", arguments={"x-queue-type": "quorum"})
+    there.send("q", LARGE, "0")
+    here.bridge("b", {"queue": "q", "remote": there.remote(protocol="0-9-1")}, {"queue": "out", "declare": True}, prefetch=1)
+    here.wait("b", forwarded=1, held=1, failures=0, error="stays unacknowledged")
+
+
+def shovel(here, arguments, delete_after="never"):
+    ends = {"src-uri": "amqp://", "dest-uri": "amqp://", "src-queue": "log", "dest-queue": "out"}
+    here.api.put("parameters/shovel/%2F/b", value=ends | {"src-consumer-args": arguments, "src-delete-after": delete_after})
+
+
+@pytest.mark.parametrize(("start_at", "first"), [("first", 0), ("next", 5)])
+def test_a_shovel_with_consumer_arguments_continues_in_a_local_stream_after_a_pause(here, start_at, first):
+    here.declare("log", arguments=STREAM)
+    fill(here, 0, 5)
+    shovel(here, {OFFSET: start_at})
+    until(lambda: here.queue("log")["consumers"])
+    here.wait("b", forwarded=5 - first)
+    here.ctl("bridges", "pause", "b")
+    until(lambda: not here.queue("log")["consumers"])
+    fill(here, 5, 5)
+    here.ctl("bridges", "resume", "b")
+    assert take(here, 9) == list(range(first, 10))
+
+
+@pytest.mark.long
+def test_a_shovel_with_a_filter_finishes_although_it_forwards_less_than_its_lag(here):
+    here.declare("log", arguments=STREAM)
+    for value in "aba":
+        here.send("log", value, properties=pika.BasicProperties(headers={"x-stream-filter-value": value}))
+    shovel(here, {"x-stream-filter": "b"}, "queue-length")
+    until(lambda: here.api.request("GET", "parameters/shovel/%2F/b")[0] == 404, "the shovel to finish", pause=0.05)
+    assert here.bodies("out", here.depth("out")) == ["b"]
+
+
 def check_moved_messages(here, source, protocol, kind):
     """All messages have the same offset, as if they came from different streams."""
     source.declare(kind, arguments={"x-queue-type": kind})
@@ -168,6 +270,7 @@ def test_a_copy_begins_again_after_its_target_is_deleted(here, declare):
     here.api.delete("queues/%2F/copy")
     if not declare:
         here.declare("copy", arguments=STREAM)
+    here.wait("b", forwarded=20)
     fill(here, 10, 10)
     here.wait("b", forwarded=30, state="running")
     assert read(here, "first", 19, "copy") == [(number, number) for number in range(20)]

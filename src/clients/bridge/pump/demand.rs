@@ -25,6 +25,13 @@ pub(super) struct Pace {
     pub(super) holds_settlements: bool,
 }
 
+impl Pace {
+    /// The most messages that may be in flight after the next delivery.
+    pub(super) fn allowed(self) -> usize {
+        self.window.filter(|_| !self.holds_settlements).unwrap_or(0) as usize
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Demand {
     window: u32,

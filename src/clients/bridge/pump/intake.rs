@@ -3,6 +3,7 @@
 use super::Job;
 use super::demand::Pace;
 use super::end::{Cause, Depth, Event, Failure, Request, Room};
+use super::held::Held;
 use super::link::Link;
 use super::mirror::Mirror;
 use super::position::Position;
@@ -19,6 +20,8 @@ const INSPECT_EVERY: u64 = 2000;
 const FILL_TIMEOUT: Duration = Duration::from_millis(250);
 /// The longest time that a settlement is withheld. A broker ends a consumer that does not settle for minutes.
 const MAX_WITHHELD: Duration = Duration::from_secs(30);
+/// How long the deliveries of a local and of a remote stream may stay unread. A remote connection costs more to replace.
+const MAX_UNREAD: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(5));
 
 /// The kinds of request whose replies are treated differently.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,24 +44,18 @@ pub(super) enum Arrival {
     Loss,
 }
 
-/// The deliveries of one connection that were skipped. See [`Event::Held`].
-#[derive(Default)]
-pub(super) struct Held {
-    pub(super) count: u64,
-    /// Why the last one was skipped.
-    pub(super) reason: Option<String>,
-    /// How many of them take up the current window.
-    in_window: usize,
-}
-
 pub(super) struct Intake {
     pub(super) link: Link,
     broker: Arc<Broker>,
     job: Arc<Job>,
     mirror: Option<Mirror>,
     pub(super) position: Position,
-    /// Whether the pace wants messages. The consumer of a stream stays even if it does not.
+    /// Whether the pace wants messages. The consumer of a stream stays for a while even if it does not.
     is_wanted: bool,
+    /// Since when the pace has kept the deliveries of a stream unread.
+    unread_since: Option<Time>,
+    /// Whether the connection is being replaced to discard these.
+    is_replacing: bool,
     pending: Option<Pending>,
     /// The window of the consumer, until its cancellation is sent.
     window: Option<u32>,
@@ -84,6 +81,8 @@ impl Intake {
             link,
             position: Position::new(Arc::clone(&broker), Arc::clone(&job)),
             is_wanted: false,
+            unread_since: None,
+            is_replacing: false,
             broker,
             job,
             mirror: None,
@@ -117,13 +116,16 @@ impl Intake {
 
     /// Whether the buffer queue, if there is one, has its bindings.
     pub(super) fn is_ready(&self) -> bool {
-        self.link.is_up() && self.mirror.as_ref().is_none_or(Mirror::is_complete)
+        (self.link.is_up() || self.is_replacing) && self.mirror.as_ref().is_none_or(Mirror::is_complete)
     }
 
     /// Whether more deliveries may arrive.
     pub(super) fn is_consuming(&self) -> bool {
-        (self.window.is_some() || self.pending == Some(Pending::Cancellation))
-            && (self.is_wanted || !self.position.is_stream())
+        self.has_consumer() && (self.is_wanted || !self.position.is_stream())
+    }
+
+    fn has_consumer(&self) -> bool {
+        self.window.is_some() || self.pending == Some(Pending::Cancellation)
     }
 
     /// Follows the pace, and appends what has arrived. Returns whether anything has happened.
@@ -134,12 +136,15 @@ impl Intake {
         (pace, room): (Pace, Room),
         arrivals: &mut Vec<Arrival>,
     ) -> bool {
+        self.discard_unread(pace, now);
         let is_new = self.link.poll_open(context, now);
         if is_new {
+            self.is_replacing = false;
             self.position.begin();
         } else if self.link.lacks_queue {
             self.position = Position::new(Arc::clone(&self.broker), Arc::clone(&self.job));
         }
+        self.depth.take_if(|_| self.link.error.is_some());
         self.is_wanted = pace.window.is_some();
         let (pace, room) =
             if self.position.is_stream() { self.pace_stream(pace, room) } else { (pace, room) };
@@ -160,23 +165,47 @@ impl Intake {
     /// Drops the connection.
     pub(super) fn fail(&mut self, failure: Failure, now: Time) {
         self.link.fail(&Failure { cause: Cause::Other, ..failure }, now);
-        (self.mirror, self.pending, self.window, self.depth) = (None, None, None, None);
+        self.depth = None;
+        self.forget_connection();
+    }
+
+    fn forget_connection(&mut self) {
+        (self.mirror, self.pending, self.window) = (None, None, None);
         (self.unsettled, self.done, self.next_inspection) = (0, 0, Time(0));
-        (self.withheld_since, self.held) = (None, Held::default());
+        (self.withheld_since, self.unread_since) = (None, None);
+        self.held.end_connection(&self.position);
+    }
+
+    /// Unread deliveries occupy the source's memory for deliveries, and the reply to a cancellation would wait behind
+    /// them. The connection is therefore replaced by one that only inspects the stream until messages are wanted.
+    fn discard_unread(&mut self, pace: Pace, now: Time) {
+        let is_unread = self.position.is_stream() && self.has_consumer() && pace.allowed() == 0;
+        self.unread_since = is_unread.then(|| self.unread_since.unwrap_or(now));
+        let Some(since) = self.unread_since else { return };
+        let limit = if self.job.route.from.remote().is_some() { MAX_UNREAD.1 } else { MAX_UNREAD.0 };
+        let would_repeat =
+            self.done < self.unsettled || (self.held.count > 0 && !self.position.passes_held());
+        if now.since(since) >= limit && self.position.can_resume() && !would_repeat {
+            self.settle();
+            self.link.replace(now);
+            self.is_replacing = true;
+            self.forget_connection();
+        }
     }
 
     /// Two consumers of a stream would get the same messages, and a settlement after a cancellation does not move a stored
     /// offset. The bridge therefore keeps one consumer with the full window, which takes nothing from other readers, and
     /// follows the pace by leaving deliveries unread.
     fn pace_stream(&self, pace: Pace, room: Room) -> (Pace, Room) {
-        let allowed = pace.window.filter(|_| !pace.holds_settlements).unwrap_or(0) as usize;
+        // Only a delivery reveals the position, so the first one is taken whatever the pace is.
+        let allowed = pace.allowed().max(usize::from(!self.position.can_resume()));
         let messages = room.messages.min(allowed.saturating_sub(self.unsettled - self.done));
         let full = self.job.route.window;
         let is_blocked = |window: u32| self.held.in_window >= window as usize;
         let window = match self.window {
             // A consumer is replaced if it began before the kind was known, or if held deliveries fill its window.
             Some(window) if (window < full && self.position.is_known()) || is_blocked(window) => None,
-            current => current.or(pace.window.map(|_| full)),
+            current => current.or(pace.window.filter(|_| allowed > 0).map(|_| full)),
         };
         (Pace { window, holds_settlements: false }, Room { messages, ..room })
     }
@@ -240,7 +269,7 @@ impl Intake {
         if self.position.is_querying() {
             return Ok(None);
         }
-        if self.position.is_in_doubt() {
+        if self.position.is_in_doubt(self.held.count > 0) {
             return Ok(Some((Pending::Kind, Request::InspectKind(self.job.source_queue()))));
         }
         if self.window.take_if(|_| pace.window.is_none()).is_some() {
@@ -319,15 +348,19 @@ impl Intake {
         }
         match event {
             Event::Delivery(_) | Event::Malformed(..) => {
+                if matches!(event, Event::Delivery(_)) {
+                    self.held.note_readable(&self.position);
+                }
                 self.unsettled += 1;
                 arrivals.push(Arrival::Message(event));
             }
             Event::Held(reason) => {
-                self.held = Held {
-                    count: self.held.count + 1,
-                    reason: Some(reason),
-                    in_window: self.held.in_window + 1,
-                };
+                if self.position.passes_held() {
+                    let (vhost, bridge) = (&*self.job.key.0, &*self.job.key.1);
+                    let offset = self.position.last_offset();
+                    tracing::warn!(vhost, bridge, offset, reason, "a bridge skips a message of a stream");
+                }
+                self.held.add(reason, &self.position);
             }
             Event::Reply(result) => match (self.pending.take(), result) {
                 (Some(Pending::Inspection), Ok(depth)) => {

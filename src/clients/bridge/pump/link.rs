@@ -10,11 +10,15 @@ const DELAYS: (u64, u64) = (1000, 30_000);
 const AFTER_REJECTION: u64 = 100;
 /// The time for a login and the declarations after it, in milliseconds.
 const OPEN_TIMEOUT: u64 = 60_000;
+/// The time for closing a connection that is being replaced, in milliseconds.
+const CLOSE_TIMEOUT: u64 = 2000;
 
 enum Phase {
     Waiting(Time),
     Connecting(Connecting, Time),
     Up(Box<dyn End>, Time),
+    /// A new connection follows when this one is closed, or at the deadline.
+    Leaving(Box<dyn End>, Time),
     Closed,
 }
 
@@ -61,6 +65,12 @@ impl Link {
 
     /// Connects if that is due. Returns true once for each new connection.
     pub(super) fn poll_open(&mut self, context: &mut Context<'_>, now: Time) -> bool {
+        if let Phase::Leaving(end, deadline) = &mut self.phase
+            && (end.poll_close(context, now).is_ready() || *deadline <= now)
+        {
+            // The address has worked, so it is used again.
+            (self.phase, self.attempts) = (Phase::Waiting(now), self.attempts - 1);
+        }
         if matches!(self.phase, Phase::Waiting(until) if until <= now) {
             self.phase = Phase::Connecting((self.open)(self.attempts), now.after_milliseconds(OPEN_TIMEOUT));
             self.attempts += 1;
@@ -100,6 +110,14 @@ impl Link {
     /// Records that the connection has done its work, so that the next delay is the shortest.
     pub(super) fn note_success(&mut self) {
         self.recent_failures = 0;
+    }
+
+    /// Closes the connection after its settlements and opens another one, without counting a failure.
+    pub(super) fn replace(&mut self, now: Time) {
+        self.phase = match std::mem::replace(&mut self.phase, Phase::Closed) {
+            Phase::Up(end, _) => Phase::Leaving(end, now.after_milliseconds(CLOSE_TIMEOUT)),
+            other => other,
+        };
     }
 
     /// Drops the connection, and schedules the next attempt.

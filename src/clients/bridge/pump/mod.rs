@@ -11,6 +11,7 @@
 //! - `end`: the interface of a connection. `link`: its retries. `setup`: its declarations.
 //! - `intake`, `mirror`, `demand`: the consumer, the bindings of a buffer queue, and the pace of `when: consumers`.
 //! - `position`: where the consumer of a stream starts. `copy`: the ids of the messages in the copy of a stream.
+//! - `held`: the deliveries that are too large to read.
 //! - `stamp`: changes to messages, and loop prevention.
 //! - `outlet`: publishes and confirms. `lanes`: retries for single queues. `ledger`: the messages in flight.
 //! - `capacity`, `oversize`: whether a message fits into a local or a remote target queue.
@@ -19,6 +20,7 @@ mod capacity;
 mod copy;
 mod demand;
 pub mod end;
+mod held;
 mod intake;
 mod lanes;
 mod ledger;
@@ -39,7 +41,7 @@ use capacity::Capacity;
 use demand::{Demand, Pace};
 use end::{Connector, Event, Failure, Product, Role, Room};
 use fairlead_engine::Broker;
-use fairlead_kernel::Time;
+use fairlead_kernel::{QueueId, Time};
 use intake::{Arrival, Intake};
 use lanes::Lanes;
 use ledger::Ledger;
@@ -159,6 +161,8 @@ pub struct Pump {
     phase: Phase,
     /// Why the copy of a stream cannot pass a message.
     obstacle: Option<String>,
+    /// The stream that has received the copies so far.
+    copy_target: Option<QueueId>,
     /// Only the counters are kept current.
     counts: Status,
 }
@@ -203,6 +207,7 @@ impl Pump {
             once: (route.when == When::Once).then(|| Once { total: route.count, ..Once::default() }),
             phase: Phase::Running,
             obstacle: None,
+            copy_target: None,
             counts: Status::default(),
             broker,
             job,
@@ -303,7 +308,8 @@ impl Pump {
         if !self.job.route.copy_stream || !self.target.link.is_up() {
             return;
         }
-        let reason = if copy::target_id(&self.broker, &self.job).is_none() {
+        let target = copy::target_id(&self.broker, &self.job);
+        let reason = if target.is_none_or(|id| *self.copy_target.get_or_insert(id) != id) {
             "the stream was deleted"
         } else if self.target.is_refusing() && self.obstacle.is_none() {
             "the stream refuses copies, because it is unavailable, was replaced or has too many sources"
@@ -312,7 +318,7 @@ impl Pump {
         };
         self.target.abandon(&Failure::other(reason), now);
         self.intake.fail(Failure::other("the copy will continue after the target's last message"), now);
-        (self.ledger, self.obstacle) = Default::default();
+        (self.ledger, self.obstacle, self.copy_target) = Default::default();
     }
 
     fn update_stamper(&mut self, now: Time, outcomes: &mut Vec<(u64, Outcome)>) {
@@ -482,12 +488,7 @@ impl Pump {
             (state == State::Blocked).then_some("target: the broker does not confirm messages")
         };
         let full = self.target.full_queue().map(|queue| format!("target: the queue '{queue}' is full"));
-        let held = self
-            .intake
-            .held
-            .reason
-            .as_ref()
-            .map(|it| format!("source: {it}, so it stays unacknowledged there"));
+        let held = self.intake.held.problem(&self.intake.position);
         Status {
             state,
             error: failure

@@ -5,7 +5,7 @@
 
 use super::end::{Depth, Event, Failure};
 use super::stamp::fingerprint::Fingerprint;
-use super::{Job, copy};
+use super::{Job, copy, fitted};
 use crate::route::{Arguments, Place, Source};
 use fairlead_engine::{Broker, explain};
 use fairlead_kernel::message::HeaderValue;
@@ -52,15 +52,12 @@ pub(super) struct Position {
 impl Position {
     pub(super) fn new(broker: Arc<Broker>, job: Arc<Job>) -> Position {
         let route = &job.route;
-        let stores = |(name, value): &(String, Value)| {
-            name == CONSUMER_NAME || (name == AUTOMATIC_TRACKING && *value == Value::Boolean(true))
-        };
         Position {
             is_stream: match route.source {
                 Source::Address(_) => Some(false),
                 _ => route.copy_stream.then_some(true),
             },
-            is_stored: has_default_name(&job) || route.consumer_arguments.iter().any(stores),
+            is_stored: has_default_name(&job) || names_offset(&route.consumer_arguments),
             copy_name: route.copy_stream.then(|| copy::source_name(&job.key, &job.source_queue())),
             last: None,
             unreadable: 0,
@@ -77,9 +74,9 @@ impl Position {
         self.is_stream == Some(true)
     }
 
-    /// Whether the broker must be asked for the kind of the source.
-    pub(super) fn is_in_doubt(&self) -> bool {
-        self.is_stream.is_none() && self.last.is_some()
+    /// Whether the broker must be asked for the kind of the source. A held delivery may have had an offset.
+    pub(super) fn is_in_doubt(&self, has_held: bool) -> bool {
+        self.is_stream.is_none() && (self.last.is_some() || has_held)
     }
 
     pub(super) fn set_kind(&mut self, is_stream: bool) {
@@ -92,6 +89,21 @@ impl Position {
     /// Whether a new consumer would continue without a gap.
     pub(super) fn is_known(&self) -> bool {
         self.last.is_some()
+    }
+
+    /// Whether a new connection would continue without a gap.
+    pub(super) fn can_resume(&self) -> bool {
+        self.is_known() || self.is_stored || self.copy_name.is_some()
+    }
+
+    /// Whether the position moves past held deliveries, so that a new connection does not get them again.
+    pub(super) fn passes_held(&self) -> bool {
+        self.is_stream() && !self.is_stored
+    }
+
+    /// The offset of the last delivery. For an unreadable one, this assumes that no gap precedes it.
+    pub(super) fn last_offset(&self) -> Option<u64> {
+        self.next().checked_sub(1)
     }
 
     pub(super) fn is_querying(&self) -> bool {
@@ -145,10 +157,11 @@ impl Position {
             return arguments;
         }
         if has_default_name(&self.job) {
-            let texts = [(OFFSET, "first".to_owned()), (CONSUMER_NAME, self.job.consumer_tag())];
-            return texts.map(|(name, text)| (name.to_owned(), Value::Text(text))).into();
-        }
-        if self.last.is_some() || self.copy_name.is_some() {
+            if !arguments.iter().any(|(name, _)| name == OFFSET || name == TIMESTAMP) {
+                arguments.push((OFFSET.to_owned(), Value::Text("first".to_owned())));
+            }
+            arguments.push((CONSUMER_NAME.to_owned(), Value::Text(default_name(&self.job))));
+        } else if self.last.is_some() || self.copy_name.is_some() {
             arguments.retain(|(name, _)| name != OFFSET && name != TIMESTAMP);
             let offset = self.next() - u64::from(self.awaited.is_some());
             arguments.push((OFFSET.to_owned(), Value::Int64(offset.cast_signed())));
@@ -180,7 +193,7 @@ impl Position {
         self.query = Some(Box::pin(async move {
             let report = broker.operations().stream_report(&vhost, &job.source_queue()).await;
             let stored = report.map_err(|it| failure("cannot read the stored offset", &it))?.stored;
-            let name = job.consumer_tag();
+            let name = default_name(&job);
             let lag = stored.iter().find(|it| *it.name == name).map_or(u64::MAX, |it| it.lag);
             Ok(Answer::Backlog(Depth { messages: lag.min(depth.messages), ..depth }))
         }));
@@ -282,9 +295,26 @@ impl Position {
     }
 }
 
-/// Whether a source stream stores the offset under the consumer tag, so that a stopped bridge misses nothing.
+/// Whether a source stream stores the offset under [`default_name`], so that a stopped bridge misses nothing.
 fn has_default_name(Job { route, .. }: &Job) -> bool {
-    route.from.remote().is_none() && route.consumer_arguments.is_empty() && !route.copy_stream
+    route.from.remote().is_none() && !names_offset(&route.consumer_arguments) && !route.copy_stream
+}
+
+/// Bridges in different virtual hosts may have the same name and read the same stream.
+fn default_name(job: &Job) -> String {
+    match &job.route.from {
+        Place::Local(vhost) if **vhost != *job.key.0 => {
+            fitted(format!("{}@{}", job.consumer_tag(), job.key.0))
+        }
+        _ => job.consumer_tag(),
+    }
+}
+
+/// Whether these consumer arguments ask for a stored offset.
+fn names_offset(arguments: &Arguments) -> bool {
+    arguments.iter().any(|(name, value)| {
+        name == CONSUMER_NAME || (name == AUTOMATIC_TRACKING && *value == Value::Boolean(true))
+    })
 }
 
 fn failure(operation: &str, refusal: &Refusal) -> Failure {
