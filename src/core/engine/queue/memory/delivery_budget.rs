@@ -100,6 +100,9 @@ impl DeliveryBudget {
         let wait = if memory.spares_other_nodes() { SPARING_LARGEST_WAIT } else { LARGEST_WAIT };
         if room == 0 && now < Time(stalled_at).after_milliseconds(wait) {
             largest = largest.min(memory.limit() / 64);
+        } else if room == 0 && memory.spares_other_nodes() {
+            // The queue and a frame each have a copy, and other nodes may send theirs to this one at the same time.
+            largest = largest.min((memory.process().headroom() / 2).max(memory.limit() / 64));
         }
         Room { bytes: room.max(u64::from(has_memory && largest > 0 && stalled_at <= now.0)), largest }
     }
@@ -120,7 +123,7 @@ impl DeliveryBudget {
         let (memory, room) = (runtime.memory(), self.room(runtime.memory()));
         let (bound, unsettled) = (memory.max_unsettled(), self.unsettled.load(Ordering::Relaxed));
         let up_to = |bound: u64| own_unsettled + bound.saturating_sub(unsettled);
-        let least = memory.for_deliveries(LEAST_UNSETTLED);
+        let least = memory.for_unsettled(LEAST_UNSETTLED);
         let is_overdrawn = room == 0 && held(memory) > memory.for_deliveries(memory.limit() / 16 * 3);
         let max_unsettled = up_to(bound / 4 * 3).max(up_to(bound).clamp(least, FEW_UNSETTLED));
         Allowance {
@@ -205,15 +208,22 @@ mod tests {
     use crate::model::Settings;
 
     #[test]
-    fn a_node_with_thousands_of_queues_waits_longer_before_it_adds_a_largest_message() {
-        for (queue_overhead, expected) in [(0, [false, true, true]), (40 << 20, [false, false, true])] {
+    fn a_node_with_thousands_of_queues_adds_a_largest_message_later_and_only_if_it_fits() {
+        for (queue_overhead, process, expected) in [
+            (0, 100, [false, true, true]),
+            (40 << 20, 100, [false, false, true]),
+            (40 << 20, 160, [false; 3]),
+        ] {
             let memory = Memory::new(&Settings {
                 memory_limit: 256 << 20,
+                memory_stop_above: 100 << 20,
                 shares_consumers: true,
                 ..Settings::default()
             });
             memory.queue_overhead().change(queue_overhead);
             memory.account(Holder::Deliveries).change(32 << 20);
+            memory.process().set_probe(Box::new(move || Some(process << 20)));
+            memory.sample();
             let budget = DeliveryBudget::default();
             let rooms = [0, 6000, 22_000]
                 .map(|at| budget.room_after_waiting(&memory, Time(1).after_milliseconds(at)));

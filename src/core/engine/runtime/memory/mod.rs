@@ -104,7 +104,7 @@ impl Memory {
 
     /// See [`ProcessGauge::sample`]. Thousands of queues make caches shrink earlier, because their small allocations keep
     /// the allocator from returning memory quickly.
-    pub(super) fn sample(&self) -> bool {
+    pub(crate) fn sample(&self) -> bool {
         let for_queues = self.queue_overhead.bytes().min(self.limit() / 8);
         self.process.sample(self.account(Holder::Deliveries).bytes() + for_queues)
     }
@@ -156,7 +156,7 @@ impl Memory {
     /// node of a consumer keeps several records of each.
     #[inline]
     pub(crate) fn max_unsettled(&self) -> u64 {
-        self.for_deliveries(if self.shares_consumers() { self.limit() / 4096 } else { self.limit() / 1024 })
+        self.for_unsettled(if self.shares_consumers() { self.limit() / 4096 } else { self.limit() / 1024 })
     }
 
     #[inline]
@@ -169,8 +169,18 @@ impl Memory {
     /// the smallest transfer windows alone would fill that node.
     #[inline]
     pub(crate) fn spares_other_nodes(&self) -> bool {
-        self.shares_consumers()
-            && (self.process.level() > MemoryLevel::Ample || self.queue_overhead.bytes() > self.limit() / 8)
+        self.shares_consumers() && (self.process.level() > MemoryLevel::Ample || self.has_many_queues())
+    }
+
+    #[inline]
+    fn has_many_queues(&self) -> bool {
+        self.queue_overhead.bytes() > self.limit() / 8
+    }
+
+    /// What a bound on unsettled deliveries allows now. With thousands of queues, all of them can be in transit at once.
+    #[inline]
+    pub(crate) fn for_unsettled(&self, bound: u64) -> u64 {
+        if self.shares_consumers() && self.has_many_queues() { bound / 8 } else { self.for_deliveries(bound) }
     }
 
     /// What a bound on deliveries allows now.

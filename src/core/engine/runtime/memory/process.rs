@@ -96,6 +96,11 @@ impl ProcessGauge {
             && self.bytes().saturating_sub(bytes) < self.marks[1].load(Ordering::Relaxed)
     }
 
+    /// The bytes that the process can add before it reaches [`MemoryLevel::High`].
+    pub(crate) fn headroom(&self) -> u64 {
+        self.marks[1].load(Ordering::Relaxed).saturating_sub(self.bytes())
+    }
+
     /// Whether the process is at least halfway down from [`MemoryLevel::High`] to [`MemoryLevel::Tight`].
     pub(crate) fn has_recovered(&self) -> bool {
         self.bytes() <= self.marks[0].load(Ordering::Relaxed).midpoint(self.marks[1].load(Ordering::Relaxed))
