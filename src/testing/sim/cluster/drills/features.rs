@@ -247,6 +247,15 @@ fn work(world: &mut World, probe: &mut Probe, queues: &mut [Queue]) -> Checked {
     Ok(())
 }
 
+/// A delay becomes a time on the publisher's node, and ends by the clock of the leader, which may be behind.
+fn wait_for_slowest_clock(world: &mut World) -> Checked {
+    let clocks: Vec<_> =
+        world.machines.iter_mut().filter_map(|it| Some(it.process.as_mut()?.now())).collect();
+    let lag = clocks.iter().map(|clock| clocks[0].since(*clock)).max().unwrap_or_default();
+    world.witness.note("clock lag", format_args!("{lag:?}"));
+    world.pass(lag.as_millis() as u64)
+}
+
 pub(super) fn run(world: &mut World) -> Checked {
     use Feature::{
         Deduplicated, Delayed, Fair, Groups, LastValues, MaxUnacked, Paused, Priorities, Rate, Selectors,
@@ -283,6 +292,7 @@ pub(super) fn run(world: &mut World) -> Checked {
         work(world, &mut probe, &mut queues)?;
         world.heal()?;
     }
+    wait_for_slowest_clock(world)?;
     queues.iter_mut().try_for_each(|queue| queue.set_paused(world, &mut probe, false))?;
     let mut result = Ok(());
     world.wait_for(|world| {
