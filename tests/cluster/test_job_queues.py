@@ -267,3 +267,19 @@ def test_a_waiting_consumer_gets_transacted_messages_with_a_time_to_live_of_zero
             submit(channel, "job", queue)
         channel.tx_commit()
     assert worker.wait(2) == [b"job", b"job"]
+
+
+def test_the_first_of_many_consumers_of_a_connection_continues_under_a_new_leader(nodes):
+    """The new leader restores it last, because only the others hold messages."""
+    declare(nodes[0], queue_type="quorum")
+    leader, other, _ = leader_first(nodes)
+    channel = other.channel()
+    first = Inbox(channel, "q", auto_ack=True, arguments={"x-priority": -1})
+    channel.basic_qos(prefetch_count=1)
+    busy = [Inbox(channel, "q") for _ in range(60)]
+    submit(channel, "job " * 60)
+    assert all(worker.wait(1) for worker in busy)
+    leader.terminate()
+    for _ in range(20):
+        send(channel, "q", "x" * 20_000)
+    assert len(first.wait(20)) == 20

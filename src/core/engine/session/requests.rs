@@ -452,8 +452,8 @@ impl Connection {
         &mut self.subscriptions
     }
 
-    pub(crate) fn next_transfer_window(&self) -> u32 {
-        self.subscriptions.next_transfer_window(&self.caller)
+    pub(crate) fn next_transfer_window(&self, id: ConsumerId) -> u32 {
+        self.subscriptions.next_transfer_window(&self.caller, id)
     }
 
     /// The output that is being sent, for a forwarded connection, which encodes whole runs of deliveries.

@@ -131,7 +131,7 @@ impl RemoteConsumers {
             return;
         };
         let services = connection.caller().shared_services();
-        let transfer_window = connection.next_transfer_window();
+        let transfer_window = connection.next_transfer_window(*consumer);
         connection.subscriptions().add(
             services.queues(),
             (session, *consumer),

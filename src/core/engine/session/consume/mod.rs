@@ -97,7 +97,7 @@ impl Consuming<'_> {
             caller.services.runtime().check_memory(MemoryLevel::Exhausted)?;
         }
         let window = self.sessions.open(session).window.as_ref().map(|(window, _)| Arc::clone(window));
-        let transfer_window = self.subscriptions.next_transfer_window(caller);
+        let transfer_window = self.subscriptions.next_transfer_window(caller, id);
         let mut attachment = Attachment {
             connection: caller.id,
             session,

@@ -154,11 +154,15 @@ impl Subscriptions {
         active.filter(move |it| Some(it.session) != except).map(|consumer| &*consumer.cell.name)
     }
 
-    pub(crate) fn next_transfer_window(&self, caller: &Caller) -> u32 {
-        // The client's node returns credit in halves of its own window, so this one must not be smaller.
-        let room =
-            if caller.role.is_forwarded() { usize::MAX } else { caller.services.queues().window_room() };
-        let share = (TRANSFER_BYTES / (self.consumers.len() + 1)).min(room);
+    pub(crate) fn next_transfer_window(&self, caller: &Caller, id: ConsumerId) -> u32 {
+        // The client's node returns credit in halves of its own window, so this one must not be smaller. A new leader
+        // restores consumers in another order, and therefore counts only those that the client has started earlier.
+        let (earlier, room) = if caller.role.is_forwarded() {
+            (self.consumers.partition_point(|it| it.id < id), usize::MAX)
+        } else {
+            (self.consumers.len(), caller.services.queues().window_room())
+        };
+        let share = (TRANSFER_BYTES / (earlier + 1)).min(room);
         share.clamp(TRANSFER_LEAST, TRANSFER_MOST) as u32
     }
 
