@@ -1,6 +1,8 @@
 //! The prerequisites of the suites: builds of the project, client libraries and other programs. Each is
 //! prepared once per run.
 
+mod versions;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,6 +13,10 @@ use super::runners::AMQP_0_9_1;
 use crate::image::{BROKER, OPERATOR};
 use crate::machine::{self, GO, MachineError, Need, io, need, says, step, works};
 use crate::{cluster, dist, fuzz, sim};
+use versions::{
+    AXE, DEBIAN, EARLIER_RELEASE, HELM_4, JMS_CLIENTS, KEYCLOAK, LATEST_RELEASE, MOSQUITTO, OIDC_PROVIDER,
+    PREVIOUS_RELEASE, QPID_JMS, RABBITMQ, RABBITMQADMIN, SEAWEEDFS, SPRING, TESTCONTAINERS,
+};
 
 const PYTHON: Need = Need {
     name: "Python 3.10 or newer with venv",
@@ -109,37 +115,8 @@ const MICROMAMBA: Need = Need {
     is_there: || works("micromamba", &["--version"]),
 };
 
-/// The version of axe-core, which checks the accessibility of the console.
-const AXE: &str = "4.14.1";
-const KEYCLOAK: &str = "26.4.7";
-const OIDC_PROVIDER: &str = "8.8.1";
-/// The version of Testcontainers for Java.
-const TESTCONTAINERS: &str = "2.0.5";
-/// The version of Spring AMQP.
-const SPRING: &str = "4.2.0";
-/// Apache Qpid's JMS client: the last one over AMQP 0-10, and that of MRG-M 2.
-const JMS_CLIENTS: [&str; 2] = ["6.4.0", "0.18"];
-/// The version of Qpid JMS, the JMS client for AMQP 1.0.
-const QPID_JMS: &str = "2.10.0";
 /// The directory of the AMQP 1.0 tests.
 const AMQP_1_0: &str = "tests/protocols/amqp_1_0";
-/// The RabbitMQ versions of the differential test.
-const RABBITMQ: [&str; 2] = ["3.13.7", "4.2.5"];
-/// The version of `rabbitmqadmin` in Rust.
-const RABBITMQADMIN: &str = "2.35.0";
-/// The version of the S3-compatible server.
-const SEAWEEDFS: &str = "4.18";
-const MOSQUITTO: &str = "2.0.20";
-/// The version of Helm 4. The test cluster has Helm 3.
-const HELM_4: &str = "4.2.0";
-/// The Debian release on which the package is tested.
-const DEBIAN: &str = "bookworm";
-/// The commit that the upgrade test starts from. It has cluster format 1.
-const EARLIER_RELEASE: &str = "2b5480d";
-/// The commit that the shop test upgrades from. It has replicated queues and cluster format 9.
-const PREVIOUS_RELEASE: &str = "3d2e9f7";
-/// The newest commit from which upgrades are promised. It has cluster format 15.
-const LATEST_RELEASE: &str = "ad7aede";
 
 /// Something that is built or installed for tests. Tools are prepared in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
