@@ -11,7 +11,6 @@
 //! - `end`: the interface of a connection. `link`: its retries. `setup`: its declarations.
 //! - `intake`, `mirror`, `demand`: the consumer, the bindings of a buffer queue, and the pace of `when: consumers`.
 //! - `position`: where the consumer of a stream starts. `copy`: the ids of the messages in the copy of a stream.
-//! - `held`: the deliveries that are too large to read.
 //! - `stamp`: changes to messages, and loop prevention.
 //! - `outlet`: publishes and confirms. `lanes`: retries for single queues. `ledger`: the messages in flight.
 //! - `capacity`, `oversize`: whether a message fits into a local or a remote target queue.
@@ -20,7 +19,6 @@ mod capacity;
 mod copy;
 mod demand;
 pub mod end;
-mod held;
 mod intake;
 mod lanes;
 mod ledger;

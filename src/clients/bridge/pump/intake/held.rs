@@ -1,12 +1,12 @@
-//! The deliveries that a bridge has skipped. See [`Event::Held`](super::end::Event::Held).
+//! The deliveries that a bridge has skipped. See [`Event::Held`](crate::pump::end::Event::Held).
 
-use super::position::Position;
+use crate::pump::position::Position;
 
 #[derive(Default)]
-pub(super) struct Held {
-    pub(super) count: u64,
+pub(in crate::pump) struct Held {
+    pub(in crate::pump) count: u64,
     /// How many of them take up the current window.
-    pub(super) in_window: usize,
+    pub(in crate::pump) in_window: usize,
     /// How many of them precede the last readable delivery.
     passed: u64,
     /// Why the last one was skipped, and where it is in a stream.
@@ -15,19 +15,19 @@ pub(super) struct Held {
 }
 
 impl Held {
-    pub(super) fn add(&mut self, reason: String, position: &Position) {
+    pub(in crate::pump) fn add(&mut self, reason: String, position: &Position) {
         (self.count, self.in_window) = (self.count + 1, self.in_window + 1);
         (self.reason, self.offset) = (reason, position.last_offset());
     }
 
-    pub(super) fn note_readable(&mut self, position: &Position) {
+    pub(in crate::pump) fn note_readable(&mut self, position: &Position) {
         if std::mem::replace(&mut self.passed, self.count) < self.count {
             self.offset = self.offset.or_else(|| position.last_offset()?.checked_sub(1));
         }
     }
 
     /// Forgets the deliveries that the next connection gets again.
-    pub(super) fn end_connection(&mut self, position: &Position) {
+    pub(in crate::pump) fn end_connection(&mut self, position: &Position) {
         self.in_window = 0;
         if !position.passes_held() {
             *self = Held::default();
@@ -37,7 +37,7 @@ impl Held {
     }
 
     /// The text for the status of the bridge.
-    pub(super) fn problem(&self, position: &Position) -> Option<String> {
+    pub(in crate::pump) fn problem(&self, position: &Position) -> Option<String> {
         let reason = &self.reason;
         (self.count > 0).then(|| match self.offset {
             _ if !position.passes_held() => format!("source: {reason}, so it stays unacknowledged there"),

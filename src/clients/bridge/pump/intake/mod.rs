@@ -1,15 +1,17 @@
 //! The source side of a bridge: its consumer, the bindings of its buffer queue, and its settlements.
 
+mod held;
+
 use super::Job;
 use super::demand::Pace;
 use super::end::{Cause, Depth, Event, Failure, Request, Room};
-use super::held::Held;
 use super::link::Link;
 use super::mirror::Mirror;
 use super::position::Position;
 use crate::route::Source;
 use fairlead_engine::Broker;
 use fairlead_kernel::Time;
+use held::Held;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
