@@ -249,7 +249,7 @@ impl Queue {
             && check.is_duplicate(
                 (at, entry),
                 &self.ids,
-                (&self.consumers, &self.pending),
+                (&self.consumers, |sequence| self.pending.is_acknowledged(sequence)),
                 &mut self.state,
                 &self.settings,
             )

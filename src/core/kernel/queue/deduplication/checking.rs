@@ -10,7 +10,6 @@ use crate::queue::deduplication::Deduplication;
 use crate::queue::entries::entry::{ACQUIRED, LEAVING, REDELIVERED};
 use crate::queue::state::State;
 use crate::queue::step_settings::StepSettings;
-use crate::queue::steps::pending::PendingSettlements;
 use crate::queue::turn::{Delivered, Turn};
 use crate::settings::deduplication::{MOVED_FROM, Retention};
 use crate::value::Value;
@@ -119,14 +118,13 @@ fn may_be_last_copy(message: &MessageView<'_>, queue: &StepSettings) -> bool {
 fn may_be_settled(
     sequence: Sequence,
     later: &MessageView<'_>,
-    (consumers, pending): (&Consumers, &PendingSettlements),
+    consumers: &Consumers,
     state: &mut State,
 ) -> bool {
     // AMQP 1.0 libraries such as Proton send a disposition after the transfers that the application has made since.
-    pending.is_acknowledged(sequence)
-        || (later.origin == Origin::Amqp100
-            && state.contents.find(sequence).is_some_and(|it| state.contents.at(it).has(ACQUIRED))
-            && consumers.iter().any(|(_, consumer)| consumer.connection == later.publisher))
+    later.origin == Origin::Amqp100
+        && state.contents.find(sequence).is_some_and(|it| state.contents.at(it).has(ACQUIRED))
+        && consumers.iter().any(|(_, consumer)| consumer.connection == later.publisher)
 }
 
 /// The search for duplicates in one batch.
@@ -194,7 +192,7 @@ impl IdCheck {
         &mut self,
         (at, entry): (usize, &NewEntry<'_>),
         known: &Deduplication,
-        holders: (&Consumers, &PendingSettlements),
+        (consumers, is_acknowledged_late): (&Consumers, impl Fn(Sequence) -> bool),
         state: &mut State,
         queue: &StepSettings,
     ) -> bool {
@@ -207,7 +205,8 @@ impl IdCheck {
             .filter(|first| {
                 !self.retention.while_queued
                     || (self.is_queued(first, entry, state)
-                        && !may_be_settled(first.sequence(), &entry.message, holders, state))
+                        && !is_acknowledged_late(first.sequence())
+                        && !may_be_settled(first.sequence(), &entry.message, consumers, state))
             });
         let is_proposed = ids.and_then(|ids| ids.leading.as_ref()).is_some_and(|it| it.proposed.covers(id));
         if first.is_none() && !is_proposed && !self.earlier.covers(id) {
