@@ -28,9 +28,10 @@ def test_small_waiting_messages_do_not_keep_consumed_large_ones(make_node, how):
         channel.queue_declare(queue, durable=True)
     for first in range(0, len(lines), 3):
         channel.basic_publish("", "files", bytes(MIB), PERSISTENT)
+        # The following confirms make this settlement durable. Otherwise, a kill could bring the last file back.
+        get_one(channel, "files")
         for line in lines[first : first + 3]:
             channel.basic_publish("", "audit", line, PERSISTENT)
-        get_one(channel, "files")
     node.restart(how)
     # The journal keeps what a start would replay, which is up to 64 MiB.
     until(lambda: metric(node, "used_bytes") < 80 * MIB, "the consumed messages are gone")
