@@ -10,6 +10,7 @@ from typing import Any
 from capacity.cgroups import Cgroup, ConfiguredLimit, Unavailable
 from cluster.members import Member
 from support.memory import MIB
+from support.waiting import TIMEOUT
 
 # The share of the limit that anonymous memory may reach.
 PERMITTED_SHARE = 0.85
@@ -69,6 +70,12 @@ class Pod(Member):
         holders = sorted(memory["holders"].items(), key=lambda holder: -holder[1])
         figures = [("limit", memory["limit"]), ("process", memory["process"]), *holders]
         return ", ".join(f"{name} {size / MIB:.1f}" for name, size in figures if size)
+
+    def backlog(self) -> list[dict[str, Any]]:
+        """The queues that have messages."""
+        columns = "name,node,messages,messages_unacknowledged,consumers"
+        with urllib.request.urlopen(f"{self.http}/api/queues?columns={columns}", timeout=TIMEOUT) as response:
+            return [queue for queue in json.load(response) if queue.get("messages")]
 
     def alarms(self) -> int:
         """The number of memory alarms that the current process has raised."""

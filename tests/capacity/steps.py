@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from typing import Any
 
 from pika import spec
@@ -46,7 +47,12 @@ def drain(deployment: Deployment, ledger: Ledger, queues: Sequence[str], is_orde
         # The messages of a consumer that has just disconnected may not be back yet.
         deployment.until(lambda: observer.depth(queues) >= confirmed, f"the queues have the {confirmed} confirmed messages", TIMEOUT)
         depth = observer.depth(queues)
-        deployment.run(lambda: Consumer(pod, receipts, queues, prefetch).consume(depth))
+        try:
+            deployment.run(lambda: Consumer(pod, receipts, queues, prefetch).consume(depth))
+        except AssertionError:
+            with suppress(OSError):
+                print(f"{receipts.count} of {depth} messages have arrived. Some queues that are not empty:", *pod.backlog()[:20], sep="\n")
+            raise
         receipts.check_complete()
         deployment.until(lambda: observer.depth(queues) == 0, "the queues are empty", TIMEOUT)
 
