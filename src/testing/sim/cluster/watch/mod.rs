@@ -310,7 +310,13 @@ impl Link for WatchedLink {
         if witness.bug == Bug::FrameRepeated && number % 8 == 7 {
             self.link.receive(frame)?;
         }
-        self.link.receive(frame).inspect_err(|error| {
+        // Few simulated frames are long enough to have their own buffer, so others take that path too.
+        let result = if number % 4 == 3 {
+            self.link.receive_shared(&Bytes::copy_from_slice(frame))
+        } else {
+            self.link.receive(frame)
+        };
+        result.inspect_err(|error| {
             witness
                 .check(Err(violated("service", format!("node {node} refuses a frame of {peer:?}: {error}"))));
         })
