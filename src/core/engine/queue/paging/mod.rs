@@ -140,8 +140,10 @@ impl Pager<'_> {
         let read = self.store.read_page(page);
         if let Err(error) = &read {
             let (queue, vhost) = (&*cell.name, &**cell.host.name());
-            // If somebody else was quicker, the queue knows it.
-            tracing::warn!(%error, queue, vhost, "cannot read a page of queue entries");
+            // A page is missing if the queue has loaded it meanwhile. A real loss is logged when the queue counts it.
+            if !matches!(error, fairlead_journal::ReadError::NotFound(_)) {
+                tracing::warn!(%error, queue, vhost, "cannot read a page of queue entries");
+            }
             if Obstacle::Page(page).awaits_repair(self.queues, self.store, cell) {
                 return self.queues.postponed.add(cell, Obstacle::Page(page), Read::Page(request(page)));
             }
