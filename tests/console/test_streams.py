@@ -34,3 +34,10 @@ def test_a_holding_queue_names_its_exchange(node, console):
     declare_delayed(channel := node.channel(), "later")
     send_delayed(channel, "later", "k", "reminder", 3_600_000)
     console.open("queues/%2F/amq.delayed.later").shows("holds the messages of the delayed exchange later", "1 message is delayed")
+
+
+def test_a_stream_shows_its_largest_lag(node, api, console):
+    append(declare(node, queue_type="stream"), "q", range(60))
+    for name, offset in [("audit", 50), ("billing", 10)]:
+        api.put(f"queues/%2F/q/offsets/{name}", offset=offset)
+    console.open("queues/%2F/q").shows("The slowest reader, billing, is 50 messages behind.", "Largest lag")

@@ -83,6 +83,7 @@ use fairlead_engine::report::Reports;
 use port::request_body::RequestMemory;
 use port::unread::UnreadBytes;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -94,6 +95,8 @@ pub struct Options {
     pub node: Arc<str>,
     /// The address where AMQP clients connect.
     pub amqp: Option<SocketAddr>,
+    /// The directory in which the ages of messages are kept across restarts.
+    pub data_dir: Option<PathBuf>,
     /// At most this many queues have metrics of their own. The rest are only in the sums.
     pub queue_metrics: usize,
     /// The bytes that all requests together may use.
@@ -200,6 +203,9 @@ fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router
         findings: findings::Findings::default(),
         request_memory: request_memory.clone(),
     };
+    if let Some(data_dir) = &state.options.data_dir {
+        lists::saved_ages::start(Arc::clone(&state.broker), data_dir);
+    }
     findings::start(state.clone(), listeners);
     peers::start_responding(&state);
     let unread = UnreadBytes::default();

@@ -503,6 +503,7 @@ fn http_options(
         node: node_name(current.config()).into(),
         cluster,
         bridges: Arc::clone(bridges),
+        data_dir: Some(current.config().data_dir.clone()),
         amqp: Some(amqp),
         queue_metrics: current.config().metrics.queues_in_detail as usize,
         request_memory: translate::request_memory(current.config()),

@@ -23,6 +23,8 @@ pub const LONG_MESSAGE_ID: &str = "x-message-id";
 pub const LONG_CORRELATION_ID: &str = "x-correlation-id";
 /// The header with the routing key of `amq.topic` at which the publisher expects a response, as MQTT clients do.
 pub const REPLY_TO_TOPIC: &str = "x-reply-to-topic";
+/// The header that marks a message which an MQTT client has published to be retained.
+pub const MQTT_RETAIN: &str = "x-mqtt-retain";
 /// The prefix with which [`HeadReader::header`](crate::HeadReader::header) reads the property `message_id`,
 /// `correlation_id` or `timestamp` instead of a header.
 pub const PROPERTY_PREFIX: &str = "\0property ";

@@ -11,13 +11,12 @@ use fairlead_amqp_0_9_1::codec::{TableWriter, Value};
 use fairlead_amqp_0_9_1::spec::BasicProperties;
 use fairlead_amqp_0_9_1::translate::header_text;
 use fairlead_kernel::delay::{DELIVERY_DELAY, DELIVERY_TIME, EXCHANGE_DELAY};
-use fairlead_kernel::properties::{LONG_CORRELATION_ID, REPLY_TO_TOPIC};
+use fairlead_kernel::properties::{LONG_CORRELATION_ID, MQTT_RETAIN as RETAIN, REPLY_TO_TOPIC};
 use std::collections::BTreeSet;
 
 const OWN_PREFIX: &str = "x-mqtt-";
 /// The QoS, if it is 2. Otherwise the delivery mode tells it.
 const QOS: &str = "x-mqtt-qos";
-const RETAIN: &str = "x-mqtt-retain";
 /// The client id of a publisher that has a subscription with No Local.
 const PUBLISHER: &str = "x-mqtt-publisher";
 /// The encoded properties, if the mapping has lost some of them.

@@ -70,3 +70,19 @@ def test_a_subscriber_behind_an_exchange_binding_gets_one_copy(here, there):
     for exchange in ("amq.direct", "amq.topic"):
         here.wait(exchange, forwarded=5)
     assert [here.depth("of.amq.direct"), here.depth("of.amq.topic")] == [5, 5]
+
+
+def test_copies_for_queues_that_other_bridges_fill_are_not_reported_as_lost(here, there):
+    for broker in (here, there):
+        broker.api.put("exchanges/%2F/shards", type="x-consistent-hash", durable=True)
+        broker.api.put("queues/%2F/shard", durable=True)
+        broker.api.post("bindings/%2F/e/amq.topic/e/shards", routing_key="#")
+        broker.api.post("bindings/%2F/e/shards/q/shard", routing_key="1")
+    here.bridge("shard", {"remote": there.remote(), "queue": "shard"}, {"queue": "shard"})
+    here.bridge("copies", {"remote": there.remote(), "exchange": "amq.topic", "keys": "follow"}, {"exchange": "amq.topic"}, skip_bridged_queues=True)
+    here.wait("copies", state="running")
+    there.send("k", *numbers(20), exchange="amq.topic")
+    for name in ("shard", "copies"):
+        here.wait(name, forwarded=20, dropped=0)
+    assert (here.api.get("queues/%2F/shard")["messages"], here.api.get("discards")["total"]) == (20, 0)
+    assert here.api.get("exchanges/%2F/amq.topic")["message_stats"]["drop_unroutable"] == 0

@@ -56,9 +56,9 @@ def test_limits_lost_dead_letters_an_alarm_and_a_refused_file_are_reported_to_th
     channel.basic_publish("", "large", b"x" * (3 << 20))
     node.configure("limits: {conections: 1}")
     of_queues = {("limit_drops", "ring\x1bwarning"), ("limit_refuses", "full"), ("unroutable", "amq.direct")}
-    of_queues |= {("dead_letter_exchange", "lossy"), ("dead_letters", "lossy"), ("discards", "expiring")}
+    of_queues |= {("dead_letter_exchange", "lossy"), ("dead_letters", "lossy"), ("dead_letters_lost", "lossy"), ("discards", "expiring")}
     alarm, refused = ("memory_alarm", "fairlead"), ("configuration_refused", "fairlead")
-    wait_for(api, of_queues | {alarm, refused, ("dead_letters_lost", "fairlead")})
+    wait_for(api, of_queues | {alarm, refused})
     first = api.get("findings")[0]
     assert (first["code"], first["severity"], first["related"][0]["name"]) == ("memory_alarm", "critical", "large")
     code, text = doctor(node)

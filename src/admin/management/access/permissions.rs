@@ -62,6 +62,13 @@ impl Caller {
         self.permit(state, vhost, (&[Right::Read.queue(queue)], Purpose::Inspect))
     }
 
+    /// Like [`Caller::permit_reading`], for contents that the caller has not asked for, so a refusal is not audited.
+    pub(crate) fn may_read(&self, state: &AppState, vhost: &str, queue: &str) -> bool {
+        let is_allowed =
+            |principal| state.administration.allows(principal, vhost, &[Right::Read.queue(queue)]);
+        self.as_manager(state, vhost).is_ok() && self.restricted(&[ADMINISTRATOR]).is_none_or(is_allowed)
+    }
+
     /// Checks that the caller may purge this queue.
     pub(crate) fn permit_purge(&self, state: &AppState, vhost: &str, queue: &str) -> Result<Actor, Fault> {
         match self.requester {

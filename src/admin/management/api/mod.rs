@@ -72,8 +72,7 @@ pub(crate) async fn overview(
     }
     let (overview, histories) = (state.source.overview(), state.samples.broker());
     paging.one(|sampling| {
-        let lengths = [overview.messages_ready, overview.messages_unacknowledged];
-        let lengths = Figures::new(sampling, lengths, &histories.lengths).lengths();
+        let lengths = Figures::new(sampling, overview.backlog, &histories.lengths).lengths();
         let counts = std::array::from_fn(|index| overview.count(Counter::ALL[index]));
         let counts = Figures::new(sampling, counts, &histories.counters);
         build_overview(&state, &overview, lengths, message_stats(&counts), churn(&counts))
@@ -93,14 +92,17 @@ fn partial_overview(state: &AppState, visible: &Visible, paging: &Paging) -> Ans
         ..state.source.overview()
     };
     let hosts = visible.of(state.source.vhosts(), |vhost| vhost);
-    let histories: Vec<_> = hosts.iter().map(|vhost| state.samples.host(vhost).messages).collect();
+    let (messages, lengths): (Vec<_>, Vec<_>) =
+        hosts.iter().map(|vhost| state.samples.host(vhost)).map(|it| (it.messages, it.queues)).unzip();
+    let backlogs = || queues.iter().filter(|it| it.has_backlog());
     paging.one(|sampling| {
-        let mut figures = Figures::sum_of(sampling, &histories);
-        figures.set_lengths(
-            queues.iter().map(|it| it.ready()).sum(),
-            queues.iter().map(|it| it.unacknowledged()).sum(),
+        let mut lengths = Figures::sum_of(sampling, &lengths);
+        lengths.set_lengths(
+            backlogs().map(|it| it.ready()).sum(),
+            backlogs().map(|it| it.unacknowledged()).sum(),
         );
-        build_overview(state, &overview, figures.lengths(), figures.message_stats(), Churn::default())
+        let message_stats = Figures::sum_of(sampling, &messages).message_stats();
+        build_overview(state, &overview, lengths.lengths(), message_stats, Churn::default())
     })
 }
 

@@ -1,12 +1,16 @@
 //! Follows the dead-letter routes of a virtual host, to tell the purpose of its queues and to find routes that lead nowhere.
 
+use super::kinds::Code;
 use super::queues::Purpose;
+use super::tracker::{Object, Symptom};
+use crate::AppState;
 use fairlead_arguments::{DISCARDS, DISCARDS_EXPECTED};
 use fairlead_kernel::Value;
+use fairlead_kernel::queue::DiscardReason;
 use fairlead_kernel::refusal::Resource;
-use fairlead_kernel::settings::{ExchangeKind, Limits};
+use fairlead_kernel::settings::{ExchangeKind, Limits, is_parking_queue};
 use fairlead_kernel::topology::{QueueRecord, Topology};
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// A dead-letter exchange, and the routing key if it decides which queues are reached.
 type Route<'a> = (&'a str, Option<&'a str>);
@@ -85,6 +89,7 @@ impl<'a> DeadLetterRoutes<'a> {
         delivery.max_unacked_per_key.take_if(|_| queue.settings().fair_key().is_none());
         Purpose {
             needs_no_consumers: is_waiting
+                || is_parking_queue(queue.name())
                 || queue.settings().reservation.is_some()
                 || queue.settings().delayed_exchange().is_some()
                 || self.graves.contains(&**queue.name()),
@@ -94,6 +99,7 @@ impl<'a> DeadLetterRoutes<'a> {
             has_dead_letter_exchange: route.is_some(),
             expects_discards: self.discards_setting(queue) == Some(DISCARDS_EXPECTED.as_bytes()),
             delivery,
+            has_blocked_keys: false,
         }
     }
 
@@ -118,5 +124,52 @@ impl<'a> DeadLetterRoutes<'a> {
             }
             Some(_) => None,
         }
+    }
+}
+
+/// The dead letters that each queue had lost on this node in the previous round.
+#[derive(Default)]
+pub(super) struct LostLetters {
+    total: u64,
+    by_queue: BTreeMap<Object, u64>,
+}
+
+/// The summary for a reason, if it means that a dead letter was lost.
+fn loss(reason: DiscardReason) -> Option<&'static str> {
+    match reason {
+        DiscardReason::DeadLetterUnroutable => Some("Dead letters reached no queue and were lost."),
+        DiscardReason::DeadLetterCycle => Some("Dead letters were lost, because their route is a cycle."),
+        DiscardReason::DeadLetterRefused => {
+            Some("Dead letters were lost, because their target queue is full.")
+        }
+        _ => None,
+    }
+}
+
+impl LostLetters {
+    pub(super) fn symptoms(&mut self, state: &AppState) -> Vec<Symptom> {
+        let totals = state.source.discard_totals(None);
+        let total = totals.iter().filter(|(reason, _)| loss(*reason).is_some()).map(|(_, count)| count).sum();
+        if std::mem::replace(&mut self.total, total) == total {
+            return Vec::new();
+        }
+        let mut losses = BTreeMap::<_, Vec<_>>::new();
+        for vhost in state.source.vhosts() {
+            for (name, count) in
+                state.source.discard_counts(&vhost).into_iter().filter(|(_, it)| loss(it.reason).is_some())
+            {
+                losses.entry(Object::new("queue", &vhost, &name)).or_default().push(count);
+            }
+        }
+        let earlier = std::mem::take(&mut self.by_queue);
+        let symptoms = losses.into_iter().filter_map(|(queue, counts)| {
+            let sum: u64 = counts.iter().map(|it| it.messages).sum();
+            // The account forgets names when it has too many, and then counts from 0.
+            let new = earlier.get(&queue).and_then(|before| sum.checked_sub(*before)).unwrap_or(sum);
+            self.by_queue.insert(queue.clone(), sum);
+            let summary = loss(counts.iter().max_by_key(|it| it.last_at)?.reason)?;
+            Symptom::event(Code::DeadLettersLost, || queue, summary, new)
+        });
+        symptoms.collect()
     }
 }

@@ -1,4 +1,7 @@
-//! The kinds of finding: how serious each is, when it is reported, and what to do about it.
+//! The catalogue of findings: how serious each is, when it is reported, which alert it raises, and what to do about it.
+//!
+//! A row gives a finding its metrics. `tests/operations/management/test_finding_metrics.py` fails until the alert that the
+//! row names has a rule for it and a runbook.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,47 +9,6 @@ use serde::{Deserialize, Serialize};
 /// How long a symptom must last before a warning, and how long an event stays reported, in seconds.
 pub(super) const MINUTE: u64 = 60;
 const HOUR: u64 = 3600;
-
-/// What is wrong.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-#[schemars(inline)]
-pub(crate) enum Code {
-    MemoryAlarm,
-    DiskAlarm,
-    DiskStalled,
-    NoMajority,
-    NodeAway,
-    QueueDown,
-    MessagesUnreadable,
-    DeadLettersLost,
-    QueuePaused,
-    NoConsumers,
-    ConsumersStalled,
-    ConsumerStuck,
-    NotAcknowledging,
-    FallingBehind,
-    DeliveryLimited,
-    AcknowledgementTimeouts,
-    RetriesDropped,
-    Redeliveries,
-    BridgeStopped,
-    LimitRefuses,
-    IdsForgotten,
-    LimitDrops,
-    ReaderOvertaken,
-    StreamUnlimited,
-    Discards,
-    Unroutable,
-    DeadLetterExchange,
-    DeadLetters,
-    ConfigurationRefused,
-    CertificateExpires,
-    LoginBackend,
-    ClockAhead,
-    JournalDamaged,
-    DamageRepaired,
-}
 
 /// How urgent a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
@@ -66,123 +28,130 @@ pub(super) enum Timing {
     Event(u64),
 }
 
+impl Severity {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Severity::Critical => "critical",
+            Severity::Warning => "warning",
+        }
+    }
+}
+
+/// A row of the [`CATALOGUE`].
+pub(super) struct Kind {
+    /// The code in the API and in metrics.
+    pub(super) name: &'static str,
+    pub(super) severity: Severity,
+    pub(super) timing: Timing,
+    /// The rule in `config/prometheus/alerts.yaml` that reports it.
+    pub(super) alert: &'static str,
+    pub(super) action: &'static str,
+}
+
 impl Code {
-    pub(super) fn severity(self) -> Severity {
-        match self {
-            Code::MemoryAlarm
-            | Code::DiskAlarm
-            | Code::DiskStalled
-            | Code::NoMajority
-            | Code::NodeAway
-            | Code::QueueDown
-            | Code::MessagesUnreadable
-            | Code::LoginBackend
-            | Code::DeadLettersLost => Severity::Critical,
-            _ => Severity::Warning,
-        }
+    pub(super) fn kind(self) -> &'static Kind {
+        &CATALOGUE[self as usize]
     }
+}
 
-    pub(super) fn timing(self) -> Timing {
-        match self {
-            Code::ReaderOvertaken
-            | Code::MessagesUnreadable
-            | Code::DamageRepaired
-            | Code::AcknowledgementTimeouts
-            | Code::RetriesDropped
-            | Code::DeadLettersLost => Timing::Event(HOUR),
-            Code::LimitRefuses
-            | Code::IdsForgotten
-            | Code::LimitDrops
-            | Code::Discards
-            | Code::Unroutable
-            | Code::DeadLetters => Timing::Event(MINUTE),
-            Code::QueuePaused
-            | Code::NoConsumers
-            | Code::ConsumersStalled
-            | Code::Redeliveries
-            | Code::JournalDamaged
-            | Code::BridgeStopped => Timing::Lasting(MINUTE),
-            // Its rule covers a minute. The second round rules out a minute that began in the middle of one burst.
-            Code::FallingBehind | Code::DeliveryLimited => Timing::Lasting(1),
-            _ => Timing::Lasting(0),
+macro_rules! catalogue {
+    ($($code:ident: $name:tt, $severity:ident, $timing:ident($seconds:expr), $alert:literal, $action:literal;)*) => {
+        /// What is wrong.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+        #[schemars(inline)]
+        pub(crate) enum Code {
+            $(#[serde(rename = $name)] $code,)*
         }
-    }
 
-    #[allow(clippy::too_many_lines, reason = "a table with one text per code")]
-    pub(super) fn action(self) -> &'static str {
-        match self {
-            Code::MemoryAlarm => {
-                "Start consumers for the largest queues, purge them, or give the broker more memory."
-            }
-            Code::DiskAlarm => "Start consumers for the largest queues, purge them, or enlarge the disk.",
-            Code::DiskStalled => {
-                "Check the volume and its connection to the machine. Restarting the broker does not help."
-            }
-            Code::ClockAhead => "Check that the system clock is right, and restart the broker.",
-            Code::NoMajority => "Start the missing nodes, or repair the network between them.",
-            Code::NodeAway => {
-                "Start the node. If it is gone for good, remove it with `fairlead ctl cluster forget`."
-            }
-            Code::QueueDown => {
-                "Start the queue's node, or a majority of its replicas. `fairlead ctl cluster status` names them."
-            }
-            Code::MessagesUnreadable | Code::DamageRepaired => {
-                "Read the log for the damaged file, and check the disk."
-            }
-            Code::JournalDamaged => {
-                "Start all nodes, and free disk space. If a local queue has a damaged page, use `fairlead journal salvage`."
-            }
-            Code::DeadLettersLost => "Bind a queue with enough room to each dead-letter exchange.",
-            Code::QueuePaused => "Resume the queue with `fairlead ctl queues resume`.",
-            Code::DeliveryLimited => {
-                "Raise the limit, or slow down the publishers. More consumers do not help."
-            }
-            Code::NoConsumers => {
-                "Start the queue's consumers. If its messages are not needed, delete it or give it a limit."
-            }
-            Code::ConsumersStalled => {
-                "Check whether the consumers hang or forget to acknowledge. Closing their connections requeues the messages."
-            }
-            Code::ConsumerStuck => {
-                "Check whether the consumer hangs or forgets to acknowledge. Closing its connection requeues the messages."
-            }
-            Code::NotAcknowledging => {
-                "Check whether the consumers fail on every message, or forget to acknowledge."
-            }
-            Code::Discards => {
-                "Give the queue a dead-letter exchange. If this is intended, set `discards` to `expected` in its policy."
-            }
-            Code::FallingBehind => "Add consumers, raise their prefetch, or slow down the publishers.",
-            Code::AcknowledgementTimeouts => "Raise consumer-timeout, or lower the consumers' prefetch.",
-            Code::RetriesDropped => {
-                "List the attempt's header in x-deduplication-header too, or set x-deduplication-scope to waiting."
-            }
-            Code::Redeliveries => {
-                "Look for a message that the consumers keep rejecting, and set delivery-limit in a policy."
-            }
-            Code::BridgeStopped => {
-                "Remove the cause, after which the bridge continues by itself, or pause the bridge."
-            }
-            Code::LimitRefuses | Code::LimitDrops => "Add consumers, or raise the queue's limit.",
-            Code::ReaderOvertaken => {
-                "Let the stream keep more, or make its consumers faster. `fairlead ctl queues offsets` names them."
-            }
-            Code::StreamUnlimited => {
-                "Set max-age or max-length-bytes in a policy, before the disk alarm stops all publishers."
-            }
-            Code::IdsForgotten => "Shorten the window, or raise max-deduplication-ids or the memory limit.",
-            Code::Unroutable => "Check the publishers' routing keys. Add a binding or an alternate exchange.",
-            Code::DeadLetterExchange => "Declare the dead-letter target, and bind a queue to it.",
-            Code::DeadLetters => {
-                "Browse the dead letters for the reason, and retry them with `fairlead ctl queues retry`."
-            }
-            Code::ConfigurationRefused => {
-                "Correct the file. The previous configuration stays in effect until then."
-            }
-            Code::CertificateExpires => "Replace the certificate's files. The broker reloads them.",
-            Code::LoginBackend => {
-                "Start the directory or the service, or correct its address and CA under auth_backends."
-            }
-        }
-    }
+        /// All kinds, in the order of [`Code`], which is the order in lists.
+        pub(super) static CATALOGUE: &[Kind] = &[$(Kind {
+            name: $name,
+            severity: Severity::$severity,
+            timing: Timing::$timing($seconds),
+            alert: $alert,
+            action: $action,
+        },)*];
+    };
+}
+
+catalogue! {
+    MemoryAlarm: "memory_alarm", Critical, Lasting(0), "FairleadMemoryAlarm",
+        "Start consumers for the largest queues, purge them, or give the broker more memory.";
+    DiskAlarm: "disk_alarm", Critical, Lasting(0), "FairleadDiskAlarm",
+        "Start consumers for the largest queues, purge them, or enlarge the disk.";
+    DiskStalled: "disk_stalled", Critical, Lasting(0), "FairleadDiskStalled",
+        "Check the volume and its connection to the machine. Restarting the broker does not help.";
+    NoMajority: "no_majority", Critical, Lasting(0), "FairleadClusterNodeNotServing",
+        "Start the missing nodes, or repair the network between them.";
+    NodeAway: "node_away", Critical, Lasting(0), "FairleadClusterNodeAway",
+        "Start the node. If it is gone for good, remove it with `fairlead ctl cluster forget`.";
+    QueueDown: "queue_down", Critical, Lasting(0), "FairleadQueuesDown",
+        "Start the queue's node, or a majority of its replicas. `fairlead ctl cluster status` names them.";
+    MessagesUnreadable: "messages_unreadable", Critical, Event(HOUR), "FairleadMessagesUnreadable",
+        "Read the log for the damaged file, and check the disk.";
+    DeadLettersLost: "dead_letters_lost", Critical, Event(HOUR), "FairleadDeadLettersLost",
+        "Bind a queue with enough room to the dead-letter exchange.";
+    QueuePaused: "queue_paused", Warning, Lasting(MINUTE), "FairleadQueuePaused",
+        "Resume the queue with `fairlead ctl queues resume`.";
+    NoConsumers: "no_consumers", Warning, Lasting(MINUTE), "FairleadQueueNotConsumed",
+        "Start the queue's consumers. If its messages are not needed, delete it or give it a limit.";
+    ConsumersStalled: "consumers_stalled", Warning, Lasting(MINUTE), "FairleadConsumersStuck",
+        "Check whether the consumers hang or forget to acknowledge. Closing their connections requeues the messages.";
+    ConsumerStuck: "consumer_stuck", Warning, Lasting(0), "FairleadConsumersStuck",
+        "Check whether the consumer hangs or forgets to acknowledge. Closing its connection requeues the messages.";
+    NotAcknowledging: "not_acknowledging", Warning, Lasting(0), "FairleadConsumersStuck",
+        "Check whether the consumers fail on every message, or forget to acknowledge.";
+    // The next two rules cover a minute. A second round rules out a minute that began in the middle of one burst.
+    FallingBehind: "falling_behind", Warning, Lasting(1), "FairleadQueueFallingBehind",
+        "Add consumers, raise their prefetch, or slow down the publishers.";
+    DeliveryLimited: "delivery_limited", Warning, Lasting(1), "FairleadQueueFallingBehind",
+        "Raise the limit, or slow down the publishers. More consumers do not help.";
+    MessagesOld: "messages_old", Warning, Lasting(0), "FairleadMessagesOld",
+        "Start more consumers or faster ones, or raise message-age-warning.";
+    AcknowledgementTimeouts: "acknowledgement_timeouts", Warning, Event(HOUR), "FairleadDeliveriesFailing",
+        "Raise consumer-timeout, or lower the consumers' prefetch.";
+    RetriesDropped: "retries_dropped", Warning, Event(HOUR), "FairleadDeduplicationFailing",
+        "List the attempt's header in x-deduplication-header too, or set x-deduplication-scope to waiting.";
+    Redeliveries: "redeliveries", Warning, Lasting(MINUTE), "FairleadDeliveriesFailing",
+        "Look for a message that the consumers keep rejecting, and set delivery-limit in a policy.";
+    BridgeStopped: "bridge_stopped", Warning, Lasting(MINUTE), "FairleadBridgeBlocked",
+        "Remove the cause, after which the bridge continues by itself, or pause the bridge.";
+    BridgeHolds: "bridge_holds", Warning, Lasting(MINUTE), "FairleadBridgeMessagesHeld",
+        "Raise limits.incomplete_message_bytes and restart the bridge, or pause it and consume these messages.";
+    BridgeParked: "bridge_parked", Warning, Lasting(0), "FairleadBridgeMessagesParked",
+        "Fix the cause in their header x-bridge-reason. Then deliver them with `fairlead ctl queues move --keep-routing-key`.";
+    BridgePaused: "bridge_paused", Warning, Lasting(MINUTE), "FairleadBridgePaused",
+        "Resume the bridge with `fairlead ctl bridges resume`, or delete it.";
+    LimitRefuses: "limit_refuses", Warning, Event(MINUTE), "FairleadQueueFull",
+        "Add consumers, or raise the queue's limit.";
+    IdsForgotten: "ids_forgotten", Warning, Event(MINUTE), "FairleadDeduplicationFailing",
+        "Shorten the window, or raise max-deduplication-ids or the memory limit.";
+    LimitDrops: "limit_drops", Warning, Event(MINUTE), "FairleadQueueFull",
+        "Add consumers, or raise the queue's limit.";
+    ReaderOvertaken: "reader_overtaken", Warning, Event(HOUR), "FairleadStreamReaderOvertaken",
+        "Let the stream keep more, or make its consumers faster. `fairlead ctl queues offsets` names them.";
+    ReaderStalled: "reader_stalled", Warning, Lasting(0), "FairleadConsumersStuck",
+        "Check whether the reader hangs or forgets to acknowledge. `fairlead ctl queues offsets` shows its position.";
+    StreamUnlimited: "stream_unlimited", Warning, Lasting(0), "FairleadStreamUnlimited",
+        "Set max-age or max-length-bytes in a policy, before the disk alarm stops all publishers.";
+    Discards: "discards", Warning, Event(MINUTE), "FairleadMessagesDiscarded",
+        "Give the queue a dead-letter exchange. If this is intended, set `discards` to `expected` in its policy.";
+    Unroutable: "unroutable", Warning, Event(MINUTE), "FairleadMessagesUnroutable",
+        "Check the publishers' routing keys. Add a binding or an alternate exchange.";
+    DeadLetterExchange: "dead_letter_exchange", Warning, Lasting(0), "FairleadDeadLetterTargetMissing",
+        "Declare the dead-letter target, and bind a queue to it.";
+    DeadLetters: "dead_letters", Warning, Event(MINUTE), "FairleadDeliveriesFailing",
+        "Browse the dead letters for the reason, and retry them with `fairlead ctl queues retry`.";
+    ConfigurationRefused: "configuration_refused", Warning, Lasting(0), "FairleadConfigurationRefused",
+        "Correct the file. The previous configuration stays in effect until then.";
+    CertificateExpires: "certificate_expires", Warning, Lasting(0), "FairleadCertificateExpiring",
+        "Replace the certificate's files. The broker reloads them.";
+    LoginBackend: "login_backend", Critical, Lasting(0), "FairleadLoginBackendDown",
+        "Start the directory or the service, or correct its address and CA under auth_backends.";
+    ClockAhead: "clock_ahead", Warning, Lasting(0), "FairleadClockAhead",
+        "Check that the system clock is right, and restart the broker.";
+    JournalDamaged: "journal_damaged", Warning, Lasting(MINUTE), "FairleadJournalDamaged",
+        "Start all nodes, and free disk space. If a local queue has a damaged page, use `fairlead journal salvage`.";
+    DamageRepaired: "damage_repaired", Warning, Event(HOUR), "FairleadJournalDamaged",
+        "Read the log for the damaged file, and check the disk.";
 }

@@ -5,17 +5,23 @@
 //! - `scan`: compares all queues and exchanges with the previous round, by the rules of `queues` and `dead_letters`.
 //! - `window`: the last minute of a queue that has work.
 //! - `consumers`: single consumers that are stuck.
-//! - `nodes`: the symptoms of nodes and bridges.
+//! - `streams`, `fair_keys`: what only the node that runs a queue knows.
+//! - `nodes`, `bridges`: the symptoms of nodes and bridges.
 //! - `tracker`: decides when symptoms become findings, by the timings of `kinds`.
 //! - `published`: the result, as requests read it.
+//! - `metrics`: the result, as alerts read it.
 
+mod bridges;
 mod consumers;
 mod dead_letters;
+mod fair_keys;
 mod kinds;
+pub(crate) mod metrics;
 mod nodes;
 mod published;
 mod queues;
 mod scan;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod tracker;
@@ -45,6 +51,8 @@ use tracker::{Object, Symptom};
 
 /// The shortest time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// How long a round waits for the nodes that run queues. It asks them concurrently.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// A round is followed by a pause of at least this many times its CPU time, which bounds its share of a core.
 const PAUSE_FACTOR: u32 = 100;
 /// The scans with an unchanged fingerprint after which one can be reused. The fingerprint is up to one sample late, and
@@ -65,6 +73,7 @@ impl Findings {
 #[derive(Default)]
 struct Rounds {
     losses: nodes::Losses,
+    lost_letters: dead_letters::LostLetters,
     consumers: consumers::FullConsumers,
     scan: Scan,
     /// The symptoms of the last scan, if another scan would find the same.
@@ -82,6 +91,7 @@ impl Rounds {
         listeners: &Listeners,
         bridges: &[Observed],
         full: &[ConsumerReport],
+        of_streams: Vec<Symptom>,
     ) {
         let now = now(state);
         let mut symptoms = self.scanned(state, now);
@@ -92,7 +102,8 @@ impl Rounds {
             listeners,
             now / 1000,
         )));
-        symptoms.extend(bridges.iter().filter_map(nodes::of_bridge));
+        symptoms.extend(of_streams.into_iter().chain(self.lost_letters.symptoms(state)));
+        bridges::add_symptoms(state, bridges, &mut symptoms);
         let acknowledged =
             |it: &ConsumerReport| state.source.queue(&it.vhost, &it.queue).map_or(0, |it| it.acknowledged);
         // The readers of a stream do not share its messages, so each may have its own pace.
@@ -103,7 +114,8 @@ impl Rounds {
         let needs_history = tracker.has_undecided() || self.scan.has_work;
         let pending_seconds =
             if needs_history { published::NEEDED_HISTORY.saturating_sub(observed) } else { 0 };
-        state.findings.0.send_replace(Arc::new(Published { tracker, pending_seconds }));
+        let blocked_keys = self.scan.blocked_keys.clone();
+        state.findings.0.send_replace(Arc::new(Published { tracker, blocked_keys, pending_seconds }));
     }
 
     /// The symptoms of queues and exchanges. An idle broker is not scanned again.
@@ -142,6 +154,12 @@ pub(crate) fn start(state: AppState, listeners: Listeners) {
                 state.findings.0.send_replace(Arc::new(Published { tracker, ..Published::default() }));
                 state.broker.joined().await;
             }
+            if rounds.first.is_none() {
+                // Counts that arrived only after the first scan would look like new events.
+                state.broker.figures_caught_up().await;
+            }
+            let of_streams = rounds.scan.streams.symptoms(&state, now(&state)).await;
+            rounds.scan.blocked_keys = fair_keys::blocked(&state, &mut rounds.scan.suspects).await;
             let bridges = state.options.bridges.observe().await;
             // An idle cluster is not asked.
             let is_needed = rounds.scan.has_shared_work;
@@ -150,7 +168,7 @@ pub(crate) fn start(state: AppState, listeners: Listeners) {
             // A round over very many queues would hold up the connections of this thread.
             let round = spawn_blocking(move || {
                 let began = cpu_time();
-                rounds.run(&state, &listeners, &bridges, &full);
+                rounds.run(&state, &listeners, &bridges, &full, of_streams);
                 (rounds, cpu_time().saturating_sub(began))
             });
             let Ok((done, cost)) = round.await else { return };
@@ -180,11 +198,20 @@ pub(crate) async fn all(
         }
     };
     let shown: Vec<_> = findings.tracker.findings().into_iter().filter(is_shown).collect();
+    let summary = |it: &Finding| match (it.code, findings.blocked_keys.get(&it.object)) {
+        (Code::DeliveryLimited | Code::ConsumersStalled, Some(keys))
+            if caller.may_read(&state, it.object.vhost(), &it.object.name) =>
+        {
+            format!("{}{keys}", it.summary).into()
+        }
+        _ => it.summary.clone(),
+    };
     paging.list(
         &shown,
         |it| &it.object.name,
         |it| Finding {
             related: it.related.iter().filter(|it| is_visible(it)).cloned().collect(),
+            summary: summary(it),
             ..(*it).clone()
         },
     )

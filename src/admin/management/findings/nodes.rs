@@ -1,11 +1,9 @@
-//! The symptoms of this node, of the other nodes and of bridges.
+//! The symptoms of this node and of the other nodes.
 
 use super::kinds::Code;
 use super::scan::Scan;
 use super::tracker::{Object, Symptom};
 use crate::{AppState, Listeners, cluster};
-use fairlead_bridge::pump::State;
-use fairlead_bridge::service::Observed;
 use fairlead_engine::counters::Counter;
 
 /// A certificate is reported this long before it expires, in seconds.
@@ -18,16 +16,12 @@ const CLOCK_NOTICE: u64 = 2;
 
 /// The counters of lost and repaired messages in the previous round.
 #[derive(Default)]
-pub(super) struct Losses([u64; 3]);
+pub(super) struct Losses([u64; 2]);
 
 impl Losses {
     pub(super) fn symptoms(&mut self, state: &AppState) -> impl Iterator<Item = Symptom> + use<> {
         let count = |counter| state.broker.counters().get(counter);
-        let now = [
-            count(Counter::MessagesUnreadable),
-            count(Counter::DeadLettersDropped) + count(Counter::DeadLettersRefused),
-            count(Counter::MessagesRepaired),
-        ];
+        let now = [count(Counter::MessagesUnreadable), count(Counter::MessagesRepaired)];
         let (before, node) = (std::mem::replace(&mut self.0, now), || Object::node(&state.options.node));
         let unreadable = Symptom::event(
             Code::MessagesUnreadable,
@@ -35,15 +29,9 @@ impl Losses {
             "Stored messages could not be read, and were lost.",
             now[0] - before[0],
         );
-        let lost = Symptom::event(
-            Code::DeadLettersLost,
-            node,
-            "Dead letters reached no queue and were lost.",
-            now[1] - before[1],
-        );
         let summary = "Stored messages were damaged, and were repaired from other copies.";
-        let repaired = Symptom::event(Code::DamageRepaired, node, summary, now[2] - before[2]);
-        unreadable.into_iter().chain(lost).chain(repaired)
+        let repaired = Symptom::event(Code::DamageRepaired, node, summary, now[1] - before[1]);
+        unreadable.into_iter().chain(repaired)
     }
 }
 
@@ -148,19 +136,4 @@ pub(super) fn of_other_nodes(state: &AppState) -> Vec<Symptom> {
             .extend(present.map(|(_, code, summary)| Symptom::new(code, Object::node(&name), summary, &[])));
     }
     symptoms
-}
-
-pub(super) fn of_bridge(Observed { bridge, status, .. }: &Observed) -> Option<Symptom> {
-    let is_stopped = matches!(status.state, State::Blocked | State::Retrying);
-    (is_stopped || status.held > 0).then(|| {
-        let problem = if is_stopped { "moves no messages" } else { "cannot move some messages" };
-        let summary = format!("The bridge {problem}: {}", status.error.as_deref().unwrap_or_default());
-        let evidence = [("unconfirmed", status.unconfirmed), ("failures", status.failures)];
-        Symptom::new(
-            Code::BridgeStopped,
-            Object::new("bridge", &bridge.key.0, &bridge.key.1),
-            summary,
-            &evidence,
-        )
-    })
 }

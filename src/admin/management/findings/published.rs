@@ -1,5 +1,6 @@
 //! The findings of a round as requests read them.
 
+use super::fair_keys::BlockedKeys;
 use super::kinds::{Code, Severity};
 use super::tracker::{Finding, Tracker};
 use schemars::JsonSchema;
@@ -26,13 +27,19 @@ impl QueueFinding {
 /// The result of a round.
 pub(crate) struct Published {
     pub(super) tracker: Tracker,
+    /// Keys are message contents, so only users who may read a queue see these texts.
+    pub(super) blocked_keys: BlockedKeys,
     /// The seconds until the absence of findings means that nothing is wrong.
     pub(crate) pending_seconds: u64,
 }
 
 impl Default for Published {
     fn default() -> Published {
-        Published { tracker: Tracker::default(), pending_seconds: NEEDED_HISTORY }
+        Published {
+            tracker: Tracker::default(),
+            blocked_keys: BlockedKeys::new(),
+            pending_seconds: NEEDED_HISTORY,
+        }
     }
 }
 

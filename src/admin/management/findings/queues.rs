@@ -10,11 +10,11 @@ use fairlead_kernel::settings::{Limits, Reservation};
 /// The bytes above which a stream should have a retention.
 const LARGE_STREAM: u64 = 1 << 30;
 
-pub(super) const OVERTAKEN: &str = "The stream has removed messages before a consumer got to them.";
-
 // These actions replace the usual ones if a setting of the queue is the likely cause.
 const RESUME: &str = "Resume the queue with `fairlead ctl queues resume`, or raise its limit.";
 const RAISE_LIMIT: &str = "Raise the limit if the consumers hold scheduled tasks or acknowledge in batches. Otherwise, check whether they hang.";
+const FREE_KEYS: &str =
+    "Check whether a job of the longest key hangs, or raise max-unacked-per-key. More consumers do not help.";
 const CHECK_KEYS: &str = "Find the longest keys with `fairlead ctl queues keys`. If they are at max-unacked-per-key, raise that limit; more consumers help only otherwise.";
 
 /// The counters that are compared between two rounds. They only rise, except that they restart with a new leader.
@@ -31,8 +31,6 @@ pub(super) struct Counts {
     pub(super) forgotten_ids: u64,
     pub(super) duplicates_of_held: u64,
     pub(super) timed_out: u64,
-    /// Offsets that the readers of a stream have missed.
-    pub(super) skipped: u64,
 }
 
 /// The figures of a queue in one round.
@@ -48,7 +46,7 @@ pub(super) struct Figures {
     pub(super) counts: Counts,
 }
 
-fn messages(count: u64) -> String {
+pub(super) fn messages(count: u64) -> String {
     format!("{count} {}", if count == 1 { "message" } else { "messages" })
 }
 
@@ -82,7 +80,6 @@ impl Figures {
                 forgotten_ids: report.forgotten_ids,
                 duplicates_of_held: report.duplicates_of_held,
                 timed_out: report.timed_out,
-                skipped: report.stream.map_or(0, |it| it.skipped),
             },
         }
     }
@@ -115,6 +112,28 @@ pub(super) fn unlimited(
     })
 }
 
+/// The symptom of a queue whose oldest ready message has waited longer than `threshold`. Times are in milliseconds.
+pub(super) fn too_old(
+    report: &QueueReport,
+    threshold: u64,
+    now: u64,
+    object: &dyn Fn() -> Object,
+) -> Option<Symptom> {
+    let age = now.saturating_sub(report.oldest_ready_since?);
+    (age > threshold).then(|| {
+        let (seconds, allowed) = (age / 1000, threshold as f64 / 1000.0);
+        let summary = format!(
+            "The oldest message has waited for {seconds} s, and the queue's threshold is {allowed} s."
+        );
+        Symptom::new(
+            Code::MessagesOld,
+            object(),
+            summary,
+            &[("messages_ready", report.ready), ("age_seconds", seconds)],
+        )
+    })
+}
+
 /// What the topology says about the purpose of a queue.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Purpose {
@@ -126,6 +145,8 @@ pub(super) struct Purpose {
     /// Its owner has said that it is meant to discard messages.
     pub(super) expects_discards: bool,
     pub(super) delivery: DeliveryLimits,
+    /// Nearly all its ready messages belong to keys that are at their limit.
+    pub(super) has_blocked_keys: bool,
 }
 
 /// What is remembered of a queue between rounds. It is small, because every queue that was ever used has one.
@@ -144,11 +165,6 @@ impl History {
     /// A history in which what has happened so far is not news.
     pub(super) fn starting_with(figures: &Figures) -> History {
         History { counts: figures.counts, ..History::default() }
-    }
-
-    /// Keeps the next round from reporting the skips up to this count.
-    pub(super) fn ignore_skips(&mut self, skipped: u64) {
-        self.counts.skipped = skipped;
     }
 
     pub(super) fn is_settled(&self) -> bool {
@@ -209,7 +225,7 @@ impl Round<'_> {
         Symptom::new(code, (self.object)(), summary, evidence)
     }
 
-    fn events(&self) -> [Option<Symptom>; 8] {
+    fn events(&self) -> [Option<Symptom>; 7] {
         let Purpose { is_part_of_retry, has_dead_letter_exchange, expects_discards, .. } = self.purpose;
         let unless =
             |is_normal: bool, count: fn(&Counts) -> u64| if is_normal { 0 } else { self.growth(count) };
@@ -237,11 +253,6 @@ impl Round<'_> {
                 "The queue forgets deduplication ids early, so repeated publishes may be stored twice.",
                 self.growth(|it| it.forgotten_ids),
             ),
-            (
-                Code::ReaderOvertaken,
-                OVERTAKEN,
-                self.growth(|it| it.skipped),
-            ),
         ]
         .map(|(code, summary, count)| {
             let is_full = matches!(code, Code::LimitRefuses | Code::LimitDrops);
@@ -268,7 +279,8 @@ impl Round<'_> {
             rate.is_some_and(|rate| is_near(delivered, rate.per_minute())).then_some(MAX_DELIVERY_RATE);
         let of_queue = max_unacked.is_some_and(|most| is_near(unacknowledged, most));
         // A consumer that holds nothing would get a message if any waiting key were below its limit.
-        let of_key = max_unacked_per_key.is_some_and(|most| (most..consumers).contains(&unacknowledged));
+        let of_key = self.purpose.has_blocked_keys
+            || max_unacked_per_key.is_some_and(|most| (most..consumers).contains(&unacknowledged));
         of_rate.or(of_queue.then_some(MAX_UNACKED)).or(of_key.then_some(MAX_UNACKED_PER_KEY))
     }
 
@@ -328,7 +340,8 @@ impl Round<'_> {
             symptom.is_serious = ready > out;
             let may_be_key = self.purpose.delivery.max_unacked_per_key.is_some()
                 && limit.is_none_or(|key| key == MAX_UNACKED_PER_KEY);
-            symptom.with_action(may_be_key.then_some(CHECK_KEYS))
+            let action = if self.purpose.has_blocked_keys { FREE_KEYS } else { CHECK_KEYS };
+            symptom.with_action(may_be_key.then_some(action))
         })
     }
 

@@ -1,8 +1,11 @@
 //! Reads the figures of all queues and exchanges, and compares them with those of the previous scan.
 
+use super::bridges;
 use super::dead_letters::DeadLetterRoutes;
+use super::fair_keys::{BlockedKeys, Suspect};
 use super::kinds::Code;
-use super::queues::{Figures, History, OVERTAKEN, unlimited};
+use super::queues::{Figures, History, Purpose, too_old, unlimited};
+use super::streams::Streams;
 use super::tracker::{Object, Symptom};
 use crate::AppState;
 use crate::cluster::{self, full_name};
@@ -10,18 +13,12 @@ use fairlead_arguments::{DISCARDS, DISCARDS_EXPECTED};
 use fairlead_engine::counters::Counter;
 use fairlead_engine::report::{ExchangeReport, QueueReport};
 use fairlead_kernel::QueueId;
-use fairlead_kernel::queue::StreamReport;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::runtime::Handle;
-use tokio::time::timeout;
 
-/// The number of queues or consumers that a finding names.
+/// The number of queues that a finding names.
 const LARGEST: usize = 5;
-/// How long a scan waits for the node that runs a stream.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Key = (Arc<str>, Arc<str>);
 
@@ -37,15 +34,6 @@ fn expects_discards(state: &AppState, exchange: &ExchangeReport) -> bool {
     keys.any(|(key, value)| key == DISCARDS && value.as_bytes() == Some(DISCARDS_EXPECTED.as_bytes()))
 }
 
-/// Names the consumers that have missed the most.
-fn overtaken_readers(report: &StreamReport) -> Option<String> {
-    let mut readers = Vec::from_iter(report.stored.iter().chain(&report.unnamed).filter(|it| it.skipped > 0));
-    readers.sort_by_key(|it| std::cmp::Reverse(it.skipped));
-    let names =
-        Vec::from_iter(readers.iter().take(LARGEST).map(|it| format!("{} by {:?}", it.skipped, it.name)));
-    (!names.is_empty()).then(|| format!("Missed messages: {}.", names.join(", ")))
-}
-
 /// What the scans remember. It has no entry for an object that has had no messages.
 #[derive(Default)]
 pub(super) struct Scan {
@@ -53,10 +41,12 @@ pub(super) struct Scan {
     count: u64,
     /// Each history with the number of the last scan that has seen its queue.
     queues: HashMap<QueueId, (u64, History)>,
-    /// The streams whose stored offsets were examined, each with the number of the last scan that has seen it.
-    streams: HashMap<QueueId, u64>,
-    /// Whether a stream has not answered in this scan, which then asks no others.
-    lacks_report: bool,
+    pub(super) streams: Streams,
+    pub(super) suspects: Vec<Suspect>,
+    /// What the suspects of the previous scan have answered.
+    pub(super) blocked_keys: BlockedKeys,
+    /// Whether a queue with a threshold for the age has ready messages.
+    watches_ages: bool,
     unroutable: HashMap<Key, u64>,
     /// Whether a queue has consumers, and messages for them.
     pub(super) has_work: bool,
@@ -102,12 +92,13 @@ impl Scan {
     /// Returns the symptoms at `time`, in milliseconds. The first scan has no predecessor, so it finds no events.
     pub(super) fn run(&mut self, state: &AppState, time: u64) -> Vec<Symptom> {
         let (mut symptoms, outages) = (Vec::new(), Outages::of(state));
-        (self.has_work, self.has_shared_work, self.lacks_report, self.largest) = Default::default();
+        (self.has_work, self.has_shared_work, self.watches_ages, self.suspects, self.largest) =
+            Default::default();
         for vhost in state.source.vhosts() {
             self.add_queues(state, &vhost, &outages, time, &mut symptoms);
         }
         self.queues.retain(|_, (seen, _)| *seen == self.count);
-        self.streams.retain(|_, seen| *seen == self.count);
+        self.streams.end_scan(self.count);
         self.add_exchanges(state, &mut symptoms);
         self.count += 1;
         symptoms
@@ -115,7 +106,7 @@ impl Scan {
 
     /// Whether a later scan of the same figures would find the same symptoms.
     pub(super) fn is_settled(&self) -> bool {
-        !self.lacks_report && self.queues.values().all(|(_, history)| history.is_settled())
+        !self.watches_ages && self.queues.values().all(|(_, history)| history.is_settled())
     }
 
     fn add_exchanges(&mut self, state: &AppState, symptoms: &mut Vec<Symptom>) {
@@ -140,30 +131,30 @@ impl Scan {
         }
     }
 
-    /// Counters restart with a process or a leader, so the stored offsets of a stream are examined once, as soon as it
-    /// has removed something.
-    fn stored_skips(&mut self, state: &AppState, id: QueueId, queue: &QueueReport) -> Option<Symptom> {
-        if let Some(seen) = self.streams.get_mut(&id) {
-            *seen = self.count;
-            return None;
-        }
-        queue.stream.filter(|it| it.first_offset > 0 && !self.lacks_report)?;
-        let (state, vhost, name) = (state.clone(), Arc::clone(&queue.vhost), Arc::clone(&queue.name));
-        let runtime = Handle::try_current().ok()?;
-        // A shutdown cancels a task, whereas a timer that this thread polled would panic.
-        let asked = runtime.spawn(async move {
-            timeout(REPORT_TIMEOUT, state.broker.operations().stream_report(&vhost, &name)).await.ok()?.ok()
-        });
-        let Ok(Some(report)) = runtime.block_on(asked) else {
-            self.lacks_report = true;
-            return None;
+    /// The symptoms that follow from the history of an available queue. With `is_old`, its first counts are not news.
+    fn compare(
+        &mut self,
+        (id, report): (QueueId, &QueueReport),
+        mut purpose: Purpose,
+        time: u64,
+        is_old: bool,
+    ) -> Vec<Symptom> {
+        let (now, object) = (Figures::of(report), || Object::new("queue", &report.vhost, &report.name));
+        let new = if is_old { History::starting_with(&now) } else { History::default() };
+        let (seen, history) = self.queues.entry(id).or_insert((0, new));
+        *seen = self.count;
+        let limit = purpose.delivery.max_unacked_per_key;
+        purpose.has_blocked_keys = limit.is_some() && self.blocked_keys.contains_key(&object());
+        let symptoms: Vec<_> = history.observe(time, now, purpose, &object).collect();
+        let is_held_up = |it: &Symptom| {
+            matches!(it.key().1, Code::FallingBehind | Code::DeliveryLimited | Code::ConsumersStalled)
         };
-        self.streams.insert(id, self.count);
-        let stored = report.stored.iter().map(|it| it.skipped).fold(0, u64::saturating_add);
-        let count = if stored > 0 { stored.max(report.extent.skipped) } else { 0 };
-        let object = || Object::new("queue", &queue.vhost, &queue.name);
-        let symptom = Symptom::event(Code::ReaderOvertaken, object, OVERTAKEN, count)?;
-        Some(symptom.with_detail(Code::ReaderOvertaken, || overtaken_readers(&report)))
+        if let Some(limit) = limit.filter(|_| symptoms.iter().any(is_held_up)) {
+            self.suspects.push(Suspect { queue: object(), ready: now.ready, limit });
+        }
+        self.has_work |= now.has_work();
+        self.has_shared_work |= now.consumers > 1 && now.unacknowledged > 0;
+        symptoms
     }
 
     fn add_queues(
@@ -184,6 +175,9 @@ impl Scan {
                 .is_some_and(|it| it.consumers == 0 && it.acknowledged == 0 && (has_ttl || it.expired > 0))
         };
         let routes = DeadLetterRoutes::new(&topology, waits);
+        // Other nodes may have counted for long. A single broker's counts are news, such as what its streams have
+        // removed at startup.
+        let is_old = self.count == 0 && !outages.nodes.is_empty();
         for record in topology.queues() {
             let Some(report) = state.source.queue(vhost, record.name()) else { continue };
             let object = || Object::new("queue", vhost, record.name());
@@ -194,7 +188,6 @@ impl Scan {
                     node.as_ref().is_some_and(|node| outages.nodes.get(&full_name(node)) != Some(&true))
                 }
             };
-            let stored_skips = if is_down { None } else { self.stored_skips(state, record.id(), &report) };
             if is_down {
                 let summary = match report.node.as_ref().filter(|_| report.group.is_none()) {
                     Some(node) => format!("The queue is unavailable, because node {node} is."),
@@ -203,26 +196,18 @@ impl Scan {
                 symptoms.push(Symptom::new(Code::QueueDown, object(), summary, &[]));
                 self.queues.insert(record.id(), (self.count, History::starting_with(&now)));
             } else if now != (Figures { consumers: now.consumers, ..Figures::default() }) {
-                // Other nodes may have counted for long. A single broker's counts are news, such as what its streams have
-                // removed at startup.
-                let is_old = self.count == 0 && !outages.nodes.is_empty();
-                let new = if is_old { History::starting_with(&now) } else { History::default() };
-                let (seen, history) = self.queues.entry(record.id()).or_insert((0, new));
-                *seen = self.count;
-                if stored_skips.is_some() {
-                    history.ignore_skips(now.counts.skipped);
+                symptoms.extend(self.compare((record.id(), &report), routes.purpose(record), time, is_old));
+                let warnings = record.effective_limits().warnings.as_deref().filter(|_| now.ready > 0);
+                if let Some(threshold) = warnings.and_then(|it| it.message_age) {
+                    self.watches_ages = true;
+                    symptoms.extend(too_old(&report, threshold, time, &object));
                 }
-                let observed = history.observe(time, now, routes.purpose(record), &object);
-                let operations = state.broker.operations();
-                let names = || overtaken_readers(&operations.local_stream_report(vhost, record.name())?);
-                symptoms.extend(observed.map(|it| it.with_detail(Code::ReaderOvertaken, names)));
-                self.has_work |= now.has_work();
-                self.has_shared_work |= now.consumers > 1 && now.unacknowledged > 0;
             }
+            self.streams.note(self.count, record.id(), &report, is_old);
             symptoms.extend(
                 routes.defect(record).map(|text| Symptom::new(Code::DeadLetterExchange, object(), text, &[])),
             );
-            symptoms.extend(stored_skips);
+            symptoms.extend(bridges::parked(&report));
             symptoms.extend(unlimited(&report, record.effective_limits(), &object));
             if report.runs_here && report.bytes > 0 {
                 for (largest, size) in self.largest.iter_mut().zip([report.memory, report.bytes]) {

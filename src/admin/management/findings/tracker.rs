@@ -1,6 +1,6 @@
 //! Turns the symptoms of successive rounds into findings. It takes the time as an argument.
 
-use super::kinds::{Code, Severity, Timing};
+use super::kinds::{Code, MINUTE, Severity, Timing};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use std::borrow::Cow;
@@ -28,6 +28,11 @@ impl Object {
 
     pub(super) fn new(kind: &'static str, vhost: &Arc<str>, name: &Arc<str>) -> Object {
         Object { kind, vhost: Some(Arc::clone(vhost)), name: Arc::clone(name) }
+    }
+
+    /// The virtual host, which is empty for a node.
+    pub(super) fn vhost(&self) -> &str {
+        self.vhost.as_deref().unwrap_or_default()
     }
 }
 
@@ -74,7 +79,7 @@ impl Symptom {
         summary: impl Into<Cow<'static, str>>,
         evidence: &[(&'static str, u64)],
     ) -> Symptom {
-        let (severity, action, evidence) = (code.severity(), code.action(), evidence.into());
+        let (severity, action, evidence) = (code.kind().severity, code.kind().action, evidence.into());
         let finding = Finding {
             code,
             severity,
@@ -104,11 +109,9 @@ impl Symptom {
         self
     }
 
-    /// Appends a sentence to the summary, if the symptom has this code.
-    pub(super) fn with_detail(mut self, code: Code, detail: impl FnOnce() -> Option<String>) -> Symptom {
-        if self.finding.code == code
-            && let Some(detail) = detail()
-        {
+    /// Appends a sentence to the summary.
+    pub(super) fn with_detail(mut self, detail: Option<String>) -> Symptom {
+        if let Some(detail) = detail {
             self.finding.summary = format!("{} {detail}", self.finding.summary).into();
         }
         self
@@ -119,7 +122,7 @@ impl Symptom {
         self
     }
 
-    fn key(&self) -> (&Object, Code) {
+    pub(super) fn key(&self) -> (&Object, Code) {
         (&self.finding.object, self.finding.code)
     }
 }
@@ -158,7 +161,7 @@ impl Tracker {
         problems.dedup_by(|left, right| left.key() == right.key());
         let current = problems.len();
         for earlier in &self.problems {
-            if let Timing::Event(seconds) = earlier.finding.code.timing()
+            if let Timing::Event(seconds) = earlier.finding.code.kind().timing
                 && now < earlier.seen + seconds * 1000
                 && find(&problems[..current], earlier).is_none()
             {
@@ -170,7 +173,7 @@ impl Tracker {
     }
 
     fn due<'a>(&self, Symptom { finding, is_serious, .. }: &'a Symptom) -> Option<&'a Finding> {
-        let is_due = match finding.code.timing() {
+        let is_due = match finding.code.kind().timing {
             Timing::Lasting(seconds) => *is_serious && self.now >= finding.since + seconds * 1000,
             Timing::Event(_) => true,
         };
@@ -182,6 +185,11 @@ impl Tracker {
         let mut findings: Vec<_> = self.problems.iter().filter_map(|it| self.due(it)).collect();
         findings.sort_by_key(|it| it.code);
         findings
+    }
+
+    /// The findings by object, each with whether it was seen in the last minute.
+    pub(super) fn with_recency(&self) -> impl Iterator<Item = (&Finding, bool)> {
+        self.problems.iter().filter_map(|it| Some((self.due(it)?, self.now < it.seen + MINUTE * 1000)))
     }
 
     /// The findings of one object, worst first.

@@ -11,3 +11,4 @@ pub(crate) mod order;
 pub(crate) mod queue;
 pub(crate) mod queue_selection;
 pub(crate) mod rates;
+pub(crate) mod saved_ages;

@@ -18,12 +18,13 @@ use std::sync::Arc;
 
 type Predicate = fn(&IndexedQueue) -> bool;
 
-const TYPES: [(&str, Predicate); 5] = [
+const TYPES: [(&str, Predicate); 6] = [
     ("classic", |queue| queue.record().settings().kind == QueueKind::Classic),
     ("quorum", |queue| queue.record().settings().kind == QueueKind::Quorum),
     ("stream", |queue| queue.record().settings().kind == QueueKind::Stream),
     ("replicated", IndexedQueue::is_replicated),
     ("local", |queue| !queue.is_replicated()),
+    ("backlog", IndexedQueue::has_backlog),
 ];
 
 /// The indexes of the visible virtual hosts, by name.

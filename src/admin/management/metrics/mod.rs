@@ -9,13 +9,14 @@ pub(crate) mod rabbitmq;
 mod streams;
 
 use crate::openapi::{Operation, Output};
-use crate::{AppState, Listeners, memory, mqtt};
+use crate::{AppState, Listeners, findings, memory, mqtt};
 use axum::Extension;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use fairlead_engine::counters::Counter;
 use fairlead_engine::report::{Overview, QueueReport};
+use fairlead_kernel::settings::Role;
 use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
 use prometheus::{Encoder, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
@@ -34,6 +35,10 @@ pub(crate) async fn metrics(
     State(state): State<AppState>,
     listeners: Option<Extension<Listeners>>,
 ) -> Scrape {
+    Scrape(scrape(&state, listeners.as_deref()))
+}
+
+fn scrape(state: &AppState, listeners: Option<&Listeners>) -> Result<Vec<u8>, MetricsError> {
     let source = &state.source;
     let mut families = source.journal().as_ref().map(journal::families).unwrap_or_default();
     families.extend(state.options.configuration.families());
@@ -42,41 +47,26 @@ pub(crate) async fn metrics(
         "Spans that could not be exported to the trace collector.",
         (state.options.lost_spans)() as f64,
     ));
-    match state.options.cluster.as_ref().map(|cluster| cluster.families()).transpose() {
-        Ok(of_cluster) => families.extend(of_cluster.into_iter().flatten()),
-        Err(error) => return Scrape(Err(error)),
+    let is_stopping =
+        state.options.life.is_leaving() || source.not_ready().iter().any(|it| it.reason == "draining");
+    families.push(journal::gauge("stopping", "1 while the broker shuts down.", is_stopping.into()));
+    if let Some(cluster) = &state.options.cluster {
+        families.extend(cluster.families()?);
     }
-    match listeners.map(|listeners| certificate_expiries(&listeners)).transpose() {
-        Ok(expiries) => families.extend(expiries.into_iter().flatten()),
-        Err(error) => return Scrape(Err(error)),
+    if let Some(listeners) = listeners {
+        families.extend(certificate_expiries(listeners)?);
     }
-    match crate::bridges::metrics::families(&state.options.bridges.observe_here()) {
-        Ok(of_bridges) => families.extend(of_bridges),
-        Err(error) => return Scrape(Err(error)),
-    }
-    match memory::families(&state) {
-        Ok(of_memory) => families.extend(of_memory),
-        Err(error) => return Scrape(Err(error)),
-    }
-    match login_backends(&state) {
-        Ok(of_backends) => families.extend(of_backends),
-        Err(error) => return Scrape(Err(error)),
-    }
-    match discards(&state) {
-        Ok(discards) => families.extend(discards),
-        Err(error) => return Scrape(Err(error)),
-    }
+    families.extend(crate::bridges::metrics::families(&state.options.bridges.observe_here())?);
+    families.extend(memory::families(state)?);
+    families.extend(login_backends(state)?);
+    families.extend(discards(state)?);
+    families.extend(findings::metrics::families(state)?);
     let mut queues = source.queues();
     queues.retain(|queue| queue.runs_here);
-    match streams::families(&state, &queues) {
-        Ok(of_streams) => families.extend(of_streams),
-        Err(error) => return Scrape(Err(error)),
-    }
-    match mqtt::metrics::families(&queues) {
-        Ok(of_sessions) => families.extend(of_sessions),
-        Err(error) => return Scrape(Err(error)),
-    }
-    Scrape(render(&source.own_overview(), families, queues, state.options.queue_metrics))
+    families.extend(streams::families(state, &queues)?);
+    families.extend(mqtt::metrics::families(&queues)?);
+    let now = state.broker.clock().now().0 / 1_000_000;
+    render(&source.own_overview(), families, queues, state.options.queue_metrics, now)
 }
 
 fn discards(state: &AppState) -> Result<Vec<MetricFamily>, MetricsError> {
@@ -127,11 +117,13 @@ impl IntoResponse for Scrape {
     }
 }
 
+/// `now` is in milliseconds since 1970.
 fn render(
     overview: &Overview,
     more: Vec<MetricFamily>,
     queues: Vec<QueueReport>,
     bound: usize,
+    now: u64,
 ) -> Result<Vec<u8>, MetricsError> {
     let registry = Registry::new();
     for (counter, value) in &overview.counters {
@@ -150,7 +142,7 @@ fn render(
         metric.set(i64::try_from(value).unwrap_or(i64::MAX));
         registry.register(Box::new(metric))?;
     }
-    queue_series(&registry, queues, bound)?;
+    queue_series(&registry, queues, bound, now)?;
     let mut text = Vec::new();
     let mut families = registry.gather();
     families.extend(more);
@@ -158,7 +150,7 @@ fn render(
     Ok(text)
 }
 
-fn gauges(overview: &Overview) -> [(&'static str, &'static str, u64); 16] {
+fn gauges(overview: &Overview) -> [(&'static str, &'static str, u64); 17] {
     [
         ("uptime_seconds", "Seconds since the broker started.", overview.uptime_seconds),
         ("connections", "Open connections.", overview.connections),
@@ -172,6 +164,7 @@ fn gauges(overview: &Overview) -> [(&'static str, &'static str, u64); 16] {
         ),
         ("exchanges", "Exchanges.", overview.exchanges),
         ("messages_ready", "Messages ready for delivery.", overview.messages_ready),
+        ("messages_backlog", "Ready messages, without streams and the state of MQTT.", overview.backlog[0]),
         (
             "messages_unacknowledged",
             "Messages delivered and not yet settled.",
@@ -223,11 +216,17 @@ const QUEUE_COUNTERS: [QueueMetric; 12] = [
     }),
 ];
 
-fn queue_series(registry: &Registry, mut queues: Vec<QueueReport>, bound: usize) -> Result<(), MetricsError> {
+fn queue_series(
+    registry: &Registry,
+    mut queues: Vec<QueueReport>,
+    bound: usize,
+    now: u64,
+) -> Result<(), MetricsError> {
     queues.retain(|queue| !mqtt::belongs_to_session(queue));
     let omitted = queues.len().saturating_sub(bound);
     queues.sort_by_key(|queue| std::cmp::Reverse(queue.ready + queue.unacknowledged + queue.delayed));
     queues.truncate(bound);
+    backlog_series(registry, &queues, now)?;
     let gauges: [QueueMetric; 7] = [
         ("queue_messages_ready", "Ready messages of a queue.", |q| q.ready),
         ("queue_messages_unacknowledged", "Unsettled messages of a queue.", |q| q.unacknowledged),
@@ -243,14 +242,14 @@ fn queue_series(registry: &Registry, mut queues: Vec<QueueReport>, bound: usize)
             let value = i64::try_from(read(queue)).unwrap_or(i64::MAX);
             family.with_label_values(&[&*queue.vhost, &*queue.name]).set(value);
         }
-        register_if_any(registry, family)?;
+        registry.register(Box::new(family))?;
     }
     for (name, help, read) in QUEUE_COUNTERS {
         let family = IntCounterVec::new(Opts::new(format!("fairlead_{name}"), help), &["vhost", "queue"])?;
         for queue in &queues {
             family.with_label_values(&[&*queue.vhost, &*queue.name]).inc_by(read(queue));
         }
-        register_if_any(registry, family)?;
+        registry.register(Box::new(family))?;
     }
     let metric = IntGauge::new(
         "fairlead_queues_without_series",
@@ -260,12 +259,19 @@ fn queue_series(registry: &Registry, mut queues: Vec<QueueReport>, bound: usize)
     Ok(registry.register(Box::new(metric))?)
 }
 
-/// Registers a metric, unless it has no series. Prometheus would report that as an error.
-fn register_if_any(registry: &Registry, family: impl Collector + 'static) -> Result<(), MetricsError> {
-    if family.collect().iter().any(|metrics| !metrics.get_metric().is_empty()) {
-        registry.register(Box::new(family))?;
+fn backlog_series(registry: &Registry, queues: &[QueueReport], now: u64) -> Result<(), MetricsError> {
+    let gauge = |name: &str, help: &str| IntGaugeVec::new(Opts::new(name, help), &["vhost", "queue"]);
+    let backlog = gauge("fairlead_queue_messages_backlog", "Ready messages that wait to be consumed.")?;
+    let ages =
+        gauge("fairlead_queue_oldest_message_age_seconds", "How long the oldest ready message has waited.")?;
+    for queue in queues.iter().filter(|it| Role::of(&it.name, &it.settings).has_backlog()) {
+        let labels = [&*queue.vhost, &*queue.name];
+        let age = queue.oldest_ready_since.map_or(0, |since| now.saturating_sub(since) / 1000);
+        backlog.with_label_values(&labels).set(queue.ready.cast_signed());
+        ages.with_label_values(&labels).set(age.cast_signed());
     }
-    Ok(())
+    registry.register(Box::new(backlog))?;
+    Ok(registry.register(Box::new(ages))?)
 }
 
 /// The name of a counter, without prefix and suffix, and its help text.
@@ -377,6 +383,7 @@ mod tests {
             leaving: 0,
             delayed: 0,
             next_due: None,
+            oldest_ready_since: None,
             stream: None,
             ready_bytes: 0,
             memory: 0,
@@ -408,7 +415,7 @@ mod tests {
         let overview =
             Overview { counters: Counter::ALL.iter().map(|c| (*c, 7)).collect(), ..Overview::default() };
         let queues = (0..100).map(|n| queue(&format!("q{n}"), n)).collect();
-        let text = String::from_utf8(render(&overview, Vec::new(), queues, 10).unwrap()).unwrap();
+        let text = String::from_utf8(render(&overview, Vec::new(), queues, 10, 0).unwrap()).unwrap();
         assert!(text.contains("fairlead_messages_published_total 7"), "{text}");
         assert!(text.contains("fairlead_queue_messages_ready{queue=\"q99\",vhost=\"/\"} 99"), "{text}");
         assert!(!text.contains("queue=\"q89\""), "{text}");
@@ -419,7 +426,7 @@ mod tests {
             assert!(text.contains(&line), "{line}{text}");
         }
         assert!(text.contains("fairlead_queues_without_series 90"), "{text}");
-        let none = String::from_utf8(render(&overview, Vec::new(), Vec::new(), 10).unwrap()).unwrap();
+        let none = String::from_utf8(render(&overview, Vec::new(), Vec::new(), 10, 0).unwrap()).unwrap();
         assert!(none.contains("fairlead_queues_without_series 0"), "{none}");
     }
 }

@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 /// The names of a session's queues begin with this: those for its messages, its ledger and its will.
-const SESSION_PREFIX: &str = "mqtt-subscription-";
+pub(crate) const SESSION_PREFIX: &str = "mqtt-subscription-";
 
 /// Whether a session outlives its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]

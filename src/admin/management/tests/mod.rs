@@ -78,6 +78,7 @@ impl Port {
             lost_spans: || 0,
             node: "fairlead@mq1".into(),
             amqp: Some(HERE.parse().unwrap()),
+            data_dir: None,
             queue_metrics: 10,
             cluster: None,
             configuration: Arc::default(),

@@ -316,6 +316,7 @@ impl Builder<'_> {
         }
         let skipped = |[queues, exchanges]: [_; 2]| RouteFilter {
             only_queue: None,
+            has_other_path: false,
             queues: Arc::new(queues),
             exchanges: Arc::new(exchanges),
         };
@@ -323,6 +324,8 @@ impl Builder<'_> {
         for bridge in self.bridges.values_mut() {
             let route = bridge.route.as_deref().ok().filter(|route| route.skip_bridged_queues);
             bridge.skipped = route.and_then(|route| filled.get(&path(route))).cloned().unwrap_or_default();
+            // A moved message has no other copy, so it is parked if it reaches no queue.
+            bridge.skipped.has_other_path = route.is_some_and(|it| matches!(it.source, Source::Exchange(_)));
         }
     }
 }

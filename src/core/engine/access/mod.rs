@@ -202,6 +202,12 @@ impl AccessControl {
         }
     }
 
+    /// Whether a user has these permissions in a virtual host. A refusal is not audited.
+    pub(crate) fn allows(&self, principal: &Principal, vhost: &str, needs: &[Need<'_>]) -> bool {
+        let rights = self.rights(principal, &vhost.into());
+        rights.is_some_and(|rights| check(&rights, self.hosts.host(vhost).as_deref(), needs).is_ok())
+    }
+
     /// Check that a user without a connection may use a virtual host, and has these permissions in it.
     pub(crate) fn permit_in(
         &self,

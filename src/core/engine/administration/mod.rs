@@ -152,6 +152,12 @@ impl Administration {
         self.services().access().rights(principal, vhost).is_some()
     }
 
+    /// Whether a user has these permissions in a virtual host. Unlike [`Administration::permit`], this audits nothing.
+    #[must_use]
+    pub fn allows(&self, principal: &Principal, vhost: &str, needs: &[Need<'_>]) -> bool {
+        self.services().access().allows(principal, vhost, needs)
+    }
+
     /// Check that a user may use a virtual host, and has these permissions in it.
     ///
     /// # Errors

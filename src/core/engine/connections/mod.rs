@@ -145,7 +145,7 @@ pub struct ConsumerDescription {
 }
 
 impl ConsumerDescription {
-    /// Whether the consumer is served now. One that waits behind a single active consumer is not.
+    /// Whether the consumer is served now. One that stands by for another consumer is not.
     #[must_use]
     pub fn is_active(&self) -> bool {
         self.cell.figures.serves(self.slot)

@@ -1,95 +1,100 @@
-//! Estimates when the oldest ready message of each queue arrived, without a timestamp per message.
+//! Keeps the age of each queue's oldest ready message up to date, and carries it over a change of leader or a restart.
 //!
-//! When the sampler finds that a queue with messages has changed, it notes the queue's next sequence and the time. A
-//! message arrived no later than the first mark above its sequence. An empty queue has no marks.
+//! A queue's [`Arrivals`] reach its proxies with its statistics, and a new leader continues with those of its proxy.
 
-use crate::queue::{QueueCell, QueueMap};
-use fairlead_kernel::{QueueId, Sequence};
-use std::collections::BTreeMap;
+use super::Reports;
+use crate::model::{decode, encode_compact};
+use crate::queue::{Arrivals, Mark, QueueCell};
+use crate::services::Services;
+use fairlead_kernel::{QueueId, Sequence, Time};
+use std::sync::atomic::Ordering;
 
-const MAX_MARKS: usize = 32;
+/// Queues whose messages are younger than this many seconds are not saved, so that a broker without a backlog writes nothing.
+const SAVED_FROM: u32 = 10;
 
-/// All sequences below `next` existed at `seconds` since 1970.
-#[derive(Clone, Copy, Debug)]
-struct Mark {
-    next: Sequence,
-    seconds: u32,
+/// For each queue: its id, a checksum of its name, and its [`Arrivals::summary`].
+type Saved = Vec<(u64, u32, Vec<u64>)>;
+
+fn seconds(services: &Services) -> u32 {
+    services.clock().now().since(Time(0)).as_secs() as u32
 }
 
-/// The marks of one queue, oldest first.
-#[derive(Debug, Default)]
-struct Marks(Vec<Mark>);
+fn name_checksum(cell: &QueueCell) -> u32 {
+    crc32c::crc32c(cell.name.as_bytes())
+}
 
-impl Marks {
-    /// Adds a mark, and returns the time of the oldest ready entry. Older entries keep their marks, because consumers may
-    /// return them.
-    fn update(&mut self, new: Mark, oldest: Sequence, ready: Option<Sequence>) -> Option<u32> {
-        let marks = &mut self.0;
-        marks.retain(|mark| oldest < mark.next && mark.next <= new.next);
-        if marks.last().is_none_or(|last| last.next < new.next) {
-            marks.reserve_exact(1);
-            marks.push(new);
+/// Publishes the age of a registered queue, if this node runs it. This briefly locks a queue that has changed.
+pub(super) fn sample(services: &Services, registered: &QueueCell, has_changed: bool) {
+    let led = if registered.is_local() { None } else { services.queues().led().get(registered.id()) };
+    let cell = led.as_deref().unwrap_or(registered);
+    let is_new = cell.figures.arrivals.lock().is_none();
+    // A new leader may have the same statistics as the previous one.
+    if cell.is_local() && (has_changed || is_new) {
+        let inherited = if is_new { registered.figures.arrivals.lock().clone() } else { None };
+        update(services, cell, inherited.as_ref());
+    }
+}
+
+fn update(services: &Services, cell: &QueueCell, inherited: Option<&Arrivals>) {
+    let seconds = seconds(services);
+    // The statistics of a node without steps are not passed on to proxies.
+    services.queues().note_step(services.clock().now());
+    cell.with_log(|queue, _| {
+        let mut guard = cell.figures.arrivals.lock();
+        let arrivals = guard.get_or_insert_default();
+        if let Some(inherited) = inherited {
+            arrivals.merge(inherited);
         }
-        let current = marks.partition_point(|mark| ready.is_none_or(|ready| mark.next <= ready));
-        let since = marks.get(current).map(|mark| mark.seconds);
-        if marks.len() > MAX_MARKS {
-            // Marks of delivered messages are needed least. Among the others, even gaps keep the error small.
-            let loss = |index: &usize| {
-                (*index > current, marks[index + 1].seconds.saturating_sub(marks[index - 1].seconds))
-            };
-            if let Some(index) = (1..MAX_MARKS).filter(|index| *index != current).min_by_key(loss) {
-                marks.remove(index);
+        let new = Mark { next: queue.state().next_applied_sequence(), seconds };
+        let oldest = queue.contents().oldest_sequence().unwrap_or(new.next);
+        let since = arrivals.update(new, oldest, queue.contents_mut().oldest_ready_sequence());
+        cell.figures.publish_oldest_ready(since.unwrap_or(0));
+    });
+}
+
+/// The time by which the oldest ready message had arrived, in milliseconds since 1970.
+pub(super) fn oldest_ready_since(registered: &QueueCell, led: Option<&QueueCell>) -> Option<u64> {
+    let is_ready = led.unwrap_or(registered).figures.ready.load(Ordering::Relaxed) > 0;
+    let sampled = led.filter(|it| is_ready && it.figures.arrivals.lock().is_some()).unwrap_or(registered);
+    let seconds = sampled.figures.oldest_ready.load(Ordering::Relaxed);
+    (is_ready && seconds > 0).then(|| u64::from(seconds) * 1000)
+}
+
+impl Reports {
+    /// What [`Reports::restore_ages`] needs after a restart. It is empty if no queue has a backlog.
+    #[must_use]
+    pub fn save_ages(&self) -> Vec<u8> {
+        let latest = seconds(&self.services).saturating_sub(SAVED_FROM);
+        let of_queue = |cell: &QueueCell| {
+            let guard = cell.figures.arrivals.lock();
+            let arrivals = guard.as_ref()?;
+            arrivals.time_of(Sequence(0)).filter(|first| *first <= latest)?;
+            let summary = arrivals.summary(cell.figures.oldest_ready.load(Ordering::Relaxed));
+            Some((cell.id().0, name_checksum(cell), summary))
+        };
+        let saved: Saved = self.services.queues().load().values().filter_map(|it| of_queue(it)).collect();
+        if saved.is_empty() {
+            return Vec::new();
+        }
+        let mut bytes = encode_compact(&saved);
+        bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
+        bytes
+    }
+
+    /// Gives recovered messages their ages. Bytes that are damaged or incomplete are ignored.
+    pub fn restore_ages(&self, bytes: &[u8]) {
+        let intact =
+            bytes.split_last_chunk::<4>().filter(|(data, sum)| crc32c::crc32c(data).to_le_bytes() == **sum);
+        let saved: Saved = intact.and_then(|(data, _)| decode(data).ok()).unwrap_or_default();
+        for (id, name, summary) in saved {
+            let arrivals = Arrivals::from_summary(&summary);
+            match self.services.queues().serving(QueueId(id)).filter(|cell| name_checksum(cell) == name) {
+                Some(cell) if cell.is_local() => update(&self.services, &cell, Some(&arrivals)),
+                Some(proxy) => {
+                    proxy.figures.arrivals.lock().get_or_insert(arrivals);
+                }
+                None => {}
             }
         }
-        since
-    }
-}
-
-/// The marks of the queues that this node runs.
-#[derive(Debug, Default)]
-pub(super) struct Ages(BTreeMap<QueueId, Marks>);
-
-impl Ages {
-    /// Publishes the age of a queue in its statistics. This briefly locks the queue.
-    pub(super) fn update(&mut self, cell: &QueueCell, seconds: u32) {
-        cell.with_log(|queue, _| {
-            let new = Mark { next: queue.state().next_applied_sequence(), seconds };
-            let since = match queue.contents().oldest_sequence() {
-                Some(oldest) => self.0.entry(cell.id()).or_default().update(
-                    new,
-                    oldest,
-                    queue.contents_mut().oldest_ready_sequence(),
-                ),
-                None => self.0.remove(&cell.id()).and(None),
-            };
-            if let Some(marks) = self.0.get(&cell.id()).filter(|_| queue.discipline().is_fair()) {
-                *cell.figures.rare_for_update().arrivals.lock() =
-                    marks.0.iter().map(|it| (it.next, it.seconds)).collect();
-            }
-            cell.figures.publish_oldest_ready(since.unwrap_or(0));
-        });
-    }
-
-    pub(super) fn remove_deleted(&mut self, queues: &QueueMap) {
-        self.0.retain(|id, _| queues.contains_key(id));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_age_of_a_growing_backlog_is_a_close_lower_bound() {
-        let mut marks = Marks::default();
-        // One message arrives per second and one leaves every other second. A consumer holds the first one.
-        for seconds in (5..50_000).step_by(5) {
-            let (new, arrived) = (Mark { next: Sequence(seconds.into()), seconds }, seconds / 2);
-            let since = marks.update(new, Sequence(0), Some(Sequence(arrived.into()))).unwrap();
-            assert!((arrived..=arrived + 5 + arrived / 10).contains(&since), "{since} for {arrived}");
-            assert!(marks.0.len() <= MAX_MARKS);
-        }
-        let new = Mark { next: Sequence(50_000), seconds: 50_000 };
-        assert_eq!(marks.update(new, Sequence(0), Some(Sequence(0))), Some(5), "the requeued message");
     }
 }

@@ -52,7 +52,7 @@ impl Action for ListKeys {
         let keys =
             cell.with_log(|queue, _| queue.contents().longest_keys(*count)).ok_or(Unavailable::Leader)?;
         let now = services.clock().now().0 / 1_000_000_000;
-        let arrivals = cell.figures.rare().arrivals.lock().clone();
+        let arrivals = cell.figures.arrivals.lock().clone().unwrap_or_default();
         let report = |key: &FairKey| {
             // A key whose oldest message has just left is not worth another attempt.
             let name = if key.is_shared {
@@ -60,8 +60,7 @@ impl Action for ListKeys {
             } else {
                 Some(key.name.clone().or_else(|| read_name(services, &cell, key))?)
             };
-            let arrived =
-                arrivals.iter().find(|(next, _)| key.ready.messages > 0 && key.oldest.sequence < *next);
+            let arrived = arrivals.time_of(key.oldest.sequence).filter(|_| key.ready.messages > 0);
             Some(KeyReport {
                 is_exact: name
                     .as_ref()
@@ -71,7 +70,7 @@ impl Action for ListKeys {
                 ready: key.ready.messages,
                 ready_bytes: key.ready.bytes,
                 unacknowledged: key.unsettled,
-                oldest_seconds: arrived.map_or(0, |(_, seconds)| now.saturating_sub((*seconds).into())),
+                oldest_seconds: arrived.map_or(0, |seconds| now.saturating_sub(seconds.into())),
             })
         };
         Ok(immediately(KeyReports {

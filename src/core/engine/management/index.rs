@@ -142,8 +142,13 @@ impl IndexedQueue {
     /// message was ready then, or none is now.
     #[must_use]
     pub fn oldest_ready_since(&self) -> Option<u64> {
-        let seconds = self.figures().oldest_ready.load(Ordering::Relaxed);
-        (seconds > 0 && self.ready() > 0).then(|| u64::from(seconds) * 1000)
+        super::ages::oldest_ready_since(&self.cell, self.led.as_deref())
+    }
+
+    /// See [`Role::has_backlog`](fairlead_kernel::settings::Role::has_backlog).
+    #[must_use]
+    pub fn has_backlog(&self) -> bool {
+        self.cell.has_backlog()
     }
 }
 

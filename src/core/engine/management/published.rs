@@ -48,25 +48,24 @@ impl Reports {
         self.services.hosts().load().values().cloned().collect()
     }
 
-    /// The numbers of the selected queues, and of their consumers, ready messages and unacknowledged messages. A queue that
-    /// this node leads takes the place of its proxy.
-    fn queue_totals(&self, selects: fn(&QueueCell) -> bool) -> [u64; 4] {
+    /// The sums over the selected queues. A queue that this node leads takes the place of its proxy.
+    fn queue_totals(&self, selects: fn(&QueueCell) -> bool) -> Overview {
         let (all, led) = (self.services.queues().load(), self.services.queues().led().load());
         let others = all.iter().filter(|(id, _)| group_of(**id).is_none() || !led.contains_key(id));
         // With the cells in a list, the processor can fetch the statistics of several at once.
         let cells: Vec<&QueueCell> = others.chain(led.iter()).map(|(_, cell)| &**cell).collect();
-        cells.into_iter().filter(|cell| selects(cell)).fold(
-            [0; 4],
-            |[queues, consumers, ready, unsettled], cell| {
-                let it = &cell.figures;
-                [
-                    queues + 1,
-                    consumers + read(&it.consumers),
-                    ready + read(&it.ready),
-                    unsettled + read(&it.unsettled),
-                ]
-            },
-        )
+        let mut sums = Overview::default();
+        for cell in cells.into_iter().filter(|cell| selects(cell)) {
+            let (ready, unsettled) = (read(&cell.figures.ready), read(&cell.figures.unsettled));
+            sums.queues += 1;
+            sums.consumers += read(&cell.figures.consumers);
+            sums.messages_ready += ready;
+            sums.messages_unacknowledged += unsettled;
+            if ready + unsettled > 0 && cell.has_backlog() {
+                sums.backlog = [sums.backlog[0] + ready, sums.backlog[1] + unsettled];
+            }
+        }
+        sums
     }
 
     pub(crate) fn queue_report(
@@ -101,6 +100,7 @@ impl Reports {
             ),
             delayed: read(&figures.rare().delayed),
             next_due: Some(read(&figures.rare().next_due)).filter(|due| *due != 0),
+            oldest_ready_since: super::ages::oldest_ready_since(cell, led.as_deref()),
             stream: (record.settings().kind == QueueKind::Stream).then(|| figures.rare().stream.get()),
             memory: read(&figures.memory),
             consumers: read(&figures.consumers),
@@ -149,7 +149,8 @@ impl Reports {
 
     fn overview_of(&self, selects: fn(&QueueCell) -> bool) -> Overview {
         let described = self.described();
-        let [queues, consumers, messages_ready, messages_unacknowledged] = self.queue_totals(selects);
+        let Overview { queues, consumers, messages_ready, messages_unacknowledged, backlog, .. } =
+            self.queue_totals(selects);
         let (branches, branches_prepared) = self.services.coordinator().branches().counts();
         let in_groups = self.services.queues().remote().prepared_branches();
         let (branches, branches_prepared) = (branches + in_groups, branches_prepared + in_groups);
@@ -170,6 +171,7 @@ impl Reports {
             exchanges,
             messages_ready,
             messages_unacknowledged,
+            backlog,
             branches,
             branches_prepared,
             delayed_memory: self.services.runtime().delay_budget().used(),

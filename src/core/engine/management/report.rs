@@ -50,6 +50,8 @@ pub struct Overview {
     pub messages_ready: u64,
     /// Messages delivered and not settled.
     pub messages_unacknowledged: u64,
+    /// The ready and the unacknowledged messages without those of streams and of the state of protocols.
+    pub backlog: [u64; 2],
     /// Branches of distributed transactions.
     pub branches: u64,
     /// Branches that are prepared and wait for their transaction manager.
@@ -123,6 +125,8 @@ pub struct QueueReport {
     pub delayed: u64,
     /// The earliest due time, in milliseconds since 1970.
     pub next_due: Option<u64>,
+    /// See [`IndexedQueue::oldest_ready_since`].
+    pub oldest_ready_since: Option<u64>,
     /// The offsets that a stream has.
     pub stream: Option<StreamExtent>,
     /// Bytes of memory that the queue takes.

@@ -4,7 +4,7 @@
 //! sampling adds no cost per message. Objects of one kind share a fixed memory budget: the more of them are
 //! busy, the shorter their histories are.
 
-use super::ages::Ages;
+use super::ages;
 use crate::runtime::counters::Counter;
 pub use crate::runtime::{History, QueueHistory, RETENTION};
 use crate::runtime::{Round, TICK_SECONDS, tick_of};
@@ -28,8 +28,6 @@ const OTHER_BYTES: usize = 250_000;
 const LEAST_BYTES: usize = 96;
 /// No history has more bytes.
 const MOST_BYTES: usize = 8192;
-/// The marks of deleted queues are removed once in this many ticks.
-const CLEANUP_TICKS: u64 = 60;
 
 /// Divides memory among the histories that were busy in the round before.
 #[derive(Debug, Default)]
@@ -66,7 +64,7 @@ fn growth<const N: usize>(before: [u64; N], now: [u64; N]) -> [u64; N] {
 pub struct HostHistories {
     /// Sums over its queues, except that published messages are those that came to its exchanges.
     pub messages: QueueHistory,
-    /// Sums over its queues, including those of other nodes.
+    /// Sums over its queues, including those of other nodes. The lengths cover only backlogs.
     pub queues: QueueHistory,
     /// Sums over its connections.
     pub bytes: FlowHistory,
@@ -76,6 +74,8 @@ pub struct HostHistories {
 struct Host {
     histories: HostHistories,
     queues: [u64; 7],
+    /// The part of the lengths in `queues` that is a backlog.
+    backlog: [u64; 2],
     /// The messages that came to its exchanges.
     published: u64,
     bytes: [u64; 2],
@@ -86,7 +86,7 @@ struct Host {
 /// The histories of the whole broker.
 #[derive(Clone, Debug, Default)]
 pub struct BrokerHistories {
-    /// Ready and unacknowledged messages.
+    /// Ready and unacknowledged messages that are a backlog.
     pub lengths: History<2>,
     /// The counters, in the order of [`Counter::ALL`].
     pub counters: History<{ Counter::ALL.len() }>,
@@ -102,7 +102,6 @@ struct Kept {
     broker: BrokerHistories,
     hosts: BTreeMap<Arc<str>, Host>,
     connections: BTreeMap<ConnectionId, FlowHistory>,
-    ages: Ages,
     of_queues: Share,
     of_exchanges: Share,
     of_connections: Share,
@@ -194,11 +193,10 @@ impl Kept {
 
     fn sample_queues(&mut self, services: &Services, round: Round) {
         self.of_queues.divide(QUEUE_BYTES);
-        self.hosts.values_mut().for_each(|host| host.queues[..2].fill(0));
-        if round.tick.is_multiple_of(CLEANUP_TICKS) {
-            self.ages.remove_deleted(&services.queues().load());
+        for host in self.hosts.values_mut() {
+            host.queues[..2].fill(0);
+            host.backlog.fill(0);
         }
-        let seconds = services.clock().now().since(Time(0)).as_secs() as u32;
         let (queues, mut consumers) = (services.queues().load(), DefaultHasher::new());
         // With the cells in a list, the processor can fetch the statistics of several at once.
         let cells: Vec<_> = queues.values().collect();
@@ -219,14 +217,9 @@ impl Kept {
             ]
             .map(|figure| figure.load(Ordering::Relaxed));
             let before = self.of_queues.replace(&mut it.samples.lock(), round, now);
-            // A new leader has no age yet, and may have the same statistics as the previous one.
-            if before != now || (now[0] > 0 && it.oldest_ready.load(Ordering::Relaxed) == 0) {
-                let running = if cell.is_local() {
-                    Some(Arc::clone(cell))
-                } else {
-                    services.queues().led().get(cell.id())
-                };
-                running.inspect(|cell| self.ages.update(cell, seconds));
+            let has_backlog = (before != now || now[..2] != [0, 0]) && cell.has_backlog();
+            if has_backlog {
+                ages::sample(services, cell, before != now);
             }
             let mut part = growth(before, now);
             // Lengths count as they are.
@@ -235,6 +228,9 @@ impl Kept {
                 && let Some(host) = self.hosts.get_mut(cell.host.name())
             {
                 add(&mut host.queues, part);
+                if has_backlog {
+                    add(&mut host.backlog, [now[0], now[1]]);
+                }
             }
         }
     }
@@ -269,9 +265,11 @@ impl Kept {
             let [_, _, published, ..] = &mut messages;
             *published = host.published;
             self.of_hosts.record(&mut host.histories.messages, round, messages);
-            self.of_hosts.record(&mut host.histories.queues, round, host.queues);
+            let mut queues = host.queues;
+            queues[..2].copy_from_slice(&host.backlog);
+            self.of_hosts.record(&mut host.histories.queues, round, queues);
             self.of_hosts.record(&mut host.histories.bytes, round, host.bytes);
-            add(&mut lengths, [host.queues[0], host.queues[1]]);
+            add(&mut lengths, host.backlog);
         }
         self.broker.lengths.record(round, lengths, MOST_BYTES);
         let counters = std::array::from_fn(|number| services.counters().get(Counter::ALL[number]));

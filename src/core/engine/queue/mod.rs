@@ -42,6 +42,7 @@ pub(crate) use consumers::session_window::SessionWindow;
 pub(crate) use delayed_confirms::{ConfirmsToDelay, add_confirm_to_delay, queues_to_wait_for};
 pub use deletion::DeleteIf;
 pub(crate) use deletion::{EmptyingQueue, is_other_half};
+pub(crate) use figures::arrivals::{Arrivals, Mark};
 pub use figures::discards::Balance;
 pub use figures::traffic::{TotalTraffic, Traffic};
 pub(crate) use figures::{Figures, RareCounters};
@@ -345,7 +346,7 @@ impl Queues {
 
     /// The value is moved a second ahead, because all threads would contend for a store at every step.
     #[inline]
-    fn note_step(&self, now: Time) {
+    pub(crate) fn note_step(&self, now: Time) {
         if self.quiet_from.load(Ordering::Relaxed) < now.0 {
             self.quiet_from.fetch_max(now.after_milliseconds(1000).0, Ordering::Relaxed);
         }

@@ -17,7 +17,7 @@ mod values;
 pub use crate::exchange_kind::ExchangeKind;
 pub use conflicts::Conflict;
 pub use declaration::InvalidDeclaration;
-pub use role::{Role, is_bridge_queue, is_parking_queue};
+pub use role::{Role, is_bridge_queue, is_parking_queue, parking_bridge};
 pub use row::Setting;
 pub use table::SETTINGS;
 pub use update::QueueUpdate;
@@ -234,6 +234,16 @@ pub struct Limits {
     /// The limits on messages and bytes of a fair queue's operator policy, which no key may exceed.
     #[serde(skip)]
     pub ceiling: Option<Box<(Option<u64>, Option<u64>)>>,
+    /// The thresholds of findings. See [`Limits::with_keys`].
+    #[serde(skip)]
+    pub warnings: Option<Box<Warnings>>,
+}
+
+/// The thresholds above which the broker reports a queue. They do not change what the queue does.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Warnings {
+    /// The age of the oldest ready message, in milliseconds.
+    pub message_age: Option<u64>,
 }
 
 impl QueueSettings {

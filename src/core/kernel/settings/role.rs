@@ -39,6 +39,12 @@ impl Role {
             (QueueKind::Classic, None) => Role::Classic,
         }
     }
+
+    /// Whether the messages wait to be consumed. Those of a stream or of a protocol's state are meant to stay.
+    #[must_use]
+    pub fn has_backlog(self) -> bool {
+        !matches!(self, Role::Stream | Role::State)
+    }
 }
 
 /// Whether a queue of this name is a bridge's buffer or parking queue.
@@ -50,5 +56,11 @@ pub fn is_bridge_queue(name: &str) -> bool {
 /// Whether a bridge keeps its undeliverable messages in a queue of this name.
 #[must_use]
 pub fn is_parking_queue(name: &str) -> bool {
-    name.strip_prefix(BRIDGE_PREFIX).is_some_and(|rest| rest.ends_with(".parked"))
+    parking_bridge(name).is_some()
+}
+
+/// The name of the bridge that parks its messages in a queue of this name. A very long name is shortened.
+#[must_use]
+pub fn parking_bridge(queue: &str) -> Option<&str> {
+    queue.strip_prefix(BRIDGE_PREFIX)?.strip_suffix(".parked")
 }

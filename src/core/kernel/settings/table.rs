@@ -70,6 +70,8 @@ pub static SETTINGS: &[Setting] = &[
     Setting { summary: "With `expected`, discarded messages cause no finding.",
         name_0_10: None, roles: &[Classic, Quorum, Stream, Holding, Subscription],
         ..derived("x-discards", Word(&["reported", "expected"]), Field { get: |_| None, set: |_, _| {} }, 1) },
+    Setting { summary: "A ready message that has waited longer causes a finding.",
+        ..derived("x-message-age-warning", Number(1, EXPIRY_MAX, Milliseconds), field!(warnings.message_age), 16) },
 
     // Limits on delivery
     Setting { summary: "Limits the deliveries per second.", redeclaration: SameIfGiven,

@@ -19,6 +19,7 @@ export const QUEUE_SETTINGS = [
   ['requeue-position', 'string', '', true],
   ['delivery-limit-counts', 'string', '', true],
   ['discards', 'string', '', true],
+  ['message-age-warning', 'number', 'Milliseconds', true],
   ['max-delivery-rate', 'number', 'Messages per second', true],
   ['max-delivery-burst', 'number', 'Messages', true],
   ['max-unacked', 'number', 'Messages', true],

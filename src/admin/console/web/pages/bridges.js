@@ -9,6 +9,7 @@ import { lacks, session } from '../lib/session.js';
 import { labelOf } from '../lib/text.js';
 import { localEnd } from '../ui/client-names.js';
 import { confirmDeletion, openAction } from '../ui/dialog.js';
+import { findingTitle } from '../ui/findings.js';
 import { Form, fields } from '../ui/form.js';
 import { report } from '../ui/notices.js';
 import { defaultVhost, inVhost, keyOf, objectLink, shortNodeName, vhostTag } from '../ui/objects.js';
@@ -184,8 +185,15 @@ function forwardingRates(poll) {
   };
 }
 
+/** A bridge that runs can still fail to deliver. @param {Api.Bridge} bridge @param {Api.Finding[]} findings */
+function bridgeStatus({ vhost, name, state }, findings = []) {
+  const own = findings.find(({ object }) => object.kind === 'bridge' && object.vhost === vhost && object.name === name);
+  if (!own) return status(TONES[state], labelOf(state));
+  return status(own.severity, TONES[state] === 'ok' ? findingTitle(own.code) : labelOf(state));
+}
+
 /** @type {import('../shell/pages.js').Page} */
-export function page({ lifetime }) {
+export function page({ lifetime, findings }) {
   /** @type {Poll<import('../lib/api.js').Paged<Api.Bridge>>} */
   const bridges = new Poll(lifetime, () => inVhost('bridges') + pageQuery());
   const rateOf = forwardingRates(bridges);
@@ -209,7 +217,7 @@ export function page({ lifetime }) {
           'A bridge connects this broker with another Fairlead, RabbitMQ or Qpid.',
         ),
         columns: [
-          { title: 'Status', sort: 'state', cell: ({ state }) => status(TONES[state], labelOf(state)) },
+          { title: 'Status', sort: 'state', cell: (bridge) => bridgeStatus(bridge, findings.data?.items) },
           {
             title: 'Name',
             kind: 'main',

@@ -143,6 +143,7 @@ export function page({ lifetime, findings }) {
   const sums = new Poll(lifetime, () => inVhost('traffic') + queryString(rangeQuery()));
   const growingQuery = queryString({
     page: 1,
+    type: 'backlog',
     page_size: 5,
     sort: 'messages_ready_details.rate',
     sort_reverse: true,

@@ -18,6 +18,7 @@ import { offlineReplicas } from './queue/diagnosis.js';
 /** @type {Api.Finding['code'][]} */
 const FINDINGS = [
   'queue_down',
+  'dead_letters_lost',
   'queue_paused',
   'no_consumers',
   'consumers_stalled',
@@ -25,12 +26,14 @@ const FINDINGS = [
   'not_acknowledging',
   'falling_behind',
   'delivery_limited',
+  'messages_old',
   'acknowledgement_timeouts',
   'retries_dropped',
   'redeliveries',
   'limit_refuses',
   'limit_drops',
   'reader_overtaken',
+  'reader_stalled',
   'stream_unlimited',
   'discards',
   'dead_letters',

@@ -166,12 +166,16 @@ export function chart(title, series, format, neighbours = []) {
   );
 }
 
-/** The two charts of a queue, a virtual host or the broker. @param {Api.MessageStats | undefined} stats @param {Partial<Api.QueueTotals>} lengths */
-export function trafficCharts(stats, lengths) {
+/**
+ * The two charts of a queue, a virtual host or the broker.
+ * @param {Api.MessageStats | undefined} stats @param {Partial<Api.QueueTotals>} lengths
+ * @param {import('../lib/series.js').Point[]} [lags] A stream shows its largest lag instead of a backlog.
+ */
+export function trafficCharts(stats, lengths, lags) {
   const flow = [
     { label: 'In', points: rates(stats?.publish_details) },
     { label: 'Out', points: rates(stats?.deliver_get_details) },
-    { label: 'Acked', points: rates(stats?.ack_details) },
+    ...(lags ? [] : [{ label: 'Acked', points: rates(stats?.ack_details) }]),
   ];
   const backlog = [
     { label: 'Ready', points: levels(lengths.messages_ready_details) },
@@ -181,7 +185,7 @@ export function trafficCharts(stats, lengths) {
     'div.columns',
     {},
     chart('Messages per second', flow, rate, backlog),
-    chart('Backlog', backlog, number, flow),
+    lags ? chart('Largest lag', [{ label: 'Lag', points: lags }], number) : chart('Backlog', backlog, number, flow),
   );
 }
 

@@ -18,6 +18,9 @@ const TITLES = {
   unroutable: 'Unroutable messages',
   dead_letter_exchange: 'No dead-letter route',
   dead_letters: 'Dead-lettering',
+  messages_old: 'Old messages',
+  bridge_holds: 'Unreadable messages',
+  bridge_parked: 'Parked messages',
 };
 
 /** @param {Api.Finding['code']} code */
@@ -26,13 +29,16 @@ export const findingTitle = (code) => TITLES[code] ?? labelOf(code);
 /** @param {Api.Finding} finding */
 export const findingKey = ({ code, object }) => JSON.stringify([code, object]);
 
-/** The summaries of these findings contain no names or addresses, so all their digits are counts. */
+/** Names and addresses follow the first quotation mark of a summary. */
+const COUNTS = /(?<!["'].*)\d{4,}/g;
+/** In the summaries of these findings, the numbers before any name are counts. */
 const COUNTING = [
   'queue_paused',
   'no_consumers',
   'consumers_stalled',
   'falling_behind',
   'delivery_limited',
+  'messages_old',
   'not_acknowledging',
   'redeliveries',
 ];
@@ -42,7 +48,7 @@ const OBJECTS_AT_FIRST = 3;
 
 /** @param {Api.QueueFinding} finding */
 export const findingSummary = ({ code, summary }) =>
-  COUNTING.includes(code) ? summary.replace(/\d{4,}/g, (digits) => number(Number(digits))) : summary;
+  COUNTING.includes(code) ? summary.replace(COUNTS, (digits) => number(Number(digits))) : summary;
 
 /** @param {Api.Finding} finding */
 const subject = ({ object }) => [objectLink(object.kind, object), vhostTag(object)];

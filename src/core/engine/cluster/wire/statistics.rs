@@ -1,13 +1,17 @@
 //! The wire form of a queue's statistics.
 
-use crate::queue::{Figures, RareCounters};
+use crate::queue::{Arrivals, Figures, RareCounters};
 use serde::{Deserialize, Serialize};
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The position of `Figures::oldest_ready`, which follows the [`fields`]. Cluster format 9.
 const OLDEST_READY: usize = 34;
 /// The position of the [`later_fields`]. Cluster format 9.
 const LATER: usize = 35;
+/// The position of two lists: the summary of the [`Arrivals`], and the standbys of a stream. Each begins with its length
+/// plus 1, or is a single 0 if it is unknown. Cluster format 16.
+const LISTS: usize = 46;
 
 /// The values in the order of [`fields`]. A reader ignores values that it does not know, and keeps those that
 /// the sender does not have.
@@ -17,14 +21,20 @@ pub(crate) struct Statistics(Vec<u64>);
 
 impl Statistics {
     pub(crate) fn of(figures: &Figures) -> Statistics {
-        let oldest_ready = figures.oldest_ready.load(Ordering::Relaxed).into();
-        Statistics(
-            fields(figures, figures.rare())
-                .map(|field| field.load(Ordering::Relaxed))
-                .chain([oldest_ready])
-                .chain(later_fields(figures.rare()).map(|field| field.load(Ordering::Relaxed)))
-                .collect(),
-        )
+        let arrivals = figures.arrivals.lock().clone();
+        let oldest_ready = figures.oldest_ready.load(Ordering::Relaxed);
+        let standbys = figures.has_rare().then(|| figures.rare().stream.standbys.lock().clone());
+        let lists = [arrivals.map(|it| it.summary(oldest_ready)), standbys.filter(|it| !it.is_empty())];
+        let mut values =
+            Vec::with_capacity(LISTS + lists.len() + lists.iter().flatten().map(Vec::len).sum::<usize>());
+        values.extend(fields(figures, figures.rare()).map(|field| field.load(Ordering::Relaxed)));
+        values.push(oldest_ready.into());
+        values.extend(later_fields(figures.rare()).map(|field| field.load(Ordering::Relaxed)));
+        for list in lists {
+            values.push(list.as_ref().map_or(0, |it| it.len() as u64 + 1));
+            values.extend(list.unwrap_or_default());
+        }
+        Statistics(values)
     }
 
     /// Updates the statistics of the queue's proxy.
@@ -38,15 +48,32 @@ impl Statistics {
         // A proxy also allocates its rare counters only when it needs them.
         let received = RareCounters::default();
         store(&received);
-        if figures.has_rare() || !are_zero(&received) {
-            store(figures.rare_for_update());
+        let mut rest = self.0.get(LISTS..).unwrap_or_default();
+        let (arrivals, standbys) = (take_list(&mut rest), take_list(&mut rest));
+        if figures.has_rare() || standbys.is_some() || !are_zero(&received) {
+            let rare = figures.rare_for_update();
+            store(rare);
+            *rare.stream.standbys.lock() = standbys.unwrap_or_default().to_vec();
         }
-        figures.oldest_ready.store(self.0.get(OLDEST_READY).map_or(0, |it| *it as u32), Ordering::Relaxed);
+        let oldest_ready = self.0.get(OLDEST_READY).map_or(0, |it| *it as u32);
+        // A new leader reports no age until its first sample, for which it needs the arrivals of its proxy.
+        let is_known = arrivals.is_some() || oldest_ready != 0 || figures.depth.get().messages == 0;
+        if is_known {
+            figures.oldest_ready.store(oldest_ready, Ordering::Relaxed);
+            *figures.arrivals.lock() = arrivals.map(Arrivals::from_summary);
+        }
     }
 }
 
+/// Removes one of the [`LISTS`] from the front.
+fn take_list<'a>(values: &mut &'a [u64]) -> Option<&'a [u64]> {
+    let length = usize::try_from(values.split_off_first()?.checked_sub(1)?).ok()?;
+    values.split_off(..length)
+}
+
 fn are_zero(rare: &RareCounters) -> bool {
-    fields(&Figures::default(), rare).chain(later_fields(rare)).all(|it| it.load(Ordering::Relaxed) == 0)
+    static ZERO: LazyLock<Figures> = LazyLock::new(Figures::default);
+    fields(&ZERO, rare).chain(later_fields(rare)).all(|it| it.load(Ordering::Relaxed) == 0)
 }
 
 fn later_fields(rare: &RareCounters) -> [&AtomicU64; 11] {
@@ -66,7 +93,7 @@ fn later_fields(rare: &RareCounters) -> [&AtomicU64; 11] {
     ]
 }
 
-/// The statistics that other nodes receive. Add new ones to the [`later_fields`].
+/// The statistics that other nodes receive. Add new ones after the [`LISTS`].
 fn fields<'a>(all: &'a Figures, rare: &'a RareCounters) -> impl Iterator<Item = &'a AtomicU64> {
     let left = &rare.unconsumed;
     let held = [&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers];
@@ -86,7 +113,7 @@ mod tests {
     #[test]
     fn each_value_reaches_a_proxy_alone_and_can_return_to_zero() {
         let zeros = Statistics::of(&Figures::default());
-        for position in 0..zeros.0.len() {
+        for position in 0..LISTS {
             let (proxy, mut sent) = (Figures::default(), Statistics(zeros.0.clone()));
             zeros.store_in(&proxy);
             assert!(!proxy.has_rare());
@@ -103,7 +130,7 @@ mod tests {
     #[test]
     fn statistics_keep_their_positions_on_a_link() {
         let all = Figures::default();
-        Statistics(Vec::from_iter(1..100)).store_in(&all);
+        Statistics(Vec::from_iter((1..=46).chain([3, 70, 80, 2, 90, 99]))).store_in(&all);
         let (left, rare) = (&all.rare().unconsumed, all.rare());
         let format_1 = [
             &[&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers][..],
@@ -121,7 +148,7 @@ mod tests {
         assert_eq!(all.unstored_bytes.load(Ordering::Relaxed), 34, "added by format 2");
         assert_eq!(
             Statistics::of(&all).0[34..],
-            Vec::from_iter(35..=46),
+            Vec::from_iter((35..=46).chain([3, 70, 80, 2, 90])),
             "added by formats 8, 9, 13, 14 and 16"
         );
     }

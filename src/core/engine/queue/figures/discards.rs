@@ -5,7 +5,7 @@ use crate::runtime::counters::Counter;
 use crate::runtime::{DiscardSite, Runtime};
 use fairlead_kernel::effect::Effects;
 use fairlead_kernel::queue::DiscardReason;
-use fairlead_kernel::settings::Overflow;
+use fairlead_kernel::settings::{Overflow, Reservation};
 
 /// What has become of the messages in the queues of a single broker, apart from discards. Each value has its own
 /// source, and they agree only while no other thread uses the broker.
@@ -35,11 +35,11 @@ impl QueueCell {
         }
     }
 
-    /// Counts what a step has discarded, unless the messages still exist elsewhere. The queue must not be locked.
+    /// Counts what a step has discarded, unless nothing is lost by it. The queue must not be locked.
     #[inline(never)]
     pub(in crate::queue) fn count_discards_of_step(&self, runtime: &Runtime, effects: &mut Effects) {
         for (reason, messages) in effects.discarded.drain(..) {
-            let exists_elsewhere = match reason {
+            let is_exempt = match reason {
                 DiscardReason::QueueDeleted => {
                     self.host.topology().queue(&self.name).is_some_and(|it| is_other_half(it.id(), self.id()))
                 }
@@ -47,9 +47,13 @@ impl QueueCell {
                 DiscardReason::Unreadable => {
                     self.with_log(|_, log| log.open_entry().is_some_and(|it| it.is_damaged()))
                 }
+                // Such a queue holds a will, which is purged once it is published or withdrawn.
+                DiscardReason::Purged => self.host.topology().queue(&self.name).is_some_and(|it| {
+                    it.settings().reservation == Some(Reservation::State) && it.settings().alternate.is_some()
+                }),
                 _ => false,
             };
-            if !exists_elsewhere {
+            if !is_exempt {
                 self.count_discarded(runtime, reason, messages);
             }
         }

@@ -3,13 +3,17 @@
 //! The holder of the queue's lock publishes them. Each value is a separate atomic, so two values that are
 //! read together may come from different steps.
 
+pub(crate) mod arrivals;
 pub(crate) mod discards;
 pub(crate) mod traffic;
 
+use crate::queue::QueueCell;
 use crate::runtime::QueueHistory;
+use arrivals::Arrivals;
 use fairlead_kernel::Time;
 use fairlead_kernel::effect::Slot;
 use fairlead_kernel::queue::{Counters, Queue, SeldomCounters, StreamExtent, Volume};
+use fairlead_kernel::settings::Role;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{LazyLock, OnceLock};
@@ -30,6 +34,10 @@ pub(crate) struct Figures {
     pub(crate) standby_consumers: AtomicU32,
     /// The time by which the oldest ready message had arrived, in seconds since 1970, or 0. The sampler sets it.
     pub(crate) oldest_ready: AtomicU32,
+    /// `None` until the sampler has seen messages in the queue. Rank: leaf.
+    pub(crate) arrivals: Mutex<Option<Arrivals>>,
+    /// Looked up on first use.
+    role: OnceLock<Role>,
     pub(crate) memory: AtomicU64,
     pub(crate) published: AtomicU64,
     pub(crate) delivered: AtomicU64,
@@ -94,8 +102,6 @@ pub(crate) struct RareCounters {
     pub(crate) timed_out: AtomicU64,
     pub(crate) ignored_acknowledgements: AtomicU64,
     pub(crate) stream: StreamFigures,
-    /// For a fair queue: sequences in ascending order, each with a time in seconds at which all lower ones existed. Rank: leaf.
-    pub(crate) arrivals: parking_lot::Mutex<Vec<(fairlead_kernel::Sequence, u32)>>,
 }
 
 /// The fields of a [`StreamExtent`].
@@ -106,9 +112,18 @@ pub(crate) struct StreamFigures {
     /// 0 if the stream is empty.
     pub(crate) oldest: AtomicU64,
     pub(crate) skipped: AtomicU64,
+    /// The slot indexes of the consumers that stand by for another one of their name, in order. Rank: leaf.
+    pub(crate) standbys: Mutex<Vec<u64>>,
 }
 
 impl StreamFigures {
+    #[cold]
+    fn set_standbys(&self, queue: &Queue) {
+        let mut slots = Vec::from_iter(queue.waiting_slots().map(|slot| slot.index() as u64));
+        slots.sort_unstable();
+        *self.standbys.lock() = slots;
+    }
+
     fn set(&self, extent: StreamExtent) {
         self.first_offset.store(extent.first_offset, Ordering::Relaxed);
         self.next_offset.store(extent.next_offset, Ordering::Relaxed);
@@ -204,7 +219,6 @@ impl Figures {
         set(&self.unstored_bytes, queue.contents().unstored_bytes());
         set(&self.unsettled, unsettled.messages);
         set(&self.unsettled_bytes, unsettled.bytes);
-        set(&self.consumers, queue.consumers() as u64);
         self.standby_consumers.store(queue.standby_consumers(), Ordering::Relaxed);
         set(&self.memory, memory.unsigned_abs());
         set(&self.published, counters.published);
@@ -225,8 +239,13 @@ impl Figures {
             self.rare_for_update().publish(rare);
         }
         if let Some(extent) = queue.stream_extent() {
-            self.rare_for_update().stream.set(extent);
+            let stream = &self.rare_for_update().stream;
+            stream.set(extent);
+            if self.consumers.load(Ordering::Relaxed) != queue.consumers() as u64 {
+                stream.set_standbys(queue);
+            }
         }
+        set(&self.consumers, queue.consumers() as u64);
         let redelivered_before = self.redelivered.load(Ordering::Relaxed);
         set(&self.redelivered, counters.redelivered);
         let served = queue.single_active();
@@ -247,9 +266,9 @@ impl Figures {
 
     /// Call this under the queue's lock, which also protects the version.
     pub(crate) fn publish_oldest_ready(&self, seconds: u32) {
-        if self.oldest_ready.swap(seconds, Ordering::Relaxed) != seconds {
-            self.version.fetch_add(1, Ordering::Release);
-        }
+        self.oldest_ready.store(seconds, Ordering::Relaxed);
+        // The arrivals may have changed even if the time has not.
+        self.version.fetch_add(1, Ordering::Release);
     }
 
     /// A number that changes with the figures.
@@ -282,7 +301,21 @@ impl Figures {
 
     /// Whether the consumer in that slot is served.
     pub(crate) fn serves(&self, slot: Slot) -> bool {
-        let served = self.served.load(Ordering::Relaxed);
-        served == ALL_SERVED || served == slot.index() as u64
+        let (served, index) = (self.served.load(Ordering::Relaxed), slot.index() as u64);
+        let stands_by =
+            self.rare.get().is_some_and(|it| it.stream.standbys.lock().binary_search(&index).is_ok());
+        (served == ALL_SERVED || served == index) && !stands_by
+    }
+}
+
+impl QueueCell {
+    /// See [`Role::has_backlog`].
+    pub(crate) fn has_backlog(&self) -> bool {
+        let role = self.figures.role.get().or_else(|| {
+            let topology = self.host.topology();
+            let record = topology.queue(&self.name).filter(|it| it.id() == self.id())?;
+            Some(self.figures.role.get_or_init(|| Role::of(&self.name, record.settings())))
+        });
+        role.is_none_or(|role| role.has_backlog())
     }
 }

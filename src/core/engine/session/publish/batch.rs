@@ -10,6 +10,7 @@ use crate::store::group::SHARED_IN_LONG_ENTRIES;
 use crate::topology::VirtualHost;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
+use fairlead_kernel::properties::MQTT_RETAIN;
 use fairlead_kernel::queue::DiscardReason;
 use fairlead_kernel::session::{Event, Publish, Verdict};
 use fairlead_kernel::topology::Topology;
@@ -266,6 +267,13 @@ impl<'b, 'p> Batch<'b, 'p> {
         }
     }
 
+    /// Whether an MQTT adapter has stored this publish for later subscribers, so that it needs no queue now.
+    #[cold]
+    pub(crate) fn is_retained(&self, index: usize) -> bool {
+        let (message, readers) = (&self.publishes[index].message, self.caller.services.readers());
+        self.caller.client.is_some() && readers.of(message.origin).header(message.head, MQTT_RETAIN).is_some()
+    }
+
     pub(crate) fn unroutable(&mut self, index: usize) {
         let publish = &self.publishes[index];
         if publish.mandatory {
@@ -273,14 +281,15 @@ impl<'b, 'p> Batch<'b, 'p> {
             let message = publish.message.to_shared();
             self.events.push(Event::Returned { session: publish.session, message });
         } else {
-            self.caller.services.counters().add(Counter::UnroutableDropped, 1);
+            let is_lost = !self.is_retained(index);
+            self.caller.services.counters().add(Counter::UnroutableDropped, is_lost.into());
             if let Some(number) = publish.confirm.filter(|_| publish.independent) {
                 self.events.push(Event::Verdict {
                     session: publish.session,
                     number,
                     verdict: Verdict::Unroutable,
                 });
-            } else if let Some(effects) = self.side_effects() {
+            } else if is_lost && let Some(effects) = self.side_effects() {
                 effects.add_unroutable(publish.message.exchange);
             }
         }

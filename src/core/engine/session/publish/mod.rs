@@ -28,7 +28,9 @@ use crate::session::publish::checked_exchanges::CheckedExchanges;
 use crate::session::publish::confirms::{HeldConfirms, confirm_batch};
 use crate::session::publish::enqueue::{enqueue_groups, route_missed};
 use crate::session::publish::route_cache::RouteCache;
-use crate::session::publish::routing::{FoundQueues, counted_size, find_queues, place_in_queues};
+use crate::session::publish::routing::{
+    FoundQueues, count_message, counted_size, find_queues, place_in_queues,
+};
 use crate::session::table::SessionTable;
 use crate::store::with_recorded_position;
 use crate::topology::LockedHistories;
@@ -264,6 +266,10 @@ impl Publishing<'_> {
     ) -> Option<usize> {
         let Publish { message, extra_keys: false, .. } = &batch.publishes[index] else { return None };
         let route = self.publisher.routes.find(&batch.topology, message.exchange, message.routing_key)?;
+        // The route would count the message as dropped.
+        if route.cells.is_empty() && batch.is_retained(index) {
+            return None;
+        }
         let (run, readers) = (batch.run_from(index), batch.caller.services.readers());
         let bytes = batch.publishes[run.clone()].iter().map(|it| counted_size(readers, &it.message)).sum();
         route.count(Volume { messages: run.len() as u64, bytes });
@@ -306,6 +312,9 @@ impl Publishing<'_> {
         match found {
             Err(refusal) => batch.refuse(index, refusal),
             Ok(FoundQueues { remembers: true, .. }) => batch.postponed.push(index as u32),
+            Ok(FoundQueues { is_redundant: true, .. }) => {
+                drop(count_message(batch.caller, &publish.message, true))
+            }
             Ok(FoundQueues { cells, memo, .. }) => {
                 batch.share_if_large(index, cells.len());
                 if let Some((memo, figures)) = memo.zip(place_in_queues(index, &cells, batch, scratch)) {

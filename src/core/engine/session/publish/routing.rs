@@ -30,11 +30,20 @@ pub struct RouteFilter {
     pub exchanges: Arc<BTreeSet<String>>,
     /// If this is set, no other queue gets a copy.
     pub only_queue: Option<Arc<str>>,
+    /// Whether `queues` get the same messages in another way, so that a publish for them alone is not unroutable.
+    pub has_other_path: bool,
 }
 
 impl RouteFilter {
     pub(crate) fn admits(&self, queue: &str) -> bool {
         !self.queues.contains(queue) && self.only_queue.as_deref().is_none_or(|only| only == queue)
+    }
+
+    /// Removes the queues that get no copy. Returns whether there were queues, and all get the message in another way.
+    fn apply(&self, cells: &mut Vec<Arc<QueueCell>>) -> bool {
+        let had_queues = !cells.is_empty();
+        cells.retain(|cell| self.admits(&cell.name));
+        had_queues && cells.is_empty() && self.has_other_path && self.only_queue.is_none()
     }
 }
 
@@ -45,6 +54,8 @@ pub(crate) struct FoundQueues {
     pub(super) memo: Option<RouteMemo>,
     /// Whether the exchange remembers its messages.
     pub(crate) remembers: bool,
+    /// Whether all its queues get the message in another way. See [`RouteFilter::has_other_path`].
+    pub(super) is_redundant: bool,
 }
 
 /// Find the queues of a publish by the topology.
@@ -65,7 +76,7 @@ pub(crate) fn find_queues(
     let message = &publish.message;
     if let Some(cell) = reply_queue(caller, message) {
         services.counters().add(Counter::Replies, 1);
-        return Ok(FoundQueues { cells: vec![cell], memo: None, remembers: false });
+        return Ok(FoundQueues { cells: vec![cell], memo: None, remembers: false, is_redundant: false });
     }
     let reader = services.readers().of(message.origin);
     let extra = if publish.extra_keys { reader.extra_keys(message.head, true) } else { Vec::new() };
@@ -92,16 +103,15 @@ pub(crate) fn find_queues(
     if message.exchange.is_empty() && caller.client.is_none() && !caller.role.is_forwarded() {
         refuse_reserved_queues(&cells, batch)?;
     }
-    if let Some(filter) = &caller.route_filter {
-        cells.retain(|cell| filter.admits(&cell.name));
-    }
+    let is_redundant =
+        caller.route_filter.as_ref().is_some_and(|filter| filter.apply(&mut cells) && complete);
     let internal = internal_queue(caller, message).map(|queue| {
         queue.accept_from(caller.id, (caller.own_actor(), caller.authorization.principal().cloned()))
     });
     // The internal queue has to hear of each message who sent it.
     let memo = routed.memo.filter(|_| complete && internal.is_none());
     cells.extend(internal);
-    Ok(FoundQueues { cells, memo, remembers: routed.remembers })
+    Ok(FoundQueues { cells, memo, remembers: routed.remembers, is_redundant })
 }
 
 /// Refuses a message that names a reserved queue. It would damage the state of a protocol, or match no subscription.
@@ -137,7 +147,7 @@ fn find_target_queue(name: &str, batch: &Batch<'_, '_>) -> Result<FoundQueues, R
         .queue(name)
         .filter(|queue| queue.settings().delayed_exchange().is_none())
         .and_then(|queue| batch.queues.get(&queue.id()).cloned());
-    Ok(FoundQueues { cells: cell.into_iter().collect(), memo: None, remembers: false })
+    Ok(FoundQueues { cells: cell.into_iter().collect(), memo: None, remembers: false, is_redundant: false })
 }
 
 /// The missed publishes that reached no queue at all, each with its queues by the newest topology.
@@ -174,7 +184,8 @@ pub(super) fn place_in_queues(
     batch: &mut Batch<'_, '_>,
     scratch: &mut Scratch,
 ) -> Option<Arc<ExchangeCounters>> {
-    let counters = count_message(batch.caller, &batch.publishes[index].message, !cells.is_empty());
+    let is_routed = !cells.is_empty() || batch.is_retained(index);
+    let counters = count_message(batch.caller, &batch.publishes[index].message, is_routed);
     for cell in cells {
         let group = scratch.batch.group(cell);
         scratch.batch.place(group, index);

@@ -177,6 +177,11 @@ impl Queue {
         Some(self.discipline.stream()?.extent(&self.state))
     }
 
+    /// The slots of the consumers that wait for another one to leave.
+    pub fn waiting_slots(&self) -> impl Iterator<Item = Slot> {
+        self.consumers.iter().filter(|(_, consumer)| consumer.suspended).map(|(slot, _)| slot)
+    }
+
     /// A sequence before which all messages of a stream arrived before `time`.
     #[must_use]
     pub fn seek_arrival(&self, time: Time) -> Sequence {

@@ -57,7 +57,8 @@ function reachedLimit(queue) {
   if (isReached) return `The queue limits its deliveries to ${perSecond} per second.`;
   const [perKey, held] = [limitOf(queue, 'max-unacked-per-key'), queue.messages_unacknowledged ?? 0];
   // A consumer that holds nothing would get a message if any waiting key were below its limit.
-  const areKeysFull = held >= perKey && held < (queue.consumers ?? 0);
+  const hasIdleConsumer = held < (queue.consumers ?? 0);
+  const areKeysFull = held >= perKey && (hasIdleConsumer || queue.finding?.summary.includes('max-unacked-per-key'));
   return areKeysFull && `The waiting keys have reached their limit of ${plural(perKey, 'unacknowledged message')}.`;
 }
 
@@ -102,12 +103,12 @@ function traffic(queue) {
     rateOf(queue.message_stats?.publish_details),
     rateOf(queue.message_stats?.deliver_get_details),
   ];
+  if (queue.type === 'stream') return `In ${rate(incoming)}, out ${rate(outgoing)}. ${retention(queue)}`;
   // Deliveries alone would make a consumer that fails on every message look fast.
   const acknowledged = rateOf(queue.message_stats?.deliver_details)
     ? `, acknowledged ${rate(rateOf(queue.message_stats?.ack_details))}`
     : '';
   const flow = `In ${rate(incoming)}, out ${rate(outgoing)}${acknowledged}`;
-  if (queue.type === 'stream') return `${flow}. ${retention(queue)}`;
   if (queue.delayed_exchange)
     return `The queue holds the messages of the delayed exchange ${visibleName(queue.delayed_exchange)}. ${delays(queue)}`;
   if (queue.reserved_for === 'state')

@@ -41,6 +41,7 @@ import { deleteQueues, editArguments, togglePause } from './actions.js';
 import { consumerLayout } from './consumers.js';
 import { diagnose, isHeldUp } from './diagnosis.js';
 import { keysTab } from './keys.js';
+import { describeLag, lagHistory } from './lag.js';
 import { readersTab } from './readers.js';
 
 /** @param {Api.Queue} queue */
@@ -114,21 +115,26 @@ function holders({ consumer_details = [] }, names) {
   return links.length > 0 && [' The unacknowledged messages are held by ', shortList(links), '.'];
 }
 
-/** @param {Api.Queue} queue @returns {Parameters<typeof totals>[0]} */
-const lengths = (queue) =>
+/** @param {Api.Queue} queue @param {number} [lag] @returns {Parameters<typeof totals>[0]} */
+const lengths = (queue, lag) =>
   queue.type === 'stream'
     ? [
         ['Messages', amount(queue.messages_ready)],
         ['First offset', amount(queue.first_offset)],
         ['Next offset', amount(queue.next_offset)],
+        ['Largest lag', amount(lag)],
       ]
     : [
         ['Ready', amount(queue.messages_ready)],
         ['Unacknowledged', amount(queue.messages_unacknowledged)],
       ];
 
-/** @param {Api.Queue} queue @param {Poll<Api.Topology>} topology @param {ReturnType<typeof clientNames>} clients */
-function summary(queue, topology, clients) {
+/**
+ * @param {Api.Queue} queue @param {Poll<Api.Topology>} topology @param {ReturnType<typeof clientNames>} clients
+ * @param {ReturnType<typeof lagHistory>} lagsOf
+ */
+function summary(queue, topology, clients, lagsOf) {
+  const lags = queue.type === 'stream' ? lagsOf() : undefined;
   const { vhost, next_delivery_at: due } = queue;
   const next = !!due && caption(`next in ${duration(due - Date.now())}`);
   const centre = `queue:${queue.name}`;
@@ -137,12 +143,12 @@ function summary(queue, topology, clients) {
   const delayed = queue.messages_delayed ? [['Delayed', [amount(queue.messages_delayed), next]]] : [];
   return [
     totals([
-      ...lengths(queue),
+      ...lengths(queue, lags?.at(-1)?.value),
       ...delayed,
       ['Oldest message', amount(queue.oldest_ready_since, age)],
       ['Consumers', amount(queue.consumers)],
     ]),
-    trafficCharts(queue.message_stats, queue),
+    trafficCharts(queue.message_stats, queue, lags),
     loaded(topology, (data) =>
       graph('Flow', clients.label(data), { centre, note, link: ({ kind, name }) => objectHref(kind, { vhost, name }) }),
     ),
@@ -209,7 +215,8 @@ export function page({ lifetime, object, findings }) {
   /** @type {Poll<Api.FairKeys>} */
   const keys = new Poll(lifetime, () => param('tab') === 'keys' && `${queueUrl(object)}/keys`);
   /** @type {Poll<Api.StreamOffsets>} */
-  const readers = new Poll(lifetime, () => param('tab') === 'readers' && `${queueUrl(object)}/offsets`, EVERY.object);
+  const readers = new Poll(lifetime, () => poll.data?.type === 'stream' && `${queueUrl(object)}/offsets`, EVERY.object);
+  const lags = lagHistory(readers);
   const clients = clientNames(
     lifetime,
     () => !!poll.data?.consumers && (!param('tab') || showsHolders()) && object.vhost,
@@ -249,13 +256,19 @@ export function page({ lifetime, object, findings }) {
       heading(named(object.name), ['Queue in virtual host ', named(object.vhost)], poll.data && actions(poll.data)),
       loaded(poll, (queue) => [
         card('', [
-          h('p.diagnosis', {}, diagnose(queue), showsHolders() && holders(queue, clients.byConnection())),
+          h(
+            'p.diagnosis',
+            {},
+            diagnose(queue),
+            describeLag(readers.data),
+            showsHolders() && holders(queue, clients.byConnection()),
+          ),
           own.length
             ? findingList(own, { isOnQueuePage: true })
             : queue.finding && status(queue.finding.severity, findingSummary(queue.finding)),
         ]),
         tabs({
-          summary: () => [summary(queue, topology, clients), discardsCard(discards)],
+          summary: () => [summary(queue, topology, clients, lags), discardsCard(discards)],
           messages: browser.view,
           ...('x-fair-key' in queue.arguments && { keys: () => keysTab(queue, keys) }),
           ...(queue.type === 'stream' && { readers: () => readersTab(queue, readers) }),
