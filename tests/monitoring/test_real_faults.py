@@ -1,15 +1,19 @@
-"""The alerts that wait at most a minute fire and clear with real brokers and a real Prometheus.
+"""Real faults raise exactly one alert each in a real Prometheus, and the alerts clear.
 
-All faults are caused at once, each on its own broker, so that the test waits only one minute.
+All faults are caused at once. The rules run four times as fast as they are shipped; test_rules.py checks their real times.
 """
 
 import json
+import re
+
+import pytest
 
 from cluster.members import PERSISTENT, Members, start, together
 from cluster.replicas import are_current
-from monitoring.prometheus import ALERTS, Prometheus, waiting_times
+from monitoring.prometheus import ALERTS, Prometheus
 from support.client import Client
 from support.disks import damage, hanging_disk
+from support.jobs import declare, submit
 from support.waiting import until
 
 EXPECTED = {
@@ -18,13 +22,14 @@ EXPECTED = {
     ("FairleadDiskStalled", "hanging"),
     ("FairleadMessagesUnreadable", "damaged"),
     ("FairleadJournalDamaged", "repaired"),
-    ("FairleadDeadLettersLost", "dead-letters"),
-    ("FairleadBrokerDown", "c2"),
-    ("FairleadBrokerDown", "c3"),
-    ("FairleadClusterNodeAway", "c1"),
-    ("FairleadClusterNoLeader", "c1"),
-    ("FairleadGroupNoLeader", "c1"),
-    ("FairleadClusterNodeNotServing", "c1"),
+    ("FairleadDeadLettersLost", "expiring"),
+    ("FairleadQueueFull", "full"),
+    ("FairleadMessagesDiscarded", "offers"),
+    ("FairleadMessagesUnroutable", "amq.direct"),
+    ("FairleadMessagesOld", "urgent"),
+    ("FairleadConsumersStuck", "jobs"),
+    ("FairleadBrokerDown", "killed"),
+    ("FairleadClusterNoLeader", ""),
 }
 CONFIGURATIONS = {
     "healthy": {},
@@ -33,7 +38,8 @@ CONFIGURATIONS = {
     "hanging": {},
     "damaged": {"memory": {"queue": "64 KiB"}},
     "repaired": {"journal": {"scrub_interval": "1 s"}},
-    "dead-letters": {},
+    "queues": {},
+    "killed": {},
 }
 
 
@@ -74,19 +80,28 @@ def lose_a_dead_letter(node):
     channel.basic_publish("", "expiring", b"")
 
 
+def misuse_queues(node):
+    submit(declare(node, "offers", message_ttl=0), "a", "offers")
+    submit(declare(node, "urgent", message_age_warning=1000), "a", "urgent")
+    channel = declare(node, "jobs")
+    submit(channel, "a b", "jobs")
+    channel.basic_publish("amq.direct", "nobody", b"")
+    channel.basic_qos(prefetch_count=1)
+    channel.basic_consume("jobs", lambda *_: None)
+
+
 def until_scraped(prometheus, nodes):
     """A broker has another port after a restart, so the label `instance` is its name."""
     prometheus.discover([(node.http.removeprefix("http://"), {"instance": name}) for name, node in nodes.items()])
     prometheus.until_labels("fairlead_uptime_seconds and up == 1", ("instance",), {(name,) for name in nodes})
 
 
-def test_every_alert_with_a_short_wait_has_a_fault():
-    assert {alert for alert, _ in EXPECTED} == {alert for alert, seconds in waiting_times().items() if seconds <= 60}
-
-
+@pytest.mark.timeout(600)
 def test_alerts_fire_for_the_affected_brokers_and_clear(make_node, tmp_path_factory):
-    # Three alerts stay active for 15 minutes after an event. test_rules.py checks that time, which is shortened here.
-    rules = ALERTS.read_text().replace("_total[15m]", "_total[30s]")
+    rules = re.sub(r"for: (\d+)m", lambda it: f"for: {int(it[1]) * 15}s", ALERTS.read_text()).replace("[15m]", "[30s]").replace("[3m]", "[45s]")
+    # Other tests write to the same disk.
+    alerts = 'ALERTS{alertstate="firing", alertname!="FairleadDiskFilling"}'
+    named = f'label_join(last_over_time({alerts}[10m]), "object", "", "instance", "queue", "exchange")'
     nodes = {name: make_node(configuration(settings)).start() for name, settings in CONFIGURATIONS.items()}
     with Members(tmp_path_factory.mktemp("cluster")) as members, Prometheus(members.folder / "prometheus", [{"job_name": "all"}], rules) as server:
         c1, c2, c3 = cluster = members.started(3)
@@ -98,20 +113,24 @@ def test_alerts_fire_for_the_affected_brokers_and_clear(make_node, tmp_path_fact
         fill_memory(nodes["memory"])
         read_a_damaged_message(nodes["damaged"])
         damage_a_message_that_is_in_memory(nodes["repaired"])
-        lose_a_dead_letter(nodes["dead-letters"])
+        lose_a_dead_letter(nodes["queues"])
+        misuse_queues(nodes["queues"])
+        nodes["killed"].kill()
         c2.kill()
         c3.kill()
         channel = nodes["hanging"].channel(confirms=False)
         channel.queue_declare("orders", durable=True)
         with hanging_disk(nodes["hanging"]):
             channel.basic_publish("", "orders", b"", PERSISTENT)
-            server.until_labels('last_over_time(ALERTS{alertstate="firing"}[10m])', ("alertname", "instance"), EXPECTED, deadline=150)
+            server.until_labels(named, ("alertname", "object"), EXPECTED, deadline=200)
 
-        Client(nodes["memory"]).delete("queues/%2F/backlog/contents")
+        for node in map(nodes.get, ("memory", "queues", "repaired", "hanging")):
+            for queue in Client(node).get("queues"):
+                Client(node).delete(f"queues/%2F/{queue['name']}/contents")
         nodes["disk"].terminate()
         nodes["disk"].configure(configuration({}))
-        start(nodes["disk"], c2, c3)
+        start(nodes["disk"], nodes["killed"], c2, c3)
         together(*cluster)
         # An alert would also clear if its broker were no longer scraped.
         until_scraped(server, nodes)
-        server.until_labels("ALERTS", ("alertname", "instance"), set())
+        server.until_labels(alerts, ("alertname", "instance"), set(), deadline=120)

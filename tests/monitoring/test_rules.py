@@ -16,12 +16,21 @@ from support.waiting import TIMEOUT
 
 
 def pod(namespace, name, address):
-    return {"job": "pods", "namespace": namespace, "pod": name, "instance": address}
+    return {"job": "pods", "namespace": namespace, "app_kubernetes_io_instance": name.rsplit("-", 1)[0], "pod": name, "instance": address}
+
+
+def cluster_of(target):
+    """The labels of an alert that names no node."""
+    shared = {key: value for key, value in target.items() if key not in ("pod", "instance")}
+    return shared | {"broker": "rabbit" if "pod" in target else target["instance"]}
 
 
 BROKER = pod("shop", "broker-0", "10.0.0.1:15672")
+PEER, CLUSTER = pod("shop", "broker-1", "10.0.0.7:15672"), cluster_of(BROKER)
 NEIGHBOURS = [pod("shop", "other-0", "10.0.0.2:15672"), pod("bank", "broker-0", "10.0.0.3:15672")]
 OUTSIDE_KUBERNETES = {"job": "fairlead", "instance": "mq1:15672"}
+SAME_JOB = OUTSIDE_KUBERNETES | {"instance": "mq2:15672"}
+RESOURCE = {"resource_namespace": "shop", "resource": "broker"}
 LEADER, STANDBY = pod("system", "operator-a", "10.0.0.4:8080"), pod("system", "operator-b", "10.0.0.5:8080")
 QUEUE, BACKUP = {"vhost": "/", "queue": "orders"}, {"backup_namespace": "shop", "backup": "hourly"}
 REPLICA = {"group": "1", "replica": "broker-1"}
@@ -40,34 +49,28 @@ def series(name, target, **labels):
 
 def healthy_broker(target):
     """A value is a constant, or a function of the minute."""
-    zero = """memory_alarm disk_alarm journal_waiting_connections journal_read_errors_total messages_dead_letters_refused_total
-        journal_unsynced_seconds configuration_refused distributed_transactions_in_doubt groups_without_leader cluster_cut_off
+    zero = """memory_alarm disk_alarm journal_waiting_connections journal_read_errors_total stopping
+        journal_unsynced_seconds distributed_transactions_in_doubt groups_without_leader cluster_cut_off
         messages_unreadable_total journal_damage_found_total journal_damaged_segments"""
     return {
         **{series(name, target): 0 for name in zero.split()},
-        **{series(name, target): 1 for name in ("up", "cluster_has_leader", "cluster_joined")},
+        **{series(name, target): 1 for name in ("up", "cluster_has_leader", "cluster_joined", "cluster_term")},
+        series("identity_info", target, broker=cluster_of(target)["broker"]): 1,
         **{series("cluster_nodes", target, state=state): 0 for state in ("joining", "silent", "down")},
         series("cluster_nodes", target, state="up"): 3,
-        series("uptime_seconds", target): lambda minute: 60 * minute,
+        series("uptime_seconds", target): lambda minute: 600 + 60 * minute,
         series("logins_refused_total", target): lambda minute: minute,
         series("memory_limit_bytes", target): 512 << 20,
         series("process_memory_bytes", target): 430 << 20,
         series("disk_free_bytes", target): 3 << 30,
         series("disk_free_limit_bytes", target): 1 << 30,
-        series("queue_messages_ready", target, **QUEUE): 5000,
-        series("queue_consumers", target, **QUEUE): 1,
         series("group_behind_bytes", target, **REPLICA): 1 << 20,
         series("certificate_expiry_timestamp_seconds", target, protocol="https"): 30 * DAY,
-        **{series("bridge_state", target, **BRIDGE, state=state): int(state == "running") for state in ("running", "blocked", "retrying")},
-        series("bridge_held_messages", target, **BRIDGE): 0,
-        series("bridge_state", target, vhost="/", bridge="stopped", state="paused"): 1,
-        series("queue_messages_ready", target, **PARKED): 0,
-        series("queue_messages_ready", target, vhost="/", queue="bridge.identity.shop.prices"): 10,
     }
 
 
 HEALTHY = {
-    **{name: value for target in (BROKER, *NEIGHBOURS, OUTSIDE_KUBERNETES) for name, value in healthy_broker(target).items()},
+    **{name: value for target in (BROKER, PEER, *NEIGHBOURS, OUTSIDE_KUBERNETES, SAME_JOB) for name, value in healthy_broker(target).items()},
     series("operator_leading", LEADER): 1,
     series("operator_leading", LEADER, job="a second job for the same pod"): 1,
     series("operator_leading", STANDBY): 0,
@@ -75,6 +78,7 @@ HEALTHY = {
     series("operator_resources", LEADER, kind="BrokerCluster", state="ready"): 3,
     series("operator_resources", LEADER, kind="Queue", state="progressing"): 1,
     series("operator_resources", LEADER, kind="Queue", state="degraded"): 0,
+    series("operator_cluster_down", LEADER, **RESOURCE): 0,
     series("operator_backup_failed", LEADER, **BACKUP): 0,
     series(LAST_SUCCESS, LEADER, **BACKUP): lambda minute: minute // 60 * 3600,
     series(LAST_SUCCESS, LEADER, backup_namespace="bank", backup="hourly"): lambda minute: minute // 60 * 3600,
@@ -87,7 +91,10 @@ HEALTHY = {
 
 @dataclass
 class Case:
-    """`fault` replaces healthy series from the minute `begins`. The alert fires `after` that many minutes, and the fault then ends."""
+    """`fault` replaces healthy series from the minute `begins`. The alert fires `after` that many minutes, and no other one does.
+
+    The fault ends `continues` minutes later.
+    """
 
     alert: str
     fault: dict
@@ -97,25 +104,29 @@ class Case:
     labels: dict = field(default_factory=BROKER.copy)
     begins: int = 10
     clears_within: int = 1
+    continues: int = 0
 
     def values(self, name, minutes):
         healthy = HEALTHY.get(name, GONE)
         for minute in range(minutes + 1):
-            value = self.fault.get(name, healthy) if self.begins <= minute <= self.begins + self.after else healthy
+            value = self.fault.get(name, healthy) if self.begins <= minute <= self.begins + self.after + self.continues else healthy
             yield str(value(minute) if callable(value) else value)
+
+    def input_series(self, minutes):
+        return [{"series": it, "values": " ".join(self.values(it, minutes))} for it in HEALTHY | self.fault]
 
     def for_promtool(self):
         fires = self.begins + self.after
-        clear = fires + self.clears_within
+        clear = fires + self.continues + self.clears_within
         name = f"Fairlead{self.alert}"
         annotations = {"summary": self.summary, "runbook": f"docs/operating/alerts.md#{name.lower()}"}
         alert = {"exp_labels": self.labels | {"severity": self.severity}, "exp_annotations": annotations}
         silences = [(self.begins - 1, "ALERTS"), (fires - 1, 'ALERTS{alertstate="firing"}'), (clear, "ALERTS")]
-        silences.append((fires, f'ALERTS{{alertstate="firing", alertname!="{name}"}}'))
+        silences.append((clear, f'last_over_time(ALERTS{{alertstate="firing", alertname!="{name}"}}[1d])'))
         return {
             "interval": "1m",
-            "input_series": [{"series": it, "values": " ".join(self.values(it, clear))} for it in HEALTHY | self.fault],
-            "alert_rule_test": [{"eval_time": f"{fires}m", "alertname": name, "exp_alerts": [alert]}],
+            "input_series": self.input_series(clear),
+            "alert_rule_test": [{"eval_time": f"{it}m", "alertname": name, "exp_alerts": [alert]} for it in range(fires, fires + self.continues + 1)],
             "promql_expr_test": [{"eval_time": f"{minute}m", "expr": query, "exp_samples": []} for minute, query in silences],
         }
 
@@ -129,6 +140,40 @@ def down(target):
     return dict.fromkeys(healthy_broker(target), GONE) | {series("up", target): 0}
 
 
+def gone(*targets):
+    return {name: GONE for target in targets for name in healthy_broker(target)}
+
+
+def finding(code, value=1, targets=(BROKER, PEER), **labels):
+    return {series("finding", it, broker=cluster_of(it)["broker"], code=code, **labels): value for it in targets}
+
+
+def degraded(kind, value=1, target=LEADER):
+    return {series("operator_resource_degraded", target, kind=kind, reason="Failed", **RESOURCE): value}
+
+
+def during(first, last, value=1, otherwise=GONE):
+    return lambda minute: value if first <= minute <= last else otherwise
+
+
+def of_findings(alert, codes, after, summary, labels=QUEUE, severity="warning", **added):
+    """A case for each code. An alert without a waiting time stays for 15 minutes."""
+    summary, expected = summary.format("orders in / on broker"), CLUSTER | labels | added
+    return [Case(alert, finding(code, **labels), after, severity, summary, expected, clears_within=1 if after else 16) for code in codes.split()]
+
+
+def of_delivery(*arguments):
+    return of_findings(*arguments, problem="delivery")
+
+
+# What the other node reports while broker-0 is unavailable.
+MISSED = finding("node_away", targets=[PEER], peer="broker-0") | {series("group_behind_bytes", PEER, group="2", replica="broker-0"): 8 << 20}
+MISSED |= degraded("BrokerCluster")
+MINORITY = {series(name, PEER): value for name, value in [("cluster_has_leader", 0), ("cluster_cut_off", 1), ("groups_without_leader", 12)]}
+RESTARTED = {series("uptime_seconds", it): lambda minute: 60 * (minute - 15 if minute >= 15 else minute + 10) for it in (BROKER, PEER)}
+OPERATED, DELIVERY = {"namespace": "shop", "app_kubernetes_io_instance": "broker"}, CLUSTER | QUEUE | {"problem": "delivery"}
+AWAY, LONG = CLUSTER | {"peer": "broker-0"}, {"continues": 20, "clears_within": 5}
+FILLING = "The disk of broker-0 is filling up, and will block publishers within hours or sooner"
 MOVED = BROKER | {"instance": "10.0.0.9:15672"}
 NOT_SERVING = "broker-0 is partitioned from its cluster, or has not joined it"
 NO_LEADER = "The operator in system has no leader: changes to resources are not applied"
@@ -136,9 +181,9 @@ NOT_SCRAPED = "Prometheus has no metrics of {} ready BrokerClusters, so their al
 SYSTEM = {"namespace": "system"}
 OPERATOR_PODS = [name for name in HEALTHY if name.startswith("fairlead_operator_") and 'namespace="system"' in name]
 CASES = [
-    Case("BrokerDown", down(BROKER), 1, "critical", "broker-0 does not respond to Prometheus"),
-    Case("BrokerDown", down(OUTSIDE_KUBERNETES), 1, "critical", "mq1:15672 does not respond to Prometheus", OUTSIDE_KUBERNETES),
-    Case("BrokerDown", dict.fromkeys(healthy_broker(BROKER), GONE) | down(MOVED), 1, "critical", "broker-0 does not respond to Prometheus", MOVED),
+    Case("BrokerDown", down(BROKER) | MISSED, 2, "critical", "broker-0 does not respond to Prometheus", **LONG),
+    Case("BrokerDown", down(OUTSIDE_KUBERNETES), 2, "critical", "mq1:15672 does not respond to Prometheus", OUTSIDE_KUBERNETES),
+    Case("BrokerDown", gone(BROKER) | down(MOVED), 2, "critical", "broker-0 does not respond to Prometheus", MOVED),
     Case(
         "BrokerRestarting", broker("uptime_seconds", lambda minute: minute % 2 * 60), 6, "warning",
         "broker-0 has restarted 4 times in 30 minutes", clears_within=30,
@@ -150,6 +195,14 @@ CASES = [
         "broker-0 has blocked publishers: its disk is nearly full",
     ),
     Case("DiskLow", broker("disk_free_bytes", 3 << 29), 15, "warning", "broker-0 has 1.5GiB of free disk space, and will soon block publishers"),
+    # The first disk is full after six minutes, and the second after four hours.
+    Case("DiskFilling", broker("disk_free_bytes", lambda minute: (3 << 30) - (minute - 10) * (2 << 30) // 6), 3, "warning", FILLING, continues=2),
+    Case("DiskFilling", broker("disk_free_bytes", lambda minute: (3 << 30) - (minute - 70) * (2 << 30) // 240), 55, "warning", FILLING, begins=70),
+    Case(
+        "DiskStalled", broker("journal_unsynced_seconds", 30) | broker("journal_waiting_connections", 2) | broker("cluster_cut_off", 1) | MISSED,
+        1, "critical", "The disk of broker-0 does not respond", **LONG,
+    ),
+    Case("ClockAhead", finding("clock_ahead", targets=[BROKER]), 15, "warning", "The clock of broker-0 is ahead of the system clock"),
     Case("DiskSlow", broker("journal_waiting_connections", 2), 5, "warning", "2 publishers on broker-0 are waiting for disk writes"),
     Case("DiskStalled", broker("journal_unsynced_seconds", 30), 1, "critical", "The disk of broker-0 does not respond"),
     Case(
@@ -161,76 +214,99 @@ CASES = [
         "The disk of broker-0 has returned damaged data", clears_within=16,
     ),
     Case(
-        "DeadLettersLost", broker("messages_dead_letters_refused_total", 1), 0, "warning",
-        "broker-0 is losing dead letters because their target queue is full", clears_within=16,
+        "DeadLettersLost", finding("dead_letters_lost", **QUEUE) | finding("dead_letter_exchange", **QUEUE) | finding("dead_letters", **QUEUE),
+        0, "critical", "Queue orders in / on broker has lost dead letters", CLUSTER | QUEUE, continues=20, clears_within=16,
+    ),
+    *of_findings("DeadLetterTargetMissing", "dead_letter_exchange", 15, "The dead letters of queue {} would reach no queue"),
+    *of_findings("QueueFull", "limit_refuses limit_drops", 0, "Queue {} has dropped or refused messages at its length limit"),
+    *of_findings("MessagesDiscarded", "discards", 0, "Queue {} has discarded messages that expired or failed"),
+    *of_findings("MessagesUnroutable", "unroutable", 0, "Messages to exchange {} have reached no queue", {"vhost": "/", "exchange": "orders"}),
+    *of_findings("DeduplicationFailing", "retries_dropped ids_forgotten", 0, "Queue {} may have dropped retries or stored duplicates"),
+    *of_findings("StreamReaderOvertaken", "reader_overtaken", 0, "Stream {} has removed messages that a reader had not read"),
+    *of_findings("StreamUnlimited", "stream_unlimited", 15, "Stream {} is large and has no retention"),
+    *of_delivery("QueuePaused", "queue_paused", 15, "Queue {} is paused while messages wait"),
+    *of_delivery("ConsumersStuck", "consumer_stuck not_acknowledging reader_stalled", 5, "Consumers of queue {} acknowledge nothing"),
+    *of_delivery("MessagesOld", "messages_old", 1, "Messages of queue {} have waited longer than its threshold"),
+    *of_delivery("AcknowledgementTimeouts", "acknowledgement_timeouts", 0, "Deliveries of queue {} were not acknowledged in time"),
+    *of_delivery("DeliveriesFailing", "redeliveries dead_letters", 15, "Queue {} keeps redelivering or dead-lettering messages"),
+    *of_delivery("QueueFallingBehind", "falling_behind delivery_limited", 15, "The backlog of queue {} keeps growing"),
+    Case(
+        "ConsumersStuck", finding("consumers_stalled", **QUEUE) | finding("messages_old", during(20, 99), **QUEUE), 5, "warning",
+        "Consumers of queue orders in / on broker acknowledge nothing", DELIVERY, **LONG,
+    ),
+    # All nodes restart, and another one reports the queue two minutes later.
+    Case(
+        "QueueNotConsumed",
+        RESTARTED | finding("no_consumers", during(10, 14), [BROKER], **QUEUE) | finding("no_consumers", during(17, 99), [PEER], **QUEUE),
+        15, "warning", "Queue orders in / on broker has ready messages and no consumers", DELIVERY,
     ),
     Case(
-        "QueueNotConsumed", broker("queue_consumers", 0, **QUEUE), 15, "warning",
-        "Queue orders in / on broker-0 has 5000 ready messages and no consumers", BROKER | QUEUE,
+        "ManyFindings", broker("findings_without_series", 7, broker="rabbit", code="no_consumers"), 15, "warning",
+        "7 more objects on broker have the finding no_consumers, and no alert of their own", CLUSTER | {"code": "no_consumers"}, clears_within=4,
     ),
     Case(
         "LoginsRefused", broker("logins_refused_total", lambda minute: 60 * minute), 10, "warning",
-        "broker-0 is repeatedly rejecting logins", clears_within=7,
+        "broker is repeatedly rejecting logins", CLUSTER, clears_within=7,
     ),
-    Case(
-        "ConfigurationRefused", broker("configuration_refused", 1), 5, "warning",
-        "broker-0 rejected its new configuration and is still using the previous one",
-    ),
+    *of_findings("LoginBackendDown", "login_backend", 2, "broker cannot use a login backend, so its users cannot log in", {}, "critical"),
+    *of_findings("ConfigurationRefused", "configuration_refused", 5, "broker rejected its new configuration and is still using the previous one", {}),
     Case(
         "TransactionInDoubt", broker("distributed_transactions_in_doubt", 2), 60, "warning",
         "2 prepared transactions on broker-0 are waiting for their transaction manager",
     ),
+    Case("ClusterNodeAway", gone(BROKER) | MISSED, 5, "warning", "Node broker-0 of broker is unavailable", AWAY, **LONG),
     Case(
-        "ClusterNodeAway",
-        broker("cluster_nodes", lambda minute: minute % 2, state="joining") | broker("cluster_nodes", lambda minute: 1 - minute % 2, state="down"),
-        1, "warning", "broker-0 reports 1 nodes that are not up: their local queues are unavailable",
-    ),
-    Case("ClusterNoLeader", broker("cluster_has_leader", 0), 1, "critical", "broker-0 has no cluster leader: declarations are unavailable"),
-    Case(
-        "GroupNoLeader", broker("groups_without_leader", 2), 1, "critical",
-        "broker-0 reaches no leader for 2 groups: their replicated queues are unavailable",
-    ),
-    Case("ClusterNodeNotServing", broker("cluster_cut_off", 1), 1, "critical", NOT_SERVING),
-    Case("ClusterNodeNotServing", broker("cluster_joined", 0), 1, "critical", NOT_SERVING),
-    Case(
-        "ReplicaBehind", broker("group_behind_bytes", 8 << 20, **REPLICA), 5, "warning",
-        "The replica of group 1 on broker-1 lacks 8MiB", BROKER | REPLICA,
+        "QueuesDown", gone(BROKER) | MISSED | finding("queue_down", targets=[PEER], **QUEUE), 4, "critical",
+        "Node broker-0 of broker is unavailable, and so are queues", AWAY, **LONG,
     ),
     Case(
-        "CertificateExpiring", broker("certificate_expiry_timestamp_seconds", 13 * DAY, protocol="https"), 10, "warning",
-        "The https certificate of broker-0 expires within 14 days", BROKER | {"protocol": "https"},
+        "ClusterNoLeader", down(BROKER) | MISSED | MINORITY, 1, "critical",
+        "broker has no cluster leader: declarations are unavailable", CLUSTER, **LONG,
     ),
     Case(
-        "BridgeBlocked",
-        broker("bridge_state", 0, **BRIDGE, state="running")
-        | broker("bridge_state", lambda minute: minute % 2, **BRIDGE, state="blocked")
-        | broker("bridge_state", lambda minute: 1 - minute % 2, **BRIDGE, state="retrying"),
-        5, "warning", "Bridge orders in / on broker-0 cannot transfer messages", BROKER | BRIDGE,
+        "ClusterNoLeader", {series("cluster_has_leader", SAME_JOB): 0}, 1, "critical",
+        "mq2:15672 has no cluster leader: declarations are unavailable", cluster_of(SAME_JOB),
     ),
     Case(
-        "BridgeMessagesHeld", broker("bridge_held_messages", 2, **BRIDGE), 5, "warning",
-        "Bridge orders in / on broker-0 cannot read 2 messages", BROKER | BRIDGE,
+        "GroupNoLeader", {series("groups_without_leader", it): 2 for it in (BROKER, PEER)}, 3, "critical",
+        "broker has no leader for 2 groups: their replicated queues are unavailable", CLUSTER,
+    ),
+    Case("ClusterNodeNotServing", broker("cluster_cut_off", 1) | broker("cluster_has_leader", 0) | MISSED, 2, "critical", NOT_SERVING, **LONG),
+    Case("ClusterNodeNotServing", broker("cluster_joined", 0), 2, "critical", NOT_SERVING),
+    Case(
+        "ReplicaBehind", broker("group_behind_bytes", 8 << 20, **REPLICA) | broker("group_behind_bytes", 6 << 20, **REPLICA | {"group": "2"}),
+        5, "warning", "A replica on node broker-1 of broker lacks at least 8MiB", CLUSTER | {"replica": "broker-1"},
     ),
     Case(
-        "BridgeMessagesParked", broker("queue_messages_ready", 2, **PARKED), 5, "warning",
-        "Queue bridge.orders.parked in / on broker-0 has 2 messages that a bridge could not deliver", BROKER | PARKED,
+        "CertificateExpiring", {series("certificate_expiry_timestamp_seconds", it, protocol="https"): 13 * DAY for it in (BROKER, PEER)},
+        10, "warning", "The https certificate of broker expires within 14 days", CLUSTER | {"protocol": "https"},
     ),
-    Case("BrokerNotScraped", dict.fromkeys(healthy_broker(BROKER), GONE), 10, "warning", NOT_SCRAPED.format(1), {}),
+    *of_findings("BridgeBlocked", "bridge_stopped", 5, "Bridge {} cannot transfer messages", BRIDGE),
+    *of_findings("BridgePaused", "bridge_paused", 15, "Bridge {} is paused", BRIDGE),
+    *of_findings("BridgeMessagesHeld", "bridge_holds", 5, "Bridge {} cannot read some messages", BRIDGE),
+    *of_findings("BridgeMessagesParked", "bridge_parked", 5, "Bridge {} has parked messages that it could not deliver", BRIDGE, **PARKED),
+    # The operator has no leader in minute 20.
     Case(
-        "BrokerNotScraped", {name: GONE for target in (BROKER, *NEIGHBOURS) for name in healthy_broker(target)}, 10, "warning",
-        NOT_SCRAPED.format(3), {},
+        "BrokerClusterUnavailable",
+        down(BROKER) | MISSED | MINORITY | {series("operator_cluster_down", LEADER, **RESOURCE): during(20, 20, GONE, 1)},
+        3, "critical", "The BrokerCluster shop/broker serves no clients", OPERATED, **LONG,
     ),
+    Case(
+        "KilledForMemory", down(BROKER) | MISSED | {series("operator_cluster_last_oom_kill_timestamp_seconds", LEADER, **RESOURCE): 590},
+        0, "critical", "A container of the BrokerCluster shop/broker was killed for lack of memory", OPERATED, continues=10, clears_within=8,
+    ),
+    Case("BrokerNotScraped", gone(BROKER, PEER), 10, "warning", NOT_SCRAPED.format(1), {}),
+    Case("BrokerNotScraped", gone(BROKER, PEER, *NEIGHBOURS), 10, "warning", NOT_SCRAPED.format(3), {}),
     Case("OperatorNoLeader", {name: 0 for name in OPERATOR_PODS if "_leading" in name}, 5, "warning", NO_LEADER, SYSTEM),
     Case("OperatorNoLeader", dict.fromkeys(OPERATOR_PODS, GONE), 5, "warning", NO_LEADER, SYSTEM),
     Case("OperatorSeveralLeaders", {series("operator_leading", STANDBY): 1}, 5, "critical", "The operator in system has 2 leaders", SYSTEM),
-    # The leader changes every minute, which must not restart the waiting time.
-    Case(
-        "ResourcesDegraded",
-        {
-            series("operator_resources", LEADER, kind="Queue", state="degraded"): lambda minute: 2 if minute % 2 else GONE,
-            series("operator_resources", STANDBY, kind="Queue", state="degraded"): lambda minute: GONE if minute % 2 else 2,
-        },
-        15, "warning", "The operator in system reports 2 degraded resources of kind Queue", SYSTEM | {"kind": "Queue"},
+    # The operator has no leader for two minutes, which must not restart the waiting time.
+    *(
+        Case(
+            "ResourcesDegraded", degraded(kind, during(10, 14)) | degraded(kind, during(17, 99), STANDBY), 15, "warning",
+            f"The {kind} shop/broker is degraded", SYSTEM | RESOURCE | {"kind": kind}, clears_within=4,
+        )
+        for kind in ("Queue", "BrokerCluster", "Backup")
     ),
     Case(
         "BackupFailed", {series("operator_backup_failed", LEADER, **BACKUP): 1}, 5, "warning",
@@ -242,14 +318,39 @@ CASES = [
         "The Backup shop/hourly last succeeded 1h 51m 0s ago", BACKUP, begins=180,
     ),
 ]  # fmt: skip
+HARMLESS = {
+    "a node stops": broker("stopping", during(10, 14, 1, 0)) | broker("groups_without_leader", during(10, 14, 12, 0)),
+    "last samples outlive their pods": {
+        series("groups_without_leader", it): during(first, first + 1, 4, 0) for it, first in [(BROKER, 10), (PEER, 12)]
+    },
+    "a node restarts": broker("up", during(10, 11, 0, 1))
+    | broker("cluster_joined", during(12, 13, 0, 1))
+    | finding("node_away", during(10, 13), [PEER], peer="broker-0")
+    | finding("queue_down", during(10, 13), [PEER], **QUEUE),
+    "a single broker restarts": {series("operator_cluster_down", LEADER, **RESOURCE): during(10, 11, 1, 0)},
+    "the journal grows once": broker("disk_free_bytes", (2 << 30) + 1),
+    "jobs take four minutes": finding("consumers_stalled", lambda minute: 1 if minute % 4 else GONE, **QUEUE),
+}
+
+
+def run_promtool(test, folder):
+    file = folder / "test.json"
+    order = ["fairlead", "fairlead-operator"]
+    file.write_text(json.dumps({"rule_files": [str(ALERTS)], "evaluation_interval": "1m", "group_eval_order": order, "tests": [test]}))
+    result = subprocess.run([provided("PROMTOOL"), "test", "rules", file], capture_output=True, text=True, timeout=TIMEOUT)
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.alert)
 def test_an_alert_fires_only_during_its_fault(case, tmp_path):
-    file = tmp_path / "test.json"
-    file.write_text(json.dumps({"rule_files": [str(ALERTS)], "evaluation_interval": "1m", "tests": [case.for_promtool()]}))
-    result = subprocess.run([provided("PROMTOOL"), "test", "rules", file], capture_output=True, text=True, timeout=TIMEOUT)
-    assert result.returncode == 0, result.stdout + result.stderr
+    run_promtool(case.for_promtool(), tmp_path)
+
+
+@pytest.mark.parametrize("event", HARMLESS)
+def test_a_routine_event_fires_nothing(event, tmp_path):
+    silence = {"eval_time": "40m", "expr": 'last_over_time(ALERTS{alertstate="firing"}[1d])', "exp_samples": []}
+    inputs = Case("", HARMLESS[event], 30, "", "").input_series(40)
+    run_promtool({"interval": "1m", "input_series": inputs, "promql_expr_test": [silence]}, tmp_path)
 
 
 def test_every_alert_has_a_case():

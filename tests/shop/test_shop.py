@@ -2,6 +2,7 @@
 
 import os
 import signal
+import time
 from contextlib import ExitStack, closing
 from pathlib import Path
 from types import SimpleNamespace
@@ -10,11 +11,14 @@ import pytest
 
 from shop import daily_operations, outages
 from shop.application import QUEUES, Shop
+from shop.clients import Pika
 from shop.deployments import Cluster, Single
 from shop.driver import drive
 from shop.migration import migrate
+from shop.services import Consumer
 from support import provided, rabbitmq
 from support.client import Client
+from support.metrics import finding_series
 from support.node import binary
 from support.waiting import until
 
@@ -47,6 +51,23 @@ def run_shop(deployment, operations, seconds=0, migrate_from=None):
 
 def test_each_operation_once_after_a_migration(members):
     run_shop(Single(members).start(), OPERATIONS, migrate_from=Single(members).start())
+
+
+@long
+@pytest.mark.parametrize("kind", [Single, Cluster])
+def test_the_healthy_shop_has_no_findings(members, kind):
+    with closing(Shop(kind(members).start())) as shop:
+        shop.open()
+        shop.extend(Single(members).start())
+        shop.add_history()
+        # The other tests leave the archive without a consumer, which is a finding.
+        shop.add_consumer(Consumer, Pika, "archive")
+        # The slowest finding needs two minutes.
+        end = time.monotonic() + 135
+        while time.monotonic() < end:
+            shop.check_service()
+            for node in shop.deployment.nodes:
+                assert not finding_series(node), node.api.get("findings")
 
 
 @long

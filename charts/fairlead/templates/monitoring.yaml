@@ -28,7 +28,7 @@ spec:
 {{- range $group := $alerts.groups }}
 {{- range $rule := $group.rules }}
 {{- /* Grafana and most notification templates look for the link in `runbook_url`. */}}
-{{- with $.Values.monitoring.runbookUrl }}
+{{- with and $rule.alert $.Values.monitoring.runbookUrl }}
 {{- $_ := set $rule.annotations "runbook_url" (printf "%s#%s" . (last (splitList "#" $rule.annotations.runbook))) }}
 {{- end }}
 {{- end }}

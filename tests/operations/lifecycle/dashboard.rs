@@ -9,8 +9,9 @@ const ALERTS: &str = include_str!("../../../config/prometheus/alerts.yaml");
 const PAGE: &str = include_str!("../../../docs/operating/alerts.md");
 const METRICS: &str = include_str!("../../../docs/reference/metrics.md");
 
-/// These need bridges, groups or certificates. The tests of those features read them.
-const CONDITIONAL: [&str; 5] = [
+/// These need findings, bridges, groups or certificates. The tests of those features read them.
+const CONDITIONAL: [&str; 6] = [
+    "fairlead_finding",
     "fairlead_bridge_held_messages",
     "fairlead_bridge_state",
     "fairlead_group_leader",
