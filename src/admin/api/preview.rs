@@ -19,7 +19,7 @@ pub struct Previewed {
 pub struct Preview {
     /// The value of `confirm` that executes the action. It is null if a queue could not be counted.
     pub confirm: Option<String>,
-    /// Whether the action removes messages or queues, or takes away a route that keeps messages.
+    /// Whether the action removes messages, queues or bridges, or takes away a route that keeps messages.
     #[serde(skip_deserializing)]
     pub destructive: bool,
     /// At most 100 queues. Those that would lose the most messages come first.
@@ -37,12 +37,24 @@ pub struct Preview {
     /// The number of queues that would lose their route for dead letters.
     #[serde(skip_deserializing)]
     pub lose_dead_lettering: u64,
-    /// The number of queues at risk whose messages could not be counted.
+    /// The number of queues at risk, including the buffers of bridges, whose messages could not be counted.
     #[serde(skip_deserializing)]
     pub uncounted: u64,
     /// At most 100 exchanges that would lose their alternate exchange.
     #[serde(default)]
     pub lose_alternate: Vec<Arc<str>>,
+    /// At most 100 bridges that would end.
+    #[serde(default)]
+    pub bridges: Vec<PreviewedBridge>,
+}
+
+/// A bridge that an action would end.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PreviewedBridge {
+    pub vhost: Arc<str>,
+    pub name: Arc<str>,
+    /// The messages that would be lost with its buffer queue. It is null while the bridge cannot count them.
+    pub would_lose: Option<u64>,
 }
 
 /// The effect of an action on one queue.

@@ -1,7 +1,7 @@
 //! `fairlead ctl bridges`.
 
 use super::migrate::{Migrate, is_forward};
-use super::{Call, Filter, Kind, Named, not_empty, object, rows_of, standard_input};
+use super::{Call, Confirmation, Filter, Kind, Named, not_empty, object, rows_of, standard_input};
 use crate::api::{CtlError, segment};
 use clap::Subcommand;
 use serde_json::{Value, json};
@@ -27,7 +27,12 @@ pub enum Bridges {
         paused: bool,
     },
     /// Delete a bridge and its buffer queue
-    Delete(Named),
+    Delete {
+        #[command(flatten)]
+        bridge: Named,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     /// Stop a bridge until it is resumed; its buffer queue stays
     Pause(Named),
     /// Start a paused bridge
@@ -59,7 +64,9 @@ impl Bridges {
                 let path = format!("{}?paused={paused}", bridge.path(Kind::Bridges));
                 call.put(&path, &read_definition(definition)?, &bridge.words("bridge"))
             }
-            Bridges::Delete(bridge) => call.delete(&bridge.path(Kind::Bridges), &bridge.words("bridge")),
+            Bridges::Delete { bridge, confirmation } => {
+                confirmation.delete(call, &bridge.path(Kind::Bridges), &bridge.words("bridge"))
+            }
             Bridges::Pause(bridge) => act(call, bridge, ("pause", "paused")),
             Bridges::Resume { name: Some(name), vhost, wait, .. } => {
                 let bridge =

@@ -80,8 +80,19 @@ pub fn describe_preview(preview: &Preview) -> String {
     }
     let exchanges = preview.lose_alternate.iter();
     lines.extend(exchanges.map(|name| format!("exchange {} would lose its alternate exchange", json!(name))));
+    for bridge in &preview.bridges {
+        let unknown = || "its buffer is lost, and cannot be counted".to_owned();
+        let loss = bridge.would_lose.map_or_else(unknown, |lost| counts(lost, 0, 0));
+        lines.push(format!(
+            "bridge {} in virtual host {} would end: {loss}",
+            json!(bridge.name),
+            json!(bridge.vhost)
+        ));
+    }
     let total = counts(preview.would_lose, preview.would_dead_letter, preview.would_expire);
-    lines.push(format!("in total: {total}"));
+    let uncounted =
+        if preview.confirm.is_none() { ", apart from those that could not be counted" } else { "" };
+    lines.push(format!("in total: {total}{uncounted}"));
     lines.push(match &preview.confirm {
         Some(token) => format!("Nothing was changed. To proceed, replace --dry-run with --confirm {token}"),
         None => "Nothing was changed. There is no token for --confirm, because a queue could not be counted."

@@ -14,6 +14,7 @@ use crate::api::fields::{Body, FromFields};
 use crate::api::pages::{List, Paging};
 use crate::api::{Fields, check_vhost};
 use crate::cluster::full_name;
+use crate::preview::{self, Mode, OrPreview};
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::response::NoContent;
@@ -169,15 +170,19 @@ pub(crate) async fn delete(
     State(state): State<AppState>,
     PolicyAdministrator(by): PolicyAdministrator,
     Path(path): Path<(String, String)>,
-) -> Answer<NoContent> {
+    mode: Mode,
+) -> Answer<OrPreview<NoContent>> {
     let (bridges, key) = (&state.options.bridges, key_of(&state, path)?);
     let advice = match bridges.find(&key).map_or(Interface::Api, |bridge| bridge.interface) {
         Interface::Api => {
-            return Ok(bridges
-                .definitions()
-                .delete(Component::Bridge, &key, Some(&by))
-                .await
-                .map(|()| NoContent)?);
+            if mode != Mode::Unchecked {
+                let observed = observe_one(&state, &key).await?;
+                if let Some(preview) = mode.decide(preview::bridges::preview_deletion(&state, &observed))? {
+                    return Ok(OrPreview::Preview(preview));
+                }
+            }
+            bridges.definitions().delete(Component::Bridge, &key, Some(&by)).await?;
+            return Ok(OrPreview::Done(NoContent));
         }
         Interface::File => "is defined in the configuration file: remove it there",
         Interface::Shovel => "is a shovel: delete it under /api/parameters/shovel",

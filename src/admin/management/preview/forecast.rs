@@ -4,12 +4,14 @@
 //! to the statistics of the queues. It does so after every command, because a policy of an import drops messages even if
 //! a later policy takes its place. Where the result depends on the individual messages, it assumes the worst case.
 
+use super::bridges;
 use super::report::{is_at_risk, summarise};
 use super::routing::{Reach, Route, Routing, is_selective};
 use crate::AppState;
 use crate::answers::Fault;
 use crate::diagnostics::settings::keys;
-use fairlead_api::preview::{Preview, PreviewedQueue, SettingChange};
+use fairlead_api::preview::{Preview, PreviewedBridge, PreviewedQueue, SettingChange};
+use fairlead_bridge::service::Observed;
 use fairlead_engine::administration::{Command, Trial};
 use fairlead_engine::report::QueueIndex;
 use fairlead_kernel::queue::Volume;
@@ -29,6 +31,8 @@ const UNKNOWN_ROUTE: &str =
     "Its dead letters are kept only if their own routing keys or headers match a binding.";
 const NO_ROOM: &str = "A queue that receives its dead letters may not keep them all.";
 const ROUTE_LOST: &str = "It loses its dead-letter route, so rejected and expired messages will be lost.";
+const STRANDED: &str =
+    "Its exchange loses a route, so its delayed messages may reach no queue when they are due.";
 const UNCOUNTED: &str = "Its node has not supplied a count, so it may have more messages.";
 
 /// The effects of the commands so far.
@@ -37,6 +41,8 @@ pub(crate) struct Forecast {
     /// The other nodes whose statistics are current.
     current_nodes: Arc<[Arc<str>]>,
     hosts: BTreeMap<String, Host>,
+    bridges: Vec<Observed>,
+    ended_bridges: Vec<PreviewedBridge>,
 }
 
 /// The forecast for one virtual host.
@@ -75,7 +81,14 @@ impl Forecast {
     /// Fetches the statistics of all nodes.
     pub(crate) async fn new(state: &AppState) -> Forecast {
         let current_nodes = state.broker.figures_caught_up().await.into();
-        Forecast { state: state.clone(), current_nodes, hosts: BTreeMap::new() }
+        let bridges = state.options.bridges.observe().await;
+        Forecast {
+            state: state.clone(),
+            current_nodes,
+            hosts: BTreeMap::new(),
+            bridges,
+            ended_bridges: Vec::new(),
+        }
     }
 
     /// Makes a forecast on a thread that may block, because it examines every queue.
@@ -111,12 +124,16 @@ impl Forecast {
     /// Adds the effects of the command that `trial` has just executed.
     pub(crate) fn observe(&mut self, command: &Command, trial: &Trial) {
         match command {
-            Command::DeleteVirtualHost { name } => self.host(name).into_iter().for_each(Host::delete_all),
+            Command::DeleteVirtualHost { name } => {
+                self.host(name).into_iter().for_each(Host::delete_all);
+                self.ended_bridges.extend(bridges::ended(&self.state, &self.bridges, name, None));
+            }
             Command::PutPolicy { vhost, .. }
             | Command::PutOperatorPolicy { vhost, .. }
             | Command::DeletePolicy { vhost, .. }
             | Command::DeleteOperatorPolicy { vhost, .. }
             | Command::UpdateQueue { vhost, .. }
+            | Command::Unbind { vhost, .. }
             | Command::DeleteExchange { vhost, .. } => {
                 if let Some((host, after)) = self.host(vhost).zip(trial.topology(vhost)) {
                     host.advance(after);
@@ -159,10 +176,12 @@ impl Forecast {
 
     /// `request` identifies the action, and `policy` is the one that it changes.
     pub(crate) fn finish(self, request: &[&[u8]], policy: Option<(PolicyKind, &str)>) -> Preview {
-        let (mut queues, mut exchanges) = (Vec::new(), Vec::new());
+        let (mut queues, mut exchanges, mut ended) = (Vec::new(), Vec::new(), self.ended_bridges);
         for mut host in self.hosts.into_values() {
             if let Some(after) = host.after.take() {
                 host.compare(&after, policy);
+                host.count_stranded(&after);
+                ended.extend(bridges::ended(&self.state, &self.bridges, host.before.vhost(), Some(&after)));
                 let had = host
                     .before
                     .topology()
@@ -179,7 +198,7 @@ impl Forecast {
                 }
             }
         }
-        summarise(request, queues, exchanges)
+        summarise(request, queues, exchanges, ended)
     }
 }
 
@@ -315,6 +334,24 @@ impl Host {
         kept
     }
 
+    /// Counts the messages that wait in delayed exchanges as lost, if they may find no queue in the last topology.
+    fn count_stranded(&mut self, after: &Topology) {
+        let before = Arc::clone(&self.before);
+        let (old_routes, new_routes) = (self.routing(before.topology()), self.routing(after));
+        for exchange in after.exchanges().filter(|it| it.settings().extensions.is_delayed) {
+            let Some(queue) = before.topology().holding_queue(exchange.name()) else { continue };
+            let tally = self.tally(queue);
+            let waiting = tally.ready.messages + tally.delayed + tally.leaving;
+            if (waiting > 0 || tally.is_stale)
+                && old_routes.loses_path(&new_routes, queue.id(), exchange.name())
+            {
+                tally.shown.would_lose += waiting;
+                tally.shown.uncounted |= tally.is_stale;
+                tally.shown.notes.insert(STRANDED.into());
+            }
+        }
+    }
+
     /// Notes the lasting differences between the first and the last topology.
     fn compare(&mut self, after: &Topology, policy: Option<(PolicyKind, &str)>) {
         let before = Arc::clone(&self.before);
@@ -333,7 +370,7 @@ impl Host {
             if !loses_route && !has_policy && old_limits == new_limits {
                 continue;
             }
-            let Tally { ready, shown, is_stale, .. } = self.tally(old);
+            let Tally { ready, delayed, shown, is_stale, .. } = self.tally(old);
             shown.policy_before = policy_of(old).map(str::to_owned);
             shown.policy_after = policy_of(new).map(str::to_owned);
             shown.changes = changed_settings(old_limits, new_limits);
@@ -341,7 +378,7 @@ impl Host {
             shown.notes.extend(loses_route.then_some(ROUTE_LOST.into()));
             if loses_route && new_limits.message_ttl.is_some() {
                 // These would have been dead-lettered when they expire, as in a retry loop.
-                shown.would_lose += ready.messages;
+                shown.would_lose += ready.messages + *delayed;
                 shown.uncounted |= *is_stale;
             } else if is_lower(new_limits.message_ttl, old_limits.message_ttl)
                 || is_lower(max_age(new_limits), max_age(old_limits))
@@ -414,6 +451,9 @@ impl Tally {
             self.shown.would_lose += std::mem::take(&mut self.leaving);
         }
         if new.message_ttl == Some(0) {
+            if old.message_ttl != Some(0) {
+                self.ready += of_unknown_size(std::mem::take(&mut self.delayed));
+            }
             self.shown.would_drop += self.ready.messages;
             // Expired messages do not go to the alternate exchange.
             return (

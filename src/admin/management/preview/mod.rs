@@ -5,8 +5,10 @@
 //! - `options`: refuses the options where they would be ignored.
 //! - `forecast`: what changes of a topology do to the messages in its queues.
 //! - `routing`: whether the messages that leave a queue reach another one.
+//! - `bridges`: the bridges that end, and their buffer queues.
 //! - `queues`: purges and deletions of queues, which the queue's own node checks.
 
+pub(crate) mod bridges;
 mod forecast;
 mod options;
 pub(crate) mod queues;

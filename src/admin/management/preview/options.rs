@@ -45,7 +45,7 @@ fn check_query(request: &Request) -> Result<(), Fault> {
         |name: &str, value: &str| name == "confirm" || (resembles_option(name) && value != "false");
     for (name, _) in parameters.iter().filter(|(name, value)| is_given(name, value)) {
         let problem = if !has_preview(request) {
-            "is only supported for policies, imports, purges, changes of queues, and deletions of queues, exchanges and virtual hosts"
+            "is only supported for policies, imports, purges, changes of queues, and deletions of queues, exchanges, bindings, bridges and virtual hosts"
         } else if !["dry_run", "dry-run", "confirm"].contains(&&**name) {
             "is an unknown parameter, expected dry_run or confirm"
         } else {
@@ -62,6 +62,7 @@ fn has_preview(request: &Request) -> bool {
         (request.method().as_str(), &segments[..]),
         ("POST", ["definitions", ..])
             | ("PUT" | "DELETE", ["policies" | "operator-policies", _, _])
+            | ("DELETE", ["bridges", _, _] | ["bindings", _, "e", _, _, _, _])
             | ("PATCH", ["queues", _, _])
             | ("DELETE", ["vhosts", _] | ["queues" | "exchanges", _, _] | ["queues", _, _, "contents"])
     )

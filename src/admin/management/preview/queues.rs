@@ -73,7 +73,7 @@ pub(crate) async fn preview_purge(state: &AppState, vhost: &str, name: &str) -> 
         notes: notes.into_iter().filter(|(messages, _)| *messages > 0).map(|(_, note)| note.into()).collect(),
         ..PreviewedQueue::default()
     };
-    let mut preview = summarise(&[], vec![shown], Vec::new());
+    let mut preview = summarise(&[], vec![shown], Vec::new(), Vec::new());
     let (Census { delayed, leaving, arrivals, .. }, until) =
         (&*census, encode_until(epoch, until, &census.held));
     preview.confirm = Some(add_checksum(&format!("{delayed:x}.{leaving:x}.{arrivals:x}_{until}")));

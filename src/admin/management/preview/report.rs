@@ -5,7 +5,7 @@
 
 use super::token::{add_checksum, content, digest, numbers};
 use crate::answers::Fault;
-use fairlead_api::preview::{Preview, PreviewedQueue};
+use fairlead_api::preview::{Preview, PreviewedBridge, PreviewedQueue};
 use sha2::{Digest, Sha256};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -34,6 +34,7 @@ pub(super) fn summarise(
     request: &[&[u8]],
     mut queues: Vec<PreviewedQueue>,
     mut lose_alternate: Vec<Arc<str>>,
+    mut bridges: Vec<PreviewedBridge>,
 ) -> Preview {
     let request = digest(request.iter().fold(Sha256::new(), |hash, part| hash.chain_update(part)));
     let mut at_risk = Sha256::new_with_prefix(format!("{lose_alternate:?}"));
@@ -43,16 +44,24 @@ pub(super) fn summarise(
             (&queue.vhost, &queue.name, queue.would_delete, queue.loses_dead_lettering)
         ));
     }
+    for bridge in &bridges {
+        at_risk.update(format!("{:?}", (&bridge.vhost, &bridge.name)));
+    }
+    bridges.sort_by_key(|it| Reverse(it.would_lose.unwrap_or(u64::MAX)));
     queues.sort_by_key(|it| Reverse((it.would_lose, risks(it), it.would_drop, it.would_expire)));
     lose_alternate.truncate(MAX_LISTED);
     let sum = |count: fn(&PreviewedQueue) -> u64| queues.iter().map(count).sum::<u64>();
-    let (would_lose, would_dead_letter) = (sum(|it| it.would_lose), sum(|it| it.would_dead_letter));
-    let (would_expire, uncounted) = (sum(|it| it.would_expire), sum(|it| it.uncounted.into()));
+    let would_lose =
+        bridges.iter().filter_map(|it| it.would_lose).fold(sum(|it| it.would_lose), u64::saturating_add);
+    let (would_dead_letter, would_expire) = (sum(|it| it.would_dead_letter), sum(|it| it.would_expire));
+    let uncounted =
+        sum(|it| it.uncounted.into()) + bridges.iter().filter(|it| it.would_lose.is_none()).count() as u64;
+    bridges.truncate(MAX_LISTED);
     let token =
         [request, digest(at_risk), would_lose, would_dead_letter, would_expire].map(|it| format!("{it:x}"));
     Preview {
         confirm: (uncounted == 0).then(|| add_checksum(&token.join("."))),
-        destructive: queues.iter().any(is_at_risk) || !lose_alternate.is_empty(),
+        destructive: queues.iter().any(is_at_risk) || !lose_alternate.is_empty() || !bridges.is_empty(),
         queue_count: queues.len(),
         would_drop: sum(|it| it.would_drop),
         would_lose,
@@ -62,6 +71,7 @@ pub(super) fn summarise(
         lose_dead_lettering: sum(|it| it.loses_dead_lettering.into()),
         uncounted,
         lose_alternate,
+        bridges,
         queues: queues.into_iter().take(MAX_LISTED).collect(),
     }
 }

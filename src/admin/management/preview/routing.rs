@@ -1,12 +1,13 @@
-//! Asks the routers of a topology where dead letters would go, without reading any message.
+//! Asks the routers of a topology where dead letters and delayed messages would go, without reading any message.
 
 use fairlead_kernel::message::HeadReaders;
+use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::router::Routable;
 use fairlead_kernel::settings::{ExchangeKind, Order};
-use fairlead_kernel::topology::{QueueRecord, Targets, Topology};
+use fairlead_kernel::topology::{BindingRecord, QueueRecord, Targets, Topology};
 use fairlead_kernel::{Origin, QueueId};
 use std::cell::OnceCell;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 /// Keys that only a binding for every key matches together.
 const PROBES: [&str; 2] = ["\0", "\0.\0.\0.\0.\0.\0.\0.\0.\0"];
@@ -21,6 +22,27 @@ pub(super) enum Reach {
     /// It depends on the routing key or the headers of each message.
     Unknown,
     All,
+}
+
+/// A way out of an exchange. Bindings that bring the same messages to different queues are the same hop.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Hop<'a> {
+    source: &'a str,
+    /// The key and the arguments of a binding, or `None` for the alternate exchange.
+    filter: Option<(&'a str, String)>,
+    /// The next exchange, or `None` for a queue.
+    next: Option<&'a str>,
+}
+
+impl<'a> From<&'a BindingRecord> for Hop<'a> {
+    fn from(binding: &'a BindingRecord) -> Hop<'a> {
+        let (resource, name) = binding.destination();
+        Hop {
+            source: binding.source(),
+            filter: Some((binding.key(), format!("{:?}", binding.arguments()))),
+            next: (resource == Resource::Exchange).then_some(name),
+        }
+    }
 }
 
 /// The routes of one topology.
@@ -54,6 +76,34 @@ impl<'a> Routing<'a> {
         reached.dedup();
         let by_id = self.by_id.get_or_init(|| self.topology.queues().map(|it| (it.id(), &**it)).collect());
         (Reach::All, reached.iter().filter_map(|id| by_id.get(id).copied()).collect())
+    }
+
+    /// Whether a message from `source` that `exchange` routes to a queue now may reach no queue `after` a change.
+    pub(super) fn loses_path(&self, after: &Routing<'_>, source: QueueId, exchange: &str) -> bool {
+        let needed = self.hops(exchange, |name| after.follow(source, Some((name, None))).0 != Reach::All);
+        let has_queue = self.hops(exchange, |_| true).iter().any(|hop| hop.next.is_none_or(str::is_empty));
+        has_queue && !needed.is_subset(&after.hops(exchange, |_| true))
+    }
+
+    /// The hops that messages can take from an exchange, through those exchanges for which `enters` is true.
+    fn hops(&self, first: &str, enters: impl Fn(&str) -> bool) -> BTreeSet<Hop<'a>> {
+        let (mut hops, mut seen, mut pending) = (BTreeSet::new(), BTreeSet::new(), vec![first]);
+        while let Some(name) = pending.pop() {
+            let Some(exchange) = self.topology.exchange(name).filter(|_| seen.insert(name) && enters(name))
+            else {
+                continue;
+            };
+            let alternate = exchange.alternate().map(|next| Hop {
+                source: exchange.name(),
+                filter: None,
+                next: Some(next),
+            });
+            for hop in exchange.routes().map(Hop::from).chain(alternate) {
+                pending.extend(hop.next);
+                hops.insert(hop);
+            }
+        }
+        hops
     }
 
     fn reach_of_unrouted(&self, (name, key): Route<'_>) -> Reach {

@@ -12,6 +12,7 @@ use crate::pump::{Key, RouteFilter};
 use crate::route::{Route, Source};
 use fairlead_engine::Broker;
 use fairlead_kernel::refusal::Resource;
+use fairlead_kernel::topology::Topology;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value as Json, json};
@@ -136,14 +137,23 @@ impl Catalog {
         for vhost in upstreams.keys().map(|(vhost, _)| vhost).collect::<BTreeSet<_>>() {
             let Some(topology) = broker.bridging().topology(vhost) else { continue };
             catalog.topologies.push((Arc::clone(vhost), topology.version()));
-            let is_complete = federation::federated(&topology)
-                .iter()
-                .all(|object| builder.add_links(vhost, object, &upstreams));
-            catalog.is_truncated |= !is_complete;
+            catalog.is_truncated |= !builder.add_federation(vhost, &topology, &upstreams);
         }
         builder.set_skipped();
         catalog.bridges = builder.bridges.into_iter().map(|(key, bridge)| (key, Arc::new(bridge))).collect();
         catalog
+    }
+
+    /// The federation links that a virtual host would have with this topology.
+    pub(super) fn links(
+        broker: &Broker,
+        definitions: &Definitions,
+        settings: &Settings,
+        (vhost, topology): (&Arc<str>, &Topology),
+    ) -> BTreeSet<Key> {
+        let mut builder = Builder { broker, definitions, settings, bridges: BTreeMap::new() };
+        builder.add_federation(vhost, topology, &definitions.records(Component::Upstream));
+        builder.bridges.into_keys().collect()
     }
 
     /// Whether no exchange, queue or policy has changed where federation links depend on them.
@@ -255,6 +265,16 @@ impl Builder<'_> {
             let bridge = self.add_record(name, (Component::QpidRoute, &key, &record), route);
             bridge.into_iter().for_each(|bridge| bridge.is_shared = is_durable);
         }
+    }
+
+    /// Adds the links of all federated objects. Returns false if the limit is reached.
+    fn add_federation(
+        &mut self,
+        vhost: &Arc<str>,
+        topology: &Topology,
+        upstreams: &BTreeMap<Key, (Record, bool)>,
+    ) -> bool {
+        federation::federated(topology).iter().all(|object| self.add_links(vhost, object, upstreams))
     }
 
     /// Adds a link from each upstream that the object's policy names. Returns false if the limit is reached.

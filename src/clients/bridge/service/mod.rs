@@ -28,12 +28,14 @@ pub use store::StoreError;
 pub use vault::VaultKey;
 
 use crate::pump::{Key, State, Status};
+use crate::route::Source;
 use catalog::Catalog;
 use fairlead_engine::Broker;
 use fairlead_engine::events::Actor;
+use fairlead_kernel::topology::Topology;
 use parking_lot::Mutex;
 use placement::Report;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -244,6 +246,20 @@ impl Bridges {
     pub fn find(&self, key: &Key) -> Result<Arc<Bridge>, Error> {
         let found = self.catalog().bridges.get(key).cloned();
         found.ok_or_else(|| Error::NotFound(format!("bridge '{}' in virtual host '{}'", key.1, key.0)))
+    }
+
+    /// The federation links that a virtual host would have with this topology.
+    #[must_use]
+    pub fn links_with(&self, vhost: &Arc<str>, topology: &Topology) -> BTreeSet<Key> {
+        Catalog::links(&self.broker, &self.definitions, &self.settings.load(), (vhost, topology))
+    }
+
+    /// Whether the end of a bridge deletes a buffer queue.
+    #[must_use]
+    pub fn deletes_buffer(&self, bridge: &Bridge) -> bool {
+        let Ok(route) = &bridge.route else { return false };
+        let is_kept = bridge.keeps_buffer || (self.is_held(bridge) && route.from.remote().is_some());
+        matches!(route.source, Source::Exchange(_)) && !is_kept
     }
 
     /// Pauses, resumes or restarts a bridge for the client `by`.

@@ -44,6 +44,7 @@ function effects(previews) {
     sum(previews, total) > 0 && [sentence(plural(sum(previews, total), noun)), ' '];
   const queues = previews.flatMap((preview) => preview.queues);
   const exchanges = previews.flatMap((preview) => preview.lose_alternate);
+  const bridges = previews.flatMap((preview) => preview.bridges.map((bridge) => bridge.name));
   const isDestructive = previews.some((preview) => preview.destructive);
   return [
     callout(
@@ -55,6 +56,7 @@ function effects(previews) {
       say('would_expire', 'message', (count) => `${count} would get a shorter time to live.`),
       say('lose_dead_lettering', 'queue', (count) => `${count} would lose dead-lettering.`),
       say('uncounted', 'queue', (count) => `The messages of ${count} could not be counted.`),
+      bridges.length > 0 && ['These bridges would end: ', commaList(bridges.map(code)), '. '],
       exchanges.length > 0 && ['These exchanges would lose their alternate exchange: ', commaList(exchanges.map(code))],
       !isDestructive && 'No messages would be removed.',
     ),

@@ -16,6 +16,7 @@ use crate::api::pages::{List, One, Paging};
 use crate::model::Table;
 use crate::model::topology;
 use crate::openapi::{Operation, Output};
+use crate::preview::{Mode, OrPreview};
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, NoContent, Response};
@@ -198,9 +199,10 @@ pub(crate) async fn unbind(
     State(state): State<AppState>,
     manager: Manager,
     Path(location): Path<BindingLocation>,
-) -> Answer<NoContent> {
+    mode: Mode,
+) -> Answer<OrPreview<NoContent>> {
     let BindingReport { vhost, binding } = location.find(&state)?;
     let command = Command::Unbind { vhost: vhost.to_string(), binding };
     let by = manager.permit(&state, &command)?;
-    changes::apply(&state, command, by).await
+    mode.apply(&state, command, by).await
 }

@@ -1,0 +1,92 @@
+"""Previews count the messages that an action loses outside its own object: in delayed exchanges and in bridges' buffers."""
+
+import subprocess
+
+import pika
+import pytest
+
+from support.messages import fill
+from support.node import binary
+from support.previews import Previewed, hold
+from support.waiting import TIMEOUT, until
+
+
+def publish(node, exchange, count, **headers):
+    channel = node.channel()
+    for _ in range(count):
+        channel.basic_publish(exchange, "k", b"", pika.BasicProperties(headers=headers))
+
+
+def delay(node, api, kind, *bindings):
+    """Lets 10 messages wait in the exchange `later`. A binding is the end of its path, and its key."""
+    api.put("exchanges/%2F/later", type="x-delayed-message", arguments={"x-delayed-type": kind})
+    api.put("exchanges/%2F/next", type="direct"), fill(node, "q"), fill(node, "other")
+    for path, key in map(str.split, bindings):
+        api.post(f"bindings/%2F/e/{path}", routing_key=key)
+    publish(node, "later", 10, **{"x-delay": 86_400_000})
+
+
+@pytest.mark.parametrize(
+    ("kind", "bindings", "deleted", "lost"),
+    [
+        pytest.param("direct", [], "exchanges/%2F/later", 10, id="the exchange"),
+        pytest.param("direct", ["later/q/q k"], "queues/%2F/q", 10, id="the only queue"),
+        pytest.param("direct", ["later/q/q k"], "bindings/%2F/e/later/q/q/k", 10, id="the only binding"),
+        pytest.param("direct", ["later/q/q k"], "queues/%2F/other", 0, id="an unbound queue"),
+        pytest.param("direct", ["later/q/q k", "later/q/other j"], "queues/%2F/q", 10, id="the only queue for a key"),
+        pytest.param("direct", ["later/q/q k", "later/q/other k"], "queues/%2F/q", 0, id="one of two queues for a key"),
+        pytest.param("topic", ["later/q/q k", "later/q/other #"], "queues/%2F/q", 0, id="another queue takes all"),
+        pytest.param("fanout", ["later/e/next k", "next/e/later j", "next/q/q k"], "queues/%2F/q", 10, id="a queue after a cycle"),
+        pytest.param("fanout", ["later/e/next k", "next/q/q k"], "exchanges/%2F/next", 10, id="an exchange on the way"),
+        pytest.param("fanout", ["later/e/next k"], "exchanges/%2F/next", 0, id="a dead end"),
+    ],
+)
+def test_a_deletion_counts_the_delayed_messages_that_lose_their_route(node, api, kind, bindings, deleted, lost):
+    delay(node, api, kind, *bindings)
+    deletion = Previewed(api, "DELETE", deleted)
+    assert deletion["would_lose"] == lost
+    publish(node, "later", 1, **{"x-delay": 86_400_000})
+    assert deletion.is_outdated() == (lost > 0)
+    assert api.request("GET", deleted)[0] == (200 if lost else 404)
+
+
+def test_a_time_to_live_of_zero_counts_delayed_messages(node, api):
+    path = fill(node, "q", 10, **{"x-delayed-retry-min": 3_600_000, "x-delayed-retry-type": "all"})
+    hold(node, "q", 10).basic_nack(multiple=True)
+    until(lambda: api.get(path)["messages_delayed"] == 10)
+    assert Previewed(api, "PUT", "policies/%2F/p", pattern="^q", definition={"message-ttl": 0}).counts == (10, 0)
+
+
+def test_a_policy_that_ends_a_federation_link_is_destructive(api):
+    def policy(**definition):
+        return Previewed(api, "PUT", "policies/%2F/new", pattern="^amq.topic$", priority=5, definition=definition)
+
+    link = {"vhost": "/", "name": "federation:u:exchange:amq.topic"}
+    api.put("vhosts/up")
+    api.put("parameters/federation-upstream/%2F/u", value={"uri": "amqp:///up"})
+    api.put("policies/%2F/f", pattern="^amq.topic$", definition={"federation-upstream": "u"})
+    until(lambda: api.get(f"bridges/%2F/{link['name']}")["backlog"] == 0)
+    assert not policy(**{"federation-upstream-set": "all"})["destructive"]
+    for change in (policy(**{"alternate-exchange": "amq.fanout"}), Previewed(api, "DELETE", "policies/%2F/f")):
+        assert change["destructive"] and change["bridges"] == [link | {"would_lose": 0}]
+    api.post(f"bridges/%2F/{link['name']}/pause")
+    assert change.is_outdated()
+    change = policy(**{"alternate-exchange": "amq.fanout"})
+    assert (change["bridges"], change["uncounted"], change["confirm"]) == ([link | {"would_lose": None}], 1, None)
+
+
+def test_the_deletion_of_a_bridge_or_of_its_virtual_host_counts_its_buffer(node, api):
+    api.put("vhosts/v")
+    api.put("queues/v/full", durable=True, arguments={"x-max-length": 0, "x-overflow": "reject-publish"})
+    api.put("bridges/v/b", **{"from": {"vhost": "/", "exchange": "amq.topic", "keys": ["#"]}, "to": {"queue": "full"}})
+    until(lambda: api.get("bridges/v/b")["backlog"] == 0)
+    empty = Previewed(api, "DELETE", "bridges/v/b")
+    publish(node, "amq.topic", 5)
+    for path in ("bridges/v/b", "vhosts/v"):
+        until(lambda path=path: Previewed(api, "DELETE", path)["would_lose"] == 5)
+    assert empty.is_outdated()
+    command = [binary(), "ctl", "--url", node.http, "--user", "guest:guest", "bridges", "delete", "b", "--vhost", "v"]
+    shown = subprocess.check_output([*command, "--dry-run"], text=True, timeout=TIMEOUT)
+    assert 'bridge "b" in virtual host "v" would end: up to 5 messages lost' in shown
+    subprocess.check_output([*command, "--confirm", shown.split()[-1]], timeout=TIMEOUT)
+    api.refused(404, "GET", "bridges/v/b")
