@@ -3,6 +3,8 @@
 //!
 //! The `Found` types hold a few fields of responses whose full types depend on the engine. `fairlead_api` has the others.
 
+mod previews;
+
 use crate::crd::Arguments;
 use crate::error::Error;
 use crate::silence::Silence;
@@ -10,6 +12,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use fairlead_api::ErrorBody;
+use fairlead_api::preview::{Preview, Previewed};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
@@ -18,12 +21,14 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::{Builder, Client};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use previews::{Document, Previews};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 /// The longest time for a request and its answer.
@@ -42,6 +47,7 @@ pub struct BrokerClient {
     transport: Transport,
     address: String,
     login: HeaderValue,
+    previews: Arc<OnceCell<Previews>>,
 }
 
 #[derive(Clone)]
@@ -160,6 +166,11 @@ pub fn path(parts: &[&str]) -> String {
     parts.iter().map(|part| format!("/{}", utf8_percent_encode(part, ESCAPED))).collect()
 }
 
+/// Appends `NAME=VALUE` to a path that may already have a query.
+pub fn with_parameter(path: &str, parameter: &str) -> String {
+    format!("{path}{}{parameter}", if path.contains('?') { '&' } else { '?' })
+}
+
 impl BrokerClient {
     /// Creates a client for the broker at HOST:PORT.
     ///
@@ -174,6 +185,7 @@ impl BrokerClient {
             address,
             login,
             silence: Arc::default(),
+            previews: Arc::default(),
         })
     }
 
@@ -262,22 +274,34 @@ impl BrokerClient {
         }
     }
 
-    /// Previews a request, and returns the preview.
+    /// Previews a request. Returns `None` if this broker has no preview for it.
     ///
     /// # Errors
-    /// When the broker does not answer, refuses, or answers something else than `T`.
-    pub async fn dry_run<T: DeserializeOwned>(
+    /// When the broker does not answer, or refuses.
+    pub async fn dry_run(
         &self,
         method: Method,
         path: &str,
         body: Option<&Value>,
-    ) -> Result<T, Error> {
-        let answer = self.send(method, &format!("{path}?dry_run=true"), body).await?;
+    ) -> Result<Option<Box<Preview>>, Error> {
+        if !self.previews.get_or_try_init(|| self.read_previews()).await?.contains(&method, path) {
+            return Ok(None);
+        }
+        let answer = self.send(method, &with_parameter(path, "dry_run=true"), body).await?;
         let (status, body) =
             answer.ok_or_else(|| Error::Refused(format!("the preview of {path} is too large")))?;
         self.check_status(status, &body)?;
         serde_json::from_slice(&body)
+            .map(|Previewed { preview }| Some(preview))
             .map_err(|error| Error::Refused(format!("invalid preview of {path}: {error}")))
+    }
+
+    async fn read_previews(&self) -> Result<Previews, Error> {
+        match self.get::<Document>("/api/openapi.json").await? {
+            ReadResult::Found(document) => Ok(document.into()),
+            ReadResult::Missing => Ok(Previews::default()),
+            ReadResult::TooLarge => Err(Error::Refused("the broker's OpenAPI document is too large".into())),
+        }
     }
 
     async fn write(&self, method: Method, path: &str, body: Option<&Value>) -> Result<WriteResult, Error> {

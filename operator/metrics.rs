@@ -16,6 +16,12 @@ pub struct Metrics {
     leading: IntGauge,
     /// The resources by kind and state.
     pub resources: IntGaugeVec,
+    /// The degraded resources, by kind, namespace, name and reason.
+    pub degraded: IntGaugeVec,
+    /// Whether a BrokerCluster serves no client although it should, by its namespace and name.
+    pub cluster_down: IntGaugeVec,
+    /// When one of its containers was last killed for memory.
+    pub cluster_memory_kill: IntGaugeVec,
     /// When the last complete backup began, by namespace and name of the Backup.
     pub backup_time: IntGaugeVec,
     /// The size of that backup.
@@ -36,6 +42,7 @@ impl Metrics {
         let gauge =
             |name, help, labels: &[&str]| register(&registry, IntGaugeVec::new(options(name, help), labels)?);
         let by_backup = |name, help| gauge(name, help, &["backup_namespace", "backup"]);
+        let by_cluster = |name, help| gauge(name, help, &["resource_namespace", "resource"]);
         let durations = HistogramOpts::from(options(
             "reconcile_duration_seconds",
             "The duration of reconciliations, by resource kind",
@@ -47,6 +54,19 @@ impl Metrics {
             durations: register(&registry, HistogramVec::new(durations, &["kind"])?)?,
             leading: register(&registry, IntGauge::with_opts(leading)?)?,
             resources: gauge("resources", "Resources, by kind and state", &["kind", "state"])?,
+            degraded: gauge(
+                "resource_degraded",
+                "1 for a resource that needs attention",
+                &["kind", "resource_namespace", "resource", "reason"],
+            )?,
+            cluster_down: by_cluster(
+                "cluster_down",
+                "1 if a BrokerCluster serves no client although it should, otherwise 0",
+            )?,
+            cluster_memory_kill: by_cluster(
+                "cluster_last_oom_kill_timestamp_seconds",
+                "When a container of a BrokerCluster was last killed for memory, in seconds since 1970",
+            )?,
             backup_time: by_backup(
                 "backup_last_success_timestamp_seconds",
                 "When the last complete backup began, in seconds since 1970",

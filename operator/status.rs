@@ -1,10 +1,21 @@
 //! Status conditions. All custom resources have Ready, Progressing and Degraded. A condition's transition time
 //! changes only when its status does.
+//!
+//! Reconciling and Stalled follow the conventions of kstatus: they exclude each other, and exist only while true.
 
 use crate::error::{Error, truncated};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use std::time::Duration;
+
+/// How far the current spec is applied. Deployment tools wait for this, and may roll back a stalled change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rollout {
+    Complete,
+    Pending,
+    /// The spec cannot be applied without the user's help.
+    Stalled,
+}
 
 /// The state of an object, and the reason for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,6 +26,8 @@ pub struct Health {
     pub progressing: bool,
     /// Whether somebody has to do something.
     pub degraded: bool,
+    /// How far the current spec is applied.
+    pub rollout: Rollout,
     /// The reason, for programs.
     pub reason: String,
     /// The explanation, for people.
@@ -28,6 +41,7 @@ impl Health {
             ready: true,
             progressing: false,
             degraded: false,
+            rollout: Rollout::Complete,
             reason: "Ready".into(),
             message: truncated(message.into()),
         }
@@ -35,17 +49,22 @@ impl Health {
 
     /// The state of an object that will match its spec without the user's help.
     pub fn progressing(reason: &str, message: String) -> Self {
-        Self { progressing: true, ..Self::idle(reason, message) }
+        Self { progressing: true, rollout: Rollout::Pending, ..Self::idle(reason, message) }
     }
 
     /// The state of an object that needs the user's help.
     pub fn degraded(reason: &str, message: String) -> Self {
+        Self { rollout: Rollout::Stalled, ..Self::incident(reason, message) }
+    }
+
+    /// Like `degraded`, for a problem of a running broker that is no reason to fail a deployment.
+    pub fn incident(reason: &str, message: String) -> Self {
         Self { degraded: true, ..Self::idle(reason, message) }
     }
 
     /// The state of a cluster whose restarts the user has postponed.
     pub fn paused(message: String) -> Self {
-        Self::idle(Error::Paused.reason(), message)
+        Self { rollout: Rollout::Pending, ..Self::idle(Error::Paused.reason(), message) }
     }
 
     /// The state of a cluster with zero replicas that still has this many pods.
@@ -61,13 +80,14 @@ impl Health {
     pub fn and(self, other: Health) -> Self {
         let urgency = |health: &Health| (health.degraded, health.progressing);
         let (ready, progressing) = (self.ready, self.progressing || other.progressing);
+        let rollout = self.rollout.max(other.rollout);
         let is_other_first = !self.degraded && urgency(&other) > urgency(&self);
         let (first, second) = if is_other_first { (other, self) } else { (self, other) };
         let message = match &*second.reason {
             "Ready" => first.message,
             _ => truncated(format!("{}; {}", first.message, second.message)),
         };
-        Self { ready, progressing, message, ..first }
+        Self { ready, progressing, rollout, message, ..first }
     }
 
     fn idle(reason: &str, message: String) -> Self {
@@ -127,11 +147,23 @@ pub fn conditions(before: &[Condition], health: &Health, generation: i64, now: T
     let condition = |type_, holds| {
         Fact::new(type_, holds, &health.reason, &*health.message).condition(before, generation, now)
     };
-    vec![
+    let mut conditions = vec![
         condition("Ready", health.ready),
         condition("Progressing", health.progressing),
         condition("Degraded", health.degraded),
-    ]
+    ];
+    match health.rollout {
+        Rollout::Complete => {}
+        Rollout::Pending => conditions.push(condition("Reconciling", true)),
+        Rollout::Stalled => conditions.push(condition("Stalled", true)),
+    }
+    conditions
+}
+
+/// Whether this generation of the spec was applied completely.
+pub fn is_rolled_out(conditions: &[Condition], generation: i64) -> bool {
+    is_known(conditions, generation)
+        && !conditions.iter().any(|it| it.type_ == "Reconciling" || it.type_ == "Stalled")
 }
 
 /// Whether the object was ready in this generation.
@@ -178,7 +210,12 @@ fn lasted(conditions: &[Condition], type_: &str, status: &str, now: Timestamp) -
 
 /// Whether the object needs the user's help.
 pub fn is_degraded(conditions: &[Condition]) -> bool {
-    conditions.iter().any(|condition| condition.type_ == "Degraded" && condition.status == "True")
+    degraded(conditions).is_some()
+}
+
+/// The condition `Degraded`, if it is true.
+pub fn degraded(conditions: &[Condition]) -> Option<&Condition> {
+    conditions.iter().find(|condition| condition.type_ == "Degraded" && condition.status == "True")
 }
 
 /// Lets `Ready` keep describing the earlier generation while a change is applied to an object that stays usable.
@@ -215,14 +252,24 @@ mod tests {
         let first = conditions(&[], &waiting, 1, at(10));
         assert_eq!(
             seen(&first),
-            [("Ready", "False", 10), ("Progressing", "True", 10), ("Degraded", "False", 10)]
+            [
+                ("Ready", "False", 10),
+                ("Progressing", "True", 10),
+                ("Degraded", "False", 10),
+                ("Reconciling", "True", 10)
+            ]
         );
 
         let refused = Health::from(&Error::Refused("no".into()));
         let second = conditions(&first, &refused, 1, at(20));
         assert_eq!(
             seen(&second),
-            [("Ready", "False", 10), ("Progressing", "False", 20), ("Degraded", "True", 20)]
+            [
+                ("Ready", "False", 10),
+                ("Progressing", "False", 20),
+                ("Degraded", "True", 20),
+                ("Stalled", "True", 20)
+            ]
         );
         assert_eq!(progressing_for(&first, at(25)), Duration::from_secs(15));
         assert_eq!(progressing_for(&second, at(25)), Duration::ZERO);
@@ -247,10 +294,11 @@ mod tests {
 
     #[test]
     fn findings_are_reported_together_with_the_most_urgent_first() {
-        let full = Health::degraded("DiskAlarm", "full".into());
+        let full = Health::incident("DiskAlarm", "full".into());
         let growing = Health::progressing("GrowingVolume", "growing".into());
         let all = Health::ready("fine").and(growing).and(full);
         assert_eq!((all.ready, all.progressing, all.degraded), (true, true, true));
+        assert_eq!(all.rollout, Rollout::Pending);
         assert_eq!((&*all.reason, &*all.message), ("DiskAlarm", "full; growing"));
     }
 

@@ -89,13 +89,14 @@ spec:
                 nullable: true
                 type: boolean
               deletionPolicy:
-                default: Delete
-                description: |-
-                  What happens to the bridge when this resource is deleted. `Delete` deletes it from the broker, if the
-                  operator created it. `Retain` keeps it.
+                description: >-
+                  What happens to a broker object that can hold messages when its resource is
+                  deleted.
                 enum:
                 - Delete
                 - Retain
+                - DeleteIfEmpty
+                nullable: true
                 type: string
               from:
                 description: "The source: a queue whose messages are moved, or an exchange whose messages are copied."
@@ -517,6 +518,8 @@ spec:
             - message: "from.follow requires a local target exchange: set to.exchange without to.remote"
               rule: "!has(self.from.follow) || !self.from.follow || (has(self.to.exchange) && !has(self.to.remote))"
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the object in the broker.
             nullable: true
             properties:
@@ -602,7 +605,9 @@ spec:
                 type: object
               conditions:
                 default: []
-                description: The conditions Ready, Progressing and Degraded.
+                description: >-
+                  The conditions Ready, Progressing and Degraded, and Reconciling or Stalled
+                  while one of them is true.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

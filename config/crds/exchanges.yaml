@@ -108,13 +108,14 @@ spec:
                 - name
                 type: object
               deletionPolicy:
-                default: Delete
-                description: |-
-                  What happens to the exchange when this resource is deleted. `Delete` deletes it from the broker, if
-                  the operator created it. `Retain` keeps it.
+                description: >-
+                  What happens to a broker object that can hold messages when its resource is
+                  deleted.
                 enum:
                 - Delete
                 - Retain
+                - DeleteIfEmpty
+                nullable: true
                 type: string
               durable:
                 default: true
@@ -151,8 +152,8 @@ spec:
                 description: |-
                   What to do if the exchange exists with different properties. `Fail` leaves it unchanged and marks this
                   resource as Degraded. `Recreate` deletes and recreates the exchange. `RecreateIfEmpty` recreates the
-                  exchange only when it has no outgoing bindings. The operator recreates only an exchange that it
-                  created.
+                  exchange only when it has no outgoing bindings and no waiting messages. The operator recreates only an
+                  exchange that it created.
                 enum:
                 - Fail
                 - Recreate
@@ -178,6 +179,8 @@ spec:
             - message: updatePolicy InPlace is only for queues
               rule: self.updatePolicy != 'InPlace'
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the object in the broker.
             nullable: true
             properties:
@@ -263,7 +266,9 @@ spec:
                 type: object
               conditions:
                 default: []
-                description: The conditions Ready, Progressing and Degraded.
+                description: >-
+                  The conditions Ready, Progressing and Degraded, and Reconciling or Stalled
+                  while one of them is true.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

@@ -2,9 +2,10 @@
 //! is removed from the spec. Other bindings are never deleted.
 
 use super::differences::same_arguments;
+use super::preview::{self, Precondition};
 use crate::broker_client::{BrokerClient, ReadResult, WriteResult, path};
 use crate::brokers::Broker;
-use crate::crd::{Binding, DeclaredStatus};
+use crate::crd::{Binding, DataDeletionPolicy, DeclaredStatus};
 use crate::error::Error;
 use fairlead_api::objects::{Binding as FoundBinding, DestinationType};
 use serde_json::json;
@@ -18,6 +19,8 @@ pub struct Destination<'a> {
     pub name: &'a str,
     /// Whether it is a queue or an exchange.
     pub kind: Kind,
+    /// Only with `Delete` may the deletion of a binding lose the messages that wait for its route.
+    pub deletion: DataDeletionPolicy,
 }
 
 /// The kind of a destination.
@@ -141,13 +144,24 @@ impl Destination<'_> {
             status.bindings.iter().filter(|made| !wanted.contains(made)).cloned().collect();
         for binding in unwanted {
             if let Some(found) = there.iter().find(|found| is(found, &binding)) {
-                let of = self.from(&binding.source);
-                client.delete(&format!("{of}{}", path(&[&found.properties_key]))).await?;
+                self.unbind(client, found).await?;
                 changed = true;
             }
             status.bindings.retain(|made| *made != binding);
         }
         failure.map_or(Ok(changed), Err)
+    }
+
+    async fn unbind(&self, client: &BrokerClient, binding: &FoundBinding) -> Result<(), Error> {
+        let path = format!("{}{}", self.from(&binding.source), path(&[&binding.properties_key]));
+        let guard = (self.deletion != DataDeletionPolicy::Delete).then_some(Precondition::None);
+        match preview::delete(client, &path, guard).await {
+            Err(Error::NotEmpty(reason)) => Err(Error::WouldRemoveMessages(format!(
+                "the binding from '{}' with key '{}' is kept: {reason}; to delete it now, set spec.deletionPolicy to Delete",
+                binding.source, binding.routing_key
+            ))),
+            outcome => outcome,
+        }
     }
 }
 

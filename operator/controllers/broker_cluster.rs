@@ -2,11 +2,12 @@
 //! the pods to `single_broker` or to `members`.
 
 use super::apply::{find, kind};
+use super::availability::{self, Observation};
 use super::findings::Findings;
 use super::members::{self, conditions};
 use super::watched::{self, Changes};
 use super::{
-    Stop, configuration, diagnosis, live, missing, reports, restore, services, single_broker, volumes,
+    Stop, configuration, diagnosis, live, missing, pods, reports, restore, services, single_broker, volumes,
 };
 use crate::context::{Context, Guarded};
 use crate::crd::{BrokerCluster, BrokerClusterStatus};
@@ -14,7 +15,7 @@ use crate::error::{Error, backoff};
 use crate::events::{self, EventType};
 use crate::fields;
 use crate::resources::labels;
-use crate::status::{self, Health};
+use crate::status::{self, Health, Rollout};
 use futures::StreamExt;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service};
@@ -87,13 +88,13 @@ async fn reconcile(cluster: Arc<Guarded<BrokerCluster>>, context: Arc<Context>) 
         Ok(cluster) => apply_spec(&context, cluster, &mut findings).await,
         Err(error) => Err(Error::Unreadable(error.to_string())),
     };
-    let health = match outcome {
+    let main = match outcome {
         Ok(health) => health,
         // If the API server does not answer, the state is assumed to be as before.
         Err(error @ Error::Kubernetes(_)) => return Err(error),
         Err(error) => Health::from(&error),
     };
-    let (is_changing, health) = (health.progressing, findings.health(health));
+    let (is_changing, health) = (main.progressing, findings.health(main.clone()));
     let Findings { mut status, serves, quorum, has_update_failed, .. } = findings;
     let (generation, now) = (found.metadata.generation.unwrap_or_default(), Timestamp::now());
     let is_cluster = quorum.is_some();
@@ -109,22 +110,22 @@ async fn reconcile(cluster: Arc<Guarded<BrokerCluster>>, context: Arc<Context>) 
             None if spec.replicas > 1 => conditions::unobserved_quorum(),
             None => conditions::single_quorum(serves || status.ready_replicas > 0),
         };
+        let seen = Observation {
+            wanted_pods: spec.replicas,
+            ready_pods: status.ready_replicas,
+            quorum: &quorum,
+            health: &main,
+        };
+        let available = availability::condition(&before, &seen, now);
         let facts = [
             conditions::all_replicas_ready(&status, spec.replicas),
             quorum,
             conditions::upgrade_paused(spec.upgrade_paused, has_update_failed, &health),
+            available,
         ];
         status.conditions.extend(facts.map(|fact| fact.condition(&before.conditions, generation, now)));
     }
-    if status != before {
-        reports::write_status(&context, &*cluster, &status).await?;
-    }
-    if !status::matches(&before.conditions, &health) {
-        reports::report_change(&context, &*cluster, &health).await;
-    }
-    for warning in status.warnings.iter().filter(|warning| !before.warnings.contains(warning)) {
-        events::publish(&context.client, &*cluster, EventType::Warning, "Suspicious", warning).await;
-    }
+    report(&context, &cluster, &before, &status, &health).await?;
     let in_progress = status::progressing_for(&status.conditions, now);
     Ok(Action::requeue(match (is_cluster && is_changing, health.progressing) {
         // An operation of a cluster has many steps, and only the brokers know when each one has ended.
@@ -132,6 +133,26 @@ async fn reconcile(cluster: Arc<Guarded<BrokerCluster>>, context: Arc<Context>) 
         (false, true) => backoff(in_progress).min(CHECK_EVERY),
         (false, false) => CHECK_EVERY,
     }))
+}
+
+/// Writes the status if it has changed, and publishes events for what is new.
+async fn report(
+    context: &Context,
+    cluster: &Guarded<BrokerCluster>,
+    before: &BrokerClusterStatus,
+    status: &BrokerClusterStatus,
+    health: &Health,
+) -> Result<(), Error> {
+    if status != before {
+        reports::write_status(context, cluster, status).await?;
+    }
+    if !status::matches(&before.conditions, health) {
+        reports::report_change(context, cluster, health).await;
+    }
+    for warning in status.warnings.iter().filter(|warning| !before.warnings.contains(warning)) {
+        events::publish(&context.client, cluster, EventType::Warning, "Suspicious", warning).await;
+    }
+    Ok(())
 }
 
 /// Writes all objects of a cluster, and returns the state of its brokers.
@@ -150,6 +171,9 @@ async fn apply_spec(
     findings.status.replicas = count(pods.len());
     findings.status.ready_replicas = count(pods.iter().filter(|pod| fields::serves(pod)).count());
     findings.status.selector = Some(labels::selector(&name));
+    let kills =
+        findings.status.last_memory_kill.take().into_iter().chain(pods.iter().flat_map(pods::memory_kills));
+    findings.status.last_memory_kill = kills.max_by_key(|kill| kill.at.0);
     if let Some(health) = pause(cluster) {
         findings.serves = findings.status.ready_replicas > 0;
         return Ok(health);
@@ -176,10 +200,13 @@ async fn apply_spec(
         single_broker::reconcile(context, cluster, &image, (existing, &pods), findings).await
     };
     services::write_budget(client, cluster, is_cluster, findings).await?;
-    let is_waiting = outcome.as_ref().map_or_else(Error::reason, |health| &health.reason) == "Waiting";
-    match set.filter(|_| is_waiting) {
-        Some(set) => missing::find_stall(client, &set, &pods).await?.map_or(outcome, Ok),
-        None => outcome,
+    match (outcome.as_ref().map_or_else(Error::reason, |health| &health.reason), set) {
+        ("Waiting", Some(set)) => missing::find_stall(client, &set, &pods).await?.map_or(outcome, Ok),
+        // The volume or the node of a pod may still be provisioned, which must not fail a deployment.
+        ("Unschedulable", _) if pods.iter().any(|pod| pods::host_name(pod).is_none()) => {
+            Ok(Health { rollout: Rollout::Pending, ..outcome.unwrap_or_else(|error| Health::from(&error)) })
+        }
+        _ => outcome,
     }
 }
 
@@ -189,7 +216,11 @@ fn pause(cluster: &BrokerCluster) -> Option<Health> {
     let message = format!(
         "the annotation {PAUSE} is {value:?}, so the operator neither checks nor repairs the brokers: remove it to continue"
     );
-    Some(Health { reason: PAUSED.into(), ..Health::paused(message) })
+    let generation = cluster.metadata.generation.unwrap_or_default();
+    let is_applied =
+        cluster.status.as_ref().is_some_and(|it| status::is_rolled_out(&it.conditions, generation));
+    let rollout = if is_applied { Rollout::Complete } else { Rollout::Pending };
+    Some(Health { reason: PAUSED.into(), rollout, ..Health::paused(message) })
 }
 
 /// The image: the one in the spec; otherwise the one that runs already, so that no upgrade of the operator

@@ -1,5 +1,6 @@
 //! Derives metrics from the cached status of all resources.
 
+use super::availability;
 use super::declared::Declared;
 use super::watched::Watched;
 use crate::context::Guarded;
@@ -9,11 +10,14 @@ use crate::status;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::runtime::reflector::Store;
 use kube::{Resource, ResourceExt};
-use std::collections::BTreeSet;
+use prometheus::IntGaugeVec;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How often the metrics are updated.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// The most degraded resources of one kind that get a series of their own. BrokerClusters have no limit.
+const MAX_NAMED: usize = 100;
 
 /// Updates some of the metrics.
 pub type Count = Box<dyn FnMut(&Metrics) + Send>;
@@ -26,46 +30,105 @@ pub async fn run(metrics: &Metrics, mut counts: Vec<Count>) {
     }
 }
 
-/// Counts the resources of a kind whose objects exist in a broker.
-pub fn declared<K: Declared>(store: Store<Guarded<K>>) -> Count {
-    Box::new(move |metrics| {
-        count_states(metrics, &store, |object| Some(&object.declared_status()?.conditions))
-    })
+/// The series that one count has written to a gauge, by their labels.
+#[derive(Default)]
+struct Series(BTreeMap<Vec<String>, i64>);
+
+impl Series {
+    /// Writes these series, and removes the previous ones that are not among them.
+    fn replace(&mut self, gauge: &IntGaugeVec, series: impl Iterator<Item = (Vec<String>, i64)>) {
+        let previous = std::mem::replace(&mut self.0, series.collect());
+        for (labels, value) in &self.0 {
+            gauge.with_label_values(labels).set(*value);
+        }
+        for labels in previous.keys().filter(|labels| !self.0.contains_key(*labels)) {
+            gauge.remove_label_values(labels).ok();
+        }
+    }
 }
 
-/// Counts the BrokerClusters.
+/// Counts the resources of a kind whose objects exist in a broker.
+pub fn declared<K: Declared>(store: Store<Guarded<K>>) -> Count {
+    states(store, MAX_NAMED, |object| Some(&object.declared_status()?.conditions))
+}
+
+/// Counts the BrokerClusters, and describes the incidents that their brokers cannot report.
 pub fn clusters(store: Store<Guarded<BrokerCluster>>) -> Count {
-    Box::new(move |metrics| {
-        count_states(metrics, &store, |cluster| Some(&cluster.status.as_ref()?.conditions))
-    })
+    all([
+        per_resource(
+            store.clone(),
+            |metrics| &metrics.cluster_down,
+            |it| Some(availability::is_down(&it.status.as_ref()?.conditions).into()),
+        ),
+        per_resource(
+            store.clone(),
+            |metrics| &metrics.cluster_memory_kill,
+            |it| Some(it.status.as_ref()?.last_memory_kill.as_ref()?.at.0.as_second()),
+        ),
+        states(store, usize::MAX, |cluster| Some(&cluster.status.as_ref()?.conditions)),
+    ])
 }
 
 /// Counts the Backups, and describes the last backup of each.
 pub fn backups(store: Store<Guarded<Backup>>) -> Count {
-    let mut known = BTreeSet::<[String; 2]>::new();
+    all([
+        per_resource(
+            store.clone(),
+            |metrics| &metrics.backup_failed,
+            |it| Some(status::is_degraded(&it.status.as_ref()?.conditions).into()),
+        ),
+        per_resource(
+            store.clone(),
+            |metrics| &metrics.backup_time,
+            |it| Some(it.status.as_ref()?.last_backup.as_ref()?.started_at.0.as_second()),
+        ),
+        per_resource(
+            store.clone(),
+            |metrics| &metrics.backup_bytes,
+            |it| Some(it.status.as_ref()?.last_backup.as_ref()?.bytes),
+        ),
+        states(store, MAX_NAMED, |backup| Some(&backup.status.as_ref()?.conditions)),
+    ])
+}
+
+fn all<const N: usize>(mut counts: [Count; N]) -> Count {
+    Box::new(move |metrics| counts.iter_mut().for_each(|count| count(metrics)))
+}
+
+/// Gives each resource that has a value a series with its namespace and name.
+fn per_resource<K: Watched>(
+    store: Store<Guarded<K>>,
+    gauge: fn(&Metrics) -> &IntGaugeVec,
+    value: fn(&K) -> Option<i64>,
+) -> Count {
+    let mut series = Series::default();
     Box::new(move |metrics| {
-        count_states(metrics, &store, |backup| Some(&backup.status.as_ref()?.conditions));
-        let mut present = BTreeSet::new();
-        for backup in store.state().iter().filter_map(|backup| backup.0.as_ref().ok()) {
-            let Some(status) = &backup.status else { continue };
-            let labels = [backup.namespace().unwrap_or_default(), backup.name_any()];
-            metrics
-                .backup_failed
-                .with_label_values(&labels)
-                .set(status::is_degraded(&status.conditions).into());
-            if let Some(last) = &status.last_backup {
-                metrics.backup_time.with_label_values(&labels).set(last.started_at.0.as_second());
-                metrics.backup_bytes.with_label_values(&labels).set(last.bytes);
-            }
-            present.insert(labels);
-        }
-        for labels in known.difference(&present) {
-            for gauge in [&metrics.backup_failed, &metrics.backup_time, &metrics.backup_bytes] {
-                // A Backup that never succeeded has only one of these series.
-                gauge.remove_label_values(labels).ok();
-            }
-        }
-        known = present;
+        let sample = |it: &K| Some((vec![it.namespace()?, it.name_any()], value(it)?));
+        series.replace(gauge(metrics), store.state().iter().filter_map(|it| sample(it.0.as_ref().ok()?)));
+    })
+}
+
+/// Counts the resources in each state, and names those that have been degraded for the longest time.
+fn states<K: Watched>(
+    store: Store<Guarded<K>>,
+    max_named: usize,
+    conditions: fn(&K) -> Option<&Vec<Condition>>,
+) -> Count {
+    let mut series = Series::default();
+    Box::new(move |metrics| {
+        count_states(metrics, &store, conditions);
+        let describe = |object: &Guarded<K>| {
+            let (since, reason) = match &object.0 {
+                Ok(object) => status::degraded(conditions(object)?)
+                    .map(|it| (Some(it.last_transition_time.0), it.reason.clone()))?,
+                Err(_) => (None, "InvalidSpec".into()),
+            };
+            Some((since, vec![K::kind(&()).into_owned(), object.namespace()?, object.name_any(), reason]))
+        };
+        let mut degraded: Vec<_> = store.state().iter().filter_map(|object| describe(object)).collect();
+        degraded.sort();
+        series
+            .replace(&metrics.degraded, degraded.into_iter().take(max_named).map(|(_, labels)| (labels, 1)));
     })
 }
 
@@ -90,5 +153,43 @@ fn count_states<K: Watched>(
             .resources
             .with_label_values(&[&*K::kind(&()), name])
             .set(i64::try_from(count).unwrap_or(i64::MAX));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::crd::Queue;
+    use crate::status::Health;
+    use k8s_openapi::jiff::Timestamp;
+    use kube::runtime::{reflector, watcher};
+    use serde_json::json;
+
+    fn degraded_since(second: i64) -> Guarded<Queue> {
+        let health = Health::degraded("Differs", String::new());
+        let conditions = status::conditions(&[], &health, 1, Timestamp::from_second(second).unwrap());
+        let queue = json!({
+            "metadata": { "name": format!("q{second}"), "namespace": "shop" },
+            "spec": { "clusterRef": { "name": "broker" } },
+            "status": { "conditions": conditions },
+        });
+        serde_json::from_value(queue).unwrap()
+    }
+
+    #[test]
+    fn the_oldest_degraded_resources_are_named_until_they_are_gone() {
+        let ((store, mut writer), metrics) = (reflector::store(), Metrics::new().unwrap());
+        let mut count = declared::<Queue>(store);
+        let mut named = || {
+            count(&metrics);
+            let text = metrics.text().unwrap();
+            (text.matches("reason=\"Differs\"").count(), text.contains("\"q0\""), text.contains("\"q100\""))
+        };
+        for second in 0..150 {
+            writer.apply_watcher_event(&watcher::Event::Apply(degraded_since(second)));
+        }
+        assert_eq!(named(), (MAX_NAMED, true, false));
+        writer.apply_watcher_event(&watcher::Event::Delete(degraded_since(0)));
+        assert_eq!(named(), (MAX_NAMED, false, true));
     }
 }

@@ -2,7 +2,8 @@
 
 use super::differences::Differences;
 use super::ownership::Mark;
-use super::{preview, saved_bindings};
+use super::preview::{self, Precondition};
+use super::saved_bindings;
 use crate::broker_client::{BrokerClient, ReadResult, WriteResult};
 use crate::crd::{AdoptionPolicy, DeclaredStatus, UpdatePolicy};
 use crate::error::Error;
@@ -39,8 +40,8 @@ pub enum Update {
     /// The object has to be deleted and created again.
     Anew {
         policy: UpdatePolicy,
-        /// The query of a deletion that must not lose anything.
-        unless: &'static str,
+        /// The condition of a deletion that must not lose anything.
+        precondition: Precondition,
         /// The object's virtual host, and the paths that list its bindings.
         bindings: (String, Vec<String>),
     },
@@ -96,10 +97,10 @@ impl DeclaredObject {
         match (client.put(&path, &self.body).await, &self.update) {
             (Ok(_), Update::InPlace | Update::Previewed(_)) => Ok(true),
             (Ok(written), Update::Anew { .. }) => Ok(written == WriteResult::Created),
-            (Err(Error::Refused(reason)), Update::Anew { policy, unless, bindings: (_, lists) })
+            (Err(Error::Refused(reason)), Update::Anew { policy, precondition, bindings: (_, lists) })
                 if reason.contains(IS_OTHERWISE) =>
             {
-                self.recreate(client, status, (*policy, unless), lists, &differences.join("; "))
+                self.recreate(client, status, (*policy, *precondition), lists, &differences.join("; "))
                     .await
                     .map(|()| true)
             }
@@ -134,28 +135,28 @@ impl DeclaredObject {
         written.map(drop)
     }
 
-    /// Deletes the object from the broker, on the conditions of a query.
-    pub async fn delete(&self, client: &BrokerClient, unless: &str) -> Result<(), Error> {
-        // A broker without marks does not know `if-drained` either, and would not count unacknowledged messages.
-        if !unless.is_empty()
-            && self.mark.read(client).await?.is_none()
+    /// Deletes the object from the broker, like `preview::delete`.
+    pub async fn delete(&self, client: &BrokerClient, guard: Option<Precondition>) -> Result<(), Error> {
+        // A preview examines the whole virtual host, which is too costly for every queue that waits to be drained.
+        // The oldest brokers also lack `if-drained`, and would not count unacknowledged messages.
+        if let Some(Precondition::Drained) = guard
             && let ReadResult::Found(there) = client.get::<Value>(&self.path).await?
             && let Some(messages @ 1..) = there["messages"].as_u64()
         {
-            return Err(Error::Refused(format!("{} is not empty: it has {messages} messages", self.what)));
+            return Err(Error::NotEmpty(format!("{} is not empty: it has {messages} messages", self.what)));
         }
-        client.delete(&format!("{}{unless}", self.path)).await
+        preview::delete(client, &self.path, guard).await
     }
 
     async fn recreate(
         &self,
         client: &BrokerClient,
         status: &mut DeclaredStatus,
-        (policy, unless): (UpdatePolicy, &str),
+        (policy, precondition): (UpdatePolicy, Precondition),
         binding_lists: &[String],
         differences: &str,
     ) -> Result<(), Error> {
-        let query = match policy {
+        let guard = match policy {
             UpdatePolicy::Fail | UpdatePolicy::InPlace => {
                 return Err(Error::Differs(format!("{} cannot be changed: {differences}", self.what)));
             }
@@ -163,12 +164,12 @@ impl DeclaredObject {
                 let words = "cannot be recreated, because the operator did not create it";
                 return Err(Error::Differs(format!("{} {words}: {differences}", self.what)));
             }
-            UpdatePolicy::Recreate => "",
-            UpdatePolicy::RecreateIfEmpty => unless,
+            UpdatePolicy::Recreate => None,
+            UpdatePolicy::RecreateIfEmpty => Some(precondition),
         };
         saved_bindings::save(client, binding_lists, status).await?;
-        match self.delete(client, query).await {
-            Err(Error::Refused(reason)) => {
+        match self.delete(client, guard).await {
+            Err(Error::Refused(reason) | Error::NotEmpty(reason)) => {
                 status.saved_bindings.clear();
                 let words = "cannot be recreated yet";
                 Err(Error::Differs(format!("{} {words}: {reason}; {differences}", self.what)))
@@ -217,7 +218,11 @@ return (StatusCode::OK, json!({ "owner": crate::names::MANAGER }).to_string());
             path: "/api/queues/%2F/q".into(),
             body: json!({}),
             adoption: AdoptionPolicy::Adopt,
-            update: Update::Anew { bindings: Default::default(), policy, unless: "?if-empty=true" },
+            update: Update::Anew {
+                bindings: Default::default(),
+                policy,
+                precondition: Precondition::Drained,
+            },
         };
         let mut status = DeclaredStatus { created: true, ..DeclaredStatus::default() };
         let wanted = serde_json::from_value(json!({ "x-max-length": 9 })).unwrap();

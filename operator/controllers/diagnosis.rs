@@ -60,18 +60,18 @@ pub async fn ask_broker(cluster: &BrokerCluster, broker: &Broker, pod: &str, fin
             "disk_stalled" => {
                 let message =
                     format!("the volume of pod '{pod}' does not respond: check the storage and its node");
-                findings.report(Health::degraded("DiskStalled", message));
+                findings.report(Health::incident("DiskStalled", message));
                 continue;
             }
             _ => continue,
         };
-        findings.report(Health::degraded(reason, format!("pod '{pod}' blocks publishers, because {cause}")));
+        findings.report(Health::incident(reason, format!("pod '{pod}' blocks publishers, because {cause}")));
     }
     let Some(secret) = cluster.spec.tls_secret() else { return };
     let expiry: Option<Expiry> = broker.client.check(EXPIRY_CHECK).await.unwrap_or_default();
     let expiry = expiry.and_then(|expiry| expiry.expired.iter().map(|listener| listener.expires_at).min());
     match expiry.and_then(|second| Timestamp::from_second(second).ok()) {
-        Some(at) if at <= Timestamp::now() => findings.report(Health::degraded(
+        Some(at) if at <= Timestamp::now() => findings.report(Health::incident(
             "CertificateExpired",
             format!("the certificate expired at {at}, so clients that verify it cannot connect: renew it in Secret '{secret}'"),
         )),
@@ -90,7 +90,7 @@ pub fn check_memory(cluster: &BrokerCluster, pods: &[Pod], findings: &mut Findin
                 "the broker in pod '{}' was killed at {at} for exceeding its memory limit: increase spec.resources.limits.memory",
                 pod.name_any()
             );
-            findings.report(Health::degraded("OOMKilled", message));
+            findings.report(Health::incident("OOMKilled", message));
         }
     }
     if !cluster.spec.resources.limits.as_ref().is_some_and(|limits| limits.contains_key("memory")) {
@@ -128,7 +128,7 @@ pub async fn check_template(
             cluster.name_any(),
             stateful_set::RESTART,
         );
-        findings.report(Health::degraded("TemplateChanged", message));
+        findings.report(Health::incident("TemplateChanged", message));
     }
     Ok(())
 }

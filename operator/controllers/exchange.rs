@@ -4,9 +4,10 @@ use super::bindings::{Destination, Kind};
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
 use super::differences::Differences;
+use super::preview::Precondition;
 use crate::broker_client::{FoundExchange, path};
 use crate::brokers::Broker;
-use crate::crd::{Arguments, ClusterRef, DataDeletionPolicy, DeclaredStatus, Exchange};
+use crate::crd::{Arguments, ClusterRef, DataDeletionPolicy, DeclaredStatus, Exchange, ExchangeType};
 use crate::error::Error;
 use fairlead_arguments::compatibility::Place;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -26,7 +27,7 @@ impl Declared for Exchange {
     }
 
     fn deletion(&self) -> DataDeletionPolicy {
-        self.spec.deletion_policy.into()
+        self.spec.deletion_policy
     }
 
     async fn is_up_to_date(&self, access: &BrokerAccess<'_>) -> Result<bool, Error> {
@@ -50,14 +51,25 @@ impl Declared for Exchange {
         let mut warnings: Vec<_> =
             self.spec.arguments.keys().filter_map(|name| Place::ExchangeArgument.warning(name)).collect();
         warnings.extend(missing_exchange(self, broker, &self.spec.arguments, "alternate-exchange").await?);
+        // Earlier CRDs have stored this value as their default, so the user may not have chosen it.
+        if self.spec.type_ == ExchangeType::Delayed && self.deletion() == DataDeletionPolicy::Delete {
+            warnings.push(
+                "spec.deletionPolicy is Delete, so deleting this resource drops the waiting messages".into(),
+            );
+        }
         Ok(warnings)
     }
 
-    async fn remove(&self, broker: &Broker, status: &mut DeclaredStatus, _: bool) -> Result<(), Error> {
+    async fn remove(
+        &self,
+        broker: &Broker,
+        status: &mut DeclaredStatus,
+        if_empty: bool,
+    ) -> Result<(), Error> {
         if !status.created {
             return destination(self).bind(&broker.client, &[], status).await.map(drop);
         }
-        broker.client.delete(&declared_object(self).path).await
+        declared_object(self).delete(&broker.client, if_empty.then_some(Precondition::None)).await
     }
 }
 
@@ -66,7 +78,12 @@ fn name(exchange: &Exchange) -> &str {
 }
 
 fn destination(exchange: &Exchange) -> Destination<'_> {
-    Destination { vhost: &exchange.spec.vhost, name: name(exchange), kind: Kind::Exchange }
+    Destination {
+        vhost: &exchange.spec.vhost,
+        name: name(exchange),
+        kind: Kind::Exchange,
+        deletion: exchange.deletion(),
+    }
 }
 
 fn declared_object(exchange: &Exchange) -> DeclaredObject {
@@ -85,7 +102,7 @@ fn declared_object(exchange: &Exchange) -> DeclaredObject {
         adoption: spec.adoption_policy,
         update: Update::Anew {
             policy: spec.update_policy,
-            unless: "?if-unused=true",
+            precondition: Precondition::Unused,
             bindings: (
                 spec.vhost.clone(),
                 ["source", "destination"]

@@ -17,6 +17,10 @@ use kube::{Client, Resource, ResourceExt};
 use serde_json::json;
 use std::time::Duration;
 
+/// Kubernetes cannot cancel a deletion, so applying the resource again is not enough to keep its object.
+const WAYS_OUT: &str = "it will be deleted when no message can be lost. To keep it, set spec.deletionPolicy to Retain, \
+    wait until this resource is gone, and apply the original again. To delete it now, set that field to Delete";
+
 /// Whether an object has our finalizer.
 pub fn has_finalizer(object: &impl ResourceExt) -> bool {
     object.finalizers().iter().any(|name| name == FINALIZER)
@@ -145,7 +149,10 @@ async fn remove<K: Declared>(
         let broker = context.brokers.get(namespace, cluster).await?;
         let has_marks = object.mark().merge(&broker.client, &mut status.created).await?;
         if status.created || has_applied {
-            object.remove(&broker, status, policy == DataDeletionPolicy::DeleteIfEmpty).await?;
+            match object.remove(&broker, status, policy == DataDeletionPolicy::DeleteIfEmpty).await {
+                Err(Error::NotEmpty(reason)) => return Err(Error::NotEmpty(format!("{reason}; {WAYS_OUT}"))),
+                removed => removed?,
+            }
         }
         if status.created && has_marks {
             object.mark().clear(&broker.client).await?;

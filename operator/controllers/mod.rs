@@ -6,6 +6,7 @@
 //!
 //! - `declared_object`, `bindings`, `permissions`: make the broker match the spec.
 //! - `differences`: compares an object with its spec.
+//! - `preview`: asks the broker whether a change would lose messages.
 //! - `ownership`: marks the objects that the operator created.
 //! - `saved_bindings`: preserves bindings while their queue or exchange is recreated.
 //! - `finalizers`: deletes an object in the broker before its resource is deleted.
@@ -19,6 +20,7 @@
 //! - `service_accounts`: fetches the keys that verify service account tokens.
 //! - `preflight`, `capacity`: test a changed pod before it replaces a running one.
 //! - `restore`, `task_pod`: restore a backup, and run short-lived pods.
+//! - `availability`: distinguishes an outage from a first start.
 //! - `volumes`: expands the volumes.
 //! - `diagnosis`, `findings`: find and collect problems that do not stop a broker.
 //!
@@ -28,6 +30,7 @@
 //! writes the status of resources, and `census` derives metrics from it.
 
 mod apply;
+mod availability;
 mod backup;
 mod bindings;
 mod bridge;

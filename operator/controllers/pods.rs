@@ -1,5 +1,6 @@
 //! Explains why a broker's pod is not running, based on the status of pods and PersistentVolumeClaims.
 
+use crate::crd::MemoryKill;
 use crate::error::Error;
 use crate::fields::{condition, is_ready};
 use crate::resources::{backup_pod, stateful_set};
@@ -116,6 +117,19 @@ pub fn killed_for_memory(pod: &Pod) -> Option<Timestamp> {
     let ended =
         container(pod)?.last_state.as_ref()?.terminated.as_ref().filter(|ended| is_out_of_memory(ended))?;
     Some(ended.finished_at.as_ref()?.0)
+}
+
+/// The kills for memory that the status of a pod still shows, for all its containers.
+pub fn memory_kills(pod: &Pod) -> impl Iterator<Item = MemoryKill> {
+    containers(pod).filter_map(|status| {
+        let states = [&status.state, &status.last_state].into_iter().flatten();
+        let ended = states.filter_map(|state| state.terminated.as_ref()).find(|it| is_out_of_memory(it))?;
+        Some(MemoryKill {
+            pod: pod.name_any(),
+            container: status.name.clone(),
+            at: ended.finished_at.clone()?,
+        })
+    })
 }
 
 fn is_out_of_memory(ended: &ContainerStateTerminated) -> bool {

@@ -4,6 +4,7 @@ use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
 use super::differences::Differences;
 use super::exchange::missing_exchange;
+use super::preview::Precondition;
 use crate::broker_client::{FoundPolicy, path};
 use crate::brokers::Broker;
 use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, Policy};
@@ -25,7 +26,7 @@ impl Declared for Policy {
     }
 
     fn deletion(&self) -> DataDeletionPolicy {
-        self.spec.deletion_policy.into()
+        self.spec.deletion_policy
     }
 
     async fn is_up_to_date(&self, access: &BrokerAccess<'_>) -> Result<bool, Error> {
@@ -53,7 +54,12 @@ impl Declared for Policy {
         Ok(warnings)
     }
 
-    async fn remove(&self, broker: &Broker, _: &mut DeclaredStatus, _: bool) -> Result<(), Error> {
+    async fn remove(&self, broker: &Broker, _: &mut DeclaredStatus, if_empty: bool) -> Result<(), Error> {
+        if self.spec.max_removed_messages.is_none() {
+            return declared_object(self)
+                .delete(&broker.client, if_empty.then_some(Precondition::None))
+                .await;
+        }
         match declared_object(self).confirmed_path(&broker.client, None).await {
             Err(Error::Missing(_)) => Ok(()),
             path => broker.client.delete(&path?).await,

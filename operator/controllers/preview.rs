@@ -1,20 +1,81 @@
-//! Compares the broker's preview of a change with the number of messages that it may remove.
+//! Asks the broker what a change would do to messages, and makes the change only if the resource allows that.
+//!
+//! Only the totals of a preview decide, so whatever the broker learns to count is protected without a change here.
 
+use crate::broker_client::{BrokerClient, with_parameter};
 use crate::error::Error;
-use fairlead_api::preview::{Preview, Previewed};
+use fairlead_api::preview::Preview;
+use http::Method;
+
+/// A condition of a deletion that the broker checks in addition to the preview, or without one.
+#[derive(Clone, Copy)]
+pub enum Precondition {
+    None,
+    /// The exchange has no outgoing bindings.
+    Unused,
+    /// The queue has no messages, whether they are ready, unacknowledged or in a transaction.
+    Drained,
+}
 
 /// Returns the token that confirms a change, unless the change may remove more than `limit` messages. `consent`
 /// names the field of the resource that sets the limit.
-pub fn approve(Previewed { preview }: Previewed, limit: i64, consent: &str) -> Result<String, Error> {
-    let Preview { confirm, would_lose, would_dead_letter, would_expire, queues, .. } = *preview;
-    if i128::from(would_lose) + i128::from(would_dead_letter) + i128::from(would_expire) > limit.into() {
-        let queue = queues.first().map_or("", |queue| &queue.name);
-        return Err(Error::WouldRemoveMessages(format!(
-            "the change would lose up to {would_lose} messages, dead-letter {would_dead_letter} and shorten the time \
-             to live of {would_expire}, for example in queue '{queue}'; {consent}"
-        )));
+pub fn approve(preview: Option<Box<Preview>>, limit: i64, consent: &str) -> Result<String, Error> {
+    let preview = preview
+        .ok_or_else(|| Error::Refused(format!("the broker is too old to preview the change; {consent}")))?;
+    match harm(&preview, limit) {
+        Some(harm) => Err(Error::WouldRemoveMessages(format!("the change {harm}; {consent}"))),
+        None => token(&preview),
     }
-    confirm.ok_or_else(|| Error::Unavailable("the messages of an affected queue cannot be counted".into()))
+}
+
+/// Deletes the object at `path`. With a `guard`, it fails with `Error::NotEmpty` instead of removing any message.
+pub async fn delete(client: &BrokerClient, path: &str, guard: Option<Precondition>) -> Result<(), Error> {
+    let Some(precondition) = guard else { return client.delete(path).await };
+    let path = match precondition {
+        Precondition::Unused => with_parameter(path, "if-unused=true"),
+        Precondition::None | Precondition::Drained => path.to_owned(),
+    };
+    let preview = match client.dry_run(Method::DELETE, &path, None).await {
+        Err(Error::Missing(_)) => return Ok(()),
+        preview => preview?,
+    };
+    if let Some(harm) = preview.as_ref().and_then(|preview| harm(preview, 0)) {
+        return Err(Error::NotEmpty(format!("the deletion {harm}")));
+    }
+    let path = match (precondition, preview.as_deref().map(token).transpose()?) {
+        // The broker accepts no token with this condition, which is atomic too and also covers transactions.
+        (Precondition::Drained, _) => with_parameter(&path, "if-empty=true&if-drained=true"),
+        (_, Some(token)) => with_parameter(&path, &format!("confirm={token}")),
+        (_, None) => path,
+    };
+    match client.delete(&path).await {
+        Err(Error::Refused(reason)) => Err(Error::NotEmpty(reason)),
+        outcome => outcome,
+    }
+}
+
+/// Describes what a change would remove, if that may exceed `limit` messages.
+fn harm(preview: &Preview, limit: i64) -> Option<String> {
+    let Preview { would_lose, would_dead_letter, would_expire, queues, bridges, .. } = preview;
+    if i128::from(*would_lose) + i128::from(*would_dead_letter) + i128::from(*would_expire) <= limit.into() {
+        let name = &bridges.iter().find(|bridge| bridge.would_lose.is_none())?.name;
+        return Some(format!(
+            "would lose the buffer of bridge '{name}', which cannot be counted while the bridge is not connected"
+        ));
+    }
+    let mut parts = vec![format!("would lose up to {would_lose} messages")];
+    parts.extend((*would_dead_letter > 0).then(|| format!("dead-letter {would_dead_letter}")));
+    parts.extend((*would_expire > 0).then(|| format!("shorten the time to live of {would_expire}")));
+    parts.extend(match bridges.iter().find(|bridge| bridge.would_lose > Some(0)) {
+        Some(bridge) => Some(format!("for example in the buffer of bridge '{}'", bridge.name)),
+        None => queues.first().map(|queue| format!("for example in queue '{}'", queue.name)),
+    });
+    Some(parts.join(", "))
+}
+
+fn token(preview: &Preview) -> Result<String, Error> {
+    let uncounted = || Error::Unavailable("the messages of an affected queue cannot be counted".into());
+    preview.confirm.clone().ok_or_else(uncounted)
 }
 
 #[cfg(test)]
@@ -35,6 +96,12 @@ mod tests {
         let broker = axum::Router::new().fallback(async move |method: Method, uri: Uri| {
             if uri.path().starts_with("/api/owners") {
                 return (StatusCode::OK, json!({ "owner": crate::names::MANAGER }).to_string());
+            } else if uri.path() == "/api/openapi.json" {
+                let put = json!({ "put": { "parameters": [{ "name": "dry_run" }] } });
+                return (
+                    StatusCode::OK,
+                    json!({ "paths": { "/api/policies/{vhost}/{name}": put } }).to_string(),
+                );
             } else if method == Method::GET {
                 return (status_of_read, json!({ "reason": "no policy" }).to_string());
             }
@@ -65,6 +132,41 @@ mod tests {
             outcome.as_ref().err().map_or("ok", |it| it.reason()),
             seen.lock().unwrap().join(" ")
         )
+    }
+
+    /// Deletes an object of a kind that the operator does not know. Without a preview, the broker ignores `dry_run`.
+    async fn delete(preview: Option<Value>) -> String {
+        let seen = Arc::new(Mutex::new(Vec::new()));
+        let writes = Arc::clone(&seen);
+        let broker = axum::Router::new().fallback(async move |method: Method, uri: Uri| {
+            if method == Method::GET {
+                let name = if preview.is_some() { "dry_run" } else { "other" };
+                let delete = json!({ "delete": { "parameters": [{ "name": name }] } });
+                return json!({ "paths": { "/api/novelties/{name}": delete } }).to_string();
+            }
+            writes.lock().unwrap().push(uri.query().unwrap_or("plain").to_owned());
+            json!({ "preview": preview }).to_string()
+        });
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = BrokerClient::new(listener.local_addr().unwrap().to_string(), "a", "b").unwrap();
+        let outcome = tokio::select! {
+            outcome = super::delete(&client, "/api/novelties/n", Some(super::Precondition::None)) => outcome,
+            ended = axum::serve(listener, broker) => panic!("the server has ended: {ended:?}"),
+        };
+        format!(
+            "{}: {}",
+            outcome.as_ref().err().map_or("ok", super::Error::reason),
+            seen.lock().unwrap().join(" ")
+        )
+    }
+
+    #[tokio::test]
+    async fn any_deletion_follows_its_preview_and_an_old_broker_gets_no_dry_run() {
+        let preview = |lost: u64, token: Option<&str>| json!({ "confirm": token, "would_lose": lost, "would_dead_letter": 0, "would_expire": 0, "queues": [] });
+        assert_eq!(delete(Some(preview(0, Some("t")))).await, "ok: dry_run=true confirm=t");
+        assert_eq!(delete(Some(preview(1, Some("t")))).await, "NotEmpty: dry_run=true");
+        assert_eq!(delete(Some(preview(0, None))).await, "Unavailable: dry_run=true");
+        assert_eq!(delete(None).await, "ok: plain");
     }
 
     #[tokio::test]

@@ -5,20 +5,22 @@ use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
 use super::differences::{Differences, is_equal};
 use super::exchange::missing_exchange;
-use super::preview;
-use crate::broker_client::{BrokerClient, FoundQueue, path};
+use super::preview::{self, Precondition};
+use crate::broker_client::{BrokerClient, FoundQueue, ReadResult, path};
 use crate::brokers::Broker;
-use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, Queue, QueueStatistics, UpdatePolicy};
+use crate::crd::{
+    Arguments, ClusterRef, DataDeletionPolicy, DeclaredStatus, Queue, QueueStatistics, UpdatePolicy,
+};
 use crate::error::Error;
 use fairlead_arguments::Setting;
 use fairlead_arguments::compatibility::Place;
 use http::Method;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
-use serde_json::json;
+use serde_json::{Value, json};
 
-/// The query of a deletion that must not lose messages, whether they are ready, unacknowledged or in a transaction.
-const IF_EMPTY: &str = "?if-empty=true&if-drained=true";
+/// This argument affects only monitoring, so it is always changed in place, and never causes a recreation.
+const AGE_WARNING: &str = "x-message-age-warning";
 
 impl Declared for Queue {
     fn cluster_ref(&self) -> &ClusterRef {
@@ -44,8 +46,12 @@ impl Declared for Queue {
         let there = lists.queues.find(client, &declared_object(self).path, is_this).await?;
         let written = self.status.as_ref().and_then(|status| status.statistics.as_ref());
         let is_reported = |there: &FoundQueue| !is_down(there) && new_statistics(there, written).is_none();
-        let is_equal =
-            |there: &FoundQueue| compare(self, there).list().is_empty() && has_wanted_pause(self, there);
+        let is_owned = self.status.as_ref().is_some_and(|status| status.created);
+        let is_equal = |there: &FoundQueue| {
+            compare(self, there).list().is_empty()
+                && has_wanted_pause(self, there)
+                && new_age_warning(self, Some(there), is_owned).is_none()
+        };
         if !there.is_some_and(|there| is_equal(&there) && is_reported(&there)) {
             return Ok(false);
         }
@@ -72,7 +78,14 @@ impl Declared for Queue {
             let action = if is_paused { "pause" } else { "resume" };
             client.put(&path(&["api", "queues", &self.spec.vhost, name(self), action]), &json!({})).await?;
         }
-        if let Some(found) = found.filter(|_| matches!(declared, Ok(false))) {
+        let age_warning = match &declared {
+            // The queue may have been recreated, without the argument.
+            Ok(true) => new_age_warning(self, None, status.created)
+                .or_else(|| new_age_warning(self, found.as_ref(), status.created)),
+            Ok(false) | Err(Error::Differs(_)) => new_age_warning(self, found.as_ref(), status.created),
+            Err(_) => None,
+        };
+        if let Some(found) = found.filter(|_| matches!(declared, Ok(false) | Err(Error::Differs(_)))) {
             status.statistics =
                 new_statistics(&found, status.statistics.as_ref()).or(status.statistics.take());
             if is_down(&found) {
@@ -83,7 +96,14 @@ impl Declared for Queue {
                 return Err(Error::Unavailable(format!("the queue is down: {cause}")));
             }
         }
-        destination(self).bind_after(declared, client, &self.spec.bindings, status).await
+        let bound = destination(self).bind_after(declared, client, &self.spec.bindings, status).await;
+        // This comes last, so that a queue is usable even if its broker does not know the argument.
+        if let Some(value) = age_warning {
+            client
+                .patch(&declared_object(self).path, &json!({ "arguments": { AGE_WARNING: value } }))
+                .await?;
+        }
+        bound
     }
 
     async fn warnings(&self, broker: &Broker, _: &DeclaredStatus) -> Result<Vec<String>, Error> {
@@ -103,18 +123,37 @@ impl Declared for Queue {
         if !status.created {
             return destination(self).bind(&broker.client, &[], status).await.map(drop);
         }
-        let query = if if_empty { IF_EMPTY } else { "" };
-        let is_stream = self.spec.arguments.get("x-queue-type").is_some_and(|it| it == "stream");
-        match declared_object(self).delete(&broker.client, query).await {
-            Err(Error::Refused(reason)) if if_empty && is_stream => Err(Error::NotEmpty(format!(
-                "{reason}; consumers never empty a stream, so set spec.deletionPolicy to Delete or Retain"
-            ))),
-            Err(Error::Refused(reason)) if if_empty => Err(Error::NotEmpty(format!(
-                "{reason}; spec.deletionPolicy is DeleteIfEmpty, so the queue is kept until it is empty"
-            ))),
-            other => other,
+        let object = declared_object(self);
+        let reason = match object.delete(&broker.client, if_empty.then_some(Precondition::Drained)).await {
+            Err(Error::NotEmpty(reason)) => reason,
+            outcome => return outcome,
+        };
+        // An old sample without messages would invite the user to force the deletion.
+        if let ReadResult::Found(found) = broker.client.get::<FoundQueue>(&object.path).await? {
+            let written = status.statistics.as_ref().filter(|it| Some(it.messages) == found.messages);
+            status.statistics = new_statistics(&found, written).or(status.statistics.take());
         }
+        let is_stream = self.spec.arguments.get("x-queue-type").is_some_and(|it| it == "stream");
+        Err(Error::NotEmpty(if is_stream {
+            format!("{reason}; consumers never empty a stream")
+        } else {
+            reason
+        }))
     }
+}
+
+/// The value to write for the age warning, if it differs. Null removes it, but an adopted queue keeps its own.
+fn new_age_warning(queue: &Queue, there: Option<&FoundQueue>, is_owned: bool) -> Option<Value> {
+    let field = queue.spec.message_age_warning_seconds.map(|seconds| json!(i64::from(seconds) * 1000));
+    let wanted = field.or_else(|| queue.spec.arguments.get(AGE_WARNING).cloned());
+    let current = there.and_then(|there| there.arguments.get(AGE_WARNING)).unwrap_or(&Value::Null);
+    wanted.or(is_owned.then_some(Value::Null)).filter(|wanted| !is_equal(current, wanted))
+}
+
+fn without_age_warning(arguments: &Arguments) -> Arguments {
+    let mut arguments = arguments.clone();
+    arguments.remove(AGE_WARNING);
+    arguments
 }
 
 /// Changes the differing arguments that the broker can change in place. Returns whether there were any.
@@ -126,6 +165,7 @@ async fn update_in_place(
 ) -> Result<bool, Error> {
     let (wanted, path) = (&queue.spec.arguments, declared_object(queue).path);
     let changes: serde_json::Map<_, _> = (there.arguments.keys().chain(wanted.keys()))
+        .filter(|name| *name != AGE_WARNING)
         .filter(|name| Setting::of_argument(name).and_then(Setting::policy_key).is_some())
         .map(|name| (name.clone(), wanted.get(name).cloned().unwrap_or_default()))
         .filter(|(name, value)| !is_equal(&there.arguments.get(name).cloned().unwrap_or_default(), value))
@@ -171,20 +211,21 @@ fn name(queue: &Queue) -> &str {
 }
 
 fn destination(queue: &Queue) -> Destination<'_> {
-    Destination { vhost: &queue.spec.vhost, name: name(queue), kind: Kind::Queue }
+    Destination { vhost: &queue.spec.vhost, name: name(queue), kind: Kind::Queue, deletion: queue.deletion() }
 }
 
 fn declared_object(queue: &Queue) -> DeclaredObject {
     let (spec, name) = (&queue.spec, name(queue));
+    let arguments = without_age_warning(&spec.arguments);
     DeclaredObject {
         what: format!("queue '{name}' in virtual host '{}'", spec.vhost),
         path: path(&["api", "queues", &spec.vhost, name]),
-        body: json!({ "durable": spec.durable, "auto_delete": spec.auto_delete, "arguments": spec.arguments }),
+        body: json!({ "durable": spec.durable, "auto_delete": spec.auto_delete, "arguments": arguments }),
         mark: Declared::mark(queue),
         adoption: spec.adoption_policy,
         update: Update::Anew {
             policy: spec.update_policy,
-            unless: IF_EMPTY,
+            precondition: Precondition::Drained,
             bindings: (spec.vhost.clone(), vec![path(&["api", "queues", &spec.vhost, name, "bindings"])]),
         },
     }
@@ -194,5 +235,5 @@ fn compare(queue: &Queue, there: &FoundQueue) -> Differences {
     Differences::default()
         .property("durable", there.durable, queue.spec.durable)
         .property("autoDelete", there.auto_delete, queue.spec.auto_delete)
-        .arguments(&there.arguments, &queue.spec.arguments)
+        .arguments(&without_age_warning(&there.arguments), &without_age_warning(&queue.spec.arguments))
 }

@@ -8,13 +8,16 @@ use crate::names::MANAGER;
 use crate::status::{self, Health};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::{Api, DynamicObject, Patch, PatchParams};
 use kube::core::ApiResource;
 use kube::{Resource, ResourceExt};
 use serde::Serialize;
 use serde_json::json;
 use tracing::info;
+
+/// The least time between two reports that differ only in their numbers of messages.
+const RECOUNT_AFTER: SignedDuration = SignedDuration::from_secs(5);
 
 /// Writes an object's whole status. It is no error if the object is gone.
 ///
@@ -53,6 +56,10 @@ where
 {
     let conditions = status::conditions(&before.conditions, health, generation, Timestamp::now());
     let status = DeclaredStatus { observed_generation: generation, conditions, ..status };
+    // Each write starts another check, which would find another number in a busy queue.
+    if is_recount(before, &status) && was_just_written(object) {
+        return Ok(status.conditions);
+    }
     if status != *before {
         write_status(context, object, &status).await?;
     }
@@ -60,6 +67,24 @@ where
         report_change(context, object, health).await;
     }
     Ok(status.conditions)
+}
+
+/// Whether an object still waits for messages to leave, and only its messages or statistics have changed.
+fn is_recount(before: &DeclaredStatus, status: &DeclaredStatus) -> bool {
+    let without_counts = |status: &DeclaredStatus| {
+        let mut status = DeclaredStatus { statistics: None, ..status.clone() };
+        status.conditions.iter_mut().for_each(|condition| condition.message.clear());
+        status
+    };
+    status.conditions.iter().any(|it| ["NotEmpty", "WouldRemoveMessages", "Differs"].contains(&&*it.reason))
+        && without_counts(before) == without_counts(status)
+}
+
+fn was_just_written(object: &impl ResourceExt) -> bool {
+    let writes = object.managed_fields().iter().filter(|it| it.subresource.as_deref() == Some("status"));
+    writes
+        .filter_map(|it| it.time.as_ref())
+        .any(|at| Timestamp::now().duration_since(at.0).abs() < RECOUNT_AFTER)
 }
 
 /// Reports a change of an object's state, as an event and in the log.

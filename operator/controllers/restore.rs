@@ -19,6 +19,9 @@ use kube::{Client, ResourceExt};
 use serde::Deserialize;
 use serde_json::json;
 
+/// The reason of the conditions while a backup is restored.
+pub const RESTORING: &str = "Restoring";
+
 /// The annotation of a claim with the name of the restored backup. It is empty until the restore is complete.
 const RESTORED: &str = "fairlead.dev/restored-backup";
 /// The annotation with the UID of the BrokerCluster that has completed the restore.
@@ -71,7 +74,7 @@ pub async fn reconcile(
         create_claim(client, cluster, &claim).await?;
     }
     let running = Health::progressing(
-        "Restoring",
+        RESTORING,
         format!("pod '{pod}' is restoring the backup; its log shows the progress"),
     );
     let Some(pod) =

@@ -20,15 +20,19 @@ pub async fn save(client: &BrokerClient, lists: &[String], status: &mut Declared
             }
         };
         // Every queue is bound to the default exchange by itself.
-        status.saved_bindings.extend(found.into_iter().filter(|it| !it.source.is_empty()).map(|it| {
-            SavedBinding {
+        for it in found.into_iter().filter(|it| !it.source.is_empty()) {
+            let binding = SavedBinding {
                 source: it.source,
                 destination: it.destination,
                 to_exchange: it.destination_type == DestinationType::Exchange,
                 routing_key: it.routing_key,
                 arguments: it.arguments,
+            };
+            // An earlier attempt may have saved it, and then waited for the broker.
+            if !status.saved_bindings.contains(&binding) {
+                status.saved_bindings.push(binding);
             }
-        }));
+        }
     }
     Ok(())
 }

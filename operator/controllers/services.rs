@@ -10,7 +10,7 @@ use crate::resources::{
     AMQP_PORT, AMQPS_PORT, HTTP_PORT, HTTPS_PORT, client_service, disruption_budget, pod_monitor,
     pods_service, stateful_set,
 };
-use crate::status::Health;
+use crate::status::{Health, Rollout};
 use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -88,7 +88,8 @@ fn address(cluster: &BrokerCluster, service: &DynamicObject, findings: &mut Find
             .creation_timestamp()
             .is_some_and(|at| Timestamp::now().duration_since(at.0) > ADDRESS_TIMEOUT);
         let health = if is_late { Health::degraded } else { Health::progressing };
-        findings.report(health("LoadBalancerPending", message));
+        // Some clouds need minutes, which must not fail a deployment.
+        findings.report(Health { rollout: Rollout::Pending, ..health("LoadBalancerPending", message) });
         return None;
     };
     let name = if cluster.spec.tls.is_some() { "amqps" } else { "amqp" };
@@ -99,8 +100,8 @@ fn address(cluster: &BrokerCluster, service: &DynamicObject, findings: &mut Find
 fn endpoints(cluster: &BrokerCluster, pods: &[Pod], external: Option<String>) -> Endpoints {
     let host = client_service::host(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
     let at = |port: u16| format!("{host}:{port}");
-    // The Services send these ports only to the pods that have them.
-    let is_served = pods.is_empty() || pods.iter().any(|pod| stateful_set::tls_secret(pod).is_some());
+    // The Services send these ports only to the pods that have them, so until then one pod may get all clients.
+    let is_served = pods.iter().all(|pod| stateful_set::tls_secret(pod).is_some());
     let with_tls = |port| (cluster.spec.tls.is_some() && is_served).then(|| at(port));
     Endpoints {
         amqp: at(AMQP_PORT),

@@ -3,6 +3,7 @@
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
 use super::differences::Differences;
+use super::preview::Precondition;
 use crate::broker_client::{FoundQueue, FoundVhost, ReadResult, path};
 use crate::brokers::Broker;
 use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, Vhost};
@@ -45,7 +46,7 @@ impl Declared for Vhost {
         if if_empty {
             refuse_queues(broker, name(self)).await?;
         }
-        broker.client.delete(&declared_object(self).path).await
+        declared_object(self).delete(&broker.client, if_empty.then_some(Precondition::None)).await
     }
 }
 
@@ -60,8 +61,7 @@ async fn refuse_queues(broker: &Broker, vhost: &str) -> Result<(), Error> {
         },
         ReadResult::TooLarge => "many queues".into(),
     };
-    let words = "spec.deletionPolicy is DeleteIfEmpty, so it is kept until it has no queues";
-    Err(Error::NotEmpty(format!("virtual host '{vhost}' still has {what}; {words}")))
+    Err(Error::NotEmpty(format!("virtual host '{vhost}' still has {what}")))
 }
 
 fn name(vhost: &Vhost) -> &str {

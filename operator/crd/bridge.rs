@@ -1,7 +1,7 @@
 //! The Bridge custom resource: moves or copies messages between a broker and another broker or virtual host.
 
 use super::common::{
-    AdoptionPolicy, Arguments, ClusterRef, DeclaredStatus, DeletionPolicy, SAME_CLUSTER, SAME_NAME,
+    AdoptionPolicy, Arguments, ClusterRef, DataDeletionPolicy, DeclaredStatus, SAME_CLUSTER, SAME_NAME,
     SAME_VHOST, default_vhost, free_form,
 };
 use kube::{CustomResource, KubeSchema};
@@ -99,10 +99,12 @@ pub struct BridgeSpec {
     /// If true, the bridge keeps its definition but transfers no messages. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
-    /// What happens to the bridge when this resource is deleted. `Delete` deletes it from the broker, if the
-    /// operator created it. `Retain` keeps it.
-    #[serde(default)]
-    pub deletion_policy: DeletionPolicy,
+    /// What happens to the bridge when this resource is deleted. `DeleteIfEmpty`, the default, waits until the
+    /// deletion loses no message, which means that its buffer queue, if it has one, is known to be empty.
+    /// `Delete` does not wait, and `Retain` keeps the bridge. The operator deletes the bridge only if it
+    /// created it.
+    #[serde(default, skip_serializing_if = "super::common::is_default")]
+    pub deletion_policy: DataDeletionPolicy,
     /// What to do if the bridge already exists in the broker. `Adopt` updates the existing bridge from the
     /// spec, but never deletes it. `Fail` leaves it unchanged and marks this resource as Degraded.
     #[serde(default)]

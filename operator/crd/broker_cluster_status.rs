@@ -1,7 +1,7 @@
 //! The status of a BrokerCluster.
 
 use super::common::conditions;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,8 @@ pub struct BrokerClusterStatus {
     /// The generation of the spec that this status describes.
     #[serde(default)]
     pub observed_generation: i64,
-    /// The conditions Ready, Progressing, Degraded, AllReplicasReady, QuorumHealthy and UpgradePaused.
+    /// The conditions Ready, Progressing, Degraded, AllReplicasReady, QuorumHealthy, UpgradePaused and Available, and
+    /// Reconciling or Stalled while one of them is true.
     #[serde(default)]
     #[schemars(schema_with = "conditions")]
     pub conditions: Vec<Condition>,
@@ -65,10 +66,24 @@ pub struct BrokerClusterStatus {
     /// The name of the backup from which the broker has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_backup: Option<String>,
+    /// The last container that was killed for exceeding its memory limit. It stays when the pod is replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_memory_kill: Option<MemoryKill>,
     /// Warnings about settings that are valid but probably unintended, about a certificate that expires soon, and
     /// about bridges that a restore has paused.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+/// A container that was killed for exceeding its memory limit.
+#[derive(Clone, Debug, PartialEq, Deserialize, Serialize, JsonSchema)]
+pub struct MemoryKill {
+    /// The name of the pod.
+    pub pod: String,
+    /// The name of the container.
+    pub container: String,
+    /// When the container was killed.
+    pub at: Time,
 }
 
 /// Addresses, as HOST:PORT.
@@ -78,10 +93,10 @@ pub struct Endpoints {
     pub amqp: String,
     /// The address for metrics, health checks and management.
     pub http: String,
-    /// The address for AMQP over TLS.
+    /// The address for AMQP over TLS, once all pods listen there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub amqps: Option<String>,
-    /// The address for management over TLS.
+    /// The address for management over TLS, once all pods listen there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub https: Option<String>,
     /// The address of the load balancer for AMQP, with the TLS port if TLS is enabled.

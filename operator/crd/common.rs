@@ -115,7 +115,7 @@ pub struct DeclaredStatus {
     /// The generation of the spec that this status describes.
     #[serde(default)]
     pub observed_generation: i64,
-    /// The conditions Ready, Progressing and Degraded.
+    /// The conditions Ready, Progressing and Degraded, and Reconciling or Stalled while one of them is true.
     #[serde(default)]
     #[schemars(schema_with = "conditions")]
     pub conditions: Vec<Condition>,
@@ -224,6 +224,11 @@ pub fn conditions(generator: &mut SchemaGenerator) -> Schema {
         "x-kubernetes-list-type": "map",
         "x-kubernetes-list-map-keys": ["type"],
     })
+}
+
+/// Keeps a default out of the schema. Kubernetes would store it, and an older operator may not know the value.
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// The default of fields that are true unless something else is given.

@@ -1,8 +1,8 @@
 //! The Exchange custom resource: an exchange and its bindings to source exchanges.
 
 use super::common::{
-    AdoptionPolicy, Arguments, Binding, ClusterRef, DeclaredStatus, DeletionPolicy, SAME_CLUSTER, SAME_NAME,
-    SAME_VHOST, UpdatePolicy, default_vhost, free_form, yes,
+    AdoptionPolicy, Arguments, Binding, ClusterRef, DataDeletionPolicy, DeclaredStatus, SAME_CLUSTER,
+    SAME_NAME, SAME_VHOST, UpdatePolicy, default_vhost, free_form, yes,
 };
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
@@ -87,18 +87,19 @@ pub struct ExchangeSpec {
     #[serde(default)]
     #[schemars(length(max = 1000))]
     pub bindings: Vec<Binding>,
-    /// What happens to the exchange when this resource is deleted. `Delete` deletes it from the broker, if
-    /// the operator created it. `Retain` keeps it.
-    #[serde(default)]
-    pub deletion_policy: DeletionPolicy,
+    /// What happens to the exchange when this resource is deleted. `DeleteIfEmpty`, the default, waits until
+    /// the deletion loses no message, for example one that waits in a delayed exchange. `Delete` does not wait,
+    /// and `Retain` keeps the exchange. The operator deletes the exchange only if it created it.
+    #[serde(default, skip_serializing_if = "super::common::is_default")]
+    pub deletion_policy: DataDeletionPolicy,
     /// What to do if the exchange already exists in the broker. `Adopt` uses the existing exchange and never
     /// deletes it. `Fail` leaves it unchanged and marks this resource as Degraded.
     #[serde(default)]
     pub adoption_policy: AdoptionPolicy,
     /// What to do if the exchange exists with different properties. `Fail` leaves it unchanged and marks this
     /// resource as Degraded. `Recreate` deletes and recreates the exchange. `RecreateIfEmpty` recreates the
-    /// exchange only when it has no outgoing bindings. The operator recreates only an exchange that it
-    /// created.
+    /// exchange only when it has no outgoing bindings and no waiting messages. The operator recreates only an
+    /// exchange that it created.
     #[serde(default)]
     pub update_policy: UpdatePolicy,
 }

@@ -23,10 +23,10 @@ mod vhost;
 pub use backup::{Backup, BackupStatus, BackupStorage, CompleteBackup, Restore};
 pub use bridge::{AppliedBridge, Bridge, BridgeSpec, Remote};
 pub use broker_cluster::{BrokerCluster, BrokerClusterSpec};
-pub use broker_cluster_status::{BrokerClusterStatus, Configuration, Endpoints};
+pub use broker_cluster_status::{BrokerClusterStatus, Configuration, Endpoints, MemoryKill};
 pub use common::{AdoptionPolicy, Arguments, Binding, ClusterRef, DataDeletionPolicy, DeclaredStatus};
 pub use common::{EffectiveAccess, Protocol, SavedBinding, SecretName, UpdatePolicy};
-pub use exchange::Exchange;
+pub use exchange::{Exchange, ExchangeType};
 pub use policy::Policy;
 pub use queue::Queue;
 pub use queue_statistics::QueueStatistics;
@@ -34,7 +34,7 @@ pub use service::Service;
 pub use user::{Access, Permission, User};
 pub use vhost::Vhost;
 
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{CustomResourceDefinition, JSON};
 use kube::CustomResourceExt;
 
 /// The definitions of all kinds.
@@ -74,6 +74,17 @@ pub fn definitions() -> [CustomResourceDefinition; 8] {
         ),
     ]
     .map(labelled)
+    .map(with_initial_status)
+}
+
+/// Gives a new resource a status that matches no generation. Without one, kstatus would consider it complete.
+fn with_initial_status(mut definition: CustomResourceDefinition) -> CustomResourceDefinition {
+    let schemas =
+        definition.spec.versions.iter_mut().filter_map(|it| it.schema.as_mut()?.open_api_v3_schema.as_mut());
+    for status in schemas.filter_map(|schema| schema.properties.as_mut()?.get_mut("status")) {
+        status.default = Some(JSON(serde_json::json!({ "observedGeneration": -1 })));
+    }
+    definition
 }
 
 /// Adds a label by which the definitions are found together, for example to delete them.

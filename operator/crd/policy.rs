@@ -1,7 +1,7 @@
 //! The Policy custom resource: settings for all queues and exchanges whose names match a pattern.
 
 use super::common::{
-    AdoptionPolicy, Arguments, ClusterRef, DeclaredStatus, DeletionPolicy, SAME_CLUSTER, SAME_NAME,
+    AdoptionPolicy, Arguments, ClusterRef, DataDeletionPolicy, DeclaredStatus, SAME_CLUSTER, SAME_NAME,
     SAME_VHOST, default_vhost, free_form,
 };
 use kube::{CustomResource, KubeSchema};
@@ -68,14 +68,15 @@ pub struct PolicySpec {
     pub definition: Arguments,
     /// The most messages that creating, changing or deleting the policy may drop, dead-letter or give a shorter time to
     /// live. While the broker's preview counts more, the change waits and this resource is Degraded. By default, there is
-    /// no limit.
+    /// no limit, and `deletionPolicy` decides about the deletion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0))]
     pub max_removed_messages: Option<i64>,
-    /// What happens to the policy when this resource is deleted. `Delete` deletes it from the broker, if the
-    /// operator created it. `Retain` keeps it.
-    #[serde(default)]
-    pub deletion_policy: DeletionPolicy,
+    /// What happens to the policy when this resource is deleted. `DeleteIfEmpty`, the default, waits until the
+    /// deletion loses no message, for example in the buffer of a federation link. `Delete` does not wait, and
+    /// `Retain` keeps the policy. The operator deletes the policy only if it created it.
+    #[serde(default, skip_serializing_if = "super::common::is_default")]
+    pub deletion_policy: DataDeletionPolicy,
     /// What to do if the policy already exists in the broker. `Adopt` updates the existing policy from the
     /// spec, but never deletes it. `Fail` leaves it unchanged and marks this resource as Degraded.
     #[serde(default)]

@@ -50,9 +50,14 @@ pub struct QueueSpec {
     /// leaves the state alone, so that it does not undo a pause from the console or the command line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
+    /// The broker warns when the oldest ready message has waited for longer than this. A change needs no
+    /// `updatePolicy`, and keeps the messages. This field overrides the argument `x-message-age-warning`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 315_360_000))]
+    pub message_age_warning_seconds: Option<i32>,
     /// What happens to the queue when this resource is deleted. `Delete` deletes the queue and its messages.
-    /// `DeleteIfEmpty` waits until the queue is empty, and this resource remains until then. `Retain` keeps
-    /// the queue. The operator deletes only a queue that it created.
+    /// `DeleteIfEmpty` waits until the queue is empty and no delayed message depends on it, and this resource
+    /// remains until then. `Retain` keeps the queue. The operator deletes only a queue that it created.
     #[serde(default)]
     pub deletion_policy: DataDeletionPolicy,
     /// What to do if the queue already exists in the broker. `Adopt` uses the existing queue and never

@@ -68,7 +68,7 @@ def test_an_operator_for_some_namespaces_has_no_access_to_others(installation, b
             Broker(other).apply()
             Broker(place).make().declare("Queue", "here")
             broker.declare("Queue", "there")
-            assert "status" not in Broker(other).resource()
+            assert Broker(other).resource()["status"]["observedGeneration"] == -1
             # A second operator may manage the rest.
             helm(other, "install", "second", CHART, *IMAGES, "--set", f"operator.namespaces={{{other.name}}},replicas=1")
             try:

@@ -2,6 +2,8 @@
 
 import contextlib
 import threading
+import time
+import urllib.request
 
 import pika
 import pytest
@@ -38,6 +40,32 @@ def flooded(broker, durable):
         publisher.join()
 
 
+def series(installation, namespace, metric):
+    """The operator's series of a metric about the resources of a namespace, as their values by their labels."""
+    address = installation.operator.get("pod", installation.leader())["status"]["podIP"]
+    with urllib.request.urlopen(f"http://{address}:8080/metrics", timeout=10) as response:
+        lines = [it for it in response.read().decode().splitlines() if it.startswith(f"fairlead_operator_{metric}{{")]
+    suffix = f',resource_namespace="{namespace.name}"}} '
+    return {labels: float(value) for labels, value in (it.partition("{")[2].split(suffix) for it in lines if suffix in it)}
+
+
+def test_an_outage_has_a_series_with_its_name_and_a_stop_does_not_count(installation, place):
+    def until_series(metric, expected):
+        eventually(lambda: series(installation, place, metric) == expected, f"{metric} {expected}")
+
+    broker = Broker(place).make()
+    until_series("cluster_down", {'resource="broker"': 0})
+    place.kubectl("create", "quota", "none", "--hard=pods=0")
+    place.delete("pod", "broker-0")
+    until_series("resource_degraded", {'kind="BrokerCluster",reason="FailedCreate",resource="broker"': 1})
+    until_series("cluster_down", {'resource="broker"': 1})
+    broker.change(replicas=0)
+    until_series("cluster_down", {'resource="broker"': 0})
+    until_series("resource_degraded", {})
+    place.delete("flc", "broker")
+    until_series("cluster_down", {})
+
+
 def test_a_full_disk_is_reported_until_it_has_room_again(place, small_disk):
     broker = Broker(place).make(storage={"size": "100Mi", "className": small_disk})
     with flooded(broker, durable=True):
@@ -53,13 +81,19 @@ def test_a_memory_alarm_is_reported_until_it_ends(place):
     broker.until_healthy()
 
 
-def test_a_kill_for_memory_is_reported_after_the_restart(place):
+def test_a_kill_for_memory_is_reported_after_the_restart(installation, place):
+    began = time.time()
     config = {"memory": {"page_out_above": "1 GiB", "stop_publishers_above": "2 GiB"}}
     broker = Broker(place).make(resources={"limits": {"memory": "64Mi"}}, config=config)
     with flooded(broker, durable=False):
         assert "memory limit" in broker.until_degraded("OOMKilled")
     broker.until_ready()
     assert "was killed at" in broker.until_degraded("OOMKilled")
+    place.kubectl("delete", "pod", "broker-0")
+    broker.until_healthy()
+    assert broker.resource()["status"]["lastMemoryKill"]["pod"] == "broker-0"
+    kills = eventually(lambda: series(installation, place, "cluster_last_oom_kill_timestamp_seconds"), "the metric")
+    assert began < kills['resource="broker"'] < time.time()
 
 
 def test_a_certificate_is_reported_before_and_after_it_expires(place, tmp_path):

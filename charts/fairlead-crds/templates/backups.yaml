@@ -188,13 +188,15 @@ spec:
             - message: timeZone and suspend require a schedule
               rule: has(self.schedule) || !has(self.timeZone) && !self.suspend
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the backups.
             nullable: true
             properties:
               conditions:
                 default: []
                 description: |-
-                  The conditions Ready, Progressing and Degraded. Ready is true if the most recent backup has succeeded, or if
+                  The conditions Ready, Progressing and Degraded, and Reconciling or Stalled while one of them is true. Ready is true if the most recent backup has succeeded, or if
                   a schedule waits for its first backup.
                 items:
                   description: >-

@@ -1505,6 +1505,8 @@ spec:
             - message: "restore cannot be added to an existing BrokerCluster: create a new BrokerCluster from the backup"
               rule: "!has(self.restore) || has(oldSelf.restore)"
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the broker.
             nullable: true
             properties:
@@ -1520,9 +1522,9 @@ spec:
                 type: string
               conditions:
                 default: []
-                description: >-
-                  The conditions Ready, Progressing, Degraded, AllReplicasReady, QuorumHealthy
-                  and UpgradePaused.
+                description: |-
+                  The conditions Ready, Progressing, Degraded, AllReplicasReady, QuorumHealthy, UpgradePaused and Available, and
+                  Reconciling or Stalled while one of them is true.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -1615,7 +1617,7 @@ spec:
                     description: The address for AMQP.
                     type: string
                   amqps:
-                    description: The address for AMQP over TLS.
+                    description: The address for AMQP over TLS, once all pods listen there.
                     nullable: true
                     type: string
                   external:
@@ -1626,7 +1628,7 @@ spec:
                     description: The address for metrics, health checks and management.
                     type: string
                   https:
-                    description: The address for management over TLS.
+                    description: The address for management over TLS, once all pods listen there.
                     nullable: true
                     type: string
                 required:
@@ -1637,6 +1639,27 @@ spec:
                 description: The image that the broker runs.
                 nullable: true
                 type: string
+              lastMemoryKill:
+                description: >-
+                  The last container that was killed for exceeding its memory limit. It stays
+                  when the pod is replaced.
+                nullable: true
+                properties:
+                  at:
+                    description: When the container was killed.
+                    format: date-time
+                    type: string
+                  container:
+                    description: The name of the container.
+                    type: string
+                  pod:
+                    description: The name of the pod.
+                    type: string
+                required:
+                - at
+                - container
+                - pod
+                type: object
               leader:
                 description: The pod that leads the cluster metadata.
                 nullable: true

@@ -97,19 +97,20 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               deletionPolicy:
-                default: Delete
-                description: |-
-                  What happens to the policy when this resource is deleted. `Delete` deletes it from the broker, if the
-                  operator created it. `Retain` keeps it.
+                description: >-
+                  What happens to a broker object that can hold messages when its resource is
+                  deleted.
                 enum:
                 - Delete
                 - Retain
+                - DeleteIfEmpty
+                nullable: true
                 type: string
               maxRemovedMessages:
                 description: |-
                   The most messages that creating, changing or deleting the policy may drop, dead-letter or give a shorter time to
                   live. While the broker's preview counts more, the change waits and this resource is Degraded. By default, there is
-                  no limit.
+                  no limit, and `deletionPolicy` decides about the deletion.
                 format: int64
                 minimum: 0.0
                 nullable: true
@@ -150,6 +151,8 @@ spec:
             - message: vhost cannot be changed
               rule: self.vhost == oldSelf.vhost
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the object in the broker.
             nullable: true
             properties:
@@ -235,7 +238,9 @@ spec:
                 type: object
               conditions:
                 default: []
-                description: The conditions Ready, Progressing and Degraded.
+                description: >-
+                  The conditions Ready, Progressing and Degraded, and Reconciling or Stalled
+                  while one of them is true.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

@@ -119,8 +119,8 @@ spec:
                 default: DeleteIfEmpty
                 description: |-
                   What happens to the queue when this resource is deleted. `Delete` deletes the queue and its messages.
-                  `DeleteIfEmpty` waits until the queue is empty, and this resource remains until then. `Retain` keeps
-                  the queue. The operator deletes only a queue that it created.
+                  `DeleteIfEmpty` waits until the queue is empty and no delayed message depends on it, and this resource
+                  remains until then. `Retain` keeps the queue. The operator deletes only a queue that it created.
                 enum:
                 - Delete
                 - Retain
@@ -130,6 +130,15 @@ spec:
                 default: true
                 description: If true, the queue and its persistent messages survive a broker restart.
                 type: boolean
+              messageAgeWarningSeconds:
+                description: |-
+                  The broker warns when the oldest ready message has waited for longer than this. A change needs no
+                  `updatePolicy`, and keeps the messages. This field overrides the argument `x-message-age-warning`.
+                format: int32
+                maximum: 315360000.0
+                minimum: 1.0
+                nullable: true
+                type: integer
               name:
                 description: The name of the queue in the broker. Defaults to `metadata.name`. Immutable.
                 maxLength: 255
@@ -174,6 +183,8 @@ spec:
             - message: vhost cannot be changed
               rule: self.vhost == oldSelf.vhost
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the object in the broker.
             nullable: true
             properties:
@@ -259,7 +270,9 @@ spec:
                 type: object
               conditions:
                 default: []
-                description: The conditions Ready, Progressing and Degraded.
+                description: >-
+                  The conditions Ready, Progressing and Degraded, and Reconciling or Stalled
+                  while one of them is true.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

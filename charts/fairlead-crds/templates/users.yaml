@@ -175,6 +175,8 @@ spec:
             - message: "access and permissions are mutually exclusive: set only one of them"
               rule: "!has(self.access) || !has(self.permissions) || size(self.permissions) == 0"
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the object in the broker.
             nullable: true
             properties:
@@ -260,7 +262,9 @@ spec:
                 type: object
               conditions:
                 default: []
-                description: The conditions Ready, Progressing and Degraded.
+                description: >-
+                  The conditions Ready, Progressing and Degraded, and Reconciling or Stalled
+                  while one of them is true.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

@@ -107,6 +107,8 @@ spec:
             - message: "name cannot be changed: create a new resource and delete this one"
               rule: "(has(self.name) ? self.name : '') == (has(oldSelf.name) ? oldSelf.name : '')"
           status:
+            default:
+              observedGeneration: -1
             description: The observed state of the object in the broker.
             nullable: true
             properties:
@@ -192,7 +194,9 @@ spec:
                 type: object
               conditions:
                 default: []
-                description: The conditions Ready, Progressing and Degraded.
+                description: >-
+                  The conditions Ready, Progressing and Degraded, and Reconciling or Stalled
+                  while one of them is true.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

@@ -17,9 +17,10 @@ metadata:
   labels: {{- include "fairlead.labels" . | nindent 4 }}
 rules:
   # For the prune hook, which deletes resources that were removed from the values.
+  # create, patch: it replaces a resource whose deletion waits, so that a rollback can undo the removal.
   - apiGroups: [fairlead.dev]
     resources: [vhosts, exchanges, queues, policies, users, bridges]
-    verbs: [list, delete]
+    verbs: [list, create, patch, delete]
   {{- if include "fairlead.hasOperator" . }}
   # For leader election.
   - apiGroups: [coordination.k8s.io]

@@ -5,7 +5,7 @@ use super::outcome::{self, Success};
 use crate::crd::{Backup, CompleteBackup};
 use crate::error::Error;
 use crate::resources::backup_job;
-use crate::status::Health;
+use crate::status::{Health, Rollout};
 use k8s_openapi::api::batch::v1::{Job, JobCondition};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams, ListParams};
@@ -97,7 +97,8 @@ impl Attempts {
         let running =
             Health::progressing("Running", format!("Job '{}' is taking a backup", newest.name_any()));
         Ok(Some(match self.jobs.iter().find_map(|job| self.result(job)) {
-            Some(previous) => previous.and(running),
+            // Another run of a schedule is not a change of the spec.
+            Some(previous) => previous.and(Health { rollout: Rollout::Complete, ..running }),
             None => running,
         }))
     }

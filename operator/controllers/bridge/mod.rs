@@ -9,6 +9,7 @@ mod tests;
 
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
+use super::preview::{self, Precondition};
 use crate::broker_client::{BrokerClient, FoundBridge, ReadResult, path};
 use crate::brokers::Broker;
 use crate::context::Guarded;
@@ -78,7 +79,7 @@ impl Declared for Bridge {
     }
 
     fn deletion(&self) -> DataDeletionPolicy {
-        self.spec.deletion_policy.into()
+        self.spec.deletion_policy
     }
 
     fn ready_message(status: &DeclaredStatus) -> String {
@@ -142,10 +143,12 @@ impl Declared for Bridge {
         Ok(changed || pauses)
     }
 
-    async fn remove(&self, broker: &Broker, _: &mut DeclaredStatus, _: bool) -> Result<(), Error> {
+    async fn remove(&self, broker: &Broker, _: &mut DeclaredStatus, if_empty: bool) -> Result<(), Error> {
         // The broker refuses to delete a bridge of another origin, which would block the finalizer for ever.
         match read(&broker.client, self).await? {
-            Some(found) if found.origin == API_ORIGIN => broker.client.delete(&api_path(self)).await,
+            Some(found) if found.origin == API_ORIGIN => {
+                preview::delete(&broker.client, &api_path(self), if_empty.then_some(Precondition::None)).await
+            }
             _ => Ok(()),
         }
     }

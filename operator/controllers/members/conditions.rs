@@ -4,6 +4,9 @@ use super::state::State;
 use crate::crd::BrokerClusterStatus;
 use crate::status::{Fact, Health};
 
+/// The reason of `QuorumHealthy` for a cluster that cannot serve clients.
+pub const NO_MAJORITY: &str = "NoMajority";
+
 /// The condition `AllReplicasReady`.
 pub fn all_replicas_ready(status: &BrokerClusterStatus, wanted: i32) -> Fact {
     let (ready, pods) = (status.ready_replicas, status.replicas);
@@ -60,7 +63,7 @@ pub fn cluster_quorum(state: &State) -> Fact {
             return quorum(false, "NoResponse", "a pod is ready, but does not respond to the operator")
                 .unknown();
         }
-        return quorum(false, "NoMajority", "no pod reaches a majority of the members");
+        return quorum(false, NO_MAJORITY, "no pod reaches a majority of the members");
     };
     if view.groups.is_empty() {
         return quorum(false, "NoGroups", "queues are not replicated until three members have joined");

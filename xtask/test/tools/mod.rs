@@ -177,6 +177,8 @@ pub enum Tool {
     ApiTools,
     /// The programs of a Kubernetes cluster, and the image of a client.
     Kubernetes,
+    /// Helm 4, the kstatus library and a Lua interpreter.
+    GitOps,
     /// Debian's Prometheus, with `promtool`.
     Prometheus,
     /// RabbitMQ from conda-forge.
@@ -229,6 +231,7 @@ impl Tool {
             Tool::OptimisedSimulation => installer.run(&mut sim::cargo(root, "build")),
             Tool::Distribution => installer.distribution(),
             Tool::Kubernetes => installer.kubernetes(),
+            Tool::GitOps => installer.conda("gitops", HELM_4),
             Tool::EarlierRelease => installer.script("earlier-release", EARLIER_RELEASE),
             Tool::PreviousRelease => installer.script("earlier-release", PREVIOUS_RELEASE),
             Tool::LatestRelease => installer.script("earlier-release", LATEST_RELEASE),
@@ -330,6 +333,7 @@ pub fn variables(root: &Path) -> Vec<(Tool, &'static str, PathBuf)> {
         (TestBuild, "EXAMPLES", BROKER.path(root, "dev").with_file_name("examples")),
         (Distribution, "FAIRLEAD_DIST", dist::directory(root)),
         (Images, "FAIRLEAD_IMAGES", root.join("target/image")),
+        (GitOps, "GITOPS", at("gitops").join(HELM_4)),
         (Distribution, "HELM_4", helm_directory(root).join("helm")),
         (LatestRelease, "LATEST_FAIRLEAD", at("earlier-release").join(LATEST_RELEASE).join("fairlead")),
         (Libraries, "LIBRARIES", at("libraries")),

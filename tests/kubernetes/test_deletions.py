@@ -1,0 +1,114 @@
+"""The operator deletes and recreates nothing that would lose a message, unless the resource allows that."""
+
+import pika
+import pytest
+
+from kubernetes import nodes
+from kubernetes.broker import Broker, declared
+from kubernetes.replicas import eventually
+from support import provided
+
+DELAYED = {"type": "x-delayed-message", "arguments": {"x-delayed-type": "direct"}}
+TOMORROW = {"x-delay": 86_400_000}
+
+
+def publish(broker, exchange, key, count, headers=None):
+    with broker.connect("app") as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        for _ in range(count):
+            channel.basic_publish(exchange, key, b"", pika.BasicProperties(delivery_mode=2, headers=headers))
+
+
+def queue(broker, name):
+    return broker.http("GET", "queues", "/", name)[1]
+
+
+def until_gone(namespace, kind, name):
+    eventually(lambda: namespace.get(kind, name) is None, f"the end of {name}", 60)
+
+
+def test_a_delayed_exchange_is_neither_recreated_nor_deleted_while_messages_wait(broker, namespace):
+    broker.declare("Exchange", "later", updatePolicy="RecreateIfEmpty", **DELAYED)
+    publish(broker, "later", "k", 100, TOMORROW)
+    namespace.patch("flx", "later", {"spec": {"arguments": {"x-delayed-type": "topic"}}})
+    assert "100 messages" in namespace.until_degraded("flx", "later", "Differs")
+    assert broker.http("DELETE", "queues", "/", "amq.delayed.later", "contents")[1] == {"messages": 100}
+    namespace.until_condition("flx", "later", "Ready")
+    publish(broker, "later", "k", 100, TOMORROW)
+    namespace.delete("flx", "later")
+    assert "100 messages" in namespace.until_degraded("flx", "later", "NotEmpty")
+    assert queue(broker, "amq.delayed.later")["messages_delayed"] == 100
+    namespace.patch("flx", "later", {"spec": {"deletionPolicy": "Delete"}})
+    until_gone(namespace, "flx", "later")
+    assert broker.http("GET", "exchanges", "/", "later")[0] == 404
+
+
+def test_the_only_target_of_delayed_messages_stays_with_its_binding(broker, namespace):
+    bindings = [{"source": "reminders", "routingKey": "k"}]
+    broker.declare("Exchange", "reminders", **DELAYED)
+    broker.declare("Queue", "target", bindings=bindings)
+    publish(broker, "reminders", "k", 10, TOMORROW)
+    namespace.patch("flq", "target", {"spec": {"bindings": []}})
+    assert "10 messages" in namespace.until_degraded("flq", "target", "WouldRemoveMessages")
+    namespace.delete("flq", "target")
+    assert "amq.delayed.reminders" in namespace.until_degraded("flq", "target", "NotEmpty")
+    broker.declare("Queue", "successor", bindings=bindings)
+    until_gone(namespace, "flq", "target")
+
+
+def test_a_bridge_stays_until_its_buffer_is_empty(broker, namespace):
+    broker.declare("Queue", "copies")
+    broker.declare("Bridge", "copy", to={"queue": "copies"}, **{"from": {"exchange": "stocks", "keys": ["copied"]}})
+    namespace.patch("flbr", "copy", {"spec": {"paused": True}})
+    namespace.until_condition("flbr", "copy", "Ready")
+    publish(broker, "stocks", "copied", 50)
+    namespace.delete("flbr", "copy")
+    assert "buffer of bridge 'copy'" in namespace.until_degraded("flbr", "copy", "NotEmpty")
+    broker.http("POST", "bridges", "/", "copy", "resume")
+    until_gone(namespace, "flbr", "copy")
+    assert queue(broker, "copies")["messages"] == 50
+
+
+def test_a_tenants_waiting_queue_shows_its_messages_and_the_way_to_end_its_namespace(broker, namespace, place):
+    broker.change(allowedNamespaces=[place.name])
+    place.apply(declared("Queue", "tenant", clusterRef={"name": "broker", "namespace": namespace.name}))
+    eventually(lambda: place.get("flq", "tenant")["status"].get("statistics"), "a sample without messages")
+    publish(broker, "", "tenant", 7)
+    place.delete("namespace", place.name)
+    assert "spec.deletionPolicy to Retain" in place.until_reason("flq", "tenant", "NotEmpty")["Ready"]["message"]
+    assert place.get("flq", "tenant")["status"]["statistics"]["messages"] == 7
+    place.patch("flq", "tenant", {"spec": {"deletionPolicy": "Retain"}})
+    until_gone(place, "namespace", place.name)
+    assert queue(broker, "tenant")["messages"] == 7
+
+
+@pytest.mark.parametrize("policy", ["Fail", "Recreate", "InPlace"])
+def test_the_age_warning_of_a_full_queue_changes_without_a_recreation(broker, policy):
+    name = policy.lower()
+    for count, seconds in enumerate((60, 300, None, 5)):
+        broker.declare("Queue", name, updatePolicy=policy, messageAgeWarningSeconds=seconds)
+        found = queue(broker, name)
+        assert (found["arguments"].get("x-message-age-warning"), found["messages"]) == (seconds and seconds * 1000, count)
+        publish(broker, "", name, 1)
+        with broker.connect("app") as connection:
+            connection.channel().queue_declare(name, durable=True)
+
+
+@pytest.mark.parametrize("release", ["earlier", "previous"])
+def test_a_broker_without_previews_keeps_a_full_queue_and_deletes_the_rest(place, release, tmp_path):
+    nodes.load_binary(provided(f"{release.upper()}_FAIRLEAD"), "fairlead", f"localhost/fairlead:{release}", tmp_path)
+    broker = Broker(place).make(image=f"localhost/fairlead:{release}")
+    broker.declare("User", "app", access="All")
+    broker.declare("Exchange", "x")
+    broker.declare("Queue", "full")
+    publish(broker, "", "full", 3)
+    # The earlier release would execute a dry run.
+    place.apply(declared("Policy", "cap", clusterRef={"name": "broker"}, pattern=".", definition={"max-length": 1}, maxRemovedMessages=0))
+    assert "too old" in place.until_degraded("flp", "cap", "RefusedByBroker")
+    place.delete("flq", "full")
+    assert "3 messages" in place.until_degraded("flq", "full", "NotEmpty")
+    with broker.connect("app") as connection:
+        connection.channel().queue_purge("full")
+    place.kubectl("delete", "--ignore-not-found", "flx/x", "flq/full")
+    assert broker.http("GET", "exchanges", "/", "x")[0] == broker.http("GET", "queues", "/", "full")[0] == 404
