@@ -254,6 +254,7 @@ pub static ALL: &[Suite] = &[
                 Images,
                 Kubernetes,
                 GitOps,
+                Xfs,
                 Prometheus,
                 Seaweed,
                 Proton,

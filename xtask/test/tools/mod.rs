@@ -43,6 +43,7 @@ const STRACE: Need = Need {
     packages: &["strace"],
     is_there: || works("strace", &["-D", "-f", "-e", "trace=fdatasync", "true"]),
 };
+const XFS: Need = Need { name: "mkfs.xfs", packages: &["xfsprogs"], is_there: || works("mkfs.xfs", &["-V"]) };
 const FAULTS: Need = Need {
     name: "ip, nft, vde_switch and wirefilter",
     packages: &["iproute2", "nftables", "vde-switch", "vde-wirefilter"],
@@ -179,6 +180,8 @@ pub enum Tool {
     Kubernetes,
     /// Helm 4, the kstatus library and a Lua interpreter.
     GitOps,
+    /// The programs that format and grow the cluster's loop volumes.
+    Xfs,
     /// Debian's Prometheus, with `promtool`.
     Prometheus,
     /// RabbitMQ from conda-forge.
@@ -244,6 +247,7 @@ impl Tool {
             }
             Tool::Python => installer.virtualenv("python", "tests/requirements.txt"),
             Tool::Strace => need(&STRACE, logs),
+            Tool::Xfs => need(&XFS, logs),
             Tool::NetworkFaults => need(&FAULTS, logs),
             Tool::QpidPython => {
                 need(&PYTHON_2, logs)?;
