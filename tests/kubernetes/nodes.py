@@ -2,8 +2,11 @@
 
 import contextlib
 import json
+import os
 import re
 import shutil
+import subprocess
+from pathlib import Path
 
 from kubernetes.kube import Namespace, run
 from support import ROOT
@@ -57,6 +60,20 @@ def working_sets(pods):
     summary = json.loads(run("kubectl", "get", "--raw", "/api/v1/nodes/node-1/proxy/stats/summary"))
     found = {pod["podRef"]["name"]: pod.get("memory", {}).get("workingSetBytes") for pod in summary["pods"]}
     return [found[pod] for pod in pods if found.get(pod)]
+
+
+def exhaust_memory(pod):
+    """Makes the kernel kill a pod's first container for memory, with a process that allocates the whole limit in its cgroup.
+
+    The kernel chooses the container's own process, because kubelet raises the OOM score of a pod that requests less than its limit.
+    """
+    container = pod["status"]["containerStatuses"][0]["containerID"].removeprefix("containerd://")
+    node = Path(f"/sys/fs/cgroup/memory/fairlead-{os.environ['FAIRLEAD_CLUSTER']}-{pod['spec']['nodeName']}")
+    cgroup = node / f"kubepods/burstable/pod{pod['metadata']['uid']}" / container
+    limit = (cgroup / "memory.limit_in_bytes").read_text().strip()
+    assert int(limit) <= 1 << 30, "the container needs a small memory limit"
+    script = 'echo $$ >"$0/cgroup.procs" && exec dd if=/dev/zero of=/dev/null count=1 bs="$1"'
+    subprocess.run(["sh", "-c", script, cgroup, limit], timeout=60)
 
 
 def set_dns_ttl(seconds):

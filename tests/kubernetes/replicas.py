@@ -4,6 +4,7 @@ import contextlib
 import json
 import socket
 import ssl
+import time
 
 from kubernetes.broker import Broker
 from support import ROOT
@@ -132,6 +133,12 @@ class Cluster(Broker):
 
         eventually(are_ready, f"new pods for {sorted(before)}")
         self.until_settled()
+
+    def restart(self):
+        """Requests a rolling update, and waits for its end."""
+        before = self.uids()
+        self.namespace.kubectl("annotate", "--overwrite", "brokercluster", self.name, f"fairlead.dev/restart={time.time_ns()}")
+        self.until_restarted(before)
 
     def claims(self):
         """The names of the volume claims."""
