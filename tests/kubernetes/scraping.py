@@ -4,11 +4,16 @@ Debian builds Prometheus without Kubernetes discovery, so `targets` lists the po
 Prometheus Operator does not run here either, so `pod_monitor_jobs` derives the jobs from the PodMonitors as it would.
 """
 
+import contextlib
 import json
 import re
+import subprocess
+import threading
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from kubernetes.kube import run
+from monitoring.prometheus import Prometheus
 
 NAMESPACE, POD = "__meta_kubernetes_namespace", "__meta_kubernetes_pod_"
 
@@ -30,10 +35,10 @@ def copy(source: str, target: str) -> dict[str, Any]:
     return {"source_labels": [source], "regex": "(.+)", "target_label": target}
 
 
-def targets() -> list[tuple[str, dict[str, str]]]:
-    """One target for each port of each running pod in the cluster."""
+def targets(pods: Iterable[dict[str, Any]] | None = None) -> list[tuple[str, dict[str, str]]]:
+    """One target for each port of each running pod. The default is all pods of the cluster."""
     found = []
-    for pod in everywhere("pods"):
+    for pod in everywhere("pods") if pods is None else pods:
         metadata, status = pod["metadata"], pod["status"]
         if status["phase"] != "Running" or "podIP" not in status:
             continue
@@ -43,6 +48,30 @@ def targets() -> list[tuple[str, dict[str, str]]]:
         for port in (port for container in pod["spec"]["containers"] for port in container.get("ports", [])):
             found.append((f"{status['podIP']}:{port['containerPort']}", labels | {f"{POD}container_port_name": port.get("name", "")}))
     return found
+
+
+@contextlib.contextmanager
+def following(prometheus: Prometheus) -> Iterator[None]:
+    """Updates the targets whenever a pod changes during the `with` block."""
+
+    def follow(lines: Iterable[bytes]) -> None:
+        pods = {}
+        for event in (json.loads(line) for line in lines if line.endswith(b"\n")):
+            uid = event["object"]["metadata"]["uid"]
+            pods[uid] = event["object"]
+            if event["type"] == "DELETED":
+                del pods[uid]
+            prometheus.discover(targets(pods.values()))
+
+    with subprocess.Popen(["kubectl", "get", "--raw", "/api/v1/pods?watch=true&timeoutSeconds=86400"], stdout=subprocess.PIPE) as watch:
+        follower = threading.Thread(target=follow, args=(watch.stdout,))
+        follower.start()
+        try:
+            yield
+            assert follower.is_alive(), "the watch of the pods has ended early"
+        finally:
+            watch.kill()
+            follower.join()
 
 
 def annotation_jobs() -> list[dict[str, Any]]:

@@ -4,27 +4,32 @@ import contextlib
 import json
 import math
 import re
+import socket
 
+import pika
 import pytest
 
 from kubernetes import scraping
 from kubernetes.broker import Broker, declared
 from kubernetes.installation import CHART, IMAGES
 from kubernetes.kube import Namespace
-from kubernetes.ledger import Ledger
+from kubernetes.ledger import Client, Ledger
 from kubernetes.replicas import PODS, Cluster, eventually
 from kubernetes.third_party import installed_crds
 from monitoring.prometheus import Prometheus, waiting_times
+from support.mqtt import Mqtt
 from support.waiting import TIMEOUT
 
 # kube-prometheus-stack selects PodMonitors and rules by such a label.
 SELECTOR = "release=prometheus"
 RUNBOOK = "https://wiki.example/fairlead/alerts"
 NAMESPACE = "monitored"
+# The length of the stream, and the number of retained MQTT messages.
+RETAINED = 100
 # The values that a user selects in each dashboard.
 SELECTIONS = {
     "fairlead.json": {"namespace": NAMESPACE, "cluster": "cluster", "pod": "cluster-.*"},
-    "fairlead-queue.json": {"namespace": NAMESPACE, "cluster": "cluster", "vhost": "/", "queue": "orders"},
+    "fairlead-queue.json": {"namespace": NAMESPACE, "cluster": "cluster", "vhost": "/", "queue": ".+"},
     "fairlead-operator.json": {"namespace": "fairlead-system"},
 }
 
@@ -93,8 +98,10 @@ def interpolate(query, file):
     return re.sub(r"\$(\w+)", lambda match: (SELECTIONS[file] | {"__rate_interval": "1m"})[match[1]], query)
 
 
-def panel_queries(dashboards):
-    return [interpolate(target["expr"], file) for file, it in dashboards.items() for panel in it["panels"] for target in panel.get("targets", [])]
+def panel_queries(dashboards, *titles):
+    """The queries of the panels with these titles, or of all panels."""
+    panels = [(file, panel) for file, it in dashboards.items() for panel in it["panels"] if not titles or panel["title"] in titles]
+    return [interpolate(target["expr"], file) for file, panel in panels for target in panel.get("targets", [])]
 
 
 def until_all_return_data(prometheus, queries):
@@ -118,10 +125,6 @@ def test_prometheus_scrapes_each_broker_and_operator_once(prometheus, release, c
     assert set(prometheus.values("count by (namespace, pod) (up)")) == {1}
 
 
-def test_every_panel_returns_data_under_load(prometheus, dashboards):
-    until_all_return_data(prometheus, [query for query in panel_queries(dashboards) if "_backup_" not in query])
-
-
 def test_every_variable_of_the_dashboards_offers_the_selected_value(prometheus, dashboards):
     until_all_return_data(prometheus, ["fairlead_operator_leading", f'fairlead_queue_consumers{{namespace="{NAMESPACE}"}}'])
     for file, dashboard in dashboards.items():
@@ -134,7 +137,7 @@ def test_every_variable_of_the_dashboards_offers_the_selected_value(prometheus, 
 
 
 def test_the_rule_has_every_alert_with_a_link_to_its_runbook(servers):
-    rules = [rule for group in servers["pod-monitors"].get("rules")["groups"] for rule in group["rules"]]
+    rules = [rule for group in servers["pod-monitors"].get("rules")["groups"] for rule in group["rules"] if rule["type"] == "alerting"]
     assert {rule["name"]: rule["duration"] for rule in rules} == waiting_times()
     for rule in rules:
         assert rule["annotations"]["runbook_url"] == f"{RUNBOOK}#{rule['name'].lower()}"
@@ -143,7 +146,7 @@ def test_the_rule_has_every_alert_with_a_link_to_its_runbook(servers):
 
 def test_only_a_degraded_resource_raises_an_alert(prometheus, cluster):
     # Other tests leave objects in other namespaces, and the nodes share the disk of this machine.
-    alerts = f'ALERTS{{namespace=~"{NAMESPACE}|fairlead-system|", alertname!="FairleadDiskLow"}}'
+    alerts = f'ALERTS{{namespace=~"{NAMESPACE}|fairlead-system|", alertname!~"FairleadDisk(Low|Filling)"}}'
     prometheus.until_labels(alerts, ("alertname", "kind"), set())
     cluster.namespace.apply(declared("Policy", "invalid", clusterRef={"name": cluster.name}, pattern="(", definition={"max-length": 1}))
     try:
@@ -158,12 +161,65 @@ def test_a_prometheus_that_finds_only_the_operator_raises_an_alert(release, clus
         prometheus.until_labels("ALERTS", ("alertname",), {("FairleadBrokerNotScraped",)})
 
 
-def test_the_backup_panels_return_data(servers, cluster, dashboards):
+class Reminders(Client):
+    """Publishes delayed messages, which reach no queue when they are due."""
+
+    def work(self, connection, channel):
+        channel.exchange_declare("later", "x-delayed-message", durable=True, arguments={"x-delayed-type": "fanout"})
+        while not self.stopping.is_set():
+            channel.basic_publish("later", "", b"", pika.BasicProperties(headers={"x-delay": 1000}))
+            connection.sleep(0.5)
+
+
+def read_a_stream(channel):
+    channel.queue_declare("history", durable=True, arguments={"x-queue-type": "stream"})
+    for _ in range(RETAINED):
+        channel.basic_publish("", "history", b"")
+    channel.basic_qos(prefetch_count=1)
+    method, _, _ = next(channel.consume("history", arguments={"x-stream-offset": "first", "x-stream-consumer-name": "auditor"}))
+    channel.basic_ack(method.delivery_tag)
+
+
+def use_mqtt(parameters):
+    with Mqtt(socket.create_connection((parameters.host, parameters.port), TIMEOUT)) as device:
+        device.connect("device", stored=True, user=parameters.credentials.username, password=parameters.credentials.password)
+        assert device.subscribe("commands") == [1]
+        for number in range(RETAINED):
+            device.publish(f"state/{number}", b"on", retain=True)
+
+
+@pytest.fixture(scope="module")
+def every_feature(cluster):
+    """Also causes discards, a finding and a degraded resource, so the tests that expect no alerts come first."""
+    cluster.declare("User", "app", access="All")
+    with cluster.connect("app") as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.queue_declare("outbox", durable=True, arguments={"x-dead-letter-exchange": "missing"})
+        read_a_stream(channel)
+    use_mqtt(cluster.parameters("app"))
+    status, answer = cluster.http("PUT", "bridges", "/", "outbox", body={"from": {"queue": "outbox"}, "to": {"queue": "orders"}})
+    assert status == 201, answer
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     cluster.namespace.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"}, "spec": claim})
     cluster.declare("Backup", "once", storage={"volume": {"claimName": "backups"}})
-    for prometheus in servers.values():
-        until_all_return_data(prometheus, [query for query in panel_queries(dashboards) if "_backup_" in query])
+    cluster.namespace.apply(declared("Policy", "invalid", clusterRef={"name": cluster.name}, pattern="(", definition={"max-length": 1}))
+    reminders = Reminders(cluster.parameters("app"))
+    reminders.start()
+    yield
+    reminders.stop()
+
+
+def test_every_panel_returns_data_in_a_broker_that_uses_every_feature(prometheus, dashboards, every_feature):
+    until_all_return_data(prometheus, panel_queries(dashboards))
+
+
+def test_streams_and_retained_messages_are_not_shown_as_backlog(prometheus, dashboards, every_feature):
+    until_all_return_data(prometheus, [f'sum(fairlead_messages_ready{{namespace="{NAMESPACE}"}}) >= {2 * RETAINED}'])
+    totals = panel_queries(dashboards, "Ready messages", "Queued messages")
+    until_all_return_data(prometheus, [f"sum({query}) < {RETAINED}" for query in totals])
+    lists = panel_queries(dashboards, "Longest queues", "Ready messages by queue", "Oldest messages", "Age of the oldest message")
+    assert [prometheus.labels(query, "queue") for query in lists] == 4 * [{("orders",), ("outbox",)}]
 
 
 def test_a_broker_can_have_its_own_labels_and_no_annotations(release, cluster):

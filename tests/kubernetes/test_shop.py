@@ -1,9 +1,8 @@
 """The shop of tests/shop runs through the Service while the operator upgrades, encrypts and repairs its cluster."""
 
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -12,32 +11,18 @@ from kubernetes.broker import Broker
 from kubernetes.installation import CHART, IMAGES
 from kubernetes.kube import Namespace
 from kubernetes.replicas import Cluster, eventually
-from operations.bridges.parts import Relay
+from kubernetes.shop_access import REMOTE_GUEST, deployment
 from shop.application import Shop
 from shop.backlog import Backlog
 from shop.clients import Pika
 from shop.services import Consumer
 from support import ROOT, provided
-from support.client import Client
-
-REMOTE_GUEST = {"authentication": {"guest_from_anywhere": True}}
 
 
 @pytest.fixture(scope="module", autouse=True)
 def _three_nodes(installation):
     with nodes.three_nodes():
         yield
-
-
-@contextmanager
-def deployment(broker):
-    """The shop's clients connect to loopback as `guest`, so a relay leads them to the Service."""
-    assert broker.http("PUT", "users", "guest", body={"password": "guest", "tags": "administrator"})[0] < 300
-    assert broker.http("PUT", "permissions", "/", "guest", body=dict.fromkeys(("configure", "write", "read"), ".*"))[0] < 300
-    address = broker.namespace.address(broker.name)
-    with Relay(5672, address) as relay:
-        node = SimpleNamespace(port=relay.port, http=f"http://{address}:15672")
-        yield SimpleNamespace(node=node, nodes=[node], api=Client(node))
 
 
 def install_previous_release(installation, directory):
