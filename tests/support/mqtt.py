@@ -11,6 +11,7 @@ properties and reason codes. Properties are keywords, with the names in `PROPERT
 """
 
 import itertools
+import re
 import socket
 import uuid
 from contextlib import suppress
@@ -55,6 +56,8 @@ PROPERTIES = {
     "shared_available": (0x2A, 1),
 }
 PROPERTY_NAMES = {identifier: name for name, (identifier, _) in PROPERTIES.items()}
+# libmosquitto closes its connection at these characters.
+DISALLOWED = re.compile("[\0-\x1f\x7f-\x9f\ufdd0-\ufdef\ufffe\uffff]")
 # The values of these properties are lists.
 REPEATABLE = ("subscription_ids", "user_properties")
 # The reason codes that a server may send.
@@ -200,7 +203,7 @@ class Reader:
 
     def string(self):
         text = self.binary().decode()
-        assert "\0" not in text, text
+        assert not DISALLOWED.search(text), text
         return text
 
     def pair(self):

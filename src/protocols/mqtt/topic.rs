@@ -3,6 +3,7 @@
 //! A key is its topic with `/` and `.` swapped, and `+` and `*`. Everything else in this crate works with keys.
 
 use crate::Fault;
+use crate::codec::primitives::{forwardable, has_disallowed, is_disallowed};
 use crate::fault::reason;
 
 /// The longest key or queue name, in bytes.
@@ -29,8 +30,11 @@ pub(crate) fn swapped(text: &str) -> String {
 /// Appends the topic of a routing key. What a topic must not contain becomes `_`.
 #[inline]
 pub(crate) fn put_topic(out: &mut Vec<u8>, key: &str) {
+    if has_disallowed(key) {
+        return put_topic(out, &key.replace(is_disallowed, "_"));
+    }
     out.extend(
-        key.bytes().map(|byte| if matches!(byte, b'*' | b'#' | 0) { b'_' } else { swap(byte.into()) as u8 }),
+        key.bytes().map(|byte| if matches!(byte, b'*' | b'#') { b'_' } else { swap(byte.into()) as u8 }),
     );
     if key.is_empty() {
         out.push(b'_');
@@ -45,7 +49,7 @@ pub(crate) fn check_syntax(topic: &str) -> Result<(), Fault> {
             "invalid topic, expected one or more characters without wildcards",
         ));
     }
-    Ok(())
+    forwardable(topic).map(drop)
 }
 
 /// Checks what the broker requires of a valid topic.

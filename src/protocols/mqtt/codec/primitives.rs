@@ -159,6 +159,31 @@ pub(crate) fn text(bytes: &[u8]) -> Result<&str, Fault> {
         .ok_or_else(|| Fault::malformed("expected UTF-8 without NUL in a string"))
 }
 
+/// Whether a receiver may close its connection at this character: a control character or a non-character. MQTT 5,
+/// clause 1.5.4.
+#[inline]
+pub(crate) fn is_disallowed(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{FDD0}'..='\u{FDEF}')
+        || u32::from(character) & 0xFFFE == 0xFFFE
+}
+
+#[inline]
+pub(crate) fn has_disallowed(text: &str) -> bool {
+    !text.bytes().all(|byte| matches!(byte, b' '..=b'~')) && text.contains(is_disallowed)
+}
+
+/// Checks a string that subscribers will receive.
+#[inline]
+pub(crate) fn forwardable(text: &str) -> Result<&str, Fault> {
+    if has_disallowed(text) {
+        return Err(Fault::malformed(
+            "expected no control character or non-character in a topic or property",
+        ));
+    }
+    Ok(text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,8 +1,11 @@
 //! PUBLISH and its four acknowledgements. They are read in place, so that a message is copied only into its queue.
 
-use super::primitives::{Reader, property, put_binary, put_variable, variable_size};
+use super::primitives::{
+    Reader, forwardable, has_disallowed, property, put_binary, put_variable, variable_size,
+};
 use super::{Version, kind};
 use crate::Fault;
+use fairlead_kernel::Body;
 
 /// The properties of a message that reach its subscribers unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,10 +22,10 @@ impl<'a> Properties<'a> {
     pub(crate) fn read(&mut self, id: u8, value: &mut Reader<'a>) -> Result<bool, Fault> {
         match id {
             property::PAYLOAD_FORMAT => self.is_text = Some(value.flag()?),
-            property::CONTENT_TYPE => self.content_type = Some(value.text()?),
-            property::RESPONSE_TOPIC => self.response_topic = Some(value.text()?),
+            property::CONTENT_TYPE => self.content_type = Some(forwardable(value.text()?)?),
+            property::RESPONSE_TOPIC => self.response_topic = Some(forwardable(value.text()?)?),
             property::CORRELATION_DATA => self.correlation_data = Some(value.binary()?),
-            property::USER => self.user.push((value.text()?, value.text()?)),
+            property::USER => self.user.push((forwardable(value.text()?)?, forwardable(value.text()?)?)),
             _ => return Ok(false),
         }
         if id == property::RESPONSE_TOPIC
@@ -36,11 +39,12 @@ impl<'a> Properties<'a> {
     /// Writes the properties. Values that MQTT cannot carry are left out.
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         let fits = |bytes: &[u8]| bytes.len() <= u16::MAX.into();
-        let is_valid = |text: &&str| fits(text.as_bytes()) && !text.contains('\0');
+        let is_valid = |text: &&str| fits(text.as_bytes()) && !has_disallowed(text);
+        let response_topic = self.response_topic.filter(|topic| !topic.is_empty());
         out.extend(self.is_text.iter().flat_map(|is_text| [property::PAYLOAD_FORMAT, u8::from(*is_text)]));
         for (id, value) in [
             (property::CONTENT_TYPE, self.content_type.filter(is_valid).map(str::as_bytes)),
-            (property::RESPONSE_TOPIC, self.response_topic.filter(is_valid).map(str::as_bytes)),
+            (property::RESPONSE_TOPIC, response_topic.filter(is_valid).map(str::as_bytes)),
             (property::CORRELATION_DATA, self.correlation_data.filter(|data| fits(data))),
         ] {
             if let Some(value) = value {
@@ -53,6 +57,15 @@ impl<'a> Properties<'a> {
             put_binary(out, name.as_bytes());
             put_binary(out, value.as_bytes());
         }
+    }
+}
+
+/// Clears the Payload Format Indicator in the output of [`Properties::write`] if the payload is not UTF-8. A receiver may
+/// check that, and close its connection. MQTT 5, clause 3.3.2.3.2.
+#[inline]
+pub(crate) fn correct_payload_format(properties: &mut [u8], payload: Body<'_>) {
+    if let [property::PAYLOAD_FORMAT, is_text @ 1, ..] = properties {
+        *is_text = str::from_utf8(&payload.contiguous()).is_ok().into();
     }
 }
 

@@ -1,6 +1,6 @@
 //! Writes the server's packets other than PUBLISH, in the client's version and within its limits.
 
-use super::primitives::{property, put_binary, put_variable, variable_size};
+use super::primitives::{is_disallowed, property, put_binary, put_variable, variable_size};
 use super::{Version, kind};
 use crate::Fault;
 use crate::fault::reason;
@@ -56,7 +56,7 @@ impl Replies {
 
     /// The Reason String property, unless it would make a packet with `other` further bytes too large.
     fn explanation(&self, fault: &Fault, other: usize) -> Vec<u8> {
-        let (mut bytes, text) = (vec![property::REASON_STRING], fault.text.replace('\0', " "));
+        let (mut bytes, text) = (vec![property::REASON_STRING], fault.text.replace(is_disallowed, " "));
         put_binary(&mut bytes, &text.as_bytes()[..text.floor_char_boundary(1024)]);
         // The fixed header and the length of the properties take at most 7 bytes.
         if 7 + other + bytes.len() <= self.max_size() { bytes } else { Vec::new() }

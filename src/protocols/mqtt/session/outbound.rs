@@ -4,7 +4,7 @@ use super::filters::Wanted;
 use super::ledger::Change;
 use super::{BROWSER, CONSUMER, MAIN, State};
 use crate::codec::primitives::property;
-use crate::codec::publish::Outgoing;
+use crate::codec::publish::{Outgoing, correct_payload_format};
 use crate::codec::{Version, kind};
 use crate::fault::reason;
 use crate::message::Head;
@@ -243,7 +243,9 @@ impl Sender<'_> {
         };
         let has_properties = self.state.replies.version == Version::V5;
         if has_properties {
+            let start = scratch.len();
             head.put_properties(scratch);
+            correct_payload_format(&mut scratch[start..], message.body);
             if envelope.expires != Time(0) {
                 let seconds = envelope.expires.since(self.state.now).as_millis().div_ceil(1000).max(1);
                 scratch.push(property::MESSAGE_EXPIRY);
