@@ -8,7 +8,7 @@ use crate::fault::reason;
 
 /// The longest key or queue name, in bytes.
 const MAX_KEY: usize = 255;
-const SHARE_PREFIX: &str = "$share/";
+pub(crate) const SHARE_PREFIX: &str = "$share/";
 const SHARED_QUEUE_PREFIX: &str = "mqtt-share/";
 
 #[inline]
@@ -56,7 +56,7 @@ pub(crate) fn check_syntax(topic: &str) -> Result<(), Fault> {
 pub(crate) fn check_supported(topic: &str) -> Result<(), Fault> {
     if topic.len() > MAX_KEY {
         Err(Fault::new(reason::INVALID_TOPIC, format!("the topic has more than {MAX_KEY} bytes")))
-    } else if topic.starts_with("$SYS/") || topic.starts_with(SHARE_PREFIX) {
+    } else if (topic.starts_with("$SYS/") && !is_bridge_state(topic)) || topic.starts_with(SHARE_PREFIX) {
         Err(Fault::new(
             reason::INVALID_TOPIC,
             "clients cannot publish to topics that begin with $SYS/ or $share/",
@@ -64,6 +64,11 @@ pub(crate) fn check_supported(topic: &str) -> Result<(), Fault> {
     } else {
         Ok(())
     }
+}
+
+/// Whether this is the topic on which a Mosquitto bridge reports its connection.
+fn is_bridge_state(topic: &str) -> bool {
+    topic.strip_prefix("$SYS/broker/connection/").is_some_and(|rest| rest.ends_with("/state"))
 }
 
 /// The filter of a subscription.

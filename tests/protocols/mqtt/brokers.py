@@ -68,12 +68,12 @@ def mosquitto_program(name):
 
 
 @contextmanager
-def running_mosquitto(folder):
-    """Mosquitto with the user `guest`."""
+def running_mosquitto(folder, more=""):
+    """Mosquitto with the user `guest`, and `more` lines of configuration."""
     port, passwords, settings, log = port_of(free_address()), folder / "passwords", folder / "mosquitto.conf", folder / "log"
     subprocess.run([mosquitto_program("mosquitto_passwd"), "-c", "-b", passwords, "guest", "guest"], check=True)
     # Without `user`, a server that root starts changes its user and cannot read the passwords.
-    settings.write_text(f"listener {port} 127.0.0.1\npassword_file {passwords}\nuser {getpass.getuser()}\nset_tcp_nodelay true\n")
+    settings.write_text(f"listener {port} 127.0.0.1\npassword_file {passwords}\nuser {getpass.getuser()}\nset_tcp_nodelay true\n{more}")
     with log.open("w") as output, subprocess.Popen([mosquitto_program("mosquitto"), "-c", settings], stderr=output) as process:
         try:
             until(lambda: " running" in log.read_text(), "the start of Mosquitto")

@@ -21,6 +21,8 @@ pub(crate) struct Will<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Connect<'a> {
     pub(crate) is_clean: bool,
+    /// Whether the protocol level has the bit with which Mosquitto announces a bridge.
+    pub(crate) is_bridge: bool,
     pub(crate) keep_alive: u16,
     pub(crate) session_expiry: u32,
     pub(crate) receive_maximum: Option<u16>,
@@ -50,12 +52,6 @@ impl<'a> Connect<'a> {
             }
             _ => return Err(Fault::malformed("expected the protocol name MQTT")),
         };
-        if level & 0x80 != 0 {
-            return Err(Fault::new(
-                reason::UNSUPPORTED_VERSION,
-                "Mosquitto's bridge mode is not supported; set try_private false",
-            ));
-        }
         let (version, flags) = (*version, reader.byte()?);
         let [is_reserved, is_clean, has_will, retain, has_password, has_user] =
             [0, 1, 2, 5, 6, 7].map(|bit| flags >> bit & 1 == 1);
@@ -67,7 +63,12 @@ impl<'a> Connect<'a> {
         {
             return Err(Fault::malformed("CONNECT has an invalid combination of flags"));
         }
-        let mut connect = Connect { is_clean, keep_alive: reader.short()?, ..Connect::default() };
+        let mut connect = Connect {
+            is_clean,
+            is_bridge: level & 0x80 != 0,
+            keep_alive: reader.short()?,
+            ..Connect::default()
+        };
         reader.properties(version)?.each_property(|id, value| connect.read_property(id, value))?;
         if connect.receive_maximum == Some(0) || connect.maximum_packet_size == Some(0) {
             return Err(Fault::protocol("expected a Receive Maximum and a Maximum Packet Size above 0"));

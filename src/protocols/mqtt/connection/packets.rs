@@ -135,6 +135,9 @@ impl Connection {
         self.state.expiry = requested.min(settings.session_expiry);
         self.state.client_id =
             if is_id_assigned { self.peer.names.next("auto-").into() } else { packet.client_id.into() };
+        self.state.filters.is_bridge = packet.is_bridge && !is_5;
+        // A bridge may publish retained messages before it subscribes.
+        self.state.filters.has_no_local = packet.is_bridge;
         self.state.outbound.window =
             packet.receive_maximum.unwrap_or(u16::MAX).min(settings.in_flight).into();
         let hello = Hello {

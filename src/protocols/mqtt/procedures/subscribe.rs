@@ -9,7 +9,7 @@ use crate::fault::reason;
 use crate::session::filters::Subscription;
 use crate::session::queues::{self, MEMBERS_EXCHANGE, Part};
 use crate::session::{CONSUMER, Queue};
-use crate::topic::Filter;
+use crate::topic::{Filter, SHARE_PREFIX};
 use fairlead_kernel::session::{Reply, Request};
 use fairlead_kernel::settings::{Binding, Destination, ExchangeKind, QueueSettings};
 use fairlead_kernel::{ConnectionId, ConsumerId, Refusal};
@@ -49,14 +49,16 @@ pub(crate) async fn subscribe(
     id: u16,
     filters: Vec<(Box<str>, Options)>,
 ) -> Result<(), Fault> {
-    let version = engine.with(|state| {
+    let (version, is_bridge) = engine.with(|state| {
         state.outbound.is_paused = true;
-        state.replies.version
+        (state.replies.version, state.filters.is_bridge)
     });
     // A repeated filter is bound once, with its last options, so the work has the bound of `mqtt.subscriptions`.
     let (mut distinct, mut indexes, mut requested) = (Vec::new(), BTreeMap::new(), Vec::new());
     for (text, options) in filters {
-        let (filter, options) = parse(&text, options, version)?;
+        let (filter, mut options) = parse(&text, options, version)?;
+        options.no_local |= is_bridge && !text.starts_with(SHARE_PREFIX);
+        options.retain_as_published |= is_bridge;
         let index = *indexes.entry(text).or_insert(distinct.len());
         match distinct.get_mut(index) {
             Some((_, earlier)) => *earlier = options,

@@ -69,6 +69,8 @@ impl List {
 pub(crate) struct Filters {
     lists: [Vec<Subscription>; 3],
     shared_consumers: u32,
+    /// Whether the client is a bridge with MQTT 3, whose subscriptions have No Local and Retain As Published.
+    pub(crate) is_bridge: bool,
     /// Whether a subscription has had No Local.
     pub(crate) has_no_local: bool,
     /// Whether the session has changed its user, or its user has lost the permission for a filter.

@@ -43,12 +43,6 @@ def test_the_longest_client_id_works_and_mqtt_3_refuses_a_longer_one(connect):
     assert connect.refused("a" * 201, version=V311).reason == 2
 
 
-@pytest.mark.parametrize(("version", "reason"), [(V311, 1), (V5, 0x84)])
-def test_bridge_mode_is_refused(connect, server, version, reason):
-    assert connect.refused("a", protocol=("MQTT", 0x80 | version)).reason == reason
-    server.logs("bridge")
-
-
 @pytest.mark.parametrize("topic", ["t" * 256, "$SYS/a", "$share/group/a"], ids=["long", "system", "share"])
 def test_a_topic_is_refused_by_name(connect, server, topic):
     client, old = connect(), connect(version=V311)
