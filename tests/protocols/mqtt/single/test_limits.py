@@ -1,5 +1,7 @@
 """The features that are refused by name, the limits of sessions and retained messages, and alarms."""
 
+import signal
+
 import pytest
 
 from protocols.mqtt.brokers import Broker
@@ -142,6 +144,18 @@ def test_the_limit_of_retained_bytes_refuses_only_further_topics(connect, name):
     assert connect.subscriber(f"{name}/d").payloads() == []
     assert client.publish(f"{name}/b", retain=True) == 0x10
     assert client.publish(f"{name}/d", value, retain=True) < 0x80
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_expired_retained_messages_free_their_space(start, connect, restarts):
+    node = start(mqtt={"retained_bytes": "4 KiB"})
+    client = connect(to=node)
+    client.publish("configuration", "for ever", retain=True)
+    assert client.publish("camera/1", bytes(3000), retain=True, message_expiry=1) == 0x10
+    if restarts:
+        node.restart(signal.SIGKILL)
+    until(lambda: node.queue("amq.mqtt.retained")["messages"] == 1, "the expiry")
+    assert connect(to=node).publish("camera/2", bytes(3000), retain=True) == 0x10
 
 
 def test_a_will_that_cannot_be_retained_is_delivered_and_logged(start, connect):

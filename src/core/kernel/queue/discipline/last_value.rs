@@ -1,14 +1,14 @@
 //! Last-value queues: a new message replaces the older one with the same key.
 
 use crate::command::{NewEntry, SequenceRange, push_sequence};
-use crate::ids::Sequence;
+use crate::ids::{Sequence, Time};
 use crate::message::HeadReaders;
 use crate::queue::discipline::Discipline;
 use crate::queue::entries::contents::Contents;
 use crate::queue::state::State;
 use crate::settings::ROUTING_KEY;
 use crate::value::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The newest entry of each key. This is derived from the entries, so it is not part of the state hash.
@@ -26,6 +26,40 @@ pub(crate) struct Keys {
     pub(crate) is_postponed: bool,
     /// Bytes of all keys.
     bytes: usize,
+    /// Only a queue by routing key fills this. Its values stay for long, so expired ones would never reach its head.
+    pub(crate) expiries: Expiries,
+}
+
+/// The entries that have a time to live.
+#[derive(Debug, Default)]
+pub(crate) struct Expiries {
+    by_time: BTreeSet<(Time, Sequence)>,
+    by_sequence: BTreeMap<Sequence, Time>,
+}
+
+impl Expiries {
+    fn insert(&mut self, sequence: Sequence, expires: Time) {
+        if expires != Time(0) && self.by_sequence.insert(sequence, expires).is_none() {
+            self.by_time.insert((expires, sequence));
+        }
+    }
+
+    fn remove(&mut self, range: &SequenceRange) {
+        for (sequence, expires) in self.by_sequence.extract_if(range.first..=range.last, |_, _| true) {
+            self.by_time.remove(&(expires, sequence));
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.by_time.first().map(|(expires, _)| *expires)
+    }
+
+    pub(crate) fn pop_due(&mut self, now: Time) -> Option<Sequence> {
+        self.deadline().filter(|expires| *expires <= now)?;
+        let (_, sequence) = self.by_time.pop_first()?;
+        self.by_sequence.remove(&sequence);
+        Some(sequence)
+    }
 }
 
 impl Keys {
@@ -72,10 +106,11 @@ impl Keys {
 
     /// Remove entries that are gone.
     pub(crate) fn forget(&mut self, ids: &[SequenceRange]) {
-        if self.of.is_empty() {
+        if self.of.is_empty() && self.expiries.by_time.is_empty() {
             return;
         }
         for range in ids.iter().filter(|range| range.first <= range.last) {
+            self.expiries.remove(range);
             while let Some((&sequence, _)) = self.of.range(range.first..=range.last).next() {
                 let Some(key) = self.of.remove(&sequence) else { break };
                 self.bytes -= key.len();
@@ -92,7 +127,7 @@ impl Keys {
         const NODE: usize = 3 * size_of::<(Arc<[u8]>, Sequence)>() / 2;
         size_of::<Keys>()
             + self.bytes
-            + (self.newest.len() + self.of.len()) * NODE
+            + (self.newest.len() + self.of.len() + 2 * self.expiries.by_time.len()) * NODE
             + self.replaced.capacity() * size_of::<Sequence>()
     }
 
@@ -104,9 +139,11 @@ impl Keys {
         sequences: impl Iterator<Item = Sequence>,
     ) {
         for sequence in sequences {
-            let Some(message) = contents.find(sequence).and_then(|index| contents.message(index)) else {
-                continue;
-            };
+            let Some(index) = contents.find(sequence) else { continue };
+            if self.are_routing_keys() {
+                self.expiries.insert(sequence, contents.at(index).expires);
+            }
+            let Some(message) = contents.message(index) else { continue };
             if self.are_routing_keys() {
                 self.insert(sequence, message.routing_key.as_bytes().into());
                 self.replaced.extend(message.body.is_empty().then_some(sequence));

@@ -1,7 +1,8 @@
 //! Expiry of messages, and of unused queues.
 //!
 //! As in RabbitMQ, only the first message of each priority level is checked. A message that has expired behind one
-//! that lives longer is dropped when it becomes the first, and is never delivered.
+//! that lives longer is dropped when it becomes the first, and is never delivered. A last-value queue by routing key
+//! drops each message on time.
 
 use crate::command::{Command, CommandLog, DropReason, push_sequence};
 use crate::ids::{Sequence, Time};
@@ -99,6 +100,16 @@ impl Queue {
         }
         if self.state.limits.dead_letter_exchange.is_none() {
             self.drop_expired_pages(expiry.expired_below, turn);
+        }
+        for _ in 0..STEP_LIMIT {
+            let Some(due) = self.discipline.keys_mut().and_then(|keys| keys.expiries.pop_due(turn.now))
+            else {
+                break;
+            };
+            let contents = &mut self.state.contents;
+            if let Some(entry_index) = contents.find(due).filter(|it| contents.at(*it).is_ready()) {
+                self.expire(entry_index, turn);
+            }
         }
         let (mut swept, mut level_index) = (0, 0);
         while level_index < self.state.contents.head_levels() {

@@ -75,6 +75,9 @@ impl Queue {
         let mut next = earlier(self.trim_at, self.gate.deadline());
         // If too many dead letters are leaving, the next departure continues the expiry.
         if self.state.contents.expiring > 0 && self.state.may_expire(1) && self.discipline.expires_entries() {
+            if let Some(due) = self.discipline.keys().and_then(|keys| keys.expiries.deadline()) {
+                next = earlier(next, due);
+            }
             // The arrival of a page continues the expiry too.
             let contents = &mut self.state.contents;
             let heads = if contents.awaited_page().is_some() { 0 } else { contents.head_levels() };
