@@ -1,4 +1,4 @@
-"""Stored sessions in a cluster that is too small to replicate its queues."""
+"""Stored sessions in a cluster that does not replicate its queues."""
 
 from protocols.mqtt.brokers import ClusterNode
 from protocols.mqtt.steps import Clients, queue_of
@@ -17,3 +17,13 @@ def test_the_ledger_of_qos_2_is_stored_with_its_session(members, name):
         # A PUBREL before the repetition would make the client take it for a new message.
         client = connect(name, stored=True)
         assert client.expect(PUBLISH).id == sent.id and PUBREL not in [it.kind for it in client.inbox]
+
+
+def test_a_subscription_fails_while_the_retained_messages_are_down(members, name):
+    first, second, _ = members.started(3, kind=ClusterNode, replicate="none")
+    with Clients(second) as connect:
+        client = connect()
+        connect(to=first).publish(name, "stop", retain=True)
+        first.terminate()
+        client.send(client.encode.subscribe(name))
+        assert client.ending() == 0x89

@@ -60,8 +60,11 @@ impl Client {
             Request::EnsureQueue { settings, .. } if settings.exclusive.is_none() => {
                 self.declare_without_owner(connection, asked, &queue)
             }
-            Request::Subscribe { .. }
-                if super::outlasts_link(connection.caller(), owner) && !queue.is_stream() =>
+            // An observer would take the silence of a suspended consumer for an empty queue.
+            Request::Subscribe { settings, .. }
+                if !settings.observer
+                    && super::outlasts_link(connection.caller(), owner)
+                    && !queue.is_stream() =>
             {
                 self.consumers.add(connection, &asked, (queue, owner), true);
                 asked.reply(Ok(Reply::Done))
