@@ -9,6 +9,8 @@ mod adapter;
 mod packets;
 mod publishing;
 mod reader;
+#[cfg(test)]
+mod tests;
 
 use crate::Fault;
 use crate::codec::control::Control;

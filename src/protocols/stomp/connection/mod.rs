@@ -7,6 +7,8 @@
 mod adapter;
 mod commands;
 mod reader;
+#[cfg(test)]
+mod tests;
 
 use crate::Fault;
 use crate::frame::{Version, Writer};
