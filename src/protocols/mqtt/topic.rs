@@ -7,7 +7,7 @@ use crate::codec::primitives::{forwardable, has_disallowed, is_disallowed};
 use crate::fault::reason;
 
 /// The longest key or queue name, in bytes.
-const MAX_KEY: usize = 255;
+pub(crate) const MAX_KEY: usize = 255;
 pub(crate) const SHARE_PREFIX: &str = "$share/";
 const SHARED_QUEUE_PREFIX: &str = "mqtt-share/";
 

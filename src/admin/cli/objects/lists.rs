@@ -216,6 +216,11 @@ impl Call<'_> {
         {
             columns.push("state");
         }
+        if kind == Kind::Connections
+            && all.iter().any(|row| row["client_properties"]["client_id"].is_string())
+        {
+            columns.push("client_properties.client_id");
+        }
         self.table(&columns, rows)
     }
 }

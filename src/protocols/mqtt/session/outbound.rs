@@ -228,11 +228,14 @@ impl Sender<'_> {
         output: &mut Output,
     ) -> Sent {
         let stored = delivered_properties(message, self.readers, None);
-        let (head, key) = (Head::read(&stored), message.routing_key);
-        topic::put_topic(scratch, key);
-        let topic_length = scratch.len();
-        let wanted =
-            self.wanted(envelope, (key, head.marks.publisher == Some(&*self.state.client_id)), scratch);
+        let head = Head::read(&stored);
+        let is_local = head.marks.publisher == Some(&*self.state.client_id);
+        let (mut topic_length, mut wanted) = self.address(envelope, (message.routing_key, is_local), scratch);
+        if !wanted.is_matched
+            && let Some(key) = self.matching_extra_key(message)
+        {
+            (topic_length, wanted) = self.address(envelope, (&key, is_local), scratch);
+        }
         let qos = match wanted.qos {
             Some(qos) => qos.min(head.marks.qos),
             None if wanted.is_matched => return Sent::Done(Outcome::Accepted),
@@ -281,6 +284,23 @@ impl Sender<'_> {
         output.inline(|out| packet.write(out));
         output.put_body(message.body);
         if qos == 0 { Sent::Done(Outcome::Accepted) } else { Sent::InFlight }
+    }
+
+    /// Fills `scratch` with the topic and the subscription identifiers. Returns the length of the topic.
+    #[inline]
+    fn address(&self, envelope: Envelope, message: (&str, bool), scratch: &mut Vec<u8>) -> (usize, Wanted) {
+        scratch.clear();
+        topic::put_topic(scratch, message.0);
+        (scratch.len(), self.wanted(envelope, message, scratch))
+    }
+
+    /// The key in the header CC or BCC that has led a message to the session.
+    #[cold]
+    fn matching_extra_key(&self, message: &MessageView<'_>) -> Option<String> {
+        let mut keys = self.readers.of(message.origin).extra_keys(message.head, true).into_iter();
+        keys.find(|key| {
+            key.len() <= topic::MAX_KEY && self.state.filters.wanted(key, false, &mut Vec::new()).is_matched
+        })
     }
 
     #[inline]

@@ -6,7 +6,7 @@ import pytest
 
 from protocols.mqtt.brokers import Broker
 from protocols.mqtt.steps import is_closed_by, numbered, publish_all, queue_of
-from support.mqtt import CONNACK, PINGRESP, PUBACK, PUBLISH, SUBACK, V5, V311
+from support.mqtt import CONNACK, PINGRESP, PUBACK, PUBLISH, SUBACK, V311
 from support.node import Nodes
 from support.waiting import until
 

@@ -118,6 +118,7 @@ def test_the_command_line_lists_sessions(server, device):
     head, row = (line.split() for line in ctl("list", "sessions").splitlines())
     assert head[:5] == ["VHOST", "CLIENT_ID", "USER", "KIND", "STATE"] and len(head) == len(row)
     assert row[:5] == ["/", "device", "guest", "stored", "connected"]
+    assert ctl("list", "connections").split()[-1] == "device"
     assert json.loads(ctl("--json", "sessions", "list", "--vhost", "/")) == server.api.get("mqtt/sessions")
 
 

@@ -186,3 +186,18 @@ def test_an_amqp_1_0_sender_sets_the_properties(connect, peer, name):
     assert 900 < first.properties.pop("message_expiry") <= 1000
     assert dict(first.properties.pop("user_properties")) == {"room": "hall", "floor": "2"}
     assert first.properties == {"content_type": "text/plain", "correlation_data": b"order 7", "response_topic": "replies/a"}
+
+
+@pytest.mark.parametrize("header", ["CC", "BCC"])
+def test_a_further_routing_key_is_the_topic_for_its_subscribers(connect, broker, name, header):
+    client = connect.subscriber(f"{name}/2")
+    with broker.connect() as connection:
+        connection.channel().basic_publish("amq.topic", f"{name}.1", b"", pika.BasicProperties(headers={header: ["other", f"{name}.2"]}))
+    assert client.receive().topic == f"{name}/2"
+
+
+def test_a_topic_of_stomp_is_a_response_topic(connect, broker, name):
+    client = connect.subscriber(name)
+    with broker.connect() as connection:
+        connection.channel().basic_publish("amq.topic", name, b"", pika.BasicProperties(reply_to="/topic/c.d"))
+    assert client.receive().properties == {"response_topic": "c/d"}
