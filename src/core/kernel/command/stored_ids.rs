@@ -59,8 +59,13 @@ impl StoredIds {
     pub(crate) fn insert(&mut self, id: OriginId, own: Sequence) {
         let sequences = self.generations.entry(id.generation).or_default();
         let others = self.ranges.saturating_sub(sequences.ranges.len());
-        sequences.forget_below(id.floor.0, MIN_RANGES);
-        sequences.insert(id.sequence.0);
+        if id.generation.is_ordered() {
+            let last = sequences.ranges.entry(0).or_default();
+            *last = id.sequence.0.max(*last);
+        } else {
+            sequences.forget_below(id.floor.0, MIN_RANGES);
+            sequences.insert(id.sequence.0);
+        }
         (sequences.newest, self.ranges) = (own.0, others + sequences.ranges.len());
         if self.ranges > MAX_RANGES || self.generations.len() > MAX_GENERATIONS {
             self.shrink();
@@ -97,6 +102,18 @@ mod tests {
             sequence: Sequence(sequence),
             floor: Sequence(floor),
         }
+    }
+
+    #[test]
+    fn an_ordered_id_covers_all_lower_ones() {
+        let ordered = |sequence| OriginId { generation: Generation(1, 2).ordered(), ..id(0, sequence, 0) };
+        let mut stored = StoredIds::default();
+        stored.insert(ordered(3), Sequence(1));
+        stored.insert(ordered(7), Sequence(2));
+        assert_eq!(
+            ([5, 7, 8].map(|it| stored.contains(ordered(it))), stored.ranges),
+            ([true, true, false], 1)
+        );
     }
 
     #[test]

@@ -32,8 +32,10 @@ impl Origins {
     /// Whether the queue has stored the message with this id, or has proposed to.
     pub(crate) fn knows(&mut self, id: OriginId) -> bool {
         let origins = self.0.get_or_insert_default();
+        let last = if id.generation.is_ordered() { Sequence(u64::MAX) } else { id.sequence };
+        let covering = (id.generation, id.sequence)..=(id.generation, last);
         origins.stored.contains(id)
-            || origins.leading.as_ref().is_some_and(|it| it.proposed.contains(&(id.generation, id.sequence)))
+            || origins.leading.as_ref().is_some_and(|it| it.proposed.range(covering).next().is_some())
     }
 
     /// The first copy of a repeat may not be durable yet, so its confirm waits for a command that follows in the log.
