@@ -192,6 +192,7 @@ pub fn of_request(request: &Request) -> Vec<Need<'_>> {
         | Request::ClaimName { .. }
         | Request::Identify { .. }
         | Request::ClaimClientId(_)
+        | Request::AwaitPublishes
         | Request::ListQueueBindings { .. }
         | Request::LocateQueue { .. }
         | Request::RecoverBranches => Vec::new(),

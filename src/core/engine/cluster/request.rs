@@ -78,6 +78,7 @@ macro_rules! stateless_request {
             | queue_request!()
             | Request::UseProtocol(_)
             | Request::ClaimClientId(_)
+            | Request::AwaitPublishes
             | Request::IsAlternate { .. }
             | Request::RecoverBranches
     };
@@ -105,6 +106,7 @@ pub(crate) fn queue_of(request: &Request) -> Option<&str> {
         | consumer_request!()
         | settlement!()
         | Request::UseProtocol(_)
+        | Request::AwaitPublishes
         | Request::ClaimClientId(_)
         | Request::CloseSession { .. }
         | Request::SetSessionWindow { .. }

@@ -91,6 +91,7 @@ pub(crate) fn concerns_durable_state(request: &Request) -> bool {
         | Request::ListBindings { .. }
         | Request::Identify { .. }
         | Request::ClaimClientId(_)
+        | Request::AwaitPublishes
         | Request::CheckSubscribe { .. }
         | Request::ListQueueBindings { .. }
         | Request::LocateQueue { .. }
@@ -335,6 +336,7 @@ impl Connection {
             | Request::ListQueueBindings { .. } => self.queries().about_topology(&request),
             Request::ClaimClientId(scope) => self.caller.claim_client_id(scope, now)?.1.map(|()| Reply::Done),
             Request::CheckReplyAddress { token } => self.queries().check_reply_address(token),
+            Request::AwaitPublishes => Ok(Reply::Done),
             Request::RecoverBranches => self.queries().recover_branches(),
             Request::Subscribe { consumer, queue, settings } => {
                 self.consuming().subscribe((session, consumer), &queue, *settings, now)

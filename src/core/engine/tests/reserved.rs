@@ -44,7 +44,8 @@ table! {
     Get => [Request::Get { queue: queue.into(), acknowledge: false }],
     Subscribe => [Request::Subscribe { consumer: ConsumerId(1), queue: queue.into(), settings: Box::default() }],
     ;
-    Acquire Authenticate BeginScram Branch CheckPublish CheckReplyAddress CheckSubscribe ClaimClientId ClaimName CloseSession
+    Acquire Authenticate AwaitPublishes BeginScram Branch CheckPublish CheckReplyAddress CheckSubscribe ClaimClientId
+    ClaimName CloseSession
     Commit ContinueScram DescribeExchange DescribeQueue FindBinding Flush Grant HoldOutput Identify IsAlternate KeepDeliveries
     ListBindings ListQueueBindings LocateQueue Modify OpenSession OpenTransaction OpenVirtualHost RecoverBranches ReleaseName
     Rollback SetCredit SetSessionWindow Settle SubscribeReplies TakeCredit Unsubscribe UpdateSecret UseProtocol

@@ -381,6 +381,8 @@ pub enum Request {
         /// The exchanges and keys of the bindings to remove.
         removed: Vec<(String, String)>,
     },
+    /// Wait until the connection's publishes have reached their queues on other nodes, or are lost, even without confirms.
+    AwaitPublishes,
     /// Ask for all bindings that lead to a queue.
     ListQueueBindings {
         /// The queue's name.

@@ -26,7 +26,7 @@ use fairlead_kernel::session::Publish;
 use fairlead_kernel::{QueueId, Refusal, Time};
 use parking_lot::Mutex;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -96,6 +96,8 @@ pub(super) struct Publishing {
     handle: Arc<ClientHandle>,
     /// The peers that the connection has published to since they last had room.
     pub(super) used: Mutex<BTreeMap<Place, Arc<Peer>>>,
+    /// The places that the connection has published to since its last `Request::AwaitPublishes`.
+    pub(super) unawaited: Mutex<BTreeSet<Place>>,
     /// Whether the sequencer may not have routed all publishes of the connection yet.
     pub(super) has_relayed: AtomicBool,
 }
@@ -103,7 +105,13 @@ pub(super) struct Publishing {
 impl Publishing {
     pub(super) fn new(context: &Arc<ClientContext>, handle: &Arc<ClientHandle>) -> Publishing {
         let (context, handle) = (Arc::clone(context), Arc::clone(handle));
-        Publishing { context, handle, used: Mutex::default(), has_relayed: AtomicBool::new(false) }
+        Publishing {
+            context,
+            handle,
+            used: Mutex::default(),
+            unawaited: Mutex::default(),
+            has_relayed: AtomicBool::new(false),
+        }
     }
 
     /// Send the publishes of a batch to other nodes. This node's queues have got theirs.
@@ -289,6 +297,7 @@ impl Publishing {
         let (services, now) = (batch.caller.services(), batch.now);
         let unsent = if let Some(peer) = self.context.cluster.nodes().peers.get(&node) {
             self.used.lock().insert(node, Arc::clone(peer));
+            self.unawaited.lock().insert(node);
             peer.publish(publishes, record)
         } else {
             let refuse = |(publish, waiting): (Publish<'_>, Option<Unconfirmed>)| {

@@ -110,6 +110,7 @@ impl Client {
             }
             Request::Commit { .. } => return self.commit(connection, asked, now),
             Request::ClaimClientId(scope) => return self.claim_client_id(connection, asked, scope, now),
+            Request::AwaitPublishes => return self.await_publishes(asked),
             local_request!() => {}
             // Of these, only a binding between two exchanges names no queue.
             queue_request!()
@@ -235,6 +236,23 @@ impl Client {
                 if let Some(refusal) = refusal.filter(|refusal| !refusal.is_outage()) {
                     return Err(refusal);
                 }
+            }
+            Ok(Reply::Done)
+        });
+        self.wait(asked, Wait::Task)
+    }
+
+    fn await_publishes(&self, asked: Asked) -> Option<Event> {
+        let (nodes, places) = (self.cluster.nodes(), std::mem::take(&mut *self.publishing.unawaited.lock()));
+        let barriers: Vec<_> =
+            places.iter().filter_map(|place| Some(nodes.peers.get(place)?.call(Call::Barrier))).collect();
+        if barriers.is_empty() {
+            return asked.reply(Ok(Reply::Done));
+        }
+        self.start_task(&asked, async move {
+            for barrier in barriers {
+                // A link that has failed delivers no more publishes either.
+                let _ = barrier.await;
             }
             Ok(Reply::Done)
         });

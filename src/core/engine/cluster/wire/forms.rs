@@ -236,6 +236,8 @@ pub(crate) enum RequestForm {
         removed: Vec<(String, String)>,
     },
     #[serde(skip)]
+    AwaitPublishes,
+    #[serde(skip)]
     ListQueueBindings {
         queue: String,
     },

@@ -84,6 +84,7 @@ fn usual_answer(request: &Request) -> Option<Reply> {
         | Request::ListBindings { .. }
         | Request::Identify { .. }
         | Request::ClaimClientId(_)
+        | Request::AwaitPublishes
         | Request::CheckSubscribe { .. }
         | Request::ListQueueBindings { .. }
         | Request::LocateQueue { .. }
