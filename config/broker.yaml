@@ -132,7 +132,7 @@ cluster:
   # How long a node may be unresponsive before it is declared down and its transient queues are deleted; 3 s to 1 h.
   node_timeout: 15 s
   # Which new queues are replicated once the cluster has three or more nodes: durable (all durable queues that are not
-  # exclusive), quorum (only quorum queues) or none. Existing queues keep their placement. For tests only, the value
+  # exclusive), quorum (quorum queues, amq.mqtt.*) or none. Existing queues keep their placement. For tests only, the value
   # shared also replicates transient queues that are not exclusive.
   replicate: durable
   # The failure domain of this node, such as its availability zone: up to 63 letters, digits, '-', '_' and '.'. The

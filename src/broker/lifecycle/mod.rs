@@ -306,6 +306,8 @@ async fn serve(
     startup.serve_broker(Arc::clone(broker), http_options(&current, (&life, bridges), cluster, address));
     let _more_listeners = management::listen(config, startup)?;
     let janitor = tokio::spawn(Arc::clone(broker).run_janitor());
+    let mqtt_owner =
+        tokio::spawn(fairlead_mqtt_owner::Service::new(Arc::clone(&service.mqtt_commands)).run());
     // This task ends with the runtime, because closing connections still wait for syncs.
     tokio::spawn(Arc::clone(broker).run_group_commit());
     service_manager::notify(Stage::Ready);
@@ -327,6 +329,9 @@ async fn serve(
     drop(accepting);
     bridges.stop().await;
     drain(broker, timeouts.drain, &mut signals).await;
+    // It has published the wills of the drained connections, and must leave the inbox to the next leader.
+    mqtt_owner.abort();
+    let _ = mqtt_owner.await;
     hand_over_groups(broker).await;
     service.sessions.close();
     janitor.abort();
@@ -379,6 +384,7 @@ fn listen(
         amqp_0_10: ArcSwap::from_pointee(translate::amqp_0_10(config, bridges, failover.map(|it| it as _))),
         amqp_1_0: ArcSwap::from_pointee(translate::amqp_1_0(config, bridges, node_name(config))),
         mqtt: ArcSwap::from_pointee(translate::mqtt(config, bridges)),
+        mqtt_commands: fairlead_mqtt_owner::Submissions::new(broker),
         stomp: ArcSwap::from_pointee(translate::stomp(config, bridges)),
         protocols: config.listeners.protocols.clone(),
         bridges: Arc::clone(bridges),

@@ -93,6 +93,8 @@ pub struct Service {
     pub amqp_1_0: ArcSwap<of_1_0::ConnectionConfig>,
     /// The settings of new MQTT connections. A reload replaces them.
     pub mqtt: ArcSwap<fairlead_mqtt::Settings>,
+    /// The commands of MQTT connections for the owner of wills and retained messages.
+    pub mqtt_commands: Arc<fairlead_mqtt_owner::Submissions>,
     /// The settings of new STOMP connections. A reload replaces them.
     pub stomp: ArcSwap<fairlead_stomp::Settings>,
     /// The protocols of the AMQP ports.
@@ -370,7 +372,8 @@ impl Service {
         } else if let Sniffed::Mqtt(read) = sniffed {
             let peer = fairlead_mqtt::Peer { connection, transport: transport.clone(), names: names() };
             self.drive(
-                fairlead_mqtt::Connection::new(self.mqtt.load_full(), peer, now),
+                fairlead_mqtt::Connection::new(self.mqtt.load_full(), peer, now)
+                    .with_owner(self.mqtt_commands.clone()),
                 SharedSessions,
                 (read, stream),
                 engine,

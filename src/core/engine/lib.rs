@@ -32,10 +32,10 @@ mod transaction;
 mod tests;
 
 pub use administration::SettingsError;
-pub use broker::Broker;
 pub use broker::{
     Bridging, MemoryReport, OpenError, Opened, ProcessMemory, QueueDemand, RestoreError, Storage,
 };
+pub use broker::{Broker, Hosting};
 pub use connections::{ConsumerDescription, Description, Endpoints, Entry, SessionDescription, Transactions};
 pub use fairlead_auth as auth;
 pub use management::{clients, details, fair_keys, operations, report, samples, search, streams};

@@ -80,7 +80,7 @@ impl From<Refusal> for Fault {
         if matches!(&refusal, Refusal::QueueFull(queue) if queue == RETAINED) {
             return Fault::new(
                 reason::QUOTA_EXCEEDED,
-                "the message cannot be retained: the queue has reached mqtt.retained_bytes, or is unavailable",
+                "the message cannot be retained: the queue has reached mqtt.retained_bytes",
             );
         }
         let code = match &refusal {

@@ -3,6 +3,7 @@
 //! - `codec`: reads and writes packets.
 //! - `topic`: topics and filters as routing keys.
 //! - `message`: translates the properties of messages.
+//! - `owner`: the commands and decisions of the owner of wills and retained messages.
 //! - `session`: the state of a session, and the queues that store it.
 //! - `procedures`: the work that needs replies from the engine.
 //! - `connection`: the state machine that the driver runs.
@@ -11,6 +12,7 @@ mod codec;
 mod connection;
 mod fault;
 mod message;
+pub mod owner;
 mod procedures;
 mod session;
 mod topic;

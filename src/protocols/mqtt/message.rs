@@ -6,8 +6,9 @@ use crate::Fault;
 use crate::codec::primitives::Reader;
 use crate::codec::publish::Properties;
 use crate::fault::reason;
+use crate::owner::Position;
 use crate::topic::{put_topic, swapped};
-use fairlead_amqp_0_9_1::codec::{TableWriter, Value};
+use fairlead_amqp_0_9_1::codec::{Table, TableWriter, Value};
 use fairlead_amqp_0_9_1::spec::BasicProperties;
 use fairlead_amqp_0_9_1::translate::header_text;
 use fairlead_kernel::delay::{DELIVERY_DELAY, DELIVERY_TIME, EXCHANGE_DELAY};
@@ -21,6 +22,8 @@ const QOS: &str = "x-mqtt-qos";
 const PUBLISHER: &str = "x-mqtt-publisher";
 /// The encoded properties, if the mapping has lost some of them.
 const EXACT: &str = "x-mqtt-properties";
+/// The place of a stored retained message in the order of its owner.
+const POSITION: &str = "x-mqtt-position";
 
 /// The most bytes of properties. Stored twice, they still fit into AMQP's default frame.
 const MAX_PROPERTIES: usize = 48 * 1024;
@@ -118,6 +121,22 @@ fn put_user_properties(table: &mut TableWriter, user: &[(&str, &str)]) -> bool {
     is_exact
 }
 
+/// The head with which a retained message is stored.
+pub(crate) fn with_position(head: &[u8], position: Position) -> Vec<u8> {
+    let (properties, mut added, mut out) = (
+        BasicProperties::decode(head).unwrap_or_default(),
+        TableWriter::new(),
+        Vec::with_capacity(head.len() + 48),
+    );
+    added.put(
+        POSITION,
+        Value::Bytes([position.series, position.sequence].map(u64::to_be_bytes).as_flattened()),
+    );
+    let headers = [properties.headers.unwrap_or_default().as_bytes(), added.as_table().as_bytes()].concat();
+    BasicProperties { headers: Some(Table::from_validated(&headers)), ..properties }.encode(&mut out);
+    out
+}
+
 /// The head of a stored message.
 pub(crate) struct Head<'a> {
     pub(crate) marks: Marks<'a>,
@@ -150,6 +169,13 @@ impl<'a> Head<'a> {
         Head { marks, rest: Some(Box::new(rest)) }
     }
 
+    /// Reads what [`with_position`] has added.
+    pub(crate) fn position(&self) -> Option<Position> {
+        let Value::Bytes(bytes) = self.rest.as_ref()?.headers?.get(POSITION)? else { return None };
+        let (&[series, sequence], []) = bytes.as_chunks::<8>() else { return None };
+        Some(Position { series: u64::from_be_bytes(series), sequence: u64::from_be_bytes(sequence) })
+    }
+
     /// Appends the properties for a subscriber with MQTT 5, without the expiry interval.
     #[inline]
     pub(crate) fn put_properties(&self, out: &mut Vec<u8>) {
@@ -173,8 +199,13 @@ fn put_properties(head: &BasicProperties<'_>, out: &mut Vec<u8>) {
         }
     }
     let mut response_topic = Vec::new();
-    // The reply address of the other AMQP versions has this form in AMQP 0-9-1.
-    let address = || str::from_utf8(head.reply_to?).ok()?.strip_prefix("amq.topic/");
+    // The reply addresses of the other AMQP versions and of STOMP have these forms in AMQP 0-9-1.
+    let address = || {
+        let address = str::from_utf8(head.reply_to?).ok()?;
+        ["amq.topic/", "/topic/", "/exchange/amq.topic/"]
+            .iter()
+            .find_map(|prefix| address.strip_prefix(prefix))
+    };
     if let Some(key) = headers.get(REPLY_TO_TOPIC).and_then(|value| value.as_str()).or_else(address) {
         put_topic(&mut response_topic, key);
     }

@@ -171,8 +171,20 @@ SCENARIOS += map(outbound, ("publish_received", "pubrec_sent", "pubrel_received"
 def will_of_a_temporary_session(connect, name):
     connect.subscriber(name, client_id=name, stored=True).disconnect()
     connect(will={"topic": name})
-    crashed_at = yield
-    assert resume(connect, name).payloads() == ([] if crashed_at else [b"gone"])
+    yield
+    watcher = resume(connect, name)
+    assert (watcher.receive().payload, watcher.payloads()) == (b"gone", [])
+
+
+@scenario
+def unfinished_read_of_retained_messages(connect, name):
+    publisher = connect()
+    for payload in numbered(5):
+        publisher.publish(f"{name}/{int(payload)}", payload, retain=True)
+    connect.subscriber(f"{name}/+", client_id=name, stored=True, receive_maximum=2).expect(PUBLISH)
+    yield
+    assert resume(connect, name).payloads() == numbered(5)
+    assert resume(connect, name).payloads() == []
 
 
 @scenario

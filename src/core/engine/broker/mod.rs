@@ -3,11 +3,13 @@
 mod bridging;
 mod data_id;
 mod forwarding;
+mod hosting;
 mod memory;
 mod open;
 
 pub use bridging::{Bridging, QueueDemand};
 pub use data_id::RestoreError;
+pub use hosting::Hosting;
 pub use memory::{MemoryReport, ProcessMemory};
 pub use open::{OpenError, Opened, Storage};
 
@@ -104,6 +106,12 @@ impl Broker {
     #[must_use]
     pub fn bridging(&self) -> Bridging<'_> {
         Bridging(self)
+    }
+
+    /// What the background tasks of a protocol need.
+    #[must_use]
+    pub fn hosting(&self) -> Hosting<'_> {
+        Hosting(self)
     }
 
     /// The memory of the process and its holders.

@@ -49,7 +49,7 @@ pub enum Replicate {
     /// All durable queues that are not exclusive.
     #[default]
     Durable,
-    /// Only quorum queues, streams and the holding queues of delayed exchanges.
+    /// Only quorum queues, streams, the holding queues of delayed exchanges, and the shared state of protocols.
     Quorum,
     /// No queues.
     None,
@@ -67,7 +67,10 @@ impl Replicate {
         let is_chosen = match self {
             Replicate::Shared => settings.exclusive.is_none(),
             Replicate::Durable => outlives_restart(settings),
-            Replicate::Quorum => outlives_restart(settings) && settings.kind != QueueKind::Classic,
+            Replicate::Quorum => {
+                outlives_restart(settings)
+                    && (settings.kind != QueueKind::Classic || settings.has_shared_state())
+            }
             Replicate::None => false,
         };
         is_chosen && !asks_for_one

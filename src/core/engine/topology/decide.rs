@@ -221,7 +221,9 @@ impl Decider<'_> {
             &Holder::VirtualHost(Arc::clone(self.vhost)),
             Limit::Queues,
         );
-        if self.topology.queue_count() as u64 >= limit {
+        let is_exempt =
+            matches!(&command, TopologyCommand::DeclareQueue { settings, .. } if settings.has_shared_state());
+        if self.topology.queue_count() as u64 >= limit && !is_exempt {
             return Err(Refusal::TooMany { bound: Bound::Queues, limit });
         }
         Ok(Decision { commands: vec![command], existing_queue: None })

@@ -47,6 +47,15 @@ impl Role {
     }
 }
 
+impl QueueSettings {
+    /// Whether the queue has a protocol's state for a whole virtual host. The state of one client expires instead. There are
+    /// only a few such queues, and all clients of the protocol depend on them.
+    #[must_use]
+    pub fn has_shared_state(&self) -> bool {
+        self.reservation == Some(Reservation::State) && self.limits.expires.is_none()
+    }
+}
+
 /// Whether a queue of this name is a bridge's buffer or parking queue.
 #[must_use]
 pub fn is_bridge_queue(name: &str) -> bool {

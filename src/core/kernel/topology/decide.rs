@@ -137,7 +137,9 @@ impl Topology {
             return self.queue_for(name, connection).map(|queue| QueueDecision::Existing(queue.id));
         };
         let Some(current) = self.queue(name) else {
-            check_bound(Bound::Queues, self.queue_count() as u64, 1, self.bounds.queues)?;
+            if !wanted.has_shared_state() {
+                check_bound(Bound::Queues, self.queue_count() as u64, 1, self.bounds.queues)?;
+            }
             let mut settings = wanted.clone();
             settings.exclusive = settings.exclusive.map(|_| connection);
             let settings = Arc::new(settings);

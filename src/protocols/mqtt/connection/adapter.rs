@@ -7,6 +7,7 @@ use crate::Fault;
 use crate::codec::publish::Incoming;
 use crate::codec::{Header, kind};
 use crate::fault::reason;
+use crate::owner::{Answer, open_envelope};
 use crate::session::ledger::Record;
 use crate::session::outbound::{self, Sender};
 use crate::session::{BROWSER, CONSUMER, MAIN, OWN, State};
@@ -17,7 +18,7 @@ use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{
     CloseReason, Delivery, Event, Outcome, Publish, Request, SessionEnd, SettlementBounds, Unsettled,
 };
-use fairlead_kernel::{ConsumerId, SessionId, Time, Value};
+use fairlead_kernel::{ConsumerId, Message, SessionId, Time, Value};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ const MAX_UNCONFIRMED: usize = 65_536;
 const MAX_STAGED: usize = 1024;
 /// How long a closed connection may take to publish its will and end its session.
 const LAST_WORK: Duration = Duration::from_secs(12);
+/// How often a connection checks whether the last node of its cluster is upgraded.
+const UPGRADE_CHECK: Duration = Duration::from_secs(1);
 
 impl Connection {
     fn sender(&mut self) -> Sender<'_> {
@@ -187,6 +190,12 @@ impl Adapter for Connection {
                     format!("another connection has taken over the client id '{name}'"),
                 ));
             }
+            Some(Event::Returned { message, .. }) => {
+                for answer in open_envelope::<Vec<Answer>>(&Message::view(&message)).unwrap_or_default() {
+                    // A new owner may answer a second time.
+                    self.state.owner.answers.entry(answer.number).or_insert(answer.outcome);
+                }
+            }
             Some(Event::Blocked { .. }) => self.is_blocked = true,
             Some(Event::Unblocked) => {
                 self.is_blocked = false;
@@ -194,13 +203,7 @@ impl Adapter for Connection {
                 self.timers.received(now);
             }
             Some(Event::Close { reason }) => self.handle_close(&reason),
-            Some(
-                Event::Reply { .. }
-                | Event::Returned { .. }
-                | Event::Drained { .. }
-                | Event::SettlementTimeout { .. },
-            )
-            | None => {}
+            Some(Event::Reply { .. } | Event::Drained { .. } | Event::SettlementTimeout { .. }) | None => {}
         }
         self.continue_work();
     }
@@ -280,7 +283,14 @@ impl Adapter for Connection {
 
     fn poll_timeout(&self) -> Option<Time> {
         let has_work = self.has_request() || (self.procedure.is_none() && self.has_work());
-        [has_work.then_some(self.state.now), self.state.wake, self.timers.next(self.wants_input())]
+        let upgrade_check = self.state.owner.awaits_upgrade.then(|| self.state.now.after(UPGRADE_CHECK));
+        let next_work = self
+            .state
+            .retained
+            .next_measurement()
+            .or(upgrade_check)
+            .filter(|_| self.is_open() && self.procedure.is_none());
+        [has_work.then_some(self.state.now), next_work, self.state.wake, self.timers.next(self.wants_input())]
             .into_iter()
             .flatten()
             .min()

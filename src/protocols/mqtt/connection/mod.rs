@@ -14,8 +14,9 @@ mod tests;
 
 use crate::Fault;
 use crate::codec::control::Control;
+use crate::owner::Link;
 use crate::procedures::finish::{self, Ending};
-use crate::procedures::{Engine, ledger, publish, retained, subscribe};
+use crate::procedures::{Engine, ledger, owner, publish, retained, subscribe};
 use crate::session::State;
 use fairlead_adapter::{CommonSettings, Procedure, Timers};
 use fairlead_amqp_0_9_1::translate::names::Names;
@@ -133,6 +134,14 @@ impl Connection {
         }
     }
 
+    /// Lets the connection use the owner of wills and retained messages. Without one, it works as in a
+    /// cluster that is not upgraded yet.
+    #[must_use]
+    pub fn with_owner(mut self, link: Arc<dyn Link>) -> Connection {
+        self.state.owner.link = Some(link);
+        self
+    }
+
     #[inline]
     fn set_now(&mut self, now: Time) {
         self.timers.set_now(now);
@@ -182,12 +191,21 @@ impl Connection {
             && (!inbound.staged.is_empty()
                 || ledger.as_ref().is_some_and(|ledger| !ledger.changes.is_empty())
                 || self.next.is_some()
+                || self.state.owner.can_hand_over()
+                || self.state.has_finished_reads()
+                || retained.next_measurement().is_some_and(|due| due <= self.state.now)
                 || (retained.is_active() && !outbound.has_retained()))
     }
 
     /// Starts the next procedure. Returns false if the work has needed none.
     fn start_work(&mut self) -> bool {
-        if !self.state.inbound.staged.is_empty() {
+        retained::report_if_finished(&mut self.state, self.peer.connection);
+        if !self.has_work() {
+            return false;
+        }
+        if self.state.owner.can_hand_over() {
+            self.start(owner::hand_over);
+        } else if !self.state.inbound.staged.is_empty() {
             self.start(publish::publish_staged);
         } else if self.state.ledger.as_ref().is_some_and(|ledger| !ledger.changes.is_empty()) {
             self.start(ledger::store_changes);
@@ -202,7 +220,8 @@ impl Connection {
                 Some(Control::Disconnect { keeps_will, session_expiry }) => {
                     self.disconnect(keeps_will, session_expiry)
                 }
-                None => self.start(retained::read_step),
+                None if self.state.retained.is_active() => self.start(retained::read_step),
+                None => self.start(retained::measure_backlog),
             }
         }
         self.procedure.is_some()
@@ -217,6 +236,9 @@ impl Connection {
                 self.start(move |engine| finish::finish(engine, ending));
                 self.advance();
             }
+        }
+        if self.phase == Phase::Finishing && self.procedure.is_none() {
+            self.state.owner.registration = None;
         }
     }
 

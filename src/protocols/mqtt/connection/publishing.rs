@@ -191,6 +191,7 @@ impl Publisher {
                     ..MessageView::EMPTY
                 });
                 batch.composed.push(bare, Composed { exchange, key: &key, head, user_id: None });
+                state.owner.has_bypassed = true;
                 batch.last = (packet.qos < 2).then_some((packet, bare));
                 return Ok(());
             }

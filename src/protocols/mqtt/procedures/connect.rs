@@ -1,6 +1,6 @@
 //! Logs a client in, takes its id from other connections, and resumes, ends or creates its session.
 
-use super::{Engine, Retries, finish, ledger, subscribe, will};
+use super::{Engine, Retries, finish, ledger, owner, retained, subscribe, will};
 use crate::Fault;
 use crate::codec::control::Options;
 use crate::codec::replies::Accepted;
@@ -61,8 +61,16 @@ pub(crate) async fn connect(engine: Engine, mut hello: Hello) -> Result<(), Faul
         engine.ensure(&name, settings_of(&engine)).await?;
         attach(&engine, &name).await?;
     }
-    if let Some(will) = hello.will.as_mut().filter(|_| expiry > 0) {
-        will::park(&engine, will).await?;
+    if !owner::is_enabled(&engine) {
+        engine.with(|state| {
+            state.owner.awaits_upgrade = state.owner.link.is_some() && (expiry > 0 || hello.will.is_some())
+        });
+        if let Some(will) = hello.will.as_mut().filter(|_| expiry > 0) {
+            will::park(&engine, will).await?;
+        }
+    } else if !hello.is_id_assigned || expiry > 0 || hello.will.is_some() {
+        let unfinished = owner::open(&engine, hello.will.as_ref(), is_present).await?;
+        retained::resume(&engine, unfinished).await?;
     }
     engine.with(|state| {
         if !state.is_closed {
@@ -118,7 +126,7 @@ async fn claim(engine: &Engine, name: &str) -> Result<(), Fault> {
                 return Err(Fault::unavailable("a newer connection has claimed the client id"));
             }
             Err(Refusal::Locked(_)) if scope == ClaimScope::OwnUser => {
-                // A session that ends with its connection stores no will, and a temporary one no filters. Both could be any.
+                // A temporary session stores no filters, and before an upgrade is complete, no will. Both could be any.
                 let found = find(engine, name).await?;
                 if found.is_none() {
                     engine.check(name, Some("#")).await.map_err(of_another_user)?;
@@ -155,6 +163,9 @@ async fn find(engine: &Engine, name: &str) -> Result<Option<Found>, Fault> {
             subscribe::check(engine, name, filter).await.map_err(of_another_user)?;
         }
         will::check_earlier(engine).await.map_err(of_another_user)?;
+        if let Some(key) = owner::earlier_will_key(engine).await? {
+            engine.check_publish(&key).await.map_err(of_another_user)?;
+        }
     }
     Ok(Some(found))
 }

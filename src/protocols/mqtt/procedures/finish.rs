@@ -1,7 +1,7 @@
 //! What follows the end of a connection: its will, and the end of its session. A new connection with the same client id
 //! waits for this.
 
-use super::{Engine, ledger, subscribe, will};
+use super::{Engine, ledger, owner, retained, subscribe, will};
 use crate::Fault;
 use crate::session::CONSUMER;
 use crate::session::queues::{self, EXPIRES, Part};
@@ -20,8 +20,12 @@ pub(crate) struct Ending {
 }
 
 pub(crate) async fn finish(engine: Engine, ending: Ending) -> Result<(), Fault> {
-    let (will, expiry, is_stored) = engine.with(|state| {
-        (state.will.take(), state.expiry, state.queue.as_ref().is_some_and(|it| it.is_durable))
+    if engine.with(|state| state.owner.can_hand_over()) {
+        owner::ensure_epoch(&engine).await?;
+    }
+    let (expiry, is_stored, has_epoch) = engine.with(|state| {
+        retained::report_if_finished(state, engine.connection);
+        (state.expiry, state.queue.as_ref().is_some_and(|it| it.is_durable), state.owner.stage().is_some())
     });
     let name = engine.name(Part::Stored);
     if is_stored && ending.is_cancelled && engine.describe(&name).await?.is_some() {
@@ -29,7 +33,14 @@ pub(crate) async fn finish(engine: Engine, ending: Ending) -> Result<(), Fault> 
         return Ok(());
     }
     let ends_session = expiry == 0 || ending.is_cancelled;
-    let will_result = match will {
+    if has_epoch
+        && !owner::close(&engine, if ends_session { 0 } else { expiry }, ending.discards_will).await?
+        && is_stored
+    {
+        // The session belongs to another connection.
+        return Ok(());
+    }
+    let will_result = match engine.with(|state| state.will.take()) {
         Some(will) if ending.discards_will && will.is_parked => {
             will::discard(&engine).await.map_err(Fault::from)
         }

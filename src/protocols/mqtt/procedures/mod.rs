@@ -5,12 +5,14 @@
 //! - `publish`: publishes retained messages, and those with QoS 2 of a stored session.
 //! - `retained`: stores and reads retained messages.
 //! - `ledger`: reads and writes the ledger of QoS 2.
-//! - `will`: stores and publishes wills.
+//! - `owner`: sends commands to the owner of wills and retained messages.
+//! - `will`: stores and publishes wills while a cluster has nodes without that owner.
 //! - `finish`: what follows the end of a connection.
 
 pub(crate) mod connect;
 pub(crate) mod finish;
 pub(crate) mod ledger;
+pub(crate) mod owner;
 pub(crate) mod publish;
 pub(crate) mod retained;
 pub(crate) mod subscribe;
@@ -107,6 +109,22 @@ impl Engine {
 
     async fn ensure(&self, name: &str, settings: QueueSettings) -> Result<(), Refusal> {
         self.ask(Request::EnsureQueue { name: name.to_owned(), settings: Box::new(settings) }).await.map(drop)
+    }
+
+    /// Whether a queue is in this node's metadata. That needs no other node.
+    async fn exists(&self, name: &str) -> Result<bool, Refusal> {
+        match self.ask(Request::LocateQueue { name: name.to_owned() }).await {
+            Err(Refusal::NotFound(..)) => Ok(false),
+            result => result.map(|_| true),
+        }
+    }
+
+    async fn create_if_missing(
+        &self,
+        name: &str,
+        settings: impl FnOnce() -> QueueSettings,
+    ) -> Result<(), Refusal> {
+        if self.exists(name).await? { Ok(()) } else { self.ensure(name, settings()).await }
     }
 
     /// Gives a queue the values that `settings` has for some of its arguments.

@@ -1,45 +1,139 @@
-//! Publishes the messages that have to wait for something: a retained one is stored before it is routed, and one with
+//! Publishes the messages that have to wait for something: a retained one passes through the owner, and one with
 //! QoS 2 of a stored session is committed together with its packet id.
 
-use super::{Engine, ledger, retained};
+use super::{Engine, ledger, owner, retained};
 use crate::Fault;
+use crate::owner::{Action, Command, Content, INBOX, Outcome, RETAINED};
 use crate::session::OWN;
 use crate::session::inbound::Staged;
 use fairlead_adapter::{Fate, OwnedBatch};
 use fairlead_kernel::Refusal;
+use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::OwnedPublish;
+use std::sync::Arc;
 
 pub(crate) async fn publish_staged(engine: Engine) -> Result<(), Fault> {
-    let staged = engine.with(|state| std::mem::take(&mut state.inbound.staged));
-    let values: Vec<_> = staged.iter().filter(|it| it.retain).map(|it| &it.publish).collect();
-    let mut fates = retained::store(&engine, &values).await?.into_iter();
-    let (mut routed, mut permitted) = (Vec::new(), None);
-    for message in staged {
-        let mut fate = if message.retain { fates.next().unwrap_or(Fate::Nacked) } else { Fate::Accepted };
-        let key = &message.publish.message.routing_key;
-        // A refused publish would fail its whole transaction.
-        if message.recorded_id.is_some() && permitted.as_ref() != Some(key) {
-            match engine.check_publish(key).await {
-                Ok(()) => permitted = Some(key.clone()),
-                Err(refusal) => fate = Fate::Refused(Box::new(refusal)),
-            }
-        }
-        if fate.is_failure() {
-            decide(&engine, &message, fate)?;
-        } else {
-            routed.push(message);
-        }
+    let mut staged =
+        permitted(&engine, engine.with(|state| std::mem::take(&mut state.inbound.staged))).await?;
+    if !owner::is_enabled(&engine) {
+        staged = store_without_owner(&engine, staged).await?;
     }
-    for run in routed.chunk_by(|left, right| left.recorded_id.is_some() == right.recorded_id.is_some()) {
-        if run[0].recorded_id.is_none() {
-            engine.with(|state| state.requests.push_batch(run.iter().map(|it| it.publish.clone()).collect()));
-        } else if !commit(&engine, run).await? {
-            for message in run.chunks(1) {
-                commit(&engine, message).await?;
+    let kind = |message: &Staged| (message.retain, message.recorded_id.is_some());
+    let batches: Vec<_> = staged.chunk_by(|left, right| kind(left) == kind(right)).collect();
+    for batch in batches {
+        if batch[0].retain {
+            retain(&engine, batch).await?;
+        } else if batch[0].recorded_id.is_none() {
+            engine.with(|state| {
+                state.owner.has_bypassed = true;
+                state.requests.push_batch(batch.iter().map(|it| it.publish.clone()).collect());
+            });
+        } else if !publish_recorded(&engine, batch).await? {
+            for message in batch.chunks(1) {
+                publish_recorded(&engine, message).await?;
             }
         }
     }
     Ok(())
+}
+
+/// Refuses the messages with a recorded id that the user may not publish. Each would fail its whole transaction.
+async fn permitted(engine: &Engine, staged: Vec<Staged>) -> Result<Vec<Staged>, Fault> {
+    let (mut kept, mut last_key) = (Vec::with_capacity(staged.len()), None);
+    for message in staged {
+        let key = &message.publish.message.routing_key;
+        if message.recorded_id.is_some() && last_key.as_ref() != Some(key) {
+            if let Err(refusal) = engine.check_publish(key).await {
+                decide(engine, &message, Fate::Refused(Box::new(refusal)))?;
+                continue;
+            }
+            last_key = Some(key.clone());
+        }
+        kept.push(message);
+    }
+    Ok(kept)
+}
+
+/// Stores the retained messages, and returns the messages that remain to be routed.
+async fn store_without_owner(engine: &Engine, staged: Vec<Staged>) -> Result<Vec<Staged>, Fault> {
+    let values: Vec<_> = staged.iter().filter(|it| it.retain).map(|it| &it.publish).collect();
+    let (mut fates, mut routed) = (retained::store(engine, &values).await?.into_iter(), Vec::new());
+    for message in staged {
+        match message.retain.then(|| fates.next().unwrap_or(Fate::Nacked)) {
+            Some(fate) if fate.is_failure() => decide(engine, &message, fate)?,
+            _ => routed.push(Staged { retain: false, ..message }),
+        }
+    }
+    Ok(routed)
+}
+
+/// The number of a retained message's answer, and its publish to the inbox. A delayed message has no answer.
+fn to_command(engine: &Engine, Staged { publish, recorded_id, .. }: &Staged) -> (u64, OwnedPublish) {
+    let (command, due) = engine.with(|state| {
+        let due = publish.due.filter(|due| *due > state.now);
+        let (content, is_fenced) =
+            (Content::new(&publish.message, true), due.is_none() && recorded_id.is_none());
+        (owner::command(state, engine.connection, Action::Retain { content, is_fenced }), due)
+    });
+    let number = if due.is_some() { 0 } else { command.number };
+    let mut envelope = OwnedPublish { due, ..Command { number, ..command }.to_publish() };
+    let message = Arc::make_mut(&mut envelope.message);
+    message.publisher = engine.connection;
+    if recorded_id.is_none() {
+        // The engine checks the permission for these. A transaction cannot have a target queue, and keeps the inbox as its key.
+        (message.exchange, message.routing_key) =
+            (publish.message.exchange.clone(), publish.message.routing_key.clone());
+    }
+    (number, envelope)
+}
+
+/// Has the owner store and route messages, and waits for that, so that no later message overtakes them.
+async fn retain(engine: &Engine, messages: &[Staged]) -> Result<(), Fault> {
+    retained::ensure_queue(engine).await?;
+    owner::ensure_epoch(engine).await?;
+    owner::await_bypassed(engine).await?;
+    let (numbers, publishes): (Vec<u64>, Vec<_>) = messages.iter().map(|it| to_command(engine, it)).unzip();
+    let mut fates = match messages[0].recorded_id {
+        Some(_) => commit(engine, messages, publishes)
+            .await?
+            .unwrap_or_else(|refusal| vec![Fate::Refused(Box::new(refusal)); messages.len()]),
+        None => engine.state.publish(OwnedBatch { target: Some(INBOX.to_owned()), publishes }).await,
+    };
+    // Such a command may still be executed, so the connection could not keep its order.
+    if fates.iter().any(|fate| matches!(fate, Fate::Nacked | Fate::Unroutable)) {
+        return Err(owner::fault_of(&Outcome::Unavailable));
+    }
+    let (indexes, numbers): (Vec<usize>, Vec<u64>) = numbers
+        .into_iter()
+        .enumerate()
+        .filter(|(index, number)| *number != 0 && !fates[*index].is_failure())
+        .unzip();
+    let outcomes =
+        owner::await_answers(engine, &numbers, owner::TIMEOUT, messages[0].recorded_id.is_none()).await;
+    let mut refused_ids = Vec::new();
+    for (index, outcome) in
+        indexes.into_iter().zip(outcomes.ok_or_else(|| owner::fault_of(&Outcome::Unavailable))?)
+    {
+        fates[index] = match outcome {
+            Outcome::Done => Fate::Accepted,
+            Outcome::Unroutable => Fate::Unroutable,
+            Outcome::Nacked => Fate::Nacked,
+            Outcome::Full => Fate::Refused(Box::new(Refusal::QueueFull(RETAINED.to_owned()))),
+            Outcome::Unavailable => Fate::Refused(Box::new(Unavailable::Leader.into())),
+            other => return Err(owner::fault_of(&other)),
+        };
+        refused_ids.extend(messages[index].recorded_id.filter(|_| fates[index].is_failure()));
+    }
+    if !refused_ids.is_empty() {
+        ledger::commit(
+            engine,
+            |record| record.accepted.retain(|id| !refused_ids.contains(id)),
+            Vec::new(),
+            Vec::new(),
+        )
+        .await??;
+    }
+    messages.iter().zip(fates).try_for_each(|(message, fate)| decide(engine, message, fate))
 }
 
 /// Reports the result of a publish. Fails if it has QoS 0, and so no acknowledgement for a refusal.
@@ -51,27 +145,34 @@ fn decide(engine: &Engine, message: &Staged, fate: Fate) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Commits messages with their packet ids. Returns false if there are several, and one of them was refused.
-async fn commit(engine: &Engine, messages: &[Staged]) -> Result<bool, Fault> {
-    let ids: Vec<u16> = messages.iter().filter_map(|it| it.recorded_id).collect();
-    let publishes: Vec<_> =
-        messages.iter().map(|it| OwnedPublish { session: OWN, ..it.publish.clone() }).collect();
-    let fates =
-        match ledger::commit(engine, |record| record.accepted.extend(&ids), publishes.clone(), Vec::new())
-            .await?
-        {
-            Ok(()) => vec![Fate::Accepted; messages.len()],
-            // A cluster without groups has no transactions across nodes. A crash between these two steps repeats a message.
-            Err(Refusal::SeveralNodes) => {
-                let fates = engine.state.publish(OwnedBatch { target: None, publishes }).await;
-                let accepted =
-                    ids.iter().zip(&fates).filter(|(_, fate)| !fate.is_failure()).map(|(id, _)| *id);
-                ledger::commit(engine, |record| record.accepted.extend(accepted), Vec::new(), Vec::new())
-                    .await??;
-                fates
-            }
-            Err(_) if messages.len() > 1 => return Ok(false),
-            Err(refusal) => vec![Fate::Refused(Box::new(refusal))],
-        };
+/// Routes messages with QoS 2. Returns false if there are several, and one of them was refused.
+async fn publish_recorded(engine: &Engine, messages: &[Staged]) -> Result<bool, Fault> {
+    let publishes = messages.iter().map(|it| OwnedPublish { session: OWN, ..it.publish.clone() }).collect();
+    let fates = match commit(engine, messages, publishes).await? {
+        Ok(fates) => fates,
+        Err(_) if messages.len() > 1 => return Ok(false),
+        Err(refusal) => vec![Fate::Refused(Box::new(refusal))],
+    };
     messages.iter().zip(fates).try_for_each(|(message, fate)| decide(engine, message, fate)).map(|()| true)
+}
+
+/// Commits a publish for each message, together with its packet id. See [`ledger::commit`] for the errors.
+async fn commit(
+    engine: &Engine,
+    messages: &[Staged],
+    publishes: Vec<OwnedPublish>,
+) -> Result<Result<Vec<Fate>, Refusal>, Fault> {
+    let ids: Vec<u16> = messages.iter().filter_map(|it| it.recorded_id).collect();
+    match ledger::commit(engine, |record| record.accepted.extend(&ids), publishes.clone(), Vec::new()).await?
+    {
+        // A cluster without groups has no transactions across nodes. A crash between these two steps repeats a message.
+        Err(Refusal::SeveralNodes) => {
+            let fates = engine.state.publish(OwnedBatch { target: None, publishes }).await;
+            let accepted = ids.iter().zip(&fates).filter(|(_, fate)| !fate.is_failure()).map(|(id, _)| *id);
+            ledger::commit(engine, |record| record.accepted.extend(accepted), Vec::new(), Vec::new())
+                .await??;
+            Ok(Ok(fates))
+        }
+        result => Ok(result.map(|()| vec![Fate::Accepted; messages.len()])),
+    }
 }

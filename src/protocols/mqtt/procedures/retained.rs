@@ -1,46 +1,124 @@
-//! Stores retained messages in a last-value queue, and reads them for new subscriptions.
+//! Reads the retained messages for new subscriptions, in their order with the live ones.
 //!
-//! A subscriber always ends with the newest value of a topic. A value is stored before it is routed, a subscription is
-//! bound before it reads, and its live messages wait until the retained ones are sent.
+//! A subscription is bound first. The owner then names a position up to which all its values are in the session's queue. The
+//! client gets that backlog, then the retained values up to the position, and then the further live messages.
 
-use super::{Engine, for_storage};
+use super::{Engine, for_storage, owner};
 use crate::Fault;
+use crate::codec::control::Options;
 use crate::fault::reason;
+use crate::owner::{Action, Outcome, Position};
+use crate::session::outbound::Sender;
 use crate::session::queues::{self, RETAINED};
-use crate::session::{BROWSER, OWN};
-use crate::topic;
+use crate::session::reads::Read;
+use crate::session::{BROWSER, OWN, State};
+use crate::topic::{self, Filter};
 use fairlead_adapter::{Fate, OwnedBatch};
 use fairlead_kernel::session::{OwnedPublish, Request};
 use fairlead_kernel::settings::{ConsumerSettings, KEY_RANGE};
-use fairlead_kernel::{Refusal, Value};
+use fairlead_kernel::{ConnectionId, ConsumerId, Refusal, Value};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
+/// How often a backlog is measured while a read waits for it.
+const MEASURE_EVERY: Duration = Duration::from_millis(500);
 /// The most messages and bytes that one step reads, apart from a last large message.
 const STEP: (u32, u64) = (1024, 1 << 20);
 
 pub(super) async fn ensure_queue(engine: &Engine) -> Result<(), Refusal> {
-    engine.ensure(RETAINED, queues::for_retained(&engine.settings)).await
+    engine.create_if_missing(RETAINED, || queues::for_retained(&engine.settings)).await
 }
 
-/// Stores messages as the values of their topics, and returns the fate of each.
+/// Stores messages as the values of their topics while a cluster has no owner, and returns the fate of each.
 pub(super) async fn store(engine: &Engine, values: &[&OwnedPublish]) -> Result<Vec<Fate>, Fault> {
-    let batch = || OwnedBatch {
-        target: Some(RETAINED.to_owned()),
-        publishes: values.iter().map(|value| for_storage(value)).collect(),
-    };
-    if !values.is_empty() && !engine.with(|state| std::mem::replace(&mut state.retained.has_queue, true)) {
+    if !values.is_empty() {
         ensure_queue(engine).await?;
     }
-    let mut fates = engine.state.publish(batch()).await;
-    // An operator has deleted the queue.
-    if fates.contains(&Fate::Unroutable) {
-        ensure_queue(engine).await?;
-        fates = engine.state.publish(batch()).await;
+    let publishes = values.iter().map(|value| for_storage(value)).collect();
+    let fates = engine.state.publish(OwnedBatch { target: Some(RETAINED.to_owned()), publishes }).await;
+    Ok(fates.into_iter().map(|fate| if fate == Fate::Unroutable { Fate::Nacked } else { fate }).collect())
+}
+
+fn options_of(state: &State, key: &str) -> Option<Options> {
+    state.filters.get(&Filter { key: key.to_owned(), shared_queue: None }).map(|it| it.options)
+}
+
+/// Schedules the reads for the subscriptions with these `keys`, of which some are `new`. Live messages must be paused.
+pub(super) async fn schedule(
+    engine: &Engine,
+    keys: Vec<String>,
+    new: &BTreeSet<String>,
+) -> Result<(), Fault> {
+    if keys.is_empty() || !engine.exists(RETAINED).await? {
+        return Ok(());
     }
-    let refused = || Fate::Refused(Box::new(Refusal::QueueFull(RETAINED.to_owned())));
-    Ok(fates
-        .into_iter()
-        .map(|fate| if matches!(fate, Fate::Unroutable | Fate::Nacked) { refused() } else { fate })
-        .collect())
+    let up_to = await_routing(engine, &keys).await?;
+    let begins_at = end_of_backlog(engine).await?;
+    engine.with(|state| {
+        Sender { state, readers: &engine.settings.common.readers }.drop_early(new);
+        for key in keys {
+            let Some(options) = options_of(state, &key) else { continue };
+            state.retained.waiting.retain(|other| other.key != key);
+            state.retained.waiting.push_back(Read { key, options, up_to, begins_at });
+        }
+    });
+    Ok(())
+}
+
+/// Repeats the reads that an earlier connection has not finished.
+pub(super) async fn resume(engine: &Engine, keys: Vec<String>) -> Result<(), Fault> {
+    engine.with(|state| state.retained.remembered.extend(keys.iter().cloned()));
+    schedule(engine, keys, &BTreeSet::new()).await
+}
+
+/// Waits until the owner has routed the stored values of these filters. `None` if there is no owner.
+async fn await_routing(engine: &Engine, keys: &[String]) -> Result<Option<Position>, Fault> {
+    if !owner::prepare(engine, false).await? {
+        return Ok(None);
+    }
+    let read = engine.with(|state| {
+        let is_stored = state.ledger.is_some() && state.owner.stage().is_some();
+        let mut filters = std::mem::take(&mut state.retained.remembered);
+        filters.extend(keys.iter().cloned());
+        filters.retain(|key| options_of(state, key).is_some());
+        if is_stored {
+            state.retained.remembered.clone_from(&filters);
+        }
+        Action::Read { filters: filters.into_iter().collect(), is_stored }
+    });
+    match owner::ask(engine, read, owner::TIMEOUT).await {
+        Outcome::Routed { up_to } => Ok(Some(up_to)),
+        other => Err(owner::fault_of(&other)),
+    }
+}
+
+/// Lets the owner forget the reads, if the client has all their messages.
+pub(crate) fn report_if_finished(state: &mut State, connection: ConnectionId) {
+    if state.has_finished_reads() {
+        state.retained.remembered.clear();
+        owner::tell(state, connection, Action::Read { filters: Vec::new(), is_stored: true });
+    }
+}
+
+/// The number of messages that the connection has passed when it has sent all that the session has now. It may be too high.
+async fn end_of_backlog(engine: &Engine) -> Result<u64, Refusal> {
+    let Some(name) = engine.with(|state| Some(state.queue.as_ref()?.name.clone())) else { return Ok(0) };
+    let ready = engine.describe(&name).await?.map_or(0, |queue| queue.messages);
+    // No consumer has this number, but the reply follows the deliveries that have left the queue.
+    engine.ask(Request::TakeCredit { consumer: ConsumerId(0) }).await?;
+    Ok(engine.with(|state| {
+        state.retained.measure_at = state.now.after(MEASURE_EVERY);
+        state.retained.passed + state.outbound.backlog() + ready
+    }))
+}
+
+/// Keeps the reads from waiting for messages that have left the queue in another way.
+pub(crate) async fn measure_backlog(engine: Engine) -> Result<(), Fault> {
+    let end = end_of_backlog(&engine).await?;
+    engine.with(|state| {
+        state.retained.waiting.iter_mut().for_each(|read| read.begins_at = read.begins_at.min(end))
+    });
+    Ok(())
 }
 
 /// Reads the next retained messages. The messages of the previous step have been sent.
@@ -64,7 +142,7 @@ pub(crate) async fn read_step(engine: Engine) -> Result<(), Fault> {
 
 /// Starts the browser for the next subscription. Returns false if there are no retained messages at all.
 async fn begin_read(engine: &Engine) -> Result<bool, Fault> {
-    let Some((filter, _)) = engine.with(|state| state.retained.waiting.front().cloned()) else {
+    let Some(Read { key: filter, .. }) = engine.with(|state| state.retained.waiting.front().cloned()) else {
         return Ok(false);
     };
     let arguments =
@@ -81,7 +159,7 @@ async fn begin_read(engine: &Engine) -> Result<bool, Fault> {
     engine.with(|state| {
         let reads = &mut state.retained;
         match result {
-            Ok(_) => reads.current = reads.waiting.pop_front(),
+            Ok(_) => reads.current = reads.waiting.pop_front().map(Box::new),
             Err(Refusal::NotFound(..)) => reads.waiting.clear(),
             Err(refusal) => {
                 return Err(Fault::new(

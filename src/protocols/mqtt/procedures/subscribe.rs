@@ -1,6 +1,6 @@
 //! Adds and removes subscriptions. Each is a binding of the session's queue.
 
-use super::Engine;
+use super::{Engine, retained};
 use crate::Fault;
 use crate::codec::control::Options;
 use crate::codec::replies::FilterResults;
@@ -67,29 +67,25 @@ pub(crate) async fn subscribe(
         requested.push((index, options));
     }
     let (mut added, mut results) = (add_all(&engine, &distinct).await, FilterResults::default());
+    let (mut reads, mut new) = (BTreeMap::new(), BTreeSet::new());
     for (index, options) in requested {
         if let ((Some(filter), _), Ok(is_new)) = (&distinct[index], &mut added[index]) {
-            request_retained(&engine, filter, options, std::mem::take(is_new));
+            let is_new = std::mem::take(is_new);
+            if filter.shared_queue.is_none()
+                && (options.retain_handling == 0 || (options.retain_handling == 1 && is_new))
+            {
+                reads.insert(index, filter.key.clone());
+                new.extend(is_new.then(|| filter.key.clone()));
+            }
         }
         results.push(added[index].clone().map(|_| options.qos));
     }
+    retained::schedule(&engine, reads.into_values().collect(), &new).await?;
     engine.with(|state| {
         state.replies.answer_filters(kind::SUBACK, id, &results);
         state.outbound.is_paused = false;
     });
     Ok(())
-}
-
-/// Schedules the read of a subscription's retained messages, if its options ask for them.
-fn request_retained(engine: &Engine, filter: &Filter, options: Options, is_new: bool) {
-    if filter.shared_queue.is_none()
-        && (options.retain_handling == 0 || (options.retain_handling == 1 && is_new))
-    {
-        engine.with(|state| {
-            state.retained.waiting.retain(|(other, _)| *other != filter.key);
-            state.retained.waiting.push_back((filter.key.clone(), options));
-        });
-    }
 }
 
 /// Checks the permissions for a subscription of the session with this `queue`.
@@ -348,7 +344,7 @@ pub(super) async fn remove(engine: &Engine, filters: &[Filter]) -> Result<(), Re
             }
             engine.with(|state| {
                 state.filters.remove(filter);
-                state.retained.waiting.retain(|(key, _)| key != filter.name());
+                state.retained.waiting.retain(|read| read.key != filter.name());
             });
             delete_if_abandoned(engine, filter).await?;
         }

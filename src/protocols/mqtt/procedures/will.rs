@@ -1,4 +1,5 @@
-//! Publishes wills.
+//! Publishes wills while a cluster has nodes that do not know the [owner](crate::owner), and resolves those that are left
+//! from that time.
 //!
 //! The will of a stored session is also parked in a queue that has the MQTT exchange as its alternate. If the broker
 //! crashes, or the will has a delay, that queue expires and thereby publishes it.

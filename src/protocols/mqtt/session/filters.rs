@@ -123,6 +123,14 @@ impl Filters {
         ConsumerId(BROWSER.0 + self.shared_consumers)
     }
 
+    /// The keys of the subscriptions that lead a message to the session's own queue.
+    pub(crate) fn matching<'f>(&'f self, key: &'f str) -> impl Iterator<Item = &'f str> {
+        let wildcards = self.lists[List::Wildcard as usize].iter().map(|it| it.filter.key.as_str());
+        wildcards
+            .filter(move |filter| topic::matches(filter, key))
+            .chain(self.position(List::Exact, key).ok().map(|_| key))
+    }
+
     /// Matches a message of the session's own queue. See [`Wanted::add`].
     #[inline]
     pub(crate) fn wanted(&self, key: &str, is_local: bool, properties: &mut Vec<u8>) -> Wanted {

@@ -4,6 +4,8 @@
 //! - `filters`: its subscriptions.
 //! - `inbound`: the client's publishes that are not acknowledged.
 //! - `outbound`: the messages on their way to the client.
+//! - `reads`: the retained messages that it still has to get.
+//! - `registration`: its epoch at the owner of wills and retained messages.
 //! - `ledger`: the packet ids of QoS 2, which must outlast a crash.
 
 pub(crate) mod filters;
@@ -11,13 +13,13 @@ pub(crate) mod inbound;
 pub(crate) mod ledger;
 pub(crate) mod outbound;
 pub(crate) mod queues;
+pub(crate) mod reads;
+pub(crate) mod registration;
 
-use crate::codec::control::Options;
 use crate::codec::replies::Replies;
 use fairlead_adapter::Requests;
 use fairlead_kernel::session::OwnedPublish;
 use fairlead_kernel::{ConsumerId, SessionId, Time};
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// The engine session with the permissions of the user. It has the client's publishes and consumers.
@@ -53,26 +55,6 @@ pub(crate) struct Will {
     pub(crate) is_parked: bool,
 }
 
-/// The subscriptions that have not received their retained messages yet.
-#[derive(Debug, Default)]
-pub(crate) struct RetainedReads {
-    /// The binding keys and their options.
-    pub(crate) waiting: VecDeque<(String, Options)>,
-    /// The subscription for which [`BROWSER`] exists.
-    pub(crate) current: Option<(String, Options)>,
-    /// The messages and bytes that the current step has brought.
-    pub(crate) step: (u32, u64),
-    /// Whether this connection has made sure that the queue exists.
-    pub(crate) has_queue: bool,
-}
-
-impl RetainedReads {
-    #[inline]
-    pub(crate) fn is_active(&self) -> bool {
-        self.current.is_some() || !self.waiting.is_empty()
-    }
-}
-
 /// The part of a connection that procedures change.
 #[derive(Debug, Default)]
 pub(crate) struct State {
@@ -86,7 +68,8 @@ pub(crate) struct State {
     pub(crate) queue: Option<Queue>,
     pub(crate) will: Option<Box<Will>>,
     pub(crate) filters: filters::Filters,
-    pub(crate) retained: RetainedReads,
+    pub(crate) retained: reads::RetainedReads,
+    pub(crate) owner: registration::OwnerState,
     pub(crate) inbound: inbound::Inbound,
     pub(crate) outbound: outbound::Outbound,
     /// `None` unless the session's queue is durable.
@@ -95,6 +78,18 @@ pub(crate) struct State {
     /// When the procedure continues without an event.
     pub(crate) wake: Option<Time>,
     pub(crate) is_closed: bool,
+}
+
+impl State {
+    /// Whether the client has acknowledged all retained messages of the reads that the owner remembers.
+    #[inline]
+    pub(crate) fn has_finished_reads(&self) -> bool {
+        let reads = &self.retained;
+        !reads.remembered.is_empty()
+            && reads.current.is_none()
+            && reads.waiting.is_empty()
+            && !self.outbound.has_unacknowledged_retained()
+    }
 }
 
 impl AsMut<Requests> for State {

@@ -14,7 +14,7 @@ use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Delivery, Outcome, Request, Unsettled};
 use fairlead_kernel::{Message, MessageView, Time};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The messages of a stored session's queue have ids up to this one, which follow from their sequences.
@@ -74,6 +74,18 @@ impl Outbound {
 
     pub(crate) fn has_retained(&self) -> bool {
         !self.retained.is_empty()
+    }
+
+    /// For a stored session, whose other messages all have a delivery to settle.
+    pub(crate) fn has_unacknowledged_retained(&self) -> bool {
+        self.in_flight
+            .range(LAST_STABLE_ID + 1..)
+            .any(|(_, it)| matches!(it, Awaits::Acknowledgement(None) | Awaits::Receipt(None)))
+    }
+
+    /// The number of messages from the session's queue that wait here.
+    pub(crate) fn backlog(&self) -> u64 {
+        self.live.iter().filter(|(envelope, _)| envelope.delivery.consumer == Some(CONSUMER)).count() as u64
     }
 
     /// Continues an exchange that an earlier connection has left after its PUBREC.
@@ -150,12 +162,43 @@ impl Sender<'_> {
         let State { retained, outbound, .. } = self.state;
         retained.step =
             (retained.step.0 + 1, retained.step.1 + self.readers.of(message.origin).size(message));
-        if retained.current.as_ref().is_some_and(|(filter, _)| topic::matches(filter, message.routing_key)) {
+        if retained.current.as_ref().is_some_and(|read| topic::matches(&read.key, message.routing_key)) {
             outbound.retained.push_back((
                 Envelope { acknowledge: false, redelivered: false, ..envelope },
                 message.to_shared(),
             ));
         }
+    }
+
+    /// Whether a retained value is newer than its subscription.
+    fn arrives_live(&self, head: &Head<'_>) -> bool {
+        let up_to = self.state.retained.current.as_ref().and_then(|read| read.up_to);
+        head.position().zip(up_to).is_some_and(|(position, up_to)| position.is_after(up_to))
+    }
+
+    /// Drops the waiting messages that are not retained and match only `new` filters, which have no SUBACK yet. An older retained
+    /// value would follow them.
+    pub(crate) fn drop_early(&mut self, new: &BTreeSet<String>) {
+        let State { outbound: Outbound { live, live_bytes, .. }, filters, requests, retained, .. } =
+            self.state;
+        let readers = self.readers;
+        live.retain(|(envelope, message)| {
+            let message = Message::view(message);
+            let mut matching = filters.matching(message.routing_key).peekable();
+            let is_early = envelope.delivery.consumer == Some(CONSUMER)
+                && !envelope.redelivered
+                && matching.peek().is_some()
+                && matching.all(|key| new.contains(key))
+                && !Head::read(&delivered_properties(&message, readers, None)).marks.retain;
+            if is_early {
+                *live_bytes -= size_of_message(&message);
+                retained.passed += 1;
+                envelope.unsettled().into_iter().for_each(|it| requests.settle(MAIN, Outcome::Accepted, it));
+            }
+            !is_early
+        });
+        requests.hurry();
+        self.hold_queues();
     }
 
     #[inline]
@@ -216,6 +259,7 @@ impl Sender<'_> {
             }
             Sent::Done(_) | Sent::InFlight => {}
         }
+        self.state.retained.passed += u64::from(envelope.delivery.consumer == Some(CONSUMER));
         true
     }
 
@@ -229,6 +273,9 @@ impl Sender<'_> {
     ) -> Sent {
         let stored = delivered_properties(message, self.readers, None);
         let head = Head::read(&stored);
+        if envelope.delivery.consumer == Some(BROWSER) && self.arrives_live(&head) {
+            return Sent::Done(Outcome::Accepted);
+        }
         let is_local = head.marks.publisher == Some(&*self.state.client_id);
         let (mut topic_length, mut wanted) = self.address(envelope, (message.routing_key, is_local), scratch);
         if !wanted.is_matched
@@ -308,7 +355,7 @@ impl Sender<'_> {
         let (State { filters, retained, .. }, mut wanted) = (&*self.state, Wanted::default());
         let found = match envelope.delivery.consumer {
             Some(CONSUMER) => return filters.wanted(message.0, message.1, properties),
-            Some(BROWSER) => retained.current.as_ref().map(|(filter, options)| (filter, *options)),
+            Some(BROWSER) => retained.current.as_ref().map(|read| (&read.key, read.options)),
             consumer => filters
                 .shared()
                 .iter()

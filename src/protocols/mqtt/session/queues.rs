@@ -16,7 +16,12 @@ use fairlead_kernel::settings::{
 use std::sync::Arc;
 
 const PREFIX: &str = "mqtt-subscription-";
-pub(crate) const RETAINED: &str = "amq.mqtt.retained";
+/// The queue of the retained messages.
+pub const RETAINED: &str = "amq.mqtt.retained";
+/// The queue of the owner's commands.
+pub const INBOX: &str = "amq.mqtt.inbox";
+/// The queue of the owner's record of each client id.
+pub const SESSIONS: &str = "amq.mqtt.sessions";
 /// The exchange that leads a retained will to the retained messages and to the subscribers.
 pub(crate) const RETAINING_EXCHANGE: &str = "amq.mqtt.retain";
 /// The exchange that routes nothing. Its bindings are the memberships of sessions in shared subscriptions.
@@ -139,6 +144,25 @@ pub(crate) fn for_retained(settings: &Settings) -> QueueSettings {
         order: Order::LastValue { key: ROUTING_KEY.to_owned() },
         extensions,
         ..queue(Reservation::State, limits)
+    }
+}
+
+/// Connections wait for the answers to their commands, so only an owner that is stuck lets the inbox reach its limits.
+pub(crate) fn for_inbox() -> QueueSettings {
+    let limits = Limits {
+        max_messages: Some(1 << 20),
+        max_bytes: Some(1 << 30),
+        overflow: Some(Overflow::Reject),
+        ..Limits::default()
+    };
+    queue(Reservation::State, limits)
+}
+
+/// The limits on connections and queues bound the number of records.
+pub(crate) fn for_sessions() -> QueueSettings {
+    QueueSettings {
+        order: Order::LastValue { key: ROUTING_KEY.to_owned() },
+        ..queue(Reservation::State, Limits::default())
     }
 }
 

@@ -82,13 +82,14 @@ def test_the_id_of_an_interrupted_retained_message_hides_no_later_one(connect, n
     sent = first.expect(PUBLISH)
     first.disconnect()
     second = connect(name, stored=True)
-    # Fairlead does not repeat a retained message, and releases its id instead.
+    # Fairlead releases the id, and repeats the message with another one.
     again = second.expect(PUBLISH, PUBREL)
     assert again.id == sent.id
     if again.kind == PUBLISH:
         second.acknowledge(again)
     else:
         second.send(second.encode.ack(PUBCOMP, sent.id))
+        assert second.receive().payload == b"old"
     assert second.subscribe(name, qos=2) == [2] and second.payloads() == [b"old"]
 
 

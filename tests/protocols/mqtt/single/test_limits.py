@@ -83,7 +83,7 @@ def test_the_session_of_an_mqtt_3_client_expires_after_the_configured_time(start
     client = connect.subscriber("a", "$share/group/a", client_id="a", to=node, version=V311, stored=True)
     assert node.has_queue(queue_of("a")) and node.has_queue("mqtt-share/group/a")
     client.disconnect()
-    until(lambda: node.api.get("queues") == [], "the deletion of the session's queue and the shared queue", pause=0.1)
+    until(lambda: not node.has_queue(queue_of("a")) and not node.has_queue("mqtt-share/group/a"), "the deletion of both queues", pause=0.1)
 
 
 @pytest.mark.parametrize(("size", "kept"), [(0, 10), (20_000, 3)], ids=["messages", "bytes"])

@@ -32,7 +32,7 @@ def scrape(server, path="metrics"):
 
 @pytest.fixture
 def device(connect):
-    """A connected session that needs every kind of queue and both internal exchanges."""
+    """A connected session that needs every kind of queue and the internal exchange."""
     will = {"topic": "wills/device", "retain": True}
     client = connect.subscriber("jobs", "$share/workers/tasks", client_id="device", stored=True, will=will)
     client.publish("status", "on", qos=2, retain=True)
@@ -137,15 +137,16 @@ def test_metrics_add_up_sessions_and_name_none(connect, server, device):
         "fairlead_queues_without_series 0",
     }
     until(lambda: expected <= set(scrape(server).splitlines()), "the totals")
+    shared = {"amq.mqtt.inbox", "amq.mqtt.retained", "amq.mqtt.sessions", "mqtt-share/workers/tasks"}
     for path in ["metrics", "metrics/per-object", "metrics/detailed"]:
-        assert set(re.findall('queue="(.*?)"', scrape(server, path))) == {"amq.mqtt.retained", "mqtt-share/workers/tasks"}
+        assert set(re.findall('queue="(.*?)"', scrape(server, path))) == shared
 
 
 def test_an_export_has_nothing_of_mqtt_and_its_import_changes_nothing(server, device):
     def topology():
         return [[it["name"] for it in server.api.get("queues")], server.api.get("bindings")]
 
-    assert {"amq.mqtt.retain", "amq.mqtt.members"} <= {it["name"] for it in server.api.get("exchanges")}
+    assert "amq.mqtt.members" in {it["name"] for it in server.api.get("exchanges")}
     before = topology()
     for path in ["definitions", "definitions/%2F"]:
         export = server.api.get(path)

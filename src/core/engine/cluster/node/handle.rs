@@ -16,12 +16,12 @@ use crate::cluster::moving::requests::{
 };
 use crate::cluster::replication::report::{GroupReport, ReplicaHashes};
 use crate::cluster::wire::calls::{BackupProgress, Call};
-use crate::model::AnnotationKey;
+use crate::model::{AnnotationKey, Place};
 use crate::services::Services;
 use crate::session::Dispatcher;
 use crate::store::Distribution;
 use fairlead_cluster_api::{Application, NodeId};
-use fairlead_kernel::Time;
+use fairlead_kernel::{QueueId, Time};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -201,6 +201,16 @@ impl NodeHandle {
     /// `None` while the node has not joined.
     pub(crate) fn incarnation(&self) -> Option<u32> {
         self.node.cluster.nodes().own_run().map(|run| run.0).filter(|_| self.node.cluster.has_joined())
+    }
+
+    /// Whether a queue is on this node or a linked one, or its group has a leader.
+    pub(crate) fn reaches(&self, queue: QueueId) -> bool {
+        let nodes = self.node.cluster.nodes();
+        match nodes.home_of(queue) {
+            Some(Place::Group(group)) => self.node.cluster.groups.leader_name(&nodes, group).is_some(),
+            Some(Place::Node(node)) => nodes.reaches(node),
+            None => true,
+        }
     }
 
     pub(crate) fn has_first_format(&self) -> bool {

@@ -40,6 +40,10 @@ impl QueueCell {
     pub(in crate::queue) fn count_discards_of_step(&self, runtime: &Runtime, effects: &mut Effects) {
         for (reason, messages) in effects.discarded.drain(..) {
             let is_exempt = match reason {
+                // The state of a protocol has a new value.
+                DiscardReason::Replaced => {
+                    self.host.topology().queue(&self.name).is_some_and(|it| it.settings().has_shared_state())
+                }
                 DiscardReason::QueueDeleted => {
                     self.host.topology().queue(&self.name).is_some_and(|it| is_other_half(it.id(), self.id()))
                 }

@@ -114,7 +114,7 @@ function traffic(queue) {
   if (queue.reserved_for === 'state')
     return queue.name === 'amq.mqtt.retained'
       ? `The queue holds ${plural(queue.messages ?? 0, 'retained MQTT message')}, one per topic.`
-      : 'The queue holds the will or the QoS 2 state of an MQTT session.';
+      : 'The queue holds wills or other state of MQTT sessions.';
   if (queue.messages_ready) return [`${flow}; ${trend(queue)}.`, cause(queue), delays(queue)].filter(Boolean).join(' ');
   if (incoming || outgoing || queue.messages) return `${flow}; no message is ready. ${delays(queue)}`.trim();
   return delays(queue) || 'The queue is empty and idle.';

@@ -1,0 +1,191 @@
+//! Runs the owner of each virtual host's MQTT wills and retained messages. docs/internals/mqtt.md has the design.
+//!
+//! - `port`: an engine connection without a client.
+//! - `agent`: passes the commands of this node's connections to the inbox, and the answers back.
+//! - `pipeline`: stores, routes and answers each command, in the order of the inbox.
+//! - `owner`: takes over the inbox on the node that leads it, and watches deadlines and lost nodes.
+//! - `deletions`: deletes the queues of expired sessions.
+
+mod agent;
+mod deletions;
+mod owner;
+mod pipeline;
+mod port;
+
+use agent::Agent;
+use fairlead_engine::Broker;
+use fairlead_kernel::Time;
+use fairlead_mqtt::owner::{Command, INBOX, Link, SESSIONS};
+use owner::Owner;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+/// How often a node checks whether it leads an inbox that has no owner. Nothing else reports a change of leader.
+const ELECTION_CHECK: Duration = Duration::from_millis(250);
+/// The most iterations before the task yields. A command that needs no disk is answered within them.
+const ITERATIONS: usize = 4;
+
+/// The commands that the connections of this node have submitted.
+#[derive(Debug)]
+pub struct Submissions {
+    broker: Arc<Broker>,
+    started: Time,
+    /// Rank: leaf.
+    waiting: Mutex<Waiting>,
+}
+
+#[derive(Debug, Default)]
+struct Waiting {
+    /// Each with its virtual host.
+    commands: Vec<(String, Command)>,
+    waker: Option<Waker>,
+}
+
+impl Submissions {
+    /// Nothing is passed on until a [`Service`] runs.
+    #[must_use]
+    pub fn new(broker: &Arc<Broker>) -> Arc<Submissions> {
+        Arc::new(Submissions {
+            broker: Arc::clone(broker),
+            started: broker.clock().now(),
+            waiting: Mutex::default(),
+        })
+    }
+
+    /// `None` while the node is not a part of its cluster.
+    fn agent_id(&self) -> Option<u64> {
+        Some(self.started.0 + u64::from(self.broker.bridging().incarnation()?))
+    }
+}
+
+impl Link for Submissions {
+    fn agent(&self) -> Option<u64> {
+        self.broker.hosting().has_ordered_generations().then(|| self.agent_id().unwrap_or(0))
+    }
+
+    fn submit(&self, vhost: &str, command: Command) {
+        let submitted = (vhost.to_owned(), Command { at: self.broker.clock().now(), ..command });
+        let mut waiting = self.waiting.lock();
+        waiting.commands.push(submitted);
+        let waker = waiting.waker.take();
+        drop(waiting);
+        waker.into_iter().for_each(Waker::wake);
+    }
+}
+
+/// The agents and owners of this node, by virtual host.
+pub struct Service {
+    submissions: Arc<Submissions>,
+    agent_id: Option<u64>,
+    agents: BTreeMap<String, Agent>,
+    owners: BTreeMap<Arc<str>, Owner>,
+    election_check: Time,
+}
+
+impl Service {
+    /// Creates the service, which works in [`Service::run`] or [`Service::poll`].
+    #[must_use]
+    pub fn new(submissions: Arc<Submissions>) -> Service {
+        Service {
+            submissions,
+            agent_id: None,
+            agents: BTreeMap::new(),
+            owners: BTreeMap::new(),
+            election_check: Time(0),
+        }
+    }
+
+    /// Works until the future is dropped.
+    pub async fn run(mut self) {
+        let (broker, mut timer) =
+            (Arc::clone(&self.submissions.broker), pin!(tokio::time::sleep(Duration::ZERO)));
+        poll_fn(|context| {
+            let now = broker.clock().now();
+            timer.as_mut().reset(tokio::time::Instant::now() + self.poll(context, now).since(now));
+            if timer.as_mut().poll(context).is_ready() {
+                context.waker().wake_by_ref();
+            }
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Does some of the work. Call it again when the waker is woken, or at the returned time.
+    pub fn poll(&mut self, context: &mut Context<'_>, now: Time) -> Time {
+        let (broker, agent_id) = (Arc::clone(&self.submissions.broker), self.submissions.agent_id());
+        if std::mem::replace(&mut self.agent_id, agent_id) != agent_id {
+            self.agents.clear();
+            self.owners.clear();
+        }
+        self.agents.retain(|_, agent| agent.has_host());
+        self.take_submissions(context, now);
+        if self.election_check <= now {
+            self.election_check = now.after(ELECTION_CHECK);
+            self.start_owners(&broker, now);
+        }
+        // A partitioned node refuses all publishes, so its owners wait until it has a lease or has lost the inbox.
+        let may_publish = !broker.hosting().is_cut_off();
+        self.owners.retain(|vhost, _| leads(&broker, vhost));
+        if (0..ITERATIONS).all(|_| self.iterate(context, may_publish, now)) {
+            context.waker().wake_by_ref();
+        }
+        self.owners
+            .values()
+            .filter(|_| may_publish)
+            .filter_map(Owner::next_deadline)
+            .fold(self.election_check, Time::min)
+    }
+
+    fn take_submissions(&mut self, context: &Context<'_>, now: Time) {
+        let Submissions { broker, waiting, .. } = &*self.submissions;
+        let next = Waiting { commands: Vec::new(), waker: Some(context.waker().clone()) };
+        let commands = std::mem::replace(&mut *waiting.lock(), next).commands;
+        for (vhost, command) in commands {
+            if !self.agents.contains_key(&vhost)
+                && let Some(agent) = self.agent_id.and_then(|id| Agent::new(broker, &vhost, id, now))
+            {
+                self.agents.insert(vhost.clone(), agent);
+                // The inbox may be new.
+                self.election_check = now;
+            }
+            match self.agents.get_mut(&vhost).filter(|_| self.agent_id == Some(command.epoch.agent)) {
+                Some(agent) => agent.submit(command),
+                None => agent::refuse(broker, &command),
+            }
+        }
+    }
+
+    fn start_owners(&mut self, broker: &Arc<Broker>, now: Time) {
+        for vhost in broker.hosting().hosts_with(&[INBOX, SESSIONS]) {
+            if self.agent_id.is_some()
+                && !self.owners.contains_key(&vhost)
+                && leads(broker, &vhost)
+                && let Some(owner) = Owner::new(broker, &vhost, now)
+            {
+                self.owners.insert(vhost, owner);
+            }
+        }
+    }
+
+    /// Returns whether there is more work.
+    fn iterate(&mut self, context: &mut Context<'_>, may_publish: bool, now: Time) -> bool {
+        self.agents.values_mut().for_each(|agent| agent.work(may_publish, now));
+        self.owners.retain(|vhost, owner| {
+            let result = if may_publish { owner.work(now) } else { Ok(()) };
+            result
+                .inspect_err(|cause| tracing::debug!(vhost = &**vhost, cause, "the MQTT owner starts again"))
+                .is_ok()
+        });
+        self.agents.values().any(|agent| agent.has_input(context))
+            || (may_publish && self.owners.values().any(|owner| owner.has_input(context)))
+    }
+}
+
+fn leads(broker: &Broker, vhost: &str) -> bool {
+    broker.bridging().node_of(vhost, INBOX) == Some(None)
+}

@@ -1,0 +1,151 @@
+//! An engine connection without a client. It reports the fate of each publish with a tag that the caller has chosen.
+
+use fairlead_adapter::Fate;
+use fairlead_engine::{Broker, Connection};
+use fairlead_kernel::session::{
+    ClientId, Delivery, Event, Outcome, OwnedPublish, Reply, Request, SessionEnd, Unsettled, Verdict,
+};
+use fairlead_kernel::{Refusal, SessionId, Time};
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::task::Context;
+
+const SESSION: SessionId = SessionId(1);
+/// The most publishes in one batch. Each may go to thousands of queues.
+const BATCH: usize = 128;
+
+/// What the engine reports, apart from deliveries.
+pub(crate) enum Input<T> {
+    Fate(T, Fate),
+    Reply(Result<Reply, Refusal>),
+    /// A consumer was cancelled, or the connection has lost another node.
+    Interrupted,
+}
+
+pub(crate) struct Port<T> {
+    pub(crate) broker: Arc<Broker>,
+    connection: Connection,
+    events: Vec<Event>,
+    last_number: u64,
+    unconfirmed: BTreeMap<u64, (T, Fate)>,
+    unsettled: VecDeque<Unsettled>,
+}
+
+impl<T> Port<T> {
+    /// `None` if there is no such virtual host.
+    pub(crate) fn open(broker: &Arc<Broker>, vhost: &str, now: Time) -> Option<Port<T>> {
+        let (mut connection, client) =
+            (broker.hosting().connect(vhost)?, Arc::new(ClientId { name: "".into() }));
+        // This gives access to reserved queues, and cannot fail.
+        connection.execute(SESSION, Request::Identify { client, user: String::new() }, now);
+        Some(Port {
+            broker: Arc::clone(broker),
+            connection,
+            events: Vec::new(),
+            last_number: 0,
+            unconfirmed: BTreeMap::new(),
+            unsettled: VecDeque::new(),
+        })
+    }
+
+    pub(crate) fn has_host(&self) -> bool {
+        self.broker.hosting().has_host_of(&self.connection)
+    }
+
+    pub(crate) fn unconfirmed(&self) -> usize {
+        self.unconfirmed.len()
+    }
+
+    pub(crate) fn request(&mut self, request: Request, now: Time) {
+        self.events.extend(self.connection.execute(SESSION, request, now));
+    }
+
+    /// Acknowledges the oldest deliveries.
+    pub(crate) fn acknowledge(&mut self, count: usize, now: Time) {
+        if count > 0 {
+            let deliveries = self.unsettled.drain(..count).collect();
+            self.request(Request::Settle { outcome: Outcome::Accepted, deliveries }, now);
+        }
+    }
+
+    /// Routes messages, or adds them to a `target` queue.
+    pub(crate) fn publish(
+        &mut self,
+        target: Option<&str>,
+        tagged: impl IntoIterator<Item = (OwnedPublish, T)>,
+        now: Time,
+    ) {
+        let mut publishes = Vec::new();
+        for (mut publish, tag) in tagged {
+            self.last_number += 1;
+            self.unconfirmed.insert(self.last_number, (tag, Fate::Accepted));
+            Arc::make_mut(&mut publish.message).publisher = self.connection.id();
+            publishes.push(OwnedPublish {
+                session: SESSION,
+                independent: true,
+                confirm: Some(self.last_number),
+                ..publish
+            });
+        }
+        if let Some(queue) = target.filter(|_| !publishes.is_empty()) {
+            self.connection.set_target_queue(queue);
+        }
+        for batch in publishes.chunks(BATCH) {
+            let batch: Vec<_> = batch.iter().map(OwnedPublish::as_publish).collect();
+            self.connection.publish_batch(&batch, now, &mut self.events);
+        }
+        self.connection.tell_confirms(&mut self.events);
+        self.connection.clear_target_queue();
+    }
+
+    /// If there is no input, the waker is woken when some arrives.
+    pub(crate) fn has_input(&self, context: &mut Context<'_>) -> bool {
+        !self.events.is_empty() || self.connection.poll_filled(context).is_ready()
+    }
+
+    /// Passes on the deliveries that have arrived, and returns the other input.
+    pub(crate) fn receive(&mut self, now: Time, mut deliver: impl FnMut(&Delivery<'_>)) -> Vec<Input<T>> {
+        let Port { connection, events, unsettled, unconfirmed, .. } = self;
+        loop {
+            events
+                .extend(std::iter::from_fn(|| connection.next_urgent().or_else(|| connection.next_event())));
+            let mut has_delivered = false;
+            connection.walk_deliveries(|delivery| {
+                let Delivery { queue, sequence, consumer, acknowledge, .. } = *delivery;
+                unsettled.extend(acknowledge.then_some(Unsettled { queue, sequence, consumer }));
+                deliver(delivery);
+                has_delivered = true;
+                ControlFlow::Continue(())
+            });
+            if !has_delivered {
+                break;
+            }
+        }
+        connection.delivered(now);
+        let mut inputs = Vec::new();
+        for event in events.drain(..) {
+            match event {
+                Event::Reply { result, .. } => inputs.push(Input::Reply(result)),
+                Event::Verdict { number, verdict: Verdict::Unroutable, .. } => {
+                    unconfirmed.entry(number).and_modify(|(_, fate)| *fate = Fate::Unroutable);
+                }
+                Event::Confirmed { from, to, accepted, .. } => {
+                    let confirmed = unconfirmed.extract_if(from..=to, |_, _| true);
+                    inputs.extend(confirmed.map(|(_, (tag, fate))| {
+                        Input::Fate(tag, if accepted { fate } else { Fate::Nacked })
+                    }));
+                }
+                Event::Close { .. } | Event::ConsumerCancelled { .. } => inputs.push(Input::Interrupted),
+                _ => {}
+            }
+        }
+        inputs
+    }
+}
+
+impl<T> Drop for Port<T> {
+    fn drop(&mut self) {
+        self.connection.end(self.unsettled.make_contiguous(), SessionEnd::InOrder, self.broker.clock().now());
+    }
+}
