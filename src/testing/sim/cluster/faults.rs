@@ -81,6 +81,21 @@ impl World {
         }
     }
 
+    /// Pauses a node, or cuts one or all of its links.
+    pub fn silence(&mut self, node: usize) {
+        let other = (node + 1) % self.plan.nodes;
+        match self.random.below(4) {
+            0 => self.cut("cut", |from, to| [(from, to), (to, from)].contains(&(node, other))),
+            1 => self.cut("partition", |from, to| from == node || to == node),
+            _ => self.pause(node),
+        }
+    }
+
+    fn pause(&mut self, node: usize) {
+        self.machines[node].process.iter_mut().for_each(|process| process.paused = true);
+        self.add_fault("pause", Fault::Paused(node));
+    }
+
     /// Returns false if no data can be lost now.
     fn begin_data_loss(&mut self, node: usize) -> bool {
         match self.plan.data_loss {
@@ -103,10 +118,7 @@ impl World {
     fn begin_process_fault(&mut self, node: usize, choice: u64) {
         let Some(process) = &mut self.machines[node].process else { return };
         match choice {
-            10 | 11 => {
-                process.paused = true;
-                self.add_fault("pause", Fault::Paused(node));
-            }
+            10 | 11 => self.pause(node),
             12 => {
                 process.hanging[self.random.below(2) as usize] = true;
                 self.add_fault("hanging disk", Fault::DiskHangs(node));

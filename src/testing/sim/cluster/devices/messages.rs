@@ -24,11 +24,13 @@ pub(super) struct Messages {
     subscribed: BTreeMap<usize, u8>,
     /// A message's index is its number, and its payload.
     all: Vec<Message>,
+    /// Whether the retained status that a sensor has last read from each topic is "online".
+    pub statuses: BTreeMap<String, bool>,
 }
 
 impl Messages {
     pub fn new(is_exact: bool) -> Messages {
-        Messages { is_exact, subscribed: BTreeMap::new(), all: Vec::new() }
+        Messages { is_exact, subscribed: BTreeMap::new(), all: Vec::new(), statuses: BTreeMap::new() }
     }
 
     pub fn subscribe(&mut self, receiver: usize, qos: u8) {

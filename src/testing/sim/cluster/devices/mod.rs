@@ -1,12 +1,15 @@
 //! MQTT devices and STOMP clients on a simulated cluster, with the real adapters and the real driver.
 //!
-//! - `mqtt`, `stomp`: the clients, as state machines over bytes.
+//! - `mqtt`, `sensor`, `stomp`: the clients, as state machines over bytes.
 //! - `socket`: the bytes between a client and its node.
 //! - `task`: the broker's side of a connection.
+//! - `owners`: each node's task for wills and retained messages.
 //! - `messages`: what was acknowledged and received, with the invariants `kept` and `once`.
 
 mod messages;
 mod mqtt;
+mod owners;
+mod sensor;
 mod socket;
 mod stomp;
 mod task;
@@ -23,12 +26,16 @@ use crate::oracle::cluster::demand;
 use fairlead_engine::cluster::Replicate;
 use fairlead_journal::backend::simulated::Random;
 use messages::Messages;
+use owners::Owners;
 use socket::Socket;
 use task::{Accepted, Task};
 
-/// The clients with lower numbers use MQTT, and the others STOMP.
+/// The clients are numbered in this order: the MQTT devices, two STOMP clients, and the sensors.
 const DEVICES: usize = 4;
-const CLIENTS: usize = DEVICES + 2;
+const FIRST_SENSOR: usize = DEVICES + 2;
+const CLIENTS: usize = FIRST_SENSOR + 4;
+/// The sensors from this number on are switched off before the faults end.
+const FIRST_RETIRED: usize = FIRST_SENSOR + 2;
 
 /// A mistake of the devices, which shows that an invariant can fail.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,14 +49,20 @@ pub enum Bug {
     SentIdsForgotten,
     /// A device always asks for a clean session.
     SessionDiscarded,
+    /// A sensor counts from 1 again when it reconnects.
+    CounterReset,
+    /// A sensor's will does not replace its retained status.
+    WillNotRetained,
 }
 
 impl Bug {
     /// Each bug, with the invariant that detects it.
-    pub const ALL: [(Bug, &str); 3] = [
+    pub const ALL: [(Bug, &str); 5] = [
         (Bug::ReceivedIdsForgotten, "once"),
         (Bug::SentIdsForgotten, "kept"),
         (Bug::SessionDiscarded, "session"),
+        (Bug::CounterReset, "order"),
+        (Bug::WillNotRetained, "state"),
     ];
 }
 
@@ -72,6 +85,8 @@ trait Client {
     fn receive(&mut self, input: &[u8], context: &mut Context<'_>) -> Checked<Option<usize>>;
     /// Publishes a new message. Returns false if the client cannot do that now.
     fn publish(&mut self, context: &mut Context<'_>) -> bool;
+    /// Asks for the retained status of all sensors, if the client is one.
+    fn read_statuses(&mut self, _context: &mut Context<'_>) {}
     /// Fails unless the client is connected and subscribed, and has no unfinished exchange.
     fn check_idle(&self) -> Checked;
 }
@@ -83,6 +98,7 @@ pub(super) struct Fleet {
     connects_at: [Option<u64>; CLIENTS],
     sockets: Vec<Socket>,
     messages: Messages,
+    owners: Owners,
 }
 
 impl Fleet {
@@ -90,6 +106,8 @@ impl Fleet {
         let client = |number| -> Box<dyn Client> {
             if number < DEVICES {
                 Box::new(mqtt::Device::new(number, bug, random))
+            } else if number >= FIRST_SENSOR {
+                Box::new(sensor::Sensor::new(number, bug, random))
             } else {
                 Box::new(stomp::Worker::new(number))
             }
@@ -98,6 +116,7 @@ impl Fleet {
             clients: (0..CLIENTS).map(client).collect(),
             connects_at: [Some(0); CLIENTS],
             sockets: Vec::new(),
+            owners: Owners::default(),
             // Without groups, there are no transactions across nodes.
             messages: Messages::new(replicates_sessions(plan) || plan.place.is_some()),
         }
@@ -105,12 +124,18 @@ impl Fleet {
 
     /// The true time at which there is something to do.
     pub(super) fn next_due(&self) -> Option<u64> {
-        self.sockets.iter().filter_map(Socket::next_due).chain(self.connects_at.into_iter().flatten()).min()
+        self.sockets
+            .iter()
+            .filter_map(Socket::next_due)
+            .chain(self.connects_at.into_iter().flatten())
+            .chain(self.owners.next_due())
+            .min()
     }
 
     /// Does the work that is due on both sides of all sockets.
     pub(super) fn step(&mut self, world: &mut World) -> Checked {
         let time = world.witness.time.now();
+        self.owners.step(world);
         for client in 0..CLIENTS {
             if self.connects_at[client].is_some_and(|due| due <= time) {
                 self.connect(client, world);
@@ -134,7 +159,8 @@ impl Fleet {
         self.sockets.iter_mut().filter(|it| it.client == client).for_each(|socket| socket.is_used = false);
         let serving: Vec<_> = world.processes().filter(|(_, it)| it.serves()).map(|(node, _)| node).collect();
         let node = pick(&mut world.random, serving);
-        let socket = node.and_then(|node| Socket::open(client, &*self.clients[client], node, world));
+        let socket =
+            node.and_then(|node| Socket::open(client, &*self.clients[client], node, &self.owners, world));
         self.connects_at[client] = socket.is_none().then(|| world.witness.time.now() + 100);
         if let Some(mut socket) = socket {
             self.clients[client].connect(&mut socket.context(&mut self.messages, world));
@@ -154,13 +180,45 @@ impl Fleet {
                 self.connects_at[client] = Some(world.witness.time.now() + world.random.below(100));
             }
             // Only a takeover can end the previous connection. With two attempts, these also contend with each other.
-            attempts @ (3 | 4) if client < DEVICES => {
+            attempts @ (3 | 4) if !(DEVICES..FIRST_SENSOR).contains(&client) => {
                 world.witness.note("second connection", format_args!("client {client}"));
                 (2..attempts).for_each(|_| self.connect(client, world));
+            }
+            // The silent node learns of the takeover only after the sensor has published on another one.
+            5..8 if client >= FIRST_SENSOR && world.plan.is_harsh() && world.faults.is_empty() => {
+                world.witness.note("moved", format_args!("client {client}"));
+                self.clients[client].publish(&mut socket.context(&mut self.messages, world));
+                world.silence(socket.node);
+                self.connect(client, world);
             }
             _ => return self.clients[client].publish(&mut socket.context(&mut self.messages, world)),
         }
         true
+    }
+
+    /// Switches some sensors off for good.
+    fn retire(&mut self, world: &mut World) {
+        self.sockets
+            .iter_mut()
+            .filter(|it| it.client >= FIRST_RETIRED)
+            .for_each(|socket| socket.close(world));
+        self.connects_at[FIRST_RETIRED..].fill(None);
+        self.clients.truncate(FIRST_RETIRED);
+    }
+
+    /// Checks the retained statuses as they were last read, and has them read again.
+    fn check_statuses(&mut self, world: &mut World) -> Checked {
+        if let Some(socket) = self.sockets.iter_mut().find(|it| it.client == FIRST_SENSOR && it.is_used) {
+            self.clients[FIRST_SENSOR].read_statuses(&mut socket.context(&mut self.messages, world));
+        }
+        (FIRST_SENSOR..CLIENTS).try_for_each(|client| {
+            let is_online = self.messages.statuses.get(&format!("status/{client}")) == Some(&true);
+            demand(
+                "state",
+                is_online == (client < FIRST_RETIRED),
+                format_args!("the retained status of client {client} is wrong (online: {is_online})"),
+            )
+        })
     }
 
     /// Checks the state that a healed cluster must reach.
@@ -214,6 +272,7 @@ fn simulate(world: &mut World, bug: Bug) -> Checked<Counts> {
     world.wait_for(World::is_whole)?;
     world.fleet = Some(Fleet::new(&world.plan, bug, &mut world.random));
     world.run_actions(|world| Ok(with_fleet(world, Fleet::act) == Some(true)))?;
+    with_fleet(world, Fleet::retire);
     world.witness.note("peace", format_args!("all faults end"));
     world.heal()?;
     world.wait_for(is_settled)?;
@@ -222,6 +281,11 @@ fn simulate(world: &mut World, bug: Bug) -> Checked<Counts> {
     world.wait_for(is_settled)?;
     world.pass(1_000)?;
     world.wait_for(is_settled)?;
+    // The last check sees a whole read that follows the wills of lost nodes.
+    for pause in [0, 8_000, 1_000] {
+        world.pass(pause)?;
+        world.wait_for(|world| with_fleet(world, Fleet::check_statuses).unwrap_or(Ok(())))?;
+    }
     Ok(world.witness.counts.lock().clone())
 }
 

@@ -7,18 +7,18 @@ use crate::oracle::{Checked, violated};
 use fairlead_journal::backend::simulated::Random;
 use std::collections::BTreeSet;
 
-const CONNECT: u8 = 0x10;
-const CONNACK: u8 = 0x20;
-const PUBLISH: u8 = 0x30;
-const PUBACK: u8 = 0x40;
+pub(super) const CONNECT: u8 = 0x10;
+pub(super) const CONNACK: u8 = 0x20;
+pub(super) const PUBLISH: u8 = 0x30;
+pub(super) const PUBACK: u8 = 0x40;
 const PUBREC: u8 = 0x50;
 const PUBREL: u8 = 0x62;
 const PUBCOMP: u8 = 0x70;
-const SUBSCRIBE: u8 = 0x82;
-const SUBACK: u8 = 0x90;
-const DISCONNECT: u8 = 0xe0;
+pub(super) const SUBSCRIBE: u8 = 0x82;
+pub(super) const SUBACK: u8 = 0x90;
+pub(super) const DISCONNECT: u8 = 0xe0;
 /// This and all higher reason codes are failures.
-const FAILURE: u8 = 0x80;
+pub(super) const FAILURE: u8 = 0x80;
 /// The most unfinished publishes. A device uses the lowest free packet id, so it soon uses each of them again.
 const WINDOW: u16 = 6;
 
@@ -47,23 +47,23 @@ pub(super) struct Device {
     received: BTreeSet<u16>,
 }
 
-fn string(text: &str) -> Vec<u8> {
+pub(super) fn string(text: &str) -> Vec<u8> {
     [&(text.len() as u16).to_be_bytes(), text.as_bytes()].concat()
 }
 
 /// Writes a packet of less than 128 bytes.
-fn write(context: &mut Context<'_>, first: u8, parts: &[&[u8]]) {
+pub(super) fn write(context: &mut Context<'_>, first: u8, parts: &[&[u8]]) {
     let body = parts.concat();
     context.output.extend([first, body.len() as u8].into_iter().chain(body));
 }
 
 /// Splits off a variable byte integer.
-fn split_length(bytes: &[u8]) -> Option<(usize, &[u8])> {
+pub(super) fn split_length(bytes: &[u8]) -> Option<(usize, &[u8])> {
     let (digits, rest) = bytes.split_at(1 + bytes.iter().position(|byte| *byte < 0x80)?);
     Some((digits.iter().rev().fold(0, |sum, byte| sum << 7 | usize::from(byte & 0x7f)), rest))
 }
 
-fn split_u16(bytes: &[u8]) -> (u16, &[u8]) {
+pub(super) fn split_u16(bytes: &[u8]) -> (u16, &[u8]) {
     (u16::from_be_bytes([bytes[0], bytes[1]]), &bytes[2..])
 }
 
@@ -214,7 +214,7 @@ impl Client for Device {
         match self.bug {
             Bug::ReceivedIdsForgotten => self.received.clear(),
             Bug::SentIdsForgotten => self.sent.clear(),
-            Bug::None | Bug::SessionDiscarded => {}
+            Bug::None | Bug::SessionDiscarded | Bug::CounterReset | Bug::WillNotRetained => {}
         }
         // The property is a session expiry interval without a limit.
         let (level, properties): (u8, &[u8]) =

@@ -1,6 +1,7 @@
 //! A TCP connection between a client and a node. Bytes arrive late and in pieces, and a close may lose the last ones.
 
 use super::messages::Messages;
+use super::owners::Owners;
 use super::task::{Accepted, Task};
 use super::{Client, Context};
 use crate::cluster::world::World;
@@ -55,7 +56,7 @@ pub(super) struct Socket {
     pub client: usize,
     /// Whether the client still reads and writes this socket.
     pub is_used: bool,
-    node: usize,
+    pub node: usize,
     /// Identifies the process that has accepted the socket.
     broker: Arc<Broker>,
     /// `None` once the connection has ended in the broker.
@@ -70,9 +71,15 @@ pub(super) struct Socket {
 
 impl Socket {
     /// Returns `None` if the node refuses the connection.
-    pub fn open(number: usize, client: &dyn Client, node: usize, world: &World) -> Option<Socket> {
+    pub fn open(
+        number: usize,
+        client: &dyn Client,
+        node: usize,
+        owners: &Owners,
+        world: &World,
+    ) -> Option<Socket> {
         let process = world.machines[node].process.as_ref()?;
-        let accepted = Accepted::new(&process.broker, process.now())?;
+        let accepted = Accepted::new(&process.broker, owners.link(node)?, process.now())?;
         world.witness.note("connected", format_args!("client {number} on node {node}"));
         Some(Socket {
             client: number,

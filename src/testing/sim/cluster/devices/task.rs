@@ -13,6 +13,7 @@ use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::Transport;
 use fairlead_kernel::session::sasl::SaslMechanism;
+use fairlead_mqtt_owner::Submissions;
 use std::io::IoSlice;
 use std::sync::Arc;
 use std::task::{Context, Waker};
@@ -37,6 +38,7 @@ pub(super) struct Accepted {
     broker: Arc<Broker>,
     engine: Connection,
     now: Time,
+    link: Arc<Submissions>,
 }
 
 fn common_settings() -> CommonSettings {
@@ -52,9 +54,9 @@ fn common_settings() -> CommonSettings {
 }
 
 impl Accepted {
-    pub fn new(broker: &Arc<Broker>, now: Time) -> Option<Accepted> {
+    pub fn new(broker: &Arc<Broker>, link: Arc<Submissions>, now: Time) -> Option<Accepted> {
         let engine = broker.connect(crate::client::endpoints(), now).ok()?;
-        Some(Accepted { broker: Arc::clone(broker), engine, now })
+        Some(Accepted { broker: Arc::clone(broker), engine, now, link })
     }
 
     fn names(&self) -> Names {
@@ -76,7 +78,8 @@ impl Accepted {
         };
         let (connection, transport, names) = (self.engine.id(), Transport::plain(true), self.names());
         let peer = fairlead_mqtt::Peer { connection, transport, names };
-        self.start(|now| fairlead_mqtt::Connection::new(Arc::new(settings), peer, now))
+        let link = Arc::clone(&self.link);
+        self.start(|now| fairlead_mqtt::Connection::new(Arc::new(settings), peer, now).with_owner(link))
     }
 
     pub fn stomp(self) -> Box<dyn Task> {
@@ -94,7 +97,7 @@ impl Accepted {
     }
 
     fn start<A: Adapter>(self, adapter: impl FnOnce(Time) -> A) -> Box<dyn Task> {
-        let Accepted { broker, engine, now } = self;
+        let Accepted { broker, engine, now, .. } = self;
         let driver = Driver::new(adapter(now), SharedSessions, &broker, &engine);
         Box::new(Running {
             driver,

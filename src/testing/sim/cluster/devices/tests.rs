@@ -17,9 +17,16 @@ fn has_one_place(plan: &Plan) -> bool {
 
 /// Runs seeds until all kinds of faults and exchanges have occurred.
 fn assert_covered(suits: impl Fn(&Plan) -> bool) {
-    let faults = ["exit", "power cut", "partition", "second connection", "dismissed"];
-    let exchanges =
-        ["resumed session", "repeated publish", "ignored duplicate", "completed", "receipt", "job"];
+    let faults = ["exit", "power cut", "partition", "pause", "moved", "second connection", "dismissed"];
+    let exchanges = [
+        "resumed session",
+        "repeated publish",
+        "ignored duplicate",
+        "completed",
+        "receipt",
+        "job",
+        "retained value",
+    ];
     let mut missing = [&faults[..], &exchanges].concat();
     for seed in seeds(suits) {
         match run(seed, Bug::None, false).result {
