@@ -3,6 +3,7 @@
 import json
 import random
 
+from protocols.mqtt.steps import Clients
 from shop import services
 from shop.application import MAIL_RETRY_SECONDS, NEWS, PRICE_LIMIT
 from shop.backlog import Backlog
@@ -295,6 +296,20 @@ def let_an_export_fall_behind(shop):
     backlog.drain()
 
 
+def move_a_till(shop):
+    """A till reconnects to any node, and then loses power. Its retained status follows it."""
+    topic = "tills/1"
+    with Clients(shop.deployment.node.port) as connect:
+        display = connect()
+        assert display.subscribe(topic, qos=0, retain_handling=2) == [0]
+        for _ in range(2):
+            till = connect("till", to=shop.deployment.node.port, will={"topic": topic, "payload": "closed", "retain": True})
+            assert till.publish(topic, "open", retain=True) == 0
+        till.close()
+        assert [display.receive().payload for _ in range(4)] == [b"open", b"closed"] * 2
+        assert display.subscribe(topic, qos=0) == [0] and display.receive().payload == b"closed"
+
+
 ALL = [
     overfill_prices,
     expire_offers,
@@ -316,6 +331,7 @@ ALL = [
     send_an_invoice,
     hand_over_the_audit,
     replay_events,
+    move_a_till,
     scale_order_workers,
     let_an_export_fall_behind,
 ]

@@ -26,7 +26,7 @@ const MINUTES: &[(&str, usize)] = &[
     ("management-long", 40),
     ("damage_simulation", 20),
     ("durability-long", 20),
-    ("mqtt-long", 20),
+    ("mqtt-long", 28),
     ("object_storage", 20),
     ("stream_simulation", 20),
     ("amqp_1_0-long", 10),

@@ -1,0 +1,89 @@
+"""The order of retained and live messages, and the deadlines of wills and sessions."""
+
+import signal
+import time
+
+import pytest
+
+from protocols.mqtt.steps import numbered, publish_all, queue_of
+from support.mqtt import PUBLISH
+from support.node import after
+from support.waiting import until
+
+
+def test_a_retained_value_follows_the_backlog(connect, name):
+    connect.subscriber(name, client_id=name, stored=True).disconnect()
+    publish_all(connect(), name, numbered(600), retain=True)
+    assert connect.subscriber(name, client_id=name, stored=True).payloads() == [*numbered(600), b"599"]
+
+
+def test_a_retained_value_does_not_wait_for_a_backlog_that_was_purged(connect, broker, name):
+    client = connect.subscriber(name, client_id=name, stored=True, receive_maximum=1)
+    publish_all(connect(), name, numbered(5), retain=True)
+    client.subscribe(name)
+    broker.api.delete(f"queues/%2F/{queue_of(name)}/contents")
+    assert [client.receive().payload for _ in range(2)] == [b"0", b"4"]
+
+
+def test_a_delayed_message_is_retained_when_it_is_due(connect, name):
+    client = connect.subscriber(name)
+    client.publish(name, "tomorrow", retain=True, user_properties=[("x-opt-delivery-delay", "86400000")])
+    assert connect.subscriber(name).payloads() == []
+    client.publish(name, "soon", retain=True, user_properties=[("x-opt-delivery-delay", "300")])
+    client.publish(name, "now", retain=True)
+    live = [client.receive().payload for _ in range(2)]
+    assert connect.subscriber(name).payloads() == live[-1:]
+
+
+def test_a_stored_session_gets_the_retained_messages_that_it_has_not_acknowledged(connect, name):
+    connect().publish(name, "stop", retain=True)
+    connect.subscriber(name, client_id=name, stored=True).expect(PUBLISH)
+    assert [(it.payload, it.retain) for it in connect(name, stored=True).drain()] == [(b"stop", True)]
+
+
+def test_a_delayed_will_keeps_its_expiry(connect, name):
+    watcher = connect.subscriber(name)
+    connect(stored=True, will={"topic": name, "retain": True, "will_delay": 1, "message_expiry": 1000}).close()
+    assert 900 < watcher.receive().properties["message_expiry"] <= 1000
+    assert 900 < connect.subscriber(name).receive().properties["message_expiry"] <= 1000
+
+
+def test_a_shorter_interval_in_disconnect_shortens_the_delay_of_the_will(connect, name):
+    watcher = connect.subscriber(name)
+    connect(stored=True, will={"topic": name, "will_delay": 3000}).disconnect(0x04, session_expiry=1)
+    assert watcher.receive().payload == b"gone"
+
+
+@pytest.mark.long
+def test_a_restart_does_not_begin_the_intervals_again(start, connect):
+    node = start()
+    connect("late", to=node, stored=True, session_expiry=10, will={"topic": "late", "retain": True, "will_delay": 10}).disconnect(0x04)
+    after(time.time() + 9)
+    restarted = time.monotonic()
+    node.restart(signal.SIGKILL)
+    assert connect.subscriber("late", to=node).receive().payload == b"gone"
+    until(lambda: not node.has_queue(queue_of("late")), "the end of the session")
+    assert time.monotonic() - restarted < 10
+
+
+def test_a_will_needs_no_queue_and_leaves_no_audit_line(start, connect):
+    node = start(limits={"queues": 1})
+    for _ in range(2):
+        connect("device", to=node, stored=True, will={"topic": "status", "retain": True}).disconnect(0x04)
+    assert node.queue("amq.mqtt.retained") and node.lines("queue purged") + node.lines("queue deleted") == []
+
+
+def test_a_refused_retained_message_with_qos_2_frees_its_packet_id(start, connect):
+    node = start(mqtt={"retained_bytes": "4 KiB"})
+    assert connect("a", to=node, stored=True).publish("a", bytes(5000), qos=2, id=7, retain=True) == 0x97
+    connect("a", to=node, stored=True).publish("a", "small", qos=2, id=7, retain=True)
+    assert connect.subscriber("a", to=node).payloads() == [b"small"]
+
+
+@pytest.mark.parametrize("queue", ["inbox", "sessions", "retained"])
+def test_a_deleted_queue_of_the_owner_is_created_again(start, connect, queue):
+    node = start()
+    connect(to=node).publish("a", "old", retain=True)
+    node.api.delete(f"queues/%2F/amq.mqtt.{queue}")
+    connect(to=node, stored=True).publish("a", "new", retain=True)
+    assert connect.subscriber("a", to=node).payloads() == [b"new"]
