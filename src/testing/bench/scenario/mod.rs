@@ -174,6 +174,7 @@ scenarios! {
     "mqtt-qos0-1x1", MessagesPerSecond, Work::PubSub(pubsub::Shape::Qos0(1)), "MQTT with QoS 0, 1 publisher, 1 subscriber, 16 B (only when named)";
     "mqtt-qos0-1x100", MessagesPerSecond, Work::PubSub(pubsub::Shape::Qos0(100)), "the same with 100 subscribers; messages out";
     "mqtt-qos1", MessagesPerSecond, Work::PubSub(pubsub::Shape::Qos1), "MQTT with QoS 1 and 100 in flight to a connected stored session, 16 B (only when named)";
+    "mqtt-state", MessagesPerSecond, Work::PubSub(pubsub::Shape::Retaining), "retained MQTT messages with QoS 1 and 100 in flight to 1 subscriber with QoS 0, 16 B (only when named)";
     "mqtt-retained", LatencyP50, Work::PubSub(pubsub::Shape::Retained), "a new MQTT subscription receives its 10 of 500,000 retained topics (only when named; --binary only)";
     "large-message", BodyCopies, Work::Large { queues: 1 }, "a message of 1 GiB in and out (only when named: brokers' limits are lower)";
     "large-message-10", BodyCopies, Work::Large { queues: 10 }, "the same to ten queues";

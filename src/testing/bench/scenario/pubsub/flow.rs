@@ -126,7 +126,12 @@ pub async fn qos_1(round: &Round<'_>) -> Result<Sample, Error> {
         round.step(subscriber.subscribe(&round.name, 1)).await?;
         flow.receive(0, async move |next| subscriber.read_messages(next, 1).await);
         let publisher = round.connect(1, false).await?;
-        flow.tasks.spawn_local(publish_acknowledged(publisher, round.name.clone(), Rc::clone(&flow.lane)));
+        flow.tasks.spawn_local(publish_acknowledged(
+            publisher,
+            round.name.clone(),
+            false,
+            Rc::clone(&flow.lane),
+        ));
         flow.measure(round).await
     })
     .await;
@@ -134,9 +139,21 @@ pub async fn qos_1(round: &Round<'_>) -> Result<Sample, Error> {
     sample.and_then(|sample| removed.map(|_| sample))
 }
 
+/// Measures retained messages, which replace each other.
+pub async fn retaining(round: &Round<'_>) -> Result<Sample, Error> {
+    let mut flow = Flow::new(round, 1);
+    let mut subscriber = round.connect(0, false).await?;
+    round.step(subscriber.subscribe(&round.name, 0)).await?;
+    flow.receive(0, async move |next| subscriber.read_messages(next, 0).await);
+    let publisher = round.connect(1, false).await?;
+    flow.tasks.spawn_local(publish_acknowledged(publisher, round.name.clone(), true, Rc::clone(&flow.lane)));
+    flow.measure(round).await
+}
+
 async fn publish_acknowledged(
     mut client: mqtt::Client,
     topic: String,
+    retain: bool,
     lane: Rc<Lane>,
 ) -> Result<(), ClientError> {
     let (mut sent, mut acknowledged, mut batch) = (0, 0, Vec::new());
@@ -145,7 +162,7 @@ async fn publish_acknowledged(
         lane.wait_for_room(count).await;
         batch.clear();
         for number in sent..sent + count {
-            mqtt::encode_publish(&mut batch, &topic, Some(mqtt::packet_id(number)), false, &payload(number));
+            mqtt::encode_publish(&mut batch, &topic, Some(mqtt::packet_id(number)), retain, &payload(number));
         }
         client.socket.write(&batch).await?;
         lane.add_published(count);

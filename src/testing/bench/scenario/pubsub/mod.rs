@@ -35,6 +35,8 @@ pub enum Shape {
     Qos0(usize),
     /// One MQTT publisher with QoS 1, and a connected subscriber with a stored session.
     Qos1,
+    /// One MQTT publisher of retained messages with QoS 1, and a subscriber with QoS 0.
+    Retaining,
     /// Subscriptions that each match ten retained messages.
     Retained,
     /// MQTT subscribers that only send pings.
@@ -49,7 +51,7 @@ impl Shape {
             // Mosquitto uses Nagle's algorithm, whose delay would hide the time to find retained messages.
             Place::Mosquitto(_) => !matches!(self, Self::Stomp | Self::Retained),
             // Retained messages would stay on a running broker, and RabbitMQ does not match them with wildcards.
-            Place::Url(_) | Place::RabbitMq { .. } => self != Self::Retained,
+            Place::Url(_) | Place::RabbitMq { .. } => !matches!(self, Self::Retained | Self::Retaining),
             Place::Relay => false,
         };
         let nodes_fit = source.second.is_none() && (!source.replicated || self == Self::Idle);
@@ -76,6 +78,7 @@ pub async fn run(
         Shape::Stomp => flow::stomp(&round).await,
         Shape::Qos0(subscribers) => interruptible(flow::qos_0(&round, subscribers)).await,
         Shape::Qos1 => flow::qos_1(&round).await,
+        Shape::Retaining => interruptible(flow::retaining(&round)).await,
         Shape::Retained => interruptible(retained::run(&round)).await,
         Shape::Idle => interruptible(idle::run(&round)).await,
     }
