@@ -89,14 +89,15 @@ spec:
                 nullable: true
                 type: boolean
               deletionPolicy:
-                description: >-
-                  What happens to a broker object that can hold messages when its resource is
-                  deleted.
+                description: |-
+                  What happens to the bridge when this resource is deleted. `DeleteIfEmpty`, the default, waits until the
+                  deletion loses no message, which means that its buffer queue, if it has one, is known to be empty.
+                  `Delete` does not wait, and `Retain` keeps the bridge. The operator deletes the bridge only if it
+                  created it.
                 enum:
                 - Delete
                 - Retain
                 - DeleteIfEmpty
-                nullable: true
                 type: string
               from:
                 description: "The source: a queue whose messages are moved, or an exchange whose messages are copied."

@@ -95,14 +95,14 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               deletionPolicy:
-                description: >-
-                  What happens to a broker object that can hold messages when its resource is
-                  deleted.
+                description: |-
+                  What happens to the policy when this resource is deleted. `DeleteIfEmpty`, the default, waits until the
+                  deletion loses no message, for example in the buffer of a federation link. `Delete` does not wait, and
+                  `Retain` keeps the policy. The operator deletes the policy only if it created it.
                 enum:
                 - Delete
                 - Retain
                 - DeleteIfEmpty
-                nullable: true
                 type: string
               maxRemovedMessages:
                 description: |-

@@ -110,14 +110,14 @@ spec:
                 - name
                 type: object
               deletionPolicy:
-                description: >-
-                  What happens to a broker object that can hold messages when its resource is
-                  deleted.
+                description: |-
+                  What happens to the exchange when this resource is deleted. `DeleteIfEmpty`, the default, waits until
+                  the deletion loses no message, for example one that waits in a delayed exchange. `Delete` does not wait,
+                  and `Retain` keeps the exchange. The operator deletes the exchange only if it created it.
                 enum:
                 - Delete
                 - Retain
                 - DeleteIfEmpty
-                nullable: true
                 type: string
               durable:
                 default: true
