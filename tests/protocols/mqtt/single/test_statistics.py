@@ -3,13 +3,17 @@
 import pytest
 
 from protocols.mqtt.steps import numbered, publish_all
-from support.metrics import finding_series, samples
+from support.metrics import by_label, finding_series, samples
 from support.waiting import until
 
 
 @pytest.fixture
 def server(start):
     return start(mqtt={"queue_messages": 5})
+
+
+def discards(server):
+    return {reason: count for reason, count in server.api.get("discards")["reasons"].items() if count}
 
 
 def test_retained_messages_and_wills_are_neither_lost_nor_a_backlog(connect, server):
@@ -22,11 +26,35 @@ def test_retained_messages_and_wills_are_neither_lost_nor_a_backlog(connect, ser
     assert (overview["queue_totals"]["messages"], overview["message_stats"]["drop_unroutable"]) == (0, 1)
     assert server.api.get("exchanges/%2F/amq.topic")["message_stats"]["drop_unroutable"] == 1
     assert samples(server, "messages_backlog") == [({}, 0)]
-    queues = len(server.api.get("queues"))
     device.disconnect()
-    until(lambda: len(server.api.get("queues")) < queues, "the end of the will")
-    reasons = server.api.get("discards")["reasons"]
-    assert (reasons["unroutable"], reasons["purged"]) == (1, 0)
+    # The owner handles the end of the previous connection before it accepts this one.
+    connect(client_id="device", stored=True)
+    assert discards(server) == {"unroutable": 1}
+
+
+def test_the_life_of_devices_causes_no_discard_and_no_finding(connect, server):
+    watcher = connect.subscriber("state/#")
+    connect(stored=True, will={"topic": "state/late", "will_delay": 3600}).close()
+    connect(will={"topic": "unwatched", "retain": True}).close()
+    connect(stored=True).publish("meter", "1", qos=2, retain=True)
+    for stored in (False, True, True):
+        device = connect(client_id="device", stored=stored, will={"topic": "state/device", "retain": True})
+        device.publish("state/device", "on", qos=2, retain=True)
+        device.close()
+        assert [watcher.receive().payload for _ in range(2)] == [b"on", b"gone"]
+    watcher.publish("unwatched", "", retain=True)
+    # This finding shows that a round has seen the rest.
+    server.api.put("queues/%2F/marker", arguments={"x-dead-letter-exchange": "missing"})
+    assert until(lambda: finding_series(server), pause=0.2) == {("dead_letter_exchange", "marker")}
+    assert discards(server) == {}
+    assert by_label(server, "queue_messages_backlog", "queue") == {"marker": 0}
+    assert [samples(server, f"messages_{it}") for it in ("backlog", "unacknowledged", "delayed")] == 3 * [[({}, 0)]]
+
+
+def test_the_end_of_a_session_counts_its_ledger_as_deleted(connect, server):
+    connect(client_id="meter", stored=True).publish("meter", "1", qos=2, retain=True)
+    connect(client_id="meter")
+    assert until(lambda: discards(server)) == {"queue_deleted": 1}
 
 
 def test_the_series_of_findings_name_no_client(connect, server):
