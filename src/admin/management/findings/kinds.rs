@@ -108,7 +108,7 @@ catalogue! {
         "Raise the limit, or slow down the publishers. More consumers do not help.";
     MessagesOld: "messages_old", Warning, Lasting(0), "FairleadMessagesOld",
         "Start more consumers or faster ones, or raise message-age-warning.";
-    AcknowledgementTimeouts: "acknowledgement_timeouts", Warning, Event(HOUR), "FairleadDeliveriesFailing",
+    AcknowledgementTimeouts: "acknowledgement_timeouts", Warning, Event(HOUR), "FairleadAcknowledgementTimeouts",
         "Raise consumer-timeout, or lower the consumers' prefetch.";
     RetriesDropped: "retries_dropped", Warning, Event(HOUR), "FairleadDeduplicationFailing",
         "List the attempt's header in x-deduplication-header too, or set x-deduplication-scope to waiting.";

@@ -246,8 +246,16 @@ impl Round<'_> {
                 "Messages of the queue are being dead-lettered.",
                 unless(is_part_of_retry, |it| it.dead_lettered),
             ),
-(Code::AcknowledgementTimeouts, "Deliveries are not acknowledged in time, so their jobs may run again.", self.growth(|it| it.timed_out)),
-(Code::RetriesDropped, "The queue drops duplicates that differ from their unacknowledged first copy. They may be retries.", unless(expects_discards, |it| it.duplicates_of_held)),
+            (
+                Code::AcknowledgementTimeouts,
+                "Deliveries are not acknowledged in time, so their jobs may run again.",
+                self.growth(|it| it.timed_out),
+            ),
+            (
+                Code::RetriesDropped,
+                "The queue drops duplicates that differ from their unacknowledged first copy. They may be retries.",
+                unless(expects_discards, |it| it.duplicates_of_held),
+            ),
             (
                 Code::IdsForgotten,
                 "The queue forgets deduplication ids early, so repeated publishes may be stored twice.",
