@@ -9,11 +9,12 @@ const ALERTS: &str = include_str!("../../../config/prometheus/alerts.yaml");
 const PAGE: &str = include_str!("../../../docs/operating/alerts.md");
 const METRICS: &str = include_str!("../../../docs/reference/metrics.md");
 
-/// These need findings, bridges, groups or certificates. The tests of those features read them.
-const CONDITIONAL: [&str; 6] = [
+/// The prefixes of metrics that need the operator or a feature in use. They are looked up in the reference instead.
+const CONDITIONAL: [&str; 7] = [
+    "fairlead_operator_",
     "fairlead_finding",
-    "fairlead_bridge_held_messages",
-    "fairlead_bridge_state",
+    "fairlead_bridge_",
+    "fairlead_stream_lag_",
     "fairlead_group_leader",
     "fairlead_group_behind_bytes",
     "fairlead_certificate_expiry_timestamp_seconds",
@@ -37,12 +38,18 @@ fn missing<'a>(queries: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let words = queries.flat_map(|query| query.split(|c: char| !c.is_alphanumeric() && c != '_'));
     let names: BTreeSet<&str> = words.filter(|word| word.starts_with("fairlead_")).collect();
     assert!(names.len() > 8, "only {names:?} are asked for");
-    let of_the_broker = names
-        .into_iter()
-        .filter(|name| !name.starts_with("fairlead_operator_") && !CONDITIONAL.contains(name));
-    of_the_broker
-        .filter(|name| !metrics.contains(&format!("# TYPE {} ", name.trim_end_matches("_bucket"))))
-        .collect()
+    let exists = |name: &str| {
+        if CONDITIONAL.iter().any(|prefix| name.starts_with(prefix)) {
+            is_documented(name)
+        } else {
+            metrics.contains(&format!("# TYPE {} ", name.trim_end_matches("_bucket")))
+        }
+    };
+    names.into_iter().filter(|name| !exists(name)).collect()
+}
+
+fn is_documented(name: &str) -> bool {
+    METRICS.contains(&format!("`{name}`")) || METRICS.contains(&format!("`{name}{{"))
 }
 
 #[test]
@@ -55,9 +62,8 @@ fn every_panel_asks_for_metrics_that_there_are() {
 
 #[test]
 fn every_alert_asks_for_metrics_that_there_are_and_has_a_section_in_the_docs() {
-    let values = |key: &'static str| ALERTS.lines().filter_map(move |line| line.trim().strip_prefix(key));
-    assert_eq!(missing(values("expr: ")), Vec::<&str>::new());
-    for name in values("- alert: ") {
+    assert_eq!(missing(ALERTS.lines()), Vec::<&str>::new());
+    for name in ALERTS.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
         assert!(PAGE.contains(&format!("\n## {name}\n")), "{name} has no section");
         assert!(ALERTS.contains(&format!("alerts.md#{}\n", name.to_lowercase())), "{name} does not name it");
     }
@@ -67,9 +73,7 @@ fn every_alert_asks_for_metrics_that_there_are_and_has_a_section_in_the_docs() {
 fn every_metric_is_in_the_docs() {
     let metrics = metrics();
     let names = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
-    let missing: Vec<&str> = names
-        .filter(|name| !METRICS.contains(&format!("`{name}`")) && !METRICS.contains(&format!("`{name}{{")))
-        .collect();
+    let missing: Vec<&str> = names.filter(|name| !is_documented(name)).collect();
     assert!(missing.is_empty(), "{missing:?}");
 }
 
