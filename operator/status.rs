@@ -201,6 +201,11 @@ pub fn not_ready_for(conditions: &[Condition], now: Timestamp) -> Duration {
     lasted(conditions, "Ready", "False", now)
 }
 
+/// How long the object has been degraded.
+pub fn degraded_for(conditions: &[Condition], now: Timestamp) -> Duration {
+    lasted(conditions, "Degraded", "True", now)
+}
+
 fn lasted(conditions: &[Condition], type_: &str, status: &str, now: Timestamp) -> Duration {
     let found = conditions.iter().find(|condition| condition.type_ == type_ && condition.status == status);
     found.map_or(Duration::ZERO, |found| {

@@ -194,8 +194,8 @@ spec:
               conditions:
                 default: []
                 description: |-
-                  The conditions Ready, Progressing and Degraded, and Reconciling or Stalled while one of them is true. Ready is true if the most recent backup has succeeded, or if
-                  a schedule waits for its first backup.
+                  The conditions Ready, Progressing and Degraded, and Reconciling or Stalled while one of them is true. Ready is
+                  true if the most recent backup has succeeded, or if a schedule waits for its first backup.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

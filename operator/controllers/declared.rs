@@ -10,7 +10,7 @@ use crate::context::{Context, Guarded};
 use crate::crd::{BrokerCluster, ClusterRef, DataDeletionPolicy, DeclaredStatus};
 use crate::error::Error;
 use crate::events::{self, EventType};
-use crate::status::{self, Health};
+use crate::status::{self, Health, Rollout};
 use futures::StreamExt;
 
 use k8s_openapi::jiff::Timestamp;
@@ -28,6 +28,8 @@ use tracing::{debug, warn};
 
 /// The most warnings about one object that become events at a time.
 const MAX_WARNING_EVENTS: usize = 10;
+/// How long a bridge may fail before that fails a deployment, which may still be creating its queues or its remote broker.
+const BRIDGE_STALLS_AFTER: Duration = Duration::from_mins(2);
 
 /// A kind whose objects exist in a broker.
 pub trait Declared: Watched {
@@ -338,6 +340,11 @@ async fn report<K: Declared>(
         Ok(_) => Health::ready(K::ready_message(&status)),
         Err(error) if nothing_new && error.is_broker_unavailable() => {
             return Ok(wait_for_broker(object, error));
+        }
+        Err(error @ Error::BridgeFailing { .. })
+            if status::degraded_for(&before.conditions, Timestamp::now()) < BRIDGE_STALLS_AFTER =>
+        {
+            Health { rollout: Rollout::Pending, ..Health::from(error) }
         }
         Err(error) => Health::from(error),
     };

@@ -4,7 +4,7 @@
 use super::declared::{ControllerContext, Declared, rival};
 use super::reports;
 use crate::context::Context;
-use crate::crd::{DataDeletionPolicy, DeclaredStatus};
+use crate::crd::{DataDeletionPolicy, DeclaredStatus, UNOBSERVED};
 use crate::error::{Error, backoff};
 use crate::names::{FINALIZER, MANAGER};
 use crate::status::Health;
@@ -130,6 +130,8 @@ async fn hand_over<K: Declared>(
     status.bindings.retain(|binding| !from.bindings.contains(binding));
     status.bindings.extend_from_slice(&from.bindings);
     status.conditions.clear();
+    // kstatus would take a current generation without conditions for success.
+    status.observed_generation = UNOBSERVED;
     reports::write_status(context, successor, &status).await
 }
 

@@ -151,8 +151,8 @@ pub struct BackupStatus {
     /// The generation of the spec that this status describes.
     #[serde(default)]
     pub observed_generation: i64,
-    /// The conditions Ready, Progressing and Degraded, and Reconciling or Stalled while one of them is true. Ready is true if the most recent backup has succeeded, or if
-    /// a schedule waits for its first backup.
+    /// The conditions Ready, Progressing and Degraded, and Reconciling or Stalled while one of them is true. Ready is
+    /// true if the most recent backup has succeeded, or if a schedule waits for its first backup.
     #[serde(default)]
     #[schemars(schema_with = "conditions")]
     pub conditions: Vec<Condition>,

@@ -37,6 +37,9 @@ pub use vhost::Vhost;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{CustomResourceDefinition, JSON};
 use kube::CustomResourceExt;
 
+/// The `observedGeneration` of a status that describes no spec yet.
+pub const UNOBSERVED: i64 = -1;
+
 /// The definitions of all kinds.
 pub fn definitions() -> [CustomResourceDefinition; 8] {
     let cluster = ("Cluster", ".spec.clusterRef.name");
@@ -82,7 +85,7 @@ fn with_initial_status(mut definition: CustomResourceDefinition) -> CustomResour
     let schemas =
         definition.spec.versions.iter_mut().filter_map(|it| it.schema.as_mut()?.open_api_v3_schema.as_mut());
     for status in schemas.filter_map(|schema| schema.properties.as_mut()?.get_mut("status")) {
-        status.default = Some(JSON(serde_json::json!({ "observedGeneration": -1 })));
+        status.default = Some(JSON(serde_json::json!({ "observedGeneration": UNOBSERVED })));
     }
     definition
 }

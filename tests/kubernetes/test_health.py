@@ -78,6 +78,23 @@ def test_every_kind_while_it_is_new_ready_changed_and_refused(installation, plac
     assert place.condition("flc", "broker", "Ready")["status"] == "True"
 
 
+def test_a_bridge_fails_a_deployment_only_if_its_queue_stays_missing(broker, namespace, judge):
+    def verdict():
+        return judge(namespace.get("flbr", "early"))
+
+    ends = {"from": {"queue": "late"}, "to": {"exchange": "stocks"}}
+    namespace.apply(declared("Bridge", "early", clusterRef={"name": "broker"}, **ends))
+    namespace.until_condition("flbr", "early", "Degraded")
+    assert verdict() == CHANGING
+    # Backdating the failure saves two minutes.
+    conditions = [it | {"lastTransitionTime": "2020-01-01T00:00:00Z"} for it in namespace.get("flbr", "early")["status"]["conditions"]]
+    change = json.dumps({"status": {"conditions": [it for it in conditions if it["type"] != "Reconciling"]}})
+    namespace.kubectl("patch", "flbr", "early", "--subresource=status", "--type=merge", "--patch", change)
+    eventually(lambda: verdict() == REFUSED, "a failed deployment")
+    broker.declare("Queue", "late")
+    eventually(lambda: verdict() == READY, "a running bridge")
+
+
 def test_a_paused_reconciliation_is_in_progress_only_while_a_change_waits(place, judge):
     broker = Broker(place).make()
     broker.until_healthy()
