@@ -1,5 +1,6 @@
 """Previews and confirmations that reach other nodes than those of their queues."""
 
+import pika
 import pytest
 
 from cluster.members import Members, start, together
@@ -44,6 +45,17 @@ def test_one_node_previews_a_policy_and_another_confirms_it(trio, kind):
     second = until(lambda: preview(5))
     until(lambda: not second.is_outdated())
     until(lambda: numbers(trio[0].api, path) == [5])
+
+
+def test_every_node_counts_the_messages_of_a_delayed_exchange_at_once(trio):
+    channel, path = trio[0].channel(), fill(trio[0], "due")
+    channel.exchange_declare("later", "x-delayed-message", durable=True, arguments={"x-delayed-type": "fanout"})
+    channel.queue_bind("due", "later")
+    for count, node in enumerate(trio, 1):
+        channel.basic_publish("later", "", b"", pika.BasicProperties(headers={"x-delay": 86_400_000}))
+        for deleted in ("exchanges/%2F/later", path):
+            deletion = Previewed(node.api, "DELETE", deleted)
+            assert deletion["uncounted"] or deletion["would_lose"] == count
 
 
 def test_the_queue_of_a_stopped_node_is_not_taken_for_empty(trio):
