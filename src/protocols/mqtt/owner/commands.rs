@@ -102,6 +102,8 @@ pub enum Action {
         is_resumed: bool,
         /// Whether the connection was accepted before the owner existed. It then yields to any other.
         is_late: bool,
+        /// The limit for the bytes of all large wills. It is a part of the command so that the next owner decides alike.
+        will_bytes: u64,
     },
     /// Ends an epoch. The intervals of its will and its session count from the time of the command.
     Close {
@@ -203,7 +205,7 @@ pub enum Outcome {
     Unroutable,
     /// The message is retained, but the queue of a subscriber has refused it.
     Nacked,
-    /// The retained messages are at their limit.
+    /// The retained messages, or the large wills, are at their limit.
     Full,
     /// A queue of the owner cannot be reached. The command may still take effect.
     Unavailable,
@@ -234,7 +236,7 @@ encode_struct!(Will: delay, content);
 encode_struct!(Command: client, epoch, number, at, action);
 encode_struct!(Answer: connection, number, outcome);
 encode_enum!(Action:
-    1 => Open { will, expiry, is_resumed, is_late },
+    1 => Open { will, expiry, is_resumed, is_late, will_bytes },
     2 => Close { expiry, discards_will },
     3 => Lose,
     4 => Expire,

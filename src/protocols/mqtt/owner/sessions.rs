@@ -16,6 +16,13 @@ const AFTER_CRASH: u32 = 5;
 const RETRY: u32 = 2;
 /// The most replaced connections of one client that are told to end.
 const MAX_EVICTED: usize = 16;
+/// The limits on connections and queues bound the memory of wills up to this size.
+const SMALL_WILL: usize = 512;
+
+/// The bytes with which a will counts towards the limit for large wills.
+fn counted_bytes(will: Option<&Will>) -> u64 {
+    will.map_or(0, |it| (it.content.head.len() + it.content.payload.len()).saturating_sub(SMALL_WILL) as u64)
+}
 
 fn after(time: Time, seconds: u32) -> Time {
     time.after(Duration::from_secs(seconds.into()))
@@ -86,7 +93,7 @@ impl Session {
     fn apply(&mut self, command: &Command) -> Decision {
         let (mut decision, is_current) = (Decision::default(), self.holder == Some(command.epoch));
         match &command.action {
-            Action::Open { will, expiry, is_resumed, is_late } if !is_late || self.holder.is_none() => {
+            Action::Open { will, expiry, is_resumed, is_late, .. } if !is_late || self.holder.is_none() => {
                 // A will must not follow the CONNACK of its successor.
                 decision.message = self.open(command, *is_resumed).filter(|_| !is_late);
                 decision.outcome = Outcome::Opened { reads: self.reads.clone() };
@@ -123,6 +130,8 @@ pub struct Sessions {
     evicting: BTreeSet<String>,
     /// The agents of all epochs, and perhaps some more.
     agents: BTreeSet<u64>,
+    /// The sum of [`counted_bytes`].
+    will_bytes: u64,
 }
 
 impl Sessions {
@@ -132,6 +141,7 @@ impl Sessions {
             self.deadlines.remove(&(deadline, client.to_owned()));
         }
         self.evicting.remove(client);
+        self.will_bytes -= counted_bytes(session.will.as_deref());
         session
     }
 
@@ -143,6 +153,7 @@ impl Sessions {
         self.deadlines.extend(session.deadline().map(|deadline| (deadline, client.to_owned())));
         self.evicting.extend((!session.evicted.is_empty()).then(|| client.to_owned()));
         self.agents.extend(session.epochs().map(|epoch| epoch.agent));
+        self.will_bytes += counted_bytes(session.will.as_deref());
         self.by_client.entry(client.to_owned()).or_insert(session).encode()
     }
 
@@ -164,6 +175,13 @@ impl Sessions {
         self.by_client.get(client).is_some_and(|it| it.holder.is_some() || it.ends.is_some())
     }
 
+    /// Whether a will may replace that of a session.
+    fn has_room(&self, session: Option<&Session>, will: &Will, limit: u64) -> bool {
+        let (old, new) =
+            (counted_bytes(session.and_then(|it| it.will.as_deref())), counted_bytes(Some(will)));
+        new <= old || self.will_bytes - old + new <= limit
+    }
+
     /// Decides on the next command of the inbox.
     pub fn apply(&mut self, command: &Command, position: Position) -> Decision {
         let session = self.by_client.get(&command.client);
@@ -175,6 +193,11 @@ impl Sessions {
             }
             Action::Retain { content, .. } => {
                 return Decision { message: Some(content.clone()), ..Decision::default() };
+            }
+            Action::Open { will: Some(will), will_bytes, .. }
+                if !self.has_room(session, will, *will_bytes) =>
+            {
+                Outcome::Full
             }
             Action::Inspect => Outcome::Inspected {
                 will_key: session.and_then(|it| Some(it.will.as_ref()?.content.key.clone())),

@@ -19,6 +19,7 @@ fn open(delay: u32, expiry: u32) -> Action {
         expiry,
         is_resumed: expiry > 0,
         is_late: false,
+        will_bytes: 0,
     }
 }
 
@@ -52,7 +53,7 @@ fn opened(delay: u32, expiry: u32) -> Sessions {
 fn a_takeover_publishes_the_will_once_and_fences_the_old_epoch() {
     let mut sessions = opened(0, 0);
     assert_eq!(apply(&mut sessions, &command(2, 1, open(0, 0))).message, Some(content()));
-    let late = Action::Open { will: None, expiry: 0, is_resumed: true, is_late: true };
+    let late = Action::Open { will: None, expiry: 0, is_resumed: true, is_late: true, will_bytes: 0 };
     for (action, evicted) in
         [(Action::Retain { content: content(), is_fenced: true }, 1), (late, 1), (DROP, 0), (Action::Lose, 0)]
     {
@@ -102,7 +103,10 @@ fn the_stored_forms_do_not_change() {
     let (epoch, will) =
         ("00000000000000010000000000000002", "010000000600000000000000016b01000000000000000170");
     let opening = command(1, 0, open(6, 9));
-    assert_eq!(hex(opening.encode()), format!("0000000163{epoch}{:016}{:016}01{will}000000090100", 3, 0));
+    assert_eq!(
+        hex(opening.encode()),
+        format!("0000000163{epoch}{:016}{:016}01{will}000000090100{:016}", 3, 0, 0)
+    );
     assert_eq!(Command::take_from(&mut opening.encode()).as_ref(), Some(&opening));
     assert!(
         (0..opening.encode().len())

@@ -25,6 +25,10 @@ pub(super) fn fault_of(outcome: &Outcome) -> Fault {
         Outcome::Superseded => {
             Fault::new(reason::TAKEN_OVER, "another connection has taken over the client id")
         }
+        Outcome::Full => Fault::new(
+            reason::QUOTA_EXCEEDED,
+            "the wills of the virtual host have reached a quarter of mqtt.retained_bytes; use a smaller will",
+        ),
         _ => Fault::unavailable(
             "the wills and retained messages (the queues amq.mqtt.*) are unavailable; connect again",
         ),
@@ -144,7 +148,9 @@ pub(super) async fn open(
     if !prepare(engine, is_needed).await? || engine.with(|state| state.is_closed) {
         return Ok(Vec::new());
     }
-    let open = Action::Open { will: will.map(stored_form), expiry, is_resumed, is_late: false };
+    // The connection, the owner and its record each have a copy of a will.
+    let will_bytes = engine.settings.retained_bytes / 4;
+    let open = Action::Open { will: will.map(stored_form), expiry, is_resumed, is_late: false, will_bytes };
     match register(engine, open, if is_needed { TIMEOUT } else { SHORT_TIMEOUT }).await {
         Err(outcome) if is_needed => Err(fault_of(&outcome)),
         result => Ok(result.unwrap_or_default()),
@@ -164,7 +170,7 @@ pub(super) async fn ensure_epoch(engine: &Engine) -> Result<(), Fault> {
     if will.as_ref().is_some_and(|will| will.content.retain) {
         retained::ensure_queue(engine).await?;
     }
-    let open = Action::Open { will, expiry, is_resumed: true, is_late: true };
+    let open = Action::Open { will, expiry, is_resumed: true, is_late: true, will_bytes: u64::MAX };
     register(engine, open, TIMEOUT).await.map_err(|outcome| fault_of(&outcome))?;
     if engine.with(|state| state.will.as_mut().is_some_and(|will| std::mem::take(&mut will.is_parked))) {
         // The deletion would cancel the consumer, and without it, the queue could expire and publish the will.

@@ -38,6 +38,15 @@ def test_a_connect_is_refused_by_name(connect, server, client_id, options, reaso
     check_explained(server, connect.refused(client_id, **options), reason)
 
 
+def test_large_wills_have_a_common_limit(connect, server):
+    will = {"topic": "gone", "payload": "w" * 7000}
+    first, *_ = [connect(f"large{number}", will=will) for number in range(40)]
+    check_explained(server, connect.refused("late", will=will), 0x97)
+    assert connect("small", will={"topic": "gone"}).ping() and connect("large1", will=will).ping()
+    first.disconnect()
+    assert connect("large0").ping() and connect("late", will=will).ping()
+
+
 def test_the_longest_client_id_works_and_mqtt_3_refuses_a_longer_one(connect):
     client = connect.subscriber("t" * 255, client_id="ü" * 100, qos=2, stored=True, will={"topic": "will", "will_delay": 60})
     client.publish("t" * 255, "longest", qos=2)

@@ -74,7 +74,7 @@ def retained(connect, node):
 
 def test_a_user_with_every_permission_changes_nothing(node, created, connect):
     queues, exchanges = created
-    assert len(queues) >= 6 and len(exchanges) >= 2
+    assert len(queues) >= 7 and exchanges
     connection, permitted = channel_of_bob(node).connection, []
     for objects, actions in [(queues, ON_QUEUES), (exchanges, ON_EXCHANGES)]:
         for name in objects:
@@ -97,7 +97,7 @@ def test_a_user_with_every_permission_changes_nothing(node, created, connect):
 
 
 @pytest.mark.usefixtures("created")
-@pytest.mark.parametrize(("exchange", "key"), [("amq.mqtt.retain", "home.door"), ("", "amq.mqtt.retained")])
+@pytest.mark.parametrize(("exchange", "key"), [("amq.mqtt.members", "home.door"), ("", "amq.mqtt.retained"), ("", "amq.mqtt.inbox")])
 def test_neither_dead_letters_nor_an_alternate_lead_there(node, connect, exchange, key):
     channel, bob = channel_of_bob(node), Client(node, "bob:secret")
     definitions = {"queues": {"dead-letter-exchange": exchange, "dead-letter-routing-key": key}, "exchanges": {"alternate-exchange": exchange}}
