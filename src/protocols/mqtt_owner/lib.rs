@@ -14,7 +14,7 @@ mod port;
 
 use agent::Agent;
 use fairlead_engine::Broker;
-use fairlead_kernel::Time;
+use fairlead_kernel::{QueueId, Time};
 use fairlead_mqtt::owner::{Command, INBOX, Link, SESSIONS};
 use owner::Owner;
 use parking_lot::Mutex;
@@ -130,7 +130,7 @@ impl Service {
         }
         // A partitioned node refuses all publishes, so its owners wait until it has a lease or has lost the inbox.
         let may_publish = !broker.hosting().is_cut_off();
-        self.owners.retain(|vhost, _| leads(&broker, vhost));
+        self.owners.retain(|vhost, owner| led_inbox(&broker, vhost) == Some(owner.inbox));
         if (0..ITERATIONS).all(|_| self.iterate(context, may_publish, now)) {
             context.waker().wake_by_ref();
         }
@@ -164,8 +164,8 @@ impl Service {
         for vhost in broker.hosting().hosts_with(&[INBOX, SESSIONS]) {
             if self.agent_id.is_some()
                 && !self.owners.contains_key(&vhost)
-                && leads(broker, &vhost)
-                && let Some(owner) = Owner::new(broker, &vhost, now)
+                && let Some(inbox) = led_inbox(broker, &vhost)
+                && let Some(owner) = Owner::new(broker, &vhost, inbox, now)
             {
                 self.owners.insert(vhost, owner);
             }
@@ -186,6 +186,8 @@ impl Service {
     }
 }
 
-fn leads(broker: &Broker, vhost: &str) -> bool {
-    broker.bridging().node_of(vhost, INBOX) == Some(None)
+/// The id of the inbox, if this node leads it. A move into a group changes the id, and leaves the consumer behind.
+fn led_inbox(broker: &Broker, vhost: &str) -> Option<QueueId> {
+    let id = broker.bridging().topology(vhost)?.queue(INBOX)?.id();
+    (broker.bridging().node_of(vhost, INBOX) == Some(None)).then_some(id)
 }

@@ -10,7 +10,7 @@ use fairlead_engine::Broker;
 use fairlead_kernel::queue::OriginId;
 use fairlead_kernel::session::{Reply, Request};
 use fairlead_kernel::settings::ConsumerSettings;
-use fairlead_kernel::{ConsumerId, Time};
+use fairlead_kernel::{ConsumerId, QueueId, Time};
 use fairlead_mqtt::owner::{
     Answer, Command, Decision, INBOX, Outcome, Position, SESSIONS, Sessions, open_envelope,
 };
@@ -37,6 +37,7 @@ struct Arrival {
 
 pub(crate) struct Owner {
     vhost: Arc<str>,
+    pub(crate) inbox: QueueId,
     port: Port<Write>,
     /// The requests that remain before the first command. `None` once they are all answered.
     startup: Option<VecDeque<Request>>,
@@ -75,9 +76,10 @@ fn startup_requests() -> VecDeque<Request> {
 }
 
 impl Owner {
-    pub(crate) fn new(broker: &Arc<Broker>, vhost: &Arc<str>, now: Time) -> Option<Owner> {
+    pub(crate) fn new(broker: &Arc<Broker>, vhost: &Arc<str>, inbox: QueueId, now: Time) -> Option<Owner> {
         let mut owner = Owner {
             vhost: Arc::clone(vhost),
+            inbox,
             port: Port::open(broker, vhost, now)?,
             startup: Some(startup_requests()),
             loaded: 0,

@@ -213,7 +213,8 @@ impl Topology {
     /// Pause or resume a queue. `None` if it is in that state already.
     ///
     /// # Errors
-    /// `NotFound` if there is no such queue, and `Locked` if it is exclusive to another connection.
+    /// `NotFound` if there is no such queue, `Locked` if it is exclusive to another connection, and `Forbidden` if all clients of a
+    /// protocol depend on it.
     pub fn decide_pause_queue(
         &self,
         name: &str,
@@ -221,6 +222,11 @@ impl Topology {
         connection: ConnectionId,
     ) -> Result<Option<TopologyCommand>, Refusal> {
         let queue = self.queue_for(name, connection)?;
+        if is_paused && queue.settings.has_shared_state() {
+            return Err(Refusal::Forbidden(format!(
+                "pausing queue '{name}', which holds the state of a protocol,"
+            )));
+        }
         let command = TopologyCommand::PauseQueue { id: queue.id, name: Arc::clone(&queue.name), is_paused };
         Ok((queue.settings.is_paused != is_paused).then_some(command))
     }

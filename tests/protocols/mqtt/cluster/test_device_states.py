@@ -8,9 +8,10 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
+from cluster.adopting import hand_over
 from cluster.members import start, together
 from cluster.replicas import are_current
-from protocols.mqtt.brokers import ClusterNode
+from protocols.mqtt.brokers import Broker, ClusterNode
 from protocols.mqtt.steps import Clients
 from support import provided
 from support.mqtt import Closed, Mqtt
@@ -119,6 +120,21 @@ def test_a_rolling_upgrade_keeps_sessions_wills_and_retained_messages(members):
         connect("ended")
         between.close()
         until(lambda: statuses(nodes[1]) == {"resumed": "online", "ended": "offline", "between": "offline"}, "the wills", pause=0.2)
+
+
+@pytest.mark.parametrize("adopter", range(3))
+def test_the_owner_continues_after_its_queues_have_moved_into_groups(members, adopter):
+    single = members.make(kind=Broker).start()
+    with Clients(single) as connect:
+        online(connect, "earlier")
+        single.kill()
+    nodes = members.planned(3, kind=ClusterNode, adopt=True)
+    hand_over(single.folder / "data", nodes[adopter])
+    together(*start(*nodes))
+    until(lambda: len(nodes[adopter].queue("amq.mqtt.inbox").get("members", [])) == 3, "the move of the inbox")
+    with Clients(nodes[0]) as connect:
+        online(connect, "later")
+        until(lambda: statuses(nodes[1]) == {"earlier": "offline", "later": "online"}, "the will", pause=0.5)
 
 
 class Device(threading.Thread):
