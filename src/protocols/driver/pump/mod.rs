@@ -53,6 +53,9 @@ const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// sent meanwhile is read first, for the same time, before any timeout applies to them.
 const STALL: Duration = Duration::from_millis(500);
 
+/// For this long after a failed write, the input of a client that may leave early is still handled.
+const LAST_INPUT: Duration = Duration::from_secs(3);
+
 /// A turn that moved at most this many bytes is followed by another one at once, which usually finds nothing
 /// and waits. To yield first would cost two more system calls before others get the processor, for example
 /// the journal's writer, whom this turn has woken.
@@ -86,6 +89,8 @@ pub struct Pump<A, S> {
     last_written: Time,
     /// Since when the peer's socket accepts no more output.
     unread_since: Option<Time>,
+    /// When the connection ends because a write has failed: see [`LAST_INPUT`].
+    lost_at: Option<Time>,
     /// Until when no timeout applies: see [`STALL`].
     grace_until: Option<Time>,
     /// Bytes read and written in this turn.
@@ -133,6 +138,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
             last_moved: now,
             last_written: now,
             unread_since: None,
+            lost_at: None,
             grace_until: None,
             turn_bytes: 0,
             rested: false,
@@ -215,7 +221,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
             return Poll::Ready(Ok(Turn::End(end)));
         }
         moved |= self.driver.defer_slow_sessions(now);
-        moved |= self.write(context, now)?;
+        moved |= self.write_unless_left(context, now)?;
         self.engine.holds_output(self.output.pending());
         moved |= self.owes_credit && self.return_credit(now);
         output_memory::take_back(&mut self.output);
@@ -405,6 +411,22 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         driver.deliver(engine, now, output, OUTPUT_BOUND, answers)
     }
 
+    /// A write fails if the client has left without reading its answers. Its last frames may still wait in the socket.
+    #[inline]
+    fn write_unless_left(&mut self, context: &mut Context<'_>, now: Time) -> io::Result<bool> {
+        if !A::CLIENT_MAY_LEAVE_EARLY {
+            return self.write(context, now);
+        }
+        match self.lost_at {
+            Some(end) if end <= now => Err(io::ErrorKind::BrokenPipe.into()),
+            Some(_) => Ok(false),
+            None => Ok(self.write(context, now).unwrap_or_else(|_| {
+                self.lost_at = Some(now.after(LAST_INPUT));
+                true
+            })),
+        }
+    }
+
     /// Writes once; true if the socket accepted something. The task is woken when it accepts more.
     fn write(&mut self, context: &mut Context<'_>, now: Time) -> io::Result<bool> {
         if self.output.pending() == 0 {
@@ -460,7 +482,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     fn next_deadline(&self) -> Option<Time> {
         let rest = (!self.rested).then(|| self.last_moved.after(IDLE_AFTER));
         let due = self.grace_until.or_else(|| self.next_due());
-        [due, rest, self.describe_at, self.engine.access_ends(), self.driver.deferral_due()]
+        [due, rest, self.describe_at, self.lost_at, self.engine.access_ends(), self.driver.deferral_due()]
             .into_iter()
             .flatten()
             .min()

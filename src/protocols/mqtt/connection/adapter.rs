@@ -2,7 +2,7 @@
 
 use super::publishing::Batch;
 use super::reader::MAX_BUFFERED;
-use super::{Connection, Phase};
+use super::{Connection, Phase, Takeover};
 use crate::Fault;
 use crate::codec::publish::Incoming;
 use crate::codec::{Header, kind};
@@ -28,6 +28,10 @@ const MAX_UNCONFIRMED: usize = 65_536;
 const MAX_STAGED: usize = 1024;
 /// How long a closed connection may take to publish its will and end its session.
 const LAST_WORK: Duration = Duration::from_secs(12);
+/// The longest wait of a [`Takeover`].
+const LAST_PACKETS: Duration = Duration::from_secs(2);
+/// How soon a [`Takeover`] looks for more input.
+const TAKEOVER_CHECK: Duration = Duration::from_millis(5);
 /// How often a connection checks whether the last node of its cluster is upgraded.
 const UPGRADE_CHECK: Duration = Duration::from_secs(1);
 
@@ -83,6 +87,29 @@ impl Connection {
             // The driver logs this reason itself.
             self.error = None;
         }
+    }
+
+    fn handle_takeover(&mut self, now: Time) {
+        // A procedure that has just ended has left a timeout.
+        if self.is_open() && (self.procedure.is_some() || self.state.wake.is_some()) {
+            self.takeover.get_or_insert(Takeover { deadline: now.after(LAST_PACKETS), was_busy: true });
+        } else if self.takeover.is_none() {
+            self.give_way();
+        }
+    }
+
+    /// Ends the connection once the driver has had a turn without input.
+    fn continue_takeover(&mut self, now: Time) {
+        let Some(takeover) = &mut self.takeover else { return };
+        if takeover.deadline <= now || (self.procedure.is_none() && !std::mem::take(&mut takeover.was_busy)) {
+            self.takeover = None;
+            self.give_way();
+        }
+    }
+
+    fn give_way(&mut self) {
+        let text = format!("another connection has taken over the client id '{}'", self.state.client_id);
+        self.fail(Fault::new(reason::TAKEN_OVER, text));
     }
 
     fn continue_work(&mut self) {
@@ -184,12 +211,7 @@ impl Adapter for Connection {
             }
             Some(Event::PublishRefused { refusal, .. }) => self.fail(refusal.into()),
             Some(Event::ConsumerCancelled { consumer, .. }) => self.handle_cancel(consumer),
-            Some(Event::NameLost { name }) => {
-                self.fail(Fault::new(
-                    reason::TAKEN_OVER,
-                    format!("another connection has taken over the client id '{name}'"),
-                ));
-            }
+            Some(Event::NameLost { .. }) => self.handle_takeover(now),
             Some(Event::Returned { message, .. }) => {
                 for answer in open_envelope::<Vec<Answer>>(&Message::view(&message)).unwrap_or_default() {
                     // A new owner may answer a second time.
@@ -239,10 +261,11 @@ impl Adapter for Connection {
             self.state.replies.pong();
         }
         self.continue_work();
+        self.continue_takeover(now);
     }
 
     fn note_activity(&mut self, time: Time) {
-        self.timers.heard(time);
+        self.note_busy(time);
     }
 
     #[inline]
@@ -290,10 +313,19 @@ impl Adapter for Connection {
             .next_measurement()
             .or(upgrade_check)
             .filter(|_| self.is_open() && self.procedure.is_none());
-        [has_work.then_some(self.state.now), next_work, self.state.wake, self.timers.next(self.wants_input())]
-            .into_iter()
-            .flatten()
-            .min()
+        let takeover = self.takeover.map(|it| {
+            if self.procedure.is_some() { it.deadline } else { self.state.now.after(TAKEOVER_CHECK) }
+        });
+        [
+            has_work.then_some(self.state.now),
+            takeover,
+            next_work,
+            self.state.wake,
+            self.timers.next(self.wants_input()),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     #[inline]

@@ -79,6 +79,14 @@ enum Phase {
     Finishing,
 }
 
+/// A takeover that waits for the packets that have arrived during a procedure. They may end with DISCONNECT.
+#[derive(Clone, Copy, Debug)]
+struct Takeover {
+    deadline: Time,
+    /// Whether the connection has been busy since the driver's last turn.
+    was_busy: bool,
+}
+
 /// The server side of an MQTT connection. The driver uses it through [`Adapter`](fairlead_adapter::Adapter).
 pub struct Connection {
     settings: Arc<Settings>,
@@ -95,6 +103,7 @@ pub struct Connection {
     next: Option<Box<Control>>,
     /// `None` if the connection has nothing to do after its end.
     ending: Option<Ending>,
+    takeover: Option<Takeover>,
     error: Option<String>,
     /// Whether an alarm blocks publishers, and whether it has stopped this connection.
     is_blocked: bool,
@@ -125,6 +134,7 @@ impl Connection {
             procedure: None,
             next: None,
             ending: None,
+            takeover: None,
             error: None,
             is_blocked: false,
             is_stalled: false,
@@ -148,6 +158,11 @@ impl Connection {
         self.state.now = now;
     }
 
+    fn note_busy(&mut self, time: Time) {
+        self.timers.heard(time);
+        self.takeover.iter_mut().for_each(|it| it.was_busy = true);
+    }
+
     fn start<F>(&mut self, body: impl FnOnce(Engine) -> F)
     where
         F: Future<Output = Result<(), Fault>> + Send + 'static,
@@ -167,7 +182,7 @@ impl Connection {
             };
             self.procedure = None;
             // The client was not read meanwhile. The timeout gives the driver a turn in which it reads again.
-            self.timers.heard(self.state.now);
+            self.note_busy(self.state.now);
             self.state.wake = Some(self.state.now);
             match result {
                 Err(fault) if self.phase == Phase::Finishing => {

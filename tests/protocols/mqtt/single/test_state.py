@@ -25,6 +25,26 @@ def test_a_retained_value_does_not_wait_for_a_backlog_that_was_purged(connect, b
     assert [client.receive().payload for _ in range(2)] == [b"0", b"4"]
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("qos", [0, 1])
+def test_a_client_that_leaves_without_waiting_loses_no_message_and_causes_no_will(connect, name, qos):
+    watcher = connect.subscriber(name)
+    for _ in range(10):
+        client = connect(f"device-{name}", will={"topic": name, "payload": "will"})
+        for id in range(1, 5):
+            client.send(client.encode.publish(name, str(id), qos, retain=id % 2 == 1, id=id))
+        client.send(client.encode.disconnect())
+        client.close()
+    connect(f"device-{name}")
+    assert watcher.payloads() == [b"1", b"2", b"3", b"4"] * 10
+
+
+def test_the_queues_of_the_owner_cannot_be_paused(connect, broker, name):
+    connect(will={"topic": name})
+    assert broker.api.request("PUT", "queues/%2F/amq.mqtt.inbox/pause")[0] == 403
+    assert connect(will={"topic": name}).ping()
+
+
 def test_a_delayed_message_is_retained_when_it_is_due(connect, name):
     client = connect.subscriber(name)
     client.publish(name, "tomorrow", retain=True, user_properties=[("x-opt-delivery-delay", "86400000")])
