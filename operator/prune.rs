@@ -12,7 +12,7 @@ use crate::crd::{Bridge, Exchange, Policy, Queue, User, Vhost};
 use crate::error::Error;
 use crate::kubernetes;
 use crate::names::FINALIZER;
-use kube::api::{Api, DeleteParams, DynamicObject, ListParams, PostParams};
+use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, ObjectMeta};
 use kube::{Client, ResourceExt};
 use serde_json::json;
@@ -145,7 +145,7 @@ impl Resources<'_> {
             Ok(_) => info!(
                 kind = self.kind.kind,
                 name = object.name_any(),
-                "created a successor of a deleted resource"
+                "created a stand-in for a deleted resource"
             ),
             Err(kube::Error::Api(status)) if status.code == 409 => {}
             Err(error) => return Err(error.into()),
@@ -156,11 +156,15 @@ impl Resources<'_> {
     /// Cancels the deletion of a resource by replacing it. The object in the broker stays, with its ownership mark.
     async fn restore(&self, object: &DynamicObject) -> Result<(), Error> {
         let mut successor = copy(object);
-        // Helm 4 can change only the fields that it still owns.
-        let owners = object.managed_fields().iter().filter(|it| it.subresource.is_none());
-        successor.metadata.managed_fields = Some(owners.cloned().collect());
+        // Helm 4 can change only the fields that it owns, so they are applied in its name. The operator adds the finalizer.
+        successor.metadata.finalizers = None;
+        let mut managers = object.managed_fields().iter().filter_map(|it| it.manager.as_deref());
+        let as_helm = PatchParams::apply(managers.find(|it| it.contains("helm")).unwrap_or("helm"));
         remove_finalizer_from(self.client, self.kind, object).await?;
-        self.create(&successor).await
+        let (kind, name) = (&self.kind.kind, object.name_any());
+        self.api.patch(&name, &as_helm, &Patch::Apply(successor)).await?;
+        info!(kind, name, "replaced a deleted resource that is in the Helm values");
+        Ok(())
     }
 }
 

@@ -79,6 +79,12 @@ def test_a_rollback_puts_a_removed_queue_back(release):
     release.check_the_queue_stays()
 
 
+def test_an_upgrade_with_the_old_values_puts_a_removed_queue_back(release):
+    release.upgrade()
+    release.upgrade("--wait", b=QUEUE)
+    release.check_the_queue_stays()
+
+
 def test_an_upgrade_cancels_the_deletion_of_a_queue_in_the_values(release):
     release.namespace.delete("flq", "b")
     release.namespace.until_reason("flq", "b", "NotEmpty")
