@@ -63,7 +63,9 @@ def following(prometheus: Prometheus) -> Iterator[None]:
                 del pods[uid]
             prometheus.discover(targets(pods.values()))
 
-    with subprocess.Popen(["kubectl", "get", "--raw", "/api/v1/pods?watch=true&timeoutSeconds=86400"], stdout=subprocess.PIPE) as watch:
+    # Without a version, the API server waits for its cache to reach etcd's, which times out while no pod changes.
+    path = "/api/v1/pods?watch=true&resourceVersion=0&timeoutSeconds=86400"
+    with subprocess.Popen(["kubectl", "get", "--raw", path], stdout=subprocess.PIPE) as watch:
         follower = threading.Thread(target=follow, args=(watch.stdout,))
         follower.start()
         try:

@@ -37,18 +37,13 @@ SELECTIONS = {
 @pytest.fixture(scope="module")
 def release(installation):
     """The operator's namespace, after an upgrade for a Prometheus that selects by label."""
-
-    def upgrade(values):
-        installation.helm("upgrade", "fairlead", CHART, *IMAGES, "--set", values, "--wait", "--timeout=90s")
-        eventually(lambda: len(installation.operator.list("pods")) == 2 and installation.leader(), "a leader among the new pods")
-
     with installed_crds("monitoring.coreos.com/v1", "PodMonitor", "PrometheusRule"):
         try:
-            upgrade(f"monitoring.podMonitorLabels.{SELECTOR},monitoring.runbookUrl={RUNBOOK}")
+            installation.upgrade("--set", f"monitoring.podMonitorLabels.{SELECTOR},monitoring.runbookUrl={RUNBOOK}")
             yield installation.operator
         finally:
             # Helm cannot upgrade or uninstall a release whose objects have lost their CRDs.
-            upgrade("monitoring.podMonitor=false,monitoring.prometheusRule=false")
+            installation.upgrade("--set", "monitoring.podMonitor=false,monitoring.prometheusRule=false")
 
 
 @pytest.fixture(scope="module")
@@ -144,16 +139,22 @@ def test_the_rule_has_every_alert_with_a_link_to_its_runbook(servers):
         assert rule["health"] != "err", rule
 
 
-def test_only_a_degraded_resource_raises_an_alert(prometheus, cluster):
+def test_only_a_degraded_resource_raises_an_alert(servers, cluster):
+    def until_shown(query, expected):
+        for server in servers.values():
+            server.until_labels(query, ("alertname", "kind", "resource"), expected)
+
     # Other tests leave objects in other namespaces, and the nodes share the disk of this machine.
-    alerts = f'ALERTS{{namespace=~"{NAMESPACE}|fairlead-system|", alertname!~"FairleadDisk(Low|Filling)"}}'
-    prometheus.until_labels(alerts, ("alertname", "kind"), set())
+    ours = f'resource_namespace=~"{NAMESPACE}|"'
+    alerts = f'ALERTS{{namespace=~"{NAMESPACE}|fairlead-system|", {ours}, alertname!~"FairleadDisk(Low|Filling)"}}'
+    until_shown(alerts, set())
     cluster.namespace.apply(declared("Policy", "invalid", clusterRef={"name": cluster.name}, pattern="(", definition={"max-length": 1}))
     try:
-        prometheus.until_labels(alerts, ("alertname", "kind"), {("FairleadResourcesDegraded", "Policy")})
+        until_shown(alerts, {("FairleadResourcesDegraded", "Policy", "invalid")})
     finally:
         cluster.namespace.delete("policy", "invalid")
-    prometheus.until_labels(alerts, ("alertname", "kind"), set())
+    # The alert ends three minutes later, as monitoring/test_rules.py shows.
+    until_shown(f"fairlead_operator_resource_degraded{{{ours}}}", set())
 
 
 def test_a_prometheus_that_finds_only_the_operator_raises_an_alert(release, cluster, tmp_path):
@@ -219,7 +220,7 @@ def test_streams_and_retained_messages_are_not_shown_as_backlog(prometheus, dash
     totals = panel_queries(dashboards, "Ready messages", "Queued messages")
     until_all_return_data(prometheus, [f"sum({query}) < {RETAINED}" for query in totals])
     lists = panel_queries(dashboards, "Longest queues", "Ready messages by queue", "Oldest messages", "Age of the oldest message")
-    assert [prometheus.labels(query, "queue") for query in lists] == 4 * [{("orders",), ("outbox",)}]
+    assert [prometheus.labels(query, "queue") for query in lists] == 4 * [{("orders",), ("outbox",), ("amq.delayed.later",)}]
 
 
 def test_a_broker_can_have_its_own_labels_and_no_annotations(release, cluster):

@@ -29,7 +29,7 @@ EXPECTED = {
     ("FairleadMessagesOld", "urgent"),
     ("FairleadConsumersStuck", "jobs"),
     ("FairleadBrokerDown", "killed"),
-    ("FairleadClusterNoLeader", ""),
+    ("FairleadClusterNoLeader", None),
 }
 CONFIGURATIONS = {
     "healthy": {},
