@@ -8,6 +8,7 @@ import urllib.request
 import pika
 import pytest
 
+from kubernetes import nodes
 from kubernetes.broker import Broker
 from kubernetes.kube import Refused
 from kubernetes.replicas import eventually
@@ -75,7 +76,7 @@ def test_a_full_disk_is_reported_until_it_has_room_again(place, small_disk):
 
 
 def test_a_memory_alarm_is_reported_until_it_ends(place):
-    broker = Broker(place).make(resources={"limits": {"memory": "64Mi"}})
+    broker = Broker(place).make(resources={"limits": {"memory": "64Mi"}}, config={"memory": {"spill_transient": False}})
     with flooded(broker, durable=False):
         assert "limits.memory" in broker.until_degraded("MemoryAlarm")
     broker.until_healthy()
@@ -83,10 +84,9 @@ def test_a_memory_alarm_is_reported_until_it_ends(place):
 
 def test_a_kill_for_memory_is_reported_after_the_restart(installation, place):
     began = time.time()
-    config = {"memory": {"page_out_above": "1 GiB", "stop_publishers_above": "2 GiB"}}
-    broker = Broker(place).make(resources={"limits": {"memory": "64Mi"}}, config=config)
-    with flooded(broker, durable=False):
-        assert "memory limit" in broker.until_degraded("OOMKilled")
+    broker = Broker(place).make()
+    nodes.exhaust_memory(broker.pod())
+    assert "memory limit" in broker.until_degraded("OOMKilled")
     broker.until_ready()
     assert "was killed at" in broker.until_degraded("OOMKilled")
     place.kubectl("delete", "pod", "broker-0")
