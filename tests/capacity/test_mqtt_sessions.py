@@ -3,17 +3,20 @@
 import resource
 import signal
 import threading
+from contextlib import ExitStack
 from itertools import chain
 
 from pika import spec
 
 from capacity import devices
 from capacity.connection import Connection
-from capacity.full_size import BOTH_TOPOLOGIES, DEFAULT_LIMIT, LONG, scaled
+from capacity.full_size import BOTH_TOPOLOGIES, DEFAULT_LIMIT, LONG, SMALL_LIMIT, scaled
 from capacity.ledger import CONFIRMED, REFUSED, Ledger, Receipts
 from capacity.publisher import Publisher
 from capacity.steps import declare, drain, fill, uniform
+from support.client import Client
 from support.memory import MIB
+from support.mqtt import PUBACK
 from support.waiting import TIMEOUT
 
 pytestmark = LONG
@@ -93,3 +96,40 @@ def test_retained_messages_are_refused_before_they_raise_an_alarm(deploy):
             while receipts.count < ledger.count():
                 devices.record(receipts, client.receive())
         receipts.check_complete()
+
+
+@BOTH_TOPOLOGIES
+def test_a_burst_of_retained_messages_reaches_1000_sessions(deploy, nodes):
+    def burst():
+        with devices.connect(deployment.pod(1)) as client:
+            client.send(*(client.encode.publish("news", bytes(100), 1, retain=True, id=id) for id in range(1, 1001)))
+            return {client.expect(PUBACK, id=id).reason for id in range(1, 1001)}
+
+    with deploy(SMALL_LIMIT, nodes) as deployment:
+        sessions = devices.leave_sessions(deployment, 1000, "news")
+        assert deployment.run(burst) == {0}
+        with devices.connect(deployment.pod(0), sessions[-1], stored=True) as client:
+            assert len(client.payloads()) == 1000
+
+
+@BOTH_TOPOLOGIES
+def test_20_clients_retain_large_messages_at_once(deploy, nodes):
+    def retain(number):
+        with devices.connect(deployment.pod(number)) as client:
+            assert client.publish("firmware", bytes(15_000_000), retain=True) < 0x80
+
+    with deploy(DEFAULT_LIMIT, nodes) as deployment:
+        for number in range(20):
+            deployment.start(retain, number)
+        deployment.finish()
+
+
+def test_stalled_downloads_do_not_stop_other_retained_messages(deploy):
+    with deploy(DEFAULT_LIMIT, settings={"timeouts": {"unread": "1 h"}}) as deployment, ExitStack() as stack:
+        pod = deployment.pod(0)
+        publisher, *readers = [stack.enter_context(devices.connect(pod)) for _ in range(21)]
+        assert publisher.publish("firmware", bytes(15_000_000), retain=True) < 0x80
+        for reader in readers:
+            reader.send(reader.encode.subscribe("firmware"))
+        deployment.until(lambda: Client(pod).get("memory")["holders"]["deliveries"] > DEFAULT_LIMIT * 3 // 16, "the share is used up", TIMEOUT)
+        assert publisher.publish("image", bytes(100_000), retain=True) < 0x80

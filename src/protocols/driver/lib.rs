@@ -26,6 +26,7 @@ mod status;
 mod timer;
 
 pub use driver::{Driver, encode_deliveries};
+pub use publish_budget::PublishBudget;
 pub use pump::{End, Pump, PumpSettings};
 pub use socket::{Framing, Socket};
 pub use status::ConnectionStatus;

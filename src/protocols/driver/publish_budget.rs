@@ -41,6 +41,7 @@ impl PublishBudget {
 
     /// How many more publishes fit into a batch that has `collected`.
     #[inline]
+    #[must_use]
     pub fn remaining(&self, collected: usize) -> usize {
         self.batch.saturating_sub(collected)
     }
@@ -54,6 +55,7 @@ impl PublishBudget {
 
     /// Whether the rest has to wait for the next turn.
     #[inline]
+    #[must_use]
     pub fn is_spent(&self) -> bool {
         self.enqueued >= MAX_ENQUEUED
     }

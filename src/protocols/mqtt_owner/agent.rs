@@ -130,7 +130,7 @@ impl Agent {
 
     fn receive(&mut self, now: Time) {
         let mut answers = Vec::new();
-        let inputs = self.port.receive(now, |delivery| {
+        let inputs = self.port.receive(|delivery| {
             for answer in open_envelope::<Vec<Answer>>(&delivery.message).unwrap_or_default() {
                 match self.unconfirmed.get_mut(&(answer.connection, answer.number)) {
                     Some(held) => _ = held.get_or_insert(answer),
@@ -138,6 +138,7 @@ impl Agent {
                 }
             }
         });
+        self.port.return_credit(now);
         for input in inputs {
             match input {
                 Input::Reply(Ok(_)) => self.address = Address::Known,

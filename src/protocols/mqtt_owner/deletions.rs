@@ -30,7 +30,7 @@ impl Deletions {
     }
 
     pub(crate) fn work(&mut self, sessions: &Sessions, now: Time) -> Result<(), String> {
-        for input in self.port.receive(now, |_| ()) {
+        for input in self.port.receive(|_| ()) {
             let Input::Reply(result) = input else { return Err("a deletion was interrupted".to_owned()) };
             // A session that remains needs its other queue too.
             if let Some(client) = self.current.take().filter(|_| result.is_err()) {

@@ -176,7 +176,7 @@ impl Service {
     fn iterate(&mut self, context: &mut Context<'_>, may_publish: bool, now: Time) -> bool {
         self.agents.values_mut().for_each(|agent| agent.work(may_publish, now));
         self.owners.retain(|vhost, owner| {
-            let result = if may_publish { owner.work(now) } else { Ok(()) };
+            let result = if may_publish { owner.work(context, now) } else { Ok(()) };
             result
                 .inspect_err(|cause| tracing::debug!(vhost = &**vhost, cause, "the MQTT owner starts again"))
                 .is_ok()

@@ -47,6 +47,8 @@ pub(crate) struct Owner {
     last_id: Option<OriginId>,
     /// Whether the inbox has had another leader. The earlier commands finish first, or the next term could end at the same place.
     is_ending: bool,
+    /// Whether the inbox gets no credit for further commands.
+    is_held: bool,
     sessions: Sessions,
     pipeline: Pipeline,
     deletions: Deletions,
@@ -87,6 +89,7 @@ impl Owner {
             arrivals: Vec::new(),
             last_id: None,
             is_ending: false,
+            is_held: false,
             sessions: Sessions::default(),
             pipeline: Pipeline::new(vhost),
             deletions: Deletions::new(Port::open(broker, vhost, now)?),
@@ -102,10 +105,20 @@ impl Owner {
             self.startup = None;
             return;
         };
-        if let Request::Flush { consumer } = request {
-            self.port.request(Request::Grant { consumer, messages: None, bytes: None }, now);
+        match request {
+            Request::Subscribe { consumer: RECORDS, .. } => self.hold_commands(true, now),
+            Request::Flush { consumer } => {
+                self.port.request(Request::Grant { consumer, messages: None, bytes: None }, now)
+            }
+            _ => {}
         }
         self.port.request(request, now);
+    }
+
+    fn hold_commands(&mut self, hold: bool, now: Time) {
+        if std::mem::replace(&mut self.is_held, hold) != hold {
+            self.port.request(Request::HoldOutput { consumer: COMMANDS, hold }, now);
+        }
     }
 
     pub(crate) fn has_input(&self, context: &mut Context<'_>) -> bool {
@@ -116,9 +129,10 @@ impl Owner {
         self.sessions.next_deadline().filter(|_| self.startup.is_none())
     }
 
-    pub(crate) fn work(&mut self, now: Time) -> Result<(), String> {
+    pub(crate) fn work(&mut self, context: &mut Context<'_>, now: Time) -> Result<(), String> {
         self.receive(now)?;
         if self.startup.is_some() {
+            self.port.return_credit(now);
             return Ok(());
         }
         for arrival in std::mem::take(&mut self.arrivals) {
@@ -130,7 +144,9 @@ impl Owner {
             self.check_connections(&mut commands, now);
         }
         self.port.publish(Some(INBOX), commands.iter().map(|it| (it.to_publish(), Write::Command)), now);
-        self.pipeline.advance(&mut self.port, &mut self.sessions, now);
+        self.pipeline.advance(&mut self.port, &mut self.sessions, context, now);
+        self.hold_commands(self.pipeline.is_full(), now);
+        self.port.return_credit(now);
         if self.is_ending && self.pipeline.is_empty() {
             return Err("the inbox has had another leader".to_owned());
         }
@@ -138,7 +154,7 @@ impl Owner {
     }
 
     fn receive(&mut self, now: Time) -> Result<(), String> {
-        let inputs = self.port.receive(now, |delivery| {
+        let inputs = self.port.receive(|delivery| {
             if delivery.consumer == Some(RECORDS) {
                 self.loaded += 1;
                 return self.sessions.load(&delivery.message);

@@ -22,12 +22,15 @@ use fairlead_mqtt::owner::{
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::task::Context;
 use std::time::Duration;
 
 /// After this time without a confirm, a message counts as refused. One subscriber's queue must not stop the owner.
 const ROUTING_TIMEOUT: Duration = Duration::from_secs(20);
 /// An answer is compared with this many messages that are on their way, and waits for all earlier ones.
 const MAX_COMPARED: usize = 1024;
+/// While this many bytes of messages wait to be routed, further commands stay in the inbox.
+const MAX_WAITING_BYTES: usize = 4 << 20;
 /// The most answers in one message.
 const ANSWERS: usize = 1024;
 
@@ -85,6 +88,8 @@ pub(crate) struct Pipeline {
     first: u64,
     to_route: u64,
     to_save: u64,
+    /// The bytes of all [`Job::message`]s.
+    waiting_bytes: usize,
     stores: Vec<(OwnedPublish, Write)>,
     /// The jobs whose messages are not confirmed yet, with their routing keys.
     unrouted: BTreeMap<u64, String>,
@@ -104,6 +109,10 @@ impl Pipeline {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.jobs.is_empty()
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.waiting_bytes >= MAX_WAITING_BYTES
     }
 
     fn index(&self, number: u64) -> usize {
@@ -138,6 +147,7 @@ impl Pipeline {
             Some(content) => drop(self.unrouted.insert(number, content.key.clone())),
             None => drop(self.answerable.insert((follows, number))),
         }
+        self.waiting_bytes += message.as_ref().map_or(0, Content::size);
         let stored =
             message.as_ref().filter(|it| it.retain).and_then(|it| it.to_publish(Some(place.stamp), now));
         let (answer, is_writing) =
@@ -172,8 +182,11 @@ impl Pipeline {
                 self.job(number).is_writing = false;
                 // A queue that an operator has just deleted counts as deleted after the message.
                 if fate.is_failure() {
-                    self.job(number).result =
-                        if is_full(broker, &self.vhost, size) { Outcome::Full } else { Outcome::Unavailable };
+                    self.job(number).result = if is_store_full(broker, &self.vhost, size) {
+                        Outcome::Full
+                    } else {
+                        Outcome::Unavailable
+                    };
                 }
             }
             (Write::Route(number), Fate::Accepted) => self.end_routing(number, Outcome::Done),
@@ -201,15 +214,28 @@ impl Pipeline {
     }
 
     /// Moves all jobs as far as they can go.
-    pub(crate) fn advance(&mut self, port: &mut Port<Write>, sessions: &mut Sessions, now: Time) {
+    pub(crate) fn advance(
+        &mut self,
+        port: &mut Port<Write>,
+        sessions: &mut Sessions,
+        context: &mut Context<'_>,
+        now: Time,
+    ) {
         port.publish(Some(RETAINED), std::mem::take(&mut self.stores), now);
-        let mut routes = Vec::new();
-        while self.jobs.get(self.index(self.to_route)).is_some_and(|job| !job.is_writing) {
+        let (mut routes, room) = (Vec::new(), port.routing_room(context));
+        while self
+            .jobs
+            .get(self.index(self.to_route))
+            .is_some_and(|job| !job.is_writing && (routes.len() < room || job.message.is_none()))
+        {
             let number = self.to_route;
             routes.extend(self.begin_routing(number, sessions, now).map(|it| (it, Write::Route(number))));
             self.to_route += 1;
         }
-        port.publish(None, routes, now);
+        if room > 0 && routes.len() == room {
+            context.waker().wake_by_ref();
+        }
+        port.route(routes, now);
         while let Some((&number, _)) = self.unrouted.range(..self.to_route).next()
             && self.job(number).routing_ends <= now
         {
@@ -225,6 +251,7 @@ impl Pipeline {
         let index = self.index(number);
         let job = &mut self.jobs[index];
         let (content, result) = (job.message.take()?, std::mem::take(&mut job.result));
+        self.waiting_bytes -= content.size();
         job.routing_ends = now.after(ROUTING_TIMEOUT);
         let publish = match result {
             Outcome::Done => content.to_publish(None, now),
@@ -308,7 +335,7 @@ impl Pipeline {
 }
 
 /// Whether the limit explains why a retained message of this size was refused. The statistics of another node are not current.
-fn is_full(broker: &Broker, vhost: &str, size: u64) -> bool {
+fn is_store_full(broker: &Broker, vhost: &str, size: u64) -> bool {
     broker.hosting().reaches(vhost, RETAINED)
         && (broker.bridging().node_of(vhost, RETAINED) == Some(None)
             || broker.bridging().limits_and_depth(vhost, RETAINED).is_some_and(|(limit, depth)| {

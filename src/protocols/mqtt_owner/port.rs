@@ -1,6 +1,7 @@
 //! An engine connection without a client. It reports the fate of each publish with a tag that the caller has chosen.
 
 use fairlead_adapter::Fate;
+use fairlead_driver::PublishBudget;
 use fairlead_engine::{Broker, Connection};
 use fairlead_kernel::session::{
     ClientId, Delivery, Event, Outcome, OwnedPublish, Reply, Request, SessionEnd, Unsettled, Verdict,
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use std::task::Context;
 
 const SESSION: SessionId = SessionId(1);
-/// The most publishes in one batch. Each may go to thousands of queues.
+/// The most publishes in one batch.
 const BATCH: usize = 128;
 
 /// What the engine reports, apart from deliveries.
@@ -30,6 +31,7 @@ pub(crate) struct Port<T> {
     last_number: u64,
     unconfirmed: BTreeMap<u64, (T, Fate)>,
     unsettled: VecDeque<Unsettled>,
+    budget: PublishBudget,
 }
 
 impl<T> Port<T> {
@@ -46,6 +48,7 @@ impl<T> Port<T> {
             last_number: 0,
             unconfirmed: BTreeMap::new(),
             unsettled: VecDeque::new(),
+            budget: PublishBudget::default(),
         })
     }
 
@@ -69,14 +72,31 @@ impl<T> Port<T> {
         }
     }
 
-    /// Routes messages, or adds them to a `target` queue.
+    /// How many messages [`Port::route`] takes now. It is 0 while a client would not be read, and the waker is woken afterwards.
+    pub(crate) fn routing_room(&mut self, context: &mut Context<'_>) -> usize {
+        if self.broker.is_node() {
+            self.budget.limit_for_replication(self.connection.topology().map_or(0, |it| it.queue_count()));
+        }
+        if self.connection.poll_caught_up(context).is_ready() { self.budget.remaining(0) } else { 0 }
+    }
+
+    /// Routes messages, each of which may go to thousands of queues.
+    pub(crate) fn route(&mut self, tagged: Vec<(OwnedPublish, T)>, now: Time) {
+        if !tagged.is_empty() {
+            let (count, enqueued) = (tagged.len(), self.publish(None, tagged, now));
+            self.budget.begin_turn();
+            self.budget.record(count, enqueued);
+        }
+    }
+
+    /// Routes messages, or adds them to a `target` queue. Returns the number of entries that queues have received.
     pub(crate) fn publish(
         &mut self,
         target: Option<&str>,
         tagged: impl IntoIterator<Item = (OwnedPublish, T)>,
         now: Time,
-    ) {
-        let mut publishes = Vec::new();
+    ) -> usize {
+        let (mut publishes, mut enqueued) = (Vec::new(), 0);
         for (mut publish, tag) in tagged {
             self.last_number += 1;
             self.unconfirmed.insert(self.last_number, (tag, Fate::Accepted));
@@ -93,10 +113,11 @@ impl<T> Port<T> {
         }
         for batch in publishes.chunks(BATCH) {
             let batch: Vec<_> = batch.iter().map(OwnedPublish::as_publish).collect();
-            self.connection.publish_batch(&batch, now, &mut self.events);
+            enqueued += self.connection.publish_batch(&batch, now, &mut self.events);
         }
         self.connection.tell_confirms(&mut self.events);
         self.connection.clear_target_queue();
+        enqueued
     }
 
     /// If there is no input, the waker is woken when some arrives.
@@ -104,8 +125,13 @@ impl<T> Port<T> {
         !self.events.is_empty() || self.connection.poll_filled(context).is_ready()
     }
 
+    /// Lets the queues replace the deliveries that were received.
+    pub(crate) fn return_credit(&mut self, now: Time) {
+        self.connection.delivered(now);
+    }
+
     /// Passes on the deliveries that have arrived, and returns the other input.
-    pub(crate) fn receive(&mut self, now: Time, mut deliver: impl FnMut(&Delivery<'_>)) -> Vec<Input<T>> {
+    pub(crate) fn receive(&mut self, mut deliver: impl FnMut(&Delivery<'_>)) -> Vec<Input<T>> {
         let Port { connection, events, unsettled, unconfirmed, .. } = self;
         loop {
             events
@@ -122,7 +148,6 @@ impl<T> Port<T> {
                 break;
             }
         }
-        connection.delivered(now);
         let mut inputs = Vec::new();
         for event in events.drain(..) {
             match event {

@@ -12,7 +12,7 @@ use crate::queue::consumers::session_window::SessionWindows;
 use crate::queue::delayed_confirms::{DelayedConfirms, WAITING_MOST, release_confirms};
 use crate::queue::effects::note_effects;
 use crate::queue::figures::Figures;
-use crate::queue::memory::delivery_budget::UNSETTLED_GROUP;
+use crate::queue::memory::delivery_budget::{UNSETTLED_GROUP, add_reserve, has_reserve};
 use crate::queue::memory::departing::DepartingLetters;
 use crate::queue::memory::eviction::{Evictability, Stage};
 use crate::queue::placement::{Owner, Placement};
@@ -50,6 +50,8 @@ pub(crate) struct QueueCell {
     placement: Placement,
     /// Whether this holds the messages of a delayed exchange. It is false for a proxy.
     is_holding: bool,
+    /// See [`has_reserve`].
+    has_reserve: bool,
     /// Rank: queue. Leaves may be locked under this lock. Only proxies share it; see [`ProxyQueue`].
     inner: Arc<Mutex<Inner>>,
     pub(crate) figures: Figures,
@@ -142,6 +144,7 @@ impl QueueCell {
             host,
             placement: Placement::Local,
             is_holding: queue.delayed_exchange().is_some(),
+            has_reserve: has_reserve(&name),
             inner: Arc::new(Mutex::new(Inner::new(queue, log))),
             name,
             figures,
@@ -163,6 +166,7 @@ impl QueueCell {
             host: Arc::clone(host),
             placement: Placement::Remote(owner),
             is_holding: false,
+            has_reserve: false,
             inner: Arc::clone(&queues.proxy_queue.0),
             figures: Figures::of_empty_queue(),
             deadline: Deadline::default(),
@@ -231,6 +235,9 @@ impl QueueCell {
         if inner.log.has_store() {
             inner.intake = inner.intake_now();
             scratch.effects.allowance = queues.delivery_budget.allowance(&queues.runtime, inner.unsettled);
+            if self.has_reserve {
+                add_reserve(&mut scratch.effects.allowance, queues.runtime.memory());
+            }
         }
         inner.queue.set_delay_admission(
             queues.runtime.delay_budget().admission(queues.runtime.memory().stop_above()),

@@ -59,6 +59,12 @@ impl Content {
         }
     }
 
+    /// The bytes of its properties and its payload.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        self.head.len() + self.payload.len()
+    }
+
     /// The publish for the subscribers, or with a `position`, the one for the retained messages. Its time to live begins
     /// now. `None` if its head is damaged.
     #[must_use]

@@ -21,7 +21,7 @@ const SMALL_WILL: usize = 512;
 
 /// The bytes with which a will counts towards the limit for large wills.
 fn counted_bytes(will: Option<&Will>) -> u64 {
-    will.map_or(0, |it| (it.content.head.len() + it.content.payload.len()).saturating_sub(SMALL_WILL) as u64)
+    will.map_or(0, |it| it.content.size().saturating_sub(SMALL_WILL) as u64)
 }
 
 fn after(time: Time, seconds: u32) -> Time {

@@ -19,7 +19,7 @@ pub(crate) async fn publish_staged(engine: Engine) -> Result<(), Fault> {
         staged = store_without_owner(&engine, staged).await?;
     }
     let kind = |message: &Staged| (message.retain, message.recorded_id.is_some());
-    let batches: Vec<_> = staged.chunk_by(|left, right| kind(left) == kind(right)).collect();
+    let batches: Vec<_> = staged.chunk_by_mut(|left, right| kind(left) == kind(right)).collect();
     for batch in batches {
         if batch[0].retain {
             retain(&engine, batch).await?;
@@ -88,11 +88,13 @@ fn to_command(engine: &Engine, Staged { publish, recorded_id, .. }: &Staged) -> 
 }
 
 /// Has the owner store and route messages, and waits for that, so that no later message overtakes them.
-async fn retain(engine: &Engine, messages: &[Staged]) -> Result<(), Fault> {
+async fn retain(engine: &Engine, messages: &mut [Staged]) -> Result<(), Fault> {
     retained::ensure_queue(engine).await?;
     owner::ensure_epoch(engine).await?;
     owner::await_bypassed(engine).await?;
     let (numbers, publishes): (Vec<u64>, Vec<_>) = messages.iter().map(|it| to_command(engine, it)).unzip();
+    // The inbox has its own copies, and can move them to disk while the connection waits.
+    messages.iter_mut().for_each(|it| drop(std::mem::take(&mut Arc::make_mut(&mut it.publish.message).body)));
     let mut fates = match messages[0].recorded_id {
         Some(_) => commit(engine, messages, publishes)
             .await?

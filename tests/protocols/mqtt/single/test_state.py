@@ -41,7 +41,7 @@ def test_a_client_that_leaves_without_waiting_loses_no_message_and_causes_no_wil
 
 def test_the_queues_of_the_owner_cannot_be_paused(connect, broker, name):
     connect(will={"topic": name})
-    assert broker.api.request("PUT", "queues/%2F/amq.mqtt.inbox/pause")[0] == 403
+    assert "the state of a protocol" in str(broker.api.request("PUT", "queues/%2F/amq.mqtt.inbox/pause"))
     assert connect(will={"topic": name}).ping()
 
 

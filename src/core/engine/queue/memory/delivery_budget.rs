@@ -31,6 +31,22 @@ const LARGE_WHEN_FULL: u32 = 4 << 10;
 const SHORT_READ_AHEAD: usize = 64 << 10;
 /// The same for each delivery that the queue may have. Thousands of queues would otherwise evict each other's reads.
 const READ_AHEAD_PER_DELIVERY: usize = 1 << 10;
+/// The bytes of large messages per step that a queue with a reserve gets. This is more than a transfer window.
+const RESERVE: u64 = 1 << 20;
+
+/// Whether the queue with this name must not wait for slow clients. Only the owner of MQTT's state reads it, which bounds what
+/// it holds, and all MQTT clients wait for that owner.
+pub(crate) fn has_reserve(queue: &str) -> bool {
+    matches!(queue, "amq.mqtt.inbox" | "amq.mqtt.sessions")
+}
+
+/// Extends the allowance of a queue that [`has_reserve`], as far as the process has memory.
+#[cold]
+pub(crate) fn add_reserve(allowance: &mut Allowance, memory: &Memory) {
+    if memory.process().level() < MemoryLevel::High {
+        allowance.grant(RESERVE);
+    }
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct DeliveryBudget {
