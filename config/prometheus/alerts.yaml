@@ -240,6 +240,19 @@ groups:
           summary: "A replica on node {{ $labels.replica }} of {{ or $labels.app_kubernetes_io_instance $labels.broker }} lacks at least {{ $value | humanize1024 }}B"
           runbook: docs/operating/alerts.md#fairleadreplicabehind
 
+      # MQTT
+      - alert: FairleadMqttStalled
+        expr: >-
+          max without (code) (fairlead:finding{code="mqtt_stalled"})
+          unless on (job, namespace, app_kubernetes_io_instance, broker) (
+            fairlead:reported_outage or ALERTS{alertstate="firing", alertname=~"Fairlead(GroupNoLeader|QueuesDown)"}
+            or (fairlead_identity_info and on (job, instance) ALERTS{alertstate="firing", alertname=~"Fairlead(Memory|Disk)Alarm"}))
+        for: 4m
+        labels: {severity: critical}
+        annotations:
+          summary: "MQTT's wills and retained messages in {{ $labels.vhost }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} are not processed"
+          runbook: docs/operating/alerts.md#fairleadmqttstalled
+
       # Logins and configuration
       - alert: FairleadLoginBackendDown
         expr: max without (code) (fairlead:finding{code="login_backend"})

@@ -248,6 +248,11 @@ CASES = [
         "LoginsRefused", broker("logins_refused_total", lambda minute: 60 * minute), 10, "warning",
         "broker is repeatedly rejecting logins", CLUSTER, clears_within=7,
     ),
+    *of_findings("MqttStalled", "mqtt_stalled", 4, "MQTT's wills and retained messages in / on broker are not processed", severity="critical"),
+    Case(
+        "MemoryAlarm", broker("memory_alarm", 1) | finding("mqtt_stalled", **QUEUE), 1, "critical",
+        "broker-0 has blocked publishers: it is short of memory", **LONG,
+    ),
     *of_findings("LoginBackendDown", "login_backend", 2, "broker cannot use a login backend, so its users cannot log in", {}, "critical"),
     *of_findings("ConfigurationRefused", "configuration_refused", 5, "broker rejected its new configuration and is still using the previous one", {}),
     Case(

@@ -91,6 +91,8 @@ catalogue! {
         "Read the log for the damaged file, and check the disk.";
     DeadLettersLost: "dead_letters_lost", Critical, Event(HOUR), "FairleadDeadLettersLost",
         "Bind a queue with enough room to the dead-letter exchange.";
+    MqttStalled: "mqtt_stalled", Critical, Lasting(MINUTE), "FairleadMqttStalled",
+        "End any alarm or outage first. Otherwise, read the log of the node that runs this queue, and restart that node.";
     QueuePaused: "queue_paused", Warning, Lasting(MINUTE), "FairleadQueuePaused",
         "Resume the queue with `fairlead ctl queues resume`.";
     NoConsumers: "no_consumers", Warning, Lasting(MINUTE), "FairleadQueueNotConsumed",

@@ -6,6 +6,7 @@ use super::window::Window;
 use fairlead_engine::report::QueueReport;
 use fairlead_kernel::delivery_limits::{DeliveryLimits, MAX_DELIVERY_RATE, MAX_UNACKED, MAX_UNACKED_PER_KEY};
 use fairlead_kernel::settings::{Limits, Reservation};
+use fairlead_mqtt::owner::INBOX;
 
 /// The bytes above which a stream should have a retention.
 const LARGE_STREAM: u64 = 1 << 30;
@@ -43,6 +44,8 @@ pub(super) struct Figures {
     pub(super) published: u64,
     /// Deliveries to consumers that acknowledge.
     pub(super) to_acknowledge: u64,
+    /// For the inbox of MQTT, the commands that its owner has not finished.
+    pub(super) commands: u64,
     pub(super) counts: Counts,
 }
 
@@ -53,11 +56,14 @@ pub(super) fn messages(count: u64) -> String {
 impl Figures {
     pub(super) fn of(report: &QueueReport) -> Figures {
         if report.settings.reservation == Some(Reservation::State) {
-            // Its messages are meant to stay, to be held, to be replaced and to expire. Only a refusal is a problem.
-            return Figures {
-                counts: Counts { refused: report.refused, ..Counts::default() },
-                ..Figures::default()
-            };
+            // Its messages are meant to stay, to be held, to be replaced and to expire. Only commands must keep moving.
+            let mut figures = Figures::default();
+            figures.counts.refused = report.refused;
+            if &*report.name == INBOX {
+                figures.commands = report.ready + report.unacknowledged;
+                figures.counts.acknowledged = report.acknowledged;
+            }
+            return figures;
         }
         // AMQP 0-10 sends rejected messages to the queue's alternate exchange.
         let rejected = if report.settings.alternate.is_some() { 0 } else { report.traffic.rejected };
@@ -69,6 +75,7 @@ impl Figures {
             consumers: report.consumers,
             published: report.published,
             to_acknowledge: report.to_acknowledge,
+            commands: 0,
             counts: Counts {
                 delivered: report.delivered,
                 acknowledged: report.acknowledged,
@@ -203,7 +210,7 @@ impl History {
                 round.redeliveries(),
             ]
         };
-        lasting.into_iter().chain(round.events()).flatten()
+        lasting.into_iter().chain([round.mqtt_stalled()]).chain(round.events()).flatten()
     }
 }
 
@@ -274,6 +281,15 @@ impl Round<'_> {
         (ready > 0).then(|| {
             let summary = format!("The queue is paused, with {} waiting.", messages(ready));
             self.symptom(Code::QueuePaused, summary, &[("messages_ready", ready)])
+        })
+    }
+
+    fn mqtt_stalled(&self) -> Option<Symptom> {
+        let commands = self.now.commands;
+        (commands > 0 && self.growth(|it| it.acknowledged) == 0).then(|| {
+            let summary =
+                "MQTT's wills and retained messages are not processed, so devices may be unable to connect.";
+            self.symptom(Code::MqttStalled, summary.to_owned(), &[("commands", commands)])
         })
     }
 

@@ -68,6 +68,17 @@ fn a_queue_without_consumers_is_reported_after_a_minute_and_until_one_comes() {
 }
 
 #[test]
+fn the_inbox_of_mqtt_is_reported_while_no_command_finishes() {
+    let mut inbox = Watched::default();
+    let busy = |it: &mut Figures| (it.commands, it.counts.acknowledged) = (50, it.counts.acknowledged + 1);
+    assert_eq!(inbox.run(600, busy), []);
+    assert_eq!(inbox.run(600, |it| it.commands = 0), []);
+    assert_eq!(inbox.run(60, |it| it.commands = 1), []);
+    assert_eq!(inbox.run(5, |it| it.commands = 2), [Code::MqttStalled]);
+    assert_eq!(inbox.run(5, busy), []);
+}
+
+#[test]
 fn healthy_patterns_are_not_reported() {
     assert_eq!(Watched::default().run(600, flow(1, 1000, 1000)), [], "a work queue");
     assert_eq!(Watched::default().run(600, flow(0, 10, 5)), [], "a client that polls");

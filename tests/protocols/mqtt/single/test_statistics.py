@@ -3,6 +3,7 @@
 import pytest
 
 from protocols.mqtt.steps import numbered, publish_all
+from support.disks import hanging_disk
 from support.metrics import by_label, finding_series, samples
 from support.waiting import until
 
@@ -55,6 +56,17 @@ def test_the_end_of_a_session_counts_its_ledger_as_deleted(connect, server):
     connect(client_id="meter", stored=True).publish("meter", "1", qos=2, retain=True)
     connect(client_id="meter")
     assert until(lambda: discards(server)) == {"queue_deleted": 1}
+
+
+@pytest.mark.long
+def test_commands_that_do_not_finish_are_a_finding(connect, server):
+    device = connect()
+    device.publish("state", "on", retain=True)
+    until(lambda: by_label(server, "queue_messages_acknowledged_total", "queue")["amq.mqtt.inbox"], "the counter that shows progress")
+    with hanging_disk(server):
+        device.send(device.encode.publish("state", "off", retain=True))
+        until(lambda: ("mqtt_stalled", "amq.mqtt.inbox") in finding_series(server), deadline=120, pause=1)
+    until(lambda: not finding_series(server), pause=0.5)
 
 
 def test_the_series_of_findings_name_no_client(connect, server):

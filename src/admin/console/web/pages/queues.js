@@ -19,6 +19,7 @@ import { offlineReplicas } from './queue/diagnosis.js';
 const FINDINGS = [
   'queue_down',
   'dead_letters_lost',
+  'mqtt_stalled',
   'queue_paused',
   'no_consumers',
   'consumers_stalled',
