@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from kubernetes.broker import Broker, declared
-from kubernetes.installation import CHART, IMAGES
+from kubernetes.installation import CHART, IMAGES, RESOURCES
 from kubernetes.kube import Namespace, Refused, run
 from kubernetes.replicas import eventually
 
@@ -143,7 +143,7 @@ def test_a_sync_that_changes_nothing_restarts_nothing_and_keeps_passwords(instal
     """Does what Argo CD does at each sync: it renders the chart, applies it, and recreates the install and upgrade hooks."""
     definitions = tmp_path / "definitions.json"
     definitions.write_text(json.dumps({"users": [{"name": "imported", "password": "first", "tags": "management"}]}))
-    render = ("template", "fairlead", CHART, *IMAGES, "--kube-version=1.34.0", "--skip-tests")
+    render = ("template", "fairlead", CHART, *IMAGES, *RESOURCES, "--kube-version=1.34.0", "--skip-tests")
     assert "helm.sh/hook: pre-install" not in installation.helm(*render)
     leader, pods = installation.leader(), installation.operator.list("pods", "pod-template-hash")
     installation.operator.apply(installation.helm(*render, "--no-hooks"))
