@@ -56,7 +56,7 @@ pub struct Compare {
     #[arg(required_unless_present_any = ["peer_binary", "peer_nodes", "rabbitmq", "mosquitto"])]
     pub peer: Vec<Address>,
     /// Another Fairlead binary to start and compare with, such as an older version; may be repeated. The
-    /// results call the first one `peer 1`. --binary-arg does not apply to it
+    /// results call the first one `peer 1`. --binary-arg does not apply to it. It has three nodes if --nodes is only 3
     #[arg(long, value_name = "FILE")]
     pub peer_binary: Vec<PathBuf>,
     /// Two running nodes of one cluster to compare with: consumers use the first, publishers the second

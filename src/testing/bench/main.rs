@@ -119,8 +119,8 @@ fn peers(compare: &Compare) -> Vec<Source> {
         Scenario::select(&compare.common.scenario).is_ok_and(|all| all.iter().any(|it| it.is_pubsub()));
     let rabbitmq = compare.rabbitmq.clone().map(|environment| Place::RabbitMq { environment, pubsub });
     binaries
-        .chain(compare.peer.iter().cloned().map(Place::Url))
-        .map(usual)
+        .map(|place| Source { replicated: compare.broker.nodes == [3], ..usual(place) })
+        .chain(compare.peer.iter().cloned().map(Place::Url).map(usual))
         .chain(clusters)
         .chain(rabbitmq.map(|place| Source { replicated, ..usual(place) }))
         .chain(compare.mosquitto.clone().map(Place::Mosquitto).map(usual))
