@@ -591,7 +591,7 @@ export interface File {
 
 export interface Finding {
   action: string;
-  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
+  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
   evidence: Record<string, number>;
   object: FindingObject;
   related: FindingObject[];
@@ -1153,6 +1153,7 @@ export interface PolicyDefinition {
   "max-length-bytes"?: number;
   "max-unacked"?: number;
   "max-unacked-per-key"?: number;
+  "message-age-warning"?: number;
   "message-deduplication"?: boolean;
   "message-ttl"?: number;
   overflow?: string;
@@ -1161,6 +1162,7 @@ export interface PolicyDefinition {
 }
 
 export interface PolicyPreview {
+  bridges: PreviewedBridge[];
   confirm: string | null;
   destructive: boolean;
   exchange_count: number;
@@ -1178,6 +1180,7 @@ export interface PolicyPreview {
 }
 
 export interface Preview {
+  bridges: PreviewedBridge[];
   confirm: string | null;
   destructive: boolean;
   lose_alternate: string[];
@@ -1194,6 +1197,12 @@ export interface Preview {
 
 export interface Previewed {
   preview: Preview;
+}
+
+export interface PreviewedBridge {
+  name: string;
+  vhost: string;
+  would_lose: number | null;
 }
 
 export interface PreviewedQueue {
@@ -1306,11 +1315,11 @@ export interface QueueChange {
 export interface QueueFilter {
   dead_letters?: boolean;
   finding?: string;
-  type?: "classic" | "quorum" | "stream" | "replicated" | "local";
+  type?: "classic" | "quorum" | "stream" | "replicated" | "local" | "backlog";
 }
 
 export interface QueueFinding {
-  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
+  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
   severity: "critical" | "warning";
   summary: string;
 }
