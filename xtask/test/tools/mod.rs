@@ -249,14 +249,7 @@ impl Tool {
             Tool::Strace => need(&STRACE, logs),
             Tool::Xfs => need(&XFS, logs),
             Tool::NetworkFaults => need(&FAULTS, logs),
-            Tool::QpidPython => {
-                need(&PYTHON_2, logs)?;
-                installer.packages(
-                    python_2().as_ref(),
-                    "qpid-python",
-                    "tests/protocols/amqp_0_10/requirements.txt",
-                )
-            }
+            Tool::QpidPython => installer.qpid_python(),
             Tool::Jms => JMS_CLIENTS.iter().try_for_each(|version| {
                 installer.archives("jms", version, "tests/protocols/amqp_0_10/jms/pom.xml")
             }),
@@ -542,6 +535,11 @@ impl Installer<'_> {
             .iter()
             .try_for_each(|it| it.image(self.root, self.logs, profile, None).map(drop))?;
         crate::image::drop_in_image(self.root, self.logs, None).map(drop)
+    }
+
+    fn qpid_python(&self) -> Result<(), MachineError> {
+        need(&PYTHON_2, self.logs)?;
+        self.packages(python_2().as_ref(), "qpid-python", "tests/protocols/amqp_0_10/requirements.txt")
     }
 
     fn distribution(&self) -> Result<(), MachineError> {
