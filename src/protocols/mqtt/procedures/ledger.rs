@@ -104,10 +104,22 @@ pub(super) async fn load(engine: &Engine) -> Result<(), Fault> {
     Ok(())
 }
 
+/// Fails unless this connection may create the ledger. After a partition, its predecessor or successor may do so too.
+async fn check_creation(engine: &Engine) -> Result<(), Fault> {
+    let session = engine.describe(&engine.name(Part::Stored)).await?;
+    let is_marked = session.is_some_and(|it| queues::argument_of(&it.settings, HAS_LEDGER).is_some());
+    if is_marked || engine.with(|state| state.is_closed) {
+        return Err(Fault::unavailable("another connection has changed the session; connect again"));
+    }
+    Ok(())
+}
+
 async fn create(engine: &Engine) -> Result<(), Fault> {
     let queue = engine.name(Part::Ledger);
+    check_creation(engine).await?;
     // An earlier session, or an attempt that a crash has interrupted, may have left one.
-    engine.delete(&queue, false).await?;
+    engine.delete(&queue, true).await?;
+    check_creation(engine).await?;
     let mut settings = queues::for_ledger(engine.with(|state| state.expiry));
     // In the journal of the session's queue, a commit also makes the messages that it names durable.
     let node = locate(engine, Part::Stored).await?.filter(|it| !is_replicated(it)).and_then(|it| it.leader);
@@ -117,6 +129,7 @@ async fn create(engine: &Engine) -> Result<(), Fault> {
     engine.ensure(&queue, settings).await?;
     open(engine).await?;
     engine.publish(Some(&queue), message_of(engine, &Record::default())?).await?;
+    check_creation(engine).await?;
     // Without this mark, the next connection could not tell a new queue from one whose message is held.
     Ok(engine.mark(HAS_LEDGER, true).await?)
 }
