@@ -15,7 +15,7 @@ mod port;
 use agent::Agent;
 use fairlead_engine::Broker;
 use fairlead_kernel::{QueueId, Time};
-use fairlead_mqtt::owner::{Command, INBOX, Link, SESSIONS};
+use fairlead_mqtt::owner::{Command, INBOX, Link, RETAINED, SESSIONS};
 use owner::Owner;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -66,6 +66,13 @@ impl Submissions {
 impl Link for Submissions {
     fn agent(&self) -> Option<u64> {
         self.broker.hosting().has_ordered_generations().then(|| self.agent_id().unwrap_or(0))
+    }
+
+    fn has_ample_room(&self, vhost: &str, bytes: u64) -> bool {
+        self.broker.hosting().reaches(vhost, RETAINED)
+            && self.broker.bridging().limits_and_depth(vhost, RETAINED).is_none_or(|(limit, depth)| {
+                depth.bytes + bytes < limit.bytes / 4 * 3 && depth.messages < limit.messages / 4 * 3
+            })
     }
 
     fn submit(&self, vhost: &str, command: Command) {

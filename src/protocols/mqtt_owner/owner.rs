@@ -205,7 +205,7 @@ impl Owner {
             return;
         }
         self.last_id = id;
-        let Some(command) = command else {
+        let Some(mut command) = command else {
             tracing::warn!(
                 vhost = &*self.vhost,
                 queue = INBOX,
@@ -214,6 +214,8 @@ impl Owner {
             self.pipeline.skip();
             return;
         };
+        // The clock of the sender's node may be ahead, which must not postpone a will.
+        command.at = command.at.min(now);
         let decision = if is_redelivered && self.sessions.has_applied(&command.client, position) {
             Decision { outcome: Outcome::Unavailable, ..Decision::default() }
         } else {

@@ -21,6 +21,7 @@ use fairlead_mqtt::owner::{
     envelope,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::task::Context;
 use std::time::Duration;
@@ -70,6 +71,8 @@ struct Job {
     message: Option<Content>,
     /// The failure of a will is not that of its command.
     is_will: bool,
+    /// Whether the message is routed even if it cannot be retained, because its publisher may never learn of a refusal.
+    is_final: bool,
     /// What has become of the message.
     result: Outcome,
     record: Option<Bytes>,
@@ -97,6 +100,8 @@ pub(crate) struct Pipeline {
     answerable: BTreeSet<(u64, u64)>,
     /// Each client's last unfinished job that has opened an epoch.
     openings: BTreeMap<String, u64>,
+    /// The jobs whose records lack the postponed will of their client. The record with that will has their effects too.
+    outdated: BTreeMap<String, Range<u64>>,
     /// By agent.
     answers: BTreeMap<u64, Vec<Answer>>,
     warnings: LogLimit,
@@ -142,6 +147,7 @@ impl Pipeline {
             _ => {}
         }
         let is_will = !matches!(command.action, Action::Retain { .. });
+        let is_final = !matches!(command.action, Action::Retain { is_fenced: true, .. });
         let follows = if is_will && command.number != 0 { self.predecessors(&command) } else { 0 };
         match &message {
             Some(content) => drop(self.unrouted.insert(number, content.key.clone())),
@@ -159,6 +165,7 @@ impl Pipeline {
             answer,
             message,
             is_will,
+            is_final,
             record,
             is_writing,
             follows,
@@ -206,7 +213,7 @@ impl Pipeline {
         if self.unrouted.remove(&number).is_some() {
             let job = self.job(number);
             if let Some((_, answer)) = job.answer.as_mut().filter(|_| !job.is_will) {
-                answer.outcome = result;
+                answer.outcome = if job.result == Outcome::Done { result } else { job.result.clone() };
             }
             let follows = job.follows;
             self.answerable.insert((follows, number));
@@ -248,18 +255,19 @@ impl Pipeline {
 
     /// The publish for the subscribers, after the attempt to store the job's message.
     fn begin_routing(&mut self, number: u64, sessions: &mut Sessions, now: Time) -> Option<OwnedPublish> {
-        let index = self.index(number);
+        let (index, end) = (self.index(number), self.first + self.jobs.len() as u64);
         let job = &mut self.jobs[index];
-        let (content, result) = (job.message.take()?, std::mem::take(&mut job.result));
+        let (content, result) = (job.message.take()?, job.result.clone());
         self.waiting_bytes -= content.size();
         job.routing_ends = now.after(ROUTING_TIMEOUT);
         let publish = match result {
             Outcome::Done => content.to_publish(None, now),
-            _ if !job.is_will => None,
+            _ if !job.is_final => None,
             Outcome::Unavailable
-                if self.openings.get(&job.client).is_none_or(|opening| *opening < number) =>
+                if job.is_will && self.openings.get(&job.client).is_none_or(|opening| *opening < number) =>
             {
                 job.record = Some(sessions.postpone(&job.client, content, job.place.position, now));
+                self.outdated.insert(job.client.clone(), number + 1..end);
                 None
             }
             _ => {
@@ -270,11 +278,12 @@ impl Pipeline {
                 };
                 if let Some(withheld) = self.warnings.pass(now) {
                     let (vhost, client_id) = (&*self.vhost, &*job.client);
+                    let kind = if job.is_will { "will" } else { "message" };
                     tracing::warn!(
                         vhost,
                         client_id,
                         withheld,
-                        "the will is only sent to current subscribers: queue '{RETAINED}' {cause}"
+                        "the {kind} is only sent to current subscribers: queue '{RETAINED}' {cause}"
                     );
                 }
                 content.to_publish(None, now)
@@ -282,7 +291,7 @@ impl Pipeline {
         };
         let publish = publish.map(|publish| job.place.mark(publish));
         if publish.is_none() {
-            self.end_routing(number, if result == Outcome::Done { Outcome::Unavailable } else { result });
+            self.end_routing(number, Outcome::Unavailable);
         }
         publish
     }
@@ -311,12 +320,16 @@ impl Pipeline {
     fn save(&mut self, routed: u64, port: &mut Port<Write>, now: Time) {
         let mut records = Vec::new();
         for number in std::mem::replace(&mut self.to_save, routed)..routed {
-            let job = self.job(number);
-            if let Some(record) = job.record.take() {
+            let index = self.index(number);
+            let job = &mut self.jobs[index];
+            if let Some(record) = job.record.take()
+                && self.outdated.get(&job.client).is_none_or(|jobs| !jobs.contains(&number))
+            {
                 job.is_writing = true;
                 records.push((job.place.mark(envelope(&job.client, &record, true)), Write::Save(number)));
             }
         }
+        self.outdated.retain(|_, jobs| jobs.end > routed);
         port.publish(Some(SESSIONS), records, now);
         let before = self.first;
         while self.first < self.to_save

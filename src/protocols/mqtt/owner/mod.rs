@@ -30,6 +30,9 @@ pub trait Link: std::fmt::Debug + Send + Sync {
     /// The id of the agent. `None` until all nodes of the cluster know the owner.
     fn agent(&self) -> Option<u64>;
 
+    /// Whether the retained messages are available, and stay well below their limits with this many more bytes.
+    fn has_ample_room(&self, vhost: &str, bytes: u64) -> bool;
+
     /// Sets the time of a command, and passes it on. The connection gets its [`Answer`] in a list, as the body of an
     /// `Event::Returned`. An [`Action::Close`] is repeated until it is stored, even after its connection has ended.
     fn submit(&self, vhost: &str, command: Command);

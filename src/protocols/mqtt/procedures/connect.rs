@@ -55,7 +55,9 @@ pub(crate) async fn connect(engine: Engine, mut hello: Hello) -> Result<(), Faul
     let is_present = match found {
         Some(_) if hello.is_clean => end_earlier(&engine).await.map(|()| false)?,
         Some(found) => resume(&engine, &name, found).await?,
-        None => false,
+        None if hello.is_id_assigned => false,
+        // A will from before an upgrade can outlast its session.
+        None => will::resolve_earlier(&engine, false).await.map(|()| false)?,
     };
     if expiry > 0 && !is_present {
         engine.ensure(&name, settings_of(&engine)).await?;

@@ -6,6 +6,7 @@ use crate::Fault;
 use crate::owner::{Action, Command, Content, INBOX, Outcome, RETAINED};
 use crate::session::OWN;
 use crate::session::inbound::Staged;
+use crate::session::ledger::Record;
 use fairlead_adapter::{Fate, OwnedBatch};
 use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Unavailable;
@@ -68,18 +69,17 @@ async fn store_without_owner(engine: &Engine, staged: Vec<Staged>) -> Result<Vec
 }
 
 /// The number of a retained message's answer, and its publish to the inbox. A delayed message has no answer.
-fn to_command(engine: &Engine, Staged { publish, recorded_id, .. }: &Staged) -> (u64, OwnedPublish) {
+fn to_command(engine: &Engine, publish: &OwnedPublish, is_atomic: bool) -> (u64, OwnedPublish) {
     let (command, due) = engine.with(|state| {
         let due = publish.due.filter(|due| *due > state.now);
-        let (content, is_fenced) =
-            (Content::new(&publish.message, true), due.is_none() && recorded_id.is_none());
+        let (content, is_fenced) = (Content::new(&publish.message, true), due.is_none() && !is_atomic);
         (owner::command(state, engine.connection, Action::Retain { content, is_fenced }), due)
     });
     let number = if due.is_some() { 0 } else { command.number };
     let mut envelope = OwnedPublish { due, ..Command { number, ..command }.to_publish() };
     let message = Arc::make_mut(&mut envelope.message);
     message.publisher = engine.connection;
-    if recorded_id.is_none() {
+    if !is_atomic {
         // The engine checks the permission for these. A transaction cannot have a target queue, and keeps the inbox as its key.
         (message.exchange, message.routing_key) =
             (publish.message.exchange.clone(), publish.message.routing_key.clone());
@@ -87,19 +87,34 @@ fn to_command(engine: &Engine, Staged { publish, recorded_id, .. }: &Staged) -> 
     (number, envelope)
 }
 
+/// Whether retained messages are committed together with their packet ids. If the owner may refuse them, the ids follow its
+/// answer instead. A crash then repeats a message, rather than turning its refusal into a success.
+fn are_atomic(engine: &Engine, messages: &[Staged]) -> bool {
+    let parts =
+        messages.iter().flat_map(|it| it.publish.message.body.iter().chain([&it.publish.message.head]));
+    messages[0].recorded_id.is_some()
+        && engine.with(|state| {
+            let bytes = parts.map(|it| it.len() as u64).sum();
+            state.owner.link.as_ref().is_some_and(|link| link.has_ample_room(&state.vhost, bytes))
+        })
+}
+
 /// Has the owner store and route messages, and waits for that, so that no later message overtakes them.
 async fn retain(engine: &Engine, messages: &mut [Staged]) -> Result<(), Fault> {
     retained::ensure_queue(engine).await?;
     owner::ensure_epoch(engine).await?;
     owner::await_bypassed(engine).await?;
-    let (numbers, publishes): (Vec<u64>, Vec<_>) = messages.iter().map(|it| to_command(engine, it)).unzip();
+    let is_atomic = are_atomic(engine, messages);
+    let (numbers, publishes): (Vec<u64>, Vec<_>) =
+        messages.iter().map(|it| to_command(engine, &it.publish, is_atomic)).unzip();
     // The inbox has its own copies, and can move them to disk while the connection waits.
     messages.iter_mut().for_each(|it| drop(std::mem::take(&mut Arc::make_mut(&mut it.publish.message).body)));
-    let mut fates = match messages[0].recorded_id {
-        Some(_) => commit(engine, messages, publishes)
+    let mut fates = if is_atomic {
+        commit(engine, messages, publishes)
             .await?
-            .unwrap_or_else(|refusal| vec![Fate::Refused(Box::new(refusal)); messages.len()]),
-        None => engine.state.publish(OwnedBatch { target: Some(INBOX.to_owned()), publishes }).await,
+            .unwrap_or_else(|refusal| vec![Fate::Refused(Box::new(refusal)); messages.len()])
+    } else {
+        engine.state.publish(OwnedBatch { target: Some(INBOX.to_owned()), publishes }).await
     };
     // Such a command may still be executed, so the connection could not keep its order.
     if fates.iter().any(|fate| matches!(fate, Fate::Nacked | Fate::Unroutable)) {
@@ -110,9 +125,7 @@ async fn retain(engine: &Engine, messages: &mut [Staged]) -> Result<(), Fault> {
         .enumerate()
         .filter(|(index, number)| *number != 0 && !fates[*index].is_failure())
         .unzip();
-    let outcomes =
-        owner::await_answers(engine, &numbers, owner::TIMEOUT, messages[0].recorded_id.is_none()).await;
-    let mut refused_ids = Vec::new();
+    let outcomes = owner::await_answers(engine, &numbers, owner::TIMEOUT, !is_atomic).await;
     for (index, outcome) in
         indexes.into_iter().zip(outcomes.ok_or_else(|| owner::fault_of(&Outcome::Unavailable))?)
     {
@@ -124,16 +137,19 @@ async fn retain(engine: &Engine, messages: &mut [Staged]) -> Result<(), Fault> {
             Outcome::Unavailable => Fate::Refused(Box::new(Unavailable::Leader.into())),
             other => return Err(owner::fault_of(&other)),
         };
-        refused_ids.extend(messages[index].recorded_id.filter(|_| fates[index].is_failure()));
     }
-    if !refused_ids.is_empty() {
-        ledger::commit(
-            engine,
-            |record| record.accepted.retain(|id| !refused_ids.contains(id)),
-            Vec::new(),
-            Vec::new(),
-        )
-        .await??;
+    // The ledger has these ids although their messages were refused, or lacks them although they were accepted.
+    let wrong = messages.iter().zip(&fates).filter(|(_, fate)| fate.is_failure() == is_atomic);
+    let ids: Vec<_> = wrong.filter_map(|(message, _)| message.recorded_id).collect();
+    if !ids.is_empty() {
+        let correct = |record: &mut Record| {
+            if is_atomic {
+                record.accepted.retain(|id| !ids.contains(id))
+            } else {
+                record.accepted.extend(&ids)
+            }
+        };
+        ledger::commit(engine, correct, Vec::new(), Vec::new()).await??;
     }
     messages.iter().zip(fates).try_for_each(|(message, fate)| decide(engine, message, fate))
 }

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from protocols.mqtt.steps import numbered, publish_all, queue_of
-from support.mqtt import PUBLISH
+from support.mqtt import PUBLISH, PUBREC
 from support.node import after
 from support.waiting import until
 
@@ -37,6 +37,17 @@ def test_a_client_that_leaves_without_waiting_loses_no_message_and_causes_no_wil
         client.close()
     connect(f"device-{name}")
     assert watcher.payloads() == [b"1", b"2", b"3", b"4"] * 10
+
+
+def test_a_packet_id_is_not_stored_before_a_full_store_has_decided(connect, start):
+    node = start(mqtt={"retained_bytes": "1 MiB"})
+    client = connect("device", to=node, stored=True)
+    assert client.publish("first", bytes(900_000), retain=True) < 0x80
+    assert client.publish("second", bytes(200_000), qos=2, retain=True) == 0x97
+    assert not node.has_queue("mqtt-subscription-deviceqos2"), "after a crash, a stored id would turn the refusal into a success"
+    client.send(client.encode.publish("third", "fits", 2, retain=True, id=77))
+    assert client.expect(PUBREC).reason < 0x80
+    assert connect("device", to=node, stored=True).release(77) == 0
 
 
 def test_the_queues_of_the_owner_cannot_be_paused(connect, broker, name):
