@@ -93,7 +93,12 @@ pub(crate) struct Pipeline {
     to_save: u64,
     /// The bytes of all [`Job::message`]s.
     waiting_bytes: usize,
+    /// The next batch for the retained messages. If it overtook a write that has failed, the queue would drop the next owner's
+    /// repetition of that write as late. It therefore waits for the previous batch, and for the end of the jobs that have failed.
     stores: Vec<(OwnedPublish, Write)>,
+    unconfirmed_stores: usize,
+    /// The last job that could not reach the retained messages.
+    last_failed: Option<u64>,
     /// The jobs whose messages are not confirmed yet, with their routing keys.
     unrouted: BTreeMap<u64, String>,
     /// The jobs that may be answered, by [`Job::follows`].
@@ -187,13 +192,13 @@ impl Pipeline {
             (Write::Store(number), _) => {
                 let size = self.job(number).message.as_ref().map_or(0, |it| it.payload.len() as u64);
                 self.job(number).is_writing = false;
+                self.unconfirmed_stores -= 1;
                 // A queue that an operator has just deleted counts as deleted after the message.
-                if fate.is_failure() {
-                    self.job(number).result = if is_store_full(broker, &self.vhost, size) {
-                        Outcome::Full
-                    } else {
-                        Outcome::Unavailable
-                    };
+                if fate.is_failure() && is_store_full(broker, &self.vhost, size) {
+                    self.job(number).result = Outcome::Full;
+                } else if fate.is_failure() {
+                    self.job(number).result = Outcome::Unavailable;
+                    self.last_failed = self.last_failed.max(Some(number));
                 }
             }
             (Write::Route(number), Fate::Accepted) => self.end_routing(number, Outcome::Done),
@@ -228,7 +233,6 @@ impl Pipeline {
         context: &mut Context<'_>,
         now: Time,
     ) {
-        port.publish(Some(RETAINED), std::mem::take(&mut self.stores), now);
         let (mut routes, room) = (Vec::new(), port.routing_room(context));
         while self
             .jobs
@@ -251,6 +255,10 @@ impl Pipeline {
         let routed = self.unrouted.first_key_value().map_or(self.to_route, |(number, _)| *number);
         self.answer(routed, port, now);
         self.save(routed, port, now);
+        if self.unconfirmed_stores == 0 && self.last_failed < Some(self.first) {
+            self.unconfirmed_stores = self.stores.len();
+            port.publish(Some(RETAINED), std::mem::take(&mut self.stores), now);
+        }
     }
 
     /// The publish for the subscribers, after the attempt to store the job's message.

@@ -9,12 +9,12 @@ use crate::codec::control::Options;
 use crate::fault::reason;
 use crate::owner::{Action, Outcome, Position};
 use crate::session::outbound::Sender;
-use crate::session::queues::{self, RETAINED};
+use crate::session::queues::{self, INBOX, RETAINED};
 use crate::session::reads::Read;
 use crate::session::{BROWSER, OWN, State};
 use crate::topic::{self, Filter};
 use fairlead_adapter::{Fate, OwnedBatch};
-use fairlead_kernel::session::{OwnedPublish, Request};
+use fairlead_kernel::session::{OwnedPublish, Reply, Request};
 use fairlead_kernel::settings::{ConsumerSettings, KEY_RANGE};
 use fairlead_kernel::{ConnectionId, ConsumerId, Refusal, Value};
 use std::collections::BTreeSet;
@@ -22,6 +22,10 @@ use std::time::Duration;
 
 /// How often a backlog is measured while a read waits for it.
 const MEASURE_EVERY: Duration = Duration::from_millis(500);
+/// After this time, the node of an unreplicated inbox may have restarted with a new series of positions.
+const VERIFY_AFTER: Duration = Duration::from_millis(100);
+/// The consumer that tests whether the session's queue is available.
+const PROBE: ConsumerId = ConsumerId(0);
 /// The most messages and bytes that one step reads, apart from a last large message.
 const STEP: (u32, u64) = (1024, 1 << 20);
 
@@ -59,7 +63,7 @@ pub(super) async fn schedule(
         for key in keys {
             let Some(options) = options_of(state, &key) else { continue };
             state.retained.waiting.retain(|other| other.key != key);
-            state.retained.waiting.push_back(Read { key, options, up_to, begins_at });
+            state.retained.waiting.push_back(Read { key, options, up_to, verified: state.now, begins_at });
         }
     });
     Ok(())
@@ -103,7 +107,12 @@ pub(crate) fn report_if_finished(state: &mut State, connection: ConnectionId) {
 /// The number of messages that the connection has passed when it has sent all that the session has now. It may be too high.
 async fn end_of_backlog(engine: &Engine) -> Result<u64, Refusal> {
     let Some(name) = engine.with(|state| Some(state.queue.as_ref()?.name.clone())) else { return Ok(0) };
-    let ready = engine.describe(&name).await?.map_or(0, |queue| queue.messages);
+    // A queue that is down is described with its last known length.
+    let ready = if is_down(engine, &name).await? {
+        u32::MAX.into()
+    } else {
+        engine.describe(&name).await?.map_or(0, |queue| queue.messages)
+    };
     // No consumer has this number, but the reply follows the deliveries that have left the queue.
     engine.ask(Request::TakeCredit { consumer: ConsumerId(0) }).await?;
     Ok(engine.with(|state| {
@@ -130,7 +139,7 @@ pub(crate) async fn read_step(engine: Engine) -> Result<(), Fault> {
         engine.with(|state| state.retained.current = None);
         return Ok(());
     }
-    if !is_reading && !begin_read(&engine).await? {
+    if !is_reading && (renew_positions(&engine).await? || !begin_read(&engine).await?) {
         return Ok(());
     }
     // With this much credit, a step that has brought less than its share has found everything.
@@ -140,6 +149,57 @@ pub(crate) async fn read_step(engine: Engine) -> Result<(), Fault> {
     Ok(())
 }
 
+/// Schedules the reads again whose positions cannot be compared with those of new values. Returns whether it has had to check.
+async fn renew_positions(engine: &Engine) -> Result<bool, Fault> {
+    let keys = engine.with(|state| {
+        let waiting = &state.retained.waiting;
+        let is_old = waiting.front().is_some_and(|it| state.now.since(it.verified) > VERIFY_AFTER);
+        is_old.then(|| waiting.iter().map(|it| it.key.clone()).collect::<Vec<_>>())
+    });
+    let Some(keys) = keys else { return Ok(false) };
+    if !is_on_one_other_node(engine, INBOX).await {
+        return Ok(false);
+    }
+    let (up_to, begins_at) = (await_routing(engine, &keys).await?, end_of_backlog(engine).await?);
+    engine.with(|state| {
+        for read in &mut state.retained.waiting {
+            read.verified = state.now;
+            if read.up_to.map(|it| it.series) != up_to.map(|it| it.series) {
+                (read.up_to, read.begins_at) = (up_to, begins_at);
+            }
+        }
+    });
+    Ok(true)
+}
+
+/// Whether a queue can be down or restart while this connection continues.
+async fn is_on_one_other_node(engine: &Engine, queue: &str) -> bool {
+    let reply = engine.ask(Request::LocateQueue { name: queue.to_owned() }).await;
+    matches!(reply, Ok(Reply::QueueLocated(Some(place))) if place.replicas.len() <= 1)
+}
+
+async fn is_down(engine: &Engine, queue: &str) -> Result<bool, Refusal> {
+    if !is_on_one_other_node(engine, queue).await {
+        return Ok(false);
+    }
+    match engine.ask(browse(PROBE, queue, Vec::new())).await {
+        Ok(_) => engine.ask(Request::Unsubscribe { consumer: PROBE }).await.map(|_| false),
+        Err(refusal) => Ok(refusal.is_outage()),
+    }
+}
+
+/// The request for a browser without credit. It is refused while its queue is down.
+fn browse(consumer: ConsumerId, queue: &str, arguments: Vec<(String, Value)>) -> Request {
+    let settings = ConsumerSettings {
+        granted: true,
+        browse: true,
+        observer: true,
+        arguments,
+        ..ConsumerSettings::default()
+    };
+    Request::Subscribe { consumer, queue: queue.to_owned(), settings: Box::new(settings) }
+}
+
 /// Starts the browser for the next subscription. Returns false if there are no retained messages at all.
 async fn begin_read(engine: &Engine) -> Result<bool, Fault> {
     let Some(Read { key: filter, .. }) = engine.with(|state| state.retained.waiting.front().cloned()) else {
@@ -147,15 +207,7 @@ async fn begin_read(engine: &Engine) -> Result<bool, Fault> {
     };
     let arguments =
         vec![(KEY_RANGE.to_owned(), Value::List(topic::key_range(&filter).map(Value::Bytes).into()))];
-    let settings = Box::new(ConsumerSettings {
-        granted: true,
-        browse: true,
-        observer: true,
-        arguments,
-        ..ConsumerSettings::default()
-    });
-    let result =
-        engine.ask(Request::Subscribe { consumer: BROWSER, queue: RETAINED.to_owned(), settings }).await;
+    let result = engine.ask(browse(BROWSER, RETAINED, arguments)).await;
     engine.with(|state| {
         let reads = &mut state.retained;
         match result {

@@ -3,13 +3,16 @@
 //! They are stored as the only message of a queue. A transaction replaces that message together with the publishes or
 //! settlements that the change is about, and the client learns of a change only after its commit.
 
+use super::CONSUMER;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{Outcome, Unsettled};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const FORMAT: u8 = 1;
 /// The size of an encoded entry: its kind, a packet id, and a sequence.
 const ENTRY: usize = 11;
+/// The length of [`Ledger::received`].
+const MAX_RECEIVED: usize = 1024;
 
 /// The content of the stored message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -111,9 +114,23 @@ pub(crate) struct Ledger {
     pub(crate) withheld: Output,
     /// Whether earlier packets wait for a commit in progress.
     pub(crate) is_committing: bool,
+    /// The sequences of the last messages for which the client has sent PUBREC. A leader that has lost contact with this node
+    /// ignores their settlements, and delivers them again.
+    received: VecDeque<u64>,
 }
 
 impl Ledger {
+    pub(crate) fn note_received(&mut self, delivery: Unsettled) {
+        if self.has_stable_sequences && delivery.consumer == Some(CONSUMER) {
+            self.received.truncate(MAX_RECEIVED - 1);
+            self.received.push_front(delivery.sequence.split_tag().0.0);
+        }
+    }
+
+    pub(crate) fn was_received(&self, delivery: Unsettled) -> bool {
+        delivery.consumer == Some(CONSUMER) && self.received.contains(&delivery.sequence.split_tag().0.0)
+    }
+
     /// Whether a PUBLISH has to wait, because it must not overtake others that do.
     #[inline]
     pub(crate) fn withholds(&self) -> bool {

@@ -247,7 +247,13 @@ impl Sender<'_> {
     #[inline]
     fn try_send(&mut self, envelope: Envelope, message: &MessageView<'_>, output: &mut Output) -> bool {
         let mut scratch = std::mem::take(&mut self.state.outbound.scratch);
-        let result = self.encode(envelope, message, &mut scratch, output);
+        let is_repeated = envelope.redelivered
+            && self.state.ledger.as_ref().is_some_and(|it| it.was_received(envelope.delivery));
+        let result = if is_repeated {
+            Sent::Done(Outcome::Accepted)
+        } else {
+            self.encode(envelope, message, &mut scratch, output)
+        };
         scratch.clear();
         scratch.shrink_to(1024);
         self.state.outbound.scratch = scratch;
@@ -474,7 +480,10 @@ pub(crate) fn take_effect(state: &mut State, change: Change) {
     match change {
         Change::Forget(id) => state.replies.acknowledge(kind::PUBCOMP, id, reason::SUCCESS),
         Change::Send(..) => {}
-        Change::Release(id, _) => {
+        Change::Release(id, delivery) => {
+            if let Some((ledger, delivery)) = state.ledger.as_mut().zip(delivery) {
+                ledger.note_received(delivery);
+            }
             state.outbound.await_completion(id);
             state.replies.acknowledge(kind::PUBREL, id, reason::SUCCESS);
         }

@@ -13,6 +13,8 @@ pub(crate) struct Read {
     pub(crate) options: Options,
     /// Later values are skipped, because they arrive as live messages, in their order.
     pub(crate) up_to: Option<Position>,
+    /// When `up_to` was last known to be in the owner's current series.
+    pub(crate) verified: Time,
     /// The read begins when [`RetainedReads::passed`] reaches this. The messages before may have older values.
     pub(crate) begins_at: u64,
 }

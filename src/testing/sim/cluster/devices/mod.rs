@@ -117,8 +117,12 @@ impl Fleet {
             connects_at: [Some(0); CLIENTS],
             sockets: Vec::new(),
             owners: Owners::default(),
-            // Without groups, there are no transactions across nodes.
-            messages: Messages::new(replicates_sessions(plan) || plan.place.is_some()),
+            // Without groups, there are no transactions across nodes. In a cluster that grows, a local session can get a
+            // replicated ledger. The manual names both exceptions.
+            messages: Messages::new(
+                replicates_sessions(plan)
+                    || (plan.place.is_some() && (plan.nodes <= 2 || plan.replicate != Replicate::Durable)),
+            ),
         }
     }
 
