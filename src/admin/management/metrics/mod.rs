@@ -20,6 +20,7 @@ use fairlead_kernel::settings::Role;
 use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
 use prometheus::{Encoder, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
+use std::fmt::Write;
 use tracing::error;
 
 /// The metrics could not be written.
@@ -142,8 +143,7 @@ fn render(
         metric.set(i64::try_from(value).unwrap_or(i64::MAX));
         registry.register(Box::new(metric))?;
     }
-    queue_series(&registry, queues, bound, now)?;
-    let mut text = Vec::new();
+    let mut text = queue_series(&registry, queues, bound, now)?.into_bytes();
     let mut families = registry.gather();
     families.extend(more);
     TextEncoder::new().encode(&families, &mut text)?;
@@ -221,12 +221,11 @@ fn queue_series(
     mut queues: Vec<QueueReport>,
     bound: usize,
     now: u64,
-) -> Result<(), MetricsError> {
+) -> Result<String, MetricsError> {
     queues.retain(|queue| !mqtt::belongs_to_session(queue));
     let omitted = queues.len().saturating_sub(bound);
     queues.sort_by_key(|queue| std::cmp::Reverse(queue.ready + queue.unacknowledged + queue.delayed));
     queues.truncate(bound);
-    backlog_series(registry, &queues, now)?;
     let gauges: [QueueMetric; 7] = [
         ("queue_messages_ready", "Ready messages of a queue.", |q| q.ready),
         ("queue_messages_unacknowledged", "Unsettled messages of a queue.", |q| q.unacknowledged),
@@ -236,42 +235,46 @@ fn queue_series(
         ("queue_consumers", "Consumers of a queue.", |q| q.consumers),
         ("queue_paused", "1 if a queue is paused.", |q| q.settings.is_paused.into()),
     ];
-    for (name, help, read) in gauges {
-        let family = IntGaugeVec::new(Opts::new(format!("fairlead_{name}"), help), &["vhost", "queue"])?;
-        for queue in &queues {
-            let value = i64::try_from(read(queue)).unwrap_or(i64::MAX);
-            family.with_label_values(&[&*queue.vhost, &*queue.name]).set(value);
+    let (mut text, mut queues) = (String::new(), Vec::from_iter(queues.iter().map(|it| (labels(it), it))));
+    for (kind, metrics) in [("gauge", &gauges[..]), ("counter", &QUEUE_COUNTERS[..])] {
+        for &(name, help, read) in metrics {
+            write_family(&mut text, [name, kind, help], &queues, read);
         }
-        registry.register(Box::new(family))?;
     }
-    for (name, help, read) in QUEUE_COUNTERS {
-        let family = IntCounterVec::new(Opts::new(format!("fairlead_{name}"), help), &["vhost", "queue"])?;
-        for queue in &queues {
-            family.with_label_values(&[&*queue.vhost, &*queue.name]).inc_by(read(queue));
-        }
-        registry.register(Box::new(family))?;
-    }
+    queues.retain(|(_, it)| Role::of(&it.name, &it.settings).has_backlog());
+    let backlog = ["queue_messages_backlog", "gauge", "Ready messages that wait to be consumed."];
+    write_family(&mut text, backlog, &queues, |it| it.ready);
+    let age = ["queue_oldest_message_age_seconds", "gauge", "How long the oldest ready message has waited."];
+    write_family(&mut text, age, &queues, |it| {
+        it.oldest_ready_since.map_or(0, |since| now.saturating_sub(since) / 1000)
+    });
     let metric = IntGauge::new(
         "fairlead_queues_without_series",
         "Queues that have no series of their own because of the series limit.",
     )?;
     metric.set(i64::try_from(omitted).unwrap_or(i64::MAX));
-    Ok(registry.register(Box::new(metric))?)
+    registry.register(Box::new(metric))?;
+    Ok(text)
 }
 
-fn backlog_series(registry: &Registry, queues: &[QueueReport], now: u64) -> Result<(), MetricsError> {
-    let gauge = |name: &str, help: &str| IntGaugeVec::new(Opts::new(name, help), &["vhost", "queue"]);
-    let backlog = gauge("fairlead_queue_messages_backlog", "Ready messages that wait to be consumed.")?;
-    let ages =
-        gauge("fairlead_queue_oldest_message_age_seconds", "How long the oldest ready message has waited.")?;
-    for queue in queues.iter().filter(|it| Role::of(&it.name, &it.settings).has_backlog()) {
-        let labels = [&*queue.vhost, &*queue.name];
-        let age = queue.oldest_ready_since.map_or(0, |since| now.saturating_sub(since) / 1000);
-        backlog.with_label_values(&labels).set(queue.ready.cast_signed());
-        ages.with_label_values(&labels).set(age.cast_signed());
+fn labels(queue: &QueueReport) -> String {
+    let escape = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+    format!("queue=\"{}\",vhost=\"{}\"", escape(&queue.name), escape(&queue.vhost))
+}
+
+/// Writes one metric of all queues. A registry would copy, hash and sort the labels again for each metric.
+fn write_family(
+    text: &mut String,
+    [name, kind, help]: [&str; 3],
+    queues: &[(String, &QueueReport)],
+    read: impl Fn(&QueueReport) -> u64,
+) {
+    if !queues.is_empty() {
+        writeln!(text, "# HELP fairlead_{name} {help}\n# TYPE fairlead_{name} {kind}").ok();
     }
-    registry.register(Box::new(backlog))?;
-    Ok(registry.register(Box::new(ages))?)
+    for (labels, queue) in queues {
+        writeln!(text, "fairlead_{name}{{{labels}}} {}", read(queue)).ok();
+    }
 }
 
 /// The name of a counter, without prefix and suffix, and its help text.
@@ -408,6 +411,17 @@ mod tests {
             traffic: fairlead_engine::report::Traffic::default(),
             exclusive: false,
         }
+    }
+
+    #[test]
+    fn the_series_of_a_queue_are_written_as_the_library_writes_them() {
+        let name = "a\\n\"} 1\né";
+        let options = Opts::new("fairlead_queue_messages_ready", "Ready messages of a queue.");
+        let family = IntGaugeVec::new(options, &["vhost", "queue"]).unwrap();
+        family.with_label_values(&[name, name]).set(7);
+        let queues = vec![QueueReport { vhost: name.into(), ..queue(name, 7) }];
+        let text = queue_series(&Registry::new(), queues, 1, 0).unwrap();
+        assert!(text.contains(&TextEncoder::new().encode_to_string(&family.collect()).unwrap()), "{text}");
     }
 
     #[test]
