@@ -214,8 +214,7 @@ impl Owner {
             self.pipeline.skip();
             return;
         };
-        // The clock of the sender's node may be ahead, which must not postpone a will.
-        command.at = command.at.min(now);
+        command.set_arrival(now, is_redelivered);
         let decision = if is_redelivered && self.sessions.has_applied(&command.client, position) {
             Decision { outcome: Outcome::Unavailable, ..Decision::default() }
         } else {

@@ -163,6 +163,12 @@ impl Command {
         envelope(INBOX, &self.encode(), !is_query)
     }
 
+    /// Moves the command to the owner's clock, because that of its sender may differ. A repeated command keeps an earlier
+    /// time, so that a restart does not begin its intervals again.
+    pub fn set_arrival(&mut self, now: Time, is_repeated: bool) {
+        self.at = if is_repeated { self.at.min(now) } else { now };
+    }
+
     /// The answer with this outcome, if the command has one.
     #[must_use]
     pub fn answer(&self, outcome: Outcome) -> Option<Answer> {

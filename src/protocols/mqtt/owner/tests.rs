@@ -98,6 +98,17 @@ fn only_a_connection_within_the_delay_cancels_the_will() {
 }
 
 #[test]
+fn intervals_do_not_depend_on_the_clock_of_the_clients_node() {
+    for (sent, is_repeated, due) in [(55, false, 120), (145, false, 120), (145, true, 120), (90, true, 110)] {
+        let (mut sessions, mut close) = (Sessions::default(), command(1, sent, DROP));
+        apply(&mut sessions, &command(1, 0, open(20, 30)));
+        close.set_arrival(at(100), is_repeated);
+        apply(&mut sessions, &close);
+        assert_eq!(sessions.next_deadline(), Some(at(due)));
+    }
+}
+
+#[test]
 fn the_stored_forms_do_not_change() {
     let hex = |bytes: Bytes| format!("{bytes:x}");
     let (epoch, will) =
