@@ -11,6 +11,7 @@ import pytest
 from cluster.members import Members
 from support.certificates import Authority, files
 from support.client import Client
+from support.metrics import samples
 from support.node import binary
 from support.waiting import TIMEOUT, until
 
@@ -154,6 +155,35 @@ def test_a_cancelled_consumer_is_noticed_although_no_message_moves(node, api):
     wait_for(api, {("consumers_stalled", "orders")}, deadline=90, idle=channel.connection.sleep)
     channel.basic_cancel(tag)
     wait_for(api, {("no_consumers", "orders")}, deadline=90, idle=channel.connection.sleep)
+
+
+@pytest.mark.long
+def test_only_the_queues_that_match_a_dead_letter_key_need_no_consumers(node, api):
+    channel = node.channel()
+    arguments = {"orders": {"x-dead-letter-exchange": "amq.topic", "x-dead-letter-routing-key": "dead.order"}}
+    for queue in ["dead", "orders", "mail"]:
+        channel.queue_declare(queue, arguments=arguments.get(queue))
+        channel.queue_bind(queue, "amq.topic", f"{queue}.*")
+        channel.basic_publish("", queue, b"")
+    wait_for(api, {("no_consumers", "orders"), ("no_consumers", "mail")}, deadline=90, idle=channel.connection.sleep)
+
+
+def test_a_queue_that_expires_with_messages_is_reported_unless_it_is_temporary(node, api):
+    channel, expires = node.channel(), {"x-expires": 10_000}
+    channel.queue_declare("empty", durable=True, arguments=expires)
+    queues = {
+        "deleted": {"durable": True},
+        "transient": {"arguments": expires},
+        "replies": {"durable": True, "auto_delete": True, "arguments": expires},
+        "prices": {"durable": True, "arguments": expires | {"x-discards": "expected"}},
+        "orders": {"durable": True, "arguments": expires},
+    }
+    for queue, options in queues.items():
+        channel.queue_declare(queue, **options)
+        channel.basic_publish("", queue, b"")
+    channel.queue_delete("deleted")
+    wait_for(api, {("discards", "orders")}, deadline=10 + TIMEOUT)
+    assert [(labels["code"], labels["queue"]) for labels, _ in samples(node, "finding")] == [("discards", "orders")]
 
 
 def test_a_restarted_broker_with_a_backlog_gives_no_all_clear_at_first(node):

@@ -1,16 +1,15 @@
 //! Follows the dead-letter routes of a virtual host, to tell the purpose of its queues and to find routes that lead nowhere.
 
-use super::kinds::Code;
 use super::queues::Purpose;
-use super::tracker::{Object, Symptom};
-use crate::AppState;
 use fairlead_arguments::{DISCARDS, DISCARDS_EXPECTED};
-use fairlead_kernel::Value;
-use fairlead_kernel::queue::DiscardReason;
+use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::refusal::Resource;
+use fairlead_kernel::router::Routable;
 use fairlead_kernel::settings::{ExchangeKind, Limits, is_parking_queue};
-use fairlead_kernel::topology::{QueueRecord, Topology};
-use std::collections::{BTreeMap, HashMap, HashSet};
+use fairlead_kernel::topology::{QueueRecord, Targets, Topology};
+use fairlead_kernel::{Origin, QueueId, Value};
+use std::cell::LazyCell;
+use std::collections::{HashMap, HashSet};
 
 /// A dead-letter exchange, and the routing key if it decides which queues are reached.
 type Route<'a> = (&'a str, Option<&'a str>);
@@ -30,28 +29,40 @@ pub(super) struct DeadLetterRoutes<'a> {
 
 fn route_of<'a>(topology: &Topology, limits: &'a Limits) -> Option<Route<'a>> {
     let exchange = limits.dead_letter_exchange.as_deref()?;
-    let is_direct = exchange.is_empty()
-        || topology.exchange(exchange).is_some_and(|it| it.settings().kind == ExchangeKind::Direct);
-    Some((exchange, limits.dead_letter_key.as_deref().filter(|_| is_direct)))
+    let key_decides = exchange.is_empty()
+        || topology
+            .exchange(exchange)
+            .is_some_and(|it| matches!(it.settings().kind, ExchangeKind::Direct | ExchangeKind::Topic));
+    Some((exchange, limits.dead_letter_key.as_deref().filter(|_| key_decides)))
 }
 
-/// The queues that are bound to an exchange, under their keys and under `None`.
-fn targets_of<'a>(topology: &'a Topology, exchange: &str) -> HashMap<Option<&'a str>, Vec<&'a str>> {
-    let mut targets = HashMap::<_, Vec<_>>::new();
+/// The queues that are bound to an exchange.
+fn bound<'a>(topology: &'a Topology, exchange: &str) -> Vec<&'a str> {
+    let mut queues: Vec<&str> = Vec::new();
     for binding in topology.exchange(exchange).into_iter().flat_map(|it| it.routes()) {
         if let (Resource::Queue, queue) = binding.destination() {
-            [None, Some(binding.key())]
-                .into_iter()
-                .for_each(|key| targets.entry(key).or_default().push(queue));
+            queues.push(queue);
         }
     }
-    targets
+    queues
+}
+
+/// The queues to which an exchange routes a key.
+fn routed(topology: &Topology, readers: &HeadReaders, exchange: &str, key: &str) -> Vec<QueueId> {
+    let message = Routable { keys: &[key], reader: readers.of(Origin::Amqp091), head: &[], seed: 0 };
+    let mut targets = Targets::default();
+    let _ = topology.route_internally(exchange, &message, &mut targets);
+    targets.queues().to_vec()
 }
 
 impl<'a> DeadLetterRoutes<'a> {
     /// `waits` decides whether a queue with a dead-letter exchange is a waiting one. It is told whether the queue has a time
     /// to live.
-    pub(super) fn new(topology: &'a Topology, waits: impl Fn(&str, bool) -> bool) -> DeadLetterRoutes<'a> {
+    pub(super) fn new(
+        topology: &'a Topology,
+        readers: &HeadReaders,
+        waits: impl Fn(&str, bool) -> bool,
+    ) -> DeadLetterRoutes<'a> {
         let (mut waiting, mut routes) = (HashSet::new(), HashSet::new());
         for queue in topology.queues() {
             let Some(route) = route_of(topology, queue.effective_limits()) else { continue };
@@ -61,15 +72,19 @@ impl<'a> DeadLetterRoutes<'a> {
                 routes.insert(route);
             }
         }
-        let (mut graves, mut is_retry, mut bound) = (HashSet::new(), HashMap::new(), HashMap::new());
+        let (mut graves, mut is_retry) = (HashSet::new(), HashMap::new());
+        let names =
+            LazyCell::new(|| topology.queues().map(|it| (it.id(), &**it.name())).collect::<HashMap<_, _>>());
         for (exchange, key) in routes {
-            let bound = bound.entry(exchange).or_insert_with(|| targets_of(topology, exchange));
-            let targets = if exchange.is_empty() {
-                key.as_slice()
-            } else {
-                bound.get(&key).map_or(&[][..], Vec::as_slice)
+            let targets: Vec<&str> = match key {
+                _ if exchange.is_empty() => Vec::from_iter(key),
+                Some(key) => routed(topology, readers, exchange, key)
+                    .iter()
+                    .filter_map(|id| names.get(id).copied())
+                    .collect(),
+                None => bound(topology, exchange),
             };
-            graves.extend(targets);
+            graves.extend(targets.iter().copied());
             is_retry.insert(
                 (exchange, key),
                 !targets.is_empty() && targets.iter().all(|it| waiting.contains(it)),
@@ -100,6 +115,7 @@ impl<'a> DeadLetterRoutes<'a> {
             expects_discards: self.discards_setting(queue) == Some(DISCARDS_EXPECTED.as_bytes()),
             delivery,
             has_blocked_keys: false,
+            age_threshold: queue.effective_limits().warnings.as_deref().and_then(|it| it.message_age),
         }
     }
 
@@ -124,52 +140,5 @@ impl<'a> DeadLetterRoutes<'a> {
             }
             Some(_) => None,
         }
-    }
-}
-
-/// The dead letters that each queue had lost on this node in the previous round.
-#[derive(Default)]
-pub(super) struct LostLetters {
-    total: u64,
-    by_queue: BTreeMap<Object, u64>,
-}
-
-/// The summary for a reason, if it means that a dead letter was lost.
-fn loss(reason: DiscardReason) -> Option<&'static str> {
-    match reason {
-        DiscardReason::DeadLetterUnroutable => Some("Dead letters reached no queue and were lost."),
-        DiscardReason::DeadLetterCycle => Some("Dead letters were lost, because their route is a cycle."),
-        DiscardReason::DeadLetterRefused => {
-            Some("Dead letters were lost, because their target queue is full.")
-        }
-        _ => None,
-    }
-}
-
-impl LostLetters {
-    pub(super) fn symptoms(&mut self, state: &AppState) -> Vec<Symptom> {
-        let totals = state.source.discard_totals(None);
-        let total = totals.iter().filter(|(reason, _)| loss(*reason).is_some()).map(|(_, count)| count).sum();
-        if std::mem::replace(&mut self.total, total) == total {
-            return Vec::new();
-        }
-        let mut losses = BTreeMap::<_, Vec<_>>::new();
-        for vhost in state.source.vhosts() {
-            for (name, count) in
-                state.source.discard_counts(&vhost).into_iter().filter(|(_, it)| loss(it.reason).is_some())
-            {
-                losses.entry(Object::new("queue", &vhost, &name)).or_default().push(count);
-            }
-        }
-        let earlier = std::mem::take(&mut self.by_queue);
-        let symptoms = losses.into_iter().filter_map(|(queue, counts)| {
-            let sum: u64 = counts.iter().map(|it| it.messages).sum();
-            // The account forgets names when it has too many, and then counts from 0.
-            let new = earlier.get(&queue).and_then(|before| sum.checked_sub(*before)).unwrap_or(sum);
-            self.by_queue.insert(queue.clone(), sum);
-            let summary = loss(counts.iter().max_by_key(|it| it.last_at)?.reason)?;
-            Symptom::event(Code::DeadLettersLost, || queue, summary, new)
-        });
-        symptoms.collect()
     }
 }

@@ -3,8 +3,8 @@
 //! A task collects symptoms in rounds, so a request only reads the result, and all clients agree.
 //!
 //! - `scan`: compares all queues and exchanges with the previous round, by the rules of `queues` and `dead_letters`.
-//! - `window`: the last minute of a queue that has work.
 //! - `consumers`: single consumers that are stuck.
+//! - `discards`: lost dead letters and expired queues.
 //! - `streams`, `fair_keys`: what only the node that runs a queue knows.
 //! - `nodes`, `bridges`: the symptoms of nodes and bridges.
 //! - `tracker`: decides when symptoms become findings, by the timings of `kinds`.
@@ -14,6 +14,7 @@
 mod bridges;
 mod consumers;
 mod dead_letters;
+mod discards;
 mod fair_keys;
 mod kinds;
 pub(crate) mod metrics;
@@ -25,7 +26,6 @@ mod streams;
 #[cfg(test)]
 mod tests;
 mod tracker;
-mod window;
 
 pub(crate) use kinds::{Code, Severity};
 pub(crate) use published::{Published, QueueFinding};
@@ -73,7 +73,7 @@ impl Findings {
 #[derive(Default)]
 struct Rounds {
     losses: nodes::Losses,
-    lost_letters: dead_letters::LostLetters,
+    discards: discards::Discards,
     consumers: consumers::FullConsumers,
     scan: Scan,
     /// The symptoms of the last scan, if another scan would find the same.
@@ -102,7 +102,9 @@ impl Rounds {
             listeners,
             now / 1000,
         )));
-        symptoms.extend(of_streams.into_iter().chain(self.lost_letters.symptoms(state)));
+        symptoms.extend(
+            of_streams.into_iter().chain(self.discards.symptoms(state, |it| self.scan.could_expire(it))),
+        );
         bridges::add_symptoms(state, bridges, &mut symptoms);
         let acknowledged =
             |it: &ConsumerReport| state.source.queue(&it.vhost, &it.queue).map_or(0, |it| it.acknowledged);

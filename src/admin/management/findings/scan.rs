@@ -13,7 +13,8 @@ use fairlead_arguments::{DISCARDS, DISCARDS_EXPECTED};
 use fairlead_engine::counters::Counter;
 use fairlead_engine::report::{ExchangeReport, QueueReport};
 use fairlead_kernel::QueueId;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use fairlead_kernel::topology::QueueRecord;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
@@ -34,7 +35,14 @@ fn expects_discards(state: &AppState, exchange: &ExchangeReport) -> bool {
     keys.any(|(key, value)| key == DISCARDS && value.as_bytes() == Some(DISCARDS_EXPECTED.as_bytes()))
 }
 
-/// What the scans remember. It has no entry for an object that has had no messages.
+/// Whether a queue can expire although nothing else marks it as temporary.
+fn is_expiring(queue: &QueueRecord) -> bool {
+    let settings = queue.settings();
+    let is_temporary = !settings.durable || settings.auto_delete || settings.exclusive.is_some();
+    queue.effective_limits().expires.is_some() && !is_temporary && settings.reservation.is_none()
+}
+
+/// What the scans remember. It has no history of an object that has had no messages.
 #[derive(Default)]
 pub(super) struct Scan {
     /// The number of finished scans.
@@ -45,8 +53,10 @@ pub(super) struct Scan {
     pub(super) suspects: Vec<Suspect>,
     /// What the suspects of the previous scan have answered.
     pub(super) blocked_keys: BlockedKeys,
-    /// Whether a queue with a threshold for the age has ready messages.
+    /// Whether a queue with a threshold for the age has messages.
     watches_ages: bool,
+    /// The queues whose expiry would be a loss, in the last scan and in the one before it.
+    expiring: [BTreeSet<Object>; 2],
     unroutable: HashMap<Key, u64>,
     /// Whether a queue has consumers, and messages for them.
     pub(super) has_work: bool,
@@ -94,6 +104,7 @@ impl Scan {
         let (mut symptoms, outages) = (Vec::new(), Outages::of(state));
         (self.has_work, self.has_shared_work, self.watches_ages, self.suspects, self.largest) =
             Default::default();
+        self.expiring[1] = std::mem::take(&mut self.expiring[0]);
         for vhost in state.source.vhosts() {
             self.add_queues(state, &vhost, &outages, time, &mut symptoms);
         }
@@ -107,6 +118,10 @@ impl Scan {
     /// Whether a later scan of the same figures would find the same symptoms.
     pub(super) fn is_settled(&self) -> bool {
         !self.watches_ages && self.queues.values().all(|(_, history)| history.is_settled())
+    }
+
+    pub(super) fn could_expire(&self, queue: &Object) -> bool {
+        self.expiring.iter().any(|queues| queues.contains(queue))
     }
 
     fn add_exchanges(&mut self, state: &AppState, symptoms: &mut Vec<Symptom>) {
@@ -145,6 +160,8 @@ impl Scan {
         *seen = self.count;
         let limit = purpose.delivery.max_unacked_per_key;
         purpose.has_blocked_keys = limit.is_some() && self.blocked_keys.contains_key(&object());
+        purpose.age_threshold.take_if(|_| report.stream.is_some() || report.settings.reservation.is_some());
+        self.watches_ages |= purpose.age_threshold.is_some() && now.unacknowledged > 0;
         let symptoms: Vec<_> = history.observe(time, now, purpose, &object).collect();
         let is_held_up = |it: &Symptom| {
             matches!(it.key().1, Code::FallingBehind | Code::DeliveryLimited | Code::ConsumersStalled)
@@ -174,7 +191,7 @@ impl Scan {
                 .queue(vhost, name)
                 .is_some_and(|it| it.consumers == 0 && it.acknowledged == 0 && (has_ttl || it.expired > 0))
         };
-        let routes = DeadLetterRoutes::new(&topology, waits);
+        let routes = DeadLetterRoutes::new(&topology, state.broker.readers(), waits);
         // Other nodes may have counted for long. A single broker's counts are news, such as what its streams have
         // removed at startup.
         let is_old = self.count == 0 && !outages.nodes.is_empty();
@@ -202,6 +219,9 @@ impl Scan {
                     self.watches_ages = true;
                     symptoms.extend(too_old(&report, threshold, time, &object));
                 }
+            }
+            if is_expiring(record) && !routes.purpose(record).expects_discards {
+                self.expiring[0].insert(object());
             }
             self.streams.note(self.count, record.id(), &report, is_old);
             symptoms.extend(

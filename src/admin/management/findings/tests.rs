@@ -126,6 +126,7 @@ fn consumers_that_stall_fall_behind_or_reject_are_told_apart() {
             (it.counts.delivered + 10, it.counts.redelivered + 6)),
         [Code::Redeliveries]
     );
+    queue.figures.counts.acknowledged += 5;
     assert_eq!(
         queue.run(5, |it| (it.counts.delivered, it.counts.redelivered) =
             (it.counts.delivered + 10, it.counts.redelivered + 5)),
@@ -253,4 +254,55 @@ fn timeouts_and_dropped_retries_are_reported_for_an_hour_and_a_hanging_consumer_
     assert_eq!(queue.run(5, flow(1, 1, 0)), []);
     assert_eq!(queue.run(60, |_| {}), [Code::ConsumersStalled]);
     assert_eq!(queue.run(5, flow(1, 0, 1)), []);
+}
+
+fn holding(ready: u64, unacknowledged: u64, consumers: u64) -> Watched {
+    let figures =
+        Figures { ready, unacknowledged, consumers, published: ready + unacknowledged, ..Figures::default() };
+    Watched { figures, ..Watched::default() }
+}
+
+fn redeliver(it: &mut Figures) {
+    it.counts.delivered += 1;
+    it.counts.redelivered += 1;
+}
+
+#[test]
+fn a_slow_poison_message_or_a_crash_loop_is_reported_without_a_gap() {
+    for (consumers, seconds) in [(1, 15), (0, 45), (0, 330)] {
+        let mut queue = holding(19, consumers, consumers);
+        for attempt in 0..20 {
+            let codes = [queue.run(STEP, redeliver), queue.run(seconds - STEP, |_| {})];
+            assert!(attempt < 6 || codes.iter().all(|it| it.contains(&Code::Redeliveries)), "{seconds} s");
+        }
+        assert_eq!(queue.run(STEP, flow(1, 0, 1)), []);
+    }
+}
+
+#[test]
+fn occasional_redeliveries_are_not_reported() {
+    let mut long_job = holding(0, 1, 1);
+    for _ in 0..3 {
+        long_job.run(2 * STEP, redeliver);
+        assert_eq!(long_job.run(300, |_| {}), [], "a rolling update");
+        assert_eq!(long_job.run(600, |_| {}), []);
+        assert!(long_job.history.is_settled());
+    }
+    let mut polled = holding(20, 0, 0);
+    for _ in 0..20 {
+        polled.figures.ready -= 1;
+        polled.run(STEP, redeliver);
+        assert_eq!(polled.run(30, |_| {}), [], "a client without acknowledgements");
+    }
+}
+
+#[test]
+fn a_consumer_that_holds_the_whole_backlog_is_reported_after_the_threshold() {
+    assert_eq!(holding(0, 20, 1).run(600, |_| {}), [], "scheduled tasks");
+    let purpose = Purpose { age_threshold: Some(30_000), ..Purpose::default() };
+    assert_eq!(Watched { purpose, ..holding(0, 2, 2) }.run(600, |_| {}), [], "one long job each");
+    let mut hung = Watched { purpose, ..holding(0, 20, 1) };
+    assert_eq!(hung.run(90, |_| {}), []);
+    assert_eq!(hung.run(10, |_| {}), [Code::ConsumersStalled]);
+    assert_eq!(hung.run(STEP, |it| it.counts.acknowledged += 1), []);
 }

@@ -1,15 +1,21 @@
 //! The symptoms of one queue, from what it has acknowledged, discarded and kept waiting.
 
+mod window;
+
 use super::kinds::Code;
 use super::tracker::{Object, Symptom};
-use super::window::Window;
 use fairlead_engine::report::QueueReport;
 use fairlead_kernel::delivery_limits::{DeliveryLimits, MAX_DELIVERY_RATE, MAX_UNACKED, MAX_UNACKED_PER_KEY};
 use fairlead_kernel::settings::{Limits, Reservation};
 use fairlead_mqtt::owner::INBOX;
+use window::Window;
 
 /// The bytes above which a stream should have a retention.
 const LARGE_STREAM: u64 = 1 << 30;
+/// The rounds with redeliveries after which a queue that finishes nothing is failing. A rolling update can cause two.
+const FAILED_ATTEMPTS: u8 = 3;
+/// The most milliseconds between such rounds. Kubernetes restarts a crashing consumer after up to five minutes.
+const ATTEMPT_INTERVAL: u64 = 600_000;
 
 // These actions replace the usual ones if a setting of the queue is the likely cause.
 const RESUME: &str = "Resume the queue with `fairlead ctl queues resume`, or raise its limit.";
@@ -154,6 +160,8 @@ pub(super) struct Purpose {
     pub(super) delivery: DeliveryLimits,
     /// Nearly all its ready messages belong to keys that are at their limit.
     pub(super) has_blocked_keys: bool,
+    /// How many milliseconds a message may wait.
+    pub(super) age_threshold: Option<u64>,
 }
 
 /// What is remembered of a queue between rounds. It is small, because every queue that was ever used has one.
@@ -164,8 +172,32 @@ pub(super) struct History {
     delivered_at: u64,
     /// Whether the queue's rate explains why nothing was delivered since then.
     awaits_rate: bool,
+    progress: Progress,
     /// Present while the queue has work.
     window: Option<Box<Window>>,
+}
+
+/// What has happened since a message last left a queue. Deliveries are no progress, because they can be requeued.
+#[derive(Default)]
+struct Progress {
+    /// It changes when a message leaves in any way.
+    departures: u64,
+    /// The time of the last round in which one did, in milliseconds.
+    at: u64,
+    /// The later rounds with redeliveries.
+    attempts: u8,
+}
+
+impl Progress {
+    fn note(&mut self, time: u64, before: &Counts, now: &Figures) {
+        let departures = now.published.wrapping_sub(now.ready + now.held());
+        let is_empty = now.ready + now.unacknowledged == 0;
+        if is_empty || departures != self.departures || now.counts.acknowledged != before.acknowledged {
+            *self = Progress { departures, at: time, attempts: 0 };
+        } else if now.counts.redelivered > before.redelivered {
+            self.attempts = self.attempts.saturating_add(1);
+        }
+    }
 }
 
 impl History {
@@ -175,7 +207,9 @@ impl History {
     }
 
     pub(super) fn is_settled(&self) -> bool {
-        !self.awaits_rate && self.window.as_deref().is_none_or(Window::is_settled)
+        !self.awaits_rate
+            && self.progress.attempts == 0
+            && self.window.as_deref().is_none_or(Window::is_settled)
     }
 
     /// Adds the round at `time`, in milliseconds, and returns its symptoms.
@@ -192,6 +226,11 @@ impl History {
         }
         let seconds = time.saturating_sub(self.delivered_at) as f64 / 1000.0;
         self.awaits_rate = purpose.delivery.rate.is_some_and(|rate| seconds * rate.per_second() < 1.0);
+        self.progress.note(time, &before, &now);
+        if time > self.delivered_at + ATTEMPT_INTERVAL {
+            self.progress.attempts = 0;
+        }
+        let idle = time.saturating_sub(self.delivered_at.max(self.progress.at));
         if now.has_work() {
             self.window.get_or_insert_default().push(time, now);
         } else {
@@ -204,10 +243,10 @@ impl History {
         } else {
             [
                 round.no_consumers().filter(|_| !self.awaits_rate),
-                round.stalled(),
+                round.stalled().or_else(|| round.held_too_long(idle)),
                 round.falling_behind(),
                 round.not_acknowledging(),
-                round.redeliveries(),
+                round.redeliveries().or_else(|| round.failing(self.progress.attempts)),
             ]
         };
         lasting.into_iter().chain([round.mqtt_stalled()]).chain(round.events()).flatten()
@@ -343,6 +382,20 @@ impl Round<'_> {
         })
     }
 
+    /// A large prefetch moves the backlog into the consumers. Only a threshold tells that from scheduled tasks or a batch.
+    fn held_too_long(&self, idle: u64) -> Option<Symptom> {
+        let Figures { unacknowledged, consumers, .. } = self.now;
+        (idle > self.purpose.age_threshold? && (1..unacknowledged).contains(&consumers)).then(|| {
+            let summary = format!("The consumers hold {unacknowledged} messages and acknowledge none.");
+            let evidence = [
+                ("messages_ready", self.now.ready),
+                ("messages_unacknowledged", unacknowledged),
+                ("consumers", consumers),
+            ];
+            self.symptom(Code::ConsumersStalled, summary, &evidence)
+        })
+    }
+
     fn falling_behind(&self) -> Option<Symptom> {
         let (span, ready) = (self.window.filter(|it| it.always_had_backlog())?.span()?, self.now.ready);
         let (into, out) = (span.growth(|it| it.published), span.growth(|it| it.counts.delivered));
@@ -380,6 +433,17 @@ impl Round<'_> {
             let mut symptom = self.symptom(Code::NotAcknowledging, summary, &evidence);
             symptom.can_begin = span.keeps_growing(Figures::held) && span.keeps_growing(|it| it.to_acknowledge);
             symptom
+        })
+    }
+
+    /// Covers attempts that are several rounds apart.
+    fn failing(&self, attempts: u8) -> Option<Symptom> {
+        let Figures { ready, unacknowledged, .. } = self.now;
+        // Tools show dead letters by getting and requeuing them.
+        (attempts >= FAILED_ATTEMPTS && !self.purpose.needs_no_consumers).then(|| {
+            let summary = "Messages are delivered repeatedly, and none is acknowledged.";
+            let evidence = [("messages_ready", ready), ("messages_unacknowledged", unacknowledged)];
+            self.symptom(Code::Redeliveries, summary.to_owned(), &evidence)
         })
     }
 

@@ -1,7 +1,7 @@
 //! The figures of one queue over the last minute. Two successive rounds say little about a consumer with slow tasks.
 
-use super::kinds::MINUTE;
-use super::queues::Figures;
+use super::Figures;
+use crate::findings::kinds::MINUTE;
 use std::collections::VecDeque;
 
 const LENGTH: u64 = MINUTE * 1000;
