@@ -18,6 +18,10 @@ pub struct Metrics {
     pub resources: IntGaugeVec,
     /// The degraded resources, by kind, namespace, name and reason.
     pub degraded: IntGaugeVec,
+    /// The resources that wait for a missing object or a login, with the same labels.
+    pub waiting: IntGaugeVec,
+    /// The resources whose BrokerCluster does not exist, by their kind and by its namespace and name.
+    pub cluster_missing: IntGaugeVec,
     /// Whether a BrokerCluster serves no client although it should, by its namespace and name.
     pub cluster_down: IntGaugeVec,
     /// When one of its containers was last killed for memory.
@@ -58,6 +62,16 @@ impl Metrics {
                 "resource_degraded",
                 "1 for a resource that needs attention",
                 &["kind", "resource_namespace", "resource", "reason"],
+            )?,
+            waiting: gauge(
+                "resource_waiting",
+                "1 for a resource that waits for a missing object or a login",
+                &["kind", "resource_namespace", "resource", "reason"],
+            )?,
+            cluster_missing: gauge(
+                "cluster_missing",
+                "Resources that refer to a BrokerCluster that does not exist",
+                &["kind", "resource_namespace", "resource"],
             )?,
             cluster_down: by_cluster(
                 "cluster_down",

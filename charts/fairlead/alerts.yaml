@@ -7,31 +7,51 @@
 groups:
   - name: fairlead
     rules:
+      - record: fairlead:outdated
+        # The nodes of releases that export neither their cluster's name nor findings. Their job takes the place of the name.
+        expr: >-
+          label_replace(fairlead_uptime_seconds >= bool 0 unless on (job, instance) fairlead_identity_info, "broker", "$1", "job", "(.*)")
+      - record: fairlead:identity
+        expr: fairlead_identity_info or fairlead:outdated
+      - record: fairlead:inferred_finding
+        # The findings that the other metrics of those nodes reveal.
+        expr: >-
+          (
+            label_replace(increase(fairlead_messages_dead_letters_refused_total[2m]) > 0, "code", "dead_letters_lost", "", "")
+            or label_replace(fairlead_queue_messages_ready > 1000 and fairlead_queue_consumers == 0 unless fairlead_stream_skipped_total,
+              "code", "no_consumers", "", "")
+            or label_replace(fairlead_configuration_refused == 1, "code", "configuration_refused", "", "")
+            or label_replace(fairlead_cluster_nodes{state!="up"} > 0, "code", "node_away", "", "")
+            or label_replace(fairlead_bridge_state{state=~"blocked|retrying"} > 0, "code", "bridge_stopped", "", "")
+            or label_replace(fairlead_bridge_held_messages > 0, "code", "bridge_holds", "", "")
+            or label_replace(label_replace(fairlead_queue_messages_ready{queue=~"bridge[.].+[.]parked"} > 0,
+              "bridge", "$1", "queue", "bridge[.](.+)[.]parked"), "code", "bridge_parked", "", "")
+          ) * on (job, instance) group_left (broker) group by (job, instance, broker) (fairlead:outdated)
       - record: fairlead:steady
         # The brokers and clusters without a recent restart or change of leader.
         expr: >-
           min by (job, namespace, app_kubernetes_io_instance, broker) (
-            fairlead_identity_info * ignoring (broker) group_left () fairlead_uptime_seconds) > 180
-          unless on (job, namespace, app_kubernetes_io_instance, broker) (fairlead_identity_info and on (job, instance) (
+            fairlead:identity * ignoring (broker) group_left () fairlead_uptime_seconds) > 180
+          unless on (job, namespace, app_kubernetes_io_instance, broker) (fairlead:identity and on (job, instance) (
             changes(fairlead_group_leader[3m]) > 0 or fairlead_groups_without_leader > 0 or fairlead_cluster_nodes{state!="up"} > 0))
       - record: fairlead:finding
         # Each finding once per cluster. A broker needs over a minute to find a problem again, so earlier samples fill that gap.
         expr: >-
           max by (job, namespace, app_kubernetes_io_instance, broker, code, vhost, queue, exchange, bridge, peer) (
-            fairlead_finding or (
+            fairlead_finding or fairlead:inferred_finding or (
               last_over_time(fairlead_finding{vhost!="", code!="queue_down"}[3m])
               unless on (job, namespace, app_kubernetes_io_instance, broker) fairlead:steady))
       - record: fairlead:no_leader
         # The clusters that have had a leader, and in which no node has one now.
         expr: >-
           group by (job, namespace, app_kubernetes_io_instance, broker) (
-            fairlead_identity_info and on (job, instance) (fairlead_cluster_term > 0 and fairlead_stopping == 0))
+            fairlead:identity and on (job, instance) (fairlead_cluster_term > 0 and fairlead_stopping == 0))
           unless on (job, namespace, app_kubernetes_io_instance, broker) (
-            fairlead_identity_info and on (job, instance) fairlead_cluster_has_leader == 1)
+            fairlead:identity and on (job, instance) fairlead_cluster_has_leader == 1)
       - record: fairlead:node_in_outage
         # The present and former targets of those clusters.
         expr: >-
-          max by (job, namespace, app_kubernetes_io_instance, broker, pod, instance) (last_over_time(fairlead_identity_info[1d]))
+          max by (job, namespace, app_kubernetes_io_instance, broker, pod, instance) (last_over_time(fairlead:identity[1d]))
           and on (job, namespace, app_kubernetes_io_instance, broker) fairlead:no_leader
       - record: fairlead:disk_headroom_bytes
         # The bytes that can be written before the disk alarm.
@@ -61,6 +81,14 @@ groups:
         annotations:
           summary: "{{ or $labels.pod $labels.instance }} has restarted {{ $value }} times in 30 minutes"
           runbook: docs/operating/alerts.md#fairleadbrokerrestarting
+      - alert: FairleadBrokerOutdated
+        expr: >-
+          count by (job, namespace, app_kubernetes_io_instance) (fairlead:outdated)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Brokers of {{ or $labels.app_kubernetes_io_instance $labels.job }} are older than these rules, so many of their alerts cannot fire"
+          runbook: docs/operating/alerts.md#fairleadbrokeroutdated
       - alert: FairleadMemoryAlarm
         expr: fairlead_memory_alarm == 1
         for: 1m
@@ -186,17 +214,17 @@ groups:
         # The clusters whose missing nodes already have a critical alert.
         expr: >-
           fairlead:no_leader or group by (job, namespace, app_kubernetes_io_instance, broker) (
-            (fairlead_identity_info and on (namespace, app_kubernetes_io_instance)
+            (fairlead:identity and on (namespace, app_kubernetes_io_instance)
               ALERTS{alertname=~"FairleadBrokerClusterUnavailable|FairleadKilledForMemory"})
-            or (last_over_time(fairlead_identity_info{pod=""}[1d]) and on (job, instance)
+            or (last_over_time(fairlead:identity{pod=""}[1d]) and on (job, instance)
               ALERTS{alertstate="firing", alertname=~"Fairlead(BrokerDown|ClusterNodeNotServing|DiskStalled)"})
-            or (last_over_time(fairlead_identity_info{pod!=""}[1d]) and on (job, namespace, pod)
+            or (last_over_time(fairlead:identity{pod!=""}[1d]) and on (job, namespace, pod)
               ALERTS{alertstate="firing", alertname=~"Fairlead(BrokerDown|ClusterNodeNotServing|DiskStalled)"}))
       - alert: FairleadGroupNoLeader
         # A node that starts or stops reaches no leaders, and its last sample can outlive it.
         expr: >-
           max by (job, namespace, app_kubernetes_io_instance, broker) (
-            fairlead_identity_info * ignoring (broker) group_left () (
+            fairlead:identity * ignoring (broker) group_left () (
               min_over_time(fairlead_groups_without_leader[1m]) > 0 and fairlead_groups_without_leader > 0
               and fairlead_stopping == 0 and fairlead_cluster_joined == 1 and fairlead_cluster_has_leader == 1))
           unless fairlead:reported_outage
@@ -224,12 +252,12 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.peer }} of {{ or $labels.app_kubernetes_io_instance $labels.broker }} is unavailable"
+          summary: "{{ with $labels.peer }}Node {{ . }}{{ else }}A node{{ end }} of {{ or $labels.app_kubernetes_io_instance $labels.broker }} is unavailable"
           runbook: docs/operating/alerts.md#fairleadclusternodeaway
       - alert: FairleadReplicaBehind
         expr: >-
           max by (job, namespace, app_kubernetes_io_instance, broker, replica) (
-            fairlead_group_behind_bytes * ignoring (group, replica, broker) group_left (broker) fairlead_identity_info
+            fairlead_group_behind_bytes * ignoring (group, replica, broker) group_left (broker) fairlead:identity
           ) > 4 * 1024 * 1024
           unless on (job, namespace, app_kubernetes_io_instance, broker, replica)
           label_replace(fairlead:finding{code="node_away"}, "replica", "$1", "peer", "(.*)")
@@ -246,7 +274,7 @@ groups:
           max without (code) (fairlead:finding{code="mqtt_stalled"})
           unless on (job, namespace, app_kubernetes_io_instance, broker) (
             fairlead:reported_outage or ALERTS{alertstate="firing", alertname=~"Fairlead(GroupNoLeader|QueuesDown)"}
-            or (fairlead_identity_info and on (job, instance) ALERTS{alertstate="firing", alertname=~"Fairlead(Memory|Disk)Alarm"}))
+            or (fairlead:identity and on (job, instance) ALERTS{alertstate="firing", alertname=~"Fairlead(Memory|Disk)Alarm"}))
         for: 4m
         labels: {severity: critical}
         annotations:
@@ -264,7 +292,7 @@ groups:
       - alert: FairleadLoginsRefused
         expr: >-
           sum by (job, namespace, app_kubernetes_io_instance, broker) (
-            fairlead_identity_info * ignoring (broker) group_left () rate(fairlead_logins_refused_total[5m])) > 0.1
+            fairlead:identity * ignoring (broker) group_left () rate(fairlead_logins_refused_total[5m])) > 0.1
           unless ignoring (code) fairlead:finding{code="login_backend"}
         for: 10m
         labels: {severity: warning}
@@ -281,7 +309,7 @@ groups:
       - alert: FairleadCertificateExpiring
         expr: >-
           min by (job, namespace, app_kubernetes_io_instance, broker, protocol) (
-            fairlead_certificate_expiry_timestamp_seconds * ignoring (protocol, broker) group_left (broker) fairlead_identity_info
+            fairlead_certificate_expiry_timestamp_seconds * ignoring (protocol, broker) group_left (broker) fairlead:identity
           ) - time() < 14 * 24 * 3600
         for: 10m
         labels: {severity: warning}
@@ -294,7 +322,7 @@ groups:
         expr: max without (code) (max_over_time(fairlead:finding{code="dead_letters_lost"}[15m]))
         labels: {severity: critical}
         annotations:
-          summary: "Queue {{ $labels.queue }} in {{ $labels.vhost }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} has lost dead letters"
+          summary: "{{ if $labels.queue }}Queue {{ $labels.queue }} in {{ $labels.vhost }}{{ else }}A queue{{ end }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} has lost dead letters"
           runbook: docs/operating/alerts.md#fairleaddeadletterslost
       - alert: FairleadDeadLetterTargetMissing
         expr: >-
@@ -354,9 +382,22 @@ groups:
         annotations:
           summary: "Queue {{ $labels.queue }} in {{ $labels.vhost }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} is paused while messages wait"
           runbook: docs/operating/alerts.md#fairleadqueuepaused
+      - record: fairlead:still_unconsumed
+        # A restarted broker has forgotten which queues had consumers, and takes a work queue with a time to live for a delay
+        # queue. Its earlier finding therefore stands until the queue is used, or until the broker reports it again.
+        expr: >-
+          (
+            fairlead:still_unconsumed or (
+              (fairlead:finding{code="no_consumers"} offset 3m or fairlead:still_unconsumed offset 3m)
+              unless on (job, namespace, app_kubernetes_io_instance, broker) fairlead:steady)
+          ) and on (job, namespace, app_kubernetes_io_instance, broker, vhost, queue) (
+            (fairlead_queue_messages_backlog > 0 and fairlead_queue_consumers == 0
+              and fairlead_queue_messages_delivered_total == 0 and fairlead_queue_messages_expired_total == 0)
+            * ignoring (vhost, queue, broker) group_left (broker) fairlead:identity)
+          unless on (job, namespace, app_kubernetes_io_instance, broker, vhost, queue) fairlead_finding{code=~"no_consumers|queue_paused"}
       - alert: FairleadQueueNotConsumed
         expr: >-
-          max without (code) (fairlead:finding{code="no_consumers"})
+          max without (code) (fairlead:finding{code="no_consumers"} or fairlead:still_unconsumed)
           unless on (job, namespace, app_kubernetes_io_instance, broker, vhost, queue)
           ALERTS{alertstate="firing", problem="delivery", alertname!="FairleadQueueNotConsumed"}
         for: 15m
@@ -461,13 +502,24 @@ groups:
       - alert: FairleadBrokerClusterUnavailable
         expr: >-
           max by (namespace, app_kubernetes_io_instance) (label_replace(label_replace(
-            fairlead_operator_cluster_down or on (resource_namespace, resource) last_over_time(fairlead_operator_cluster_down[2m]),
+            fairlead_operator_cluster_down
+            or on (resource_namespace, resource) sgn(last_over_time(fairlead_operator_cluster_missing[2m]))
+            or on (resource_namespace, resource) last_over_time(fairlead_operator_cluster_down[2m]),
             "namespace", "$1", "resource_namespace", "(.*)"), "app_kubernetes_io_instance", "$1", "resource", "(.*)")) == 1
         for: 3m
         labels: {severity: critical}
         annotations:
           summary: "The BrokerCluster {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} serves no clients"
           runbook: docs/operating/alerts.md#fairleadbrokerclusterunavailable
+      - alert: FairleadVolumeLost
+        expr: >-
+          max by (namespace, app_kubernetes_io_instance) (label_replace(label_replace(
+            last_over_time(fairlead_operator_resource_degraded{kind="BrokerCluster", reason="VolumeLost"}[3m]),
+            "namespace", "$1", "resource_namespace", "(.*)"), "app_kubernetes_io_instance", "$1", "resource", "(.*)"))
+        labels: {severity: critical}
+        annotations:
+          summary: "The BrokerCluster {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} has lost a volume with its messages"
+          runbook: docs/operating/alerts.md#fairleadvolumelost
       - record: fairlead:killed_for_memory
         # The limit in seconds leaves time for the operator and for Prometheus to notice a kill.
         expr: group by (resource_namespace, resource) (time() - fairlead_operator_cluster_last_oom_kill_timestamp_seconds < 180)
@@ -552,3 +604,10 @@ groups:
         annotations:
           summary: "The {{ $labels.kind }} {{ $labels.resource_namespace }}/{{ $labels.resource }} is degraded"
           runbook: docs/operating/alerts.md#fairleadresourcesdegraded
+      - alert: FairleadResourceWaiting
+        expr: max by (namespace, kind, resource_namespace, resource) (last_over_time(fairlead_operator_resource_waiting[3m]))
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.resource_namespace }}/{{ $labels.resource }} is waiting for a missing object or a login"
+          runbook: docs/operating/alerts.md#fairleadresourcewaiting

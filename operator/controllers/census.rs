@@ -8,7 +8,7 @@ use crate::crd::{Backup, BrokerCluster};
 use crate::metrics::Metrics;
 use crate::status;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::runtime::reflector::Store;
+use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt};
 use prometheus::IntGaugeVec;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// How often the metrics are updated.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The most degraded resources of one kind that get a series of their own. BrokerClusters have no limit.
+/// The most degraded or waiting resources of one kind that get a series of their own. BrokerClusters have no limit.
 const MAX_NAMED: usize = 100;
 
 /// Updates some of the metrics.
@@ -48,8 +48,63 @@ impl Series {
 }
 
 /// Counts the resources of a kind whose objects exist in a broker.
-pub fn declared<K: Declared>(store: Store<Guarded<K>>) -> Count {
-    states(store, MAX_NAMED, |object| Some(&object.declared_status()?.conditions))
+pub fn declared<K: Declared>(store: Store<Guarded<K>>, clusters: &Store<Guarded<BrokerCluster>>) -> Count {
+    let known = clusters.clone();
+    all([
+        missing_clusters(store.clone(), clusters.clone()),
+        // A missing cluster is one incident, however many resources wait for it.
+        waiting(store.clone(), move |object: &K| {
+            Some(&object.declared_status().filter(|_| has_cluster(object, &known))?.conditions)
+        }),
+        states(store, MAX_NAMED, |object| Some(&object.declared_status()?.conditions)),
+    ])
+}
+
+fn has_cluster<K: Declared>(object: &K, clusters: &Store<Guarded<BrokerCluster>>) -> bool {
+    let (namespace, name) = object.cluster();
+    clusters.get(&ObjectRef::new(name).within(namespace)).is_some()
+}
+
+/// The condition of a wait that may never end. Other waits follow from the state of the cluster, which has its own alerts.
+fn open_wait(conditions: &[Condition]) -> Option<&Condition> {
+    let progressing = conditions.iter().find(|it| it.type_ == "Progressing" && it.status == "True");
+    progressing.filter(|it| matches!(&*it.reason, "Missing" | "LoginRefused"))
+}
+
+/// Counts the resources that wait for each BrokerCluster that does not exist.
+fn missing_clusters<K: Declared>(store: Store<Guarded<K>>, clusters: Store<Guarded<BrokerCluster>>) -> Count {
+    let mut series = Series::default();
+    Box::new(move |metrics| {
+        let mut counts = BTreeMap::<Vec<String>, i64>::new();
+        for object in store.state().iter().filter_map(|it| it.0.as_ref().ok()) {
+            let waits = object.declared_status().is_some_and(|it| open_wait(&it.conditions).is_some());
+            if waits && !has_cluster(object, &clusters) {
+                let (namespace, name) = object.cluster();
+                *counts.entry(vec![K::kind(&()).into_owned(), namespace.into(), name.into()]).or_default() +=
+                    1;
+            }
+        }
+        series.replace(&metrics.cluster_missing, counts.into_iter().take(MAX_NAMED));
+    })
+}
+
+/// Names the resources that have waited for the longest time.
+fn waiting<K: Watched>(
+    store: Store<Guarded<K>>,
+    conditions: impl Fn(&K) -> Option<&Vec<Condition>> + Send + 'static,
+) -> Count {
+    let mut series = Series::default();
+    Box::new(move |metrics| {
+        let describe = |object: &K| {
+            let wait = open_wait(conditions(object)?)?;
+            let labels =
+                vec![K::kind(&()).into_owned(), object.namespace()?, object.name_any(), wait.reason.clone()];
+            Some((wait.last_transition_time.0, labels))
+        };
+        let mut found: Vec<_> = store.state().iter().filter_map(|it| describe(it.0.as_ref().ok()?)).collect();
+        found.sort();
+        series.replace(&metrics.waiting, found.into_iter().take(MAX_NAMED).map(|(_, labels)| (labels, 1)));
+    })
 }
 
 /// Counts the BrokerClusters, and describes the incidents that their brokers cannot report.
@@ -65,6 +120,7 @@ pub fn clusters(store: Store<Guarded<BrokerCluster>>) -> Count {
             |metrics| &metrics.cluster_memory_kill,
             |it| Some(it.status.as_ref()?.last_memory_kill.as_ref()?.at.0.as_second()),
         ),
+        waiting(store.clone(), |cluster: &BrokerCluster| Some(&cluster.status.as_ref()?.conditions)),
         states(store, usize::MAX, |cluster| Some(&cluster.status.as_ref()?.conditions)),
     ])
 }
@@ -87,6 +143,7 @@ pub fn backups(store: Store<Guarded<Backup>>) -> Count {
             |metrics| &metrics.backup_bytes,
             |it| Some(it.status.as_ref()?.last_backup.as_ref()?.bytes),
         ),
+        waiting(store.clone(), |backup: &Backup| Some(&backup.status.as_ref()?.conditions)),
         states(store, MAX_NAMED, |backup| Some(&backup.status.as_ref()?.conditions)),
     ])
 }
@@ -160,14 +217,18 @@ fn count_states<K: Watched>(
 mod tests {
     use super::*;
     use crate::crd::Queue;
+    use crate::error::Error;
     use crate::status::Health;
     use k8s_openapi::jiff::Timestamp;
     use kube::runtime::{reflector, watcher};
     use serde_json::json;
 
     fn degraded_since(second: i64) -> Guarded<Queue> {
-        let health = Health::degraded("Differs", String::new());
-        let conditions = status::conditions(&[], &health, 1, Timestamp::from_second(second).unwrap());
+        queue(&Health::degraded("Differs", String::new()), second)
+    }
+
+    fn queue(health: &Health, second: i64) -> Guarded<Queue> {
+        let conditions = status::conditions(&[], health, 1, Timestamp::from_second(second).unwrap());
         let queue = json!({
             "metadata": { "name": format!("q{second}"), "namespace": "shop" },
             "spec": { "clusterRef": { "name": "broker" } },
@@ -177,9 +238,30 @@ mod tests {
     }
 
     #[test]
+    fn a_waiting_resource_is_named_unless_its_cluster_is_missing() {
+        let ((store, mut queues), (known, mut clusters)) = (reflector::store(), reflector::store());
+        let (mut count, metrics) = (declared::<Queue>(store, &known), Metrics::new().unwrap());
+        let mut series = || {
+            count(&metrics);
+            let text = metrics.text().unwrap();
+            let missing = r#"cluster_missing{kind="Queue",resource="broker",resource_namespace="shop"} 1"#;
+            (text.matches("resource_waiting{").count(), text.contains(missing))
+        };
+        for (second, error) in [(0, Error::Missing(String::new())), (1, Error::Waiting(String::new()))] {
+            queues.apply_watcher_event(&watcher::Event::Apply(queue(&Health::from(&error), second)));
+        }
+        assert_eq!(series(), (0, true));
+        let cluster = json!({ "metadata": { "name": "broker", "namespace": "shop" }, "spec": {} });
+        clusters.apply_watcher_event(&watcher::Event::Apply(serde_json::from_value(cluster).unwrap()));
+        assert_eq!(series(), (1, false));
+        queues.apply_watcher_event(&watcher::Event::Apply(queue(&Health::ready(""), 0)));
+        assert_eq!(series(), (0, false));
+    }
+
+    #[test]
     fn the_oldest_degraded_resources_are_named_until_they_are_gone() {
         let ((store, mut writer), metrics) = (reflector::store(), Metrics::new().unwrap());
-        let mut count = declared::<Queue>(store);
+        let mut count = declared::<Queue>(store, &reflector::store().0);
         let mut named = || {
             count(&metrics);
             let text = metrics.text().unwrap();

@@ -115,12 +115,12 @@ pub async fn run(client: Client, watches: Client, metrics: Metrics, options: Opt
     let counts = vec![
         census::clusters(clusters.clone()),
         census::backups(backups.clone()),
-        census::declared(vhosts.store()),
-        census::declared(exchanges.store()),
-        census::declared(queues.store()),
-        census::declared(policies.store()),
-        census::declared(users.store()),
-        census::declared(bridges.store()),
+        census::declared(vhosts.store(), &clusters),
+        census::declared(exchanges.store(), &clusters),
+        census::declared(queues.store(), &clusters),
+        census::declared(policies.store(), &clusters),
+        census::declared(users.store(), &clusters),
+        census::declared(bridges.store(), &clusters),
     ];
     futures::join!(
         broker_cluster::run(clusters, cluster_stream, Arc::clone(&context), stop.clone()),

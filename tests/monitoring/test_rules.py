@@ -156,6 +156,20 @@ def during(first, last, value=1, otherwise=GONE):
     return lambda minute: value if first <= minute <= last else otherwise
 
 
+def unread(delivered=0):
+    values = {"messages_backlog": 19, "consumers": 0, "messages_delivered_total": delivered, "messages_expired_total": 0}
+    return {series(f"queue_{name}", BROKER, **QUEUE): value for name, value in values.items()}
+
+
+def waiting(value):
+    return {series("operator_resource_waiting", LEADER, kind="Queue", reason="Missing", **RESOURCE): value}
+
+
+def without_cluster(value):
+    missing = {series("operator_cluster_missing", LEADER, kind=kind, **RESOURCE): value for kind in ("Queue", "User")}
+    return missing | {series("operator_cluster_down", LEADER, **RESOURCE): GONE}
+
+
 def of_findings(alert, codes, after, summary, labels=QUEUE, severity="warning", **added):
     """A case for each code. An alert without a waiting time stays for 15 minutes."""
     summary, expected = summary.format("orders in / on broker"), CLUSTER | labels | added
@@ -180,6 +194,7 @@ NO_LEADER = "The operator in system has no leader: changes to resources are not 
 NOT_SCRAPED = "Prometheus has no metrics of {} ready BrokerClusters, so their alerts cannot fire"
 SYSTEM = {"namespace": "system"}
 OPERATOR_PODS = [name for name in HEALTHY if name.startswith("fairlead_operator_") and 'namespace="system"' in name]
+OUTDATED = {series("identity_info", it, broker="rabbit"): GONE for it in (BROKER, PEER)}
 CASES = [
     Case("BrokerDown", down(BROKER) | MISSED, 2, "critical", "broker-0 does not respond to Prometheus", **LONG),
     Case("BrokerDown", down(OUTSIDE_KUBERNETES), 2, "critical", "mq1:15672 does not respond to Prometheus", OUTSIDE_KUBERNETES),
@@ -239,6 +254,15 @@ CASES = [
         "QueueNotConsumed",
         RESTARTED | finding("no_consumers", during(10, 14), [BROKER], **QUEUE) | finding("no_consumers", during(17, 99), [PEER], **QUEUE),
         15, "warning", "Queue orders in / on broker has ready messages and no consumers", DELIVERY,
+    ),
+    # The restarted broker takes the queue for a delay queue.
+    Case(
+        "QueueNotConsumed", RESTARTED | finding("no_consumers", during(10, 14), **QUEUE) | unread(), 15, "warning",
+        "Queue orders in / on broker has ready messages and no consumers", DELIVERY, continues=20,
+    ),
+    Case(
+        "BrokerOutdated", OUTDATED, 15, "warning",
+        "Brokers of broker are older than these rules, so many of their alerts cannot fire", OPERATED | {"job": "pods"},
     ),
     Case(
         "ManyFindings", broker("findings_without_series", 7, broker="rabbit", code="no_consumers"), 15, "warning",
@@ -305,6 +329,15 @@ CASES = [
     Case("OperatorNoLeader", {name: 0 for name in OPERATOR_PODS if "_leading" in name}, 5, "warning", NO_LEADER, SYSTEM),
     Case("OperatorNoLeader", dict.fromkeys(OPERATOR_PODS, GONE), 5, "warning", NO_LEADER, SYSTEM),
     Case("OperatorSeveralLeaders", {series("operator_leading", STANDBY): 1}, 5, "critical", "The operator in system has 2 leaders", SYSTEM),
+    Case("BrokerClusterUnavailable", without_cluster(2), 3, "critical", "The BrokerCluster shop/broker serves no clients", OPERATED, **LONG),
+    Case(
+        "VolumeLost", {series("operator_resource_degraded", LEADER, kind="BrokerCluster", reason="VolumeLost", **RESOURCE): 1}, 0, "critical",
+        "The BrokerCluster shop/broker has lost a volume with its messages", OPERATED, **LONG,
+    ),
+    Case(
+        "ResourceWaiting", waiting(1), 15, "warning",
+        "The Queue shop/broker is waiting for a missing object or a login", SYSTEM | RESOURCE | {"kind": "Queue"}, clears_within=4,
+    ),
     # The operator has no leader for two minutes, which must not restart the waiting time.
     *(
         Case(
@@ -333,8 +366,27 @@ HARMLESS = {
     | finding("node_away", during(10, 13), [PEER], peer="broker-0")
     | finding("queue_down", during(10, 13), [PEER], **QUEUE),
     "a single broker restarts": {series("operator_cluster_down", LEADER, **RESOURCE): during(10, 11, 1, 0)},
+    "a release is uninstalled": without_cluster(during(10, 10)),
+    "an exchange is declared after its queue": waiting(during(10, 15)),
+    "a delay queue outlasts a restart": RESTARTED | unread(),
+    "a queue becomes a dead-letter queue": finding("no_consumers", during(10, 14), **QUEUE) | unread(),
+    "a client polls after a restart": RESTARTED | finding("no_consumers", during(10, 14), **QUEUE) | unread(delivered=during(20, 99, 1, 0)),
     "the journal grows once": broker("disk_free_bytes", (2 << 30) + 1),
     "jobs take four minutes": finding("consumers_stalled", lambda minute: 1 if minute % 4 else GONE, **QUEUE),
+}
+FAULTS_OF_OUTDATED = {
+    "DeadLettersLost": broker("messages_dead_letters_refused_total", lambda minute: minute),
+    "QueueNotConsumed": broker("queue_messages_ready", 1001, **QUEUE) | broker("queue_consumers", 0, **QUEUE),
+    "ConfigurationRefused": broker("configuration_refused", 1),
+    "ClusterNodeAway": broker("cluster_nodes", 1, state="down"),
+    "ClusterNoLeader": {series("cluster_has_leader", it): 0 for it in (BROKER, PEER)},
+    "GroupNoLeader": broker("groups_without_leader", 1),
+    "ReplicaBehind": broker("group_behind_bytes", 8 << 20, **REPLICA),
+    "CertificateExpiring": broker("certificate_expiry_timestamp_seconds", DAY, protocol="https"),
+    "LoginsRefused": broker("logins_refused_total", lambda minute: 60 * minute),
+    "BridgeBlocked": broker("bridge_state", 1, state="retrying", **BRIDGE),
+    "BridgeMessagesHeld": broker("bridge_held_messages", 1, **BRIDGE),
+    "BridgeMessagesParked": broker("queue_messages_ready", 1, **PARKED),
 }
 
 
@@ -356,6 +408,15 @@ def test_a_routine_event_fires_nothing(event, tmp_path):
     silence = {"eval_time": "40m", "expr": 'last_over_time(ALERTS{alertstate="firing"}[1d])', "exp_samples": []}
     inputs = Case("", HARMLESS[event], 30, "", "").input_series(40)
     run_promtool({"interval": "1m", "input_series": inputs, "promql_expr_test": [silence]}, tmp_path)
+
+
+@pytest.mark.parametrize("alert", FAULTS_OF_OUTDATED)
+def test_a_broker_without_findings_keeps_the_alerts_of_its_release(alert, tmp_path):
+    query = 'count by (alertname) (ALERTS{alertstate="firing"})'
+    expected = [{"labels": f'{{alertname="Fairlead{it}"}}', "value": 1} for it in (alert, "BrokerOutdated")]
+    inputs = Case("", OUTDATED | FAULTS_OF_OUTDATED[alert], 20, "", "", begins=0).input_series(20)
+    check = {"eval_time": "20m", "expr": query, "exp_samples": expected}
+    run_promtool({"interval": "1m", "input_series": inputs, "promql_expr_test": [check]}, tmp_path)
 
 
 def test_every_alert_has_a_case():
