@@ -50,6 +50,28 @@ def test_a_deletion_counts_the_delayed_messages_that_lose_their_route(node, api,
     assert api.request("GET", deleted)[0] == (200 if lost else 404)
 
 
+@pytest.mark.parametrize(
+    ("arguments", "is_chained"),
+    [
+        pytest.param({"x-dead-letter-routing-key": "k"}, False, id="their own expiry"),
+        pytest.param({"x-message-ttl": 3_600_000}, False, id="their own keys"),
+        pytest.param({"x-message-ttl": 3_600_000, "x-dead-letter-routing-key": "k"}, True, id="behind a delayed exchange"),
+    ],
+)
+def test_the_deletion_of_a_retry_queues_target_counts_the_messages_on_their_way(node, api, arguments, is_chained):
+    fill(node, "retry", 3, **{"x-dead-letter-exchange": "next", **arguments}), fill(node, "unrelated")
+    delay(node, api, "direct", "next/q/q k", "next/q/other j", *["later/q/retry k"] * is_chained)
+    assert Previewed(api, "DELETE", "queues/%2F/q")["would_lose"] == 3 + 10 * is_chained
+    assert Previewed(api, "DELETE", "queues/%2F/unrelated")["would_lose"] == 0
+
+
+def test_the_deletion_of_a_retry_queues_policy_counts_its_messages(node, api):
+    definition = {"message-ttl": 3_600_000, "dead-letter-exchange": "", "dead-letter-routing-key": "q"}
+    api.put("policies/%2F/retry", pattern="^retry$", definition=definition)
+    fill(node, "q"), fill(node, "retry", 5)
+    assert Previewed(api, "DELETE", "policies/%2F/retry")["would_lose"] == 5
+
+
 def test_a_time_to_live_of_zero_counts_delayed_messages(node, api):
     path = fill(node, "q", 10, **{"x-delayed-retry-min": 3_600_000, "x-delayed-retry-type": "all"})
     hold(node, "q", 10).basic_nack(multiple=True)

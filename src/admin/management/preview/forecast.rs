@@ -4,9 +4,9 @@
 //! to the statistics of the queues. It does so after every command, because a policy of an import drops messages even if
 //! a later policy takes its place. Where the result depends on the individual messages, it assumes the worst case.
 
-use super::bridges;
 use super::report::{is_at_risk, summarise};
 use super::routing::{Reach, Route, Routing, is_selective};
+use super::{bridges, stranded};
 use crate::AppState;
 use crate::answers::Fault;
 use crate::diagnostics::settings::keys;
@@ -179,8 +179,8 @@ impl Forecast {
         let (mut queues, mut exchanges, mut ended) = (Vec::new(), Vec::new(), self.ended_bridges);
         for mut host in self.hosts.into_values() {
             if let Some(after) = host.after.take() {
-                host.compare(&after, policy);
                 host.count_stranded(&after);
+                host.compare(&after, policy);
                 ended.extend(bridges::ended(&self.state, &self.bridges, host.before.vhost(), Some(&after)));
                 let had = host
                     .before
@@ -334,20 +334,20 @@ impl Host {
         kept
     }
 
-    /// Counts the messages that wait in delayed exchanges as lost, if they may find no queue in the last topology.
+    /// Counts the messages that wait in delayed exchanges and retry queues as lost, if they may find no queue in the last topology.
     fn count_stranded(&mut self, after: &Topology) {
         let before = Arc::clone(&self.before);
         let (old_routes, new_routes) = (self.routing(before.topology()), self.routing(after));
-        for exchange in after.exchanges().filter(|it| it.settings().extensions.is_delayed) {
-            let Some(queue) = before.topology().holding_queue(exchange.name()) else { continue };
-            let tally = self.tally(queue);
-            let waiting = tally.ready.messages + tally.delayed + tally.leaving;
-            if (waiting > 0 || tally.is_stale)
-                && old_routes.loses_path(&new_routes, queue.id(), exchange.name())
-            {
+        let has_consumers = |name: &str| before.queue(name).is_some_and(|it| it.consumers() > 0);
+        let names = stranded::find((before.topology(), &old_routes), (after, &new_routes), has_consumers);
+        for queue in names.into_iter().filter_map(|name| before.topology().queue(name)) {
+            let (tally, is_holding) = (self.tally(queue), queue.settings().delayed_exchange().is_some());
+            let due = if is_holding { tally.leaving } else { 0 };
+            let waiting = std::mem::take(&mut tally.ready).messages + tally.delayed + due;
+            if waiting > 0 || tally.is_stale {
                 tally.shown.would_lose += waiting;
                 tally.shown.uncounted |= tally.is_stale;
-                tally.shown.notes.insert(STRANDED.into());
+                tally.shown.notes.insert(if is_holding { STRANDED } else { ROUTE_LOST }.into());
             }
         }
     }
@@ -370,17 +370,13 @@ impl Host {
             if !loses_route && !has_policy && old_limits == new_limits {
                 continue;
             }
-            let Tally { ready, delayed, shown, is_stale, .. } = self.tally(old);
+            let Tally { ready, shown, .. } = self.tally(old);
             shown.policy_before = policy_of(old).map(str::to_owned);
             shown.policy_after = policy_of(new).map(str::to_owned);
             shown.changes = changed_settings(old_limits, new_limits);
             shown.loses_dead_lettering = loses_route;
             shown.notes.extend(loses_route.then_some(ROUTE_LOST.into()));
-            if loses_route && new_limits.message_ttl.is_some() {
-                // These would have been dead-lettered when they expire, as in a retry loop.
-                shown.would_lose += ready.messages + *delayed;
-                shown.uncounted |= *is_stale;
-            } else if is_lower(new_limits.message_ttl, old_limits.message_ttl)
+            if is_lower(new_limits.message_ttl, old_limits.message_ttl)
                 || is_lower(max_age(new_limits), max_age(old_limits))
             {
                 shown.would_expire = ready.messages;

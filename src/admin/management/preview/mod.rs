@@ -5,6 +5,7 @@
 //! - `options`: refuses the options where they would be ignored.
 //! - `forecast`: what changes of a topology do to the messages in its queues.
 //! - `routing`: whether the messages that leave a queue reach another one.
+//! - `stranded`: the retry queues and delayed exchanges that lose their way.
 //! - `bridges`: the bridges that end, and their buffer queues.
 //! - `queues`: purges and deletions of queues, which the queue's own node checks.
 
@@ -14,6 +15,7 @@ mod options;
 pub(crate) mod queues;
 mod report;
 mod routing;
+mod stranded;
 mod token;
 
 pub(crate) use fairlead_api::preview::Preview;

@@ -85,6 +85,20 @@ impl<'a> Routing<'a> {
         has_queue && !needed.is_subset(&after.hops(exchange, |_| true))
     }
 
+    /// Whether a message from `source` may arrive in one of these queues.
+    pub(super) fn may_reach(&self, source: QueueId, route: Route<'_>, queues: &BTreeSet<&str>) -> bool {
+        let (reach, targets) = self.follow(source, Some(route));
+        if route.1.is_some() && reach != Reach::Unknown {
+            return targets.iter().any(|it| queues.contains(&**it.name()));
+        }
+        let names: BTreeSet<_> = self.hops(route.0, |_| true).iter().map(|hop| hop.source).collect();
+        let bindings =
+            names.iter().filter_map(|name| self.topology.exchange(name)).flat_map(|it| it.routes());
+        bindings
+            .map(BindingRecord::destination)
+            .any(|(kind, name)| kind == Resource::Queue && queues.contains(name))
+    }
+
     /// The hops that messages can take from an exchange, through those exchanges for which `enters` is true.
     fn hops(&self, first: &str, enters: impl Fn(&str) -> bool) -> BTreeSet<Hop<'a>> {
         let (mut hops, mut seen, mut pending) = (BTreeSet::new(), BTreeSet::new(), vec![first]);
