@@ -100,7 +100,7 @@ impl Destination<'_> {
     ///
     /// # Errors
     /// The broker refuses a binding, for example because its source does not exist. The other bindings are
-    /// still changed, and the status lists them.
+    /// still created, and the status lists them, but none is deleted.
     pub async fn bind(
         &self,
         client: &BrokerClient,
@@ -140,6 +140,8 @@ impl Destination<'_> {
                 status.bindings.push(binding.clone());
             }
         }
+        // An unwanted binding may carry the messages of a replacement that has failed.
+        failure.map_or(Ok(()), Err)?;
         let unwanted: Vec<Binding> =
             status.bindings.iter().filter(|made| !wanted.contains(made)).cloned().collect();
         for binding in unwanted {
@@ -149,7 +151,7 @@ impl Destination<'_> {
             }
             status.bindings.retain(|made| *made != binding);
         }
-        failure.map_or(Ok(changed), Err)
+        Ok(changed)
     }
 
     async fn unbind(&self, client: &BrokerClient, binding: &FoundBinding) -> Result<(), Error> {

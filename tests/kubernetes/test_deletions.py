@@ -44,6 +44,18 @@ def test_a_delayed_exchange_is_neither_recreated_nor_deleted_while_messages_wait
     assert broker.http("GET", "exchanges", "/", "later")[0] == 404
 
 
+def test_a_binding_stays_until_its_replacement_exists(broker, namespace):
+    def sources():
+        return {it["source"] for it in broker.http("GET", "queues", "/", "rebound", "bindings")[1]} - {""}
+
+    broker.declare("Queue", "rebound", bindings=[{"source": "stocks", "routingKey": "k"}])
+    namespace.patch("flq", "rebound", {"spec": {"bindings": [{"source": "shares", "routingKey": "k"}]}})
+    eventually(lambda: "Missing" in str(namespace.get("flq", "rebound")["status"]), "the failure of the new binding", 60)
+    assert sources() == {"stocks"}
+    broker.declare("Exchange", "shares", type="topic")
+    eventually(lambda: sources() == {"shares"}, "the replacement", 60)
+
+
 def test_the_only_target_of_delayed_messages_stays_with_its_binding(broker, namespace):
     bindings = [{"source": "reminders", "routingKey": "k"}]
     broker.declare("Exchange", "reminders", **DELAYED)
