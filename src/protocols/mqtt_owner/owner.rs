@@ -12,7 +12,7 @@ use fairlead_kernel::session::{Reply, Request};
 use fairlead_kernel::settings::ConsumerSettings;
 use fairlead_kernel::{ConsumerId, QueueId, Time};
 use fairlead_mqtt::owner::{
-    Answer, Command, Decision, INBOX, Outcome, Position, SESSIONS, Sessions, open_envelope,
+    Action, Answer, Command, Decision, INBOX, Outcome, Position, SESSIONS, Sessions, open_envelope,
 };
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -215,11 +215,15 @@ impl Owner {
             return;
         };
         command.set_arrival(now, is_redelivered);
-        let decision = if is_redelivered && self.sessions.has_applied(&command.client, position) {
+        let mut decision = if is_redelivered && self.sessions.has_applied(&command.client, position) {
             Decision { outcome: Outcome::Unavailable, ..Decision::default() }
         } else {
             self.sessions.apply(&command, position)
         };
+        // Its position may be from before a restart, and could not be compared with those of new values.
+        if is_redelivered && !self.is_replicated && matches!(command.action, Action::Read { .. }) {
+            decision.outcome = Outcome::Unavailable;
+        }
         if decision.ends_session {
             self.deletions.add(&command.client);
         }
