@@ -18,6 +18,8 @@ use std::time::Duration;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a connection waits for an answer that it can do without.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A configuration that allows hardly any retained messages still has room for wills.
+const LEAST_WILL_BYTES: u64 = 256 << 10;
 
 /// The error for an outcome with which the connection cannot continue.
 pub(super) fn fault_of(outcome: &Outcome) -> Fault {
@@ -149,7 +151,7 @@ pub(super) async fn open(
         return Ok(Vec::new());
     }
     // The connection, the owner and its record each have a copy of a will.
-    let will_bytes = engine.settings.retained_bytes / 4;
+    let will_bytes = (engine.settings.retained_bytes / 4).max(LEAST_WILL_BYTES);
     let open = Action::Open { will: will.map(stored_form), expiry, is_resumed, is_late: false, will_bytes };
     match register(engine, open, if is_needed { TIMEOUT } else { SHORT_TIMEOUT }).await {
         Err(outcome) if is_needed => Err(fault_of(&outcome)),
