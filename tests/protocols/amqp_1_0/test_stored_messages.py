@@ -72,6 +72,7 @@ def test_an_expired_dead_letter_has_its_history_and_no_expiry(peer, name, dead):
     message = peer.receiver(dead).receive().message
     assert (message.ttl, message.expiry_time, message.subject) == (0, 0, "kept")
     [death] = message.annotations["x-opt-deaths"].elements
+    assert death.pop("last-time") == death["first-time"]
     assert death.pop("first-time") / 1000 == pytest.approx(time.time(), abs=60)
     assert death.pop("routing-keys").elements == (name,)
     assert death == {"queue": name, "reason": "expired", "count": 1, "exchange": "", "ttl": 600_000}

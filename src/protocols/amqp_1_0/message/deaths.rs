@@ -43,8 +43,11 @@ fn put_death(map: &mut Writer<'_>, death: &Death) {
     map.symbol(death.reason.name());
     map.symbol("count");
     map.ulong(death.count);
-    map.symbol("first-time");
-    map.timestamp((death.time.0 / MILLISECOND).cast_signed());
+    // A record has one time. Without both fields, RabbitMQ disconnects the message's AMQP 0-9-1 consumers.
+    for name in ["first-time", "last-time"] {
+        map.symbol(name);
+        map.timestamp((death.time.0 / MILLISECOND).cast_signed());
+    }
     map.symbol("exchange");
     map.string(&death.exchange);
     map.symbol("routing-keys");
