@@ -66,6 +66,7 @@ fn with_overlay(head: &[u8], overlay: &Overlay) -> Vec<u8> {
     }
     if overlay.expiry_removed {
         changes.header.ttl = None;
+        changes.remove_annotation(names::LONG_TTL);
         // This changes the bare message. Otherwise Qpid JMS would discard every expired dead letter on arrival.
         changes.properties.absolute_expiry_time.take_if(|time| *time != 0);
     }

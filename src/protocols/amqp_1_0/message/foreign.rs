@@ -34,6 +34,9 @@ pub(super) fn translate(message: &MessageView<'_>, reader: &dyn HeadReader) -> (
     let mut changes = Changes::new(&[]);
     // Only in AMQP 0-9-1 does 0 mean that the message expires at once.
     let ttl = common.time_to_live.filter(|ttl| *ttl != 0 || message.origin == Origin::Amqp091);
+    if let Some(ttl) = ttl.filter(|ttl| *ttl > u64::from(u32::MAX)) {
+        changes.annotate(names::LONG_TTL, |writer| writer.ulong(ttl));
+    }
     let ttl = ttl.and_then(|ttl| ttl.max(1).try_into().ok());
     changes.header =
         Header { durable: Some(message.persistent), priority: common.priority, ttl, ..Header::default() };

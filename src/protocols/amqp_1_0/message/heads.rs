@@ -3,7 +3,7 @@
 use super::addresses::exchange_and_key;
 use super::changes::Changes;
 use super::names::{self, header_name};
-use super::parse::time_to_live;
+use super::parse::{long_time_to_live, time_to_live};
 use super::sections::{Sections, entries};
 use super::values::{Converter, elements, filter_value, short_text, to_value};
 use super::{DEFAULT_PRIORITY, deaths};
@@ -62,7 +62,9 @@ impl HeadReader for Heads {
     }
 
     fn time_to_live(&self, head: &[u8]) -> Option<u64> {
-        time_to_live(&Sections::split(head).read_header())
+        let sections = Sections::split(head);
+        time_to_live(&sections.read_header())
+            .or_else(|| long_time_to_live(sections.annotation(names::LONG_TTL)?))
     }
 
     fn extra_keys(&self, head: &[u8], _hidden: bool) -> Vec<String> {
@@ -126,7 +128,7 @@ impl HeadReader for Heads {
             timestamp: creation_time(&properties).map(|time| time / 1000),
             timestamp_milliseconds: creation_time(&properties),
             priority: header.priority,
-            time_to_live: time_to_live(&header),
+            time_to_live: time_to_live(&header).or_else(|| long_time_to_live(annotation(names::LONG_TTL))),
             headers: self.headers(head),
         }
     }

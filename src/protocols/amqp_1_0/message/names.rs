@@ -12,6 +12,8 @@ pub(super) const DEATHS: &str = "x-opt-deaths";
 pub(super) const KIND: &str = "x-basic-type";
 /// The `app-id` property of the other protocols.
 pub(super) const APP_ID: &str = "x-basic-app-id";
+/// A time to live of another protocol, in milliseconds, that exceeds the 49 days of the `ttl` field.
+pub(super) const LONG_TTL: &str = "x-opt-long-ttl";
 /// The kind of JMS destination that `to` names.
 pub(super) const JMS_DESTINATION: &str = "x-opt-jms-dest";
 /// The kind of JMS destination that `reply-to` names.
@@ -40,7 +42,7 @@ pub(super) fn annotation_name(header: &str) -> Cow<'_, str> {
 pub(super) fn header_name(annotation: &str) -> Option<&str> {
     match annotation {
         EXTRA_KEYS => Some(EXTRA_KEYS_HEADER),
-        EXCHANGE | ROUTING_KEY | KIND | APP_ID | DEATHS => None,
+        EXCHANGE | ROUTING_KEY | KIND | APP_ID | DEATHS | LONG_TTL => None,
         _ if annotation.starts_with("x-") => {
             Some(annotation.strip_prefix(NESTED_PREFIX).unwrap_or(annotation))
         }

@@ -197,6 +197,9 @@ impl<'a> Incoming<'a> {
                 Some(names::SCHEDULED_TIME) if matches!(value.value(), Value::Timestamp(0..)) => {
                     time = time.or(Some(value))
                 }
+                Some(names::LONG_TTL) => {
+                    self.time_to_live = self.time_to_live.or(long_time_to_live(value.value()))
+                }
                 Some(names::DELIVERY_DELAY) => delay = Some(value),
                 Some(names::EXTRA_KEYS) if is_key_list(value) => self.extra_keys = true,
                 Some(names::EXTRA_KEYS) => {
@@ -213,6 +216,12 @@ impl<'a> Incoming<'a> {
         }
         Ok(())
     }
+}
+
+/// The value of [`names::LONG_TTL`], if it is valid.
+pub(super) fn long_time_to_live(value: Value<'_>) -> Option<u64> {
+    let ttl = u64::try_from(value.as_integer()?).ok()?;
+    (ttl > u64::from(u32::MAX)).then(|| ttl.min(EXPIRY_MAX.unsigned_abs()))
 }
 
 /// The `ttl` in milliseconds. As in JMS and AMQP 0-10, 0 means that the message does not expire.
