@@ -166,6 +166,7 @@ fn read_route(item: &Section, remotes: &Remotes) -> Option<ConfiguredBridge> {
         copy_stream: item.optional("copy_stream", boolean),
         // The broker cannot delete a route from its configuration file.
         delete_with_source: None,
+        migration: None,
     };
     // A wrong value counts as a missing one, which would cause a second, misleading error.
     if item.problem_count() > problems {

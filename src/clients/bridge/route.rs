@@ -53,6 +53,8 @@ pub struct Route {
     pub delete_with_source: bool,
     /// Whether a stream is copied with its offsets into the local target stream.
     pub copy_stream: bool,
+    /// Whether the target takes the place of the source, so that it must neither expire nor deduplicate.
+    pub is_migration: bool,
     /// RabbitMQ's shovels do not detect loops, so a shovel may move a message repeatedly, and parks a looping copy.
     pub is_shovel: bool,
     /// What is added to each message.
@@ -190,6 +192,7 @@ impl Route {
             wait_for_room: false,
             delete_with_source: false,
             copy_stream: false,
+            is_migration: false,
             is_shovel: false,
             marks: Marks::default(),
         }

@@ -61,3 +61,10 @@ def test_ctl_says_that_it_has_published_a_duplicate(here):
     declare(here, deduplication_window=HOUR)
     outputs = [here.ctl("queues", "publish", "q", "job", "--properties", '{"message_id": "a"}').strip() for _ in range(2)]
     assert outputs == ["published", "a queue has dropped the message as a duplicate"]
+
+
+def test_the_status_counts_what_a_target_confirms_without_storing_it(here):
+    declare(here, deduplication_window=HOUR)
+    submit(declare(here, "in"), "a a a b", "in")
+    here.bridge("b", {"queue": "in"}, {"queue": "q"})
+    here.wait("b", forwarded=4, not_stored=2, repeated=0)

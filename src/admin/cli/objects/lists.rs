@@ -209,7 +209,9 @@ impl Call<'_> {
         // These come last and only when they matter, so that the other columns keep their positions.
         let is_used =
             |column: &&str| all.iter().any(|row| row[*column].as_u64().is_some_and(|count| count > 0));
-        columns.extend(["messages_delayed", "dropped", "duplicates"].into_iter().filter(is_used));
+        columns.extend(
+            ["messages_delayed", "dropped", "duplicates", "not_stored", "missed"].into_iter().filter(is_used),
+        );
         if kind == Kind::Queues
             && !columns.contains(&"state")
             && all.iter().any(|row| row["state"] == "paused")

@@ -51,6 +51,10 @@ pub struct Definition {
     /// Whether the source queue is a stream that is copied, with its offsets, into the local target stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copy_stream: Option<bool>,
+    /// The records of `fairlead ctl bridges migrate`. With this field, a local target queue does not expire, and no
+    /// queue of a Fairlead drops a message as a duplicate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub migration: Option<Map<String, Json>>,
 }
 
 /// The source of a bridge: a queue, an exchange or an address.
@@ -386,6 +390,7 @@ impl Definition {
             wait_for_room: self.wait_for_room == Some(true),
             delete_with_source: self.delete_with_source == Some(true),
             copy_stream: self.copy_stream == Some(true),
+            is_migration: self.migration.is_some() && self.from.queue.is_some(),
             ..route
         }
         .checked()

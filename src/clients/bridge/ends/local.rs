@@ -54,6 +54,7 @@ pub struct LocalEnd {
     /// Whether the next reply is followed by that to the cancellation of the previous consumer.
     is_resizing: bool,
     target_queue: Option<String>,
+    skips_deduplication: bool,
     queues: LocalQueues,
     unsettled: VecDeque<Unsettled>,
     /// The deliveries that precede the reply to a subscription with origin ids. Until the reply, their generation
@@ -127,6 +128,7 @@ impl LocalEnd {
             subscription: Default::default(),
             is_resizing: false,
             target_queue: None,
+            skips_deduplication: false,
             unsettled: VecDeque::new(),
             early_deliveries: None,
             accepted: Vec::new(),
@@ -247,7 +249,9 @@ impl LocalEnd {
             extra_keys: self.target_queue.is_none() && !reader.extra_keys(view.head, false).is_empty(),
             due: None,
             independent: false,
-            source: match self.queues.is_returning(&self.broker, &view, self.target_queue.as_deref()) {
+            source: match self.skips_deduplication
+                || self.queues.is_returning(&self.broker, &view, self.target_queue.as_deref())
+            {
                 true => Source::Transfer,
                 false => Source::Client,
             },
@@ -399,6 +403,10 @@ impl End for LocalEnd {
     fn set_target_queue(&mut self, name: &str) {
         self.connection.set_target_queue(name);
         self.target_queue = Some(name.to_owned());
+    }
+
+    fn skip_deduplication(&mut self) {
+        self.skips_deduplication = true;
     }
 
     fn blocked(&self) -> Option<String> {

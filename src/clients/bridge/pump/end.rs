@@ -32,6 +32,8 @@ pub trait End: Send {
     fn filter_routes(&mut self, _filter: &RouteFilter) {}
     /// Sends all publishes to this queue, whatever their exchange and routing key are. Only a local end can do that.
     fn set_target_queue(&mut self, _name: &str) {}
+    /// Exempts all publishes from deduplication. Only a local end can do that.
+    fn skip_deduplication(&mut self) {}
     /// Why the broker takes no messages at the moment.
     fn blocked(&self) -> Option<String>;
     /// Does all pending work, takes deliveries while there is `room`, and registers the waker. Call this at least

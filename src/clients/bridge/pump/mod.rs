@@ -14,7 +14,9 @@
 //! - `stamp`: changes to messages, and loop prevention.
 //! - `outlet`: publishes and confirms. `lanes`: retries for single queues. `ledger`: the messages in flight.
 //! - `capacity`, `oversize`: whether a message fits into a local or a remote target queue.
+//! - `audit`: whether a local target queue has stored what it has confirmed. `planted`: losses for tests.
 
+mod audit;
 mod capacity;
 mod copy;
 mod demand;
@@ -26,6 +28,7 @@ mod link;
 mod mirror;
 mod outlet;
 mod oversize;
+mod planted;
 mod position;
 pub(crate) mod setup;
 mod stamp;
@@ -35,6 +38,7 @@ pub use fairlead_engine::RouteFilter;
 pub use status::{State, Status};
 
 use crate::route::{MAX_WINDOW, Place, Route, Source, When};
+use audit::Audit;
 use capacity::Capacity;
 use demand::{Demand, Pace};
 use end::{Connector, Event, Failure, Product, Role, Room};
@@ -45,6 +49,7 @@ use lanes::Lanes;
 use ledger::Ledger;
 use link::Link;
 use outlet::{Outcome, Outlet};
+use planted::Loss;
 use stamp::{Stamper, Verdict};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -161,6 +166,8 @@ pub struct Pump {
     obstacle: Option<String>,
     /// The stream that has received the copies so far.
     copy_target: Option<QueueId>,
+    audit: Option<Audit>,
+    planted: Option<Loss>,
     /// Only the counters are kept current.
     counts: Status,
 }
@@ -206,7 +213,9 @@ impl Pump {
             phase: Phase::Running,
             obstacle: None,
             copy_target: None,
-            counts: Status::default(),
+            audit: None,
+            planted: Loss::planted_in(&job),
+            counts: Status { started_at: Some(broker.clock().now().0 / 1_000_000), ..Status::default() },
             broker,
             job,
             connector,
@@ -265,6 +274,9 @@ impl Pump {
         self.ledger.update_budget(&self.broker);
         let wanted = (self.pace(now), self.room());
         let mut is_busy = self.intake.poll(context, now, wanted, &mut arrivals);
+        if self.ledger.len() == 0 && !arrivals.is_empty() {
+            self.audit = Audit::begin(&self.broker, &self.job.route, &self.counts);
+        }
         arrivals.into_iter().for_each(|arrival| self.admit(arrival, now));
         self.ledger.update_budget(&self.broker);
         let capacity = Capacity::of_target(&self.broker, &self.job.route);
@@ -297,6 +309,9 @@ impl Pump {
             self.intake.settle_early(positions);
         }
         self.once.iter_mut().for_each(|once| once.settled += settled as u64);
+        if let Some(audit) = self.audit.take_if(|_| self.ledger.len() == 0) {
+            audit.end(&self.broker, &self.job.route, &mut self.counts);
+        }
         is_busy || settled > 0
     }
 
@@ -376,6 +391,7 @@ impl Pump {
                 let verdict = self.stamper.as_ref().map(|stamper| stamper.stamp(&message, now));
                 let number = self.ledger.push(message, now);
                 match verdict {
+                    _ if self.loses(number) => {}
                     Some(Verdict::Forward(message)) if self.lanes.take_follower(number, &message) => {}
                     Some(Verdict::Forward(message)) => self.target.push(number, message),
                     Some(Verdict::Drop) => self.discard(number),
@@ -398,6 +414,17 @@ impl Pump {
             }
             Arrival::Loss => self.ledger.orphan_all(),
         }
+    }
+
+    /// Applies a planted loss to every fifth message.
+    fn loses(&mut self, number: u64) -> bool {
+        match self.planted.filter(|_| number.is_multiple_of(5)) {
+            Some(Loss::Swallow) => self.ledger.finish(number),
+            Some(Loss::Pretend) => self.finish(number, |counts| &mut counts.forwarded),
+            Some(Loss::Drop) => self.discard(number),
+            Some(Loss::Misroute | Loss::Deduplicate) | None => return false,
+        }
+        true
     }
 
     fn finish(&mut self, number: u64, counter: fn(&mut Status) -> &mut u64) {
@@ -455,6 +482,17 @@ impl Pump {
         of_parts.into_iter().flatten().filter(|time| *time > now).fold(now.after(TICK), Time::min)
     }
 
+    /// An idle bridge publishes nothing, so its connection does not notice that the target was deleted.
+    fn missing_target(&self) -> Option<String> {
+        let is_idle = self.demand.as_ref().is_some_and(|demand| !demand.has_consumers());
+        let route = &self.job.route;
+        // A temporary queue is expected to end with its consumers.
+        let (vhost, queue) = route.local_target_queue().filter(|_| is_idle && !route.delete_with_source)?;
+        let is_missing =
+            self.target.link.is_up() && self.broker.bridging().topology(vhost)?.queue(queue).is_none();
+        is_missing.then(|| format!("target: no queue '{queue}'"))
+    }
+
     /// The current state and counters.
     #[must_use]
     pub fn status(&self, now: Time) -> Status {
@@ -462,10 +500,12 @@ impl Pump {
         let links = || [&self.intake.link].into_iter().chain(outlets().map(|outlet| &outlet.link));
         let failure =
             links().filter_map(|link| link.error.clone()).reduce(|first, next| format!("{first}; {next}"));
-        let failure = failure.or_else(|| self.intake.position.conflict.clone());
+        let failure =
+            failure.or_else(|| self.intake.position.conflict.clone()).or_else(|| self.missing_target());
+        let obstacle = self.obstacle.clone().or_else(|| self.intake.caution.problem());
         let alarm = self.target.link.blocked();
         let age = self.ledger.oldest().map_or(Duration::ZERO, |oldest| now.since(oldest));
-        let state = if alarm.is_some() || self.obstacle.is_some() || age >= BLOCKED_AFTER {
+        let state = if alarm.is_some() || obstacle.is_some() || age >= BLOCKED_AFTER {
             State::Blocked
         } else if failure.is_some() {
             State::Retrying
@@ -487,11 +527,13 @@ impl Pump {
         };
         let full = self.target.full_queue().map(|queue| format!("target: the queue '{queue}' is full"));
         let held = self.intake.held.problem(&self.intake.position);
+        // The length of a stream includes what was read.
+        let depth = self.intake.depth.filter(|_| self.intake.position.knows_backlog());
         Status {
             state,
             error: failure
                 .or(alarm)
-                .or_else(|| self.obstacle.clone())
+                .or(obstacle)
                 .or(full)
                 .or_else(|| self.lanes.problem())
                 .or(delay.map(str::to_owned))
@@ -500,12 +542,9 @@ impl Pump {
             failures: links().map(|link| link.failures).sum(),
             unconfirmed: self.ledger.len() as u64,
             oldest_unconfirmed_seconds: age.as_secs_f64(),
-            // The length of a stream includes what was read.
-            backlog: self
-                .intake
-                .depth
-                .filter(|_| self.intake.position.knows_backlog())
-                .map(|depth| depth.messages),
+            backlog: depth.map(|depth| depth.messages),
+            backlog_end: depth.map(|_| self.intake.backlog_end),
+            missed: self.intake.position.missed,
             source_consumers: self.intake.depth.map(|depth| depth.consumers),
             other_consumers: self.intake.depth.map(|_| self.intake.other_consumers),
             ..self.counts.clone()

@@ -3,7 +3,7 @@
 //! A queue redelivers what a consumer has not taken, but a stream starts a consumer wherever it asks. After a reconnect,
 //! the bridge asks for its last message again, because the stream may have been restored or replaced.
 
-use super::end::{Depth, Event, Failure};
+use super::end::{Depth, Event, Failure, Product};
 use super::stamp::fingerprint::Fingerprint;
 use super::{Job, copy, fitted};
 use crate::route::{Arguments, Place, Source};
@@ -44,6 +44,9 @@ pub(super) struct Position {
     awaited: Option<u8>,
     /// The number of gaps between the offsets that this connection has delivered.
     gaps: u64,
+    /// The offsets in the gaps of all connections.
+    pub(super) missed: u64,
+    source: Option<Product>,
     query: Option<Query>,
     /// Why the bridge cannot continue. It lasts across connections, until the stream delivers the expected message.
     pub(super) conflict: Option<String>,
@@ -63,6 +66,8 @@ impl Position {
             unreadable: 0,
             awaited: None,
             gaps: 0,
+            missed: 0,
+            source: None,
             query: None,
             conflict: None,
             broker,
@@ -116,9 +121,9 @@ impl Position {
     }
 
     /// Call this for each new connection.
-    pub(super) fn begin(&mut self) {
+    pub(super) fn begin(&mut self, source: Option<Product>) {
         self.continue_after(self.last.filter(|_| !self.is_stored));
-        (self.query, self.gaps) = (None, 0);
+        (self.query, self.gaps, self.source) = (None, 0, source);
         if self.copy_name.is_some() {
             let (broker, job) = (Arc::clone(&self.broker), Arc::clone(&self.job));
             self.query = Some(Box::pin(async move {
@@ -273,13 +278,18 @@ impl Position {
         Failure::other(text)
     }
 
-    /// RabbitMQ also uses offsets for records of its own, so a gap is no error, and later ones are logged less often.
+    /// The missed messages cannot be fetched, so a gap is no error. Later ones are logged less often.
     fn report_gap(&mut self, offset: u64) {
         // A filter leaves gaps on purpose.
         if !self.is_stream() || !self.job.route.consumer_arguments.is_empty() {
             return;
         }
-        self.gaps += 1;
+        let length = offset - self.next();
+        // RabbitMQ begins each segment with a record of its own.
+        if length == 1 && self.source == Some(Product::RabbitMq) {
+            return;
+        }
+        (self.gaps, self.missed) = (self.gaps + 1, self.missed.saturating_add(length));
         if self.gaps.is_power_of_two() {
             let (vhost, bridge) = (&*self.job.key.0, &*self.job.key.1);
             let (first, last, gaps) = (self.next(), offset - 1, self.gaps);
@@ -289,7 +299,7 @@ impl Position {
                 first,
                 last,
                 gaps,
-                "the source stream has no messages at these offsets; its retention may have removed them before they were copied"
+                "the source stream has no messages at these offsets; its retention may have removed them before they were copied, or they are compressed batches"
             );
         }
     }

@@ -1,6 +1,7 @@
 //! The requests that precede the first message on a new connection.
 
 use super::end::{Cause, Depth, End, Event, Failure, Peer, Product, Request, Room};
+use super::planted::Loss;
 use super::{Job, stamp};
 use crate::route::{Arguments, Buffer, Queue, Source, Target};
 use fairlead_engine::Clock;
@@ -63,10 +64,14 @@ pub(super) async fn source(end: &mut dyn End, clock: &Clock, job: &Job) -> Resul
 }
 
 pub(super) async fn target(end: &mut dyn End, clock: &Clock, job: &Job) -> Result<(), Failure> {
+    let loss = Loss::planted_in(job);
+    if job.route.is_migration && loss != Some(Loss::Deduplicate) {
+        end.skip_deduplication();
+    }
     match &job.route.target {
         Target::Queue(queue) => {
             if job.route.keep_routing_key {
-                end.set_target_queue(&queue.name);
+                end.set_target_queue(if loss == Some(Loss::Misroute) { "elsewhere" } else { &queue.name });
             }
             ensure_queue(end, clock, queue.clone()).await
         }

@@ -15,7 +15,7 @@ pub enum State {
     Running,
     /// It waits for a consumer of its target queue.
     Idle,
-    /// Its target blocks publishers, or a message has been unconfirmed for 30 s.
+    /// Its target blocks publishers, or a message has been unconfirmed for 30 s, or the source keeps failing at one message.
     Blocked,
     /// A connection has failed, or the bridge may not run.
     Retrying,
@@ -47,6 +47,8 @@ pub struct Status {
     pub state: State,
     /// The current problem, if there is one.
     pub error: Option<String>,
+    /// When the counters began, in milliseconds since 1970.
+    pub started_at: Option<u64>,
     /// The messages that the target has confirmed.
     pub forwarded: u64,
     /// The messages that went to the parking queue.
@@ -57,6 +59,12 @@ pub struct Status {
     pub dropped: u64,
     /// The forwarded messages that a local target has dropped as duplicates, counted once per queue.
     pub duplicates: u64,
+    /// The forwarded messages that a local target queue has confirmed but not stored, for any reason except `repeated`.
+    pub not_stored: u64,
+    /// The messages that were forwarded again after a failure, and that a local target queue has stored only once.
+    pub repeated: u64,
+    /// The offsets that a source stream has left out between two deliveries.
+    pub missed: u64,
     /// The failed connections and connection attempts.
     pub failures: u64,
     /// The messages that were taken from the source and are not confirmed yet.
@@ -65,6 +73,8 @@ pub struct Status {
     pub oldest_unconfirmed_seconds: f64,
     /// The ready messages in the source or buffer queue, if they are known.
     pub backlog: Option<u64>,
+    /// The sum of that backlog and the messages that the bridge had taken when it was measured.
+    pub backlog_end: Option<u64>,
     /// The consumers of that queue, including the bridge.
     pub source_consumers: Option<u64>,
     /// The consumers of that queue, without the bridge.

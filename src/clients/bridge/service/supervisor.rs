@@ -170,6 +170,12 @@ impl Supervisor {
         if !self.nodes.is_placed_on(&self.node, bridge, launch.as_ref().map(|it| &*it.job), &bridges.broker) {
             return self.slots.get_mut(&bridge.key).into_iter().for_each(Slot::displace);
         }
+        // The queue is in use on the old broker, even while its bridge is paused.
+        if let Some(route) = bridge.route.as_deref().ok().filter(|route| route.is_migration)
+            && let Some((vhost, queue)) = route.local_target_queue()
+        {
+            bridges.broker.bridging().keep_queue(vhost, queue);
+        }
         let is_known =
             self.slots.get(&bridge.key).is_some_and(|slot| slot.bridge.problem() == bridge.problem());
         if let Some(error) = bridge.problem().filter(|_| !is_known) {

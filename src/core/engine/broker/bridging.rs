@@ -2,15 +2,16 @@
 
 use super::Broker;
 use crate::model::Identity;
+use crate::queue::QueueCell;
 use crate::session::RouteFilter;
-use fairlead_kernel::MessageView;
 use fairlead_kernel::queue::Volume;
 use fairlead_kernel::router::Routable;
 use fairlead_kernel::topology::{Targets, Topology};
+use fairlead_kernel::{MessageView, QueueId};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Read-only access for bridges.
+/// Access for bridges.
 pub struct Bridging<'a>(pub(super) &'a Broker);
 
 /// The messages that wait in a queue, and the consumers that could take them.
@@ -97,6 +98,34 @@ impl Bridging<'_> {
         let standby = u64::from(figures.standby_consumers.load(Ordering::Relaxed));
         let [ready, all] = [&figures.ready, &figures.consumers].map(|it| it.load(Ordering::Relaxed));
         Some(QueueDemand { ready, consumers: all.saturating_sub(standby) })
+    }
+
+    /// A queue that this node owns or leads.
+    fn running_here(&self, id: QueueId) -> Option<Arc<QueueCell>> {
+        let queues = self.0.services.queues();
+        queues.led().get(id).or_else(|| queues.get(id).filter(|cell| cell.is_local()))
+    }
+
+    /// A queue's id, the number of publishes that it has stored, and the number that it has recognised by their
+    /// origin ids. `None` unless the queue runs on this node.
+    #[must_use]
+    pub fn admissions(&self, vhost: &str, queue: &str) -> Option<(QueueId, u64, u64)> {
+        let id = self.topology(vhost)?.queue(queue)?.id();
+        self.running_here(id)?.with_log(|queue, _| {
+            let repeats = queue.seldom_counters().map_or(0, |it| it.repeats);
+            (!queue.is_gone()).then(|| (id, queue.counters().published, repeats))
+        })
+    }
+
+    /// Starts the idle time of a queue again, if it runs on this node and can expire.
+    pub fn keep_queue(&self, vhost: &str, queue: &str) {
+        let Some(topology) = self.topology(vhost) else { return };
+        let expiring = topology.queue(queue).filter(|it| it.effective_limits().expires.is_some());
+        if let Some(cell) = expiring.and_then(|it| self.running_here(it.id())) {
+            let now = self.0.services.clock().now();
+            // A queue that was deleted meanwhile has no idle time.
+            self.0.services.queues().step(&cell, now, |q| q.queue.touch(now).unwrap_or(()));
+        }
     }
 
     /// The length limits of a queue, and what it holds. `None` if there is no such queue, or if it has no limit.

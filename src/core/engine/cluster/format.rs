@@ -94,11 +94,12 @@ fn new_feature_of(change: &AdministeredChange) -> Option<String> {
 }
 
 /// The fields of a bridge's definition that older nodes cannot read, with the format that adds each.
-const BRIDGE_FIELDS: [(&str, u32); 4] = [
+const BRIDGE_FIELDS: [(&str, u32); 5] = [
     ("keep_routing_key", TENTH_FORMAT),
     ("wait_for_room", TENTH_FORMAT),
     ("delete_with_source", TENTH_FORMAT),
     ("copy_stream", FOURTEENTH_FORMAT),
+    ("migration", SIXTEENTH_FORMAT),
 ];
 
 /// A field of a bridge's definition that a node of this format cannot read. The definition is stored as compact JSON.

@@ -58,6 +58,8 @@ pub struct SeldomCounters {
     pub duplicates: u64,
     /// The part of `duplicates` whose first copy was unacknowledged and differed from them. They were probably retries.
     pub duplicates_of_held: u64,
+    /// Publishes that a bridge has sent again, and that the queue has recognised by their origin ids.
+    pub repeats: u64,
     /// Deliveries that exceeded their acknowledgement timeout.
     pub timed_out: u64,
     /// Acknowledgements that came after a timeout, when their message was no longer waiting.

@@ -156,6 +156,8 @@ function detail(bridge) {
       ['Unconfirmed', amount(bridge.unconfirmed)],
       ['Dropped copies', amount(bridge.dropped)],
       ['Duplicates', amount(bridge.duplicates)],
+      ['Confirmed but not stored', amount(bridge.not_stored)],
+      ['Missed offsets', amount(bridge.missed)],
       ['Failures', amount(bridge.failures)],
       ['Parked in', bridge.parked > 0 && objectLink('queue', { vhost, name: `bridge.${name}.parked` })],
     ]),

@@ -1,5 +1,6 @@
 //! The source side of a bridge: its consumer, the bindings of its buffer queue, and its settlements.
 
+mod caution;
 mod held;
 
 use super::Job;
@@ -9,6 +10,7 @@ use super::link::Link;
 use super::mirror::Mirror;
 use super::position::Position;
 use crate::route::Source;
+use caution::Caution;
 use fairlead_engine::Broker;
 use fairlead_kernel::Time;
 use held::Held;
@@ -30,6 +32,7 @@ const MAX_UNREAD: (Duration, Duration) = (Duration::from_secs(1), Duration::from
 enum Pending {
     Inspection,
     Kind,
+    Consumer,
     Unbinding,
     Cancellation,
     Resizing,
@@ -67,7 +70,13 @@ pub(super) struct Intake {
     withheld_since: Option<Time>,
     resize_due_since: Option<Time>,
     pub(super) held: Held,
+    pub(super) caution: Caution,
     next_inspection: Time,
+    /// The deliveries of all connections: now, and when the last inspection was sent.
+    taken: u64,
+    taken_at_inspection: u64,
+    /// See [`Status::backlog_end`](super::Status::backlog_end).
+    pub(super) backlog_end: u64,
     /// The last depth of the source queue that this connection has read.
     pub(super) depth: Option<Depth>,
     /// The consumers at that time, without the bridge's.
@@ -95,6 +104,10 @@ impl Intake {
             withheld_since: None,
             resize_due_since: None,
             held: Held::default(),
+            caution: Caution::default(),
+            taken: 0,
+            taken_at_inspection: 0,
+            backlog_end: 0,
             other_consumers: 0,
             next_inspection: Time(0),
             depth: None,
@@ -142,14 +155,17 @@ impl Intake {
         let is_new = self.link.poll_open(context, now);
         if is_new {
             self.is_replacing = false;
-            self.position.begin();
+            self.position.begin(self.link.end().map(|end| end.peer().product));
         } else if self.link.lacks_queue {
             self.position = Position::new(Arc::clone(&self.broker), Arc::clone(&self.job));
         }
         self.depth.take_if(|_| self.link.error.is_some());
         self.is_wanted = pace.window.is_some();
-        let (pace, room) =
-            if self.position.is_stream() { self.pace_stream(pace, room) } else { (pace, room) };
+        let (pace, room) = if self.position.is_stream() {
+            self.pace_stream(pace, room)
+        } else {
+            (Pace { window: self.caution.limit(pace.window), ..pace }, room)
+        };
         if is_new && matches!(self.job.route.source, Source::Exchange(_)) {
             let peer = self.link.end().map(|end| end.peer().clone());
             self.mirror = peer.map(|peer| Mirror::new(Arc::clone(&self.broker), Arc::clone(&self.job), peer));
@@ -166,6 +182,10 @@ impl Intake {
 
     /// Drops the connection.
     pub(super) fn fail(&mut self, failure: Failure, now: Time) {
+        // Neither a stream nor a local queue counts failed deliveries.
+        if self.job.route.from.remote().is_some() && !self.position.is_stream() {
+            self.caution.note_failure(self.window.unwrap_or(0), self.unsettled, &failure.text, now);
+        }
         self.link.fail(&Failure { cause: Cause::Other, ..failure }, now);
         self.depth = None;
         self.forget_connection();
@@ -290,19 +310,22 @@ impl Intake {
                 if matches!(request, Request::Unbind(..)) { Pending::Unbinding } else { Pending::Other };
             return Ok(Some((pending, request)));
         }
+        let may_inspect = self.next_inspection <= now && !matches!(self.job.route.source, Source::Address(_));
+        let needs_backlog = self.caution.is_active() && self.depth.is_none() && may_inspect;
         // A new consumer's window does not count the deliveries of the previous one, so these are settled first.
-        let may_consume = self.window.is_none() && self.unsettled == 0 && self.is_ready();
+        let may_consume = self.window.is_none() && self.unsettled == 0 && self.is_ready() && !needs_backlog;
         if let Some(window) = wanted.filter(|_| may_consume) {
             (self.window, self.held.in_window) = (Some(window), 0);
             let (queue, tag) = (self.job.source_queue(), self.job.consumer_tag());
             let arguments = self.position.consumer_arguments();
             let origin_ids = self.origin_ids && !self.position.is_stream();
             return Ok(Some((
-                Pending::Other,
+                Pending::Consumer,
                 Request::Consume { queue, tag, window, arguments, origin_ids },
             )));
         }
-        if self.next_inspection <= now && !matches!(self.job.route.source, Source::Address(_)) {
+        if may_inspect {
+            self.taken_at_inspection = self.taken;
             self.next_inspection = now.after_milliseconds(INSPECT_EVERY);
             return Ok(Some((Pending::Inspection, Request::InspectQueue(self.job.source_queue()))));
         }
@@ -331,7 +354,10 @@ impl Intake {
 
     fn note_depth(&mut self, depth: Option<Depth>, arrivals: &mut Vec<Arrival>) {
         let Some(depth) = depth else { return };
-        self.depth = Some(depth);
+        (self.depth, self.backlog_end) = (Some(depth), self.taken_at_inspection + depth.messages);
+        if !self.has_consumer() {
+            self.caution.note_backlog(depth.messages);
+        }
         self.other_consumers = depth.consumers.saturating_sub(self.window.is_some().into());
         arrivals.push(Arrival::Depth(depth));
     }
@@ -353,7 +379,8 @@ impl Intake {
                 if matches!(event, Event::Delivery(_)) {
                     self.held.note_readable(&self.position);
                 }
-                self.unsettled += 1;
+                (self.unsettled, self.taken) = (self.unsettled + 1, self.taken + 1);
+                self.caution.note_delivery();
                 arrivals.push(Arrival::Message(event));
             }
             Event::Held(reason) => {
@@ -362,6 +389,7 @@ impl Intake {
                     let offset = self.position.last_offset();
                     tracing::warn!(vhost, bridge, offset, reason, "a bridge skips a message of a stream");
                 }
+                self.caution.note_delivery();
                 self.held.add(reason, &self.position);
             }
             Event::Reply(result) => match (self.pending.take(), result) {
@@ -369,6 +397,7 @@ impl Intake {
                     let depth = self.position.inspected(depth, is_reading)?;
                     self.note_depth(depth, arrivals);
                 }
+                (Some(Pending::Consumer), Ok(_)) => self.caution.note_consumer(now),
                 (Some(Pending::Kind), Ok(depth)) => self.position.set_kind(depth.is_stream),
                 (Some(Pending::Kind), Err(Failure { cause: Cause::Forbidden, .. })) => {
                     self.position.set_kind(false);

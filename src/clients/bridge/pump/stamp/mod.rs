@@ -14,6 +14,7 @@ use fairlead_amqp_1_0::message as amqp_1_0;
 use fairlead_kernel::extensions::TRACE_HEADER;
 use fairlead_kernel::message::{HeadEdit, HeadReaders};
 use fairlead_kernel::refusal::Resource;
+use fairlead_kernel::settings::deduplication::MOVED_FROM;
 use fairlead_kernel::{ConnectionId, Message, Origin, Overlay, Time, Value, hops};
 use fingerprint::Fingerprint;
 use std::sync::Arc;
@@ -130,6 +131,10 @@ impl Stamper {
         }
         if route.marks.timestamp {
             headers.push(("x-shovelled-timestamp".to_owned(), Value::Int64(now.seconds().cast_signed())));
+        }
+        // Over a network, only this header exempts a message from deduplication.
+        if route.is_migration && route.to.remote().is_some() && self.target.product == Product::Fairlead {
+            headers.push((MOVED_FROM.to_owned(), Value::Text(source_name(route).1.to_owned())));
         }
         let (exchange, key) = match &route.target {
             Target::Queue(_) if route.keep_routing_key => (&*message.exchange, None),

@@ -358,6 +358,9 @@ impl Queue {
             counters.duplicates_of_held += check.of_held;
             check.finish(&mut self.ids, &mut self.state, turn.log);
         }
+        if repeats > 0 {
+            self.seldom_counters.get_or_insert_default().repeats += u64::from(repeats);
+        }
         match self.discipline.stream_mut().filter(|_| admission.source == Source::StreamCopy) {
             _ if repeats == 0 => {}
             // Any command will do for which the confirms of the repeats can wait.
