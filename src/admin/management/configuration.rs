@@ -37,6 +37,7 @@ struct Known {
     reloads: u64,
     refusals: u64,
     message_size: Option<u64>,
+    retained_limits: (u64, Option<u64>),
 }
 
 impl Configuration {
@@ -66,6 +67,15 @@ impl Configuration {
 
     pub(crate) fn message_size(&self) -> u64 {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).message_size.unwrap_or(u64::MAX)
+    }
+
+    /// Sets the most bytes and the most topics of a virtual host's retained messages.
+    pub fn set_retained_limits(&self, limits: (u64, Option<u64>)) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).retained_limits = limits;
+    }
+
+    pub(crate) fn retained_limits(&self) -> (u64, Option<u64>) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).retained_limits
     }
 
     /// Why the newest configuration is not in force.

@@ -66,6 +66,7 @@ impl<'a> CurrentConfig<'a> {
     ) -> CurrentConfig<'a> {
         let status = Arc::new(Configuration::new(loaded(&config, &config)));
         status.set_message_size(translate::message_size(&config));
+        status.set_retained_limits(translate::retained_limits(&config));
         let (trust, _) = watch::channel(translate::trust(&config));
         let watch = FileWatch::new(config.files.clone());
         CurrentConfig {
@@ -158,6 +159,7 @@ impl<'a> CurrentConfig<'a> {
         service.bridges.reload(bridges);
         service.sessions.set_detached_limits(translate::detached_limits(&new));
         self.status.set_message_size(translate::message_size(&new));
+        self.status.set_retained_limits(translate::retained_limits(&new));
         self.trust.send_replace(translate::trust(&new));
         super::definitions::delete_hidden_users(&service.broker);
         let known = self.config.warnings();

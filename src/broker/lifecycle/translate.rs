@@ -233,6 +233,13 @@ fn common_settings(config: &Config, bridges: &Bridges) -> CommonSettings {
     }
 }
 
+/// The most bytes and the most topics of a virtual host's retained messages.
+pub fn retained_limits(config: &Config) -> (u64, Option<u64>) {
+    let (given, memory) = (config.mqtt.retained_bytes, config.memory.effective_limit());
+    // A tiny message takes about 400 bytes with its index.
+    (given.unwrap_or((memory / 8).min(MAX_DEFAULT_RETAINED)), given.is_none().then_some(memory / 2048))
+}
+
 /// The settings of MQTT connections.
 pub fn mqtt(config: &Config, bridges: &Bridges) -> fairlead_mqtt::Settings {
     let Mqtt {
@@ -242,11 +249,12 @@ pub fn mqtt(config: &Config, bridges: &Bridges) -> fairlead_mqtt::Settings {
         packet_size,
         queue_messages,
         queue_bytes,
-        retained_bytes,
+        retained_bytes: _,
         subscriptions,
     } = config.mqtt.clone();
     let (common, packet_size) =
         (common_settings(config, bridges), packet_size.min(message_size(config)) as u32);
+    let (retained_bytes, retained_messages) = retained_limits(config);
     fairlead_mqtt::Settings {
         common,
         exchange,
@@ -255,10 +263,8 @@ pub fn mqtt(config: &Config, bridges: &Bridges) -> fairlead_mqtt::Settings {
         packet_size,
         queue_messages,
         queue_bytes,
-        retained_bytes: retained_bytes
-            .unwrap_or((config.memory.effective_limit() / 8).min(MAX_DEFAULT_RETAINED)),
-        // A tiny message takes about 400 bytes with its index.
-        retained_messages: retained_bytes.is_none().then(|| config.memory.effective_limit() / 2048),
+        retained_bytes,
+        retained_messages,
         subscriptions,
     }
 }

@@ -12,7 +12,9 @@ use fairlead_amqp_0_9_1::codec::{Table, TableWriter, Value};
 use fairlead_amqp_0_9_1::spec::BasicProperties;
 use fairlead_amqp_0_9_1::translate::header_text;
 use fairlead_kernel::delay::{DELIVERY_DELAY, DELIVERY_TIME, EXCHANGE_DELAY};
+use fairlead_kernel::extensions::TRACE_HEADER;
 use fairlead_kernel::properties::{LONG_CORRELATION_ID, MQTT_RETAIN as RETAIN, REPLY_TO_TOPIC};
+use fairlead_kernel::settings::deduplication::MOVED_FROM;
 use std::collections::BTreeSet;
 
 const OWN_PREFIX: &str = "x-mqtt-";
@@ -24,6 +26,9 @@ const PUBLISHER: &str = "x-mqtt-publisher";
 const EXACT: &str = "x-mqtt-properties";
 /// The place of a stored retained message in the order of its owner.
 const POSITION: &str = "x-mqtt-position";
+
+/// The headers that bridges add for their own use.
+const OF_BRIDGES: [&str; 3] = [TRACE_HEADER, "x-bridge-fingerprint", MOVED_FROM];
 
 /// The most bytes of properties. Stored twice, they still fit into AMQP's default frame.
 const MAX_PROPERTIES: usize = 48 * 1024;
@@ -115,6 +120,7 @@ fn put_user_properties(table: &mut TableWriter, user: &[(&str, &str)]) -> bool {
             is_exact &= number.to_string() == text;
             table.put_i64(name, number);
         } else {
+            is_exact &= !OF_BRIDGES.contains(&name);
             table.put_str(name, text);
         }
     }
@@ -211,7 +217,7 @@ fn put_properties(head: &BasicProperties<'_>, out: &mut Vec<u8>) {
     }
     let texts: Vec<_> = headers
         .iter()
-        .filter(|(name, _)| !is_reserved(name))
+        .filter(|(name, _)| !is_reserved(name) && !OF_BRIDGES.contains(name))
         .filter_map(|(name, value)| Some((name, header_text(value)?)))
         .collect();
     let properties = Properties {

@@ -4,7 +4,7 @@ use super::properties::{self, Properties};
 use super::session::{SESSION, Session};
 use super::{Failure, PayloadEncoding};
 use crate::AppState;
-use crate::access::Manager;
+use crate::access::{Administrator, Manager};
 use crate::answers::Fault;
 use crate::api::exchanges::name_of;
 use crate::api::fields::{FromFields, LargeBody};
@@ -12,6 +12,7 @@ use crate::api::{BODY_BYTES, Fields};
 use crate::openapi::{Input, Operation};
 use axum::Json;
 use axum::extract::{Path, State};
+use axum::response::NoContent;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use fairlead_amqp_0_9_1::translate::checked_publish;
@@ -19,7 +20,8 @@ use fairlead_engine::auth::needs::Right;
 use fairlead_kernel::MessageView;
 use fairlead_kernel::Time;
 use fairlead_kernel::message;
-use fairlead_kernel::session::Publish;
+use fairlead_kernel::session::{Publish, Request};
+use fairlead_mqtt::owner::RETAINED;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::sync::OwnedSemaphorePermit;
@@ -145,4 +147,34 @@ pub(crate) async fn publish(
         return Err(Fault::Body("the message was rejected because a queue is full".to_owned()).into());
     }
     Ok(Json(Published { routed: !published.returned, duplicate: published.has_duplicate }))
+}
+
+/// Sets the retained MQTT message of a routing key, without sending it to subscribers. An empty payload removes it.
+pub(crate) async fn retain(
+    State(state): State<AppState>,
+    _: Administrator,
+    manager: Manager,
+    Path(vhost): Path<String>,
+    body: LargeBody<NewMessage>,
+) -> Result<NoContent, Failure> {
+    let (NewMessage { routing_key: key, head, payload, payload_encoding, .. }, _slot) =
+        read_large(&state, body).await?;
+    if key.is_empty() {
+        return Err(Fault::Body("routing_key is empty, expected the key of a topic".to_owned()).into());
+    }
+    let body = decode_payload(payload, payload_encoding, state.options.configuration.message_size())?;
+    let mut publish = checked("", &key, &head, &body, state.broker.clock().now())?;
+    (publish.message.persistent, publish.extra_keys, publish.due) = (true, false, None);
+    let mut session = Session::open(&state, &manager, vhost)?;
+    session.audit("retained", RETAINED, Some(&key), 1);
+    let (bytes, messages) = state.options.configuration.retained_limits();
+    let settings = Box::new(fairlead_mqtt::for_retained(bytes, messages));
+    session.ask(Request::EnsureQueue { name: RETAINED.to_owned(), settings }).await?;
+    session.connection.set_target_queue(RETAINED);
+    let published = session.publish(&mut [publish]).await?;
+    if published.returned || published.accepted != [true] {
+        let reason = "the retained messages have reached mqtt.retained_bytes, or are unavailable";
+        return Err(Fault::Body(reason.to_owned()).into());
+    }
+    Ok(NoContent)
 }

@@ -166,7 +166,7 @@ impl Session {
         Ok(None)
     }
 
-    async fn ask(&mut self, request: Request) -> Result<Reply, Failure> {
+    pub(super) async fn ask(&mut self, request: Request) -> Result<Reply, Failure> {
         self.send(request);
         loop {
             if let Some(Event::Reply { result, .. }) = self.next().await? {

@@ -21,7 +21,7 @@ use fairlead_kernel::refusal::{Bound, Resource, Unavailable};
 use fairlead_kernel::session::{
     ClaimMode, ClaimScope, ClientId, Event, Outcome, Publish, Request, SessionEnd,
 };
-use fairlead_kernel::settings::{Binding, Destination};
+use fairlead_kernel::settings::{Binding, Destination, Reservation};
 use fairlead_kernel::topology::followed_exchange;
 use fairlead_kernel::{ConnectionId, Refusal, SessionId, Time};
 use std::net::{Ipv6Addr, SocketAddr};
@@ -257,6 +257,12 @@ impl Caller {
     #[inline]
     pub(super) fn permit_request(&self, session: SessionId, request: &Request) -> Result<(), Refusal> {
         match request {
+            // Another Fairlead's bridge moves the messages of a session. The check requires an administrator.
+            Request::Subscribe { queue, settings, .. }
+                if settings.origin_ids && self.client.is_none() && self.is_subscription(queue) =>
+            {
+                self.permit(&needs::of_request(request))
+            }
             Request::Subscribe { queue, .. }
             | Request::Get { queue, .. }
             | Request::Bind(Binding { destination: Destination::Queue(queue), .. })
@@ -284,6 +290,12 @@ impl Caller {
             }
             _ => self.permit(&needs::of_request(request)),
         }
+    }
+
+    fn is_subscription(&self, queue: &str) -> bool {
+        let reservation =
+            self.host.as_ref().and_then(|host| host.topology().queue(queue)?.settings().reservation);
+        reservation == Some(Reservation::Subscription)
     }
 
     /// Not even an administrator's client may take part in a reserved queue, because it would disturb the queue's own.

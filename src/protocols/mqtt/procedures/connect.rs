@@ -6,7 +6,9 @@ use crate::codec::control::Options;
 use crate::codec::replies::Accepted;
 use crate::connection::{RECEIVE_MAXIMUM, TOPIC_ALIASES};
 use crate::fault::reason;
-use crate::session::queues::{self, EXPIRES, HAS_LEDGER, HAS_WITHDRAWN, OWNER, Part, argument_of};
+use crate::session::queues::{
+    self, EXPIRES, HAS_LEDGER, HAS_WITHDRAWN, IS_INCOMPLETE, OWNER, Part, argument_of,
+};
 use crate::session::{CONSUMER, MAIN, Queue, Will};
 use crate::topic::Filter;
 use fairlead_kernel::session::{ClaimScope, ClientId, Reply, Request, Transport};
@@ -35,6 +37,16 @@ struct Found {
     subscriptions: Vec<(Binding, Filter, Options)>,
 }
 
+impl Found {
+    /// Whether an imported session may lack a subscription. RabbitMQ writes both `a/b` and `a.b` as the key `a.b`.
+    fn may_be_incomplete(&self) -> bool {
+        let is_ambiguous = argument_of(&self.settings, OWNER).is_none()
+            && self.subscriptions.iter().any(|(binding, ..)| binding.key.contains('.'));
+        self.settings.reservation.is_none()
+            && (is_ambiguous || argument_of(&self.settings, IS_INCOMPLETE).is_some())
+    }
+}
+
 pub(crate) async fn connect(engine: Engine, mut hello: Hello) -> Result<(), Fault> {
     log_in(&engine, &hello).await?;
     check_exchange(&engine).await?;
@@ -52,6 +64,8 @@ pub(crate) async fn connect(engine: Engine, mut hello: Hello) -> Result<(), Faul
         claim(&engine, &name).await?;
         find(&engine, &name).await?
     };
+    // A client subscribes again if its session is reported as new. It still gets the stored messages.
+    let must_subscribe = found.as_ref().is_some_and(Found::may_be_incomplete);
     let is_present = match found {
         Some(_) if hello.is_clean => end_earlier(&engine).await.map(|()| false)?,
         Some(found) => resume(&engine, &name, found).await?,
@@ -78,7 +92,7 @@ pub(crate) async fn connect(engine: Engine, mut hello: Hello) -> Result<(), Faul
         if !state.is_closed {
             state.will = hello.will.map(Box::new);
             state.replies.accept(&Accepted {
-                is_present,
+                is_present: is_present && !must_subscribe,
                 session_expiry: hello.is_expiry_lowered.then_some(expiry),
                 assigned_id: hello.is_id_assigned.then_some(&state.client_id),
                 receive_maximum: RECEIVE_MAXIMUM,
@@ -236,8 +250,11 @@ async fn resume(engine: &Engine, name: &str, found: Found) -> Result<bool, Fault
     if is_changed || is_imported {
         ledger::set_expiry(engine).await?;
         // This also reserves a queue that another client has declared, which must not get the session's messages.
-        let removed: &[&str] =
-            if is_imported { &["x-dead-letter-exchange", "x-dead-letter-routing-key"] } else { &[] };
+        let removed: &[&str] = if is_imported {
+            &["x-dead-letter-exchange", "x-dead-letter-routing-key", IS_INCOMPLETE]
+        } else {
+            &[]
+        };
         engine.update(name, wanted, &[&[EXPIRES, OWNER], removed].concat()).await?;
     }
     for (binding, filter, options) in found.subscriptions {

@@ -30,7 +30,11 @@ const PROBE: ConsumerId = ConsumerId(0);
 const STEP: (u32, u64) = (1024, 1 << 20);
 
 pub(super) async fn ensure_queue(engine: &Engine) -> Result<(), Refusal> {
-    engine.create_if_missing(RETAINED, || queues::for_retained(&engine.settings)).await
+    engine
+        .create_if_missing(RETAINED, || {
+            queues::for_retained(engine.settings.retained_bytes, engine.settings.retained_messages)
+        })
+        .await
 }
 
 /// Stores messages as the values of their topics while a cluster has no owner, and returns the fate of each.

@@ -34,6 +34,8 @@ pub(crate) const OWNER: &str = "x-mqtt-owner";
 pub(crate) const HAS_LEDGER: &str = "x-mqtt-ledger";
 /// Set once a session may hold messages that its user is not permitted to read.
 pub(crate) const HAS_WITHDRAWN: &str = "x-mqtt-withdrawn";
+/// Set by a migration that could not copy all subscriptions of a session.
+pub(crate) const IS_INCOMPLETE: &str = "x-mqtt-incomplete";
 /// The delay of a will in seconds.
 pub(crate) const WILL_DELAY: &str = "x-mqtt-will-delay";
 /// The routing key of a will.
@@ -132,10 +134,12 @@ pub(crate) fn for_will(exchange: &str, seconds: u32, will: &Will) -> QueueSettin
     queue
 }
 
-pub(crate) fn for_retained(settings: &Settings) -> QueueSettings {
+/// The queue of the retained messages, with its limits.
+#[must_use]
+pub fn for_retained(max_bytes: u64, max_messages: Option<u64>) -> QueueSettings {
     let limits = Limits {
-        max_messages: settings.retained_messages,
-        max_bytes: Some(settings.retained_bytes),
+        max_messages,
+        max_bytes: Some(max_bytes),
         overflow: Some(Overflow::Reject),
         ..Limits::default()
     };

@@ -54,7 +54,7 @@ def test_the_queues_of_rabbitmq_become_a_session(connect, broker, name):
             channel.queue_bind(queue, "amq.topic", f"{name}.{qos}")
         channel.basic_publish("amq.topic", f"{name}.1", b"waiting", pika.BasicProperties(delivery_mode=2))
     client = connect(name, stored=True, version=V311)
-    assert client.connack.session_present
+    assert not client.connack.session_present, "a dot in a key is ambiguous, so the client must subscribe again"
     client.publish(f"{name}/0", "moved")
     assert [(it.payload, it.qos) for it in client.drain()] == [(b"waiting", 1), (b"moved", 0)]
     assert [it["name"] for it in queues_of(broker, name)] == [queue_of(name)]
