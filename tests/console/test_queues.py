@@ -196,7 +196,7 @@ def test_arguments_are_changed_and_a_key_is_purged(node, api, console):
     expect(console.rows("Keys").filter(has_text="<")).to_contain_text("2")
     console.audit()
     console.rows("Keys").filter(has_text="<").get_by_role("button").click()
-    console.submit("Purge key", "Purged the key.")
+    console.submit("Purge key and lose 2 messages", "Purged the key.")
     console.role("navigation", "Sections").get_by_role("link", name="Settings").click()
     console.click("Edit arguments")
     console.fill({"Value of argument 2": "9"})

@@ -288,3 +288,16 @@ def test_ctl_previews_and_confirms(node, api, line):
     assert (run("--confirm", shown.split()[-1]).returncode, lengths(api)["q"]) == ((0, 1) if "purge" in line else (1, 4))
     assert run("--confirm", json.loads(run("--dry-run", "--json").stdout)["preview"]["confirm"]).returncode == 0
     until(lambda: not lengths(api).get("q"))
+
+
+def test_the_purge_of_a_key_fails_if_consumers_have_returned_messages(node, api):
+    api.put("queues/%2F/fair", durable=True, arguments={"x-fair-key": "t"})
+    for key in "aaaaab":
+        api.post("exchanges/%2F/amq.default/publish", routing_key="fair", payload="x", properties={"headers": {"t": key}})
+    worker, path = hold(node, "fair", 4), "queues/%2F/fair/keys?key=a"
+    early = api.delete(f"{path}&dry_run=true")["preview"]
+    worker.close()
+    assert "from 2 to 5" in api.refused(409, "DELETE", f"{path}&confirm={early['confirm']}")
+    token = api.delete(f"{path}&dry_run=true")["preview"]["confirm"]
+    assert "another request" in api.refused(409, "DELETE", f"queues/%2F/fair/keys?key=b&confirm={token}")
+    assert api.delete(f"{path}&confirm={token}") == {"messages": 5}

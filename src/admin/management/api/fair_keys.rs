@@ -4,6 +4,8 @@ use super::queues::Purged;
 use crate::AppState;
 use crate::access::Caller;
 use crate::answers::{Answer, Fault};
+use crate::preview::Mode;
+use crate::preview::queues::preview_key_purge;
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use fairlead_engine::fair_keys::KeyReport;
@@ -102,18 +104,39 @@ pub(crate) async fn list(
     }))
 }
 
+/// The most ready messages that a key can have. The count is exact for the longest keys.
+async fn count_key(state: &AppState, vhost: &str, name: &str, key: &str) -> Result<u64, Fault> {
+    let keys = state.broker.operations().fair_keys(vhost, name, MAX_COUNT).await?;
+    let own = keys.longest.iter().find(|it| it.is_exact && it.name.as_deref() == Some(key));
+    let shortest = keys.longest.last().filter(|_| keys.total > keys.longest.len() as u64);
+    let unnamed = keys.longest.iter().filter(|it| !it.is_exact);
+    Ok(own
+        .or(shortest)
+        .into_iter()
+        .chain(unnamed.filter(|it| own.is_none() || it.name.is_none()))
+        .map(|it| it.ready)
+        .sum())
+}
+
 /// Drops the ready messages of one key. Its delayed and unacknowledged messages stay.
 pub(crate) async fn discard(
     State(state): State<AppState>,
     caller: Caller,
     Path((vhost, name)): Path<(String, String)>,
     Query(KeyName { key }): Query<KeyName>,
+    mode: Mode,
 ) -> Answer<Json<Purged>> {
     let by = caller.permit_reading(&state, &vhost, &name)?;
     let key = key.ok_or_else(|| {
         Fault::Address("key is missing, expected the key whose messages are discarded".to_owned())
     })?;
     header_of(&state, &vhost, &name)?;
+    if mode != Mode::Unchecked {
+        let count = count_key(&state, &vhost, &name, &key).await?;
+        if let Some(preview) = mode.decide(preview_key_purge(&state, (&vhost, &name), &key, count)?)? {
+            return Ok(Json(Purged { messages: 0, preview: Some(*preview) }));
+        }
+    }
     // The audit line must be written even if the client disconnects meanwhile.
     let discard = tokio::spawn(async move {
         let messages = state.broker.operations().discard_key(&vhost, &name, &key).await?;

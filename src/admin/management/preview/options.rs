@@ -64,6 +64,9 @@ fn has_preview(request: &Request) -> bool {
             | ("PUT" | "DELETE", ["policies" | "operator-policies", _, _])
             | ("DELETE", ["bridges", _, _] | ["bindings", _, "e", _, _, _, _])
             | ("PATCH", ["queues", _, _])
-            | ("DELETE", ["vhosts", _] | ["queues" | "exchanges", _, _] | ["queues", _, _, "contents"])
+            | (
+                "DELETE",
+                ["vhosts", _] | ["queues" | "exchanges", _, _] | ["queues", _, _, "contents" | "keys"]
+            )
     )
 }

@@ -80,6 +80,28 @@ pub(crate) async fn preview_purge(state: &AppState, vhost: &str, name: &str) -> 
     Ok(preview)
 }
 
+/// The preview of the purge of a fair queue's key, which has at most `count` ready messages.
+pub(crate) fn preview_key_purge(
+    state: &AppState,
+    (vhost, name): (&str, &str),
+    key: &str,
+    count: u64,
+) -> Result<Preview, Fault> {
+    let queue = find(state, vhost, name)?;
+    let shown = PreviewedQueue {
+        vhost: vhost.into(),
+        name: name.into(),
+        messages: queue.ready() + queue.unacknowledged(),
+        unacknowledged: queue.unacknowledged(),
+        consumers: queue.consumers(),
+        would_drop: count,
+        would_lose: count,
+        ..PreviewedQueue::default()
+    };
+    let request: [&[u8]; 3] = [b"key", &queue.record().id().0.to_be_bytes(), key.as_bytes()];
+    Ok(summarise(&request, vec![shown], Vec::new(), Vec::new()))
+}
+
 /// Drops the messages that a preview has counted, and adds their number to `purged`.
 pub(crate) async fn purge(
     state: &AppState,

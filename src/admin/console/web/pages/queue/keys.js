@@ -5,9 +5,9 @@ import { h } from '../../lib/dom.js';
 import { bytes, duration, number, plural } from '../../lib/format.js';
 import { forbids } from '../../lib/session.js';
 import { visibleName } from '../../lib/text.js';
-import { openAction } from '../../ui/dialog.js';
 import { queueUrl } from '../../ui/objects.js';
 import { button, card, code, loaded, muted } from '../../ui/parts.js';
+import { openWithPreview } from '../../ui/preview.js';
 import { numeric, table } from '../../ui/table.js';
 
 /** @param {Api.FairKey} item */
@@ -18,21 +18,17 @@ function nameOf({ key }) {
 
 /** @param {Api.Queue} queue @param {Api.FairKey} item */
 function purgeKey(queue, item) {
-  openAction({
-    title: 'Purge key',
-    isDestructive: true,
-    content: () =>
-      h(
-        'p',
-        {},
-        `This permanently drops the ready messages of `,
-        nameOf(item),
-        `, now ${number(item.messages_ready)}.`,
-      ),
-    submit: 'Purge key',
-    requests: () => [remove(`${queueUrl(queue)}/keys?key=${encodeURIComponent(item.key ?? '')}`)],
-    success: 'Purged the key.',
-  });
+  openWithPreview(
+    {
+      title: 'Purge key',
+      isDestructive: true,
+      content: () => h('p', {}, 'This permanently drops the ready messages of ', nameOf(item), '.'),
+      submit: 'Purge key',
+      requests: () => [remove(`${queueUrl(queue)}/keys?key=${encodeURIComponent(item.key ?? '')}`)],
+      success: 'Purged the key.',
+    },
+    { hasNoInput: true },
+  );
 }
 
 /** @param {Api.Queue} queue @param {import('../../lib/poll.js').Poll<Api.FairKeys>} poll */
