@@ -36,7 +36,10 @@ const COLUMNS = [
   {
     title: 'Status',
     sort: 'state',
-    cell: ({ state }) => status(state === 'connected' ? 'ok' : 'idle', labelOf(state)),
+    cell: ({ state, messages_dropped: dropped }) =>
+      dropped
+        ? status('warning', `${labelOf(state)}, has dropped messages`)
+        : status(state === 'connected' ? 'ok' : 'idle', labelOf(state)),
   },
   {
     title: 'Client id',

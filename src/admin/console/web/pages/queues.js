@@ -41,7 +41,7 @@ const FINDINGS = [
   'dead_letter_exchange',
 ];
 const FIELDS =
-  'name,vhost,node,type,policy,members,online,finding,messages_ready,messages_ready_details,messages_unacknowledged,messages_delayed,oldest_ready_since,message_stats.publish_details,message_stats.deliver_get_details,consumers';
+  'name,vhost,node,type,state,policy,members,online,finding,messages_ready,messages_ready_details,messages_unacknowledged,messages_delayed,oldest_ready_since,message_stats.publish_details,message_stats.deliver_get_details,consumers';
 
 /** @type {import('../ui/table.js').Column<Api.Queue>} */
 const DELAYED = numeric('Delayed', (queue) => amount(queue.messages_delayed));
@@ -50,6 +50,7 @@ const DELAYED = numeric('Delayed', (queue) => amount(queue.messages_delayed));
 function queueStatus(queue) {
   if (queue.finding) return status(queue.finding.severity, findingTitle(queue.finding.code));
   const offline = offlineReplicas(queue).length;
+  if (queue.state === 'paused' && !offline) return status('idle', 'Paused');
   return offline ? status('warning', `${plural(offline, 'replica')} offline`) : status('ok', 'OK');
 }
 

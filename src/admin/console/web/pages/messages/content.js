@@ -24,6 +24,13 @@ const itemsOf = (typed) => (typed?.type === 'array' ? /** @type {Api.TypedValue[
 /** @param {Api.TypedValue} typed */
 const tableOf = (typed) => (typed.type === 'table' ? /** @type {TypedTable} */ (typed.value) : {});
 
+/** @param {Api.Message} message */
+const parkingReason = (message) =>
+  message.routing_key.endsWith('.parked') ? plain(headersOf(message)['x-bridge-reason']?.value ?? '') : '';
+/** The routing key of a parked message is the name of its parking queue. @param {Api.Message} message */
+const originalKey = (message) =>
+  parkingReason(message) ? plain(headersOf(message)['x-bridge-routing-key']?.value ?? '') : message.routing_key;
+
 const REASONS = new Map(Object.entries({ maxlen: 'Queue full', delivery_limit: 'Too many deliveries' }));
 /** @param {string} reason */
 export const reasonTitle = (reason) => REASONS.get(reason) ?? labelOf(reason);
@@ -79,7 +86,8 @@ export const messageColumns = (open, withDeaths, messages = []) => [
     title: 'Message id',
     cell: ({ properties }) => code(shorten(plain(properties.message_id ?? ''), 36)),
   },
-  { title: 'Routing key', cell: (message) => code(shorten(message.routing_key, 32)) },
+  { title: 'Routing key', cell: (message) => code(shorten(originalKey(message), 32)) },
+  messages.some(parkingReason) && { title: 'Parked because', cell: (message) => shorten(parkingReason(message), 80) },
   withDeaths && { title: 'Reason', cell: (message) => shorten(deathsOf(message)[0]?.reason ?? '', 24) },
   withDeaths && numeric('Failed', (message) => amount(deathsOf(message)[0]?.time, (time) => `${age(time)} ago`)),
   messages.some(({ due_at }) => due_at) && { title: 'Due', cell: ({ due_at }) => amount(due_at, dateTime) },
