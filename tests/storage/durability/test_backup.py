@@ -22,6 +22,8 @@ def test_a_backup_in_a_directory_is_restored(node, make_node, queue, tmp_path):
     assert backups.create(node, "--name", "first") == created
     assert backups.names() == ["first"]
     assert backups.restore(restored) == created
+    backups.create(node, "--name", "second")
+    assert backups.restore(restored) == created and "the newest backup is second" in backups.stderr
     channel = restored.start().channel()
     assert get_bodies(channel, queue, 2) == bodies
     assert is_empty(channel, queue)

@@ -108,6 +108,7 @@ impl Restore {
                 ));
             }
             eprintln!("the backup {} is already restored; nothing was changed", printable(&backup.name));
+            self.warn_of_newer(&backup.name);
             return Ok(Some(outcome));
         }
         for entry in fs::read_dir(directory).map_err(failed("list", directory))? {
@@ -117,6 +118,19 @@ impl Restore {
             }
         }
         Ok(None)
+    }
+
+    /// A pod repeats its restore at each start, which must not wait for an object store. Only a directory is searched.
+    fn warn_of_newer(&self, restored: &str) {
+        if self.location.contains("://") {
+            eprintln!(
+                "warning: the location was not searched for a newer backup, which needs an empty directory"
+            );
+        } else if let Ok((name, ..)) = Repository::open(&self.location).and_then(|it| self.choice.find(&it))
+            && name != restored
+        {
+            eprintln!("warning: the newest backup is {}, which needs an empty directory", printable(&name));
+        }
     }
 
     fn restore(&self, location: String, work: &Path) -> Result<Outcome, Failure> {
