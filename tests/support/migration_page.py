@@ -4,7 +4,7 @@ import re
 
 from support import ROOT
 
-STEPS = ["import", "bridge", "resume", "finish", "abandon"]
+STEPS = ["import", "bridge", "resume", "finish", "check", "abandon"]
 
 
 def page_steps(old, new):

@@ -53,8 +53,11 @@ def running(folder, conda=None, more_plugins=(), more_settings="", variables=Non
     """
     server = (conda / "lib/rabbitmq" if conda else debian()) / "sbin/rabbitmq-server"
     path = f"{conda}/bin:{os.environ['PATH']}" if conda else os.environ["PATH"]
-    amqp, http, distribution, mapper = free_ports(4)
+    amqp, http, distribution, mapper, mqtt, stream = free_ports(6)
     plugins = ["management", "shovel", "recent_history_exchange", "consistent_hash_exchange", "random_exchange", *more_plugins]
+    for plugin, port in (("mqtt", mqtt), ("stream", stream)):
+        if plugin in plugins and f"{plugin}.listeners" not in more_settings:
+            more_settings = f"{plugin}.listeners.tcp.1 = 127.0.0.1:{port}\n{more_settings}"
     (folder / "plugins").write_text(f"[{','.join(f'rabbitmq_{name}' for name in plugins)}].")
     (folder / "rabbitmq.conf").write_text(
         f"listeners.tcp.1 = 127.0.0.1:{amqp}\nmanagement.tcp.ip = 127.0.0.1\nmanagement.tcp.port = {http}\ncollect_statistics_interval = 500\n"
@@ -96,4 +99,5 @@ def running(folder, conda=None, more_plugins=(), more_settings="", variables=Non
             assert process.poll() is None, log.read_text()
 
         kill_and_start()
-        yield SimpleNamespace(port=amqp, http=f"http://127.0.0.1:{http}", ctl=ctl, tool=tool, kill_and_start=kill_and_start)
+        ports = {"port": amqp, "mqtt_port": mqtt, "stream_port": stream}
+        yield SimpleNamespace(**ports, http=f"http://127.0.0.1:{http}", ctl=ctl, tool=tool, kill_and_start=kill_and_start)

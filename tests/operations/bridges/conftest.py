@@ -26,6 +26,13 @@ def there(broker):
 
 @pytest.fixture(scope="module")
 def rabbit(tmp_path_factory):
-    conda, plugins = Path(provided("RABBITMQ")) / "4.2.5/environment", ["federation", "federation_management", "shovel_management"]
+    conda, plugins = Path(provided("RABBITMQ")) / "4.2.5/environment", ["federation", "federation_management", "shovel_management", "mqtt", "stream"]
     with rabbitmq.running(tmp_path_factory.mktemp("rabbitmq"), conda, plugins) as server:
         yield Rabbit(server)
+
+
+@pytest.fixture
+def empty_rabbit(rabbit):
+    rabbit.api.delete("vhosts/%2F")
+    rabbit.api.put("vhosts/%2F")
+    rabbit.api.put("permissions/%2F/guest", configure=".*", write=".*", read=".*")

@@ -121,6 +121,7 @@ class ClusterNode(Bridging, Member):
 class Rabbit(Side):
     def __init__(self, server):
         self.name, self.port, self.http, self.kill_and_start = "rabbit", server.port, server.http, server.kill_and_start
+        self.mqtt_port, self.stream_port = server.mqtt_port, server.stream_port
 
 
 class Relay(socketserver.ThreadingTCPServer):

@@ -28,8 +28,13 @@ def begin(here, there, *arguments):
     return migrate(here, "--from", there.url(), *arguments)
 
 
+def accepting(*names):
+    return [f"--accept={name}" for name in names]
+
+
 def definitions(here):
-    return {it["name"]: it["definition"] for it in here.api.get("bridges")}
+    """The definitions of the bridges, without their counts."""
+    return {it["name"]: it["definition"] | {"migration": None} for it in here.api.get("bridges")}
 
 
 def expect_refusal(here, arguments, *reasons):
@@ -120,7 +125,7 @@ def test_a_finish_names_everything_that_it_would_leave_behind_or_push_out(here, 
     assert [here.bodies(queue, here.depth(queue)) for queue in ["short", "small", parked]] == [numbers(8)] * 3
     for queue in ["delayed", "deleted"]:
         there.api.delete(f"queues/%2F/{queue}")
-    assert 'warning: queue "late" was ignored' in migrate(here, *finish, "--ignore-queue", "late")
+    assert 'warning: queue "late" was ignored' in migrate(here, *finish, "--ignore-queue", "late", *accepting("messages:delayed", "messages:deleted"))
     assert [here.depth(queue) for queue in ["polled", "short", "small"]] == [8] * 3
     assert [it["name"] for it in there.api.get("queues") if it["messages"]] == ["late"]
 

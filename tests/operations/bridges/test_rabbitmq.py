@@ -14,14 +14,7 @@ from support.migration_page import page_steps
 from support.node import binary
 from support.waiting import TIMEOUT, pump_until, until
 
-pytestmark = pytest.mark.long
-
-
-@pytest.fixture(autouse=True)
-def _clean(rabbit):
-    rabbit.api.delete("vhosts/%2F")
-    rabbit.api.put("vhosts/%2F")
-    rabbit.api.put("permissions/%2F/guest", configure=".*", write=".*", read=".*")
+pytestmark = [pytest.mark.long, pytest.mark.usefixtures("empty_rabbit")]
 
 
 def federate(node, upstream, hops):

@@ -3,11 +3,14 @@
 //! The default exchange would replace the routing keys. Each queue's messages therefore return through a fanout
 //! exchange that is bound to only that queue, and that has the name of their bridge.
 
-use super::host::{Host, Objects, has_room, hazard, is_shared, is_stream, total, withheld};
+use super::compare::Direction;
+use super::finish::delete_bridges;
+use super::host::{Host, Objects, has_room, hazard, is_shared, is_state, is_stream, total, withheld};
 use super::imported::is_imported;
+use super::protocols::Protocols;
 use super::waiting::{Waiter, leaving};
-use super::{Migrate, RETURN_PREFIX, bridge_name, count, is_forward, is_return, report, source_queue};
-use crate::api::{CtlError, segment};
+use super::{Migrate, RETURN_PREFIX, bridge_name, count, is_return, retained, sessions, source_queue};
+use crate::api::CtlError;
 use crate::objects::Call;
 use crate::objects::bridges::{name_of, trouble};
 use serde_json::{Value, json};
@@ -16,6 +19,8 @@ use std::time::{Duration, Instant};
 
 /// A deleted bridge forwards its last messages for up to 4 s, so the queues must stay empty for longer than that.
 const EMPTY_FOR: Duration = Duration::from_secs(5);
+const NEW_ADDRESS: &str =
+    "messages that return over AMQP 1.0 get the temporary exchange as their `to` address";
 
 struct Abandon<'a> {
     options: &'a Migrate,
@@ -44,6 +49,9 @@ pub(super) fn run(
 ) -> Result<String, CtlError> {
     let abandon = Abandon { options, new, old, remote, keeps_user_ids: old.user_has_tag(&["impersonator"])? };
     let mut waiter = Waiter::new(options.timeout)?;
+    if !old.is_rabbitmq() {
+        sessions::copy(new, old)?;
+    }
     loop {
         let Progress { obstacles, .. } = abandon.progress()?;
         if obstacles.is_empty() {
@@ -51,22 +59,35 @@ pub(super) fn run(
         }
         waiter.pause(&obstacles).map_err(|error| leaving(error, "nothing was changed"))?;
     }
+    let back = abandon.direction();
+    let mut found = back.compare_objects()?;
+    // The records of the way here end with their bridges.
+    Direction { is_return: false, ..back }.compare_counts(&mut found)?;
+    retained::copy(back, &mut found)?;
+    found.judge(options, call).map_err(|error| leaving(error, "no bridge was changed"))?;
+    let mut warnings = delete_bridges(new, Some(old))?;
     waiter.begin_move();
-    let queues = abandon
-        .return_messages(&mut waiter)
+    abandon
+        .return_messages(&mut waiter, &mut warnings)
+        .and_then(|()| back.compare_counts(&mut found))
+        .and_then(|()| found.judge(options, call).or_else(|error| back.begin_period(true).and(Err(error))))
         .map_err(|error| leaving(error, "messages keep returning to the old broker; repeat the command"))?;
-    let mut warnings: Vec<_> =
-        options.ignore_queue.iter().map(|name| format!("queue {name:?} was ignored")).collect();
+    let queues = abandon.delete_returns()?;
+    warnings.extend(options.ignore_queue.iter().map(|name| format!("queue {name:?} was ignored")));
     if queues > 0 && !abandon.keeps_user_ids {
         warnings.push(
             "any user ids were removed, because the old broker's user lacks the tag impersonator".to_owned(),
         );
     }
     let summary = format!("the migration is abandoned; returned queues: {queues}");
-    Ok(report(call, json!({ "queues": queues }), summary, &warnings))
+    Ok(found.report(options, call, json!({ "queues": queues }), &summary, &warnings))
 }
 
 impl Abandon<'_> {
+    fn direction(&self) -> Direction<'_> {
+        Direction { options: self.options, new: self.new, old: Some(self.old), is_return: true }
+    }
+
     fn progress(&self) -> Result<Progress, CtlError> {
         let (bridges, old_queues) = (self.new.bridges(|_| true)?, self.old.queues()?);
         let mut progress = Progress::default();
@@ -75,7 +96,9 @@ impl Abandon<'_> {
         let returns = || bridges.iter().filter(|it| is_return(it));
         progress.remainder.extend(returns().filter_map(trouble));
         let returning: BTreeSet<_> = returns().filter_map(source_queue).collect();
-        for (name, queue) in self.new.queues()?.into_iter().filter(|(name, _)| !self.options.ignores(name)) {
+        for (name, queue) in
+            self.new.queues()?.into_iter().filter(|(name, it)| !self.options.ignores(name) && !is_state(it))
+        {
             let is_returning = returning.contains(name.as_str());
             if let Some(problem) = obstacle(&queue, &old_queues, is_returning) {
                 progress.obstacles.push(format!("queue {name:?} of this broker {problem}"));
@@ -90,24 +113,27 @@ impl Abandon<'_> {
         Ok(progress)
     }
 
-    /// Returns the number of queues that had messages.
-    fn return_messages(&self, waiter: &mut Waiter) -> Result<usize, CtlError> {
-        self.new.bridges(is_forward)?.iter().try_for_each(|it| self.new.delete("bridges", name_of(it)))?;
+    fn return_messages(&self, waiter: &mut Waiter, warnings: &mut Vec<String>) -> Result<(), CtlError> {
         let (mut bridged, mut busy_at) = (BTreeSet::new(), Instant::now());
         loop {
-            let Progress { obstacles, returnable, remainder } = self.progress()?;
-            returnable
-                .iter()
-                .filter(|it| bridged.insert((*it).clone()))
-                .try_for_each(|it| self.set_bridge(it))?;
+            let Progress { obstacles, mut returnable, remainder } = self.progress()?;
+            returnable.retain(|it| bridged.insert(it.clone()));
+            self.direction().record_starts()?;
+            if !returnable.is_empty() {
+                warnings.extend(self.set_bridges(&returnable)?);
+            }
             let reasons = [obstacles, remainder].concat();
             if !reasons.is_empty() {
                 busy_at = Instant::now();
             } else if busy_at.elapsed() >= EMPTY_FOR {
-                break;
+                return Ok(());
             }
             waiter.pause(&reasons)?;
         }
+    }
+
+    /// Returns the number of queues that had messages.
+    fn delete_returns(&self) -> Result<usize, CtlError> {
         let bridges = self.new.bridges(is_return)?;
         for name in bridges.iter().map(name_of) {
             self.new.delete("bridges", name)?;
@@ -116,15 +142,34 @@ impl Abandon<'_> {
         Ok(bridges.len())
     }
 
-    fn set_bridge(&self, queue: &str) -> Result<(), CtlError> {
-        let (Abandon { new, old, .. }, name) = (self, bridge_name(RETURN_PREFIX, queue));
-        old.api.put(&old.path("exchanges", &name), &json!({ "type": "fanout", "durable": true }))?;
-        let binding = format!("bindings/{}/e/{}/q/{}", segment(&old.vhost), segment(&name), segment(queue));
-        old.api.post(&binding, &json!({ "routing_key": "" }))?;
-        let to = json!({ "remote": self.remote, "exchange": name });
-        let definition =
-            json!({ "from": { "queue": queue }, "to": to, "trust_user_id": self.keeps_user_ids });
-        new.api.put(&new.path("bridges", &name), &definition).map(drop)
+    /// Returns the warnings about messages that may change.
+    fn set_bridges(&self, queues: &[String]) -> Result<Vec<String>, CtlError> {
+        let Abandon { options, new, old, remote, .. } = *self;
+        // The old queues may have just been emptied, which their statistics must show before they are recorded.
+        let (reading, existing, mut warnings) =
+            (self.direction().read_twice()?, new.objects("bridges")?, Vec::new());
+        let targets = old.queues()?;
+        let protocols = Protocols::read(options, remote, Some(old), &targets)?;
+        for queue in queues {
+            let name = bridge_name(RETURN_PREFIX, queue);
+            old.api.put(&old.path("exchanges", &name), &json!({ "type": "fanout", "durable": true }))?;
+            old.bind(&name, queue, "", &json!({}))?;
+            let current = existing.get(&name).map_or(&Value::Null, |it| &it["definition"]);
+            let target = targets.get(queue).unwrap_or(&Value::Null);
+            let (remote, warning) = protocols.for_queue(queue, target, &current["to"]["remote"]);
+            warnings.extend(warning);
+            if remote["protocol"] == "1.0" && !warnings.iter().any(|it| it == NEW_ADDRESS) {
+                warnings.push(NEW_ADDRESS.to_owned());
+            }
+            let definition = json!({
+                "from": { "queue": queue },
+                "to": { "remote": remote, "exchange": name },
+                "trust_user_id": self.keeps_user_ids,
+                "migration": current.get("migration").cloned().unwrap_or_else(|| reading.first_record(queue, queue, true)),
+            });
+            new.api.put(&new.path("bridges", &name), &definition)?;
+        }
+        Ok(warnings)
     }
 }
 

@@ -1,8 +1,13 @@
 //! Creates a bridge for each queue and exchange of a migration, and warns about those that get none.
 
-use super::host::{Host, Objects, is_buffer, is_shared, is_stream, keeps_last_values};
+use super::compare::Direction;
+use super::host::{
+    Host, Objects, is_buffer, is_own_exchange, is_private, is_shared, is_stream, keeps_last_values,
+};
+use super::protocols::Protocols;
+use super::sessions::{self, merged_name};
 use super::{
-    EXCHANGE_PREFIX, QUEUE_PREFIX, bridge_name, count, has_prefix, imported, is_forward, is_return, report,
+    EXCHANGE_PREFIX, QUEUE_PREFIX, bridge_name, count, imported, is_forward, is_return, report, retained,
     unmet,
 };
 use crate::api::CtlError;
@@ -12,21 +17,18 @@ use serde_json::{Value, json};
 
 /// A binding to an exchange of another type would take messages away from the old queues instead of copying them.
 const COPYING_TYPES: [&str; 4] = ["direct", "topic", "fanout", "headers"];
-/// The exchanges that brokers have for themselves.
-const OWN_EXCHANGES: [&str; 5] = ["qmf.", "qpid.", "amq.failover", "amq.rabbitmq.", "federation: "];
 
-pub(super) fn run(
-    call: &Call<'_>,
-    (new, old): (&Host, Option<&Host>),
-    remote: &Value,
-) -> Result<String, CtlError> {
+pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> Result<String, CtlError> {
+    let Direction { new, old, .. } = direction;
     if !new.bridges(is_return)?.is_empty() {
         return Err(unmet("messages are returning to the old broker: repeat --abandon first".to_owned()));
     }
+    old.map_or(Ok(()), |old| sessions::copy(old, new))?;
     let (mut queues, mut exchanges) = (new.queues()?, new.exchanges()?);
     queues.retain(|_, queue| is_shared(queue));
     exchanges.retain(|_, exchange| is_copied(exchange, remote));
-    if queues.is_empty() && exchanges.keys().all(|name| name.starts_with("amq.")) {
+    let has_retained = old.map(Host::queues).transpose()?.is_some_and(|it| it.contains_key(retained::QUEUE));
+    if queues.is_empty() && !has_retained && exchanges.keys().all(|name| name.starts_with("amq.")) {
         return Err(unmet(format!(
             "virtual host {:?} has no queues and no exchanges: import the definitions first",
             new.vhost
@@ -37,16 +39,23 @@ pub(super) fn run(
         None => skip_subscribers(&mut queues, &new.bridges(is_forward)?),
     };
     warnings.extend(stream_warnings(&queues, &new.bridges(is_forward)?));
-    // The queue bridges come first, because the exchange bridges leave out the queues that have one.
-    let of_queues =
-        queues.iter().map(|(name, it)| (bridge_name(QUEUE_PREFIX, name), queue_bridge(it, remote)));
-    let of_exchanges =
-        exchanges.keys().map(|it| (bridge_name(EXCHANGE_PREFIX, it), exchange_bridge(it, remote)));
-    for (name, definition) in of_queues.chain(of_exchanges) {
-        new.api.put(&new.path("bridges", &name), &definition)?;
-        eprintln!("set bridge {name:?}");
+    if let Some((name, _)) =
+        direction.options.queue_protocol.iter().find(|(name, _)| !queues.contains_key(name))
+    {
+        return Err(unmet(format!("--queue-protocol names {name:?}, expected a queue of both brokers")));
     }
-    wait_until_started("set", || new.bridges(is_forward))?;
+    warnings.extend(set_bridges(direction, remote, &queues, &exchanges)?);
+    let has_target = |it: &Value| super::source_queue(it).is_none_or(|it| queues.contains_key(it));
+    let started = wait_until_started("set", || new.bridges(|it| is_forward(it) && has_target(it)));
+    direction.record_starts()?;
+    started?;
+    let mut found = direction.compare_objects()?;
+    retained::copy(direction, &mut found)?;
+    let open = found.differences.iter().filter(|(name, _)| !direction.options.accept.contains(name));
+    warnings.extend(open.map(|(name, detail)| format!("the brokers differ in {name:?}: {detail}")));
+    if let Some(old) = old.filter(|old| old.is_rabbitmq()) {
+        warnings.extend(rabbitmq_warnings(old, &queues)?);
+    }
     warnings.extend(queues.values().filter(|it| it["auto_delete"] == true).map(|it| {
         format!(
             "queue {:?} is auto-delete: stop its last old consumer only after a new one receives messages",
@@ -63,6 +72,57 @@ pub(super) fn run(
          Now move the consumers, move the publishers, and run this command with --finish."
     );
     Ok(report(call, json!({ "queues": queues, "exchanges": exchanges }), summary, &warnings))
+}
+
+/// Returns the warnings about messages that may change. An existing bridge keeps its records.
+fn set_bridges(
+    direction: Direction<'_>,
+    remote: &Value,
+    queues: &Objects,
+    exchanges: &Objects,
+) -> Result<Vec<String>, CtlError> {
+    let Direction { options, new, old, .. } = direction;
+    let reading = direction.read_twice()?;
+    let protocols = Protocols::read(options, remote, old, &reading.source.queues)?;
+    let (existing, mut warnings) =
+        (new.objects("bridges")?, Vec::from_iter(protocols.warning_for_exchanges()));
+    let current = |bridge: &str| existing.get(bridge).map_or(&Value::Null, |it| &it["definition"]);
+    let set = |bridge: &str, mut definition: Value| {
+        if let Some(records) = current(bridge).get("migration") {
+            definition["migration"] = records.clone();
+        }
+        new.api.put(&new.path("bridges", bridge), &definition).map(|_| eprintln!("set bridge {bridge:?}"))
+    };
+    // The queue bridges come first, because the exchange bridges leave out the queues that have one.
+    for (name, target) in queues {
+        let (bridge, source) =
+            (bridge_name(QUEUE_PREFIX, name), reading.source.queues.get(name).unwrap_or(target));
+        let (remote, warning) = protocols.for_queue(name, source, &current(&bridge)["from"]["remote"]);
+        let mut definition = queue_bridge(name, target, &remote);
+        definition["migration"] = reading.first_record(name, name_of(target), false);
+        warnings.extend(warning);
+        set(&bridge, definition)?;
+    }
+    for name in exchanges.keys() {
+        let bridge = bridge_name(EXCHANGE_PREFIX, name);
+        set(&bridge, exchange_bridge(name, &protocols.for_exchange(&current(&bridge)["from"]["remote"])))?;
+    }
+    Ok(warnings)
+}
+
+/// Names what RabbitMQ does not hand over, or does differently.
+fn rabbitmq_warnings(old: &Host, queues: &Objects) -> Result<Vec<String>, CtlError> {
+    let hashing = old.exchanges()?.into_iter().filter(|(_, it)| it["type"] == "x-consistent-hash");
+    let mut warnings = Vec::from_iter(hashing.map(|(name, _)| {
+        format!("exchange {name:?} gives most keys another queue on this broker: empty its old queues before its publishers move")
+    }));
+    if old.listens_for("mqtt") {
+        warnings.push(format!("the migration omits {}", retained::OF_RABBITMQ));
+    }
+    if old.listens_for("stream") && queues.values().any(is_stream) {
+        warnings.push("the copy of a stream lacks the compressed batches, filter values and stored offsets of RabbitMQ's stream protocol".to_owned());
+    }
+    Ok(warnings)
 }
 
 /// A copy keeps its offset only if the target has not passed it.
@@ -82,7 +142,7 @@ fn stream_warnings(queues: &Objects, bridges: &[Value]) -> Vec<String> {
 
 fn is_copied(exchange: &Value, remote: &Value) -> bool {
     let is_missing_in_qpidd = remote["protocol"] == "0-10" && name_of(exchange) == "amq.headers";
-    let is_own = name_of(exchange).is_empty() || has_prefix(exchange, &OWN_EXCHANGES) || is_missing_in_qpidd;
+    let is_own = is_own_exchange(exchange) || is_missing_in_qpidd;
     let routes_by = if exchange["type"] == "x-delayed-message" {
         &exchange["arguments"]["x-delayed-type"]
     } else {
@@ -91,7 +151,8 @@ fn is_copied(exchange: &Value, remote: &Value) -> bool {
     COPYING_TYPES.iter().any(|kind| routes_by == kind) && exchange["internal"] != true && !is_own
 }
 
-/// Keeps the objects that both brokers have, and returns a warning for each other queue of the old broker.
+/// Keeps the objects that both brokers have, and returns a warning for each other queue of the old broker. Each of
+/// the `queues` is then listed under the name of its source.
 fn keep_common(
     (new, old): (&Host, &Host),
     queues: &mut Objects,
@@ -99,7 +160,10 @@ fn keep_common(
 ) -> Result<Vec<String>, CtlError> {
     let (old_queues, old_exchanges) = (old.queues()?, old.exchanges()?);
     exchanges.retain(|name, _| old_exchanges.contains_key(name));
-    queues.retain(|name, _| old_queues.get(name).is_some_and(is_shared));
+    let sources = old_queues.iter().filter(|(_, it)| is_shared(it));
+    *queues = sources
+        .filter_map(|(name, _)| Some((name.clone(), queues.get(&merged_name(name))?.clone())))
+        .collect();
     // A bridge without a source would keep the copies of the exchange bridges out of its target queue.
     let has_no_source =
         |it: &Value| super::source_queue(it).is_some_and(|name| !old_queues.contains_key(name));
@@ -107,9 +171,8 @@ fn keep_common(
         new.delete("bridges", name_of(&bridge))?;
     }
     let warning = |(name, queue): (&String, &Value)| {
-        let is_temporary = queue["exclusive"] == true && queue["durable"] != true;
         let advice = if is_shared(queue) { "import it, and repeat this command" } else { "empty it there" };
-        (!queues.contains_key(name) && !is_buffer(queue) && !is_temporary)
+        (!queues.contains_key(name) && !is_buffer(queue) && !is_private(queue))
             .then(|| format!("queue {name:?} of the old broker is not bridged: {advice}"))
     };
     Ok(old_queues.iter().filter_map(warning).collect())
@@ -129,16 +192,16 @@ fn skip_subscribers(queues: &mut Objects, bridges: &[Value]) -> Vec<String> {
     queues.extract_if(.., is_subscription).map(warning).collect()
 }
 
-fn queue_bridge(queue: &Value, remote: &Value) -> Value {
+fn queue_bridge(source: &str, queue: &Value, remote: &Value) -> Value {
     if is_stream(queue) {
         return json!({
-                    "from": { "remote": remote, "queue": name_of(queue) },
+                    "from": { "remote": remote, "queue": source },
                     "to": { "queue": name_of(queue) },
                     "copy_stream": true, "trust_user_id": true, "keep_routing_key": true,
         });
     }
     json!({
-        "from": { "remote": remote, "queue": name_of(queue) },
+        "from": { "remote": remote, "queue": source },
         "to": { "queue": name_of(queue) },
         "when": "consumers",
         "trust_user_id": true,

@@ -1,18 +1,22 @@
-//! `--finish`: waits until the old broker is unused, moves its backlog, and deletes the bridges once it is empty.
+//! `--finish`: waits until the old broker is unused, moves its backlog, and deletes the bridges once it is empty and
+//! the comparison finds no difference.
 //!
 //! The first wait changes nothing. The move sets `when: always` on the bridges that have a backlog, and a failure
 //! sets them back.
 
-use super::host::Host;
+use super::compare::{Comparison, Direction};
+use super::host::{Host, is_buffer};
 use super::survey::Survey;
-use super::waiting::{Waiter, leaving};
-use super::{Migrate, count, is_copy, is_forward, report, source_queue, source_vhost, unmet};
+use super::waiting::{POLL_EVERY, Waiter, leaving};
+use super::{Migrate, count, is_copy, is_forward, retained, source_queue, source_vhost, unmet};
 use crate::api::CtlError;
 use crate::objects::Call;
 use crate::objects::bridges::{name_of, path_of};
 use serde_json::{Value, json};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+/// A deleted bridge stops within 4 s, and then tries for 10 s to delete its buffer.
+const CLEANUP_TIME: Duration = Duration::from_secs(15);
 const UNVERIFIED: &str = "without --old-api, this command cannot see unacknowledged or delayed messages, or queues that \
                           exist only on the old broker: check that the old broker is empty before you stop it";
 
@@ -20,6 +24,7 @@ struct Finish<'a> {
     options: &'a Migrate,
     new: &'a Host,
     old: Option<Host>,
+    call: &'a Call<'a>,
     waiter: Waiter,
     is_moving: bool,
 }
@@ -33,21 +38,61 @@ pub(super) fn run(options: &Migrate, call: &Call<'_>, new: &Host) -> Result<Stri
         )));
     }
     let old = options.old_host(new, bridges.iter().find_map(source_vhost))?;
-    let mut finish = Finish { options, new, old, waiter: Waiter::new(options.timeout)?, is_moving: false };
+    let mut finish =
+        Finish { options, new, old, call, waiter: Waiter::new(options.timeout)?, is_moving: false };
     // An earlier command may have been killed during its move.
     finish.restore_pace()?;
     let survey = finish.empty_old_broker().map_err(|error| finish.undo(error))?;
-    let bridges: Vec<_> = survey.bridges.iter().filter(|it| is_forward(it)).collect();
-    bridges.iter().try_for_each(|bridge| new.delete("bridges", name_of(bridge)))?;
-    let (is_verified, mut warnings) = (finish.old.is_some(), survey.warnings());
-    warnings.extend((!is_verified).then(|| UNVERIFIED.to_owned()));
+    let found = finish.compare(&survey).map_err(|error| finish.undo(error))?;
+    let deleted = survey.bridges.iter().filter(|it| is_forward(it)).count();
+    let (has_api, mut warnings) = (finish.old.is_some(), survey.warnings());
+    warnings.extend(delete_bridges(new, finish.old.as_ref())?);
+    warnings.extend((!has_api).then(|| UNVERIFIED.to_owned()));
     let result =
-        if is_verified { "the migration is finished" } else { "the bridged queues have no ready messages" };
-    let summary = format!("{result}; deleted bridges: {}", bridges.len());
-    Ok(report(call, json!({ "deleted": bridges.len(), "verified": is_verified }), summary, &warnings))
+        if has_api { "the migration is finished" } else { "the bridged queues have no ready messages" };
+    let summary = format!("{result}; deleted bridges: {deleted}");
+    Ok(found.report(options, call, json!({ "deleted": deleted }), &summary, &warnings))
+}
+
+/// Deletes the bridges from the old broker, and returns a warning for each buffer that stays there.
+pub(super) fn delete_bridges(new: &Host, old: Option<&Host>) -> Result<Vec<String>, CtlError> {
+    let bridges = new.bridges(is_forward)?;
+    bridges.iter().try_for_each(|bridge| new.delete("bridges", name_of(bridge)))?;
+    let (Some(old), began) = (old.filter(|_| !bridges.is_empty()), Instant::now()) else {
+        return Ok(Vec::new());
+    };
+    loop {
+        let buffers: Vec<_> = old.queues()?.into_values().filter(is_buffer).collect();
+        if buffers.is_empty() || began.elapsed() >= CLEANUP_TIME {
+            let warning =
+                |it| format!("buffer {:?} is still on the old broker: delete it there", name_of(it));
+            return Ok(buffers.iter().map(warning).collect());
+        }
+        std::thread::sleep(POLL_EVERY);
+    }
 }
 
 impl<'a> Finish<'a> {
+    fn direction(&self) -> Direction<'_> {
+        Direction { options: self.options, new: self.new, old: self.old.as_ref(), is_return: false }
+    }
+
+    fn compare(&self, earlier: &Survey<'_>) -> Result<Comparison, CtlError> {
+        let mut found = self.direction().compare_objects()?;
+        retained::copy(self.direction(), &mut found)?;
+        self.direction().compare_counts(&mut found)?;
+        found.judge(self.options, self.call)?;
+        // The comparison can take a while, and the buffers are about to be deleted.
+        let survey = Survey::take(self.options, self.new, self.old.as_ref())?;
+        survey
+            .obstacles()
+            .into_iter()
+            .chain(survey.remainder())
+            .chain(survey.arrivals(earlier))
+            .next()
+            .map_or(Ok(found), |reason| Err(unmet(reason)))
+    }
+
     /// Returns the reading that shows the old broker unused and empty.
     fn empty_old_broker(&mut self) -> Result<Survey<'a>, CtlError> {
         let (mut unused_since, mut empty_since, mut previous) = (None, None, None);
@@ -63,8 +108,12 @@ impl<'a> Finish<'a> {
                 return Ok(survey);
             }
             if has_held(&mut unused_since, reasons.is_empty()) && !self.is_moving && !remainder.is_empty() {
+                self.direction().compare_objects()?.judge(self.options, self.call)?;
                 self.is_moving = true;
+                self.direction().begin_period(true)?;
                 self.waiter.begin_move();
+                // The survey has the definitions without their new records.
+                continue;
             }
             if self.is_moving {
                 if let Some(consumer) = survey.old_consumers().next() {
@@ -102,6 +151,9 @@ impl<'a> Finish<'a> {
         let state = if !self.is_moving {
             "nothing was changed, and you can repeat the command"
         } else if self.restore_pace().is_ok() {
+            if let Err(error) = self.direction().begin_period(false) {
+                eprintln!("cannot record the counts of the move: {error}");
+            }
             "the messages that were moved stay on this broker; repeat the command to continue"
         } else {
             "some bridges still move every message; repeat the command"

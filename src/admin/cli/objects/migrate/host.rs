@@ -1,14 +1,22 @@
 //! One virtual host of the old or the new broker, read through the HTTP API that RabbitMQ and Fairlead share.
 
-use super::{EXCHANGE_PREFIX, PASSWORD, count, has_prefix, unmet};
+use super::{EXCHANGE_PREFIX, PASSWORD, RETURN_PREFIX, count, has_prefix, text, unmet};
 use crate::api::{Api, CtlError, Target, segment};
 use crate::objects::bridges::name_of;
 use crate::objects::rows_of;
 use percent_encoding::percent_decode_str;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::time::Duration;
 use ureq::http::StatusCode;
+
+/// The exchanges that brokers and migrations have for themselves.
+const OWN_EXCHANGES: [&str; 7] =
+    ["qmf.", "qpid.", "amq.failover", "amq.rabbitmq.", "amq.mqtt.", "federation: ", RETURN_PREFIX];
+/// RabbitMQ's queues report their statistics every 5 s, and its API caches them.
+pub(super) const RABBITMQ_LAG: Duration = Duration::from_secs(12);
+const FAIRLEAD_LAG: Duration = Duration::from_secs(1);
 
 /// Queues or exchanges by name.
 pub(super) type Objects = BTreeMap<String, Value>;
@@ -16,11 +24,13 @@ pub(super) type Objects = BTreeMap<String, Value>;
 pub(super) struct Host {
     pub(super) api: Api,
     pub(super) vhost: String,
+    /// Only for the old broker.
+    overview: Value,
 }
 
 impl Host {
     pub(super) fn new(api: Api, vhost: String) -> Host {
-        Host { api, vhost }
+        Host { api, vhost, overview: Value::Null }
     }
 
     /// Checks the login in the URL of `--old-api`. The password of the new broker is never sent there.
@@ -39,10 +49,10 @@ impl Host {
             login = format!("{login}:{}", std::env::var(PASSWORD).map_err(|_| invalid("has no password"))?);
         }
         let api = Api::new(&Target { url: format!("{scheme}://{address}"), user: Some(login), cacert })?;
-        let host = Host { api, vhost };
+        let host = Host::new(api, vhost);
         // Other users see only their own connections. The errors of `Api` name the options for the new broker.
         match host.user_has_tag(&["administrator", "monitoring"]) {
-            Ok(true) => Ok(host),
+            Ok(true) => Ok(Host { overview: host.api.get("overview")?, ..host }),
             Ok(false) => Err(invalid("has a user who cannot see all connections")),
             Err(CtlError::Refused { status, .. }) => Err(invalid(&format!("responds with {status}"))),
             Err(CtlError::Unreachable { source, .. }) => Err(invalid(&format!("is unreachable ({source})"))),
@@ -67,6 +77,27 @@ impl Host {
         self.vhost == other.vhost && data_id(self).is_some_and(|id| data_id(other) == Some(id))
     }
 
+    /// Any other broker with this API is treated like RabbitMQ.
+    pub(super) fn is_rabbitmq(&self) -> bool {
+        !self.overview.is_null() && self.overview["product_name"] != "Fairlead"
+    }
+
+    pub(super) fn major_version(&self) -> u32 {
+        text(&self.overview, "rabbitmq_version").split('.').next().and_then(|it| it.parse().ok()).unwrap_or(0)
+    }
+
+    pub(super) fn has_statistics(&self) -> bool {
+        self.overview["disable_stats"] != true && self.overview["rates_mode"] != "none"
+    }
+
+    pub(super) fn statistics_lag(&self) -> Duration {
+        if self.is_rabbitmq() { RABBITMQ_LAG } else { FAIRLEAD_LAG }
+    }
+
+    pub(super) fn listens_for(&self, protocol: &str) -> bool {
+        rows_of(&self.overview["listeners"]).iter().any(|it| text(it, "protocol").contains(protocol))
+    }
+
     pub(super) fn path(&self, kind: &str, name: &str) -> String {
         format!("{kind}/{}/{}", segment(&self.vhost), segment(name))
     }
@@ -87,7 +118,37 @@ impl Host {
     }
 
     pub(super) fn exchanges(&self) -> Result<Objects, CtlError> {
-        self.by_name(&format!("exchanges/{}", segment(&self.vhost)))
+        self.objects("exchanges")
+    }
+
+    pub(super) fn objects(&self, kind: &str) -> Result<Objects, CtlError> {
+        self.by_name(&format!("{kind}/{}", segment(&self.vhost)))
+    }
+
+    /// The bindings, without those of the default exchange.
+    pub(super) fn bindings(&self) -> Result<Vec<Value>, CtlError> {
+        let all = self.list(&format!("bindings/{}", segment(&self.vhost)))?;
+        Ok(all.into_iter().filter(|it| it["source"] != "").collect())
+    }
+
+    pub(super) fn bind(
+        &self,
+        exchange: &str,
+        queue: &str,
+        key: &str,
+        arguments: &Value,
+    ) -> Result<(), CtlError> {
+        let path = format!("bindings/{}/e/{}/q/{}", segment(&self.vhost), segment(exchange), segment(queue));
+        self.api.post(&path, &json!({ "routing_key": key, "arguments": arguments })).map(drop)
+    }
+
+    /// Without statistics, RabbitMQ refuses to list them.
+    pub(super) fn consumers(&self) -> Result<Vec<Value>, CtlError> {
+        if self.has_statistics() {
+            self.list(&format!("consumers/{}", segment(&self.vhost)))
+        } else {
+            Ok(Vec::new())
+        }
     }
 
     /// The chosen bridges by name, so that those of exchanges precede those of queues.
@@ -99,8 +160,8 @@ impl Host {
             .collect())
     }
 
-    /// Describes each connection that does not belong to a bridge of the migration.
-    pub(super) fn clients(&self, broker: &str) -> Result<Vec<String>, CtlError> {
+    /// The connections that do not belong to a bridge of the migration.
+    pub(super) fn connections(&self) -> Result<Vec<Value>, CtlError> {
         // Each protocol has another property for the name of a connection.
         let is_own = |connection: &Value| {
             let properties =
@@ -108,6 +169,12 @@ impl Host {
             let mut names = properties.chain([&connection["container_id"]]).filter_map(Value::as_str);
             names.any(|name| name.starts_with("bridge migrate."))
         };
+        let all = self.list(&format!("vhosts/{}/connections", segment(&self.vhost)))?;
+        Ok(all.into_iter().filter(|it| !is_own(it)).collect())
+    }
+
+    /// Describes each of those connections.
+    pub(super) fn clients(&self, broker: &str) -> Result<Vec<String>, CtlError> {
         let describe = |it: &Value| {
             format!(
                 "user {} is connected to {broker} as {:?}: move the client, or add --ignore-connections",
@@ -115,8 +182,7 @@ impl Host {
                 it["user_provided_name"].as_str().unwrap_or(name_of(it))
             )
         };
-        let all = self.list(&format!("vhosts/{}/connections", segment(&self.vhost)))?;
-        Ok(all.iter().filter(|it| !is_own(it)).map(describe).collect())
+        Ok(self.connections()?.iter().map(describe).collect())
     }
 
     /// Deletes an object if it exists.
@@ -130,7 +196,24 @@ impl Host {
 
 /// Whether a queue belongs neither to one connection nor to the broker itself.
 pub(super) fn is_shared(queue: &Value) -> bool {
-    queue["exclusive"] != true && !has_prefix(queue, &["amq.", "bridge.", "federation: "])
+    !is_private(queue)
+        && queue["exclusive"] != true
+        && !has_prefix(queue, &["amq.", "bridge.", "federation: "])
+}
+
+/// Whether a queue ends with its connection, or holds only the state of a protocol.
+pub(super) fn is_private(queue: &Value) -> bool {
+    is_state(queue)
+        || (queue["durable"] != true && (queue["exclusive"] == true || !queue["reserved_for"].is_null()))
+}
+
+/// Whether a queue holds MQTT's retained messages, wills or packet ids.
+pub(super) fn is_state(queue: &Value) -> bool {
+    queue["reserved_for"] == "state"
+}
+
+pub(super) fn is_own_exchange(exchange: &Value) -> bool {
+    name_of(exchange).is_empty() || has_prefix(exchange, &OWN_EXCHANGES)
 }
 
 pub(super) fn is_stream(queue: &Value) -> bool {

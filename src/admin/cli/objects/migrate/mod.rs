@@ -4,13 +4,19 @@
 //! - `begin`, `finish`, `abandon`: the steps.
 //! - `host`: a virtual host of either broker, as its HTTP API shows it.
 //! - `survey`: decides whether a migration can be finished. `imported`: the old broker's shovels and federation links.
+//! - `compare`: proves that everything has arrived.
+//! - `protocols`: the protocol of each bridge. `sessions`, `retained`: the state of MQTT clients.
 //! - `waiting`: progress messages, timeouts and signals.
 
 mod abandon;
 mod begin;
+mod compare;
 mod finish;
 mod host;
 mod imported;
+mod protocols;
+mod retained;
+mod sessions;
 mod survey;
 mod waiting;
 
@@ -18,6 +24,7 @@ use super::bridges::name_of;
 use super::{Call, not_empty};
 use crate::api::CtlError;
 use clap::Args;
+use compare::Direction;
 use host::Host;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
@@ -34,11 +41,15 @@ const PASSWORD: &str = "FAIRLEAD_REMOTE_PASSWORD";
 pub struct Migrate {
     /// The old broker: a name from bridges.remotes, or amqp[s]://USER@HOST[:PORT][/VHOST] with the password in
     /// FAIRLEAD_REMOTE_PASSWORD
-    #[arg(long, value_name = "REMOTE", value_parser = not_empty, required_unless_present = "finish")]
+    #[arg(long, value_name = "REMOTE", value_parser = not_empty, required_unless_present_any = ["finish", "check"])]
     from: Option<String>,
-    /// With a URL, the protocol of the old broker: 0-9-1 for RabbitMQ, 0-10 for qpidd, 1.0 for Fairlead [default: 0-9-1]
+    /// With a URL, the protocol of all bridges: 0-9-1, 1.0, or 0-10 for qpidd [default: chosen for each queue with
+    /// --old-api, and otherwise 0-9-1]
     #[arg(long, value_parser = ["0-9-1", "0-10", "1.0"], hide_possible_values = true)]
     protocol: Option<String>,
+    /// With a URL, the protocol for one queue; can be repeated
+    #[arg(long, value_name = "QUEUE=PROTOCOL", value_parser = queue_protocol, conflicts_with_all = ["finish", "check"])]
+    queue_protocol: Vec<(String, String)>,
     /// The virtual host of this broker that receives the messages
     #[arg(long, default_value = "/", value_parser = not_empty)]
     vhost: String,
@@ -49,12 +60,18 @@ pub struct Migrate {
     /// A PEM file with the CA certificates for --old-api [default: those of the OS]
     #[arg(long, value_name = "FILE", requires = "old_api")]
     old_cacert: Option<OsString>,
-    /// Wait until the old broker is unused, move the remaining messages, and delete the bridges
+    /// Wait until the old broker is unused, move the remaining messages, compare both brokers, and delete the bridges
     #[arg(long)]
     finish: bool,
     /// Wait until this broker is unused, delete the bridges, and return all messages to the old broker
     #[arg(long, conflicts_with = "finish", requires = "old_api")]
     abandon: bool,
+    /// Only compare the objects and the counts of both brokers; the exit code is 3 if they differ
+    #[arg(long, conflicts_with_all = ["finish", "abandon"])]
+    check: bool,
+    /// Accept the difference with this name from the comparison, such as messages:orders; can be repeated
+    #[arg(long, value_name = "NAME", value_parser = not_empty)]
+    accept: Vec<String>,
     /// With --finish or --abandon, leave this queue's messages where they are; can be repeated
     #[arg(long, value_name = "NAME", value_parser = not_empty)]
     ignore_queue: Vec<String>,
@@ -64,6 +81,17 @@ pub struct Migrate {
     /// With --finish or --abandon, stop waiting after this many seconds, with exit code 3
     #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
     timeout: u32,
+}
+
+fn queue_protocol(given: &str) -> Result<(String, String), &'static str> {
+    let parts = given.rsplit_once('=').filter(|(_, protocol)| ["0-9-1", "0-10", "1.0"].contains(protocol));
+    let (queue, protocol) = parts.ok_or("expected QUEUE=0-9-1, QUEUE=0-10 or QUEUE=1.0")?;
+    Ok((queue.to_owned(), protocol.to_owned()))
+}
+
+/// A string of an object, which is empty if it is not reported.
+fn text<'a>(object: &'a Value, field: &str) -> &'a str {
+    object[field].as_str().unwrap_or_default()
 }
 
 fn has_prefix(object: &Value, prefixes: &[&str]) -> bool {
@@ -88,6 +116,11 @@ fn is_return(bridge: &Value) -> bool {
 /// The queue that a bridge empties, or `None` if it copies an exchange.
 fn source_queue(bridge: &Value) -> Option<&str> {
     bridge["definition"]["from"]["queue"].as_str()
+}
+
+/// The queue that gets these messages. Those that return reach it through an exchange.
+fn target_queue(bridge: &Value) -> Option<&str> {
+    bridge["definition"]["to"]["queue"].as_str().or_else(|| source_queue(bridge))
 }
 
 /// Whether a bridge copies a stream, which therefore stays full.
@@ -128,6 +161,13 @@ fn report(call: &Call<'_>, mut result: Value, summary: String, warnings: &[Strin
 impl Migrate {
     pub(super) fn run(&self, call: &Call<'_>) -> Result<String, CtlError> {
         let new = Host::new(call.api.clone(), self.vhost.clone());
+        if self.check {
+            let bridges = new.bridges(|it| is_forward(it) || is_return(it))?;
+            let is_return = bridges.iter().any(is_return);
+            let urls = bridges.iter().flat_map(|it| urls_of(it, if is_return { "target" } else { "source" }));
+            let old = self.old_host(&new, urls.chain(self.from.as_deref()).find_map(vhost_in))?;
+            return compare::run(call, Direction { options: self, new: &new, old: old.as_ref(), is_return });
+        }
         let Some(from) = self.from.as_deref().filter(|_| !self.finish) else {
             return finish::run(self, call, &new);
         };
@@ -139,7 +179,11 @@ impl Migrate {
             _ if self.ignore_connections || !self.ignore_queue.is_empty() => {
                 Err(unmet("--ignore-queue and --ignore-connections are for --finish or --abandon".to_owned()))
             }
-            old => begin::run(call, (&new, old.as_ref()), &remote),
+            old => begin::run(
+                call,
+                Direction { options: self, new: &new, old: old.as_ref(), is_return: false },
+                &remote,
+            ),
         }
     }
 
@@ -147,7 +191,11 @@ impl Migrate {
         if !from.contains("://") {
             let conflict =
                 || unmet("--protocol is for a URL; a configured remote has its own protocol".to_owned());
-            return if self.protocol.is_some() { Err(conflict()) } else { Ok(json!(from)) };
+            return if self.protocol.is_some() || !self.queue_protocol.is_empty() {
+                Err(conflict())
+            } else {
+                Ok(json!(from))
+            };
         }
         let optional = [("protocol", self.protocol.clone()), ("password", std::env::var(PASSWORD).ok())];
         let given = optional.into_iter().filter_map(|(field, value)| Some((field, json!(value?))));

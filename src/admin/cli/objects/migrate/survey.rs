@@ -3,8 +3,11 @@
 //! An *obstacle* is something that moving the backlog would not resolve, so nothing is moved while there is one.
 //! The *remainder* is what the bridges have yet to move.
 
-use super::host::{Host, Objects, has_room, hazard, is_buffer, is_parking, is_shared, total, withheld};
-use super::{Migrate, count, imported, is_copy, is_forward, source_queue};
+use super::host::{
+    Host, Objects, RABBITMQ_LAG, has_room, hazard, is_buffer, is_parking, is_shared, is_state, total,
+    withheld,
+};
+use super::{Migrate, count, imported, is_copy, is_forward, source_queue, target_queue};
 use crate::api::CtlError;
 use crate::objects::bridges::{name_of, trouble};
 use serde_json::Value;
@@ -13,8 +16,6 @@ use std::time::Duration;
 
 /// A bridge inspects its source every 2 s, so a reading is certain only after it has held for this long.
 const SETTLING_TIME: Duration = Duration::from_secs(5);
-/// RabbitMQ's queues report their statistics every 5 s, and its API caches them.
-const RABBITMQ_SETTLING_TIME: Duration = Duration::from_secs(12);
 
 /// What only the old broker's HTTP API shows.
 struct OldBroker {
@@ -45,22 +46,29 @@ impl<'a> Survey<'a> {
     /// How long a reading must hold before the command acts on it.
     pub(super) fn settling_time(&self) -> Duration {
         let is_rabbitmq = self.old_queues().any(|queue| queue.get("messages_delayed").is_none());
-        if is_rabbitmq { RABBITMQ_SETTLING_TIME } else { SETTLING_TIME }
+        if is_rabbitmq { RABBITMQ_LAG } else { SETTLING_TIME }
     }
 
     fn old_queues(&self) -> impl Iterator<Item = &Value> {
-        self.old.iter().flat_map(|old| old.queues.values()).filter(|it| !self.options.ignores(name_of(it)))
+        self.old
+            .iter()
+            .flat_map(|old| old.queues.values())
+            .filter(|it| !self.options.ignores(name_of(it)) && !is_state(it))
     }
 
     fn old_queue(&self, name: &str) -> &Value {
         self.old.as_ref().and_then(|old| old.queues.get(name)).unwrap_or(&Value::Null)
     }
 
+    fn target(&self, bridge: &Value) -> Option<&Value> {
+        self.queues.get(target_queue(bridge)?)
+    }
+
     /// The bridges that must work. One that has lost an end is left out if the old broker's API can account for it.
     fn needed(&self) -> impl Iterator<Item = &Value> {
         let has_lost_end = |bridge: &Value, old: &OldBroker| match source_queue(bridge) {
             Some(name) => {
-                !self.queues.contains_key(name)
+                self.target(bridge).is_none()
                     || (bridge["state"] == "retrying" && !old.queues.contains_key(name))
             }
             None => bridge["definition"]["from"]["exchange"]
@@ -121,7 +129,7 @@ impl<'a> Survey<'a> {
 
     fn queue_obstacle(&self, bridge: &Value) -> Option<String> {
         let (name, backlog) = (source_queue(bridge)?, count(bridge, "backlog"));
-        let Some(target) = self.queues.get(name) else {
+        let Some(target) = self.target(bridge) else {
             return (backlog > 0 || is_copy(bridge))
                 .then(|| format!("queue {name:?} is missing on this broker: import it again"));
         };
@@ -148,17 +156,17 @@ impl<'a> Survey<'a> {
         has_room(
             target,
             count(bridge, "backlog"),
-            count(self.old_queue(name_of(target)), "message_bytes_ready"),
+            count(self.old_queue(source_queue(bridge).unwrap_or_default()), "message_bytes_ready"),
         )
     }
 
     /// The bridges that have messages to move, but take only what the consumers of their target keep up with.
     pub(super) fn paced_with_backlog(&self) -> impl Iterator<Item = &Value> {
         self.needed().filter(|bridge| {
-            let Some(target) = source_queue(bridge).and_then(|name| self.queues.get(name)) else {
+            let Some(name) = source_queue(bridge).filter(|_| self.target(bridge).is_some()) else {
                 return false;
             };
-            let messages = count(bridge, "backlog") + count(self.old_queue(name_of(target)), "messages");
+            let messages = count(bridge, "backlog") + count(self.old_queue(name), "messages");
             bridge["definition"]["when"] == "consumers" && bridge["other_consumers"] == 0 && messages > 0
         })
     }
@@ -174,11 +182,11 @@ impl<'a> Survey<'a> {
             .collect()
     }
 
-    /// Whether the target has reached the end of an old stream. RabbitMQ does not report the end, and its number of messages
-    /// includes records of its own, so there the target only has to have some message.
+    /// Whether the target has reached the end of an old stream. RabbitMQ does not report the end, so there the comparison
+    /// decides when the copy has come to rest.
     fn may_be_copied(&self, old: &Value) -> bool {
         let end = self.queues.get(name_of(old)).map_or(0, |target| count(target, "next_offset"));
-        end >= count(old, "next_offset").max(1)
+        end >= count(old, "next_offset")
     }
 
     /// Names the sources that have received messages since an earlier reading.
@@ -193,7 +201,12 @@ impl<'a> Survey<'a> {
                         .is_some_and(|backlog| count(now, "backlog") > backlog || (has_moved && backlog == 0))
             })
         };
-        let describe = |it| format!("messages still arrive at the source of bridge {:?}", name_of(it));
+        let describe = |it| {
+            format!(
+                "messages still arrive at the source of bridge {:?}, from a publisher or a delay queue",
+                name_of(it)
+            )
+        };
         self.needed().filter(has_received).map(describe).collect()
     }
 

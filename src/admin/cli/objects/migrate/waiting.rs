@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-const POLL_EVERY: Duration = Duration::from_millis(500);
+pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);
 /// The least time for moving messages, so that a short `--timeout` cannot end a small move halfway.
 const MIN_MOVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The most reasons that are printed for one poll.
@@ -63,8 +63,8 @@ impl Waiter {
 
 /// Adds to an error the state in which it leaves the migration.
 pub(super) fn leaving(error: CtlError, state: &str) -> CtlError {
-    if let CtlError::Unmet { reason, .. } = error {
-        return unmet(format!("{reason}; {state}"));
+    if let CtlError::Unmet { reason, output } = error {
+        return CtlError::Unmet { output, reason: format!("{reason}; {state}") };
     }
     eprintln!("{state}");
     error

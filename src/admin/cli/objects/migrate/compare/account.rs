@@ -1,0 +1,218 @@
+//! The account of one queue: what has left its source, and what its target has stored.
+//!
+//! A migration consists of periods. The bridge's definition holds the counts at the start of the current one, and the
+//! sum of the earlier ones. Each estimate is a lower bound of the loss, so other traffic cannot cause a difference.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// The counts of a queue on one broker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Side {
+    /// `None` if the queue is missing or does not report its length.
+    pub(super) depth: Option<u64>,
+    /// Whether the broker's API has supplied the following counts.
+    pub(super) has_counts: bool,
+    pub(super) published: u64,
+    pub(super) consumed: u64,
+    /// The messages that were rejected or dead-lettered.
+    pub(super) diverted: u64,
+    /// The discards that the queue's limits ask for, and all others.
+    pub(super) limited: u64,
+    pub(super) lost: u64,
+    /// Whether these counts can miss messages that leave the queue in an ordinary way.
+    pub(super) is_opaque: bool,
+    /// Whether the counts are changing, so that they may not belong to one moment.
+    pub(super) is_busy: bool,
+}
+
+/// The counts of a bridge, with the names of its status.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Flow {
+    pub(super) started_at: Option<u64>,
+    pub(super) forwarded: u64,
+    pub(super) parked: u64,
+    pub(super) dropped: u64,
+    pub(super) not_stored: u64,
+    pub(super) repeated: u64,
+    pub(super) missed: u64,
+    pub(super) failures: u64,
+}
+
+/// All counts at one time.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Mark {
+    pub(super) source: Side,
+    pub(super) bridge: Flow,
+    pub(super) target: Side,
+}
+
+/// Why an account is incomplete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Doubt {
+    Source,
+    Target,
+    Restart,
+    Repeats,
+    Limits,
+}
+
+impl Doubt {
+    pub(super) fn text(self) -> &'static str {
+        match self {
+            Doubt::Source => {
+                "what left the source in other ways than through the bridge, while it was in use"
+            }
+            Doubt::Target => "what the target did with the messages that it has confirmed",
+            Doubt::Restart => "what the bridge moved before its last start",
+            Doubt::Repeats => "whether repeats after a failed connection hide a loss",
+            Doubt::Limits => "which messages the queue's own limits discarded while it was in use",
+        }
+    }
+}
+
+/// The result of one or more periods.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Tally {
+    /// The messages that have left the source, except to its own consumers.
+    pub(super) left: u64,
+    pub(super) forwarded: u64,
+    pub(super) parked: u64,
+    pub(super) stored: u64,
+    pub(super) doubts: BTreeSet<Doubt>,
+}
+
+/// The field `migration` of a queue's bridge.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Record {
+    pub(super) since: Mark,
+    /// Whether the source is unused in this period, so that all its messages must arrive.
+    pub(super) is_final: bool,
+    pub(super) earlier: Tally,
+}
+
+/// A counter that has fallen has begun again at zero.
+fn growth(before: u64, now: u64) -> u64 {
+    now.checked_sub(before).unwrap_or(now)
+}
+
+impl Side {
+    fn since(self, before: Side) -> Side {
+        let has_counts = self.has_counts && before.has_counts;
+        let grown =
+            |count: fn(&Side) -> u64| if has_counts { growth(count(&before), count(&self)) } else { 0 };
+        let was_reset =
+            self.depth.is_some() && (self.published < before.published || self.consumed < before.consumed);
+        Side {
+            depth: self.depth,
+            has_counts,
+            published: grown(|it| it.published),
+            consumed: grown(|it| it.consumed),
+            diverted: grown(|it| it.diverted),
+            limited: grown(|it| it.limited),
+            lost: grown(|it| it.lost),
+            is_opaque: self.is_opaque || before.is_opaque || was_reset || !has_counts,
+            is_busy: self.is_busy || before.is_busy,
+        }
+    }
+}
+
+impl Flow {
+    /// `None` if the bridge has restarted.
+    fn since(self, before: Flow) -> Option<Flow> {
+        before.started_at.is_none_or(|time| self.started_at == Some(time)).then(|| Flow {
+            started_at: self.started_at,
+            forwarded: growth(before.forwarded, self.forwarded),
+            parked: growth(before.parked, self.parked),
+            dropped: growth(before.dropped, self.dropped),
+            not_stored: growth(before.not_stored, self.not_stored),
+            repeated: growth(before.repeated, self.repeated),
+            missed: growth(before.missed, self.missed),
+            failures: growth(before.failures, self.failures),
+        })
+    }
+
+    pub(super) fn settled(self) -> u64 {
+        self.forwarded + self.parked + self.dropped
+    }
+}
+
+impl Tally {
+    pub(super) fn missing(&self) -> u64 {
+        self.left.saturating_sub(self.parked + self.stored)
+    }
+
+    fn doubt(&mut self, doubts: impl IntoIterator<Item = (Doubt, bool)>) {
+        self.doubts.extend(doubts.into_iter().filter_map(|(doubt, applies)| applies.then_some(doubt)));
+    }
+}
+
+impl Record {
+    /// The sum of all periods up to `now`.
+    pub(super) fn tally(&self, now: &Mark) -> Tally {
+        let (source, target) = (now.source.since(self.since.source), now.target.since(self.since.target));
+        let whole = now.bridge.since(self.since.bridge);
+        let (flow, has_restarted) = (whole.unwrap_or(now.bridge), whole.is_none());
+        let discarded = |side: Side| side.lost + if self.is_final { side.limited } else { 0 };
+        let (gone, kept_back) = (self.gone(source, flow), flow.parked + flow.dropped + discarded(source));
+        let (counted, due) =
+            (flow.forwarded.saturating_sub(flow.repeated), gone.map(|it| it.saturating_sub(kept_back)));
+        let has_repeats = flow.failures > 0 && self.is_final && due.is_some_and(|due| counted > due);
+        // If the bridge's count is unusable, the target must show everything that the source has lost.
+        let forwarded = due.filter(|due| has_repeats || (has_restarted && *due > counted)).unwrap_or(counted);
+        let found = self.found(target).filter(|_| self.is_final || !has_restarted);
+        let kept = forwarded.saturating_sub(flow.not_stored);
+
+        let mut sum = self.earlier.clone();
+        sum.left += gone.unwrap_or(0).max(forwarded + kept_back);
+        sum.forwarded += forwarded;
+        sum.parked += flow.parked;
+        // A discard can also hit a message of an earlier period.
+        let earlier_lost = target.lost.saturating_sub(kept);
+        sum.stored = sum.stored.saturating_sub(earlier_lost)
+            + kept.saturating_sub(discarded(target)).min(found.unwrap_or(kept));
+        sum.doubt([
+            (Doubt::Source, gone.is_none()),
+            (Doubt::Target, forwarded > 0 && (found.is_none() || target.is_busy)),
+            (Doubt::Restart, has_restarted),
+            (Doubt::Repeats, has_repeats),
+            (Doubt::Limits, !self.is_final && source.limited + target.limited.min(forwarded) > 0),
+        ]);
+        sum
+    }
+
+    /// What has left the source by its own counts, except in the ordinary ways. `None` if the counts cannot tell.
+    fn gone(&self, source: Side, flow: Flow) -> Option<u64> {
+        if source.is_busy || (source.is_opaque && !self.is_final) {
+            return None;
+        }
+        let ordinary =
+            if self.is_final { 0 } else { source.limited + source.consumed.saturating_sub(flow.settled()) };
+        let accounted = source.depth.unwrap_or(0) + source.diverted + ordinary;
+        Some((self.since.source.depth? + source.published).saturating_sub(accounted))
+    }
+
+    /// What the target has gained or passed on by its own counts. `None` if the counts cannot tell.
+    fn found(&self, target: Side) -> Option<u64> {
+        let passed = target.consumed + target.diverted + if self.is_final { 0 } else { target.limited };
+        Some((target.depth.filter(|_| !target.is_opaque)? + passed).saturating_sub(self.since.target.depth?))
+    }
+
+    /// A stream keeps its messages, so its copy has one period and must have them all.
+    pub(super) fn tally_of_copy(&self, now: &Mark) -> Tally {
+        let (whole, had) = (now.bridge.since(self.since.bridge), self.since.target.depth.unwrap_or(0));
+        let held = now.target.depth.unwrap_or(0) + now.target.limited;
+        let forwarded = whole.map_or(held, |flow| had + flow.forwarded.saturating_sub(flow.repeated));
+        let (stored, original) = (held.min(forwarded), now.source.depth.filter(|_| !now.source.is_busy));
+        let left = original.unwrap_or(0).max(stored + now.bridge.missed);
+        let mut tally = Tally { left, forwarded, stored, ..Tally::default() };
+        tally.doubt([(Doubt::Source, original.is_none()), (Doubt::Restart, whole.is_none() || had > 0)]);
+        tally
+    }
+}

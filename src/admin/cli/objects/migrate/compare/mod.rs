@@ -1,0 +1,227 @@
+//! The comparison of both brokers that ends each move, and that `--check` prints.
+//!
+//! - `objects`: queues, exchanges, bindings and policies.
+//! - `reading`: the counts of both brokers and of the bridges. `account`: what they prove about one queue.
+
+mod account;
+mod objects;
+mod reading;
+
+use super::host::{Host, is_shared, total};
+use super::{Migrate, is_copy, is_forward, is_return, retained, source_queue};
+use crate::api::CtlError;
+use crate::objects::Call;
+use crate::objects::bridges::path_of;
+use crate::table;
+use account::Record;
+use reading::{Reading, record_of};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+const COLUMNS: [&str; 7] = ["queue", "left", "forwarded", "parked", "stored", "missing", "remaining"];
+/// The most queues that a line of text names. The JSON has all.
+const MAX_NAMED: usize = 10;
+
+/// The two brokers, and which of them receives the messages.
+#[derive(Clone, Copy)]
+pub(super) struct Direction<'a> {
+    pub(super) options: &'a Migrate,
+    pub(super) new: &'a Host,
+    pub(super) old: Option<&'a Host>,
+    pub(super) is_return: bool,
+}
+
+/// What a comparison has found.
+#[derive(Default)]
+pub(super) struct Comparison {
+    counts: Vec<Value>,
+    /// The name by which an operator accepts each, and its description.
+    pub(super) differences: Vec<(String, String)>,
+    /// Each subject with the queues that it concerns.
+    not_checked: BTreeMap<String, Vec<String>>,
+}
+
+/// `--check`.
+pub(super) fn run(call: &Call<'_>, direction: Direction<'_>) -> Result<String, CtlError> {
+    let mut found = direction.compare_objects()?;
+    direction.compare_counts(&mut found)?;
+    retained::preview(direction, &mut found)?;
+    found.judge(direction.options, call)?;
+    Ok(found.report(direction.options, call, json!({}), "no unexplained difference", &[]))
+}
+
+impl<'a> Direction<'a> {
+    pub(super) fn source(self) -> Option<&'a Host> {
+        if self.is_return { Some(self.new) } else { self.old }
+    }
+
+    pub(super) fn target(self) -> Option<&'a Host> {
+        if self.is_return { self.old } else { Some(self.new) }
+    }
+
+    fn queue_bridges(self) -> Result<Vec<Value>, CtlError> {
+        let is_chosen = if self.is_return { is_return } else { is_forward };
+        self.new.bridges(|it| is_chosen(it) && source_queue(it).is_some())
+    }
+
+    fn statistics_lag(self) -> Duration {
+        self.old.unwrap_or(self.new).statistics_lag()
+    }
+
+    pub(super) fn read(self) -> Result<Reading, CtlError> {
+        Reading::take(self)
+    }
+
+    /// A reading that knows which sources are in use.
+    pub(super) fn read_twice(self) -> Result<Reading, CtlError> {
+        if self.old.is_some() { self.read()?.repeat(self) } else { self.read() }
+    }
+
+    /// Statistics lag, so a new loss counts only if a later reading shows it too.
+    fn read_for_tallies(self) -> Result<Reading, CtlError> {
+        let reading = self.read()?;
+        let has_new_loss =
+            |it| reading.tally(it).missing() > record_of(it).map_or(0, |it| it.earlier.missing());
+        if reading.bridges.iter().any(has_new_loss) { reading.repeat(self) } else { Ok(reading) }
+    }
+
+    /// A change of only this field does not reconnect the bridge.
+    fn store(self, bridge: &Value, record: &Record) -> Result<(), CtlError> {
+        let mut definition = bridge["definition"].clone();
+        definition["migration"] = json!(record);
+        self.new.api.put(&path_of(bridge), &definition).map(drop)
+    }
+
+    /// Records when the new bridges began to count, so that a restart is noticed.
+    pub(super) fn record_starts(self) -> Result<(), CtlError> {
+        for bridge in self.queue_bridges()?.iter().filter(|it| it["started_at"].is_u64()) {
+            if let Some(mut record) = record_of(bridge).filter(|it| it.since.bridge.started_at.is_none()) {
+                record.since.bridge.started_at = bridge["started_at"].as_u64();
+                self.store(bridge, &record)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the results so far, which then survive a restart, and begins a period.
+    pub(super) fn begin_period(self, is_final: bool) -> Result<(), CtlError> {
+        let reading = self.read_for_tallies()?;
+        let mut recorded = reading.bridges.iter().filter(|it| !is_copy(it) && record_of(it).is_some());
+        recorded.try_for_each(|bridge| self.store(bridge, &reading.next_record(bridge, is_final)))
+    }
+
+    pub(super) fn compare_objects(self) -> Result<Comparison, CtlError> {
+        let mut found = Comparison::default();
+        objects::compare(self, &mut found)?;
+        Ok(found)
+    }
+
+    pub(super) fn compare_counts(self, found: &mut Comparison) -> Result<(), CtlError> {
+        let (reading, mut bridged) = (self.read_for_tallies()?, BTreeSet::new());
+        let (kind, direction) = if self.is_return { ("returned", "back") } else { ("messages", "forward") };
+        for bridge in &reading.bridges {
+            let (name, tally) = (source_queue(bridge).unwrap_or_default(), reading.tally(bridge));
+            bridged.insert(name);
+            // The old broker still has all messages of a stream.
+            if self.options.ignores(name) || (self.options.abandon && is_copy(bridge)) {
+                continue;
+            }
+            let (missing, left) = (tally.missing(), tally.left);
+            if missing > 0 {
+                found.differs(kind, name, format!("{missing} of {left} messages are missing"));
+            }
+            tally.doubts.iter().for_each(|doubt| found.not_checked(doubt.text(), vec![name.to_owned()]));
+            found.counts.push(json!({
+                "queue": name, "direction": direction, "left": left, "forwarded": tally.forwarded, "parked": tally.parked,
+                "stored": tally.stored, "missing": missing,
+                "remaining": reading.mark(bridge).source.depth.filter(|_| !is_copy(bridge)),
+            }));
+        }
+        if self.options.abandon && !self.is_return {
+            return Ok(());
+        }
+        let filled = reading.source.queues.iter().filter(|(_, it)| total(it) != Some(0));
+        // The bridge of a temporary queue is deleted with its source, and so are its records.
+        let ended = reading.target.queues.iter().filter(|(name, it)| {
+            let is_temporary = it["auto_delete"] == true || it["durable"] != true;
+            is_temporary && !self.is_return && !reading.source.queues.contains_key(*name)
+        });
+        for (name, _) in
+            filled.chain(ended).filter(|(name, it)| is_shared(it) && !bridged.contains(name.as_str()))
+        {
+            found.not_checked("the messages of queues without a bridge", vec![name.clone()]);
+        }
+        if !self.options.ignore_queue.is_empty() {
+            found.not_checked("the ignored queues", self.options.ignore_queue.clone());
+        }
+        Ok(())
+    }
+}
+
+impl Comparison {
+    pub(super) fn differs(&mut self, kind: &str, object: &str, detail: String) {
+        self.differences.push((format!("{kind}:{object}"), detail));
+    }
+
+    pub(super) fn not_checked(&mut self, subject: &str, queues: Vec<String>) {
+        self.not_checked.entry(subject.to_owned()).or_default().extend(queues);
+    }
+
+    /// Fails with the report unless the operator has accepted every difference.
+    pub(super) fn judge(&self, options: &Migrate, call: &Call<'_>) -> Result<(), CtlError> {
+        let open: Vec<_> =
+            self.differences.iter().filter(|(name, _)| !options.accept.contains(name)).collect();
+        let Some((name, detail)) = open.first() else { return Ok(()) };
+        Err(CtlError::Unmet {
+            output: self.report(
+                options,
+                call,
+                json!({}),
+                &format!("unexplained differences: {}", open.len()),
+                &[],
+            ),
+            reason: format!(
+                "the brokers differ in {name:?}: {detail}; fix each difference, or add --accept NAME"
+            ),
+        })
+    }
+
+    /// The output of a step: the comparison, the result and the warnings.
+    pub(super) fn report(
+        &self,
+        options: &Migrate,
+        call: &Call<'_>,
+        mut result: Value,
+        summary: &str,
+        warnings: &[String],
+    ) -> String {
+        let row = |(name, detail): &(String, String)| json!({ "name": name, "accepted": options.accept.contains(name), "difference": detail });
+        let differences: Vec<_> = self.differences.iter().map(row).collect();
+        let columns: Vec<_> = COLUMNS.into_iter().chain(options.abandon.then_some("direction")).collect();
+        let tables = [(&columns[..], &self.counts), (&["name", "accepted", "difference"], &differences)];
+        let tables = tables.into_iter().filter(|(_, rows)| !rows.is_empty());
+        let mut text: String = tables.map(|(columns, rows)| table::render(columns, rows) + "\n").collect();
+        for (subject, queues) in &self.not_checked {
+            text += &format!("not checked: {subject}{}\n", listed(queues));
+        }
+        result["verified"] = json!(differences.is_empty() && self.not_checked.is_empty());
+        result["counts"] = json!(self.counts);
+        result["differences"] = json!(differences);
+        result["not_checked"] = self
+            .not_checked
+            .iter()
+            .map(|(subject, queues)| json!({ "subject": subject, "queues": queues }))
+            .collect();
+        super::report(call, result, text + summary, warnings)
+    }
+}
+
+fn listed(queues: &[String]) -> String {
+    let names: Vec<_> = queues.iter().take(MAX_NAMED).map(|name| format!("{name:?}")).collect();
+    match queues.len() {
+        0 => String::new(),
+        1..=MAX_NAMED => format!(": {}", names.join(", ")),
+        all => format!(": {} and {} more", names.join(", "), all - MAX_NAMED),
+    }
+}

@@ -1,0 +1,96 @@
+//! Finds the queues, exchanges, bindings and policies of the source that the target lacks, or has in another form.
+
+use super::{Comparison, Direction};
+use crate::api::CtlError;
+use crate::objects::migrate::host::{Host, Objects, is_own_exchange, is_shared, is_stream};
+use crate::objects::migrate::sessions::{is_session, merged_name};
+use crate::objects::migrate::text;
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+pub(super) fn compare(direction: Direction<'_>, found: &mut Comparison) -> Result<(), CtlError> {
+    let (Some(source), Some(target)) = (direction.source(), direction.target()) else {
+        found.not_checked("the objects and bindings of the old broker, which need --old-api", Vec::new());
+        return Ok(());
+    };
+    let place = if direction.is_return { "the old broker" } else { "this broker" };
+    let (mut queues, mut exchanges) = (source.queues()?, source.exchanges()?);
+    let their_queues: Objects =
+        target.queues()?.into_iter().map(|(name, it)| (merged_name(&name), it)).collect();
+    let their_exchanges = target.exchanges()?;
+    // The clients of a temporary object declare it again. A device that has moved manages its own subscriptions.
+    let is_expected = |object: &Value, theirs: Option<&Value>| match theirs {
+        None => object["durable"] == true && object["auto_delete"] != true,
+        Some(theirs) => direction.is_return || theirs["reserved_for"].is_null(),
+    };
+    queues.retain(|name, it| {
+        is_shared(it)
+            && !direction.options.ignores(name)
+            && is_expected(it, their_queues.get(&merged_name(name)))
+    });
+    exchanges.retain(|name, it| !is_own_exchange(it) && is_expected(it, their_exchanges.get(name)));
+    let kinds = [
+        ("queue", &queues, &their_queues, &["durable", "auto_delete"][..]),
+        ("exchange", &exchanges, &their_exchanges, &["type", "durable", "auto_delete", "internal"]),
+        (
+            "policy",
+            &source.objects("policies")?,
+            &target.objects("policies")?,
+            &["pattern", "apply-to", "priority"],
+        ),
+    ];
+    for (kind, ours, theirs, fields) in kinds {
+        for (name, object) in ours {
+            let detail = match theirs.get(&merged_name(name)).map(|it| changed(object, it, fields)) {
+                None => format!("missing on {place}"),
+                Some(fields) if fields.is_empty() || is_session(name) => continue,
+                Some(fields) => format!("differs on {place} in {}", fields.join(", ")),
+            };
+            found.differs(kind, name, detail);
+        }
+    }
+    let theirs = binding_identities(target)?;
+    for binding in source.bindings()?.iter().filter(|it| !theirs.contains(&identity(it))) {
+        let [from, to, key] = ["source", "destination", "routing_key"].map(|field| text(binding, field));
+        let destinations = if binding["destination_type"] == "queue" { &queues } else { &exchanges };
+        if exchanges.contains_key(from) && destinations.contains_key(to) {
+            found.differs(
+                "bindings",
+                to,
+                format!("the binding from {from:?} with the key {key:?} is missing on {place}"),
+            );
+        }
+    }
+    Ok(())
+}
+
+/// The fields, arguments and policy keys of an object that its counterpart does not share.
+fn changed<'a>(ours: &'a Value, theirs: &Value, fields: &[&'a str]) -> Vec<&'a str> {
+    let mut names: Vec<_> = fields.iter().copied().filter(|field| ours[field] != theirs[field]).collect();
+    for table in ["arguments", "definition"] {
+        // RabbitMQ adds the default type to the arguments.
+        let entries =
+            ours[table].as_object().into_iter().flatten().filter(|(name, _)| *name != "x-queue-type");
+        names.extend(
+            entries.filter(|(name, value)| theirs[table][name] != **value).map(|(name, _)| name.as_str()),
+        );
+    }
+    names.extend((is_stream(ours) != is_stream(theirs)).then_some("type"));
+    names
+}
+
+fn binding_identities(host: &Host) -> Result<BTreeSet<Vec<String>>, CtlError> {
+    Ok(host.bindings()?.iter().map(identity).collect())
+}
+
+/// The brokers store the options of an MQTT subscription, and a dot in its filter, in different ways.
+fn identity(binding: &Value) -> Vec<String> {
+    let [from, kind, to, key] = ["source", "destination_type", "destination", "routing_key"]
+        .map(|field| text(binding, field).to_owned());
+    if is_session(&to) {
+        return vec![from, kind, merged_name(&to), key.replace('/', ".")];
+    }
+    let mut arguments = binding["arguments"].clone();
+    arguments.sort_all_objects();
+    vec![from, kind, to, key, arguments.to_string()]
+}

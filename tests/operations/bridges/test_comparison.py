@@ -1,0 +1,163 @@
+"""The comparison that ends a migration between two Fairleads, and the losses that it must report."""
+
+import json
+import subprocess
+
+import pika
+import pytest
+
+from operations.bridges.parts import Relay, numbers
+from operations.bridges.test_migration import accepting, api_of, begin, migrate
+from support.node import binary
+from support.waiting import TIMEOUT, pump_until, until
+
+SAME_ID = pika.BasicProperties(delivery_mode=2, message_id="report")
+WINDOW = {"x-deduplication-window": 3_600_000}
+
+
+def compared(here, old, *arguments, code=0):
+    return json.loads(migrate(here, *arguments, *api_of(old), "--json", code=code).splitlines()[0])
+
+
+def names(report):
+    return sorted(it["name"] for it in report["differences"])
+
+
+def counts(report, column):
+    return {it["queue"]: it[column] for it in report["counts"]}
+
+
+def test_five_planted_losses_are_reported_until_each_is_accepted(broker, there, monkeypatch):
+    monkeypatch.setenv("PLANT_BRIDGE_LOSSES", "1")
+    here, lost = broker(), {"swallow": 4, "pretend": 4, "drop": 4, "misroute": 20, "deduplicate": 19, "healthy": 0}
+    here.declare("elsewhere")
+    here.declare("deduplicate", arguments=WINDOW)
+    for queue in lost:
+        there.declare(queue)
+        there.send(queue, *numbers(20), properties=SAME_ID)
+    begin(here, there, *api_of(there))
+    for queue in lost:
+        here.send(queue, *numbers(30))
+    report = compared(here, there, "--finish", code=3)
+    assert counts(report, "missing") == lost == {queue: 50 - here.depth(queue) for queue in lost}
+    here.kill()
+    here.start()
+    first, *others = names(report)
+    lines = [line.split() for line in migrate(here, "--check", *api_of(there), *accepting(*others), code=3).splitlines()]
+    assert ["swallow", "20", "16", "0", "16", "4", "0"] in lines and ["unexplained", "differences:", "1"] in lines
+    assert not compared(here, there, "--finish", *accepting(first, *others))["verified"]
+    assert here.api.get("bridges") == []
+
+
+@pytest.mark.extended
+def test_losses_on_either_broker_are_reported(here, there):
+    queues = ["purged there", "purged here", "replaced", "expired", "consumed"]
+    for queue in queues:
+        there.declare(queue)
+        there.send(queue, *numbers(10))
+    begin(here, there, *api_of(there))
+    there.api.delete("queues/%2F/purged%20there/contents")
+    there.receive("consumed", 3)
+    here.api.put("policies/%2F/p", pattern="^expired$", definition={"message-ttl": 1})
+    compared(here, there, "--finish", code=3)
+    here.receive("consumed", 3)
+    assert names(compared(here, there, "--check", code=3)) == ["messages:expired", "messages:purged there"]
+    here.api.delete("queues/%2F/purged%20here/contents")
+    here.api.delete("queues/%2F/replaced")
+    here.declare("replaced")
+    assert counts(compared(here, there, "--check", code=3), "missing") == dict.fromkeys(queues, 10) | {"consumed": 0}
+
+
+def test_objects_that_differ_are_named_before_anything_moves(here, there):
+    there.declare("q", "amq.topic", "a")
+    there.send("q", "x")
+    begin(here, there, *api_of(there))
+    assert compared(here, there, "--check")["verified"]
+    assert not json.loads(migrate(here, "--check", "--json"))["verified"]
+    there.declare("q", "amq.topic", "b")
+    there.declare("late")
+    there.api.put("policies/%2F/p", pattern="^q$", definition={"dead-letter-exchange": "e"})
+    for node, kind in [(there, "topic"), (here, "direct")]:
+        node.api.put("exchanges/%2F/e", type=kind, durable=True)
+    assert 'with the key "b" is missing' in migrate(here, "--from", there.url(), *api_of(there))
+    assert names(compared(here, there, "--finish", code=3)) == ["bindings:q", "exchange:e", "policy:p", "queue:late"]
+    assert there.depth("q") == 1
+
+
+@pytest.mark.extended
+def test_a_target_does_not_expire_and_an_idle_bridge_reports_its_deletion(here, there):
+    for queue in ["billing", "paused"]:
+        there.declare(queue, "amq.topic", queue)
+    begin(here, there, *api_of(there))
+    here.ctl("bridges", "pause", "migrate.queue.paused")
+    here.api.put("policies/%2F/all", pattern=".*", definition={"expires": 5000})
+    here.declare("witness", "amq.topic", "witness")
+    until(lambda: "witness" not in here.keys("amq.topic"), "the expiry", pause=0.2)
+    assert here.keys("amq.topic") == ["billing", "paused"]
+    here.api.delete("queues/%2F/billing")
+    here.wait("migrate.queue.billing", state="retrying", error="no queue 'billing'")
+    here.declare("billing")
+    assert names(compared(here, there, "--check", code=3)) == ["bindings:billing"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("protocol", ["0-9-1", "1.0"])
+def test_a_deduplication_window_drops_nothing_in_either_direction(here, there, protocol):
+    days_60 = str(60 * 86_400_000)
+    there.declare("pay")
+    there.send("pay", *numbers(19), properties=SAME_ID)
+    there.api.put("policies/%2F/p", pattern="^pay$", definition={"deduplication-window": 3_600_000})
+    there.send("pay", "19", properties=pika.BasicProperties(delivery_mode=2, message_id="report", expiration=days_60))
+    begin(here, there, *api_of(there), "--protocol", protocol)
+    for step in (["--finish"], ["--abandon", "--from", there.url(), "--protocol", protocol]):
+        report = compared(here, there, *step)
+        assert report["verified"] and counts(report, "stored") == {"pay": 20}, report
+    assert there.bodies("pay", 19) == numbers(19)
+    assert there.receive("pay", 1)[0][1].expiration == days_60
+
+
+@pytest.mark.long
+def test_a_loss_on_the_way_back_is_reported(here, there):
+    there.declare("q")
+    begin(here, there, *api_of(there))
+    here.send("q", *numbers(10))
+    there.api.put("policies/%2F/p", pattern="^q$", definition={"message-ttl": 1})
+    abandon = ["--abandon", "--from", there.url()]
+    for _ in range(2):
+        assert names(compared(here, there, *abandon, code=3)) == ["returned:q"]
+    assert counts(compared(here, there, *abandon, "--accept", "returned:q"), "missing") == {"q": 10}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("protocol", ["0-9-1", "1.0"])
+def test_lost_acknowledgements_are_no_difference(here, there, protocol):
+    there.declare("q")
+    here.declare("q")
+    with Relay(there.port) as relay, here.open() as connection:
+        migrate(here, "--from", there.url(port=relay.port), *api_of(there), "--protocol", protocol)
+        received = []
+        connection.channel().basic_consume("q", lambda *it: received.append(it[3].decode()), auto_ack=True)
+        there.send("q", "first")
+        until(lambda: there.api.get("queues/%2F/q")["message_stats"]["ack"] == 1)
+        relay.muted = "client"
+        there.send("q", *numbers(50))
+        pump_until(connection, lambda: len(received) > 1)
+        relay.cut()
+        pump_until(connection, lambda: len(set(received)) == 51)
+        assert counts(compared(here, there, "--finish"), "stored") == {"q": len(received)}
+
+
+@pytest.mark.long
+def test_a_crash_during_the_move_reports_the_transient_messages(here, there):
+    for queue, mode in [("transient", 1), ("persistent", 2)]:
+        there.declare(queue)
+        there.send(queue, *numbers(10), properties=pika.BasicProperties(delivery_mode=mode))
+    begin(here, there, *api_of(there))
+    with subprocess.Popen(
+        [binary(), "ctl", "--url", here.http, "--user", "guest:guest", "bridges", "migrate", "--finish", *api_of(there)]
+    ) as process:
+        until(lambda: not any(it["messages"] for it in there.api.get("queues")), "the move")
+        here.kill()
+        assert process.wait(TIMEOUT) != 0
+    here.start()
+    assert counts(compared(here, there, "--finish", code=3), "missing") == {"transient": 10, "persistent": 0}

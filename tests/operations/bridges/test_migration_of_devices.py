@@ -1,0 +1,96 @@
+"""MQTT sessions and retained messages in a migration between two Fairleads."""
+
+from contextlib import contextmanager
+
+import pytest
+
+from operations.bridges.test_comparison import compared, names
+from operations.bridges.test_migration import api_of, begin
+from support.mqtt import Mqtt
+
+
+@contextmanager
+def device(node, name="", **options):
+    with Mqtt(getattr(node, "mqtt_port", node.port)) as client:
+        assert client.connect(name, stored=bool(name), **options).reason == 0
+        yield client
+        client.disconnect()
+
+
+def retain(node, **values):
+    with device(node) as client:
+        for name, value in values.items():
+            assert client.publish(f"config/{name}", value, retain=True, user_properties=[("unit", "s")]) < 0x80
+
+
+def retained(node):
+    with device(node) as client:
+        client.subscribe("config/#")
+        messages = client.drain()
+    assert all(it.retain and it.properties["user_properties"] == [("unit", "s")] for it in messages)
+    return {it.topic.removeprefix("config/"): it.payload.decode() for it in messages}
+
+
+def publish(node, topic, payload, **options):
+    with device(node) as client:
+        assert client.publish(topic, payload, **options) == 0
+
+
+@pytest.mark.extended
+def test_sessions_and_retained_messages_move_and_return(here, there):
+    for name, topic in [("early", "fw/1.2/+"), ("late", "fw/1.2/+"), ("empty", "quiet/x"), ("member", "$share/g/fw/#")]:
+        with device(there, name) as client:
+            client.subscribe(topic, qos=2)
+    publish(there, "fw/1.2/cmd", "old", qos=2, response_topic="re/1.2", correlation_data=b"\xff")
+    retain(there, same="1", changed_there="1", changed_here="1", cleared_there="1", cleared_here="1")
+    assert "warning" not in begin(here, there, *api_of(there))
+    assert retained(here) == retained(there)
+    with device(here, "early") as client:
+        assert client.connack.session_present
+        message = client.receive()
+        assert (message.topic, message.qos, message.properties) == ("fw/1.2/cmd", 2, {"response_topic": "re/1.2", "correlation_data": b"\xff"})
+        assert client.unsubscribe("fw/1.2/+") == [0]
+    retain(here, changed_here="3", cleared_here="")
+    retain(there, changed_there="2", changed_here="2", cleared_there="", added="2")
+    compared(here, there, "--finish")
+    assert retained(here) == {"same": "1", "changed_there": "2", "changed_here": "3", "added": "2"}
+    for topic in ["fw/1.2/cmd", "quiet/x"]:
+        publish(here, topic, "new")
+    for name, expected in [("early", []), ("late", [b"old", b"new"]), ("empty", [b"new"])]:
+        with device(here, name) as client:
+            assert client.connack.session_present and client.payloads() == expected
+    with device(here, "member") as client:
+        assert not client.connack.session_present
+        client.subscribe("$share/g/fw/#")
+        assert [client.receive().payload for _ in range(2)] == [b"old", b"new"]
+
+    publish(here, "quiet/x", "back")
+    retain(here, only_here="4")
+    abandon = ["--abandon", "--from", there.url()]
+    assert names(compared(here, there, *abandon, code=3)) == ["retained:/"]
+    retain(there, changed_here="3")
+    compared(here, there, *abandon)
+    assert retained(there)["only_here"] == "4"
+    with device(there, "empty") as client:
+        assert client.payloads() == [b"back"]
+
+
+@pytest.mark.long
+def test_retained_messages_that_do_not_fit_are_a_difference(broker, there):
+    here = broker(mqtt={"retained_bytes": "1 KiB"})
+    retain(there, small="1", large="x" * 2000)
+    assert "config.large" in begin(here, there, *api_of(there))
+    assert names(compared(here, there, "--finish", code=3)) == ["retained:/"]
+    assert retained(here) == {"small": "1"}
+
+
+def test_only_an_administrator_moves_the_state_of_devices(here, there):
+    with device(there, "d") as client:
+        client.subscribe("t")
+    publish(there, "t", "x")
+    user = there.api.add_user("user")
+    assert user.request("POST", "mqtt/retained/%2F", {"routing_key": "t", "payload": "x"})[0] in (401, 403)
+    assert "empty" in there.api.refused(400, "POST", "mqtt/retained/%2F", routing_key="", payload="x")
+    for name, login, queue in [("session", "user:secret", "mqtt-subscription-dqos1"), ("state", "guest:guest", "amq.mqtt.sessions")]:
+        here.bridge(name, {"remote": {"urls": [there.url(login)], "protocol": "1.0"}, "queue": queue}, {"queue": "in", "declare": True}, wait=None)
+        here.wait(name, error="reserved", forwarded=0)
