@@ -55,6 +55,8 @@ class Shop:
     def __init__(self, deployment):
         self.deployment, self.ledger, self.seed = deployment, Ledger(), random.random()
         self.publishers, self.consumers, self.standbys, self.all_services = [], {}, [], []
+        # What the confirmed previews of the current operation allow it to lose.
+        self.previewed_losses = []
 
     def open(self):
         """Starts the part of the shop that also runs on RabbitMQ."""

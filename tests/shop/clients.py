@@ -7,8 +7,9 @@
 import json
 import socket
 import subprocess
+import uuid
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pika
@@ -134,7 +135,10 @@ class Proton:
             content_type=message.content_type,
             durable=True,
         )
-        self.senders[address].send(encoded)
+        self.senders[address].send(self.completed(encoded))
+
+    def completed(self, encoded):
+        return encoded
 
     def subscribe(self, source):
         if "://" in source:
@@ -144,7 +148,7 @@ class Proton:
 
     def receive(self):
         try:
-            message = self.receiver.receive(POLL_SECONDS)
+            message = self.last = self.receiver.receive(POLL_SECONDS)
         except proton.Timeout:
             return None
         return Message(
@@ -166,6 +170,40 @@ class Proton:
     def close(self):
         with suppress(*CONNECTION_ERRORS):
             self.connection.close()
+
+
+# The properties of AMQP 1.0 that a `Message` does not have.
+DETAILS = {
+    "id": uuid.UUID(int=7),
+    "address": "legal",
+    "reply_to": "/queues/answers",
+    "content_encoding": "identity",
+    "expiry_time": 4_000_000_000.5,
+    "creation_time": 1_700_000_000.125,
+    "group_id": "customer-7",
+    "group_sequence": 3,
+    "reply_to_group_id": "clerks",
+}
+
+
+class DetailedProton(Proton):
+    """Sets every property. If one has changed, its name replaces the body of the received message."""
+
+    def completed(self, encoded):
+        for name, value in DETAILS.items():
+            setattr(encoded, name, value)
+        encoded.properties["tenant"] = DETAILS["id"]
+        return encoded
+
+    def receive(self):
+        if (message := super().receive()) is None:
+            return None
+        # `--abandon` warns of this change.
+        if str(self.last.address).startswith("/exchanges/migrate.return."):
+            self.last.address = DETAILS["address"]
+        expected = DETAILS | {"subject": message.key, "properties": {"failures": message.failures, "tenant": DETAILS["id"]}}
+        changed = [name for name, value in expected.items() if getattr(self.last, name) != value]
+        return replace(message, body=str(changed)) if changed else message
 
 
 class Qpid:
@@ -287,6 +325,25 @@ class Mqtt:
 
     def close(self):
         self.client.close()
+
+
+class PlainMqtt(Mqtt):
+    """MQTT 5 with QoS 1, as RabbitMQ has it. A consumer has a stored session, and subscribes only if that is reported as new."""
+
+    port_name = "mqtt_port"
+    is_connected = False
+
+    def publish(self, exchange, message):
+        self.is_connected = self.is_connected or self.client.connect()
+        properties = {"correlation_data": message.id, "content_type": message.content_type, "user_properties": [("failures", "0")]}
+        if (reason := self.client.publish(message.key.replace(".", "/"), message.body, **properties)) >= 0x80:
+            raise ConnectionError(reason)
+
+    def subscribe(self, topic_filter):
+        if (connack := self.client.connect("sign", stored=True, receive_maximum=PREFETCH)).reason:
+            raise ConnectionRefusedError(connack)
+        if not connack.session_present:
+            assert self.client.subscribe(topic_filter) == [1]
 
 
 class StompConnection(wire.Stomp):

@@ -35,7 +35,10 @@ def confirm(shop, previewed, method, path, body=None):
         status, answer = shop.deployment.api.request(method, f"{path}?confirm={previewed['confirm']}", body)
         return "cannot be counted" not in str(answer) and status
 
-    return until(decided, "a complete check", pause=0.1)
+    status = until(decided, "a complete check", pause=0.1)
+    if status < 300:
+        shop.previewed_losses.append(previewed["would_lose"])
+    return status
 
 
 def overfill_prices(shop):
@@ -187,6 +190,41 @@ def delete_a_campaign(shop):
     await_deletion(shop, "campaign")
 
 
+def call_off_a_sale(shop):
+    """Delayed announcements lose their route or their time to live, and are discarded only when they fall due."""
+    api, policy = shop.deployment.api, {"pattern": "^sale$", "definition": {"message-ttl": 0}}
+    with shop.client() as client:
+        client.channel.exchange_declare("sales", "x-delayed-message", durable=True, arguments={"x-delayed-type": "direct"})
+        client.channel.queue_declare("sale", durable=True)
+        client.channel.queue_bind("sale", "sales", "sale")
+    [holder] = until(lambda: [it["name"] for it in api.get("queues") if it.get("delayed_exchange") == "sales"], "the exchange's queue")
+    for exchange, header, queue, request, reason in (
+        ("", "x-opt-delivery-delay", "sale", ("PUT", "policies/%2F/sale", policy), "expired"),
+        ("sales", "x-delay", holder, ("DELETE", "queues/%2F/sale"), "unroutable"),
+    ):
+        messages = [shop.ledger.new("sale", "sale") for _ in range(random.randint(1, 5))]
+        with shop.client() as client:
+            for message in messages:
+                client.publish(exchange, message, headers={header: 86_400_000})
+        assert confirm(shop, preview(shop, *request), *request) < 300
+        expected, deliver = shop.deployment.discards()[reason] + len(messages), ("POST", f"queues/%2F/{queue}/deliver", {"state": "delayed"})
+        until(lambda deliver=deliver: api.request(*deliver)[0] == 200, "the announcements are due")
+        until(lambda reason=reason, expected=expected: shop.deployment.discards()[reason] >= expected, "the discards", pause=0.1)
+        shop.ledger.remove(messages, reason)
+    api.delete("policies/%2F/sale")
+
+
+def end_a_partnership(shop):
+    """Deletes a bridge whose buffer has a backlog, because its target is missing."""
+    api, path = shop.deployment.api, "bridges/%2F/partner"
+    api.put(path, **{"from": {"exchange": "amq.direct", "keys": ["partner"]}, "to": {"queue": "partner"}})
+    until(lambda: api.request("GET", path)[1].get("backlog") == 0, "the buffer", pause=0.1)
+    messages = shop.send("partner", "partner", random.randint(1, 5), exchange="amq.direct")
+    until(lambda: api.get(path)["backlog"] == len(messages), "the backlog", pause=0.1)
+    assert confirm(shop, preview(shop, "DELETE", path), "DELETE", path) < 300
+    shop.ledger.remove(messages, "queue_deleted")
+
+
 def import_own_definitions(shop):
     shop.deployment.shell("fairlead ctl definitions export > own.json; fairlead ctl definitions import own.json")
 
@@ -324,6 +362,8 @@ ALL = [
     limit_carts,
     consider_harmful_policies,
     delete_a_campaign,
+    call_off_a_sale,
+    end_a_partnership,
     import_own_definitions,
     reload_configuration,
     pause_and_throttle,

@@ -33,11 +33,15 @@ def drive(shop, operations, seconds=0):
     while first_round or time.monotonic() < begun + seconds:
         operation = first_round.pop() if first_round else order.choice(operations)
         print(f"{time.monotonic() - begun:5.0f} s: {operation.__name__}")
+        before, shop.previewed_losses = shop.ledger.discards.total(), []
         operation(shop)
         shop.deployment.await_health()
         shop.check_service()
         if operation in daily_operations.ALL:
             await_discards(shop, offset)
+            # The broker's counts now equal the ledger's, and a discard that falls due later fails the next comparison.
+            lost = shop.ledger.discards.total() - before
+            assert not shop.previewed_losses or lost <= sum(shop.previewed_losses), f"{lost} discards exceed the previews"
         else:
             # A node's counts begin at zero when it starts.
             offset = unexplained_discards(shop)

@@ -4,13 +4,57 @@ import random
 import time
 
 from shop import daily_operations, services
-from shop.clients import Pika
+from shop.clients import DetailedProton, Pika, PlainMqtt
 from shop.services import Consumer
 from support.migration_page import page_steps
 
+SIGNS = "sign/+"
 
-def migrate(shop, new, seconds):
-    """Spreads the moves of the services over about this many seconds."""
+
+def add_difficulties(shop):
+    """Adds the settings and clients with which a migration is most likely to lose or change a message."""
+    shop.deployment.api.put("policies/%2F/unused", pattern=".*", priority=-1, definition={"expires": 3_600_000}, **{"apply-to": "queues"})
+    with shop.client() as client:
+        client.channel.queue_declare("contracts", durable=True, arguments={"x-queue-type": "quorum"})
+        client.channel.queue_bind("contracts", "shop", "contract.*")
+        client.channel.queue_declare("hourly", durable=True)
+        for _ in range(5):
+            client.publish("", message := shop.ledger.new("hourly", "hourly"), headers={"x-deduplication-header": "sales"})
+            shop.ledger.confirm(message)
+    shop.ledger.mqtt_queues.add(SIGNS)
+    shop.add_consumer(Consumer, DetailedProton, "contracts")
+    shop.add_consumer(Consumer, PlainMqtt, SIGNS)
+    shop.add_publisher(DetailedProton, "shop", [("contracts", ["contract.signed"], 0)])
+    shop.add_publisher(PlainMqtt, "amq.topic", [(SIGNS, ["sign.open", "sign.closed"], 0)])
+
+
+def end_difficulties(shop):
+    services.stop(shop.publishers.pop(), shop.publishers.pop())
+    shop.ledger.balance("contracts", SIGNS)
+    services.stop(shop.consumers.pop("contracts"), shop.consumers.pop(SIGNS))
+    shop.deployment.api.delete("policies/%2F/unused")
+    for queue in ("hello", "hourly"):
+        shop.drain(queue)
+
+
+def abandon(shop, old, steps):
+    """The consumers move back first, so that every queue has messages to return."""
+    new, shop.deployment = shop.deployment, old
+    old.api.add_user("admin", "administrator,impersonator")
+    for consumer in shop.consumers.values():
+        with shop.paused(consumer):
+            consumer.deployment = old
+    shop.ledger.await_traffic(["orders", "mail", "payments", "contracts", SIGNS], 5)
+    for publisher in shop.publishers:
+        with shop.paused(publisher):
+            publisher.deployment = old
+    print(new.shell(steps["abandon"]))
+    new.destroy()
+
+
+def migrate(shop, new, seconds, returns=False):
+    """Spreads the moves of the services over about this many seconds. If the shop `returns`, it ends on its old deployment."""
+    add_difficulties(shop)
     old = shop.deployment
     for deployment in (old, new):
         deployment.api.add_user("admin", "administrator")
@@ -27,7 +71,10 @@ def migrate(shop, new, seconds):
             shop.check_service()
 
     new.shell(steps["import"])
-    new.shell(steps["bridge"])
+    new.shell("""fairlead ctl queues update hourly --arguments '{"x-deduplication-window": 3600000}'""")
+    print(new.shell(steps["bridge"]))
+    # This stands for a migration that takes longer than the catch-all policy allows.
+    new.api.put("operator-policies/%2F/sooner", pattern=".*", definition={"expires": 10_000})
     shop.deployment = new
     picker = shop.launch(Consumer(shop.ledger, new, Pika, "picking"))
     for consumer in random.sample(list(shop.consumers.values()), len(shop.consumers)):
@@ -38,14 +85,20 @@ def migrate(shop, new, seconds):
         shop.add_consumer(type(consumer), consumer.client_type, consumer.queue)
         services.stop(consumer)
         work()
+    new.shell(steps["check"])
     new.shell(steps["resume"])
     for publisher in shop.publishers:
         with shop.paused(publisher):
             publisher.deployment = new
         work()
-    new.shell(steps["finish"])
-    old.destroy()
+    new.api.delete("operator-policies/%2F/sooner")
+    print(new.shell(steps["finish"]))
     shop.ledger.balance("picking")
     services.stop(picker)
     daily_operations.await_deletion(shop, "picking")
-    shop.drain("hello")
+    new.shell("""fairlead ctl queues update hourly --arguments '{"x-deduplication-window": null}'""")
+    if returns:
+        abandon(shop, old, steps)
+    else:
+        old.destroy()
+    end_difficulties(shop)

@@ -24,7 +24,8 @@ class Service:
     def run(self):
         while not self.stopping.is_set():
             try:
-                with closing(self.client_type(self.random.choice(self.deployment.nodes).port)) as client:
+                node = self.random.choice(self.deployment.nodes)
+                with closing(self.client_type(getattr(node, getattr(self.client_type, "port_name", "port"), node.port))) as client:
                     self.serve(client)
             except CONNECTION_ERRORS as error:
                 self.last_error = repr(error)

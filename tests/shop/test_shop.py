@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from shop import daily_operations, outages
+from shop import daily_operations, outages, services
 from shop.application import QUEUES, Shop
 from shop.clients import Pika
 from shop.deployments import Cluster, Single
@@ -34,7 +34,7 @@ def long(test):
 def rabbit(tmp_path_factory):
     """RabbitMQ as a deployment."""
     with ExitStack() as stack:
-        node = stack.enter_context(rabbitmq.running(tmp_path_factory.mktemp("rabbit"), Path(provided("RABBITMQ")) / "4.2.5/environment"))
+        node = stack.enter_context(rabbitmq.running(tmp_path_factory.mktemp("rabbit"), Path(provided("RABBITMQ")) / "4.2.5/environment", ["mqtt"]))
         yield SimpleNamespace(node=node, nodes=[node], api=Client(node), destroy=stack.close)
 
 
@@ -83,6 +83,19 @@ def test_three_nodes(members):
 @long
 def test_migration_from_rabbitmq(members, rabbit):
     run_shop(Single(members).start(), OPERATIONS, SECONDS, rabbit)
+
+
+@long
+@pytest.mark.parametrize("old", ["rabbitmq", "fairlead"])
+def test_migration_and_return(members, request, old):
+    with closing(Shop(request.getfixturevalue("rabbit") if old == "rabbitmq" else Single(members).start())) as shop:
+        shop.open()
+        migrate(shop, Single(members).start(), 20, returns=True)
+        shop.add_consumer(Consumer, Pika, "receipts")
+        services.stop(*shop.publishers)
+        # Each payment causes a receipt.
+        shop.ledger.balance("payments")
+        shop.take_stock()
 
 
 @long
