@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt};
 use prometheus::IntGaugeVec;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How often the metrics are updated.
@@ -44,6 +44,17 @@ impl Series {
         for labels in previous.keys().filter(|labels| !self.0.contains_key(*labels)) {
             gauge.remove_label_values(labels).ok();
         }
+    }
+
+    /// Replaces the series by those of the `limit` resources with the earliest times.
+    fn name_oldest(
+        &mut self,
+        gauge: &IntGaugeVec,
+        limit: usize,
+        resources: impl Iterator<Item = (impl Ord, Vec<String>)>,
+    ) {
+        let oldest = BTreeSet::from_iter(resources).into_iter().take(limit);
+        self.replace(gauge, oldest.map(|(_, labels)| (labels, 1)));
     }
 }
 
@@ -101,9 +112,8 @@ fn waiting<K: Watched>(
                 vec![K::kind(&()).into_owned(), object.namespace()?, object.name_any(), wait.reason.clone()];
             Some((wait.last_transition_time.0, labels))
         };
-        let mut found: Vec<_> = store.state().iter().filter_map(|it| describe(it.0.as_ref().ok()?)).collect();
-        found.sort();
-        series.replace(&metrics.waiting, found.into_iter().take(MAX_NAMED).map(|(_, labels)| (labels, 1)));
+        let found = store.state().into_iter().filter_map(|it| describe(it.0.as_ref().ok()?));
+        series.name_oldest(&metrics.waiting, MAX_NAMED, found);
     })
 }
 
@@ -182,10 +192,7 @@ fn states<K: Watched>(
             };
             Some((since, vec![K::kind(&()).into_owned(), object.namespace()?, object.name_any(), reason]))
         };
-        let mut degraded: Vec<_> = store.state().iter().filter_map(|object| describe(object)).collect();
-        degraded.sort();
-        series
-            .replace(&metrics.degraded, degraded.into_iter().take(max_named).map(|(_, labels)| (labels, 1)));
+        series.name_oldest(&metrics.degraded, max_named, store.state().iter().filter_map(|it| describe(it)));
     })
 }
 

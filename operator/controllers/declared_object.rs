@@ -38,7 +38,7 @@ pub enum Update {
     /// Like `InPlace`, but every write is previewed, and may remove at most this many messages.
     Previewed(i64),
     /// The object has to be deleted and created again.
-    Anew {
+    Recreated {
         policy: UpdatePolicy,
         /// The condition of a deletion that must not lose anything.
         precondition: Precondition,
@@ -61,7 +61,7 @@ impl DeclaredObject {
     ) -> Result<bool, Error> {
         self.mark.merge(client, &mut status.created).await?;
         let changed = self.match_properties(client, status, compare).await?;
-        if let Update::Anew { bindings: (vhost, _), .. } = &self.update {
+        if let Update::Recreated { bindings: (vhost, _), .. } = &self.update {
             saved_bindings::restore(client, vhost, status).await?;
         }
         Ok(changed)
@@ -96,14 +96,14 @@ impl DeclaredObject {
         // The broker decides, because it may treat two different values as equal.
         match (client.put(&path, &self.body).await, &self.update) {
             (Ok(_), Update::InPlace | Update::Previewed(_)) => Ok(true),
-            (Ok(written), Update::Anew { .. }) => Ok(written == WriteResult::Created),
-            (Err(Error::Refused(reason)), Update::Anew { policy, precondition, bindings: (_, lists) })
-                if reason.contains(IS_OTHERWISE) =>
-            {
-                self.recreate(client, status, (*policy, *precondition), lists, &differences.join("; "))
-                    .await
-                    .map(|()| true)
-            }
+            (Ok(written), Update::Recreated { .. }) => Ok(written == WriteResult::Created),
+            (
+                Err(Error::Refused(reason)),
+                Update::Recreated { policy, precondition, bindings: (_, lists) },
+            ) if reason.contains(IS_OTHERWISE) => self
+                .recreate(client, status, (*policy, *precondition), lists, &differences.join("; "))
+                .await
+                .map(|()| true),
             (Err(error), _) => Err(error),
         }
     }
@@ -218,7 +218,7 @@ return (StatusCode::OK, json!({ "owner": crate::names::MANAGER }).to_string());
             path: "/api/queues/%2F/q".into(),
             body: json!({}),
             adoption: AdoptionPolicy::Adopt,
-            update: Update::Anew {
+            update: Update::Recreated {
                 bindings: Default::default(),
                 policy,
                 precondition: Precondition::Drained,

@@ -100,7 +100,7 @@ fn declared_object(exchange: &Exchange) -> DeclaredObject {
         }),
         mark: Declared::mark(exchange),
         adoption: spec.adoption_policy,
-        update: Update::Anew {
+        update: Update::Recreated {
             policy: spec.update_policy,
             precondition: Precondition::Unused,
             bindings: (

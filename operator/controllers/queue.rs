@@ -223,7 +223,7 @@ fn declared_object(queue: &Queue) -> DeclaredObject {
         body: json!({ "durable": spec.durable, "auto_delete": spec.auto_delete, "arguments": arguments }),
         mark: Declared::mark(queue),
         adoption: spec.adoption_policy,
-        update: Update::Anew {
+        update: Update::Recreated {
             policy: spec.update_policy,
             precondition: Precondition::Drained,
             bindings: (spec.vhost.clone(), vec![path(&["api", "queues", &spec.vhost, name, "bindings"])]),
