@@ -21,6 +21,8 @@ const START_TIMEOUT: Duration = Duration::from_mins(15);
 pub struct Observation<'a> {
     pub wanted_pods: i32,
     pub ready_pods: i32,
+    /// Whether the Service for clients is known to be missing.
+    pub lacks_service: bool,
     /// The condition `QuorumHealthy`.
     pub quorum: &'a Fact,
     /// The state of the pods, without the problems of other objects.
@@ -35,6 +37,8 @@ pub fn condition(before: &BrokerClusterStatus, seen: &Observation<'_>, now: Time
         seen.health.reason != RESTORING && status::progressing_for(&before.conditions, now) > START_TIMEOUT;
     let (reason, message) = if seen.wanted_pods == 0 {
         ("Stopped", "spec.replicas is 0")
+    } else if seen.lacks_service && has_served {
+        (DOWN, "the Service for clients does not exist; the condition Ready says why")
     } else if seen.ready_pods > 0 && seen.quorum.reason != NO_MAJORITY {
         (SERVING, "clients are served")
     } else if has_served {
@@ -80,7 +84,8 @@ mod tests {
         ] {
             let now = Timestamp::from_second(minute * 60).unwrap();
             let quorum = &Fact::new("QuorumHealthy", false, quorum, "");
-            let available = condition(&status, &Observation { wanted_pods, ready_pods, quorum, health }, now);
+            let seen = Observation { wanted_pods, ready_pods, lacks_service: false, quorum, health };
+            let available = condition(&status, &seen, now);
             status.conditions = status::conditions(&status.conditions, health, 1, now);
             status.conditions.push(available.condition(&[], 1, now));
             assert_eq!(is_down(&status.conditions), expected, "minute {minute}");

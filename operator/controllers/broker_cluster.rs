@@ -95,7 +95,7 @@ async fn reconcile(cluster: Arc<Guarded<BrokerCluster>>, context: Arc<Context>) 
         Err(error) => Health::from(&error),
     };
     let (is_changing, health) = (main.progressing, findings.health(main.clone()));
-    let Findings { mut status, serves, quorum, has_update_failed, .. } = findings;
+    let Findings { mut status, serves, lacks_service, quorum, has_update_failed, .. } = findings;
     let (generation, now) = (found.metadata.generation.unwrap_or_default(), Timestamp::now());
     let is_cluster = quorum.is_some();
     status.observed_generation = generation;
@@ -113,6 +113,7 @@ async fn reconcile(cluster: Arc<Guarded<BrokerCluster>>, context: Arc<Context>) 
         let seen = Observation {
             wanted_pods: spec.replicas,
             ready_pods: status.ready_replicas,
+            lacks_service,
             quorum: &quorum,
             health: &main,
         };

@@ -11,6 +11,8 @@ pub struct Findings {
     pub status: BrokerClusterStatus,
     /// Whether clients are served. This is reported whatever else is wrong.
     pub serves: bool,
+    /// Whether the Service for clients is known to be missing.
+    pub lacks_service: bool,
     /// The condition `QuorumHealthy`, for a cluster of several brokers.
     pub quorum: Option<Fact>,
     /// Whether any one member of a cluster can stop without stopping a replicated queue.

@@ -31,10 +31,13 @@ pub async fn write(
     findings: &mut Findings,
 ) -> Result<(), Error> {
     let (client, name, service) = (&context.client, cluster.name_any(), kind::<Service>());
-    apply(client, cluster, &service, pods_service::pods_service(cluster)).await?;
+    let for_pods = apply(client, cluster, &service, pods_service::pods_service(cluster)).await;
     let written =
         async { apply(client, cluster, &service, client_service::client_service(cluster)?).await }.await;
-    let Some(main) = find(client, cluster, &service, &name).await? else { return written };
+    let main = find(client, cluster, &service, &name).await?;
+    findings.lacks_service = main.is_none();
+    for_pods?;
+    let Some(main) = main else { return written };
     findings.tolerate(written)?;
     let external = findings.tolerate(write_external(client, cluster).await)?.flatten();
     let addresses: Vec<_> =

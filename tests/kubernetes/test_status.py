@@ -56,6 +56,11 @@ def test_an_outage_has_a_series_with_its_name_and_a_stop_does_not_count(installa
 
     broker = Broker(place).make()
     until_series("cluster_down", {'resource="broker"': 0})
+    place.kubectl("create", "quota", "none", "--hard=services=0")
+    place.delete("service", "broker")
+    until_series("cluster_down", {'resource="broker"': 1})
+    place.delete("quota", "none")
+    until_series("cluster_down", {'resource="broker"': 0})
     place.kubectl("create", "quota", "none", "--hard=pods=0")
     place.delete("pod", "broker-0")
     until_series("resource_degraded", {'kind="BrokerCluster",reason="FailedCreate",resource="broker"': 1})
