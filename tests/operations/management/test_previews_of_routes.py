@@ -72,6 +72,14 @@ def test_the_deletion_of_a_retry_queues_policy_counts_its_messages(node, api):
     assert Previewed(api, "DELETE", "policies/%2F/retry")["would_lose"] == 5
 
 
+@pytest.mark.parametrize(("expiration", "lost"), [("3600000", 1), (None, 0)])
+def test_the_deletion_of_a_dead_letter_policy_counts_messages_with_their_own_expiry(node, api, expiration, lost):
+    api.put("policies/%2F/retry", pattern="^retry$", definition={"dead-letter-exchange": "", "dead-letter-routing-key": "q"})
+    fill(node, "q"), fill(node, "retry")
+    node.channel().basic_publish("", "retry", b"", pika.BasicProperties(expiration=expiration))
+    assert Previewed(api, "DELETE", "policies/%2F/retry")["would_lose"] == lost
+
+
 def test_a_time_to_live_of_zero_counts_delayed_messages(node, api):
     path = fill(node, "q", 10, **{"x-delayed-retry-min": 3_600_000, "x-delayed-retry-type": "all"})
     hold(node, "q", 10).basic_nack(multiple=True)

@@ -338,8 +338,7 @@ impl Host {
     fn count_stranded(&mut self, after: &Topology) {
         let before = Arc::clone(&self.before);
         let (old_routes, new_routes) = (self.routing(before.topology()), self.routing(after));
-        let has_consumers = |name: &str| before.queue(name).is_some_and(|it| it.consumers() > 0);
-        let names = stranded::find((before.topology(), &old_routes), (after, &new_routes), has_consumers);
+        let names = stranded::find((&before, &old_routes), (after, &new_routes));
         for queue in names.into_iter().filter_map(|name| before.topology().queue(name)) {
             let (tally, is_holding) = (self.tally(queue), queue.settings().delayed_exchange().is_some());
             let due = if is_holding { tally.leaving } else { 0 };

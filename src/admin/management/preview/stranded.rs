@@ -3,6 +3,7 @@
 //! These are retry queues, and the holding queues of delayed exchanges. They can form chains.
 
 use super::routing::{Reach, Route, Routing};
+use fairlead_engine::report::QueueIndex;
 use fairlead_kernel::topology::{QueueRecord, Topology};
 use std::collections::{BTreeSet, HashMap};
 
@@ -19,18 +20,20 @@ fn has_deadlines(queue: &QueueRecord) -> bool {
 }
 
 /// The names of the stranded queues. A queue that keeps its dead-letter settings and has no consumers counts as a retry
-/// queue, because its messages may have their own expiry.
+/// queue, because messages with their own expiry may be on their way to it.
 pub(super) fn find<'a>(
-    (before, old_routes): (&'a Topology, &Routing<'a>),
+    (before, old_routes): (&'a QueueIndex, &Routing<'a>),
     (after, new_routes): (&'a Topology, &Routing<'a>),
-    has_consumers: impl Fn(&str) -> bool,
 ) -> BTreeSet<&'a str> {
     let (mut stranded, mut intact, mut cut_exchanges) = (BTreeSet::new(), Vec::new(), HashMap::new());
-    for old in before.queues() {
+    for old in before.topology().queues() {
         let (name, id) = (&**old.name(), old.id());
         let Some((route, new)) = onward_route(old).zip(after.queue(name)) else { continue };
         let new_route = onward_route(new);
-        if !has_deadlines(old) && !has_deadlines(new) && (new_route != Some(route) || has_consumers(name)) {
+        let may_wait = before.queue(name).is_some_and(|it| {
+            it.has_expiring_messages() || (it.consumers() == 0 && new_route == Some(route))
+        });
+        if !has_deadlines(old) && !has_deadlines(new) && !may_wait {
             continue;
         }
         let mut loses_path = || {

@@ -126,6 +126,12 @@ impl IndexedQueue {
         self.figures().unsettled.load(Ordering::Relaxed)
     }
 
+    /// Whether a message has an expiry. The middle of a long backlog is on disk, and is not examined.
+    #[must_use]
+    pub fn has_expiring_messages(&self) -> bool {
+        self.figures().rare().expiring.load(Ordering::Relaxed) > 0
+    }
+
     /// The number of consumers on all nodes.
     #[must_use]
     pub fn consumers(&self) -> u64 {

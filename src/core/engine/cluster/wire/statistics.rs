@@ -25,8 +25,9 @@ impl Statistics {
         let oldest_ready = figures.oldest_ready.load(Ordering::Relaxed);
         let standbys = figures.has_rare().then(|| figures.rare().stream.standbys.lock().clone());
         let lists = [arrivals.map(|it| it.summary(oldest_ready)), standbys.filter(|it| !it.is_empty())];
-        let mut values =
-            Vec::with_capacity(LISTS + lists.len() + lists.iter().flatten().map(Vec::len).sum::<usize>());
+        let last = last_fields(figures.rare()).map(|field| field.load(Ordering::Relaxed));
+        let listed = lists.len() + lists.iter().flatten().map(Vec::len).sum::<usize>();
+        let mut values = Vec::with_capacity(LISTS + listed + last.len());
         values.extend(fields(figures, figures.rare()).map(|field| field.load(Ordering::Relaxed)));
         values.push(oldest_ready.into());
         values.extend(later_fields(figures.rare()).map(|field| field.load(Ordering::Relaxed)));
@@ -34,22 +35,24 @@ impl Statistics {
             values.push(list.as_ref().map_or(0, |it| it.len() as u64 + 1));
             values.extend(list.unwrap_or_default());
         }
+        values.extend(last);
         Statistics(values)
     }
 
     /// Updates the statistics of the queue's proxy.
     pub(crate) fn store_in(&self, figures: &Figures) {
+        let mut rest = self.0.get(LISTS..).unwrap_or_default();
+        let (arrivals, standbys) = (take_list(&mut rest), take_list(&mut rest));
         let store = |rare: &RareCounters| {
             fields(figures, rare)
                 .zip(&self.0)
                 .chain(later_fields(rare).into_iter().zip(self.0.iter().skip(LATER)))
+                .chain(last_fields(rare).into_iter().zip(rest))
                 .for_each(|(field, value)| field.store(*value, Ordering::Relaxed));
         };
         // A proxy also allocates its rare counters only when it needs them.
         let received = RareCounters::default();
         store(&received);
-        let mut rest = self.0.get(LISTS..).unwrap_or_default();
-        let (arrivals, standbys) = (take_list(&mut rest), take_list(&mut rest));
         if figures.has_rare() || standbys.is_some() || !are_zero(&received) {
             let rare = figures.rare_for_update();
             store(rare);
@@ -73,7 +76,13 @@ fn take_list<'a>(values: &mut &'a [u64]) -> Option<&'a [u64]> {
 
 fn are_zero(rare: &RareCounters) -> bool {
     static ZERO: LazyLock<Figures> = LazyLock::new(Figures::default);
-    fields(&ZERO, rare).chain(later_fields(rare)).all(|it| it.load(Ordering::Relaxed) == 0)
+    let mut all = fields(&ZERO, rare).chain(later_fields(rare)).chain(last_fields(rare));
+    all.all(|it| it.load(Ordering::Relaxed) == 0)
+}
+
+/// The statistics that follow the [`LISTS`]. Cluster format 16.
+fn last_fields(rare: &RareCounters) -> [&AtomicU64; 1] {
+    [&rare.expiring]
 }
 
 fn later_fields(rare: &RareCounters) -> [&AtomicU64; 11] {
@@ -93,7 +102,7 @@ fn later_fields(rare: &RareCounters) -> [&AtomicU64; 11] {
     ]
 }
 
-/// The statistics that other nodes receive. Add new ones after the [`LISTS`].
+/// The statistics that other nodes receive. Add new ones to the [`last_fields`].
 fn fields<'a>(all: &'a Figures, rare: &'a RareCounters) -> impl Iterator<Item = &'a AtomicU64> {
     let left = &rare.unconsumed;
     let held = [&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers];
@@ -130,7 +139,7 @@ mod tests {
     #[test]
     fn statistics_keep_their_positions_on_a_link() {
         let all = Figures::default();
-        Statistics(Vec::from_iter((1..=46).chain([3, 70, 80, 2, 90, 99]))).store_in(&all);
+        Statistics(Vec::from_iter((1..=46).chain([3, 70, 80, 2, 90, 91, 99]))).store_in(&all);
         let (left, rare) = (&all.rare().unconsumed, all.rare());
         let format_1 = [
             &[&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers][..],
@@ -148,7 +157,7 @@ mod tests {
         assert_eq!(all.unstored_bytes.load(Ordering::Relaxed), 34, "added by format 2");
         assert_eq!(
             Statistics::of(&all).0[34..],
-            Vec::from_iter((35..=46).chain([3, 70, 80, 2, 90])),
+            Vec::from_iter((35..=46).chain([3, 70, 80, 2, 90, 91])),
             "added by formats 8, 9, 13, 14 and 16"
         );
     }

@@ -91,6 +91,7 @@ pub(crate) struct RareCounters {
     pub(crate) acquired: AtomicU64,
     pub(crate) transacted_in: Depth,
     pub(crate) transacted_out: Depth,
+    pub(crate) expiring: AtomicU64,
     pub(crate) delayed: AtomicU64,
     /// The earliest due time in milliseconds since 1970, or 0.
     pub(crate) next_due: AtomicU64,
@@ -229,10 +230,12 @@ impl Figures {
         set(&self.returned, counters.returned);
         self.depth.set(queue.depth());
         set(&self.entered_bytes, queue.contents().entered_bytes());
-        if UnconsumedCounters::any_in(counters) || self.has_rare() || queue.delayed().messages > 0 {
+        let (delayed, expiring) = (queue.delayed().messages, queue.contents().expiring());
+        if UnconsumedCounters::any_in(counters) || self.has_rare() || delayed > 0 || expiring > 0 {
             let rare = self.rare_for_update();
             rare.unconsumed.publish(counters);
-            set(&rare.delayed, queue.delayed().messages);
+            set(&rare.expiring, expiring);
+            set(&rare.delayed, delayed);
             set(&rare.next_due, queue.contents().next_due().map_or(0, |due| due.0 / 1_000_000));
         }
         if let Some(rare) = queue.seldom_counters() {

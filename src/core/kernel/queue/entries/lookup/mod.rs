@@ -112,6 +112,13 @@ impl Contents {
         self.entered_bytes
     }
 
+    /// The number of entries with an expiry, not counting those in pages.
+    #[must_use]
+    #[inline]
+    pub fn expiring(&self) -> u64 {
+        self.expiring
+    }
+
     /// Bytes of the messages that a restart would lose.
     #[must_use]
     pub fn unstored_bytes(&self) -> u64 {
