@@ -168,6 +168,17 @@ def test_only_the_queues_that_match_a_dead_letter_key_need_no_consumers(node, ap
     wait_for(api, {("no_consumers", "orders"), ("no_consumers", "mail")}, deadline=90, idle=channel.connection.sleep)
 
 
+@pytest.mark.long
+def test_a_queue_with_a_time_to_live_needs_consumers_if_nobody_reads_its_dead_letters(node, api):
+    channel = node.channel()
+    for queue, target in [("abandoned", "graves"), ("delay", "work")]:
+        channel.queue_declare(target)
+        channel.queue_declare(queue, arguments=dead_letters_to(target, **{"x-message-ttl": 86_400_000}))
+        channel.basic_publish("", queue, b"")
+    channel.basic_consume("work", lambda *_: None)
+    wait_for(api, {("no_consumers", "abandoned")}, deadline=90, idle=channel.connection.sleep)
+
+
 def test_a_queue_that_expires_with_messages_is_reported_unless_it_is_temporary(node, api):
     channel, expires = node.channel(), {"x-expires": 10_000}
     channel.queue_declare("empty", durable=True, arguments=expires)

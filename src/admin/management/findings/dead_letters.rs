@@ -2,6 +2,7 @@
 
 use super::queues::Purpose;
 use fairlead_arguments::{DISCARDS, DISCARDS_EXPECTED};
+use fairlead_engine::report::QueueReport;
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::router::Routable;
@@ -19,6 +20,9 @@ pub(super) struct DeadLetterRoutes<'a> {
     topology: &'a Topology,
     /// The queues whose messages wait until they expire, and are then dead-lettered.
     waiting: HashSet<&'a str>,
+    /// The routes of waiting queues whose targets nobody reads either. After a restart, only this reveals a work queue
+    /// that has lost its consumers.
+    dead_ends: HashSet<Route<'a>>,
     /// The queues that receive the dead letters of failures.
     graves: HashSet<&'a str>,
     /// Whether each route leads to waiting queues only.
@@ -56,45 +60,55 @@ fn routed(topology: &Topology, readers: &HeadReaders, exchange: &str, key: &str)
 }
 
 impl<'a> DeadLetterRoutes<'a> {
-    /// `waits` decides whether a queue with a dead-letter exchange is a waiting one. It is told whether the queue has a time
-    /// to live.
+    /// `report` looks a queue up by its name.
     pub(super) fn new(
         topology: &'a Topology,
         readers: &HeadReaders,
-        waits: impl Fn(&str, bool) -> bool,
+        report: impl Fn(&str) -> Option<QueueReport>,
     ) -> DeadLetterRoutes<'a> {
-        let (mut waiting, mut routes) = (HashSet::new(), HashSet::new());
+        let if_unread = |name: &str| report(name).filter(|it| it.consumers == 0 && it.acknowledged == 0);
+        let (mut waiting, mut routes, mut dead_ends) = (HashSet::new(), HashSet::new(), HashSet::new());
         for queue in topology.queues() {
             let Some(route) = route_of(topology, queue.effective_limits()) else { continue };
-            if waits(queue.name(), queue.effective_limits().message_ttl.is_some()) {
+            // A work queue may have a time to live too, but it has had consumers. Expired messages reveal a time to live
+            // that the publishers set.
+            let has_ttl = queue.effective_limits().message_ttl.is_some();
+            if if_unread(queue.name()).is_some_and(|it| has_ttl || it.expired > 0) {
                 waiting.insert(&**queue.name());
+                dead_ends.insert(route);
             } else {
                 routes.insert(route);
             }
         }
-        let (mut graves, mut is_retry) = (HashSet::new(), HashMap::new());
         let names =
             LazyCell::new(|| topology.queues().map(|it| (it.id(), &**it.name())).collect::<HashMap<_, _>>());
-        for (exchange, key) in routes {
-            let targets: Vec<&str> = match key {
-                _ if exchange.is_empty() => Vec::from_iter(key),
-                Some(key) => routed(topology, readers, exchange, key)
-                    .iter()
-                    .filter_map(|id| names.get(id).copied())
-                    .collect(),
-                None => bound(topology, exchange),
-            };
+        let targets_of = |(exchange, key): Route<'a>| match key {
+            _ if exchange.is_empty() => Vec::from_iter(key),
+            Some(key) => routed(topology, readers, exchange, key)
+                .iter()
+                .filter_map(|id| names.get(id).copied())
+                .collect(),
+            None => bound(topology, exchange),
+        };
+        // A target with messages has a finding of its own.
+        let is_unused = |name: &str| {
+            !waiting.contains(name) && if_unread(name).is_some_and(|it| it.ready == 0 && it.delivered == 0)
+        };
+        dead_ends.retain(|route| {
+            let targets = targets_of(*route);
+            !targets.is_empty() && targets.into_iter().all(is_unused)
+        });
+        let (mut graves, mut is_retry) = (HashSet::new(), HashMap::new());
+        for route in routes {
+            let targets = targets_of(route);
             graves.extend(targets.iter().copied());
-            is_retry.insert(
-                (exchange, key),
-                !targets.is_empty() && targets.iter().all(|it| waiting.contains(it)),
-            );
+            is_retry.insert(route, !targets.is_empty() && targets.iter().all(|it| waiting.contains(it)));
         }
         let discards = topology.policies().iter().filter_map(|policy| {
             let (_, value) = policy.other_keys.iter().find(|(key, _)| key == DISCARDS)?;
             Some((policy.name.as_str(), value))
         });
-        DeadLetterRoutes { topology, waiting, graves, is_retry, discards: discards.collect() }
+        DeadLetterRoutes { topology, waiting, dead_ends, graves, is_retry, discards: discards.collect() }
     }
 
     pub(super) fn purpose(&self, queue: &'a QueueRecord) -> Purpose {
@@ -103,7 +117,7 @@ impl<'a> DeadLetterRoutes<'a> {
         let mut delivery = queue.effective_limits().delivery.as_deref().copied().unwrap_or_default();
         delivery.max_unacked_per_key.take_if(|_| queue.settings().fair_key().is_none());
         Purpose {
-            needs_no_consumers: is_waiting
+            needs_no_consumers: route.is_some_and(|route| is_waiting && !self.dead_ends.contains(&route))
                 || is_parking_queue(queue.name())
                 || queue.settings().reservation.is_some()
                 || queue.settings().delayed_exchange().is_some()

@@ -183,15 +183,8 @@ impl Scan {
         symptoms: &mut Vec<Symptom>,
     ) {
         let Some(topology) = state.broker.bridging().topology(vhost) else { return };
-        // A work queue may have a time to live too, but it has had consumers. Expired messages reveal a time to live that
-        // the publishers set.
-        let waits = |name: &str, has_ttl: bool| {
-            state
-                .source
-                .queue(vhost, name)
-                .is_some_and(|it| it.consumers == 0 && it.acknowledged == 0 && (has_ttl || it.expired > 0))
-        };
-        let routes = DeadLetterRoutes::new(&topology, state.broker.readers(), waits);
+        let routes =
+            DeadLetterRoutes::new(&topology, state.broker.readers(), |name| state.source.queue(vhost, name));
         // Other nodes may have counted for long. A single broker's counts are news, such as what its streams have
         // removed at startup.
         let is_old = self.count == 0 && !outages.nodes.is_empty();
