@@ -77,6 +77,8 @@ pub struct Endpoint {
     pub tls: Option<Tls>,
     /// The heartbeat interval in seconds.
     pub heartbeat: u16,
+    /// Whether an address of this broker is refused, instead of becoming a local end.
+    pub refuses_self: bool,
 }
 
 /// The TLS settings of an endpoint. The peer is always verified.
@@ -113,7 +115,7 @@ impl Endpoint {
     #[must_use]
     pub fn new(host: String, port: u16) -> Endpoint {
         let (vhost, heartbeat) = ("/".to_owned(), DEFAULT_HEARTBEAT);
-        Endpoint { host, port, vhost, user: None, password: None, tls: None, heartbeat }
+        Endpoint { host, port, vhost, user: None, password: None, tls: None, heartbeat, refuses_self: false }
     }
 
     /// Reads a URL with RabbitMQ's parameters.

@@ -170,6 +170,9 @@ pub struct RemoteDefinition {
     pub server_name: Option<String>,
     /// The heartbeat interval, from 1 to 600. The default is 10.
     pub heartbeat_seconds: Option<u16>,
+    /// If true, a URL that leads to this broker's own listener fails, instead of becoming a local end without a login.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refuse_self: Option<bool>,
 }
 
 fn material(fields: &str, text: Option<Secret>, file: Option<&PathBuf>) -> Result<Option<Material>, String> {
@@ -205,6 +208,7 @@ impl RemoteDefinition {
         endpoint.password = password.or(endpoint.password);
         endpoint.user = self.user.clone().or(endpoint.user);
         endpoint.heartbeat = self.heartbeat_seconds.unwrap_or(endpoint.heartbeat);
+        endpoint.refuses_self = self.refuse_self == Some(true);
         if endpoint.password.is_some() && endpoint.user.is_none() {
             return Err("a password is given without a user, expected both".to_owned());
         }

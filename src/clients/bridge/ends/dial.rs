@@ -149,6 +149,9 @@ impl Dialer {
             resolved.map_err(|error| format!("cannot resolve the host: {error}"))?.collect();
         // A login over the network could use `guest`, which is meant for people on this machine.
         if addresses.iter().any(|address| is_own_listener(*address, &settings)) {
+            if endpoint.refuses_self {
+                return Err("the host is this broker, expected another broker".to_owned());
+            }
             if amqp_1_0::is_address(&self.job, role) {
                 return Err("an address is for another broker, expected a queue or an exchange".to_owned());
             }
