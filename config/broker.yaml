@@ -511,7 +511,7 @@ declarations:
 topology:
   # The virtual hosts to create. The virtual host "/" always exists.
   #   name    The name of the virtual host.
-  #   limits  A mapping with any of max-connections, max-channels, max-publish-rate, max-queues and max-bytes.
+  #   limits  Any of max-connections, max-channels, max-publish-rate, max-queues, max-bytes and max-stored-bytes.
   vhosts: []
   #  - name: orders
   # The exchanges to create.

@@ -357,6 +357,12 @@ groups:
         annotations:
           summary: "Queue {{ $labels.queue }} in {{ $labels.vhost }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} may have dropped retries or stored duplicates"
           runbook: docs/operating/alerts.md#fairleaddeduplicationfailing
+      - alert: FairleadQuotaReached
+        expr: max without (code) (max_over_time(fairlead:finding{code="quota_reached"}[15m]))
+        labels: {severity: warning}
+        annotations:
+          summary: "Virtual host {{ $labels.vhost }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} has reached a quota"
+          runbook: docs/operating/alerts.md#fairleadquotareached
       - alert: FairleadStreamReaderOvertaken
         expr: max without (code) (max_over_time(fairlead:finding{code="reader_overtaken"}[15m]))
         labels: {severity: warning}

@@ -238,6 +238,7 @@ CASES = [
     *of_findings("MessagesUnroutable", "unroutable", 0, "Messages to exchange {} have reached no queue", {"vhost": "/", "exchange": "orders"}),
     *of_findings("DeduplicationFailing", "retries_dropped ids_forgotten", 0, "Queue {} may have dropped retries or stored duplicates"),
     *of_findings("StreamReaderOvertaken", "reader_overtaken", 0, "Stream {} has removed messages that a reader had not read"),
+    *of_findings("QuotaReached", "quota_reached", 0, "Virtual host / on broker has reached a quota", {"vhost": "/"}),
     *of_findings("StreamUnlimited", "stream_unlimited", 15, "Stream {} is large and has no retention"),
     *of_delivery("QueuePaused", "queue_paused", 15, "Queue {} is paused while messages wait"),
     *of_delivery("ConsumersStuck", "consumer_stuck not_acknowledging reader_stalled", 5, "Consumers of queue {} acknowledge nothing"),

@@ -82,7 +82,7 @@ pub enum Bound {
     BranchBytes,
     /// Connections of a virtual host.
     HostConnections,
-    /// Bytes of message bodies in the queues of a virtual host.
+    /// Bytes of messages in the queues of a virtual host.
     HostBytes,
     /// The memory of the process, which is nearly used up. Other nodes get the nearest bound that all formats have.
     #[serde(rename = "HostBytes", skip_deserializing)]

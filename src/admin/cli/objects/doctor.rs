@@ -39,7 +39,7 @@ pub(super) fn text(value: &Value) -> String {
 }
 
 pub(super) fn describe_object(object: &Value) -> String {
-    let place = if object["vhost"].is_string() {
+    let place = if object["vhost"].is_string() && object["kind"] != "vhost" {
         format!(" in virtual host '{}'", text(&object["vhost"]))
     } else {
         String::new()

@@ -92,6 +92,7 @@ export interface BridgeRemote {
   password?: string;
   password_file?: string;
   protocol?: string;
+  refuse_self?: boolean;
   server_name?: string;
   urls: string[];
   user?: string;
@@ -591,7 +592,7 @@ export interface File {
 
 export interface Finding {
   action: string;
-  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
+  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "quota_reached" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
   evidence: Record<string, number>;
   object: FindingObject;
   related: FindingObject[];
@@ -701,6 +702,7 @@ export interface Limits {
   "max-connections"?: number;
   "max-publish-rate"?: number;
   "max-queues"?: number;
+  "max-stored-bytes"?: number;
 }
 
 export interface List {
@@ -1319,7 +1321,7 @@ export interface QueueFilter {
 }
 
 export interface QueueFinding {
-  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
+  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "quota_reached" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
   severity: "critical" | "warning";
   summary: string;
 }
@@ -1484,7 +1486,7 @@ export interface SearchResult {
 export interface Segments {
   export: number;
   kind: "q" | "e";
-  limit: "max-bytes" | "max-channels" | "max-connections" | "max-publish-rate" | "max-queues";
+  limit: "max-bytes" | "max-channels" | "max-connections" | "max-publish-rate" | "max-queues" | "max-stored-bytes";
   object_kind: "vhosts" | "users" | "permissions" | "queues" | "exchanges" | "policies" | "bridges";
   port: number;
   unit: "days" | "weeks" | "months" | "years";

@@ -63,7 +63,8 @@ pub(super) fn alike(left: &QueueSettings, right: &QueueSettings) -> bool {
     let bare = |settings: &QueueSettings| {
         // The defaults of quorum queues belong to the broker's configuration, and not to its definitions.
         let settings = settings.with_quorum_defaults().unwrap_or_else(|| settings.clone());
-        let running = QueueSettings { is_paused: false, earlier_arguments: None, ..settings };
+        let running =
+            QueueSettings { is_paused: false, counts_stored: false, earlier_arguments: None, ..settings };
         let limits = running.declared_limits();
         (limits.delivery, limits.deduplication, QueueSettings { arguments: Vec::new(), ..running })
     };

@@ -15,13 +15,13 @@ use fairlead_amqp_0_9_1::translate::{declared_binding, exchange_type_names};
 use fairlead_arguments::compatibility;
 use fairlead_bridge::definition::Component;
 use fairlead_bridge::pump::Key;
-use fairlead_engine::access::Holder;
+use fairlead_engine::access::{Holder, Limit};
 use fairlead_engine::administration::{Command, Thing};
 use fairlead_engine::auth::{HashAlgorithm, PasswordHash, Secret};
 use fairlead_kernel::router::MAX_WEIGHT;
 use fairlead_kernel::settings::{Destination, Limits};
 use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind, is_predeclared};
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 /// The field for limits that RabbitMQ does not have.
 const OWN_LIMITS: &str = "fairlead_limits";
@@ -99,8 +99,9 @@ fn remove_idle_keys(policy: &mut PolicyDefinition) -> Option<&'static str> {
 type Read = fn(&mut Reader, &Object<'_>) -> Result<(), Fault>;
 
 /// The sections, in an order in which nothing is wanted before it is there.
-const SECTIONS: [(&str, Read); 11] = [
+const SECTIONS: [(&str, Read); 12] = [
     ("vhosts", Reader::vhost),
+    ("parameters", Reader::stored_bytes),
     ("exchanges", Reader::exchange),
     ("queues", Reader::queue),
     ("bindings", Reader::binding),
@@ -139,7 +140,7 @@ impl<'t> Definitions<'t> {
         let sections = Sections::parse(text)?;
         crate::preview::refuse_in_body(sections.names())?;
         if !sections.names().any(|name| SECTIONS.iter().any(|(section, _)| *section == name)) {
-            let known = SECTIONS.map(|(section, _)| section).join(", ");
+            let known = Vec::from_iter(BTreeSet::from(SECTIONS.map(|(section, _)| section))).join(", ");
             return Err(Fault::Body(format!(
                 "the file contains no definitions, expected at least one of the sections {known}"
             )));
@@ -247,14 +248,26 @@ impl Reader {
         Ok(())
     }
 
+    fn host_limits(&mut self, object: &Object<'_>, is_wanted: fn(Limit) -> bool) -> Result<(), Fault> {
+        let holder = Holder::VirtualHost(object.vhost()?.into());
+        self.limits(&holder, &object.fields.object("value")?)?;
+        self.limits(&holder, &object.fields.object(OWN_LIMITS)?)?;
+        self.commands.retain(|it| matches!(it, Command::SetLimit { limit, .. } if is_wanted(*limit)));
+        Ok(())
+    }
+
+    /// This limit decides how new queues count their messages, so it is set before them. The others could refuse queues.
+    fn stored_bytes(&mut self, object: &Object<'_>) -> Result<(), Fault> {
+        match object.fields.text("component")?.as_deref() {
+            Some(HOST_LIMITS) => self.host_limits(object, |limit| limit == Limit::StoredBytes),
+            _ => Ok(()),
+        }
+    }
+
     fn parameter(&mut self, object: &Object<'_>) -> Result<(), Fault> {
         let (fields, vhost) = (object.fields, object.vhost()?);
         match fields.needed_text("component")?.as_str() {
-            HOST_LIMITS => {
-                let holder = Holder::VirtualHost(vhost.into());
-                self.limits(&holder, &fields.object("value")?)?;
-                self.limits(&holder, &fields.object(OWN_LIMITS)?)
-            }
+            HOST_LIMITS => self.host_limits(object, |limit| limit != Limit::StoredBytes),
             OPERATOR_POLICY => self.any_policy(PolicyKind::Operator, object, &fields.object("value")?),
             bridge if Component::named(bridge).is_some() => fields.needed_text("name").map(drop),
             other => {

@@ -124,6 +124,8 @@ catalogue! {
         "Fix the cause in their header x-bridge-reason. Then deliver them with `fairlead ctl queues move --keep-routing-key`.";
     BridgePaused: "bridge_paused", Warning, Lasting(MINUTE), "FairleadBridgePaused",
         "Resume the bridge with `fairlead ctl bridges resume`, or delete it.";
+    QuotaReached: "quota_reached", Warning, Lasting(0), "FairleadQuotaReached",
+        "Consume or purge messages, remove unused queues and connections, or ask for a higher limit.";
     LimitRefuses: "limit_refuses", Warning, Event(MINUTE), "FairleadQueueFull",
         "Add consumers, or raise the queue's limit.";
     IdsForgotten: "ids_forgotten", Warning, Event(MINUTE), "FairleadDeduplicationFailing",

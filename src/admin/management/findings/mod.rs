@@ -6,7 +6,7 @@
 //! - `consumers`: single consumers that are stuck.
 //! - `discards`: lost dead letters and expired queues.
 //! - `streams`, `fair_keys`: what only the node that runs a queue knows.
-//! - `nodes`, `bridges`: the symptoms of nodes and bridges.
+//! - `nodes`, `bridges`, `quotas`: the symptoms of nodes, bridges and virtual hosts.
 //! - `tracker`: decides when symptoms become findings, by the timings of `kinds`.
 //! - `published`: the result, as requests read it.
 //! - `metrics`: the result, as alerts read it.
@@ -21,6 +21,7 @@ pub(crate) mod metrics;
 mod nodes;
 mod published;
 mod queues;
+mod quotas;
 mod scan;
 mod streams;
 #[cfg(test)]
@@ -97,6 +98,7 @@ impl Rounds {
         let mut symptoms = self.scanned(state, now);
         symptoms.extend(nodes::of_this_node(state, &self.scan));
         symptoms.extend(nodes::of_other_nodes(state));
+        symptoms.extend(quotas::symptoms(state));
         symptoms.extend(self.losses.symptoms(state).chain(nodes::of_certificates(
             state,
             listeners,

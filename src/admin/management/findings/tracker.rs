@@ -14,7 +14,7 @@ const COUNT: &str = "messages";
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[schemars(rename = "FindingObject")]
 pub(crate) struct Object {
-    /// `node`, `queue`, `exchange` or `bridge`.
+    /// `node`, `vhost`, `queue`, `exchange` or `bridge`.
     pub(super) kind: &'static str,
     /// Null for a node.
     pub(super) vhost: Option<Arc<str>>,

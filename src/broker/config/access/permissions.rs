@@ -60,7 +60,7 @@ pub(in crate::config) fn read_limits(item: &Section, holder: &Holder) -> SetLimi
     item.section("limits", |section| {
         let read = |limit: &Limit| {
             let value = match limit {
-                Limit::Bytes => section.optional(limit.name(), size(0..=1 << 60)),
+                Limit::Bytes | Limit::StoredBytes => section.optional(limit.name(), size(0..=1 << 60)),
                 _ => section.optional(limit.name(), integer(limit.least()..=1_000_000_000)),
             };
             Some(((holder.clone(), *limit), value?))

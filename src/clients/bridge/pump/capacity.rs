@@ -3,8 +3,7 @@
 use crate::route::Route;
 use fairlead_engine::Broker;
 use fairlead_kernel::Message;
-use fairlead_kernel::message::HeadReaders;
-use fairlead_kernel::queue::Volume;
+use fairlead_kernel::queue::{Sizing, Volume};
 use std::sync::Arc;
 
 /// Whether a queue takes a message without dropping one.
@@ -18,7 +17,7 @@ pub(super) enum Fit {
 /// The limits of a queue, and what it holds at one moment.
 pub(super) struct Capacity {
     /// Only for a queue that counts whole messages instead of their bodies.
-    readers: Option<HeadReaders>,
+    sizing: Option<Sizing>,
     limits: Volume,
     depth: Volume,
     /// See [`Route::wait_for_room`].
@@ -31,11 +30,10 @@ impl Capacity {
         let (vhost, queue) = route.local_target_queue()?;
         let (limits, depth) = broker.bridging().limits_and_depth(vhost, queue)?;
         let topology = broker.bridging().topology(vhost)?;
-        let counts_heads =
-            topology.queue(queue)?.settings().extensions.as_ref().is_some_and(|it| it.whole_sizes);
+        let settings = topology.queue(queue)?.settings();
         // A queue with a limit of 0 is meant to pass each message to a consumer or to its dead-letter exchange.
         (limits.messages > 0 && limits.bytes > 0).then(|| Capacity {
-            readers: counts_heads.then(|| *broker.readers()),
+            sizing: Sizing::of(settings, *broker.readers()),
             limits,
             depth,
             waits: route.wait_for_room,
@@ -45,7 +43,7 @@ impl Capacity {
     /// Reserves room for a message if it fits now.
     pub(super) fn reserve(&mut self, message: &Arc<Message>) -> Fit {
         let (view, limit) = (Message::view(message), self.limits.bytes);
-        let bytes = self.readers.map_or(view.body.len() as u64, |it| it.of(view.origin).size(&view));
+        let bytes = self.sizing.map_or(view.body.len() as u64, |it| it.size(&view).into());
         // The queue would refuse this message for ever, or drop all others for it.
         if bytes > limit {
             return Fit::Never(format!(

@@ -36,10 +36,11 @@ struct Account {
 
 impl Account {
     fn new(metadata: &Metadata, holder: &Holder, usage: Arc<Usage>) -> Account {
-        let [channels, rate, bytes] =
-            [Limit::Channels, Limit::PublishRate, Limit::Bytes].map(|limit| metadata.limit(holder, limit));
+        let [channels, rate, bytes, stored] =
+            [Limit::Channels, Limit::PublishRate, Limit::Bytes, Limit::StoredBytes]
+                .map(|limit| metadata.limit(holder, limit));
         usage.set_rate(rate);
-        Account { usage, channels, rate, bytes }
+        Account { usage, channels, rate, bytes: bytes.min(stored) }
     }
 }
 
@@ -101,7 +102,7 @@ impl Quota {
         }
     }
 
-    /// The virtual host's `max-bytes`, if it has one.
+    /// The lower of the virtual host's `max-bytes` and `max-stored-bytes`, if it has one.
     #[inline]
     pub(crate) fn byte_limit(&self) -> Option<u64> {
         self.accounts.as_ref().map(|[_, host]| host.bytes).filter(|limit| *limit != NO_LIMIT)

@@ -137,6 +137,42 @@ pub(super) fn limits(services: &Services) -> BTreeMap<(Holder, Limit), u64> {
         .collect()
 }
 
+/// A limit of a virtual host that refuses clients.
+#[derive(Clone, Debug)]
+pub struct ReachedLimit {
+    /// The virtual host.
+    pub vhost: Arc<str>,
+    /// The kind of limit.
+    pub limit: Limit,
+    /// Its value.
+    pub value: u64,
+    /// What counts against it now.
+    pub used: u64,
+}
+
+pub(super) fn reached_limits(services: &Services) -> Vec<ReachedLimit> {
+    let now = services.clock().now();
+    let reached = limits(services).into_iter().filter_map(|((holder, limit), value)| {
+        let Holder::VirtualHost(vhost) = &holder else { return None };
+        let host = services.hosts().host(vhost)?;
+        let (used, has_refused) = match limit {
+            Limit::Connections => (host.usage().connections(), false),
+            Limit::Channels => (host.usage().channels(), false),
+            Limit::Queues => (host.topology().queue_count() as u64, false),
+            Limit::Bytes | Limit::StoredBytes => {
+                let is_lowest = [Limit::Bytes, Limit::StoredBytes]
+                    .iter()
+                    .all(|it| services.metadata().limit(&holder, *it) >= value);
+                (services.queues().bytes_in(&host, now), is_lowest && host.usage().was_recently_full(now))
+            }
+            // It delays publishers, and refuses nothing.
+            Limit::PublishRate => return None,
+        };
+        (used >= value || has_refused).then(|| ReachedLimit { vhost: Arc::clone(vhost), limit, value, used })
+    });
+    reached.collect()
+}
+
 pub(super) fn policies(services: &Services, kind: PolicyKind) -> Vec<PolicyReport> {
     let mut reports = Vec::new();
     for (vhost, host) in services.hosts().load().iter() {

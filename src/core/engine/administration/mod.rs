@@ -33,7 +33,7 @@ pub use command::Command;
 pub(crate) use commit::{Decide, JournalLog, MetadataLog};
 pub use decide::annotations::{BRIDGE_TOPICS, MAX_BRIDGE_BYTES};
 pub use fault::{Fault, Thing};
-pub use listings::{PolicyReport, UserReport, VirtualHostReport};
+pub use listings::{PolicyReport, ReachedLimit, UserReport, VirtualHostReport};
 pub(crate) use reload::Configuration;
 pub use reload::SettingsError;
 pub use trial::Trial;
@@ -230,6 +230,11 @@ impl Administration {
     /// All limits that are set.
     pub fn limits(&self) -> BTreeMap<(Holder, Limit), u64> {
         listings::limits(self.services())
+    }
+
+    /// The limits that virtual hosts have reached, by virtual host. Connections and channels are those of this node.
+    pub fn reached_limits(&self) -> Vec<ReachedLimit> {
+        listings::reached_limits(self.services())
     }
 
     /// Carry out a command for the client `by`, or for the broker itself.

@@ -193,6 +193,7 @@ impl Configuration<'_> {
             };
             let (queue, id) = (decider.with_defaults(name, queue), self.0.queues().registry().next_id());
             let decided = plan.topology.decide_declare_queue(name, Some(&queue), SETTINGS_OWNER, id);
+            let decided = decided.map(|decision| decider.with_sizing(decision));
             plan.take(decided.map(QueueDecision::into_command), refused("queue", name));
         }
         for binding in &declared.bindings {

@@ -2,7 +2,7 @@
 //! field, so these changes are refused until every member is upgraded.
 
 use crate::administration::{BRIDGE_TOPICS, Command};
-use crate::model::AdministeredChange;
+use crate::model::{AdministeredChange, Limit};
 use fairlead_auth::HashAlgorithm;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{Outcome, Request, Unsettled};
@@ -41,6 +41,9 @@ fn format_of_type(command: &TopologyCommand) -> Option<(u32, &'static str)> {
         TopologyCommand::DeclareExchange { settings, .. } => {
             matches!(settings.kind, ExchangeKind::ModulusHash | ExchangeKind::JmsTopic)
                 .then_some((NINTH_FORMAT, "this exchange type"))
+        }
+        TopologyCommand::DeclareQueue { settings, .. } if settings.counts_stored => {
+            Some((SIXTEENTH_FORMAT, Limit::StoredBytes.name()))
         }
         TopologyCommand::DeclareQueue { settings, .. } if matches!(&settings.order, Order::LastValue { key } if key == ROUTING_KEY) => {
             Some((FIFTEENTH_FORMAT, "this last-value key"))
@@ -94,12 +97,13 @@ fn new_feature_of(change: &AdministeredChange) -> Option<String> {
 }
 
 /// The fields of a bridge's definition that older nodes cannot read, with the format that adds each.
-const BRIDGE_FIELDS: [(&str, u32); 5] = [
+const BRIDGE_FIELDS: [(&str, u32); 6] = [
     ("keep_routing_key", TENTH_FORMAT),
     ("wait_for_room", TENTH_FORMAT),
     ("delete_with_source", TENTH_FORMAT),
     ("copy_stream", FOURTEENTH_FORMAT),
     ("migration", SIXTEENTH_FORMAT),
+    ("refuse_self", SIXTEENTH_FORMAT),
 ];
 
 /// A field of a bridge's definition that a node of this format cannot read. The definition is stored as compact JSON.
@@ -223,6 +227,9 @@ impl Format {
 
     pub(crate) fn check_changes(&self, changes: &[AdministeredChange]) -> Result<(), Unavailable> {
         for change in changes {
+            if let AdministeredChange::Limit(_, limit @ Limit::StoredBytes, _) = change {
+                self.require(SIXTEENTH_FORMAT, limit.name())?;
+            }
             if let AdministeredChange::Policy(_, policy)
             | AdministeredChange::OperatorPolicy(_, _, Some(policy)) = change
             {

@@ -34,6 +34,8 @@ pub enum Limit {
     Queues,
     /// Bytes of message bodies in all queues.
     Bytes,
+    /// Like `Bytes`, but new queues count the disk space of their messages. Cluster format 16.
+    StoredBytes,
 }
 
 impl Holder {
@@ -47,10 +49,10 @@ impl Holder {
     /// The limits that can be set. Queues and their messages belong to a virtual host, and to no user.
     #[must_use]
     pub fn limits(&self) -> &'static [Limit] {
-        use Limit::{Bytes, Channels, Connections, PublishRate, Queues};
+        use Limit::{Bytes, Channels, Connections, PublishRate, Queues, StoredBytes};
         match self {
             Holder::User(_) => &[Connections, Channels, PublishRate],
-            Holder::VirtualHost(_) => &[Connections, Channels, PublishRate, Queues, Bytes],
+            Holder::VirtualHost(_) => &[Connections, Channels, PublishRate, Queues, Bytes, StoredBytes],
         }
     }
 }
@@ -65,6 +67,7 @@ impl Limit {
             Limit::PublishRate => "max-publish-rate",
             Limit::Queues => "max-queues",
             Limit::Bytes => "max-bytes",
+            Limit::StoredBytes => "max-stored-bytes",
         }
     }
 

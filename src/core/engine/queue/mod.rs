@@ -511,7 +511,7 @@ impl Queues {
         self.runtime.janitor().remove(cell.id(), &cell.deadline);
     }
 
-    /// The approximate bytes of message bodies in a virtual host's queues, including delayed messages.
+    /// The approximate bytes of the messages in a virtual host's queues, including delayed messages.
     pub(crate) fn bytes_in(&self, host: &VirtualHost, now: Time) -> u64 {
         let topology = host.topology();
         host.usage().bytes(topology.queue_count(), now, || {

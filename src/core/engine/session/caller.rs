@@ -335,11 +335,12 @@ impl Caller {
         }
     }
 
-    /// Checks that the virtual host is below its `max-bytes`.
+    /// Checks that the virtual host is below its limit on bytes.
     #[inline]
     pub(super) fn check_room(&self, quota: &Quota, now: Time) -> Result<(), Refusal> {
         match (quota.byte_limit(), &self.host) {
             (Some(limit), Some(host)) if self.services.queues().bytes_in(host, now) >= limit => {
+                host.usage().note_full(now);
                 Err(self.refused(Refusal::TooMany { bound: Bound::HostBytes, limit }))
             }
             _ => Ok(()),

@@ -4,7 +4,7 @@
 //! run uses this step alone.
 
 use crate::model::HostMetadata;
-use crate::model::{AdministeredState, Holder, Limit, Settings};
+use crate::model::{AdministeredState, Holder, Limit, NO_LIMIT, Settings};
 use fairlead_arguments::declare::check_classic_queue;
 use fairlead_kernel::refusal::{BadBinding, Bound, Resource};
 use fairlead_kernel::session::Request;
@@ -208,19 +208,32 @@ impl Decider<'_> {
         Cow::Owned(settings)
     }
 
+    fn limit(&self, limit: Limit) -> u64 {
+        self.administered.limit(self.settings, &Holder::VirtualHost(Arc::clone(self.vhost)), limit)
+    }
+
+    /// Makes a new queue count disk space if the virtual host has `max-stored-bytes`. A stream always does, and a protocol
+    /// computes the sizes of its shared state itself.
+    pub(crate) fn with_sizing(&self, mut decision: QueueDecision) -> QueueDecision {
+        if let QueueDecision::Create(TopologyCommand::DeclareQueue { settings, .. }) = &mut decision
+            && self.limit(Limit::StoredBytes) != NO_LIMIT
+            && settings.kind != QueueKind::Stream
+            && !settings.has_shared_state()
+        {
+            Arc::make_mut(settings).counts_stored = true;
+        }
+        decision
+    }
+
     /// Refuses a new queue if the virtual host has reached its `max-queues`.
     fn within_limit(&self, decision: QueueDecision) -> Result<Decision, Refusal> {
-        let command = match decision {
+        let command = match self.with_sizing(decision) {
             QueueDecision::Existing(id) => {
                 return Ok(Decision { commands: Vec::new(), existing_queue: Some(id) });
             }
             QueueDecision::Create(command) => command,
         };
-        let limit = self.administered.limit(
-            self.settings,
-            &Holder::VirtualHost(Arc::clone(self.vhost)),
-            Limit::Queues,
-        );
+        let limit = self.limit(Limit::Queues);
         let is_exempt =
             matches!(&command, TopologyCommand::DeclareQueue { settings, .. } if settings.has_shared_state());
         if self.topology.queue_count() as u64 >= limit && !is_exempt {

@@ -9,6 +9,9 @@ const SECOND: u64 = 1_000_000_000;
 /// The sum of a virtual host's bytes is reused for this many nanoseconds per queue. Computing it therefore
 /// takes a constant share of the time, regardless of the number of queues.
 const SUM_LIFETIME_PER_QUEUE: u64 = 20_000;
+/// How long a refused publish is remembered. Consumers can keep a full virtual host just below its limit, where samples of
+/// its bytes would show nothing.
+const REFUSAL_LIFETIME: u64 = 10 * SECOND;
 
 /// The combined usage of the connections of a user or a virtual host.
 #[derive(Debug, Default)]
@@ -23,6 +26,8 @@ pub(crate) struct Usage {
     /// The bytes in a virtual host's queues, and when that sum expires.
     bytes: AtomicU64,
     bytes_until: AtomicU64,
+    /// Until when the last refused publish is remembered.
+    full_until: AtomicU64,
 }
 
 impl Usage {
@@ -33,6 +38,24 @@ impl Usage {
 
     pub(crate) fn remove_connection(&self) {
         self.connections.fetch_sub(1, Relaxed);
+    }
+
+    pub(crate) fn connections(&self) -> u64 {
+        self.connections.load(Relaxed)
+    }
+
+    pub(crate) fn channels(&self) -> u64 {
+        self.channels.load(Relaxed)
+    }
+
+    /// Records that the limit on bytes has refused a publish.
+    #[cold]
+    pub(crate) fn note_full(&self, now: Time) {
+        self.full_until.store(now.0 + REFUSAL_LIFETIME, Relaxed);
+    }
+
+    pub(crate) fn was_recently_full(&self, now: Time) -> bool {
+        now.0 < self.full_until.load(Relaxed)
     }
 
     /// Records that the number of a connection's channels has changed. Returns the previous total.

@@ -77,6 +77,7 @@ pub use entries::lookup::cursor::{Ahead, Cursor, EntryState, Seen};
 pub use entries::pages::{PagePlace, ReleasedPages, SpilledPart, StoredPage};
 pub use entries::saved::{SavedEntry, SavedMessage};
 pub use entries::schedule::runs::{PageDelay, StoredRun};
+pub use entries::sizing::Sizing;
 pub use entries::volume::Volume;
 pub use features::delays::DelayEnd;
 pub use origins::Origins;
@@ -159,8 +160,7 @@ impl Queue {
         let levels = if let Order::Priority { levels } = settings.order { levels } else { 1 };
         let extensions = settings.extensions.as_deref();
         let centred = levels > 1 && extensions.is_some_and(|extensions| extensions.centred_levels);
-        let whole = extensions.is_some_and(|extensions| extensions.whole_sizes);
-        let mut state = State::new(id, limits, whole.then(|| Box::new(readers)));
+        let mut state = State::new(id, limits, Sizing::of(settings, readers).map(Box::new));
         state.contents.key_index = extensions.and_then(|extensions| KeyIndex::new(extensions, readers));
         state.contents.mixes_levels = mixes_levels(settings);
         Queue {

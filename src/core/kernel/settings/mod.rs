@@ -316,6 +316,10 @@ pub struct QueueSettings {
     /// Set if the broker has created the queue for a client. Cluster format 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reservation: Option<Reservation>,
+    /// Whether a message counts its disk space, because the virtual host had a quota of stored bytes when the queue was
+    /// created. Declarations neither set nor compare it. Cluster format 16.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub counts_stored: bool,
 }
 
 /// Where a binding leads.

@@ -10,10 +10,11 @@ use super::key_index::{KeyIndex, Status};
 use super::message_memory::{keep_message, release_message, shared_size, view};
 use super::priority_level::{Place, PriorityLevel};
 use super::schedule::Schedule;
+use super::sizing::{Sizing, stored_size};
 use super::volume::Volume;
 use crate::command::{NewEntry, SequenceRange};
 use crate::ids::Sequence;
-use crate::message::{HeadReaders, Message, MessageView};
+use crate::message::{Message, MessageView};
 use crate::queue::allowance::{Allowance, LARGE_MESSAGE};
 use crate::queue::entries::pages::list::PageList;
 use crate::queue::entries::saved::{SavedEntry, SavedMessage};
@@ -93,8 +94,8 @@ pub struct Contents {
     pub(crate) budget: Option<NonZeroUsize>,
     /// Bytes of shared messages, each counted in full.
     pub(crate) shared_bytes: usize,
-    /// Only if whole messages count, not only bodies: the readers that tell their sizes.
-    pub(crate) whole: Option<Box<HeadReaders>>,
+    /// Only if whole messages count, not only bodies: the rule for their sizes.
+    pub(crate) whole: Option<Box<Sizing>>,
     /// Whether new entries count the disk space of their messages. Only a stream's do.
     pub(crate) counts_stored: bool,
 }
@@ -293,7 +294,7 @@ impl Contents {
     #[inline]
     pub(crate) fn size_of(&self, message: &MessageView<'_>) -> u64 {
         match &self.whole {
-            Some(readers) => whole_size(readers, message).into(),
+            Some(sizing) => sizing.size(message).into(),
             None => message.body.len() as u64,
         }
     }
@@ -551,18 +552,6 @@ impl Contents {
 
 fn flags_of(saved: &SavedEntry) -> u8 {
     (u8::from(saved.redelivered) * REDELIVERED) | (u8::from(saved.is_spilled) * SPILLED)
-}
-
-/// The disk space of a message, to within a few bytes.
-fn stored_size(message: &MessageView<'_>) -> u64 {
-    /// The header of a record, the fixed fields of a message, its padding and its entry in a page.
-    const OVERHEAD: usize = 92;
-    let names = message.exchange.len() + message.routing_key.len();
-    (OVERHEAD + names + message.head.len() + message.body.len()) as u64
-}
-
-fn whole_size(readers: &HeadReaders, message: &MessageView<'_>) -> u32 {
-    u32::try_from(readers.of(message.origin).size(message)).unwrap_or(u32::MAX)
 }
 
 /// The index of the level with that number. The level is added if there is none.

@@ -26,5 +26,6 @@ pub(crate) mod priority_level;
 pub(crate) mod saved;
 pub(crate) mod schedule;
 pub(crate) mod sequence_set;
+pub(crate) mod sizing;
 
 pub(crate) mod volume;

@@ -9,13 +9,13 @@ pub(crate) mod transactions;
 
 use crate::command::{Activation, Attempt, Command, NewEntry, RecordedEntry, SequenceRange};
 use crate::ids::{QueueId, Sequence, Time};
-use crate::message::HeadReaders;
 use crate::queue::allowance::DelayAdmission;
 use crate::queue::entries::contents::{Contents, EntryIndex};
 use crate::queue::entries::entry::{ACQUIRED, FETCHING, LEAVING, REDELIVERED};
 use crate::queue::entries::pages::StoredPage;
 use crate::queue::entries::priority_level::PriorityLevel;
 use crate::queue::entries::saved::saved;
+use crate::queue::entries::sizing::Sizing;
 use crate::queue::state::backlog::Backlog;
 use crate::queue::state::transactions::Part;
 use crate::settings::{Limits, Overflow};
@@ -69,8 +69,8 @@ pub struct State {
 }
 
 impl State {
-    /// `whole` reads messages, if whole messages count and not only bodies.
-    pub(crate) fn new(id: QueueId, limits: &Limits, whole: Option<Box<HeadReaders>>) -> Self {
+    /// `whole` measures messages, if whole messages count and not only bodies.
+    pub(crate) fn new(id: QueueId, limits: &Limits, whole: Option<Box<Sizing>>) -> Self {
         State {
             id,
             proposed: Sequence(1),

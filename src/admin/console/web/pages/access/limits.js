@@ -9,7 +9,12 @@ export const USER_LIMITS = {
   'max-channels': 'Channels',
   'max-publish-rate': 'Messages per second',
 };
-export const VHOST_LIMITS = { ...USER_LIMITS, 'max-queues': 'Queues', 'max-bytes': 'Bytes of messages' };
+export const VHOST_LIMITS = {
+  ...USER_LIMITS,
+  'max-queues': 'Queues',
+  'max-bytes': 'Bytes of messages',
+  'max-stored-bytes': 'Stored bytes',
+};
 
 /** @param {Record<string, string>} labels @param {Api.Limits} limits */
 export function limitFields(labels, limits = {}) {

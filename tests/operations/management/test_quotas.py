@@ -1,0 +1,77 @@
+"""The limit on a virtual host's stored bytes, and the finding for a reached limit."""
+
+import pika
+import pytest
+
+from cluster.members import Members
+from support.client import Client
+from support.metrics import samples
+from support.waiting import until
+
+LIMIT = "vhost-limits/%2F/max-stored-bytes"
+HEADERS = pika.BasicProperties(delivery_mode=2, headers={"padding": "x" * 10_000})
+
+
+def is_refused(node, queue="orders"):
+    """Publishes a message that has large headers and no body."""
+    channel = node.channel()
+    try:
+        channel.basic_publish("", queue, b"", HEADERS)
+    except pika.exceptions.ChannelClosedByBroker as error:
+        assert "byte limit in vhost '/' (25000) is reached" in error.reply_text
+        return True
+    finally:
+        channel.connection.close()
+    return False
+
+
+@pytest.mark.parametrize("ending", ["kill", "terminate"])
+def test_headers_count_and_still_do_after_a_restart(node, api, ending):
+    api.put(LIMIT, value=25_000)
+    node.channel().queue_declare("orders", durable=True)
+    assert [is_refused(node) for _ in range(4)] == [False, False, False, True]
+    stored = node.queue("orders")["message_bytes"]
+    getattr(node, ending)()
+    node.start()
+    node.channel().queue_declare("orders", durable=True)
+    assert is_refused(node) and node.queue("orders")["message_bytes"] == stored
+    node.channel().queue_purge("orders")
+    assert not is_refused(node)
+
+
+def test_imported_queues_count_headers(node, api):
+    api.put(LIMIT, value=25_000)
+    api.put("queues/%2F/orders", durable=True)
+    exported = api.get("definitions")
+    api.delete("queues/%2F/orders")
+    api.delete(LIMIT)
+    api.post("definitions", **exported)
+    assert [is_refused(node) for _ in range(4)] == [False, False, False, True]
+    assert api.get("definitions") == exported
+
+
+@pytest.mark.long
+def test_a_replicated_queue_counts_headers_on_every_node(tmp_path):
+    with Members(tmp_path) as members:
+        nodes = members.started(3)
+        Client(nodes[0]).put(LIMIT, value=25_000)
+        nodes[0].channel().queue_declare("orders", durable=True, arguments={"x-queue-type": "quorum"})
+        for node in nodes:
+            until(lambda node=node: is_refused(node), "a refusal", pause=0.2)
+
+
+@pytest.mark.long
+def test_only_the_users_of_a_virtual_host_see_that_it_has_reached_its_limits(node, api):
+    api.put(LIMIT, value=25_000)
+    api.put("vhost-limits/%2F/max-queues", value=1)
+    api.put("queues/%2F/orders", durable=True)
+    insider, outsider = api.add_user("insider"), api.add_user("outsider")
+    api.delete("permissions/%2F/outsider")
+    until(lambda: is_refused(node), "a refusal")
+    [finding] = until(lambda: [it for it in insider.get("findings") if len(it["evidence"]) == 2], "the finding", pause=0.3)
+    assert (finding["code"], finding["object"]) == ("quota_reached", {"kind": "vhost", "vhost": "/", "name": "/"})
+    assert "Publishes are refused, because max-stored-bytes (25000) is reached." in finding["summary"]
+    assert [(it["code"], it["vhost"]) for it, _ in samples(node, "finding")] == [("quota_reached", "/")]
+    assert outsider.get("findings") == []
+    api.delete("queues/%2F/orders")
+    until(lambda: api.get("findings") == [], "the end of the finding", pause=0.3, deadline=60)
