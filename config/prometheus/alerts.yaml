@@ -280,6 +280,13 @@ groups:
         annotations:
           summary: "MQTT's wills and retained messages in {{ $labels.vhost }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} are not processed"
           runbook: docs/operating/alerts.md#fairleadmqttstalled
+      - alert: FairleadMqttClientIdContested
+        expr: max without (code) (fairlead:finding{code="client_id_contested"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "MQTT clients in {{ $labels.vhost }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} keep disconnecting each other"
+          runbook: docs/operating/alerts.md#fairleadmqttclientidcontested
 
       # Logins and configuration
       - alert: FairleadLoginBackendDown

@@ -312,6 +312,7 @@ CASES = [
         10, "warning", "The https certificate of broker expires within 14 days", CLUSTER | {"protocol": "https"},
     ),
     *of_findings("BridgeBlocked", "bridge_stopped", 5, "Bridge {} cannot transfer messages", BRIDGE),
+    *of_findings("MqttClientIdContested", "client_id_contested", 15, "MQTT clients in / on broker keep disconnecting each other"),
     *of_findings("BridgePaused", "bridge_paused", 15, "Bridge {} is paused", BRIDGE),
     *of_findings("BridgeMessagesHeld", "bridge_holds", 5, "Bridge {} cannot read some messages", BRIDGE),
     *of_findings("BridgeMessagesParked", "bridge_parked", 5, "Bridge {} has parked messages that it could not deliver", BRIDGE, **PARKED),

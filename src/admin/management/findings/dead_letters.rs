@@ -126,6 +126,7 @@ impl<'a> DeadLetterRoutes<'a> {
                 || queue.settings().delayed_exchange().is_some()
                 || route.is_some_and(|route| self.is_retry.get(&route) == Some(&true)),
             has_dead_letter_exchange: route.is_some(),
+            is_session: queue.name().starts_with(crate::mqtt::SESSION_PREFIX),
             expects_discards: self.discards_setting(queue) == Some(DISCARDS_EXPECTED.as_bytes()),
             delivery,
             has_blocked_keys: false,

@@ -146,6 +146,8 @@ catalogue! {
         "Declare the dead-letter target, and bind a queue to it.";
     DeadLetters: "dead_letters", Warning, Event(MINUTE), "FairleadDeliveriesFailing",
         "Browse the dead letters for the reason, and retry them with `fairlead ctl queues retry`.";
+    ClientIdContested: "client_id_contested", Warning, Lasting(0), "FairleadMqttClientIdContested",
+        "Give each device its own client id. The log has the addresses of the replaced connections.";
     ConfigurationRefused: "configuration_refused", Warning, Lasting(0), "FairleadConfigurationRefused",
         "Correct the file. The previous configuration stays in effect until then.";
     CertificateExpires: "certificate_expires", Warning, Lasting(0), "FairleadCertificateExpiring",

@@ -76,6 +76,7 @@ struct Rounds {
     losses: nodes::Losses,
     discards: discards::Discards,
     consumers: consumers::FullConsumers,
+    takeovers: queues::takeovers::Takeovers,
     scan: Scan,
     /// The symptoms of the last scan, if another scan would find the same.
     reusable: Option<Vec<Symptom>>,
@@ -107,6 +108,7 @@ impl Rounds {
         symptoms.extend(
             of_streams.into_iter().chain(self.discards.symptoms(state, |it| self.scan.could_expire(it))),
         );
+        symptoms.extend(self.takeovers.symptoms(state, now));
         bridges::add_symptoms(state, bridges, &mut symptoms);
         let acknowledged =
             |it: &ConsumerReport| state.source.queue(&it.vhost, &it.queue).map_or(0, |it| it.acknowledged);

@@ -1,6 +1,7 @@
 //! What a protocol's background task needs to keep state for that protocol's clients.
 
 use super::Broker;
+use crate::connections::client_ids::Takeovers;
 use crate::session::{Connection, Role};
 use crate::topology::VirtualHost;
 use fairlead_kernel::session::Event;
@@ -34,6 +35,12 @@ impl Hosting<'_> {
             (Some(entry), _) => entry.outbox.send_and_wake(event),
             (None, _) => {}
         }
+    }
+
+    /// How many connections of this node were replaced since the last call, by virtual host and client id.
+    #[must_use]
+    pub fn drain_takeovers(&self) -> Takeovers {
+        self.0.services.connections().client_ids.drain_takeovers()
     }
 
     /// Whether all nodes know [ordered generations](fairlead_kernel::queue::Generation::ordered).

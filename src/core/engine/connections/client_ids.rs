@@ -14,6 +14,8 @@ use std::time::Duration;
 
 /// For this long, a holder wins against older claims. Later it always loses, so that a wrong clock cannot block an id.
 const CONTEST: Duration = Duration::from_secs(2);
+/// The most ids whose takeovers are counted between two readings.
+const MAX_COUNTED: usize = 1024;
 
 /// A connection's claim of a client id, which is also sent to the other nodes. Cluster format 15.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,7 +37,14 @@ struct Holder {
     outbox: Option<Arc<Outbox>>,
 }
 
-type Holders = BTreeMap<(Arc<str>, Arc<str>, ConnectionId), Holder>;
+/// The numbers of replaced connections, by virtual host and client id.
+pub(crate) type Takeovers = BTreeMap<(Arc<str>, Arc<str>), u64>;
+
+#[derive(Debug, Default)]
+struct Holders {
+    by_id: BTreeMap<(Arc<str>, Arc<str>, ConnectionId), Holder>,
+    takeovers: Takeovers,
+}
 
 /// The holders by virtual host and id. Rank: above the outboxes.
 #[derive(Debug, Default)]
@@ -45,14 +54,14 @@ impl ClientIds {
     /// Registers a connection of this node unless it has lost, and contests the other holders.
     pub(crate) fn claim(&self, claim: &mut IdClaim, outbox: &Arc<Outbox>, now: Time) -> Result<(), Refusal> {
         let (mut holders, key) = (self.0.lock(), claim.key(claim.connection));
-        match holders.get(&key) {
+        match holders.by_id.get(&key) {
             Some(Holder { outbox: None, .. }) => return Err(claim.outranked()),
             Some(own) => claim.since = own.since,
             None => {}
         }
         let result = evict(&mut holders, claim, now);
         if matches!(result, Ok(()) | Err(Refusal::InExclusiveUse(_))) {
-            holders.insert(
+            holders.by_id.insert(
                 key,
                 Holder { user: claim.user.clone(), since: claim.since, outbox: Some(Arc::clone(outbox)) },
             );
@@ -65,8 +74,12 @@ impl ClientIds {
         evict(&mut self.0.lock(), claim, now)
     }
 
+    pub(crate) fn drain_takeovers(&self) -> Takeovers {
+        std::mem::take(&mut self.0.lock().takeovers)
+    }
+
     pub(crate) fn release(&self, vhost: &Arc<str>, id: &Arc<str>, connection: ConnectionId) {
-        self.0.lock().remove(&(Arc::clone(vhost), Arc::clone(id), connection));
+        self.0.lock().by_id.remove(&(Arc::clone(vhost), Arc::clone(id), connection));
     }
 }
 
@@ -82,7 +95,7 @@ impl IdClaim {
 
 /// See [`Request::ClaimClientId`](fairlead_kernel::session::Request::ClaimClientId) for the refusals.
 fn evict(holders: &mut Holders, claim: &IdClaim, now: Time) -> Result<(), Refusal> {
-    let all = holders.range_mut(claim.key(ConnectionId(0))..=claim.key(ConnectionId(u64::MAX)));
+    let all = holders.by_id.range_mut(claim.key(ConnectionId(0))..=claim.key(ConnectionId(u64::MAX)));
     let others: Vec<_> = all.filter(|((.., connection), _)| *connection != claim.connection).collect();
     for ((.., connection), holder) in others.iter().filter(|(_, holder)| holder.outbox.is_some()) {
         if claim.scope != ClaimScope::AllUsers && holder.user != claim.user {
@@ -98,6 +111,9 @@ fn evict(holders: &mut Holders, claim: &IdClaim, now: Time) -> Result<(), Refusa
     }
     for outbox in others.into_iter().filter_map(|(_, holder)| holder.outbox.take()) {
         outbox.send_urgently(Event::NameLost { name: claim.id.to_string() });
+        if holders.takeovers.len() < MAX_COUNTED {
+            *holders.takeovers.entry((Arc::clone(&claim.vhost), Arc::clone(&claim.id))).or_default() += 1;
+        }
     }
     Err(Refusal::InExclusiveUse(claim.id.to_string()))
 }

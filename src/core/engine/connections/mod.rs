@@ -4,7 +4,7 @@
 //! waiting.
 
 mod activity;
-mod client_ids;
+pub(crate) mod client_ids;
 pub(crate) mod large_senders;
 mod names;
 

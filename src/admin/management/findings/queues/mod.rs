@@ -1,5 +1,6 @@
 //! The symptoms of one queue, from what it has acknowledged, discarded and kept waiting.
 
+pub(super) mod takeovers;
 mod window;
 
 use super::kinds::Code;
@@ -19,6 +20,7 @@ const ATTEMPT_INTERVAL: u64 = 600_000;
 
 // These actions replace the usual ones if a setting of the queue is the likely cause.
 const RESUME: &str = "Resume the queue with `fairlead ctl queues resume`, or raise its limit.";
+const RECONNECT: &str = "Check why the MQTT client is offline or slow, or raise mqtt.queue_messages and mqtt.queue_bytes. Delete the queue if the client is gone.";
 const RAISE_LIMIT: &str = "Raise the limit if the consumers hold scheduled tasks or acknowledge in batches. Otherwise, check whether they hang.";
 const FREE_KEYS: &str =
     "Check whether a job of the longest key hangs, or raise max-unacked-per-key. More consumers do not help.";
@@ -155,6 +157,8 @@ pub(super) struct Purpose {
     /// Its dead letters are a step of a retry with a delay, and not failures.
     pub(super) is_part_of_retry: bool,
     pub(super) has_dead_letter_exchange: bool,
+    /// It belongs to an MQTT session, which has only one consumer.
+    pub(super) is_session: bool,
     /// Its owner has said that it is meant to discard messages.
     pub(super) expects_discards: bool,
     pub(super) delivery: DeliveryLimits,
@@ -311,6 +315,7 @@ impl Round<'_> {
         .map(|(code, summary, count)| {
             let is_full = matches!(code, Code::LimitRefuses | Code::LimitDrops);
             let action = (is_full && self.purpose.delivery.is_paused).then_some(RESUME);
+            let action = action.or((is_full && self.purpose.is_session).then_some(RECONNECT));
             Symptom::event(code, self.object, summary, count).map(|it| it.with_action(action))
         })
     }
