@@ -153,7 +153,7 @@ pub static ALL: &[Suite] = &[
     pytest(
         "bridges",
         "operations/bridges",
-        &[(Core, &[Python]), (Extended, &[QpidPython]), (Long, &[RabbitMq, Proton])],
+        &[(Core, &[Python]), (Extended, &[QpidPython]), (Long, &[RabbitMq, Proton, LatestRelease])],
     ),
     pytest(
         "amqp_1_0",
