@@ -290,14 +290,18 @@ def test_ctl_previews_and_confirms(node, api, line):
     until(lambda: not lengths(api).get("q"))
 
 
-def test_the_purge_of_a_key_fails_if_consumers_have_returned_messages(node, api):
+def test_the_purge_of_a_key_spares_returned_and_later_messages(node, api):
     api.put("queues/%2F/fair", durable=True, arguments={"x-fair-key": "t"})
-    for key in "aaaaab":
-        api.post("exchanges/%2F/amq.default/publish", routing_key="fair", payload="x", properties={"headers": {"t": key}})
+
+    def send(*bodies):
+        for body in bodies:
+            api.post("exchanges/%2F/amq.default/publish", routing_key="fair", payload=body, properties={"headers": {"t": body[0]}})
+
+    send("a1", "a2", "a3", "a4", "a5", "b1")
     worker, path = hold(node, "fair", 4), "queues/%2F/fair/keys?key=a"
     early = api.delete(f"{path}&dry_run=true")["preview"]
     worker.close()
-    assert "from 2 to 5" in api.refused(409, "DELETE", f"{path}&confirm={early['confirm']}")
-    token = api.delete(f"{path}&dry_run=true")["preview"]["confirm"]
-    assert "another request" in api.refused(409, "DELETE", f"queues/%2F/fair/keys?key=b&confirm={token}")
-    assert api.delete(f"{path}&confirm={token}") == {"messages": 5}
+    send("a6")
+    assert "another queue or key" in api.refused(409, "DELETE", f"queues/%2F/fair/keys?key=b&confirm={early['confirm']}")
+    assert api.delete(f"{path}&confirm={early['confirm']}")["messages"] == early["would_lose"] == 2
+    assert sorted(it["payload"] for it in api.post("queues/%2F/fair/browse", count=10)) == ["a1", "a2", "a3", "a6", "b1"]

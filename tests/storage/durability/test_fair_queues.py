@@ -1,5 +1,6 @@
 """Fair queues, and message groups whose bodies are on disk, on a single broker."""
 
+import os
 import subprocess
 
 import pytest
@@ -31,10 +32,11 @@ def test_an_operator_lists_the_keys_and_purges_one(node, how):
     assert ctl(node, "keys", "q", "--count", "1").splitlines()[1].split()[:2] == ["a", "3"]
     for key, count in (("a", "3"), ("7", "at most 1")):
         assert f"would purge {count} messages" in ctl(node, "purge-key", "q", key, "--dry-run")
-    assert "purged 3 messages" in ctl(node, "purge-key", "q", "a")
+    token = ctl(node, "purge-key", "q", "a", "--dry-run").split()[-1]
+    assert "purged 3 messages" in ctl(node, "purge-key", "q", "a", "--confirm", token)
     assert [api.accepted("DELETE", f"{KEYS}?key={key}")["messages"] for key in ("7", "", "missing")] == [1, 1, 0]
     assert "key is missing" in api.refused(400, "DELETE", KEYS)
-    assert "nothing was changed" in api.refused(400, "DELETE", f"{KEYS}?key=b&dry_run=true")
+    assert "nothing was changed" in api.refused(400, "DELETE", f"{KEYS}?key=b&dryrun=true")
     assert api.add_user("blind", read="^$").request("GET", KEYS)[0] in (401, 403)
     node.restart(how)
     assert take_all(node.channel()) == "b1 long b2"
@@ -88,3 +90,12 @@ def test_a_backlog_stays_on_disk_and_does_not_hold_up_another_tenant(make_node, 
     for count in range(1, 401):
         assert int(inbox.wait(count)[-1]) == count - 1
         first.basic_ack(count)
+
+
+def test_show_describes_a_queue_only_on_a_terminal(node):
+    declare(node, fair_key="tenant")
+    screen, terminal = os.openpty()
+    with open(screen, "rb", buffering=0) as shown, open(terminal, "wb") as output:
+        subprocess.run([binary(), "ctl", "--url", node.http, "--user", "guest:guest", "queues", "show", "q"], stdout=output, check=True)
+        assert shown.readline().decode().strip() == ctl(node, "describe", "q").splitlines()[0]
+    assert ctl(node, "show", "q") == ctl(node, "list")

@@ -9,6 +9,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::{Args, Subcommand};
 use fairlead_arguments::compatibility::Place;
 use serde_json::{Value, json};
+use std::io::IsTerminal;
+use ureq::http::StatusCode;
 
 /// The largest body that fits into a request to publish.
 const PAYLOAD_BYTES: u64 = 8 << 20;
@@ -17,7 +19,7 @@ const PAYLOAD_BYTES: u64 = 8 << 20;
 pub enum Queues {
     /// List queues
     List(Filter),
-    /// Show one queue as a row of the list
+    /// Describe one queue on a terminal; otherwise, print its row of the list
     Show(Named),
     /// Describe one queue: its finding, rates, settings, bindings and consumers
     Describe(Named),
@@ -53,9 +55,8 @@ pub enum Queues {
         queue: Named,
         /// The key; the empty text stands for messages without the header
         key: String,
-        /// Count the messages, and change nothing
-        #[arg(long)]
-        dry_run: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     #[command(flatten)]
     Offsets(super::offsets::Offsets),
@@ -145,6 +146,10 @@ impl Queues {
     pub(super) fn run(&self, call: &Call<'_>) -> Result<String, CtlError> {
         match self {
             Queues::List(filter) => call.list(Kind::Queues, filter),
+            // Scripts read the row.
+            Queues::Show(queue) if !call.json && std::io::stdout().is_terminal() => {
+                super::describe::queue(call, queue)
+            }
             Queues::Show(queue) => Ok(call.items(Kind::Queues, &call.api.get(&queue.path(Kind::Queues))?)),
             Queues::Describe(queue) => super::describe::queue(call, queue),
             Queues::Declare { declaration, kind } => {
@@ -175,8 +180,10 @@ impl Queues {
                 }
             }
             Queues::Keys { queue, count } => list_keys(call, queue, *count),
-            Queues::PurgeKey { queue, key, dry_run: true } => count_key(call, queue, key),
-            Queues::PurgeKey { queue, key, dry_run: false } => purge_key(call, queue, key),
+            Queues::PurgeKey { queue, key, confirmation } if confirmation.dry_run => {
+                count_key(call, queue, key)
+            }
+            Queues::PurgeKey { queue, key, confirmation } => purge_key(call, queue, key, confirmation),
             Queues::Pause(queue) => set_paused(call, queue, true),
             Queues::Resume(queue) => set_paused(call, queue, false),
             Queues::Purge(it) => call.purge(&it.named.vhost, &it.named.name, &it.confirmation),
@@ -205,8 +212,17 @@ impl Queues {
     }
 }
 
-fn purge_key(call: &Call<'_>, queue: &Named, key: &str) -> Result<String, CtlError> {
-    let answer = call.api.delete(&format!("{}/keys?key={}", queue.path(Kind::Queues), segment(key)))?;
+fn key_path(queue: &Named, key: &str) -> String {
+    format!("{}/keys?key={}", queue.path(Kind::Queues), segment(key))
+}
+
+fn purge_key(
+    call: &Call<'_>,
+    queue: &Named,
+    key: &str,
+    confirmation: &Confirmation,
+) -> Result<String, CtlError> {
+    let answer = call.api.delete(&confirmation.path(&key_path(queue, key)))?;
     let text = format!("purged {} messages of key {key:?} from {}", answer["messages"], queue.words("queue"));
     Ok(call.done(&answer, &text))
 }
@@ -221,9 +237,20 @@ fn count_key(call: &Call<'_>, queue: &Named, key: &str) -> Result<String, CtlErr
     let last = rows.last().filter(|_| answer["total"].as_u64() > Some(rows.len() as u64));
     let bound = rows.iter().filter(|row| row["exact"] == false).chain(last).map(ready).max();
     let (messages, is_exact) = (own.or(bound).unwrap_or(0), own.is_some() || bound.is_none());
+    let preview = match call.api.delete(&format!("{}&dry_run=true", key_path(queue, key))) {
+        // An older broker has no token for a key.
+        Err(CtlError::Refused { status: StatusCode::BAD_REQUEST, .. }) => Value::Null,
+        answer => answer?["preview"].take(),
+    };
+    let messages = preview["would_lose"].as_u64().unwrap_or(messages);
     let (at_most, queue) = (if is_exact { "" } else { "at most " }, queue.words("queue"));
     let text = format!("would purge {at_most}{messages} messages of key {key:?} from {queue}");
-    Ok(call.done(&json!({ "messages": messages, "exact": is_exact }), &text))
+    let advice =
+        preview["confirm"].as_str().map(|token| format!("\nTo purge only these, use --confirm {token}"));
+    Ok(call.done(
+        &json!({ "messages": messages, "exact": is_exact, "preview": preview }),
+        &(text + &advice.unwrap_or_default()),
+    ))
 }
 
 fn list_keys(call: &Call<'_>, queue: &Named, count: u32) -> Result<String, CtlError> {

@@ -5,7 +5,7 @@ use crate::AppState;
 use crate::access::Caller;
 use crate::answers::{Answer, Fault};
 use crate::preview::Mode;
-use crate::preview::queues::preview_key_purge;
+use crate::preview::queues::{preview_key_purge, purge_key};
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use fairlead_engine::fair_keys::KeyReport;
@@ -110,12 +110,7 @@ async fn count_key(state: &AppState, vhost: &str, name: &str, key: &str) -> Resu
     let own = keys.longest.iter().find(|it| it.is_exact && it.name.as_deref() == Some(key));
     let shortest = keys.longest.last().filter(|_| keys.total > keys.longest.len() as u64);
     let unnamed = keys.longest.iter().filter(|it| !it.is_exact);
-    Ok(own
-        .or(shortest)
-        .into_iter()
-        .chain(unnamed.filter(|it| own.is_none() || it.name.is_none()))
-        .map(|it| it.ready)
-        .sum())
+    Ok(own.or(unnamed.chain(shortest).max_by_key(|it| it.ready)).map_or(0, |it| it.ready))
 }
 
 /// Drops the ready messages of one key. Its delayed and unacknowledged messages stay.
@@ -131,15 +126,17 @@ pub(crate) async fn discard(
         Fault::Address("key is missing, expected the key whose messages are discarded".to_owned())
     })?;
     header_of(&state, &vhost, &name)?;
-    if mode != Mode::Unchecked {
-        let count = count_key(&state, &vhost, &name, &key).await?;
-        if let Some(preview) = mode.decide(preview_key_purge(&state, (&vhost, &name), &key, count)?)? {
-            return Ok(Json(Purged { messages: 0, preview: Some(*preview) }));
-        }
+    if mode == Mode::DryRun {
+        let count = count_key(&state, &vhost, &name, &key);
+        let preview = preview_key_purge(&state, (&vhost, &name), &key, count).await?;
+        return Ok(Json(Purged { messages: 0, preview: Some(preview) }));
     }
     // The audit line must be written even if the client disconnects meanwhile.
     let discard = tokio::spawn(async move {
-        let messages = state.broker.operations().discard_key(&vhost, &name, &key).await?;
+        let messages = match &mode {
+            Mode::Confirmed(token) => purge_key(&state, (&vhost, &name), &key, token).await?,
+            _ => state.broker.operations().discard_key(&vhost, &name, &key).await?,
+        };
         let (peer, user) = (by.peer, &*by.user);
         info!(target: "audit", audit = "change", %peer, user, vhost, queue = name, key, messages, "key purged over HTTP");
         Ok(Json(Purged { messages, preview: None }))

@@ -4,7 +4,7 @@
 //! spare any message, so it fails if the queue has grown.
 
 use super::report::summarise;
-use super::token::{add_checksum, invalid_token, numbers};
+use super::token::{add_checksum, digest, invalid_token, numbers};
 use super::{Forecast, Mode, OrPreview};
 use crate::AppState;
 use crate::answers::{Answer, Fault};
@@ -18,7 +18,8 @@ use fairlead_engine::search::{Census, Collect, Discard, Discarded, Epoch, Filter
 use fairlead_kernel::queue::Cursor;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::topology::QueueUse;
-use fairlead_kernel::{QueueId, Refusal};
+use fairlead_kernel::{QueueId, Refusal, Sequence};
+use sha2::{Digest, Sha256};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -80,14 +81,17 @@ pub(crate) async fn preview_purge(state: &AppState, vhost: &str, name: &str) -> 
     Ok(preview)
 }
 
-/// The preview of the purge of a fair queue's key, which has at most `count` ready messages.
-pub(crate) fn preview_key_purge(
+/// The preview of the purge of a fair queue's key. `count` finds the most ready messages that the key can have.
+pub(crate) async fn preview_key_purge(
     state: &AppState,
     (vhost, name): (&str, &str),
     key: &str,
-    count: u64,
+    count: impl Future<Output = Result<u64, Fault>>,
 ) -> Result<Preview, Fault> {
     let queue = find(state, vhost, name)?;
+    let Found { epoch, until, census, .. } = search(state, counting(queue.record().id())).await?;
+    let (until, count) =
+        (encode_until(epoch, until, census.as_ref().map_or(&[], |it| &it.held)), count.await?);
     let shown = PreviewedQueue {
         vhost: vhost.into(),
         name: name.into(),
@@ -98,8 +102,37 @@ pub(crate) fn preview_key_purge(
         would_lose: count,
         ..PreviewedQueue::default()
     };
-    let request: [&[u8]; 3] = [b"key", &queue.record().id().0.to_be_bytes(), key.as_bytes()];
-    Ok(summarise(&request, vec![shown], Vec::new(), Vec::new()))
+    let mut preview = summarise(&[], vec![shown], Vec::new(), Vec::new());
+    preview.confirm =
+        Some(add_checksum(&format!("{count:x}.{:x}_{until}", digest(Sha256::new_with_prefix(key)))));
+    Ok(preview)
+}
+
+/// Drops the messages of a key that a preview has counted, and returns their number.
+pub(crate) async fn purge_key(
+    state: &AppState,
+    (vhost, name): (&str, &str),
+    key: &str,
+    token: &str,
+) -> Result<u64, Fault> {
+    let (counted, until) = token.split_once('_').ok_or_else(invalid_token)?;
+    let ([at_most, of_key], mut counted_in) = (numbers(counted)?, None);
+    let (until, spared) = decode_until(until, &mut counted_in).ok_or_else(invalid_token)?;
+    let epoch = search(state, counting(find(state, vhost, name)?.record().id())).await?.epoch;
+    if Some(epoch) != counted_in || of_key != digest(Sha256::new_with_prefix(key)) {
+        return Err(Fault::PreviewOutdated(
+            "it was made for another queue or key, or before a restart or failover".to_owned(),
+        ));
+    }
+    // A fair queue has no priorities, so the runs are in the order of their sequences.
+    let (mut ranges, mut from) = (Vec::new(), Sequence(0));
+    for (first, last) in spared {
+        ranges.push(from..first.sequence.min(until));
+        from = Sequence(last.sequence.0.saturating_add(1));
+    }
+    ranges.push(from..until);
+    ranges.retain(|range| !range.is_empty());
+    discard(state, epoch, Discarded::OfKey { key: key.to_owned(), ranges, at_most }).await
 }
 
 /// Drops the messages that a preview has counted, and adds their number to `purged`.

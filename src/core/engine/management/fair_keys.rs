@@ -9,6 +9,7 @@ use fairlead_kernel::queue::FairKey;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{Refusal, Sequence};
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The most bytes of a key's name in a list.
@@ -99,15 +100,29 @@ impl Action for DiscardKey {
         let DiscardKey(vhost, queue, key) = &self;
         change_queue(services, LocalOperations(services).find_queue(vhost, queue)?.id(), |cell| {
             let end = cell.with_log(|queue, _| queue.next_sequence());
-            let (mut from, mut messages) = (Some(Sequence(0)), 0);
-            while let Some(start) = from {
-                let purged = services.queues().step(cell, services.clock().now(), |q| {
-                    q.queue.purge_key(key.as_bytes(), start..end, &mut q.turn)
-                });
-                let (count, next) = purged.map_err(|_| Unavailable::Leader)?;
-                (messages, from) = (messages + count, next);
-            }
-            Ok(messages)
+            drop_key(services, cell, key, std::iter::once(Sequence(0)..end), u64::MAX)
         })
     }
+}
+
+/// Drops up to `most` ready messages of a key that are in these ranges, and returns their number.
+pub(super) fn drop_key(
+    services: &Services,
+    cell: &Arc<QueueCell>,
+    key: &str,
+    ranges: impl Iterator<Item = Range<Sequence>>,
+    most: u64,
+) -> Result<u64, Refusal> {
+    let mut messages = 0;
+    for range in ranges {
+        let mut from = Some(range.start);
+        while let Some(start) = from {
+            let purged = services.queues().step(cell, services.clock().now(), |q| {
+                q.queue.purge_key(key.as_bytes(), start..range.end, most - messages, &mut q.turn)
+            });
+            let (count, next) = purged.map_err(|_| Unavailable::Leader)?;
+            (messages, from) = (messages + count, next);
+        }
+    }
+    Ok(messages)
 }

@@ -84,7 +84,10 @@ function harm(previews) {
 }
 
 /** @param {Request} request @param {string} query */
-const withQuery = (request, query) => ({ ...request, url: request.url + (request.url.includes('?') ? '&' : '?') + query });
+const withQuery = (request, query) => ({
+  ...request,
+  url: request.url + (request.url.includes('?') ? '&' : '?') + query,
+});
 
 /** @param {Request} request @returns {Promise<Api.Previewed>} */
 const sendDryRun = (request) => send(withQuery(request, 'dry_run=true'));

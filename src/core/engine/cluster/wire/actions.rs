@@ -1,7 +1,9 @@
 //! Converts operators' actions and their results to and from the records of calls.
 
 use super::calls::{Call, Returned};
-use crate::cluster::format::{ELEVENTH_FORMAT, Format, NINTH_FORMAT, TENTH_FORMAT, THIRTEENTH_FORMAT};
+use crate::cluster::format::{
+    ELEVENTH_FORMAT, Format, NINTH_FORMAT, SIXTEENTH_FORMAT, TENTH_FORMAT, THIRTEENTH_FORMAT,
+};
 use crate::management::action::{Action, Completion};
 use crate::management::fair_keys::{DiscardKey, ListKeys};
 use crate::management::operations::{ListGroups, Operate};
@@ -76,6 +78,7 @@ pub(crate) fn check_format(call: &Call, format: Format) -> Result<(), Unavailabl
             Discarded::Listed(_) | Discarded::Below(_) => Ok(()),
             Discarded::Waiting { .. } | Discarded::Queue { .. } => format.require(TENTH_FORMAT, "confirm"),
             Discarded::Delayed(..) => delayed(),
+            Discarded::OfKey { .. } => format.require(SIXTEENTH_FORMAT, "confirm for a key"),
         },
         _ => Ok(()),
     }

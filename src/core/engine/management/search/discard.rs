@@ -3,6 +3,7 @@
 
 use super::Epoch;
 use crate::management::action::{Action, Completion, change_queue};
+use crate::management::fair_keys::drop_key;
 use crate::queue::{LockedQueue, QueueCell};
 use crate::runtime::events::Actor;
 use crate::services::Services;
@@ -12,6 +13,7 @@ use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::topology::QueueUse;
 use fairlead_kernel::{Refusal, Sequence};
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// A request to drop ready messages.
@@ -51,6 +53,15 @@ pub enum Discarded {
     },
     /// The delayed messages with these sequences, which may be made ready instead. Cluster format 11.
     Delayed(Vec<Sequence>, DelayEnd),
+    /// Ready messages of one key of a fair queue. Cluster format 16.
+    OfKey {
+        /// The key.
+        key: String,
+        /// The sequences among which they are.
+        ranges: Vec<Range<Sequence>>,
+        /// Any further messages stay.
+        at_most: u64,
+    },
 }
 
 impl Action for Box<Discard> {
@@ -68,6 +79,9 @@ impl Action for Box<Discard> {
                 _ if self.epoch != Epoch::current(services, cell.id()) => Ok(0),
                 Discarded::Listed(sequences) => Ok(queues.step(cell, now, |q| drop_listed(q, sequences))),
                 Discarded::Delayed(sequences, end) => Ok(end_delays(services, cell, sequences, *end)),
+                Discarded::OfKey { key, ranges, at_most } => {
+                    drop_key(services, cell, key, ranges.iter().cloned(), *at_most)
+                }
                 Discarded::Below(until) => Ok(drop_below(services, cell, *until)),
                 Discarded::Waiting { delayed, leaving, arrivals } => {
                     queues.step(cell, now, |q| drop_waiting(q, *delayed, *leaving, *arrivals))

@@ -128,8 +128,8 @@ impl Queue {
         Ok(acquired)
     }
 
-    /// Drops the ready messages of a key whose sequences are in this range, in a step of limited size. Returns their
-    /// number, and the sequence at which to continue if there may be more.
+    /// Drops up to `most` ready messages of a key whose sequences are in this range, in a step of limited size. Returns
+    /// their number, and the sequence at which to continue if there may be more.
     ///
     /// # Errors
     /// [`QueueGone`] if the queue is deleted.
@@ -137,6 +137,7 @@ impl Queue {
         &mut self,
         name: &[u8],
         sequences: std::ops::Range<Sequence>,
+        most: u64,
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(u64, Option<Sequence>), QueueGone> {
         let (hash, mut next, mut selected) = (hash_of_name(name), None, Vec::new());
@@ -146,7 +147,8 @@ impl Queue {
             let mut ready = index.ready_of(number, sequences.start).take_while(|it| *it < sequences.end);
             // The shared key has the messages of other keys too.
             selected.extend(ready.by_ref().take(STEP_LIMIT).filter(|it| index.hash_of(*it) == hash));
-            next = ready.next();
+            selected.truncate(most.try_into().unwrap_or(usize::MAX));
+            next = ready.next().filter(|_| (selected.len() as u64) < most);
         }
         Ok((self.purge_selected(&selected, turn)?, next))
     }

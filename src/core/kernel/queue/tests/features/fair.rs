@@ -79,7 +79,7 @@ fn a_key_beyond_the_limit_stays_in_order_when_there_is_room_again() {
     bench.settle(1, "a1", Outcome::Accepted);
     publish(&mut bench, "c2 d1");
     assert_eq!(bench.bodies(), ["d1"]);
-    let purged = bench.step(|queue, turn| queue.purge_key(b"c", Sequence(0)..Sequence(99), turn));
+    let purged = bench.step(|queue, turn| queue.purge_key(b"c", Sequence(0)..Sequence(99), u64::MAX, turn));
     assert_eq!((purged, bench.queue.ready().messages), (Ok((2, None)), 0));
 }
 
