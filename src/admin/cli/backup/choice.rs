@@ -6,7 +6,7 @@ use super::outcome::{Failure, Reason, shortened};
 use super::repository::Repository;
 use clap::Args;
 
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 #[group(skip)]
 pub(super) struct Choice {
     /// The name of the backup [default: the newest complete one]

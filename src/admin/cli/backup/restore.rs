@@ -21,6 +21,8 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use std::time::Duration;
 
 /// The directory that marks a data directory as incomplete while a backup is restored into it.
 pub const UNFINISHED_RESTORE: &str = "restore.unfinished";
@@ -120,16 +122,22 @@ impl Restore {
         Ok(None)
     }
 
-    /// A pod repeats its restore at each start, which must not wait for an object store. Only a directory is searched.
+    /// A pod repeats its restore at each start, which must neither fail nor wait for long if the storage is unavailable.
     fn warn_of_newer(&self, restored: &str) {
-        if self.location.contains("://") {
-            eprintln!(
-                "warning: the location was not searched for a newer backup, which needs an empty directory"
-            );
-        } else if let Ok((name, ..)) = Repository::open(&self.location).and_then(|it| self.choice.find(&it))
-            && name != restored
-        {
-            eprintln!("warning: the newest backup is {}, which needs an empty directory", printable(&name));
+        const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
+        let (location, choice, (sender, receiver)) =
+            (self.location.clone(), self.choice.clone(), mpsc::channel());
+        std::thread::spawn(move || {
+            let newest = Repository::open(&location).and_then(|it| choice.find(&it));
+            sender.send(newest.ok().map(|(name, ..)| name))
+        });
+        match receiver.recv_timeout(SEARCH_TIMEOUT).ok().flatten() {
+            Some(name) if name == restored => {}
+            Some(name) => eprintln!(
+                "warning: the newest backup is {}, which needs an empty directory",
+                printable(&name)
+            ),
+            None => eprintln!("warning: cannot search the location for a newer backup"),
         }
     }
 
