@@ -258,6 +258,11 @@ impl Failure {
             && (self.text.contains("no queue '") || self.text.ends_with("not found"))
     }
 
+    /// Whether the broker has reported an error of its own, which rules out the network between both.
+    pub(crate) fn is_internal_error(&self) -> bool {
+        self.text.starts_with("the broker replied 541 ") || self.text.contains("amqp:internal-error")
+    }
+
     /// This failure as the result of a request, which no message can have caused.
     pub(crate) fn of_request(self) -> Failure {
         match self.cause {

@@ -14,7 +14,7 @@
 //! - `stamp`: changes to messages, and loop prevention.
 //! - `outlet`: publishes and confirms. `lanes`: retries for single queues. `ledger`: the messages in flight.
 //! - `capacity`, `oversize`: whether a message fits into a local or a remote target queue.
-//! - `audit`: whether a local target queue has stored what it has confirmed. `planted`: losses for tests.
+//! - `audit`: whether a local target queue has stored what it has confirmed, and the losses that tests plant.
 
 mod audit;
 mod capacity;
@@ -28,7 +28,6 @@ mod link;
 mod mirror;
 mod outlet;
 mod oversize;
-mod planted;
 mod position;
 pub(crate) mod setup;
 mod stamp;
@@ -39,6 +38,7 @@ pub use status::{State, Status};
 
 use crate::route::{MAX_WINDOW, Place, Route, Source, When};
 use audit::Audit;
+use audit::planted::Loss;
 use capacity::Capacity;
 use demand::{Demand, Pace};
 use end::{Connector, Event, Failure, Product, Role, Room};
@@ -49,7 +49,6 @@ use lanes::Lanes;
 use ledger::Ledger;
 use link::Link;
 use outlet::{Outcome, Outlet};
-use planted::Loss;
 use stamp::{Stamper, Verdict};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -256,6 +255,9 @@ impl Pump {
             }
             if let Some(ending) = self.ending(now) {
                 self.intake.settle();
+                if ending == Ending::SourceDeleted {
+                    self.counts.missed = self.intake.undelivered();
+                }
                 self.phase = Phase::Closing(ending, now.after(CLOSE_TIMEOUT));
             }
         }
@@ -544,7 +546,7 @@ impl Pump {
             oldest_unconfirmed_seconds: age.as_secs_f64(),
             backlog: depth.map(|depth| depth.messages),
             backlog_end: depth.map(|_| self.intake.backlog_end),
-            missed: self.intake.position.missed,
+            missed: self.counts.missed + self.intake.position.missed,
             source_consumers: self.intake.depth.map(|depth| depth.consumers),
             other_consumers: self.intake.depth.map(|_| self.intake.other_consumers),
             ..self.counts.clone()

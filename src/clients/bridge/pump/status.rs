@@ -63,7 +63,7 @@ pub struct Status {
     pub not_stored: u64,
     /// The messages that were forwarded again after a failure, and that a local target queue has stored only once.
     pub repeated: u64,
-    /// The offsets that a source stream has left out between two deliveries.
+    /// The offsets that a source stream has left out between two deliveries, or the backlog that was deleted with a source queue.
     pub missed: u64,
     /// The failed connections and connection attempts.
     pub failures: u64,

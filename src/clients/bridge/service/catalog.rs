@@ -327,7 +327,8 @@ impl Builder<'_> {
     fn set_skipped(&mut self) {
         let path = |route: &Route| (route.from.to_string(), route.to.to_string());
         let mut filled = BTreeMap::<_, [BTreeSet<String>; 2]>::new();
-        for route in self.bridges.values().filter_map(|bridge| bridge.route.as_deref().ok()) {
+        let unfinished = self.bridges.values().filter(|bridge| !bridge.is_finished());
+        for route in unfinished.filter_map(|bridge| bridge.route.as_deref().ok()) {
             let (index, target) = match route.source {
                 Source::Queue(_) | Source::Address(_) => (0, route.local_target_queue()),
                 Source::Exchange(_) => (1, route.local_target_exchange()),

@@ -314,7 +314,18 @@ fn observed(bridge: Arc<Bridge>, reported: Option<(Option<Arc<str>>, Status)>) -
         bridge.problem().map(|_| State::Retrying)
     };
     if let Some(state) = state {
-        let Status { forwarded, parked, dropped, duplicates, failures, .. } = status;
+        let Status {
+            forwarded,
+            parked,
+            dropped,
+            duplicates,
+            failures,
+            not_stored,
+            repeated,
+            missed,
+            started_at,
+            ..
+        } = status;
         status = Status {
             state,
             error: bridge.problem().cloned(),
@@ -323,6 +334,10 @@ fn observed(bridge: Arc<Bridge>, reported: Option<(Option<Arc<str>>, Status)>) -
             dropped,
             duplicates,
             failures,
+            not_stored,
+            repeated,
+            missed,
+            started_at,
             ..Status::default()
         };
     }

@@ -88,8 +88,10 @@ pub(super) async fn run(
 /// Returns false if the change could not be stored.
 async fn record_finish(bridges: &Bridges, bridge: &Bridge, ending: Ending) -> bool {
     let (vhost, name) = (&*bridge.key.0, &*bridge.key.1);
-    let deleted =
-        bridge.record.as_ref().filter(|it| it.0 == Component::Shovel || ending == Ending::SourceDeleted);
+    // A migration still needs the counts.
+    let is_obsolete =
+        ending == Ending::SourceDeleted && !bridge.route.as_ref().is_ok_and(|it| it.is_migration);
+    let deleted = bridge.record.as_ref().filter(|it| it.0 == Component::Shovel || is_obsolete);
     let result = if let Some((component, key)) = deleted {
         // It may have been replaced or deleted meanwhile. A bridge whose `when` has changed is then started again.
         let is_same =

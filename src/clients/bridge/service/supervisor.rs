@@ -171,7 +171,8 @@ impl Supervisor {
             return self.slots.get_mut(&bridge.key).into_iter().for_each(Slot::displace);
         }
         // The queue is in use on the old broker, even while its bridge is paused.
-        if let Some(route) = bridge.route.as_deref().ok().filter(|route| route.is_migration)
+        if let Some(route) =
+            launch.as_ref().map(|it| &it.job.route).filter(|it| it.is_migration && !bridge.is_finished())
             && let Some((vhost, queue)) = route.local_target_queue()
         {
             bridges.broker.bridging().keep_queue(vhost, queue);

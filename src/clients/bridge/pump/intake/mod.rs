@@ -134,6 +134,11 @@ impl Intake {
         (self.link.is_up() || self.is_replacing) && self.mirror.as_ref().is_none_or(Mirror::is_complete)
     }
 
+    /// The messages that the source had for only this bridge at the last inspection, and that it has not delivered.
+    pub(super) fn undelivered(&self) -> u64 {
+        if self.other_consumers == 0 { self.backlog_end.saturating_sub(self.taken) } else { 0 }
+    }
+
     /// Whether more deliveries may arrive.
     pub(super) fn is_consuming(&self) -> bool {
         self.has_consumer() && (self.is_wanted || !self.position.is_stream())
@@ -164,7 +169,7 @@ impl Intake {
         let (pace, room) = if self.position.is_stream() {
             self.pace_stream(pace, room)
         } else {
-            (Pace { window: self.caution.limit(pace.window), ..pace }, room)
+            (Pace { window: self.caution.limit(pace.window, now), ..pace }, room)
         };
         if is_new && matches!(self.job.route.source, Source::Exchange(_)) {
             let peer = self.link.end().map(|end| end.peer().clone());
@@ -184,7 +189,7 @@ impl Intake {
     pub(super) fn fail(&mut self, failure: Failure, now: Time) {
         // Neither a stream nor a local queue counts failed deliveries.
         if self.job.route.from.remote().is_some() && !self.position.is_stream() {
-            self.caution.note_failure(self.window.unwrap_or(0), self.unsettled, &failure.text, now);
+            self.caution.note_failure(self.window.unwrap_or(0), self.unsettled, &failure, now);
         }
         self.link.fail(&Failure { cause: Cause::Other, ..failure }, now);
         self.depth = None;
@@ -348,15 +353,17 @@ impl Intake {
         self.events = events;
         handled.and(polled)?;
         let Poll::Ready(depth) = self.position.poll(context)? else { return Ok(has_events) };
-        self.note_depth(depth, arrivals);
+        self.note_depth(depth, now, arrivals);
         Ok(true)
     }
 
-    fn note_depth(&mut self, depth: Option<Depth>, arrivals: &mut Vec<Arrival>) {
+    fn note_depth(&mut self, depth: Option<Depth>, now: Time, arrivals: &mut Vec<Arrival>) {
         let Some(depth) = depth else { return };
         (self.depth, self.backlog_end) = (Some(depth), self.taken_at_inspection + depth.messages);
         if !self.has_consumer() {
             self.caution.note_backlog(depth.messages);
+        } else if depth.messages == 0 && self.unsettled == 0 {
+            self.caution.note_empty(now);
         }
         self.other_consumers = depth.consumers.saturating_sub(self.window.is_some().into());
         arrivals.push(Arrival::Depth(depth));
@@ -395,7 +402,7 @@ impl Intake {
             Event::Reply(result) => match (self.pending.take(), result) {
                 (Some(Pending::Inspection), Ok(depth)) => {
                     let depth = self.position.inspected(depth, is_reading)?;
-                    self.note_depth(depth, arrivals);
+                    self.note_depth(depth, now, arrivals);
                 }
                 (Some(Pending::Consumer), Ok(_)) => self.caution.note_consumer(now),
                 (Some(Pending::Kind), Ok(depth)) => self.position.set_kind(depth.is_stream),

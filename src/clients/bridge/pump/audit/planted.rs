@@ -2,10 +2,10 @@
 //!
 //! They need a development build and the variable `PLANT_BRIDGE_LOSSES`. The end of a bridge's name selects one.
 
-use super::Job;
+use crate::pump::Job;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Loss {
+pub(in crate::pump) enum Loss {
     /// A message is settled, but neither sent nor counted.
     Swallow,
     /// A message is counted as forwarded, but not sent.
@@ -19,7 +19,7 @@ pub(super) enum Loss {
 }
 
 impl Loss {
-    pub(super) fn planted_in(job: &Job) -> Option<Loss> {
+    pub(in crate::pump) fn planted_in(job: &Job) -> Option<Loss> {
         if !cfg!(debug_assertions) || std::env::var_os("PLANT_BRIDGE_LOSSES").is_none() {
             return None;
         }
