@@ -109,6 +109,8 @@ pub struct Options {
     pub cluster: Option<Arc<Cluster>>,
     /// The bridges.
     pub bridges: Arc<fairlead_bridge::Bridges>,
+    /// The way to the owners of retained MQTT messages, if they run.
+    pub mqtt_owner: Option<Arc<dyn fairlead_mqtt::owner::Requests>>,
     /// Whether the broker is about to stop.
     pub life: Arc<Life>,
     /// Which clients need no login. This may change while the port serves.
@@ -141,6 +143,7 @@ struct AppState {
     backups: snapshot::Snapshots,
     exports: exports::Exports,
     findings: findings::Findings,
+    absences: mqtt::absences::Absences,
     samples: Arc<fairlead_engine::samples::Samples>,
     reading_slots: messages::Slots,
     large_publish_slots: messages::Slots,
@@ -201,6 +204,7 @@ fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router
         backups: snapshot::Snapshots::default(),
         exports: exports::Exports::default(),
         findings: findings::Findings::default(),
+        absences: mqtt::absences::Absences::default(),
         request_memory: request_memory.clone(),
     };
     if let Some(data_dir) = &state.options.data_dir {

@@ -303,7 +303,7 @@ async fn serve(
     bridges.start(node_name, listeners.tls.into_iter().chain([listeners.plain]).collect());
     let _failover_updates = failover.map(|failover| failover.start(config, listeners));
     let life = Arc::new(Life::default());
-    startup.serve_broker(Arc::clone(broker), http_options(&current, (&life, bridges), cluster, address));
+    startup.serve_broker(Arc::clone(broker), http_options(&current, (&life, &service), cluster, address));
     let _more_listeners = management::listen(config, startup)?;
     let janitor = tokio::spawn(Arc::clone(broker).run_janitor());
     let mqtt_owner =
@@ -501,14 +501,15 @@ fn log_console_url(config: &Config, scheme: &str, address: SocketAddr) {
 
 fn http_options(
     current: &CurrentConfig<'_>,
-    (life, bridges): (&Arc<Life>, &Arc<Bridges>),
+    (life, service): (&Arc<Life>, &Service),
     cluster: Option<Arc<fairlead_management::Cluster>>,
     amqp: SocketAddr,
 ) -> fairlead_management::Options {
     fairlead_management::Options {
         node: node_name(current.config()).into(),
         cluster,
-        bridges: Arc::clone(bridges),
+        bridges: Arc::clone(&service.bridges),
+        mqtt_owner: Some(Arc::clone(&service.mqtt_commands) as _),
         data_dir: Some(current.config().data_dir.clone()),
         amqp: Some(amqp),
         queue_metrics: current.config().metrics.queues_in_detail as usize,

@@ -19,4 +19,4 @@ mod topic;
 
 pub use connection::{Connection, Peer, Settings};
 pub use fault::Fault;
-pub use session::queues::{SessionQueue, describe_session, for_retained};
+pub use session::queues::{SessionQueue, describe_session};

@@ -3,9 +3,9 @@
 //! The answers arrive at a direct reply address. It ends with the node's incarnation, which tells the owner that the agent's
 //! connections are lost.
 
+use crate::Submissions;
 use crate::port::{Input, Port};
 use fairlead_adapter::Fate;
-use fairlead_engine::Broker;
 use fairlead_kernel::session::{Event, Request};
 use fairlead_kernel::{ConnectionId, ConsumerId, SessionId, Time};
 use fairlead_mqtt::owner::{Action, Answer, Command, Encoded, INBOX, Outcome, envelope, open_envelope};
@@ -24,9 +24,10 @@ pub(crate) fn token(agent: u64, vhost: &str) -> String {
     format!("mqtt.{agent:x}.{:x}", xxh3_64(vhost.as_bytes()))
 }
 
-fn pass_on(broker: &Broker, answers: impl IntoIterator<Item = Answer>) {
+fn pass_on(submissions: &Submissions, answers: impl IntoIterator<Item = Answer>) {
+    let broker = &submissions.broker;
     let mut by_connection = BTreeMap::<ConnectionId, Vec<Answer>>::new();
-    for answer in answers {
+    for answer in answers.into_iter().filter_map(|it| submissions.answer_request(it)) {
         match answer.outcome {
             Outcome::Evicted { client } => {
                 broker.hosting().notify(answer.connection, Event::NameLost { name: client })
@@ -40,8 +41,8 @@ fn pass_on(broker: &Broker, answers: impl IntoIterator<Item = Answer>) {
     }
 }
 
-pub(crate) fn refuse(broker: &Broker, command: &Command) {
-    pass_on(broker, command.answer(Outcome::Unavailable));
+pub(crate) fn refuse(submissions: &Submissions, command: &Command) {
+    pass_on(submissions, command.answer(Outcome::Unavailable));
 }
 
 fn is_close(command: &Command) -> bool {
@@ -57,6 +58,7 @@ enum Address {
 
 pub(crate) struct Agent {
     port: Port<Command>,
+    submissions: Arc<Submissions>,
     token: String,
     address: Address,
     waiting: Vec<Command>,
@@ -70,9 +72,10 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    pub(crate) fn new(broker: &Arc<Broker>, vhost: &str, id: u64, now: Time) -> Option<Agent> {
+    pub(crate) fn new(submissions: &Arc<Submissions>, vhost: &str, id: u64, now: Time) -> Option<Agent> {
         Some(Agent {
-            port: Port::open(broker, vhost, now)?,
+            port: Port::open(&submissions.broker, vhost, now)?,
+            submissions: Arc::clone(submissions),
             token: token(id, vhost),
             address: Address::Missing,
             waiting: Vec::new(),
@@ -99,7 +102,7 @@ impl Agent {
             Action::Open { .. } => self.opened.insert(command.epoch.connection),
             _ => true,
         };
-        if is_taken { self.waiting.push(command) } else { refuse(&self.port.broker, &command) }
+        if is_taken { self.waiting.push(command) } else { refuse(&self.submissions, &command) }
     }
 
     pub(crate) fn work(&mut self, may_publish: bool, now: Time) {
@@ -157,6 +160,6 @@ impl Agent {
                 }
             }
         }
-        pass_on(&self.port.broker, answers);
+        pass_on(&self.submissions, answers);
     }
 }

@@ -14,16 +14,19 @@ mod port;
 
 use agent::Agent;
 use fairlead_engine::Broker;
-use fairlead_kernel::{QueueId, Time};
-use fairlead_mqtt::owner::{Command, INBOX, Link, RETAINED, SESSIONS};
+use fairlead_kernel::{ConnectionId, QueueId, Time};
+use fairlead_mqtt::owner::{
+    Action, Answer, Command, Epoch, INBOX, Link, Outcome, RETAINED, Requests, SESSIONS,
+};
 use owner::Owner;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
+use tokio::sync::oneshot;
 
 /// How often a node checks whether it leads an inbox that has no owner. Nothing else reports a change of leader.
 const ELECTION_CHECK: Duration = Duration::from_millis(250);
@@ -37,6 +40,8 @@ pub struct Submissions {
     started: Time,
     /// Rank: leaf.
     waiting: Mutex<Waiting>,
+    /// The HTTP requests that wait for an answer. Rank: leaf.
+    requests: Mutex<BTreeMap<(ConnectionId, u64), oneshot::Sender<Outcome>>>,
 }
 
 #[derive(Debug, Default)]
@@ -54,12 +59,43 @@ impl Submissions {
             broker: Arc::clone(broker),
             started: broker.clock().now(),
             waiting: Mutex::default(),
+            requests: Mutex::default(),
         })
     }
 
     /// `None` while the node is not a part of its cluster.
     fn agent_id(&self) -> Option<u64> {
         Some(self.started.0 + u64::from(self.broker.bridging().incarnation()?))
+    }
+
+    /// Returns the answer unless it is for an HTTP request.
+    fn answer_request(&self, answer: Answer) -> Option<Answer> {
+        let Some(request) = self.requests.lock().remove(&(answer.connection, answer.number)) else {
+            return Some(answer);
+        };
+        // The request may have timed out.
+        let _ = request.send(answer.outcome);
+        None
+    }
+}
+
+impl Requests for Submissions {
+    fn ask(
+        &self,
+        vhost: &str,
+        (connection, number): (ConnectionId, u64),
+        action: Action,
+    ) -> Pin<Box<dyn Future<Output = Outcome> + Send>> {
+        let (sender, receiver) = oneshot::channel();
+        if let Some(agent) = self.agent() {
+            let mut requests = self.requests.lock();
+            requests.retain(|_, request| !request.is_closed());
+            requests.insert((connection, number), sender);
+            drop(requests);
+            let epoch = Epoch { agent, connection };
+            self.submit(vhost, Command { client: String::new(), epoch, number, at: Time(0), action });
+        }
+        Box::pin(async { receiver.await.unwrap_or(Outcome::Unavailable) })
     }
 }
 
@@ -149,12 +185,12 @@ impl Service {
     }
 
     fn take_submissions(&mut self, context: &Context<'_>, now: Time) {
-        let Submissions { broker, waiting, .. } = &*self.submissions;
+        let submissions = &self.submissions;
         let next = Waiting { commands: Vec::new(), waker: Some(context.waker().clone()) };
-        let commands = std::mem::replace(&mut *waiting.lock(), next).commands;
+        let commands = std::mem::replace(&mut *submissions.waiting.lock(), next).commands;
         for (vhost, command) in commands {
             if !self.agents.contains_key(&vhost)
-                && let Some(agent) = self.agent_id.and_then(|id| Agent::new(broker, &vhost, id, now))
+                && let Some(agent) = self.agent_id.and_then(|id| Agent::new(submissions, &vhost, id, now))
             {
                 self.agents.insert(vhost.clone(), agent);
                 // The inbox may be new.
@@ -162,7 +198,7 @@ impl Service {
             }
             match self.agents.get_mut(&vhost).filter(|_| self.agent_id == Some(command.epoch.agent)) {
                 Some(agent) => agent.submit(command),
-                None => agent::refuse(broker, &command),
+                None => agent::refuse(submissions, &command),
             }
         }
     }

@@ -215,11 +215,14 @@ impl Owner {
             return;
         };
         command.set_arrival(now, is_redelivered);
-        let mut decision = if is_redelivered && self.sessions.has_applied(&command.client, position) {
-            Decision { outcome: Outcome::Unavailable, ..Decision::default() }
-        } else {
-            self.sessions.apply(&command, position)
-        };
+        // A repeated watch would miss the values of the commands that are skipped here.
+        let is_watch = matches!(command.action, Action::Watch { .. });
+        let mut decision =
+            if is_redelivered && (is_watch || self.sessions.has_applied(&command.client, position)) {
+                Decision { outcome: Outcome::Unavailable, ..Decision::default() }
+            } else {
+                self.sessions.apply(&command, position)
+            };
         // Its position may be from before a restart, and could not be compared with those of new values.
         if is_redelivered && !self.is_replicated && matches!(command.action, Action::Read { .. }) {
             decision.outcome = Outcome::Unavailable;

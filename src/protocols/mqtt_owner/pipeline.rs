@@ -73,6 +73,8 @@ struct Job {
     is_will: bool,
     /// Whether the message is routed even if it cannot be retained, because its publisher may never learn of a refusal.
     is_final: bool,
+    /// Whether the message is only stored.
+    is_copy: bool,
     /// What has become of the message.
     result: Outcome,
     record: Option<Bytes>,
@@ -151,7 +153,8 @@ impl Pipeline {
             (_, Outcome::Opened { .. }) => drop(self.openings.insert(command.client.clone(), number)),
             _ => {}
         }
-        let is_will = !matches!(command.action, Action::Retain { .. });
+        let is_copy = matches!(command.action, Action::Copy { .. });
+        let is_will = !is_copy && !matches!(command.action, Action::Retain { .. });
         let is_final = !matches!(command.action, Action::Retain { is_fenced: true, .. });
         let follows = if is_will && command.number != 0 { self.predecessors(&command) } else { 0 };
         match &message {
@@ -159,8 +162,9 @@ impl Pipeline {
             None => drop(self.answerable.insert((follows, number))),
         }
         self.waiting_bytes += message.as_ref().map_or(0, Content::size);
-        let stored =
-            message.as_ref().filter(|it| it.retain).and_then(|it| it.to_publish(Some(place.stamp), now));
+        // A reader skips a value with a later position, because it expects the value as a live message.
+        let position = (!is_copy).then_some(place.stamp);
+        let stored = message.as_ref().filter(|it| it.retain).and_then(|it| it.to_value(position, now));
         let (answer, is_writing) =
             (command.answer(outcome).map(|answer| (command.epoch.agent, answer)), stored.is_some());
         self.stores.extend(stored.map(|publish| (place.mark(publish), Write::Store(number))));
@@ -171,6 +175,7 @@ impl Pipeline {
             message,
             is_will,
             is_final,
+            is_copy,
             record,
             is_writing,
             follows,
@@ -267,9 +272,13 @@ impl Pipeline {
         let job = &mut self.jobs[index];
         let (content, result) = (job.message.take()?, job.result.clone());
         self.waiting_bytes -= content.size();
+        if job.is_copy {
+            self.end_routing(number, Outcome::Done);
+            return None;
+        }
         job.routing_ends = now.after(ROUTING_TIMEOUT);
         let publish = match result {
-            Outcome::Done => content.to_publish(None, now),
+            Outcome::Done => content.to_publish(now),
             _ if !job.is_final => None,
             Outcome::Unavailable
                 if job.is_will && self.openings.get(&job.client).is_none_or(|opening| *opening < number) =>
@@ -294,7 +303,7 @@ impl Pipeline {
                         "the {kind} is only sent to current subscribers: queue '{RETAINED}' {cause}"
                     );
                 }
-                content.to_publish(None, now)
+                content.to_publish(now)
             }
         };
         let publish = publish.map(|publish| job.place.mark(publish));

@@ -1,7 +1,7 @@
 //! Access to messages over HTTP. Each request is an ordinary client of the engine, with its user's permissions and limits.
 //!
 //! - `session`: the request's connection to the engine.
-//! - `publish`: publishes a message.
+//! - `publish`: publishes a message, or sets a retained one.
 //! - `route`: reports which queues a message would reach.
 //! - `read`: gets and browses messages.
 //! - `inspect`: downloads bodies, and counts dead letters.
@@ -64,6 +64,9 @@ pub(crate) enum Failure {
     /// An id does not name a message in the required state.
     #[error("the message is no longer available: it was delivered, removed or has expired")]
     NoMessage,
+    /// The value of a topic is not the expected one.
+    #[error("a client has set the retained message of this key; nothing was changed")]
+    Superseded,
 }
 
 impl From<Refusal> for Failure {
@@ -87,6 +90,10 @@ impl IntoResponse for Failure {
             Failure::NoMessage => {
                 let body = ErrorBody { error: "not_found".into(), reason: self.to_string() };
                 (StatusCode::NOT_FOUND, Json(body)).into_response()
+            }
+            Failure::Superseded => {
+                let body = ErrorBody { error: "conflict".into(), reason: self.to_string() };
+                (StatusCode::CONFLICT, Json(body)).into_response()
             }
             Failure::Unavailable(reason) => {
                 let body = ErrorBody { error: "unavailable".into(), reason };

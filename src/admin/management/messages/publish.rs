@@ -1,7 +1,7 @@
 //! Publishes one message.
 
 use super::properties::{self, Properties};
-use super::session::{SESSION, Session};
+use super::session::{PATIENCE, SESSION, Session};
 use super::{Failure, PayloadEncoding};
 use crate::AppState;
 use crate::access::{Administrator, Manager};
@@ -11,19 +11,19 @@ use crate::api::fields::{FromFields, LargeBody};
 use crate::api::{BODY_BYTES, Fields};
 use crate::openapi::{Input, Operation};
 use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Query, State};
 use axum::response::NoContent;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use fairlead_amqp_0_9_1::translate::checked_publish;
 use fairlead_engine::auth::needs::Right;
-use fairlead_kernel::MessageView;
-use fairlead_kernel::Time;
 use fairlead_kernel::message;
-use fairlead_kernel::session::{Publish, Request};
-use fairlead_mqtt::owner::RETAINED;
+use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::session::Publish;
+use fairlead_kernel::{ConnectionId, MessageView, Refusal, Time};
+use fairlead_mqtt::owner::{Action, Content, Outcome, Position, RETAINED, ensure_queues};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// The largest request to publish, in bytes. It holds the largest payload that `get` shows, in base64.
@@ -149,12 +149,38 @@ pub(crate) async fn publish(
     Ok(Json(Published { routed: !published.returned, duplicate: published.has_duplicate }))
 }
 
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Replaced {
+    /// The header `x-mqtt-position`, in base64, of a client's value that may be replaced.
+    replaces: Option<String>,
+}
+
+/// Waits until the owner of the retained messages has executed a command.
+async fn ask_owner(
+    state: &AppState,
+    vhost: &str,
+    sender: (ConnectionId, u64),
+    action: Action,
+) -> Result<(), Failure> {
+    let unavailable = || Failure::Unavailable("the queues amq.mqtt.* are unavailable".to_owned());
+    let answer = state.options.mqtt_owner.as_ref().ok_or_else(unavailable)?.ask(vhost, sender, action);
+    match tokio::time::timeout(PATIENCE, answer).await {
+        Ok(Outcome::Done) => Ok(()),
+        Ok(Outcome::Superseded) => Err(Failure::Superseded),
+        Ok(Outcome::Full) => {
+            Err(Fault::Body("the retained messages have reached mqtt.retained_bytes".to_owned()).into())
+        }
+        _ => Err(unavailable()),
+    }
+}
+
 /// Sets the retained MQTT message of a routing key, without sending it to subscribers. An empty payload removes it.
 pub(crate) async fn retain(
     State(state): State<AppState>,
     _: Administrator,
     manager: Manager,
     Path(vhost): Path<String>,
+    Query(Replaced { replaces }): Query<Replaced>,
     body: LargeBody<NewMessage>,
 ) -> Result<NoContent, Failure> {
     let (NewMessage { routing_key: key, head, payload, payload_encoding, .. }, _slot) =
@@ -163,18 +189,27 @@ pub(crate) async fn retain(
         return Err(Fault::Body("routing_key is empty, expected the key of a topic".to_owned()).into());
     }
     let body = decode_payload(payload, payload_encoding, state.options.configuration.message_size())?;
-    let mut publish = checked("", &key, &head, &body, state.broker.clock().now())?;
-    (publish.message.persistent, publish.extra_keys, publish.due) = (true, false, None);
-    let mut session = Session::open(&state, &manager, vhost)?;
-    session.audit("retained", RETAINED, Some(&key), 1);
-    let (bytes, messages) = state.options.configuration.retained_limits();
-    let settings = Box::new(fairlead_mqtt::for_retained(bytes, messages));
-    session.ask(Request::EnsureQueue { name: RETAINED.to_owned(), settings }).await?;
-    session.connection.set_target_queue(RETAINED);
-    let published = session.publish(&mut [publish]).await?;
-    if published.returned || published.accepted != [true] {
-        let reason = "the retained messages have reached mqtt.retained_bytes, or are unavailable";
-        return Err(Fault::Body(reason.to_owned()).into());
+    let content =
+        Content::new(&checked("", &key, &head, &body, state.broker.clock().now())?.message.to_shared(), true);
+    if !state.broker.hosting().has_ordered_generations() {
+        return Err(Refusal::from(Unavailable::Format("setting a retained message".to_owned())).into());
     }
+    let mut session = Session::open(&state, &manager, vhost.clone())?;
+    session.connection.caller().permit(&[Right::Write.queue(RETAINED)])?;
+    let (bytes, messages) = state.options.configuration.retained_limits();
+    for request in ensure_queues(bytes, messages) {
+        session.ask(request).await?;
+    }
+    // The owner does not know the stored values. It refuses the copy if a value follows the one that is read here.
+    let connection = session.connection.id();
+    ask_owner(&state, &vhost, (connection, 1), Action::Watch { key: key.clone() }).await?;
+    let current =
+        session.last_value(RETAINED, &key).await?.and_then(|it| Position::of_value(&it.message.head));
+    let encode = |it: Position| BASE64.encode([it.series, it.sequence].map(u64::to_be_bytes).as_flattened());
+    if current.map(encode) != replaces {
+        return Err(Failure::Superseded);
+    }
+    session.audit("retained", RETAINED, Some(&key), 1);
+    ask_owner(&state, &vhost, (connection, 2), Action::Copy { content }).await?;
     Ok(NoContent)
 }

@@ -17,8 +17,8 @@ use fairlead_kernel::selector::Selector;
 use fairlead_kernel::session::{
     CloseReason, Event, Outcome, Publish, Reply, Request, SessionEnd, Unsettled, Verdict,
 };
-use fairlead_kernel::settings::ConsumerSettings;
-use fairlead_kernel::{ConsumerId, QueueId, Refusal, SessionId, Time};
+use fairlead_kernel::settings::{ConsumerSettings, KEY_RANGE};
+use fairlead_kernel::{ConsumerId, QueueId, Refusal, SessionId, Time, Value};
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::ops::ControlFlow;
@@ -32,7 +32,7 @@ const BROWSER: ConsumerId = ConsumerId(1);
 pub(super) const BATCH_MESSAGES: u64 = 500;
 const BATCH_BYTES: u64 = 4 << 20;
 /// How long a request may wait for the engine in all.
-const PATIENCE: Duration = Duration::from_secs(25);
+pub(super) const PATIENCE: Duration = Duration::from_secs(25);
 
 /// A message that the engine has delivered, or that a search has found.
 pub(super) struct Received {
@@ -221,6 +221,25 @@ impl Session {
         };
         self.ask(Request::Subscribe { consumer: BROWSER, queue, settings: Box::new(settings) }).await?;
         Ok(found.messages)
+    }
+
+    /// The message with this key in a last-value queue by routing key.
+    pub(super) async fn last_value(&mut self, queue: &str, key: &str) -> Result<Option<Received>, Failure> {
+        let arguments = vec![(KEY_RANGE.to_owned(), Value::List(vec![Value::Bytes(key.into()); 2]))];
+        let settings = ConsumerSettings {
+            granted: true,
+            browse: true,
+            observer: true,
+            arguments,
+            ..ConsumerSettings::default()
+        };
+        self.ask(Request::Subscribe {
+            consumer: BROWSER,
+            queue: queue.to_owned(),
+            settings: Box::new(settings),
+        })
+        .await?;
+        Ok(self.browse(1).await?.pop())
     }
 
     /// Looks at the next messages, `most` at most. There are none at the end of the queue.

@@ -1,8 +1,9 @@
-//! MQTT sessions, as their queues show them. Every node knows all queues, so no other node is asked for sessions.
+//! MQTT sessions, as their queues show them. Every node knows all queues.
 //!
-//! - `sessions`: `/api/mqtt/sessions`.
+//! - `sessions`: `/api/mqtt/sessions`. `absences`: since when they are offline.
 //! - `metrics`: the totals by kind and state.
 
+pub(crate) mod absences;
 pub(crate) mod metrics;
 pub(crate) mod sessions;
 

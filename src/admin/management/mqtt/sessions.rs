@@ -8,7 +8,9 @@ use crate::api::pages::{List, Paging, Selection};
 use crate::cluster::refresh_figures;
 use crate::lists::queue_selection::{Row, indexes};
 use axum::extract::State;
+use fairlead_kernel::topology::Topology;
 use fairlead_mqtt::describe_session;
+use fairlead_mqtt::owner::SESSIONS;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::sync::Arc;
@@ -22,6 +24,8 @@ pub(crate) struct MqttSession {
     user: Option<String>,
     kind: SessionKind,
     state: SessionState,
+    /// When the client left, in milliseconds since 1970. Null while it is connected, or if the time is not known.
+    offline_since: Option<u64>,
     filters: Vec<MqttFilter>,
     messages_ready: u64,
     messages_unacknowledged: u64,
@@ -55,6 +59,11 @@ pub(crate) async fn all(
 ) -> Answer<List<MqttSession>> {
     refresh_figures(&state).await;
     let indexes = indexes(&state, &visible);
+    let records = |topology: &Topology| topology.queue(SESSIONS).map(|queue| queue.id());
+    let queues = indexes.iter().filter_map(|index| records(index.topology())).collect();
+    let absences = state.absences.read(&state, queues).await;
+    let left_at =
+        |it: &Found<'_>| absences.get(&records(it.row.index.topology())?)?.get(&it.client_id).copied();
     let rows = indexes.iter().flat_map(|index| index.queues().iter().map(move |queue| Row { index, queue }));
     let found: Vec<_> = rows
         .filter_map(|row| {
@@ -63,7 +72,7 @@ pub(crate) async fn all(
         .collect();
     let selection =
         Selection { total_count: found.len(), sort: &|column, items| sort(&found, column, items) };
-    paging.selected_list(&found, &selection, |it| &it.client_id, |it, _| build(&state, it))
+    paging.selected_list(&found, &selection, |it| &it.client_id, |it, _| build(&state, it, left_at(it)))
 }
 
 /// Sorts positions in `found` by a column. Returns false if that needs the whole response of each session.
@@ -78,7 +87,7 @@ fn sort(found: &[Found<'_>], column: &str, items: &mut [usize]) -> bool {
     true
 }
 
-fn build(state: &AppState, Found { client_id, row }: &Found<'_>) -> MqttSession {
+fn build(state: &AppState, Found { client_id, row }: &Found<'_>, left_at: Option<u64>) -> MqttSession {
     let queue = state.source.indexed_queue(row.queue);
     let bindings = row.index.topology().bindings_of(&queue.name).map(|it| it.to_binding());
     let (user, filters) = describe_session(&queue.name, &queue.settings, bindings)
@@ -91,6 +100,7 @@ fn build(state: &AppState, Found { client_id, row }: &Found<'_>) -> MqttSession 
         user,
         kind,
         state,
+        offline_since: left_at.filter(|_| state == SessionState::Offline),
         filters: filters.into_iter().map(|(filter, qos)| MqttFilter { filter, qos }).collect(),
         messages_ready: queue.ready,
         messages_unacknowledged: queue.unacknowledged,

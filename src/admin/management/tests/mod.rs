@@ -83,6 +83,7 @@ impl Port {
             cluster: None,
             configuration: Arc::default(),
             life: Arc::default(),
+            mqtt_owner: None,
             sign_on: None,
             is_drop_in: false,
             trust: watch::channel(Trust { loopback: true, anonymous_reads: false }).1,

@@ -9,6 +9,9 @@ use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::settings::RESERVED_EXCHANGES;
 use fairlead_kernel::topology::Topology;
 
+/// The argument that protects the queue of a migrated session until its client connects and reserves it.
+const AWAITS_CLIENT: &str = "x-mqtt-reserved";
+
 /// Why a user needs a permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
@@ -28,7 +31,10 @@ pub(crate) fn is_reserved(topology: &Topology, need: &Need<'_>) -> bool {
 }
 
 pub(crate) fn is_reserved_queue(topology: &Topology, name: &str) -> bool {
-    topology.queue(name).is_some_and(|queue| queue.settings().reservation.is_some())
+    topology.queue(name).is_some_and(|queue| {
+        let settings = queue.settings();
+        settings.reservation.is_some() || settings.arguments.iter().any(|it| it.name == AWAITS_CLIENT)
+    })
 }
 
 pub(crate) fn refusal(need: &Need<'_>) -> Refusal {

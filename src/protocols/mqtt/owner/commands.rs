@@ -28,6 +28,12 @@ pub struct Position {
 }
 
 impl Position {
+    /// The position of a stored value with these properties. A copy from another broker has none.
+    #[must_use]
+    pub fn of_value(head: &[u8]) -> Option<Position> {
+        message::Head::read(head).position()
+    }
+
     pub(crate) fn is_after(self, other: Position) -> bool {
         self.series == other.series && self.sequence > other.sequence
     }
@@ -47,7 +53,9 @@ pub struct Content {
 }
 
 impl Content {
-    pub(crate) fn new(message: &Message, retain: bool) -> Content {
+    /// The content of a message with AMQP 0-9-1 properties.
+    #[must_use]
+    pub fn new(message: &Message, retain: bool) -> Content {
         let payload =
             if let [only] = &message.body[..] { only.clone() } else { message.body.concat().into() };
         Content {
@@ -65,10 +73,19 @@ impl Content {
         self.head.len() + self.payload.len()
     }
 
-    /// The publish for the subscribers, or with a `position`, the one for the retained messages. Its time to live begins
-    /// now. `None` if its head is damaged.
+    /// The publish for the subscribers. Its time to live begins now. `None` if its head is damaged.
     #[must_use]
-    pub fn to_publish(&self, position: Option<Position>, now: Time) -> Option<OwnedPublish> {
+    pub fn to_publish(&self, now: Time) -> Option<OwnedPublish> {
+        self.build(None, false, now)
+    }
+
+    /// Like [`Content::to_publish`], for the queue of the retained messages.
+    #[must_use]
+    pub fn to_value(&self, position: Option<Position>, now: Time) -> Option<OwnedPublish> {
+        self.build(position, true, now)
+    }
+
+    fn build(&self, position: Option<Position>, is_value: bool, now: Time) -> Option<OwnedPublish> {
         let (stamped, body) =
             (position.map(|it| message::with_position(&self.head, it)), segments(&self.payload));
         let message = MessageView {
@@ -80,7 +97,7 @@ impl Content {
             ..MessageView::EMPTY
         };
         let mut publish = checked_publish(OWN, message, now).ok()?;
-        publish.message.persistent |= position.is_some();
+        publish.message.persistent |= is_value;
         // A retained message has spent its delay in the inbox.
         publish.due = publish.due.filter(|_| !self.retain);
         Some(OwnedPublish::of(&publish))
@@ -138,6 +155,16 @@ pub enum Action {
     },
     /// Asks for the routing key of the will.
     Inspect,
+    /// Waits until the earlier values of a topic are stored, and watches for later ones.
+    Watch {
+        /// The routing key.
+        key: String,
+    },
+    /// Stores a value without routing it, unless its topic has changed since the sender's [`Action::Watch`].
+    Copy {
+        /// The value.
+        content: Content,
+    },
 }
 
 /// A message in the inbox.
@@ -159,7 +186,10 @@ impl Command {
     /// The publish that adds the command to the inbox.
     #[must_use]
     pub fn to_publish(&self) -> OwnedPublish {
-        let is_query = matches!(self.action, Action::Read { is_stored: false, .. } | Action::Inspect);
+        let is_query = matches!(
+            self.action,
+            Action::Read { is_stored: false, .. } | Action::Inspect | Action::Watch { .. }
+        );
         envelope(INBOX, &self.encode(), !is_query)
     }
 
@@ -187,6 +217,7 @@ impl Command {
             Action::Read { filters, .. } => {
                 filters.len() > 64 || filters.iter().any(|it| topic::matches(it, key))
             }
+            Action::Watch { key: watched } => watched == key,
             _ => self.client == client,
         }
     }
@@ -221,7 +252,7 @@ pub enum Outcome {
     Full,
     /// A queue of the owner cannot be reached. The command may still take effect.
     Unavailable,
-    /// The command has an old epoch.
+    /// The command has an old epoch, or the topic of a copy has changed.
     Superseded,
     /// Another connection has opened an epoch, so this one must end. This is sent without a command.
     Evicted {
@@ -255,6 +286,8 @@ encode_enum!(Action:
     5 => Retain { content, is_fenced },
     6 => Read { filters, is_stored },
     7 => Inspect,
+    8 => Watch { key },
+    9 => Copy { content },
 );
 encode_enum!(Outcome:
     1 => Done,

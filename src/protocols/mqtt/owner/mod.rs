@@ -14,13 +14,14 @@ mod tests;
 pub use crate::session::queues::{INBOX, RETAINED, SESSIONS};
 pub use commands::{Action, Answer, Command, Content, Epoch, Outcome, Position, Will};
 pub use encoding::Encoded;
-pub use sessions::{Decision, Sessions};
+pub use sessions::{Decision, Sessions, offline_since};
 
 use crate::session::OWN;
-use crate::session::queues::Part;
+use crate::session::queues::{self, Part};
 use bytes::Bytes;
-use fairlead_kernel::session::OwnedPublish;
-use fairlead_kernel::{Body, MessageView};
+use fairlead_kernel::session::{OwnedPublish, Request};
+use fairlead_kernel::{Body, ConnectionId, MessageView};
+use std::pin::Pin;
 
 /// The size of the pieces of a large body.
 const SEGMENT: usize = 256 * 1024;
@@ -36,6 +37,28 @@ pub trait Link: std::fmt::Debug + Send + Sync {
     /// Sets the time of a command, and passes it on. The connection gets its [`Answer`] in a list, as the body of an
     /// `Event::Returned`. An [`Action::Close`] is repeated until it is stored, even after its connection has ended.
     fn submit(&self, vhost: &str, command: Command);
+}
+
+/// The way to the owner for an HTTP request, whose connection receives no answers.
+pub trait Requests: std::fmt::Debug + Send + Sync {
+    /// Passes on a command of this connection with this number. If the answer is lost, the future never ends.
+    fn ask(
+        &self,
+        vhost: &str,
+        sender: (ConnectionId, u64),
+        action: Action,
+    ) -> Pin<Box<dyn Future<Output = Outcome> + Send>>;
+}
+
+/// The requests that give a virtual host an owner, and retained messages with these limits.
+#[must_use]
+pub fn ensure_queues(max_bytes: u64, max_messages: Option<u64>) -> [Request; 3] {
+    [
+        (RETAINED, queues::for_retained(max_bytes, max_messages)),
+        (SESSIONS, queues::for_sessions()),
+        (INBOX, queues::for_inbox()),
+    ]
+    .map(|(name, settings)| Request::EnsureQueue { name: name.to_owned(), settings: Box::new(settings) })
 }
 
 /// The queues of a stored session, in the order in which they are deleted.

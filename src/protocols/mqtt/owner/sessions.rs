@@ -18,6 +18,8 @@ const RETRY: u32 = 2;
 const MAX_EVICTED: usize = 16;
 /// The limits on connections and queues bound the memory of wills up to this size.
 const SMALL_WILL: usize = 512;
+/// The most watched topics. A sender that gives up leaves its watch behind.
+const MAX_WATCHED: usize = 1024;
 
 /// The bytes with which a will counts towards the limit for large wills.
 fn counted_bytes(will: Option<&Will>) -> u64 {
@@ -44,6 +46,13 @@ struct Session {
 }
 
 encode_struct!(Session: changed, holder, evicted, expiry, ends, will, will_due, reads);
+
+/// Since when the stored session with this saved record has had no connection.
+#[must_use]
+pub fn offline_since(record: &MessageView<'_>) -> Option<Time> {
+    let Session { ends, expiry, .. } = open_envelope(record)?;
+    ends?.0.checked_sub(after(Time(0), expiry).0).map(Time)
+}
 
 /// What the owner has to do for a command.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -132,6 +141,9 @@ pub struct Sessions {
     agents: BTreeSet<u64>,
     /// The sum of [`counted_bytes`].
     will_bytes: u64,
+    /// The topics that have not changed since a sender's [`Action::Watch`]. They are not saved, so the next owner refuses
+    /// those copies.
+    watched: BTreeMap<String, Epoch>,
 }
 
 impl Sessions {
@@ -184,6 +196,14 @@ impl Sessions {
 
     /// Decides on the next command of the inbox.
     pub fn apply(&mut self, command: &Command, position: Position) -> Decision {
+        let decision = self.decide(command, position);
+        if let Some(value) = decision.message.as_ref().filter(|it| it.retain) {
+            self.watched.remove(&value.key);
+        }
+        decision
+    }
+
+    fn decide(&mut self, command: &Command, position: Position) -> Decision {
         let session = self.by_client.get(&command.client);
         let outcome = match &command.action {
             Action::Retain { is_fenced: true, .. }
@@ -191,7 +211,17 @@ impl Sessions {
             {
                 Outcome::Superseded
             }
-            Action::Retain { content, .. } => {
+            Action::Watch { key } => {
+                if self.watched.len() >= MAX_WATCHED {
+                    self.watched.clear();
+                }
+                self.watched.insert(key.clone(), command.epoch);
+                Outcome::Done
+            }
+            Action::Copy { content } if self.watched.get(&content.key) != Some(&command.epoch) => {
+                Outcome::Superseded
+            }
+            Action::Retain { content, .. } | Action::Copy { content } => {
                 return Decision { message: Some(content.clone()), ..Decision::default() };
             }
             Action::Open { will: Some(will), will_bytes, .. }

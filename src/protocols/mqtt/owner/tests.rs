@@ -65,6 +65,24 @@ fn a_takeover_publishes_the_will_once_and_fences_the_old_epoch() {
 }
 
 #[test]
+fn a_copy_needs_a_watch_that_no_value_has_followed() {
+    let (watch, copy) =
+        (Action::Watch { key: "k".to_owned() }, command(9, 0, Action::Copy { content: content() }));
+    let retain =
+        |key: &str| Action::Retain { content: Content { key: key.to_owned(), ..content() }, is_fenced: true };
+    for (between, is_stored) in
+        [(retain("other"), true), (retain("k"), false), (DROP, false), (watch.clone(), false)]
+    {
+        let mut sessions = opened(0, 0);
+        let mut is_written =
+            |command: &Command| sessions.apply(command, Position::default()).message.is_some();
+        assert!(!is_written(&copy) && !is_written(&command(9, 0, watch.clone())));
+        is_written(&command(1, 0, between));
+        assert_eq!(is_written(&copy), is_stored);
+    }
+}
+
+#[test]
 fn both_intervals_count_from_the_end_of_the_connection() {
     let with_expiry = |seconds| Action::Close { expiry: Some(seconds), discards_will: false };
     for (delay, expiry, end, expected) in [

@@ -251,7 +251,7 @@ async fn resume(engine: &Engine, name: &str, found: Found) -> Result<bool, Fault
         ledger::set_expiry(engine).await?;
         // This also reserves a queue that another client has declared, which must not get the session's messages.
         let removed: &[&str] = if is_imported {
-            &["x-dead-letter-exchange", "x-dead-letter-routing-key", IS_INCOMPLETE]
+            &["x-dead-letter-exchange", "x-dead-letter-routing-key", IS_INCOMPLETE, queues::AWAITS_CLIENT]
         } else {
             &[]
         };

@@ -7,7 +7,7 @@ use crate::codec::replies::FilterResults;
 use crate::codec::{Version, kind};
 use crate::fault::reason;
 use crate::session::filters::Subscription;
-use crate::session::queues::{self, MEMBERS_EXCHANGE, Part};
+use crate::session::queues::{self, AWAITS_CLIENT, MEMBERS_EXCHANGE, Part};
 use crate::session::{CONSUMER, Queue};
 use crate::topic::{Filter, SHARE_PREFIX};
 use fairlead_kernel::session::{Reply, Request};
@@ -251,12 +251,7 @@ async fn join(engine: &Engine, filter: &Filter) -> Result<Option<ConsumerId>, Re
     let (settings, consumer) = (&engine.settings, engine.with(|state| state.filters.next_consumer()));
     let mut attempts = 0..3;
     loop {
-        engine.ensure(queue, queues::for_messages(settings, Some(settings.session_expiry), None)).await?;
-        if engine.describe(queue).await?.is_some_and(|found| found.settings.reservation.is_none()) {
-            return Err(Refusal::Forbidden(format!(
-                "sharing queue '{queue}', which another client has declared,"
-            )));
-        }
+        ensure_shared(engine, queue, filter).await?;
         match engine.consume(consumer, queue, false, true).await {
             // The last member has just left, and deleted the queue.
             Err(Refusal::NotFound(..)) if attempts.next().is_some() => {}
@@ -369,4 +364,26 @@ pub(super) async fn delete_if_abandoned(engine: &Engine, filter: &Filter) -> Res
         Err(Refusal::InUse(..)) => Ok(()),
         result => result,
     }
+}
+
+/// Creates the queue of a shared subscription, or reserves one that a migration has declared.
+async fn ensure_shared(engine: &Engine, queue: &str, filter: &Filter) -> Result<(), Refusal> {
+    let wanted = || queues::for_messages(&engine.settings, Some(engine.settings.session_expiry), None);
+    engine.ensure(queue, wanted()).await?;
+    let Some(found) = engine.describe(queue).await?.filter(|it| it.settings.reservation.is_none()) else {
+        return Ok(());
+    };
+    // Any client can set the argument, so the queue must have no other way in or out.
+    let is_own = |it: &Binding| it.source == *engine.settings.exchange && it.key == filter.key;
+    if queues::argument_of(&found.settings, AWAITS_CLIENT).is_none()
+        || found.consumers > 0
+        || found.settings.alternate.is_some()
+        || found.settings.limits.dead_letter_exchange.is_some()
+        || !engine.bindings(queue).await?.iter().all(is_own)
+    {
+        return Err(Refusal::Forbidden(format!(
+            "sharing queue '{queue}', which another client has declared,"
+        )));
+    }
+    engine.update(queue, wanted(), &[AWAITS_CLIENT]).await
 }

@@ -36,6 +36,8 @@ pub(crate) const HAS_LEDGER: &str = "x-mqtt-ledger";
 pub(crate) const HAS_WITHDRAWN: &str = "x-mqtt-withdrawn";
 /// Set by a migration that could not copy all subscriptions of a session.
 pub(crate) const IS_INCOMPLETE: &str = "x-mqtt-incomplete";
+/// Set by a migration. The engine protects such a queue like a reserved one, until a client makes it one.
+pub(crate) const AWAITS_CLIENT: &str = "x-mqtt-reserved";
 /// The delay of a will in seconds.
 pub(crate) const WILL_DELAY: &str = "x-mqtt-will-delay";
 /// The routing key of a will.
@@ -135,8 +137,7 @@ pub(crate) fn for_will(exchange: &str, seconds: u32, will: &Will) -> QueueSettin
 }
 
 /// The queue of the retained messages, with its limits.
-#[must_use]
-pub fn for_retained(max_bytes: u64, max_messages: Option<u64>) -> QueueSettings {
+pub(crate) fn for_retained(max_bytes: u64, max_messages: Option<u64>) -> QueueSettings {
     let limits = Limits {
         max_messages,
         max_bytes: Some(max_bytes),

@@ -1,7 +1,7 @@
 // The MQTT sessions of all nodes. Each links to its queue, whose deletion ends a stored session.
 
 import { h } from '../lib/dom.js';
-import { duration, plural } from '../lib/format.js';
+import { age, duration, plural } from '../lib/format.js';
 import { Poll } from '../lib/poll.js';
 import { labelOf } from '../lib/text.js';
 import { inVhost, keyOf, objectHref, vhostTag } from '../ui/objects.js';
@@ -57,6 +57,7 @@ const COLUMNS = [
   numeric('Unacked', (session) => amount(session.messages_unacknowledged), 'messages_unacknowledged'),
   numeric('Dropped', (session) => amount(session.messages_dropped), 'messages_dropped'),
   numeric('Expiry', expiryOf, 'expiry_interval'),
+  numeric('Offline for', (session) => amount(session.offline_since, age), 'offline_since'),
 ];
 
 /** @type {import('../shell/pages.js').Page} */

@@ -20,7 +20,7 @@ const ATTEMPT_INTERVAL: u64 = 600_000;
 
 // These actions replace the usual ones if a setting of the queue is the likely cause.
 const RESUME: &str = "Resume the queue with `fairlead ctl queues resume`, or raise its limit.";
-const RECONNECT: &str = "Check why the MQTT client is offline or slow, or raise mqtt.queue_messages and mqtt.queue_bytes. Delete the queue if the client is gone.";
+const RECONNECT: &str = "Check why the MQTT client is offline or slow, or raise the queue's limit. Delete the queue if the client is gone.";
 const RAISE_LIMIT: &str = "Raise the limit if the consumers hold scheduled tasks or acknowledge in batches. Otherwise, check whether they hang.";
 const FREE_KEYS: &str =
     "Check whether a job of the longest key hangs, or raise max-unacked-per-key. More consumers do not help.";
