@@ -293,6 +293,7 @@ authentication:
 # to open connections. A user without the `permissions` field has full access. [reload]
 #   name               The user name; 1 to 255 bytes.
 #   password           The password. Quote it, so that YAML reads it as a string.
+#   password_file      Instead of `password`, a file with the password. Restart the broker after you change that file.
 #   password_hash      Instead of `password`, a RabbitMQ hash (rabbit_password_hashing_sha256). This is 4 bytes of salt
 #                      and the SHA-256 of salt and password, in base64.
 #   passwordless       Instead of `password`, true for a user who logs in with a certificate or a service account token.

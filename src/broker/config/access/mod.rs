@@ -179,6 +179,14 @@ pub(super) fn read_users(root: &Section) -> Vec<User> {
 }
 
 fn read_credential(section: &Section) -> Credential {
+    if section.has_text("password_file") {
+        if section.has("password_hash") | (section.optional("passwordless", boolean) == Some(true)) {
+            let message = "set together with password_hash or passwordless, expected only one of them";
+            section.fault("password_file", message);
+        }
+        let password = secret_or_file(section, "password", "password_file").map(Value::Text);
+        return Credential::Password(password.and_then(|it| secret(&it).ok()).unwrap_or_default());
+    }
     if section.optional("passwordless", boolean) == Some(true) {
         if section.has("password") | section.has("password_hash") {
             section.fault(
