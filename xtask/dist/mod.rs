@@ -25,7 +25,7 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The names of the images.
 pub const IMAGES: [&str; 3] = [BROKER.name, OPERATOR.name, DROP_IN];
 /// The names of the charts.
-pub const CHARTS: [&str; 2] = ["fairlead", "fairlead-crds"];
+pub const CHARTS: [&str; 3] = ["fairlead", "fairlead-crds", "fairlead-standalone"];
 const PROGRAMS: [&Program; 2] = [&BROKER, &OPERATOR];
 /// The public CA certificates. The machine's own bundle may also contain private CAs, which a release must not trust.
 const PUBLIC_AUTHORITIES: &str = "/usr/share/ca-certificates/mozilla";
@@ -146,6 +146,8 @@ impl Release {
     /// Copies the broker's binary into one directory, and its licences and configuration reference into another.
     fn copy_broker(&self, binaries: &Path, documents: &Path) -> Result<(), MachineError> {
         machine::copy(&self.image_root(&BROKER).join("usr/bin/fairlead"), &binaries.join("fairlead"))?;
+        let plugin = binaries.join("kubectl-fairlead");
+        std::os::unix::fs::symlink("fairlead", &plugin).map_err(|source| io(&plugin, source))?;
         let mut files = files_in(&self.documents(&BROKER))?;
         files.push(self.root.join("config/broker.yaml"));
         files.iter().try_for_each(|file| machine::copy(file, &documents.join(file_name(file))))

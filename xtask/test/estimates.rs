@@ -18,7 +18,7 @@ const MINUTES: &[(&str, usize)] = &[
     // About 80 tests of up to 8 minutes, so that a job has at most two of them.
     ("capacity-long", 410),
     ("cluster-long", 180),
-    ("kubernetes", 180),
+    ("kubernetes", 187),
     ("bridges-long", 100),
     ("cluster_simulation-long", 60),
     ("device_simulation", 60),

@@ -253,6 +253,7 @@ pub static ALL: &[Suite] = &[
                 Python,
                 Images,
                 Kubernetes,
+                Browser,
                 GitOps,
                 Xfs,
                 Prometheus,

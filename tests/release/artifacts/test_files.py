@@ -36,7 +36,8 @@ def bill_of(program):
 def test_the_checksums_hold_and_cover_every_file():
     report = run("sh", "-ec", commands("installation.md", "Verify the files"), cwd=distribution.directory())
     expected = [distribution.archive(), distribution.debian_package(), *map(distribution.bill_of_materials, PROGRAMS)]
-    expected += [*map(distribution.image, [*PROGRAMS, "fairlead-rabbitmq"]), *map(distribution.chart, ["fairlead", "fairlead-crds"])]
+    expected += map(distribution.image, [*PROGRAMS, "fairlead-rabbitmq"])
+    expected += map(distribution.chart, ["fairlead", "fairlead-crds", "fairlead-standalone"])
     assert sorted(report.splitlines()) == sorted(f"{file.name}: OK" for file in expected)
     assert len(list(distribution.directory().iterdir())) == len(expected) + 1
 
@@ -44,12 +45,13 @@ def test_the_checksums_hold_and_cover_every_file():
 def test_the_binary_of_the_archive_is_static_and_keeps_a_message(make_node, tmp_path):
     run("tar", "--extract", "--file", distribution.archive(), "--directory", tmp_path)
     unpacked = tmp_path / distribution.archive().name.removesuffix(".tar.gz")
-    files = {"fairlead", "fairlead.service", "broker.yaml", "LICENSE", "NOTICE", "THIRD-PARTY-LICENSES"}
+    files = {"fairlead", "kubectl-fairlead", "fairlead.service", "broker.yaml", "LICENSE", "NOTICE", "THIRD-PARTY-LICENSES"}
     assert {file.name for file in unpacked.iterdir()} == files
     binary = unpacked / "fairlead"
     assert "INTERP" not in run("readelf", "--program-headers", binary)
     assert binary.read_bytes() == file_of_image("fairlead", "usr/bin/fairlead")
     assert run(binary, "--version").split()[:2] == ["fairlead", VERSION]
+    assert "Usage: kubectl fairlead" in run(unpacked / "kubectl-fairlead", "--help")
     node = make_node()
     node.binary = str(binary)
     channel = node.start().channel()

@@ -42,6 +42,7 @@ def test_the_package_installs_runs_and_upgrades(debian):
     assert debian.shell(f"ps -o user= {first}") == "fairlead"
     owners = debian.shell("stat --format '%U:%G %a' /etc/fairlead /var/lib/fairlead /usr/bin/fairlead")
     assert owners.splitlines() == ["root:fairlead 750", "fairlead:fairlead 700", "root:root 755"]
+    assert "Usage: kubectl fairlead" in debian.shell("kubectl-fairlead --help")
     debian.shell(f"{SEND}; echo 'limits: {{connections: 77}}' >> {CONFIGURATION}; systemctl reload fairlead")
     assert main_process(debian) == first
 
