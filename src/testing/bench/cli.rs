@@ -95,7 +95,7 @@ pub struct Broker {
     pub transport: Vec<Transport>,
     /// Number of nodes of --binary to start. With 2, publishers use one node and consumers the other, both on
     /// the broker's core, and only transient flows and latency are run. With 3, only persistent-* and
-    /// typical-replicated are run, on quorum queues that must have three members, and mqtt-idle. If given
+    /// typical-replicated* are run, on quorum queues that must have three members, and mqtt-idle. If given
     /// twice, both are measured in turn and compared
     #[arg(long, default_value = "1", value_parser = clap::value_parser!(u8).range(1..=3))]
     #[arg(requires = "binary", conflicts_with = "url")]

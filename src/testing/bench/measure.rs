@@ -32,6 +32,22 @@ pub enum Metric {
     LatencyP999,
     /// The slowest, in microseconds.
     LatencyMax,
+    /// The median latency without maintenance, in microseconds.
+    QuietP50,
+    /// The same for 99 % of the messages.
+    QuietP99,
+    /// The same for 99.9 %.
+    QuietP999,
+    /// The p99.9 with maintenance as a multiple of that.
+    MaintenanceFactor,
+    /// Checkpoints that the leaders' node wrote.
+    Checkpoints,
+    /// Segments that it compacted.
+    Compactions,
+    /// Messages that were published while a follower was down.
+    MissedMessages,
+    /// From its restart until its replicas were current, in milliseconds.
+    CatchUpMilliseconds,
     /// Syncs that the broker made in a second, by its own count.
     SyncsPerSecond,
     /// Flushes of the disk in a second, by the kernel's count: those of everybody who uses it.
@@ -117,6 +133,14 @@ impl Metric {
             Self::LatencyP99 => "latency_p99_microseconds",
             Self::LatencyP999 => "latency_p999_microseconds",
             Self::LatencyMax => "latency_max_microseconds",
+            Self::QuietP50 => "quiet_latency_p50_microseconds",
+            Self::QuietP99 => "quiet_latency_p99_microseconds",
+            Self::QuietP999 => "quiet_latency_p999_microseconds",
+            Self::MaintenanceFactor => "latency_p999_factor",
+            Self::Checkpoints => "checkpoints",
+            Self::Compactions => "compactions",
+            Self::MissedMessages => "missed_messages",
+            Self::CatchUpMilliseconds => "catch_up_milliseconds",
             Self::SyncsPerSecond => "syncs_per_second",
             Self::DiskFlushesPerSecond => "disk_flushes_per_second",
             Self::DiskMegabytesPerSecond => "disk_megabytes_per_second",
@@ -176,6 +200,9 @@ impl Metric {
             | Self::SyncsPerSecond
             | Self::DiskFlushesPerSecond
             | Self::DiskMegabytesPerSecond
+            | Self::Checkpoints
+            | Self::Compactions
+            | Self::MissedMessages
             | Self::DiskLimit => None,
             Self::LatencyP50
             | Self::LatencyP50Alone
@@ -183,6 +210,11 @@ impl Metric {
             | Self::LatencyP99
             | Self::LatencyP999
             | Self::LatencyMax
+            | Self::QuietP50
+            | Self::QuietP99
+            | Self::QuietP999
+            | Self::MaintenanceFactor
+            | Self::CatchUpMilliseconds
             | Self::BytesEach
             | Self::BodyCopies
             | Self::StartMilliseconds

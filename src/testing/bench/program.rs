@@ -15,6 +15,9 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// How many of its last lines are shown when a program fails.
 const LINES_SHOWN: usize = 20;
 
+/// How many unread lines are kept. Later ones are dropped.
+const LINES_KEPT: usize = 10_000;
+
 /// A started program that has said that it is ready.
 #[derive(Debug)]
 pub struct Program {
@@ -22,6 +25,7 @@ pub struct Program {
     name: String,
     /// What it printed until it was ready.
     lines: Vec<String>,
+    output: Receiver<(Instant, String)>,
     /// From just before the start to the ready line.
     pub start_time: Duration,
     /// Just before the start.
@@ -35,22 +39,17 @@ impl Program {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let before = Instant::now();
         let mut child = command.spawn().map_err(Error::system(format!("start {name}")))?;
-        let lines = forward_lines(&mut child);
+        let output = forward_lines(&mut child);
         let mut program =
-            Self { child, name, lines: Vec::new(), start_time: Duration::ZERO, started: before };
-        program.await_ready(&lines, ready, before)?;
+            Self { child, name, lines: Vec::new(), output, start_time: Duration::ZERO, started: before };
+        program.await_ready(ready, before)?;
         Ok(program)
     }
 
-    fn await_ready(
-        &mut self,
-        lines: &Receiver<(Instant, String)>,
-        ready: &str,
-        before: Instant,
-    ) -> Result<(), Error> {
+    fn await_ready(&mut self, ready: &str, before: Instant) -> Result<(), Error> {
         loop {
             let left = PATIENCE.saturating_sub(before.elapsed());
-            match lines.recv_timeout(left) {
+            match self.output.recv_timeout(left) {
                 Ok((when, line)) => {
                     let found = line.contains(ready);
                     self.lines.push(line);
@@ -84,6 +83,11 @@ impl Program {
             digits.parse().ok()
         });
         found.ok_or_else(|| self.failed(format!("did not print `{prefix}` and a number")))
+    }
+
+    /// What it has printed since it was ready or since the last call, and when.
+    pub fn new_lines(&self) -> impl Iterator<Item = (Instant, String)> {
+        self.output.try_iter()
     }
 
     /// The running process.
@@ -124,7 +128,7 @@ impl Drop for Program {
 
 /// Reads both outputs of `child` for as long as it lives, so that it never waits for its reader.
 fn forward_lines(child: &mut Child) -> Receiver<(Instant, String)> {
-    let (sender, receiver) = mpsc::channel();
+    let (sender, receiver) = mpsc::sync_channel(LINES_KEPT);
     let outputs: [Option<Box<dyn Read + Send>>; 2] = [
         child.stdout.take().map(|pipe| Box::new(pipe) as Box<dyn Read + Send>),
         child.stderr.take().map(|pipe| Box::new(pipe) as Box<dyn Read + Send>),
@@ -133,8 +137,8 @@ fn forward_lines(child: &mut Child) -> Receiver<(Instant, String)> {
         let sender = sender.clone();
         std::thread::spawn(move || {
             for line in BufReader::new(pipe).lines().map_while(Result::ok) {
-                // Once it is ready nobody listens; the pipe must be emptied all the same.
-                let _ = sender.send((Instant::now(), line));
+                // The pipe must be emptied even if nobody reads the lines.
+                let _ = sender.try_send((Instant::now(), line));
             }
         });
     }

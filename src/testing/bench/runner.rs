@@ -8,7 +8,7 @@ use crate::progress::Progress;
 use crate::report::value;
 use crate::scenario::Scenario;
 use crate::settings::Settings;
-use crate::target::{Place, Source, Target};
+use crate::target::{Place, Setup, Source, Target};
 use std::time::Duration;
 
 /// Open files that a peer needs besides its subscribers' connections.
@@ -62,7 +62,7 @@ impl Runner<'_> {
         if self.steps() == 0 {
             return Err(Error::Usage(
                 "no selected scenario can run on these targets; expected flows or latency with --nodes 2, and \
-                 persistent-*, typical-replicated or mqtt-idle with --nodes 3"
+                 persistent-*, typical-replicated* or mqtt-idle with --nodes 3"
                     .to_owned(),
             ));
         }
@@ -77,7 +77,11 @@ impl Runner<'_> {
         let mut opened: Vec<Option<Target>> = Vec::new();
         for source in self.sources {
             let early = matches!(source.place, Place::Url(_) | Place::RabbitMq { .. } | Place::Mosquitto(_));
-            opened.push(if early { Some(interruptible(source.open(self.core, None)).await?) } else { None });
+            opened.push(if early {
+                Some(interruptible(source.open(self.core, &Setup::default())).await?)
+            } else {
+                None
+            });
         }
         let mut rows = Vec::new();
         for scenarios in self.scenarios.chunks(if self.settings.interleave { usize::MAX } else { 1 }) {
@@ -152,17 +156,19 @@ impl Runner<'_> {
         let startable = matches!(self.sources[source].place, Place::Binary(_));
         let target = if startable && scenario.wants_fresh() {
             let core = self.core.filter(|_| scenario.pinned());
-            let configuration = scenario.configuration(self.settings);
-            fresh = interruptible(self.sources[source].open(core, configuration.as_deref())).await?;
+            let setup = scenario.setup(self.settings);
+            fresh = interruptible(self.sources[source].open(core, &setup)).await?;
             &mut fresh
         } else {
             if opened[source].is_none() {
-                opened[source] = Some(interruptible(self.sources[source].open(self.core, None)).await?);
+                opened[source] =
+                    Some(interruptible(self.sources[source].open(self.core, &Setup::default())).await?);
             }
             opened[source].as_mut().ok_or_else(|| Error::Usage("no target".to_owned()))?
         };
         if scenario.needs_origin() && target.origin.is_none() {
-            target.origin = Some(Box::new(interruptible(self.sources[source].open(self.core, None)).await?));
+            target.origin =
+                Some(Box::new(interruptible(self.sources[source].open(self.core, &Setup::default())).await?));
         }
         target.name.clone_into(name);
         scenario.run(target, self.settings, &|detail| progress.detail(detail)).await

@@ -20,7 +20,7 @@ pub struct Settings {
     #[arg(long)]
     pub interleave: bool,
     /// Consume with acknowledgements. In persistent-*, which otherwise has no consumers, also drain the
-    /// queues. The consumers of typical* always acknowledge each message, with a prefetch of 250
+    /// queues. The consumers of typical* always acknowledge each message, with the prefetch of their scenario
     #[arg(long)]
     pub ack: bool,
     /// With --ack: maximum unacknowledged deliveries per consumer. Consumers acknowledge every quarter of
@@ -28,7 +28,7 @@ pub struct Settings {
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..))]
     pub prefetch: u16,
     /// Maximum messages in flight between a publisher and its consumers [default: 8 MiB of bodies, 128 to
-    /// 50,000]. In typical*, all publishers share it, and it is 10,000 if the sizes vary. In mqtt-* and
+    /// 50,000]. In typical*, all publishers share it, and it is at most 10,000 if the sizes vary. In mqtt-* and
     /// stomp-*, it is 20,000 with one subscriber and 4,000 with more
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub window: Option<u64>,
@@ -72,7 +72,7 @@ pub struct Settings {
     /// Bytes to send through the queue while one message stays unacknowledged in unacked-pin
     #[arg(long, default_value_t = 2 << 30, value_parser = clap::value_parser!(u64).range(1 << 20..=1 << 40))]
     pub pin_bytes: u64,
-    /// Total timeout in seconds for restart, large-restart and unacked-pin
+    /// Total timeout in seconds for restart, large-restart, unacked-pin and a round of typical-replicated-latency
     #[arg(long, default_value = "900", value_parser = seconds, value_name = "SECONDS")]
     pub at_most: Duration,
 }

@@ -1,9 +1,9 @@
-//! Several nodes as one target. Of two nodes, publishers use one and consumers the other. Of three nodes, all
-//! clients use the first, and the queues are replicated.
+//! Several nodes as one target. Of two nodes, publishers use one and consumers the other. Three nodes replicate
+//! their queues, and clients use the first unless a scenario spreads them.
 //!
 //! - `mosquitto`: starts Mosquitto, which has only one node.
 //! - `rabbitmq`: starts one or three nodes of RabbitMQ.
-//! - `replicas`: checks that a queue has three members.
+//! - `replicas`: checks that a queue has three members, and that replicas are current.
 
 mod mosquitto;
 mod rabbitmq;
@@ -11,7 +11,7 @@ mod replicas;
 
 pub use mosquitto::start_mosquitto;
 pub use rabbitmq::RabbitMq;
-pub use replicas::check_members;
+pub use replicas::{await_current_replicas, check_members};
 
 use crate::error::Error;
 use crate::http;
@@ -44,13 +44,15 @@ pub enum SecondNode {
 }
 
 /// The configurations of two or three nodes on free ports of this machine. Three nodes replicate their queues.
-pub fn configurations(count: usize) -> Result<Vec<String>, Error> {
+/// `tls` is the value of `cluster.tls`.
+pub fn configurations(count: usize, tls: Option<&str>) -> Result<Vec<String>, Error> {
     let nodes: Vec<(char, u16)> = ('a'..='z').zip(free_ports(count)?).collect();
     let peers: Vec<String> = nodes.iter().map(|(name, port)| format!("{name}: '127.0.0.1:{port}'")).collect();
     let peers = peers.join(", ");
     let replicate = if count == REPLICAS { ", replicate: durable" } else { "" };
+    let tls = tls.map(|tls| format!(", tls: {tls}")).unwrap_or_default();
     let configuration = |(name, port): &(char, u16)| {
-        format!("cluster: {{name: {name}, listen: '127.0.0.1:{port}', peers: {{{peers}}}{replicate}}}\n")
+        format!("cluster: {{name: {name}, listen: '127.0.0.1:{port}', peers: {{{peers}}}{replicate}{tls}}}\n")
     };
     Ok(nodes.iter().map(configuration).collect())
 }

@@ -75,6 +75,11 @@ impl TypicalMessages {
         let body = vec![b'.'; cycle.iter().map(|it| it.body_size).max().unwrap_or_default()];
         Self { cycle, offset: (publisher as u64) << 48, body, batch: Vec::new() }
     }
+
+    /// From now on, each body begins with `stamp`.
+    pub fn stamp(&mut self, stamp: u64) {
+        self.body[..NUMBER_SIZE].copy_from_slice(&stamp.to_be_bytes());
+    }
 }
 
 impl Messages for TypicalMessages {

@@ -22,6 +22,9 @@ pub fn text(metric: Metric, value: f64) -> String {
         | Metric::LatencyP50Alone
         | Metric::LatencyP99
         | Metric::LatencyP999
+        | Metric::QuietP50
+        | Metric::QuietP99
+        | Metric::QuietP999
         | Metric::LatencyMax => {
             if value < 10_000.0 {
                 format!("{value:.0} us")
@@ -36,10 +39,12 @@ pub fn text(metric: Metric, value: f64) -> String {
         | Metric::QuorumShare => {
             format!("{value:.2}")
         }
+        Metric::Checkpoints | Metric::Compactions | Metric::MissedMessages => format!("{value:.0}"),
         Metric::BytesEach => format!("{value:.0} B"),
-        Metric::BodyCopies | Metric::LatencyP50Factor => format!("{value:.2} x"),
+        Metric::BodyCopies | Metric::LatencyP50Factor | Metric::MaintenanceFactor => format!("{value:.2} x"),
         Metric::StartMilliseconds
         | Metric::StartCpuMilliseconds
+        | Metric::CatchUpMilliseconds
         | Metric::HealthMilliseconds
         | Metric::ColdStartMilliseconds
         | Metric::ColdHealthMilliseconds => format!("{value:.0} ms"),

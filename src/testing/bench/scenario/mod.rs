@@ -22,9 +22,9 @@ use crate::error::Error;
 use crate::machine::signals::interruptible;
 use crate::measure::{Metric, Sample};
 use crate::settings::Settings;
-use crate::target::{Place, Source, Target};
+use crate::target::{Place, Setup, Source, Target};
 use crate::wire::Protocol;
-use typical::Variant;
+use typical::{Clients, Variant};
 use watch::within;
 
 /// Something that can be measured.
@@ -44,6 +44,7 @@ pub struct Scenario {
 enum Work {
     Flow(flow::Shape),
     Typical(Variant),
+    ReplicatedLatency,
     Persistent(persistent::Shape),
     Queue(work_queue::Shape),
     Crowd(crowd::Shape),
@@ -78,6 +79,10 @@ const fn persistent(publishers: usize, window: usize) -> Work {
 
 const fn quorum(publishers: usize, window: usize) -> Work {
     Work::Persistent(persistent::Shape { publishers, window, quorum: true })
+}
+
+const fn replicated(clients: Clients) -> Work {
+    Work::Typical(Variant::Replicated(clients))
 }
 
 const fn work_queue(prefetch: u16, durable: bool) -> Work {
@@ -116,7 +121,11 @@ scenarios! {
     "paged-expiring-10x", BacklogPeakResident, Work::Paged { scale: 10, expires: true }, "the same with ten times as many messages";
     "typical", MessagesPerSecond, Work::Typical(Variant::Plain), "varied messages of 100 to 1,500 B from 10 publishers through a topic exchange to 10 consumers, with confirms and acknowledgements";
     "typical-persistent", MessagesPerSecond, Work::Typical(Variant::Persistent), "the same with persistent messages";
-    "typical-replicated", MessagesPerSecond, Work::Typical(Variant::Replicated), "the same with replicated queues (--nodes 3 only)";
+    "typical-replicated", MessagesPerSecond, replicated(Clients::Usual), "the same with replicated queues (--nodes 3 only)";
+    "typical-replicated-10", MessagesPerSecond, replicated(Clients::SmallWindows), "typical-replicated with confirm windows and prefetch counts of 10";
+    "typical-replicated-1", MessagesPerSecond, replicated(Clients::Serial), "typical-replicated with one publisher, one queue and windows of 1; time to a confirm";
+    "typical-replicated-spread", MessagesPerSecond, replicated(Clients::Spread), "typical-replicated with clients and leaders on all nodes, and encrypted links (--binary only)";
+    "typical-replicated-latency", LatencyP999, Work::ReplicatedLatency, "publish to delivery at a fifth of the highest rate, with and without checkpoints, compaction and a catch-up (only when named; --binary only)";
     "typical-direct", MessagesPerSecond, Work::Typical(Variant::Direct), "typical through the default exchange (only when named)";
     "typical-deduplicated", MessagesPerSecond, Work::Typical(Variant::Deduplicated), "typical with a deduplication window (only when named)";
     "typical-fair", MessagesPerSecond, Work::Typical(Variant::Fair), "typical with queues that are fair between tenants (only when named)";
@@ -211,7 +220,11 @@ impl Scenario {
 
     /// The measurements by which targets are compared. With one unconfirmed message, the latency is among them.
     pub fn compared(&self) -> Vec<Metric> {
-        let is_serial = matches!(self.work, Work::Persistent(persistent::Shape { window: 1, .. }));
+        let is_serial = matches!(
+            self.work,
+            Work::Persistent(persistent::Shape { window: 1, .. })
+                | Work::Typical(Variant::Replicated(Clients::Serial))
+        );
         let latency = is_serial.then_some(Metric::LatencyP50);
         let is_idle = matches!(self.work, Work::PubSub(pubsub::Shape::Idle));
         let idle = [Metric::BytesEach, Metric::IdleCpuShare].into_iter().filter(|_| is_idle);
@@ -229,7 +242,7 @@ impl Scenario {
             Work::Persistent(shape) => !shape.quorum,
             Work::Flow(shape) => shape.usual(),
             Work::Typical(variant) => {
-                matches!(variant, Variant::Plain | Variant::Persistent | Variant::Replicated)
+                matches!(variant, Variant::Plain | Variant::Persistent | Variant::Replicated(_))
             }
             Work::Idle(idle::What::FirstMessages { scale }) => scale == 1,
             Work::Queue(_)
@@ -242,6 +255,7 @@ impl Scenario {
             | Work::Large { .. }
             | Work::Paged { .. }
             | Work::PubSub(_)
+            | Work::ReplicatedLatency
             | Work::Restart(_) => false,
             Work::Latency | Work::Idle(_) | Work::Stored { .. } | Work::Start => true,
         }
@@ -256,10 +270,12 @@ impl Scenario {
             _ => {}
         }
         if *replicated {
-            return matches!(
-                self.work,
-                Work::Persistent(_) | Work::Stream | Work::Typical(Variant::Replicated)
-            );
+            let is_fairlead = matches!(place, Place::Binary(_));
+            return match self.work {
+                Work::ReplicatedLatency => is_fairlead && *protocol == Protocol::Amqp091,
+                Work::Typical(Variant::Replicated(clients)) => is_fairlead || clients != Clients::Spread,
+                work => matches!(work, Work::Persistent(_) | Work::Stream),
+            };
         }
         if matches!(self.work, Work::Flow(shape) if shape.has_headers()) && *protocol != Protocol::Amqp091 {
             return false;
@@ -272,7 +288,7 @@ impl Scenario {
         match self.work {
             Work::Flow(shape) => shape.relayed() || !matches!(place, Place::Relay),
             Work::Latency | Work::Typical(Variant::Plain) => true,
-            Work::Typical(Variant::Replicated) | Work::PubSub(_) => false,
+            Work::Typical(Variant::Replicated(_)) | Work::ReplicatedLatency | Work::PubSub(_) => false,
             Work::Stream => usual && !matches!(place, Place::Relay),
             Work::Shovel => usual && matches!(place, Place::Binary(_) | Place::RabbitMq { .. }),
             Work::Calls(calls::What::Connections | calls::What::Bindings { .. })
@@ -308,6 +324,8 @@ impl Scenario {
             | Work::Start
             | Work::Large { .. }
             | Work::Paged { .. }
+            | Work::Typical(Variant::Replicated(Clients::Spread))
+            | Work::ReplicatedLatency
             | Work::Restart(_) => true,
             Work::PubSub(shape) => shape.fills_memory(),
             Work::Flow(_)
@@ -325,16 +343,19 @@ impl Scenario {
     }
 
     /// What a Fairlead that is started for it must be configured with, beside its defaults.
-    pub fn configuration(&self, settings: &Settings) -> Option<String> {
-        match self.work {
+    pub fn setup(&self, settings: &Settings) -> Setup {
+        let configuration = match self.work {
             Work::Large { .. } | Work::Restart(AfterRestart::Large) => {
                 let size = settings.large_size;
                 // Room for a head.
                 let incomplete = size + (1 << 20);
                 Some(format!("limits:\n  message_size: {size}\n  incomplete_message_bytes: {incomplete}\n"))
             }
+            Work::ReplicatedLatency => Some(typical::maintenance::CONFIGURATION.to_owned()),
             _ => None,
-        }
+        };
+        let encrypts_links = matches!(self.work, Work::Typical(Variant::Replicated(Clients::Spread)));
+        Setup { configuration, encrypts_links }
     }
 
     /// How often it is run: what fills memory is measured once, since only the first time counts.
@@ -358,6 +379,7 @@ impl Scenario {
             | Work::Shovel
             | Work::Stream
             | Work::Latency
+            | Work::ReplicatedLatency
             | Work::Start => settings.rounds,
         }
     }
@@ -380,6 +402,15 @@ impl Scenario {
                 calls::close_owner(settings.queues as usize * scale, target, settings, report).await
             }
             Work::Latency => latency::run(target, settings, report).await,
+            Work::ReplicatedLatency => {
+                let name = target.name.clone();
+                interruptible(within(
+                    settings.at_most,
+                    &name,
+                    typical::latency::run(target, settings, report),
+                ))
+                .await
+            }
             Work::Logins => latency::logins::run(target, settings, report).await,
             Work::Idle(what) => idle::run(what, target, settings, report).await,
             Work::Stored { body_size, share } => {

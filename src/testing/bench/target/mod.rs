@@ -4,7 +4,7 @@
 
 mod source;
 
-pub use source::{Place, Source};
+pub use source::{Place, Setup, Source};
 
 use crate::amqp_0_10::Session;
 use crate::amqp_1_0::Link;
@@ -64,6 +64,8 @@ pub struct Target {
     _pinned: Option<Pinned>,
     program: Option<Program>,
     launch: Option<Launch>,
+    /// The files with which all nodes encrypt their links.
+    link_certificates: Option<Folder>,
 }
 
 /// The nodes that hold the other replicas of a target's queues.
@@ -192,6 +194,7 @@ impl Target {
             _pinned: None,
             program: None,
             launch: None,
+            link_certificates: None,
         }
     }
 
@@ -203,6 +206,23 @@ impl Target {
     /// The node where queues are declared.
     pub fn for_queues(&self, settings: &Settings) -> &Target {
         if settings.queues_with_publishers { self.for_publishers() } else { self }
+    }
+
+    /// This node, and the other two if it is the first of three Fairleads.
+    pub fn nodes(&self) -> impl Iterator<Item = &Target> {
+        let others = if let Some(Replicas::Fairlead(nodes)) = &self.replicas { &nodes[..] } else { &[] };
+        [self].into_iter().chain(others)
+    }
+
+    /// Hands over the last of three Fairleads, so that it can be restarted while this one is in use.
+    pub fn take_last_node(&mut self) -> Result<Target, Error> {
+        let Some(Replicas::Fairlead(nodes)) = &mut self.replicas else { return Err(not_ours()) };
+        nodes.pop().ok_or_else(not_ours)
+    }
+
+    /// What a broker that was started here has logged since the last call, and when.
+    pub fn new_log_lines(&self) -> impl Iterator<Item = (Instant, String)> {
+        self.program.iter().flat_map(Program::new_lines)
     }
 
     /// The processes of the other nodes, as far as they can be measured.
@@ -230,10 +250,7 @@ impl Target {
     pub fn mqtt_address(&self, number: usize) -> Address {
         let ports = match &self.replicas {
             Some(Replicas::RabbitMq(cluster)) => cluster.mqtt.clone(),
-            Some(Replicas::Fairlead(nodes)) => {
-                [self].into_iter().chain(nodes).map(|it| it.address.port).collect()
-            }
-            None => vec![self.address.port],
+            Some(Replicas::Fairlead(_)) | None => self.nodes().map(|it| it.address.port).collect(),
         };
         Address { port: ports[number % ports.len()], ..self.address.clone() }
     }

@@ -3,6 +3,8 @@
 use super::{FairleadBinary, Replicas, Target};
 use crate::cluster::{self, REPLICAS, RabbitMq, SecondNode};
 use crate::error::Error;
+use crate::folder::Folder;
+use crate::tls;
 use crate::wire::Protocol;
 use fairlead_client::Address;
 use std::path::PathBuf;
@@ -40,18 +42,28 @@ pub enum Place {
     Relay,
 }
 
+/// How a Fairlead that is started differs from the defaults.
+#[derive(Debug, Default)]
+pub struct Setup {
+    /// YAML for each node, without the section `cluster`.
+    pub configuration: Option<String>,
+    /// Whether the nodes use TLS between them.
+    pub encrypts_links: bool,
+}
+
 impl Source {
     /// Finds or starts the target, on that core if one is given, and asks its name, so that a wrong address is told
-    /// before anything is measured. `configuration` is for a Fairlead that is started.
-    pub async fn open(&self, core: Option<usize>, configuration: Option<&str>) -> Result<Target, Error> {
+    /// before anything is measured.
+    pub async fn open(&self, core: Option<usize>, setup: &Setup) -> Result<Target, Error> {
+        let configuration = setup.configuration.as_deref();
         let (mut target, second) = match &self.second {
-            None if self.replicated => (self.start_replicated(core).await?, None),
+            None if self.replicated => (self.start_replicated(core, setup).await?, None),
             None => (self.open_node(core, configuration).await?, None),
             Some(SecondNode::Url(address)) => {
                 (self.open_node(core, configuration).await?, Some(Target::at(Address::clone(address), core)?))
             }
             Some(SecondNode::Started) => {
-                let mut nodes = self.start_nodes(core, 2).await?;
+                let mut nodes = self.start_nodes(core, 2, setup).await?;
                 (nodes.remove(0), nodes.pop())
             }
         };
@@ -105,22 +117,35 @@ impl Source {
         }
     }
 
-    async fn start_replicated(&self, core: Option<usize>) -> Result<Target, Error> {
+    async fn start_replicated(&self, core: Option<usize>, setup: &Setup) -> Result<Target, Error> {
         if let Place::RabbitMq { .. } = self.place {
             return self.open_node(core, None).await;
         }
-        let mut nodes = self.start_nodes(core, REPLICAS).await?;
+        let mut nodes = self.start_nodes(core, REPLICAS, setup).await?;
         let mut first = nodes.remove(0);
+        cluster::await_current_replicas(&first).await?;
         first.replicas = Some(Replicas::Fairlead(nodes));
         Ok(first)
     }
 
     /// Starts the nodes of a Fairlead cluster, and waits until all are ready.
-    async fn start_nodes(&self, core: Option<usize>, count: usize) -> Result<Vec<Target>, Error> {
+    async fn start_nodes(
+        &self,
+        core: Option<usize>,
+        count: usize,
+        setup: &Setup,
+    ) -> Result<Vec<Target>, Error> {
         let mut nodes = Vec::new();
-        for configuration in cluster::configurations(count)? {
-            nodes.push(self.open_node(core, Some(&configuration)).await?);
+        let folder = setup.encrypts_links.then(Folder::new).transpose()?;
+        let tls = folder.as_ref().map(|folder| tls::prepare_links(folder.path())).transpose()?;
+        for mut configuration in cluster::configurations(count, tls.as_deref())? {
+            configuration.extend(setup.configuration.as_deref());
+            nodes.push(Target {
+                protocol: self.protocol,
+                ..self.open_node(core, Some(&configuration)).await?
+            });
         }
+        nodes[0].link_certificates = folder;
         for node in &nodes {
             cluster::joined(node).await?;
         }

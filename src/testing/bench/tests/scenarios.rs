@@ -54,6 +54,12 @@ fn typical_traffic_flows_over_every_protocol_and_through_replicas() {
 }
 
 #[test]
+fn replicas_are_measured_with_small_windows_and_with_encrypted_links() {
+    check("typical-replicated-1", &["--nodes", "3"], &CONFIRMS);
+    check("typical-replicated-spread", &["--nodes", "3", "--window", "500"], &["messages_per_second"]);
+}
+
+#[test]
 fn a_backlog_is_worked_off_message_by_message() {
     check("work-queue-1", &[], &["messages_per_second", "broker_cpu_seconds_per_million"]);
     check("work-queue-100", &[], &["messages_per_second"]);
