@@ -5,7 +5,9 @@
 
 use super::compare::Direction;
 use super::finish::delete_bridges;
-use super::host::{Host, Objects, has_room, hazard, is_shared, is_state, is_stream, total, withheld};
+use super::host::{
+    Host, NO_RECORDS, Objects, has_room, hazard, is_shared, is_state, is_stream, total, withheld,
+};
 use super::imported::is_imported;
 use super::protocols::Protocols;
 use super::waiting::{Waiter, leaving};
@@ -167,7 +169,9 @@ impl Abandon<'_> {
                 "trust_user_id": self.keeps_user_ids,
                 "migration": current.get("migration").cloned().unwrap_or_else(|| reading.first_record(queue, queue, true)),
             });
-            new.api.put(&new.path("bridges", &name), &definition)?;
+            if !new.set_bridge(&name, definition)? && !warnings.iter().any(|it| it == NO_RECORDS) {
+                warnings.push(NO_RECORDS.to_owned());
+            }
         }
         Ok(warnings)
     }

@@ -2,13 +2,14 @@
 
 use super::compare::Direction;
 use super::host::{
-    Host, Objects, is_buffer, is_own_exchange, is_private, is_shared, is_stream, keeps_last_values,
+    Host, NO_RECORDS, Objects, is_buffer, is_own_exchange, is_private, is_shared, is_stream,
+    keeps_last_values,
 };
 use super::protocols::Protocols;
 use super::sessions::{self, merged_name};
 use super::{
-    EXCHANGE_PREFIX, QUEUE_PREFIX, bridge_name, count, imported, is_forward, is_return, report, retained,
-    unmet,
+    EXCHANGE_PREFIX, QUEUE_PREFIX, bridge_name, count, has_ended, imported, is_forward, is_return, report,
+    retained, unmet,
 };
 use crate::api::CtlError;
 use crate::objects::Call;
@@ -87,11 +88,16 @@ fn set_bridges(
     let (existing, mut warnings) =
         (new.objects("bridges")?, Vec::from_iter(protocols.warning_for_exchanges()));
     let current = |bridge: &str| existing.get(bridge).map_or(&Value::Null, |it| &it["definition"]);
-    let set = |bridge: &str, mut definition: Value| {
-        if let Some(records) = current(bridge).get("migration") {
+    let mut has_records = true;
+    let mut set = |bridge: &str, mut definition: Value| {
+        if let Some(ended) = existing.get(bridge).filter(|it| has_ended(it)) {
+            definition["migration"] = reading.renewed_record(ended);
+        } else if let Some(records) = current(bridge).get("migration") {
             definition["migration"] = records.clone();
         }
-        new.api.put(&new.path("bridges", bridge), &definition).map(|_| eprintln!("set bridge {bridge:?}"))
+        has_records &= new.set_bridge(bridge, definition)?;
+        eprintln!("set bridge {bridge:?}");
+        Ok::<_, CtlError>(())
     };
     // The queue bridges come first, because the exchange bridges leave out the queues that have one.
     for (name, target) in queues {
@@ -107,6 +113,7 @@ fn set_bridges(
         let bridge = bridge_name(EXCHANGE_PREFIX, name);
         set(&bridge, exchange_bridge(name, &protocols.for_exchange(&current(&bridge)["from"]["remote"])))?;
     }
+    warnings.extend((!has_records).then(|| NO_RECORDS.to_owned()));
     Ok(warnings)
 }
 
@@ -167,7 +174,12 @@ fn keep_common(
     // A bridge without a source would keep the copies of the exchange bridges out of its target queue.
     let has_no_source =
         |it: &Value| super::source_queue(it).is_some_and(|name| !old_queues.contains_key(name));
-    for bridge in new.bridges(|it| is_forward(it) && it["state"] == "retrying" && has_no_source(it))? {
+    for bridge in new.bridges(|it| {
+        is_forward(it)
+            && it["state"] == "retrying"
+            && has_no_source(it)
+            && it["definition"]["delete_with_source"] != true
+    })? {
         new.delete("bridges", name_of(&bridge))?;
     }
     let warning = |(name, queue): (&String, &Value)| {
@@ -181,7 +193,7 @@ fn keep_common(
 /// Removes the temporary queues of subscribers that have moved, because a bridge would interrupt their copies.
 fn skip_subscribers(queues: &mut Objects, bridges: &[Value]) -> Vec<String> {
     let is_subscription = |name: &String, queue: &mut Value| {
-        let is_bridged = bridges.iter().any(|it| super::source_queue(it) == Some(name));
+        let is_bridged = bridges.iter().any(|it| super::source_queue(it) == Some(name) && !has_ended(it));
         queue["auto_delete"] == true
             && queue["durable"] != true
             && count(queue, "consumers") > 0
@@ -195,9 +207,9 @@ fn skip_subscribers(queues: &mut Objects, bridges: &[Value]) -> Vec<String> {
 fn queue_bridge(source: &str, queue: &Value, remote: &Value) -> Value {
     if is_stream(queue) {
         return json!({
-                    "from": { "remote": remote, "queue": source },
-                    "to": { "queue": name_of(queue) },
-                    "copy_stream": true, "trust_user_id": true, "keep_routing_key": true,
+            "from": { "remote": remote, "queue": source },
+            "to": { "queue": name_of(queue) },
+            "copy_stream": true, "trust_user_id": true, "keep_routing_key": true,
         });
     }
     json!({

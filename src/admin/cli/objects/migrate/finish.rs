@@ -8,7 +8,7 @@ use super::compare::{Comparison, Direction};
 use super::host::{Host, is_buffer};
 use super::survey::Survey;
 use super::waiting::{POLL_EVERY, Waiter, leaving};
-use super::{Migrate, count, is_copy, is_forward, retained, source_queue, source_vhost, unmet};
+use super::{Migrate, count, has_ended, is_copy, is_forward, retained, source_queue, source_vhost, unmet};
 use crate::api::CtlError;
 use crate::objects::Call;
 use crate::objects::bridges::{name_of, path_of};
@@ -143,7 +143,9 @@ impl<'a> Finish<'a> {
         };
         let is_switched =
             |it: &Value| source_queue(it).is_some() && !is_copy(it) && it["definition"]["when"] == "always";
-        let switched = self.new.bridges(|it| is_forward(it) && is_switched(it) && !must_continue(it))?;
+        let switched = self
+            .new
+            .bridges(|it| is_forward(it) && is_switched(it) && !must_continue(it) && !has_ended(it))?;
         switched.iter().try_for_each(|bridge| self.set_when(bridge, "consumers"))
     }
 

@@ -17,6 +17,7 @@ const OWN_EXCHANGES: [&str; 7] =
 /// RabbitMQ's queues report their statistics every 5 s, and its API caches them.
 pub(super) const RABBITMQ_LAG: Duration = Duration::from_secs(12);
 const FAIRLEAD_LAG: Duration = Duration::from_secs(1);
+pub(super) const NO_RECORDS: &str = "until all nodes of this broker are upgraded, its queues can expire, deduplication can drop moved messages, and few counts are checked";
 
 /// Queues or exchanges by name.
 pub(super) type Objects = BTreeMap<String, Value>;
@@ -160,6 +161,20 @@ impl Host {
             .collect())
     }
 
+    /// Sets a bridge. Returns false if that was only possible without the field `migration`, which older nodes lack.
+    pub(super) fn set_bridge(&self, name: &str, mut definition: Value) -> Result<bool, CtlError> {
+        let path = self.path("bridges", name);
+        match self.api.put(&path, &definition) {
+            Err(error @ CtlError::Refused { .. })
+                if ["`migration`", "'migration'"].iter().any(|it| error.to_string().contains(it)) =>
+            {
+                definition.as_object_mut().and_then(|fields| fields.remove("migration"));
+                self.api.put(&path, &definition).map(|_| false)
+            }
+            result => result.map(|_| true),
+        }
+    }
+
     /// The connections that do not belong to a bridge of the migration.
     pub(super) fn connections(&self) -> Result<Vec<Value>, CtlError> {
         // Each protocol has another property for the name of a connection.
@@ -191,6 +206,14 @@ impl Host {
             Ok(_) | Err(CtlError::Refused { status: StatusCode::NOT_FOUND, .. }) => Ok(()),
             Err(error) => Err(error),
         }
+    }
+}
+
+/// `None` if the broker does not show this to the user, or is too old to have it.
+pub(super) fn if_revealed<T>(result: Result<T, CtlError>) -> Result<Option<T>, CtlError> {
+    match result {
+        Err(CtlError::Refused { status, .. }) if status.is_client_error() => Ok(None),
+        result => result.map(Some),
     }
 }
 

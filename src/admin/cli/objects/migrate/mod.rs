@@ -128,6 +128,11 @@ fn is_copy(bridge: &Value) -> bool {
     bridge["definition"]["copy_stream"] == true
 }
 
+/// Whether a bridge has ended with its temporary source queue. It stays for its counts.
+fn has_ended(bridge: &Value) -> bool {
+    bridge["state"] == "finished"
+}
+
 /// The URLs of a bridge's `source` or `target`, which has the form `queue 'NAME' at URL...`.
 fn urls_of<'a>(bridge: &'a Value, end: &str) -> impl Iterator<Item = &'a str> + use<'a> {
     let place = bridge[end].as_str().and_then(|text| text.rsplit_once(" at "));

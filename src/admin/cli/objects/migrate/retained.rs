@@ -4,10 +4,10 @@
 //! not restore a topic that a client has cleared.
 
 use super::compare::{Comparison, Direction};
-use super::host::{Host, Objects};
+use super::host::{Host, Objects, if_revealed};
 use super::{EXCHANGE_PREFIX, text};
 use crate::api::{CtlError, segment};
-use crate::objects::bridges::{name_of, path_of};
+use crate::objects::bridges::name_of;
 use crate::objects::rows_of;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -21,6 +21,10 @@ const POSITION: &str = "x-mqtt-position";
 const COPIED: &str = "x-mqtt-copied";
 /// The largest payload that the API shows, in bytes.
 const MAX_PAYLOAD: u64 = 8 << 20;
+/// The number of simultaneous requests. Each waits for the disk twice.
+const WRITERS: usize = 8;
+const UNREADABLE: &str =
+    "the retained messages cannot be read: give the user the read permission for amq.mqtt.retained";
 pub(super) const OF_RABBITMQ: &str =
     "RabbitMQ's retained MQTT messages, which it cannot list: publish them again on this broker";
 
@@ -36,14 +40,14 @@ fn position(message: &Value, name: &str) -> Option<(u64, u64)> {
     Some(((both >> 64) as u64, both as u64))
 }
 
-/// The values by routing key, or only that of one key.
-fn read(host: &Host, key: Option<&str>) -> Result<Objects, CtlError> {
+/// The values by routing key.
+fn read(host: &Host) -> Result<Objects, CtlError> {
     let mut values = Objects::new();
-    if host.is_rabbitmq() {
+    if host.is_rabbitmq() || if_revealed(host.api.get(&host.path("queues", QUEUE)))?.is_none() {
         return Ok(values);
     }
     let mut request = json!({
-        "count": 1000, "paged": true, "typed": true, "encoding": "base64", "truncate": MAX_PAYLOAD, "routing_key": key,
+        "count": 1000, "paged": true, "typed": true, "encoding": "base64", "truncate": MAX_PAYLOAD,
     });
     loop {
         let page = match host.api.post(&format!("{}/browse", host.path("queues", QUEUE)), &request) {
@@ -91,7 +95,7 @@ impl Plan {
         (source, target): (&Host, &Host),
         copied: &Progress,
     ) -> Result<Plan, CtlError> {
-        let (values, present) = (read(source, None)?, read(target, None)?);
+        let (values, present) = (read(source)?, read(target)?);
         let is_covered =
             |value, name| position(value, name).is_some_and(|(series, at)| copied.get(&series) >= Some(&at));
         let mut plan = Plan::default();
@@ -156,7 +160,10 @@ fn load(new: &Host) -> Result<(Option<Value>, Progress), CtlError> {
 /// Compares without copying.
 pub(super) fn preview(direction: Direction<'_>, found: &mut Comparison) -> Result<(), CtlError> {
     let Some(hosts) = direction.source().zip(direction.target()) else { return Ok(()) };
-    let plan = Plan::new(direction, hosts, &load(direction.new)?.1)?;
+    let Some(plan) = if_revealed(Plan::new(direction, hosts, &load(direction.new)?.1))? else {
+        found.differs("retained", &hosts.0.vhost, UNREADABLE.to_owned());
+        return Ok(());
+    };
     if !plan.writes.is_empty() {
         found.not_checked(
             &format!("{} retained messages that are yet to be copied", plan.writes.len()),
@@ -167,27 +174,42 @@ pub(super) fn preview(direction: Direction<'_>, found: &mut Comparison) -> Resul
     Ok(())
 }
 
-/// Copies what has changed, and reports what the target then still lacks.
-pub(super) fn copy(direction: Direction<'_>, found: &mut Comparison) -> Result<(), CtlError> {
-    let Some((source, target)) = direction.source().zip(direction.target()) else { return Ok(()) };
-    let (bridge, mut progress) = load(direction.new)?;
-    let mut plan = Plan::new(direction, (source, target), &progress)?;
-    let is_in_use = plan.present.values().any(|it| header(it, COPIED).is_none());
-    let id = |values: &Objects, key: &str| values.get(key).map(|it| it["id"].clone());
-    for write in &plan.writes {
+/// Sets these values, unless a client has changed their topics since they were `present`. Returns the number of such topics.
+fn write(target: &Host, writes: &[Value], present: &Objects) -> Result<usize, CtlError> {
+    let mut superseded = 0;
+    for write in writes {
         let key = text(write, "routing_key");
-        // A copy of many values takes a while, in which a client may set this one.
-        if is_in_use && id(&read(target, Some(key))?, key) != id(&plan.present, key) {
-            continue;
-        }
-        match target.api.post(&format!("mqtt/retained/{}", segment(&target.vhost)), write) {
+        let replaced = present.get(key).and_then(|it| header(it, POSITION));
+        let query = replaced.map(|it| format!("?replaces={}", segment(it))).unwrap_or_default();
+        match target.api.post(&format!("mqtt/retained/{}{query}", segment(&target.vhost)), write) {
+            Err(CtlError::Refused { status: StatusCode::CONFLICT, .. }) => superseded += 1,
             Err(error @ CtlError::Refused { .. }) => {
                 eprintln!("cannot copy the retained message {key:?}: {error}")
             }
             result => result.map(drop)?,
         }
     }
-    let stored = if plan.writes.is_empty() { Objects::new() } else { read(target, None)? };
+    Ok(superseded)
+}
+
+/// Copies what has changed, and reports what the target then still lacks.
+pub(super) fn copy(direction: Direction<'_>, found: &mut Comparison) -> Result<(), CtlError> {
+    let Some((source, target)) = direction.source().zip(direction.target()) else { return Ok(()) };
+    let (bridge, mut progress) = load(direction.new)?;
+    let Some(mut plan) = if_revealed(Plan::new(direction, (source, target), &progress))? else {
+        found.differs("retained", &source.vhost, UNREADABLE.to_owned());
+        return Ok(());
+    };
+    plan.superseded += std::thread::scope(|scope| {
+        let parts = plan.writes.chunks(plan.writes.len().div_ceil(WRITERS).max(1));
+        let writers: Vec<_> = parts.map(|part| scope.spawn(|| write(target, part, &plan.present))).collect();
+        writers
+            .into_iter()
+            .map(|it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .sum::<Result<usize, _>>()
+    })?;
+    let id = |values: &Objects, key: &str| values.get(key).map(|it| it["id"].clone());
+    let stored = if plan.writes.is_empty() { Objects::new() } else { read(target)? };
     let keys = plan.writes.iter().map(|write| text(write, "routing_key"));
     plan.conflicts.extend(keys.filter(|key| id(&stored, key) == id(&plan.present, key)).map(str::to_owned));
     plan.report(source, found);
@@ -196,7 +218,7 @@ pub(super) fn copy(direction: Direction<'_>, found: &mut Comparison) -> Result<(
     {
         progress.extend(plan.progress);
         bridge["definition"]["migration"] = json!({ "retained": progress });
-        direction.new.api.put(&path_of(&bridge), &bridge["definition"])?;
+        direction.new.set_bridge(name_of(&bridge), bridge["definition"].clone())?;
     }
     Ok(())
 }

@@ -49,6 +49,8 @@ pub(super) fn copy(source: &Host, target: &Host) -> Result<(), CtlError> {
         if !existing.contains_key(&merged) {
             let mut arguments = queue["arguments"].as_object().cloned().unwrap_or_default();
             arguments.remove("x-mqtt-ledger");
+            // Topic permissions would not protect the messages in an ordinary queue.
+            arguments.insert("x-mqtt-reserved".to_owned(), json!(true));
             arguments.extend(memberships.first().map(|_| ("x-mqtt-incomplete".to_owned(), json!(true))));
             target
                 .api

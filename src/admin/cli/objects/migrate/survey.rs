@@ -7,7 +7,7 @@ use super::host::{
     Host, Objects, RABBITMQ_LAG, has_room, hazard, is_buffer, is_parking, is_shared, is_state, total,
     withheld,
 };
-use super::{Migrate, count, imported, is_copy, is_forward, source_queue, target_queue};
+use super::{Migrate, count, has_ended, imported, is_copy, is_forward, source_queue, target_queue};
 use crate::api::CtlError;
 use crate::objects::bridges::{name_of, trouble};
 use serde_json::Value;
@@ -77,6 +77,7 @@ impl<'a> Survey<'a> {
         };
         self.bridges.iter().filter(move |bridge| {
             is_forward(bridge)
+                && !has_ended(bridge)
                 && !source_queue(bridge).is_some_and(|name| self.options.ignores(name))
                 && !self.old.as_ref().is_some_and(|old| has_lost_end(bridge, old))
         })

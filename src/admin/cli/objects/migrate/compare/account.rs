@@ -160,7 +160,8 @@ impl Record {
         let whole = now.bridge.since(self.since.bridge);
         let (flow, has_restarted) = (whole.unwrap_or(now.bridge), whole.is_none());
         let discarded = |side: Side| side.lost + if self.is_final { side.limited } else { 0 };
-        let (gone, kept_back) = (self.gone(source, flow), flow.parked + flow.dropped + discarded(source));
+        let (gone, kept_back) =
+            (self.gone(source, flow), flow.parked + flow.dropped + discarded(source).max(flow.missed));
         let (counted, due) =
             (flow.forwarded.saturating_sub(flow.repeated), gone.map(|it| it.saturating_sub(kept_back)));
         let has_repeats = flow.failures > 0 && self.is_final && due.is_some_and(|due| counted > due);
@@ -178,7 +179,8 @@ impl Record {
         sum.stored = sum.stored.saturating_sub(earlier_lost)
             + kept.saturating_sub(discarded(target)).min(found.unwrap_or(kept));
         sum.doubt([
-            (Doubt::Source, gone.is_none()),
+            // A deleted queue no longer shows what was published to it.
+            (Doubt::Source, gone.is_none() || (source.depth.is_none() && !self.is_final)),
             (Doubt::Target, forwarded > 0 && (found.is_none() || target.is_busy)),
             (Doubt::Restart, has_restarted),
             (Doubt::Repeats, has_repeats),
@@ -214,5 +216,45 @@ impl Record {
         let mut tally = Tally { left, forwarded, stored, ..Tally::default() };
         tally.doubt([(Doubt::Source, original.is_none()), (Doubt::Restart, whole.is_none() || had > 0)]);
         tally
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mark(source: u64, forwarded: u64, target: u64) -> Mark {
+        let side = |depth| Side { depth: Some(depth), has_counts: true, ..Side::default() };
+        Mark {
+            source: side(source),
+            bridge: Flow { started_at: Some(1), forwarded, ..Flow::default() },
+            target: side(target),
+        }
+    }
+
+    /// The result of a move of ten messages.
+    fn result(now: Mark) -> (u64, Vec<Doubt>) {
+        let tally = Record { since: mark(10, 0, 0), is_final: true, ..Record::default() }.tally(&now);
+        (tally.missing(), tally.doubts.into_iter().collect())
+    }
+
+    #[test]
+    fn a_loss_shows_even_if_one_party_hides_it() {
+        assert_eq!(result(mark(0, 10, 10)), (0, vec![]));
+        for now in [mark(0, 7, 10), mark(0, 10, 7), mark(3, 10, 7)] {
+            assert_eq!(result(now), (3, vec![]), "{now:?}");
+        }
+    }
+
+    #[test]
+    fn after_a_restart_the_target_must_show_what_has_left() {
+        let mut now = mark(0, 2, 9);
+        now.bridge.started_at = Some(2);
+        assert_eq!(result(now), (1, vec![Doubt::Restart]));
+    }
+
+    #[test]
+    fn a_bridge_without_records_proves_nothing() {
+        assert_eq!(Record::default().tally(&mark(0, 10, 10)).doubts, [Doubt::Source, Doubt::Target].into());
     }
 }

@@ -8,7 +8,7 @@ mod objects;
 mod reading;
 
 use super::host::{Host, is_shared, total};
-use super::{Migrate, is_copy, is_forward, is_return, retained, source_queue};
+use super::{Migrate, has_ended, is_copy, is_forward, is_return, retained, source_queue, target_queue};
 use crate::api::CtlError;
 use crate::objects::Call;
 use crate::objects::bridges::path_of;
@@ -95,7 +95,7 @@ impl<'a> Direction<'a> {
 
     /// Records when the new bridges began to count, so that a restart is noticed.
     pub(super) fn record_starts(self) -> Result<(), CtlError> {
-        for bridge in self.queue_bridges()?.iter().filter(|it| it["started_at"].is_u64()) {
+        for bridge in self.queue_bridges()?.iter().filter(|it| it["started_at"].is_u64() && !has_ended(it)) {
             if let Some(mut record) = record_of(bridge).filter(|it| it.since.bridge.started_at.is_none()) {
                 record.since.bridge.started_at = bridge["started_at"].as_u64();
                 self.store(bridge, &record)?;
@@ -107,7 +107,9 @@ impl<'a> Direction<'a> {
     /// Stores the results so far, which then survive a restart, and begins a period.
     pub(super) fn begin_period(self, is_final: bool) -> Result<(), CtlError> {
         let reading = self.read_for_tallies()?;
-        let mut recorded = reading.bridges.iter().filter(|it| !is_copy(it) && record_of(it).is_some());
+        // A new definition would start a bridge that has ended, and reset its counts.
+        let mut recorded =
+            reading.bridges.iter().filter(|it| !is_copy(it) && !has_ended(it) && record_of(it).is_some());
         recorded.try_for_each(|bridge| self.store(bridge, &reading.next_record(bridge, is_final)))
     }
 
@@ -122,7 +124,7 @@ impl<'a> Direction<'a> {
         let (kind, direction) = if self.is_return { ("returned", "back") } else { ("messages", "forward") };
         for bridge in &reading.bridges {
             let (name, tally) = (source_queue(bridge).unwrap_or_default(), reading.tally(bridge));
-            bridged.insert(name);
+            bridged.extend([name].into_iter().chain(target_queue(bridge)));
             // The old broker still has all messages of a stream.
             if self.options.ignores(name) || (self.options.abandon && is_copy(bridge)) {
                 continue;
@@ -141,16 +143,18 @@ impl<'a> Direction<'a> {
         if self.options.abandon && !self.is_return {
             return Ok(());
         }
-        let filled = reading.source.queues.iter().filter(|(_, it)| total(it) != Some(0));
-        // The bridge of a temporary queue is deleted with its source, and so are its records.
-        let ended = reading.target.queues.iter().filter(|(name, it)| {
-            let is_temporary = it["auto_delete"] == true || it["durable"] != true;
-            is_temporary && !self.is_return && !reading.source.queues.contains_key(*name)
-        });
-        for (name, _) in
-            filled.chain(ended).filter(|(name, it)| is_shared(it) && !bridged.contains(name.as_str()))
-        {
+        // A deleted bridge takes its records with it. Only a queue with messages gets a bridge for their return.
+        let of_source =
+            reading.source.queues.iter().filter(|(_, it)| !self.is_return || total(it) != Some(0));
+        let all = of_source.chain(reading.target.queues.iter().filter(|_| !self.is_return));
+        let unbridged = all.filter(|(name, it)| is_shared(it) && !bridged.contains(name.as_str()));
+        for name in BTreeSet::from_iter(unbridged.map(|(name, _)| name)) {
             found.not_checked("the messages of queues without a bridge", vec![name.clone()]);
+        }
+        if self.source().is_some_and(|it| it.is_rabbitmq() && it.listens_for("stream")) {
+            for name in reading.bridges.iter().filter(|it| is_copy(it)).filter_map(source_queue) {
+                found.not_checked("the filter values of RabbitMQ's stream protocol", vec![name.to_owned()]);
+            }
         }
         if !self.options.ignore_queue.is_empty() {
             found.not_checked("the ignored queues", self.options.ignore_queue.clone());

@@ -2,11 +2,13 @@
 
 use super::{Comparison, Direction};
 use crate::api::CtlError;
-use crate::objects::migrate::host::{Host, Objects, is_own_exchange, is_shared, is_stream};
+use crate::objects::migrate::host::{Host, Objects, if_revealed, is_own_exchange, is_shared, is_stream};
 use crate::objects::migrate::sessions::{is_session, merged_name};
 use crate::objects::migrate::text;
 use serde_json::Value;
 use std::collections::BTreeSet;
+
+const POLICY_FIELDS: [&str; 3] = ["pattern", "apply-to", "priority"];
 
 pub(super) fn compare(direction: Direction<'_>, found: &mut Comparison) -> Result<(), CtlError> {
     let (Some(source), Some(target)) = (direction.source(), direction.target()) else {
@@ -29,15 +31,13 @@ pub(super) fn compare(direction: Direction<'_>, found: &mut Comparison) -> Resul
             && is_expected(it, their_queues.get(&merged_name(name)))
     });
     exchanges.retain(|name, it| !is_own_exchange(it) && is_expected(it, their_exchanges.get(name)));
+    let policies = read_policies("policies", (source, target), found)?;
+    let of_operator = read_policies("operator-policies", (source, target), found)?;
     let kinds = [
         ("queue", &queues, &their_queues, &["durable", "auto_delete"][..]),
         ("exchange", &exchanges, &their_exchanges, &["type", "durable", "auto_delete", "internal"]),
-        (
-            "policy",
-            &source.objects("policies")?,
-            &target.objects("policies")?,
-            &["pattern", "apply-to", "priority"],
-        ),
+        ("policy", &policies.0, &policies.1, &POLICY_FIELDS),
+        ("operator-policy", &of_operator.0, &of_operator.1, &POLICY_FIELDS),
     ];
     for (kind, ours, theirs, fields) in kinds {
         for (name, object) in ours {
@@ -62,6 +62,19 @@ pub(super) fn compare(direction: Direction<'_>, found: &mut Comparison) -> Resul
         }
     }
     Ok(())
+}
+
+/// A user with only the tag `monitoring` cannot list them.
+fn read_policies(
+    kind: &str,
+    (source, target): (&Host, &Host),
+    found: &mut Comparison,
+) -> Result<(Objects, Objects), CtlError> {
+    let both = if_revealed(source.objects(kind))?.zip(if_revealed(target.objects(kind))?);
+    if both.is_none() {
+        found.not_checked("the policies, which the user cannot list", Vec::new());
+    }
+    Ok(both.unwrap_or_default())
 }
 
 /// The fields, arguments and policy keys of an object that its counterpart does not share.

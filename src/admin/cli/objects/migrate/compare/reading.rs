@@ -165,8 +165,20 @@ impl Reading {
         json!(Record { since, is_final, earlier: Tally::default() })
     }
 
+    /// The field `migration` of a bridge that has ended, and starts again because its source was declared again.
+    pub(in crate::objects::migrate) fn renewed_record(&self, bridge: &Value) -> Value {
+        let mut record = record_of(bridge).unwrap_or_default();
+        let mut since = self.mark(bridge);
+        // The counts of the source are those of another queue.
+        since.source.is_busy = true;
+        record.earlier = record.tally(&since);
+        json!(Record { since: Mark { bridge: Flow::default(), ..since }, is_final: false, ..record })
+    }
+
     pub(super) fn mark(&self, bridge: &Value) -> Mark {
-        let flow = Flow::deserialize(bridge).unwrap_or_default();
+        let mut flow = Flow::deserialize(bridge).unwrap_or_default();
+        // The bridge of an older broker counts only these.
+        flow.not_stored = flow.not_stored.max(count(bridge, "duplicates"));
         let mut source = self.source.side(source_queue(bridge).unwrap_or_default());
         if !source.has_counts {
             source.depth = backlog(bridge, flow);
