@@ -1,4 +1,4 @@
-//! The programs of RabbitMQ that the binary stands in for when it is called by their names.
+//! The binary's other names: the kubectl plugin, and the programs of RabbitMQ that it stands in for.
 
 use crate::config::rabbitmq::Translation;
 use crate::config::{self, Overrides};
@@ -18,6 +18,9 @@ const QUORUM_DEFAULTS_MARKER: &str = "rabbitmq-4-quorum-defaults";
 pub fn run() -> Option<ExitCode> {
     let mut line = env::args_os();
     let path = line.next()?;
+    if Path::new(&path).ends_with(fairlead_cli::kubectl::PROGRAM) {
+        return Some(fairlead_cli::kubectl::run());
+    }
     let name = Path::new(&path)
         .file_name()?
         .to_str()

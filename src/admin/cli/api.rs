@@ -56,6 +56,14 @@ pub enum CtlError {
     /// The backup of a cluster has failed, for this reason.
     #[error("cannot create the backup: {0}")]
     Backup(String),
+    /// A step of the kubectl plugin has failed.
+    #[error("cannot {operation}: {reason}")]
+    Plugin {
+        /// The step, such as "list pods".
+        operation: String,
+        /// The cause.
+        reason: String,
+    },
     /// A user was given without a password.
     #[error("no password for the user {0:?}, expected --user NAME:PASSWORD, or the password in {PASSWORD}")]
     NoPassword(String),

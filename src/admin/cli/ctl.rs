@@ -20,7 +20,7 @@ pub struct Ctl {
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+pub(crate) enum Action {
     #[command(flatten)]
     Objects(Objects),
     /// List the broker's objects
@@ -68,7 +68,7 @@ enum Action {
 
 /// How a branch ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Outcome {
+pub(crate) enum Outcome {
     Commit,
     Rollback,
 }
@@ -79,9 +79,14 @@ impl Ctl {
     /// # Errors
     /// The broker does not answer or refuses, or the server is no broker.
     pub fn run(self) -> Result<String, CtlError> {
-        let api = Api::new(&self.target)?;
-        let call = Call { api: &api, json: self.json };
-        match &self.action {
+        self.action.run(&Api::new(&self.target)?, self.json)
+    }
+}
+
+impl Action {
+    pub(crate) fn run(&self, api: &Api, json: bool) -> Result<String, CtlError> {
+        let call = Call { api, json };
+        match self {
             Action::Objects(objects) => objects.run(&call),
             Action::List { kind, filter } => call.list(*kind, filter),
             Action::Purge { queue, vhost, confirmation } => call.purge(vhost, queue, confirmation),
@@ -94,8 +99,8 @@ impl Ctl {
                 let answer = api.delete(&path)?;
                 Ok(call.done(&answer, &format!("{done} branch {xid} in virtual host {vhost:?}")))
             }
-            Action::Cluster(cluster) => cluster.run(&api, self.json),
-            Action::Definitions(definitions) => definitions.run(&api, self.json),
+            Action::Cluster(cluster) => cluster.run(api, json),
+            Action::Definitions(definitions) => definitions.run(api, json),
             Action::Close { connection, reason } => call.close(connection, reason.as_deref()),
         }
     }

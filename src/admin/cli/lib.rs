@@ -2,7 +2,7 @@
 //!
 //! `ctl` uses the HTTP API of a running broker, and `journal` reads a broker's stored data. `backup` copies that data
 //! to object storage or a directory, and back. The commands in `qpid` speak AMQP 0-10 to any broker, and those in
-//! `rabbitmq` stand in for RabbitMQ's.
+//! `rabbitmq` stand in for RabbitMQ's. `kubectl` is the plugin that runs `ctl` on Kubernetes.
 
 mod api;
 mod backup;
@@ -11,6 +11,7 @@ mod ctl;
 mod definitions;
 pub mod escape;
 mod journal;
+pub mod kubectl;
 mod objects;
 mod qpid;
 pub mod rabbitmq;
