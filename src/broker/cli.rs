@@ -47,6 +47,10 @@ pub enum Command {
         #[arg(value_name = "PATH", required = true)]
         files: Vec<PathBuf>,
     },
+    /// Print Fairlead's Kubernetes resources for those of RabbitMQ's operators, and list what they leave out
+    ///
+    /// The exit code is 3 if something is left out that is not harmless to ignore.
+    ConvertManifests(crate::manifests::ConvertManifests),
     #[command(flatten)]
     Tool(Box<Tool>),
     /// Print a shell completion script
@@ -64,6 +68,7 @@ impl Command {
         match self {
             Command::CheckConfig { files } => check_config(files, overrides),
             Command::ConvertConfig { files } => convert_config(&files),
+            Command::ConvertManifests(command) => command.run(),
             Command::Tool(tool) => tool.run(&|data_dir| {
                 let overrides =
                     Overrides { data_dir: data_dir.or(overrides.data_dir.clone()), ..overrides.clone() };

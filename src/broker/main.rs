@@ -1,11 +1,12 @@
 //! The `fairlead` binary: the broker and its command line tools.
 //!
-//! - `aliases`: RabbitMQ's programs, which the binary stands in for.
+//! - `aliases`: the kubectl plugin, and RabbitMQ's programs, which the binary stands in for.
 //! - `cli`: the commands.
 //! - `cluster`: sockets and files of a cluster node.
 //! - `config`: reads the configuration.
 //! - `failover`: tells AMQP 0-10 clients the addresses of the cluster's nodes.
 //! - `lifecycle`: starts, reloads and stops the broker.
+//! - `manifests`: converts the resources of RabbitMQ's operators.
 //! - `net`: accepts connections and detects their protocol.
 //! - `logging`: writes log lines.
 
@@ -16,6 +17,7 @@ mod config;
 mod failover;
 mod lifecycle;
 mod logging;
+mod manifests;
 mod net;
 
 use clap::Parser;

@@ -44,6 +44,7 @@ pub use overrides::Overrides;
 pub use sources::{FileVersion, Sources, Stamp};
 pub use tls::Tls;
 pub use yaml::problem::{ConfigError, Problem};
+pub use yaml::text::decode;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

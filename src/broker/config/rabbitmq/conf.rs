@@ -100,7 +100,7 @@ pub(super) fn lines<'a>(path: &Path, text: &'a str) -> impl Iterator<Item = (Pla
         .map(move |(line, text)| (Place::File { file: Arc::clone(&file), line, column: 1 }, text))
 }
 
-fn parse_line(line: &str) -> Result<(&str, String), String> {
+pub(super) fn parse_line(line: &str) -> Result<(&str, String), String> {
     let is_key = |key: &str| {
         !key.is_empty() && key.chars().all(|it| it.is_ascii_alphanumeric() || "._-\\".contains(it))
     };

@@ -4,6 +4,7 @@
 //!
 //! - `conf`: reads the lines of `rabbitmq.conf`.
 //! - `environment`: finds the files, variables and data directory of a container.
+//! - `embedded`: the settings inside a RabbitmqCluster.
 //! - `erlang`: reads the settings among Erlang's arguments.
 //! - `draft`: the translation in progress.
 //! - `backends`, `broker`, `listeners`, `logins`, `protocols`: the keys that take effect.
@@ -14,6 +15,7 @@ mod backends;
 mod broker;
 mod conf;
 mod draft;
+mod embedded;
 mod environment;
 mod erlang;
 mod listeners;
@@ -21,6 +23,8 @@ mod logins;
 mod protocols;
 mod render;
 mod unused;
+
+pub use embedded::Embedded;
 
 use super::yaml::node::{Node, Value};
 use super::{Config, ConfigError, Mechanism, Overrides, Problem};
