@@ -5,7 +5,7 @@
 
 mod previews;
 
-use crate::crd::Arguments;
+use crate::crd::{Arguments, TopicPermission};
 use crate::error::Error;
 use crate::silence::Silence;
 use base64::Engine;
@@ -25,7 +25,7 @@ use previews::{Document, Previews};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OnceCell;
@@ -144,6 +144,29 @@ pub struct FoundVhost {
     pub name: String,
     #[serde(default)]
     pub description: String,
+    pub default_queue_type: Option<String>,
+}
+
+/// The limits of a virtual host or a user in the broker.
+#[derive(Clone, Debug, Deserialize)]
+pub struct FoundLimits {
+    #[serde(rename = "vhost", alias = "user")]
+    pub holder: String,
+    pub value: BTreeMap<String, u64>,
+}
+
+/// A topic permission in the broker.
+#[derive(Clone, Debug, Deserialize)]
+pub struct FoundTopicPermission {
+    pub user: String,
+    #[serde(flatten)]
+    pub permission: TopicPermission,
+}
+
+#[derive(Deserialize)]
+struct Page<T> {
+    items: Vec<T>,
+    page_count: usize,
 }
 
 /// A user in the broker.
@@ -217,6 +240,49 @@ impl BrokerClient {
                 .map_err(|error| self.unreachable(format!("unexpected response from {path}: {error}"))),
             Err(Error::Missing(_)) => Ok(ReadResult::Missing),
             Err(error) => Err(error),
+        }
+    }
+
+    /// Reads a list, which is empty if it does not exist.
+    ///
+    /// # Errors
+    /// Those of [`Self::get`], or the list is too long.
+    pub async fn list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>, Error> {
+        Ok(self.find(path).await?.unwrap_or_default())
+    }
+
+    /// Reads the wanted items of a list of any length.
+    ///
+    /// # Errors
+    /// Those of [`Self::get`].
+    pub async fn search<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        is_wanted: impl Fn(&T) -> bool,
+    ) -> Result<Vec<T>, Error> {
+        let mut found = Vec::new();
+        for number in 1.. {
+            let path = with_parameter(path, &format!("page={number}&page_size=500"));
+            let Some(Page { items, page_count }) = self.find(&path).await? else { break };
+            found.extend(items.into_iter().filter(&is_wanted));
+            if number >= page_count {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Reads an object, if it exists.
+    ///
+    /// # Errors
+    /// Those of [`Self::get`], or the object is too large.
+    pub async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Error> {
+        match self.get(path).await? {
+            ReadResult::Found(found) => Ok(Some(found)),
+            ReadResult::Missing => Ok(None),
+            ReadResult::TooLarge => {
+                Err(Error::Refused(format!("cannot read {path}: the response is too large")))
+            }
         }
     }
 

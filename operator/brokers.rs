@@ -1,7 +1,8 @@
 //! Connections to the brokers, which are opened on first use, and cached lists of each broker's objects.
 
 use crate::broker_client::{
-    BrokerClient, FoundBridge, FoundExchange, FoundPolicy, FoundQueue, FoundUser, FoundVhost, ReadResult,
+    BrokerClient, FoundBridge, FoundExchange, FoundLimits, FoundPolicy, FoundQueue, FoundTopicPermission,
+    FoundUser, FoundVhost, ReadResult,
 };
 use crate::crd::{BrokerCluster, Protocol};
 use crate::error::Error;
@@ -19,6 +20,7 @@ use kube::{Client, ResourceExt};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Mutex, OnceCell};
@@ -63,6 +65,8 @@ pub struct Broker {
     pub tls: Option<Certificates>,
     /// The protocols other than AMQP whose ports its pod has.
     pub protocols: BTreeSet<Protocol>,
+    /// Whether the last check has found no tenant, and nothing that a former one has left.
+    pub has_no_tenants: AtomicBool,
     /// The UID of its pod.
     pod: Option<String>,
 }
@@ -77,6 +81,9 @@ pub struct Lists {
     pub bridges: SharedList<FoundBridge>,
     pub users: SharedList<FoundUser>,
     pub permissions: SharedList<Permission>,
+    pub topic_permissions: SharedList<FoundTopicPermission>,
+    pub vhost_limits: SharedList<FoundLimits>,
+    pub user_limits: SharedList<FoundLimits>,
     pub marks: SharedList<Mark>,
 }
 
@@ -162,9 +169,12 @@ impl Broker {
             bridges: SharedList::new("/api/bridges"),
             users: SharedList::new("/api/users"),
             permissions: SharedList::new("/api/permissions"),
+            topic_permissions: SharedList::new("/api/topic-permissions"),
+            vhost_limits: SharedList::new("/api/vhost-limits"),
+            user_limits: SharedList::new("/api/user-limits"),
             marks: SharedList::new("/api/owners"),
         };
-        Self { client, lists, tls: None, protocols: BTreeSet::new(), pod: None }
+        Self { client, lists, tls: None, protocols: BTreeSet::new(), has_no_tenants: false.into(), pod: None }
     }
 }
 
@@ -271,6 +281,15 @@ impl Brokers {
             return Err(Error::Waiting(format!("BrokerCluster '{cluster}' does not replicate queues yet")));
         }
         Ok(broker)
+    }
+
+    /// Returns the brokers that serve clients, each with the ordinal of its pod. Other steps report a failure to connect.
+    pub async fn serving(&self, cluster: &str, pods: &[Pod]) -> Vec<(usize, Arc<Broker>)> {
+        let mut brokers = Vec::new();
+        for pod in pods.iter().filter(|pod| fields::serves(pod)) {
+            brokers.extend(stateful_set::ordinal(&pod.name_any()).zip(self.connect(cluster, pod).await.ok()));
+        }
+        brokers
     }
 
     /// Returns the broker in one pod of a cluster.

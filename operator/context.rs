@@ -1,7 +1,7 @@
 //! Data that all controllers share.
 
 use crate::brokers::Brokers;
-use crate::crd::BrokerCluster;
+use crate::crd::{BrokerCluster, Tenant};
 use crate::error::Error;
 use crate::metrics::Metrics;
 use crate::options::Options;
@@ -20,6 +20,14 @@ const DOWN_AFTER: Duration = Duration::from_secs(30);
 
 /// An object, or the reason why it does not fit its kind. One that cannot be read does not stop the others.
 pub type Guarded<K> = DeserializeGuard<K>;
+
+/// What the resources of a namespace may use in a cluster.
+pub enum Grant {
+    /// The whole broker.
+    Everything,
+    /// The virtual hosts of this tenant.
+    Tenant(Box<Tenant>),
+}
 
 /// Data that all controllers share.
 pub struct Context {
@@ -40,10 +48,19 @@ pub struct Context {
 }
 
 impl Context {
-    /// Whether the cache shows that this cluster exists and accepts resources from the namespace `from`.
-    pub fn knows_cluster(&self, namespace: &str, name: &str, from: &str) -> bool {
-        let cluster = self.clusters.get(&ObjectRef::new(name).within(namespace));
-        cluster.is_some_and(|cluster| cluster.meta().deletion_timestamp.is_none() && accepts(&cluster, from))
+    /// The grant of the namespace `from`, if the cache shows that this cluster exists and accepts its resources.
+    pub fn cached_grant(&self, namespace: &str, name: &str, from: &str) -> Option<Grant> {
+        let cluster = self.clusters.get(&ObjectRef::new(name).within(namespace))?;
+        grant_in(&cluster, from).filter(|_| cluster.meta().deletion_timestamp.is_none())
+    }
+
+    /// Reads something from a cached cluster.
+    pub fn read_cluster<T>(
+        &self,
+        (namespace, name): (&str, &str),
+        read: impl FnOnce(&BrokerCluster) -> Option<T>,
+    ) -> Option<T> {
+        read(self.clusters.get(&ObjectRef::new(name).within(namespace))?.0.as_ref().ok()?)
     }
 
     /// Whether a cluster has had no ready pod for longer than a restart takes.
@@ -56,21 +73,21 @@ impl Context {
         })
     }
 
-    /// Returns why a resource in the namespace `from` cannot use this cluster, or `None` if it can.
+    /// Returns the grant of the namespace `from`, or why its resources cannot use this cluster.
     ///
     /// # Errors
     /// The API server does not answer. It is asked before anybody assumes that a cluster is gone.
-    pub async fn refusal(
+    pub async fn grant(
         &self,
         namespace: &str,
         name: &str,
         from: &str,
-    ) -> Result<Option<Error>, kube::Error> {
-        if self.knows_cluster(namespace, name, from) {
-            return Ok(None);
+    ) -> Result<Result<Grant, Error>, kube::Error> {
+        if let Some(grant) = self.cached_grant(namespace, name, from) {
+            return Ok(Ok(grant));
         }
         if !self.options.scope.contains(namespace) {
-            return Ok(Some(Error::NotAllowed(format!(
+            return Ok(Err(Error::NotAllowed(format!(
                 "the operator does not manage the namespace '{namespace}'"
             ))));
         }
@@ -79,9 +96,8 @@ impl Context {
         let found =
             clusters.get_opt(name).await?.filter(|cluster| cluster.meta().deletion_timestamp.is_none());
         Ok(match found {
-            Some(cluster) if accepts(&cluster, from) => None,
-            Some(_) => Some(Error::NotAllowed(format!(
-                "BrokerCluster '{name}' in namespace '{namespace}' does not list '{from}' in spec.allowedNamespaces"
+            Some(cluster) => grant_in(&cluster, from).ok_or_else(|| Error::NotAllowed(format!(
+                "BrokerCluster '{name}' in namespace '{namespace}' does not list '{from}' in spec.allowedNamespaces or spec.tenants"
             ))),
             None => {
                 self.brokers.forget(namespace, name).await;
@@ -90,7 +106,7 @@ impl Context {
                 } else {
                     format!("namespace '{namespace}'")
                 };
-                Some(Error::Missing(format!("BrokerCluster '{name}' does not exist in {place}")))
+                Err(Error::Missing(format!("BrokerCluster '{name}' does not exist in {place}")))
             }
         })
     }
@@ -102,7 +118,11 @@ impl Context {
     }
 }
 
-fn accepts(cluster: &Guarded<BrokerCluster>, from: &str) -> bool {
-    cluster.meta().namespace.as_deref() == Some(from)
-        || cluster.0.as_ref().is_ok_and(|cluster| cluster.spec.allows_namespace(from))
+fn grant_in(cluster: &Guarded<BrokerCluster>, from: &str) -> Option<Grant> {
+    if cluster.meta().namespace.as_deref() == Some(from) {
+        return Some(Grant::Everything);
+    }
+    let spec = &cluster.0.as_ref().ok()?.spec;
+    let confined = spec.tenant_of(from).map(|tenant| Grant::Tenant(Box::new(tenant.clone())));
+    confined.or(spec.allows_namespace(from).then_some(Grant::Everything))
 }

@@ -32,7 +32,7 @@ pub enum Error {
     /// The broker refused a request.
     #[error("{0}")]
     Refused(String),
-    /// A resource refers to a cluster in another namespace, or to a remote broker, that it may not use.
+    /// A resource refers to a cluster, a virtual host, a user or a remote broker that it may not use.
     #[error("{0}")]
     NotAllowed(String),
     /// The cluster of a resource has had no ready pod for some time.

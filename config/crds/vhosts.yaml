@@ -63,7 +63,7 @@ spec:
                   namespace:
                     description: |-
                       The namespace of the BrokerCluster. Defaults to the namespace of this resource. A BrokerCluster in another
-                      namespace must list this resource's namespace in `spec.allowedNamespaces`.
+                      namespace must list this resource's namespace in `spec.allowedNamespaces` or `spec.tenants`.
                     maxLength: 63
                     minLength: 1
                     nullable: true
@@ -72,6 +72,13 @@ spec:
                 required:
                 - name
                 type: object
+              defaultQueueType:
+                description: The type of a queue.
+                enum:
+                - classic
+                - quorum
+                nullable: true
+                type: string
               deletionPolicy:
                 default: DeleteIfEmpty
                 description: |-
@@ -88,6 +95,47 @@ spec:
                 description: A free-form description of the virtual host.
                 maxLength: 1024
                 type: string
+              limits:
+                description: >-
+                  The limits of the virtual host. Without this field, limits that were set in
+                  another way stay.
+                nullable: true
+                properties:
+                  maxBytes:
+                    description: |-
+                      The size of all messages, such as `10Gi`, at which publishes are refused. This is the broker's
+                      `max-stored-bytes`, so it includes headers, except in queues that were created without this limit.
+                    minimum: 0.0
+                    nullable: true
+                    pattern: ^[0-9]{1,18}(\.[0-9]{1,9})?([KMGTP]i|[kMGTP])?$
+                    x-kubernetes-int-or-string: true
+                  maxChannels:
+                    description: The most channels and sessions on each pod.
+                    format: int64
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  maxConnections:
+                    description: The most connections to each pod.
+                    format: int64
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  maxPublishRate:
+                    description: >-
+                      The most published messages per second on each pod. Faster publishers are
+                      slowed down.
+                    format: int64
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  maxQueues:
+                    description: The most queues, including those that clients declare.
+                    format: int64
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                type: object
               name:
                 description: >-
                   The name of the virtual host in the broker. Defaults to `metadata.name`.
@@ -117,6 +165,7 @@ spec:
                 - Listed
                 - None
                 - Adopted
+                - Tenant
                 nullable: true
                 type: string
               binding:
@@ -192,9 +241,9 @@ spec:
                 type: object
               conditions:
                 default: []
-                description: >-
-                  The conditions Ready, Progressing and Degraded, and Reconciling or Stalled
-                  while one of them is true.
+                description: |-
+                  The conditions Ready, Progressing and Degraded, and Reconciling or Stalled while one of them is true. A
+                  tenant's resource also has QuotaReached while its virtual host is at a limit.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -249,6 +298,16 @@ spec:
                 description: |-
                   True if the operator created the object in the broker. The operator never deletes an object that it
                   did not create.
+                type: boolean
+              hasLimits:
+                description: >-
+                  Users and Vhosts only. True if the operator has applied `spec.limits`, so it
+                  removes the limits with that field.
+                type: boolean
+              hasTopicPermissions:
+                description: >-
+                  Users only. True if the operator has applied `spec.topicPermissions`, so it
+                  removes them with that field.
                 type: boolean
               observedGeneration:
                 default: 0

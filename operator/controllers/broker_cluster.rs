@@ -5,6 +5,7 @@ use super::apply::{find, kind};
 use super::availability::{self, Observation};
 use super::findings::Findings;
 use super::members::{self, conditions};
+use super::tenants::{self, quotas};
 use super::watched::{self, Changes};
 use super::{
     Stop, configuration, diagnosis, live, missing, pods, reports, restore, services, single_broker, volumes,
@@ -126,6 +127,8 @@ async fn reconcile(cluster: Arc<Guarded<BrokerCluster>>, context: Arc<Context>) 
         ];
         status.conditions.extend(facts.map(|fact| fact.condition(&before.conditions, generation, now)));
     }
+    let reached = quotas::describe(&status, |_| true);
+    quotas::set_condition(&mut status.conditions, &before.conditions, reached, generation);
     report(&context, &cluster, &before, &status, &health).await?;
     let in_progress = status::progressing_for(&status.conditions, now);
     Ok(Action::requeue(match (is_cluster && is_changing, health.progressing) {
@@ -179,10 +182,12 @@ async fn apply_spec(
         findings.serves = findings.status.ready_replicas > 0;
         return Ok(health);
     }
+    // This comes first, so that no other problem can keep a former tenant connected.
+    tenants::reconcile(context, cluster, &pods, findings).await?;
     let existing = json!(set);
     let is_cluster = members::is_cluster(client, cluster, &existing, &pods).await?;
     services::write(context, cluster, &pods, findings).await?;
-    volumes::reconcile(client, cluster, is_cluster, findings).await?;
+    volumes::reconcile(context, cluster, &pods, is_cluster, findings).await?;
     if set.is_none()
         && let Some(health) = restore::reconcile(client, cluster, &image, findings).await?
     {

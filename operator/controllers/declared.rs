@@ -2,12 +2,13 @@
 //! exists, compares the broker's object with the spec, and corrects any difference.
 
 use super::ownership::Mark;
+use super::tenants::{self, confinement, quotas};
 use super::turns::Turns;
 use super::watched::Watched;
 use super::{Stop, finalizers, live, reports, resync, watched};
 use crate::brokers::Broker;
-use crate::context::{Context, Guarded};
-use crate::crd::{BrokerCluster, ClusterRef, DataDeletionPolicy, DeclaredStatus};
+use crate::context::{Context, Grant, Guarded};
+use crate::crd::{BrokerCluster, ClusterRef, DataDeletionPolicy, DeclaredStatus, Tenant};
 use crate::error::Error;
 use crate::events::{self, EventType};
 use crate::status::{self, Health, Rollout};
@@ -21,6 +22,7 @@ use kube::runtime::controller::Action;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::{Controller, watcher};
 
+use std::borrow::Cow;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +35,9 @@ const BRIDGE_STALLS_AFTER: Duration = Duration::from_mins(2);
 
 /// A kind whose objects exist in a broker.
 pub trait Declared: Watched {
+    /// Whether the objects have credentials or rights that may reach beyond one virtual host.
+    const HAS_OWN_RIGHTS: bool = false;
+
     /// The reference to the cluster whose broker has the object.
     fn cluster_ref(&self) -> &ClusterRef;
 
@@ -49,6 +54,22 @@ pub trait Declared: Watched {
 
     /// The object's virtual host, if it has one, and its name in the broker.
     fn name_in_broker(&self) -> (&str, &str);
+
+    /// The resource as it applies to a tenant. This checks the immutable fields that identify the object, so the broker is
+    /// never asked about a refused one.
+    fn confine(&self, tenant: &Tenant) -> Result<Cow<'_, Self>, Error> {
+        confinement::check_vhost(tenant, "spec.vhost", self.name_in_broker().0).map(|()| Cow::Borrowed(self))
+    }
+
+    /// Checks the other fields for a tenant. An object that an earlier spec has created can still be deleted.
+    fn check_references(&self, _: &Tenant) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Whether the object belongs to a tenant's namespace, and never passes to or from another one.
+    fn is_private(&self) -> bool {
+        false
+    }
 
     /// The status that was last written.
     fn declared_status(&self) -> Option<&DeclaredStatus>;
@@ -83,6 +104,7 @@ pub trait Declared: Watched {
     /// The mark that says that the operator has created it.
     fn mark(&self) -> Mark {
         Mark::new(&Self::plural(&()), self.name_in_broker())
+            .of_tenant(self.is_private().then(|| self.own_namespace()))
     }
 
     /// Deletes from the broker what this object has created.
@@ -171,7 +193,8 @@ async fn reconcile_in_turn<K: Declared>(
     object: Arc<Guarded<K>>,
     controller_context: Arc<ControllerContext<K>>,
 ) -> Result<Action, Error> {
-    let _turn = controller_context.turns.wait(object.0.as_ref().map_or(("", ""), K::cluster)).await;
+    let (cluster, from) = object.0.as_ref().map(|it| (it.cluster(), it.own_namespace())).unwrap_or_default();
+    let _turn = controller_context.turns.wait(cluster, from).await;
     // Thousands of objects can wait for their turn, so the large future is allocated only now.
     Box::pin(reconcile(object, controller_context)).await
 }
@@ -195,16 +218,51 @@ pub(super) async fn reconcile<K: Declared>(
         Err(error) => return unreadable(context, &*object, found.metadata, &before, error).await,
     };
     let (namespace, cluster) = object.cluster();
-    if let Some(refusal) = context.refusal(namespace, cluster, object.own_namespace()).await? {
-        return handle_unusable_cluster(context, &object, before, refusal).await;
-    }
+    let grant = match context.grant(namespace, cluster, object.own_namespace()).await? {
+        Ok(grant) => grant,
+        // A change of the cluster wakes the object.
+        Err(refusal) => {
+            return release(context, &object, before, refusal).await.map(|()| Action::await_change());
+        }
+    };
+    let object = &*match within(&grant, &object) {
+        Ok(confined) => confined,
+        // The grant is from the cache, which may lag behind the change that has woken the object.
+        Err(refusal) => {
+            return release(context, &object, before, refusal).await.map(|()| Action::requeue(resync::next()));
+        }
+    };
     if object.meta().deletion_timestamp.is_some() {
-        return finalizers::clean_up(&controller_context, &object).await;
+        return finalizers::clean_up(&controller_context, object).await;
     }
-    finalizers::add_finalizer(context, &object).await?;
+    finalizers::add_finalizer(context, object).await?;
     let mut status = before.clone();
-    let outcome = apply_spec(&controller_context, &object, &mut status).await;
-    report(context, &object, &before, status, outcome).await
+    let generation = object.meta().generation.unwrap_or_default();
+    quotas::set_condition(
+        &mut status.conditions,
+        &before.conditions,
+        quotas::of_object(context, &grant, object),
+        generation,
+    );
+    let outcome = apply_spec(&controller_context, object, &grant, &mut status).await;
+    report(context, object, &before, status, outcome).await
+}
+
+/// The resource as it applies under a grant.
+fn within<'a, K: Declared>(grant: &Grant, object: &'a K) -> Result<Cow<'a, K>, Error> {
+    match grant {
+        Grant::Everything => Ok(Cow::Borrowed(object)),
+        Grant::Tenant(tenant) => object.confine(tenant),
+    }
+}
+
+/// Refuses an object with rights of its own if it would pass to or from a tenant.
+pub(super) async fn check_claim<K: Declared>(broker: &Broker, object: &K) -> Result<(), Error> {
+    if K::HAS_OWN_RIGHTS {
+        object.mark().check_claim(&broker.client, object.own_namespace()).await
+    } else {
+        Ok(())
+    }
 }
 
 /// Checks an object by cached data only. Most checks find no change, and this way they need no request to the API
@@ -213,9 +271,13 @@ async fn check_cached<K: Declared>(context: &Context, object: &K) -> Option<Acti
     let (meta, (namespace, cluster)) = (object.meta(), object.cluster());
     let status = object.declared_status()?;
     let generation = meta.generation.unwrap_or_default();
+    let grant = context.cached_grant(namespace, cluster, object.own_namespace())?;
+    let object = &*within(&grant, object).ok()?;
     if meta.deletion_timestamp.is_some()
         || !finalizers::has_finalizer(object)
-        || !context.knows_cluster(namespace, cluster, object.own_namespace())
+        || matches!(&grant, Grant::Tenant(tenant) if object.check_references(tenant).is_err())
+        || quotas::condition(&status.conditions).map(|it| &it.message)
+            != quotas::of_object(context, &grant, object).as_ref()
     {
         return None;
     }
@@ -263,16 +325,24 @@ fn wait_for_broker<K: Declared>(object: &K, error: &Error) -> Action {
 async fn apply_spec<K: Declared>(
     controller_context: &ControllerContext<K>,
     object: &K,
+    grant: &Grant,
     status: &mut DeclaredStatus,
 ) -> Result<bool, Error> {
     let context = &*controller_context.context;
     let (namespace, cluster) = object.cluster();
+    if let Grant::Tenant(tenant) = grant {
+        object.check_references(tenant)?;
+    }
     if context.is_down(namespace, cluster) {
         return Err(Error::BrokerDown(cluster.into()));
     }
     refuse_duplicate(controller_context, object)?;
     let broker = context.brokers.get(namespace, cluster).await?;
     let outcome = async {
+        if let Grant::Tenant(tenant) = grant {
+            tenants::require_limits(&broker.client, tenant).await?;
+        }
+        check_claim(&broker, object).await?;
         let changed = object.apply(&BrokerAccess { context, broker: &broker }, status).await?;
         let warnings = object.warnings(&broker, status).await?;
         for warning in
@@ -296,14 +366,27 @@ pub(super) fn rival<K: Declared>(controller_context: &ControllerContext<K>, obje
         let meta = object.meta();
         (meta.creation_timestamp.as_ref().map(|time| time.0), meta.uid.clone())
     };
+    let (vhost, name) = object.name_in_broker();
+    // A namespace that may not use the object must not block it, nor inherit it.
+    let competes = |other: &K| {
+        let is_neighbour = other.own_namespace() == object.own_namespace();
+        let Some(grant) = context.cached_grant(namespace, cluster, other.own_namespace()) else {
+            return is_neighbour && other.name_in_broker() == (vhost, name);
+        };
+        within(&grant, other).is_ok_and(|other| {
+            other.name_in_broker() == (vhost, name)
+                && (is_neighbour || !(other.is_private() || object.is_private()))
+        })
+    };
     let all = objects.state();
     let rivals = all.iter().filter_map(|other| other.0.as_ref().ok()).filter(|other| {
-        other.name_in_broker() == object.name_in_broker()
+        // The name of a tenant's user lacks its prefix here.
+        other.name_in_broker().0 == vhost
+            && name.ends_with(other.name_in_broker().1)
             && other.cluster() == object.cluster()
             && other.meta().deletion_timestamp.is_none()
             && (other.own_namespace(), &other.meta().name) != (object.own_namespace(), &object.meta().name)
-            // A namespace that may not use the cluster must not block an object, nor inherit it.
-            && (other.own_namespace() == object.own_namespace() || context.knows_cluster(namespace, cluster, other.own_namespace()))
+            && competes(other)
     });
     rivals.min_by_key(|other| age(other)).map(|oldest| (oldest.clone(), age(oldest) < age(object)))
 }
@@ -364,19 +447,19 @@ async fn report<K: Declared>(
     })
 }
 
-/// Handles an object whose cluster does not exist or does not accept it. Nothing keeps the object any more, and it
-/// waits. A change of the cluster wakes it.
-async fn handle_unusable_cluster<K: Declared>(
+/// Handles an object whose cluster does not exist or does not accept it. Its deletion changes nothing in the broker.
+async fn release<K: Declared>(
     context: &Context,
     object: &K,
     before: DeclaredStatus,
     refusal: Error,
-) -> Result<Action, Error> {
+) -> Result<(), Error> {
     finalizers::remove_finalizer(context, object).await?;
     if object.meta().deletion_timestamp.is_none() {
-        report(context, object, &before, before.clone(), Err(refusal)).await?;
+        let status = DeclaredStatus { conditions: Vec::new(), ..before.clone() };
+        report(context, object, &before, status, Err(refusal)).await?;
     }
-    Ok(Action::await_change())
+    Ok(())
 }
 
 /// Reports that an object does not fit its kind. It can be deleted like others.

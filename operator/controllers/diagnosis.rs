@@ -50,6 +50,10 @@ pub async fn ask_broker(cluster: &BrokerCluster, broker: &Broker, pod: &str, fin
     for trouble in readiness.iter().flat_map(|readiness| &readiness.reasons) {
         // The broker's own text has current figures, which would change the status at every check.
         let (reason, cause) = match &*trouble.reason {
+            "disk_alarm" if cluster.spec.storage.auto_grow.is_some() => (
+                "DiskAlarm",
+                "its volume is almost full: consume messages, or increase spec.storage.autoGrow.maxSize",
+            ),
             "disk_alarm" => {
                 ("DiskAlarm", "its volume is almost full: consume messages, or increase spec.storage.size")
             }

@@ -1,7 +1,7 @@
 //! Applies a resource's deletionPolicy in the broker before the resource is deleted. If the broker no longer
 //! exists, the finalizer is removed immediately.
 
-use super::declared::{ControllerContext, Declared, rival};
+use super::declared::{ControllerContext, Declared, check_claim, rival};
 use super::reports;
 use crate::context::Context;
 use crate::crd::{DataDeletionPolicy, DeclaredStatus, UNOBSERVED};
@@ -149,6 +149,10 @@ async fn remove<K: Declared>(
     let (namespace, cluster) = object.cluster();
     let outcome = async {
         let broker = context.brokers.get(namespace, cluster).await?;
+        match check_claim(&broker, object).await {
+            Err(Error::NotAllowed(_)) => return Ok(()),
+            checked => checked?,
+        }
         let has_marks = object.mark().merge(&broker.client, &mut status.created).await?;
         if status.created || has_applied {
             match object.remove(&broker, status, policy == DataDeletionPolicy::DeleteIfEmpty).await {

@@ -4,7 +4,7 @@
 //! `declared` is the generic controller for objects in a broker: `vhost`, `exchange`, `queue`, `policy`,
 //! `user` and `bridge`. It uses these modules:
 //!
-//! - `declared_object`, `bindings`, `permissions`: make the broker match the spec.
+//! - `declared_object`, `bindings`, `permissions`, `topic_permissions`, `limits`: make the broker match the spec.
 //! - `differences`: compares an object with its spec.
 //! - `preview`: asks the broker whether a change would lose messages.
 //! - `ownership`: marks the objects that the operator created.
@@ -21,7 +21,8 @@
 //! - `preflight`, `capacity`: test a changed pod before it replaces a running one.
 //! - `restore`, `task_pod`: restore a backup, and run short-lived pods.
 //! - `availability`: distinguishes an outage from a first start.
-//! - `volumes`: expands the volumes.
+//! - `volumes`, `volume_growth`: expand the volumes.
+//! - `tenants`: provides the virtual hosts of tenants, and confines their resources.
 //! - `diagnosis`, `findings`: find and collect problems that do not stop a broker.
 //!
 //! `backup` runs the Jobs of a Backup.
@@ -48,6 +49,7 @@ mod exchange;
 pub mod fake_kubernetes;
 mod finalizers;
 mod findings;
+mod limits;
 mod live;
 mod members;
 mod merged_watches;
@@ -68,9 +70,12 @@ mod service_accounts;
 mod services;
 mod single_broker;
 mod task_pod;
+mod tenants;
+mod topic_permissions;
 mod turns;
 mod user;
 mod vhost;
+mod volume_growth;
 mod volumes;
 mod watched;
 

@@ -1,12 +1,15 @@
 //! Ownership marks, which are stored in the broker and identify the objects that the operator created. Unlike
 //! a resource's status, they survive when the resource is reapplied or restored from a backup. If a broker
 //! does not support marks, the operator relies on the status alone.
+//!
+//! The mark of a tenant's user or bridge also names the namespace. No other namespace can change such an object.
 
 use crate::broker_client::{BrokerClient, ReadResult, path};
 use crate::brokers::Broker;
 use crate::error::Error;
 use crate::names::MANAGER;
 use fairlead_api::objects::{self, OwnerOfObject};
+use serde::de::IgnoredAny;
 use serde_json::json;
 
 /// The mark of one object in the broker.
@@ -15,12 +18,51 @@ pub struct Mark {
     kind: String,
     vhost: String,
     name: String,
+    owner: String,
+}
+
+/// The tenant's namespace that the owner in a mark names.
+pub fn tenant_namespace(owner: &str) -> Option<&str> {
+    owner.strip_prefix(MANAGER)?.strip_prefix('/')
 }
 
 impl Mark {
     /// The mark of an object. `kind` is in the plural, as in the HTTP API.
     pub fn new(kind: &str, (vhost, name): (&str, &str)) -> Mark {
-        Mark { kind: kind.to_owned(), vhost: vhost.to_owned(), name: name.to_owned() }
+        Mark {
+            kind: kind.to_owned(),
+            vhost: vhost.to_owned(),
+            name: name.to_owned(),
+            owner: MANAGER.to_owned(),
+        }
+    }
+
+    /// Adds the namespace of a tenant, if there is one.
+    pub fn of_tenant(self, namespace: Option<&str>) -> Mark {
+        Mark { owner: namespace.map_or(self.owner, |namespace| format!("{MANAGER}/{namespace}")), ..self }
+    }
+
+    /// Refuses the object of another tenant. For a tenant, it also refuses every object that its namespace has not created.
+    /// This ignores the resource's status, which a tenant may be able to write.
+    pub async fn check_claim(&self, client: &BrokerClient, namespace: &str) -> Result<(), Error> {
+        let owner = client.find::<OwnerOfObject>(&self.path()).await?.and_then(|found| found.owner);
+        let is_foreign = match owner.as_deref().and_then(tenant_namespace) {
+            Some(creator) => creator != namespace,
+            None if self.owner == MANAGER => false,
+            None => {
+                let parts = Vec::from_iter(
+                    ["api", &self.kind, &self.vhost, &self.name].into_iter().filter(|it| !it.is_empty()),
+                );
+                client.find::<IgnoredAny>(&path(&parts)).await?.is_some()
+            }
+        };
+        if is_foreign {
+            return Err(Error::NotAllowed(format!(
+                "'{}' exists in the broker, and was not created from this namespace: choose another name",
+                self.name
+            )));
+        }
+        Ok(())
     }
 
     fn path(&self) -> String {
@@ -30,7 +72,7 @@ impl Mark {
     /// Whether the mark is set. `None` if the broker does not know marks.
     pub async fn read(&self, client: &BrokerClient) -> Result<Option<bool>, Error> {
         Ok(match client.get::<OwnerOfObject>(&self.path()).await? {
-            ReadResult::Found(found) => Some(found.owner.as_deref() == Some(MANAGER)),
+            ReadResult::Found(found) => Some(found.owner.as_deref() == Some(&self.owner)),
             ReadResult::Missing | ReadResult::TooLarge => None,
         })
     }
@@ -40,12 +82,12 @@ impl Mark {
         let marks = broker.lists.marks.read(&broker.client).await?;
         let is_this =
             |it: &objects::Mark| *it.name == self.name && *it.vhost == self.vhost && it.kind == self.kind;
-        Ok(marks.map(|marks| marks.iter().any(|it| is_this(it) && &*it.owner == MANAGER)))
+        Ok(marks.map(|marks| marks.iter().any(|it| is_this(it) && *it.owner == self.owner)))
     }
 
     /// Sets the mark, if the broker knows marks.
     pub async fn set(&self, client: &BrokerClient) -> Result<(), Error> {
-        match client.put(&self.path(), &json!({ "owner": MANAGER })).await {
+        match client.put(&self.path(), &json!({ "owner": self.owner })).await {
             Ok(_) | Err(Error::Missing(_)) => Ok(()),
             Err(error) => Err(error),
         }

@@ -2,13 +2,15 @@
 //! before the user was adopted.
 
 use super::ownership::Mark;
+use super::topic_permissions;
 use super::user::name;
-use crate::broker_client::{BrokerClient, FoundVhost, ReadResult, path};
+use crate::broker_client::{BrokerClient, FoundVhost, path};
 use crate::brokers::Broker;
 use crate::crd::{Access, DeclaredStatus, EffectiveAccess, Permission, User};
 use crate::error::Error;
 use fairlead_api::objects::Permission as FoundPermission;
 use serde_json::json;
+use std::collections::BTreeSet;
 
 const VHOSTS: &str = "/api/vhosts";
 
@@ -21,6 +23,7 @@ pub fn access(user: &User, status: &DeclaredStatus) -> EffectiveAccess {
         None if !status.created => EffectiveAccess::Adopted,
         None if !user.spec.permissions.is_empty() => EffectiveAccess::Listed,
         None if status.restricted => EffectiveAccess::None,
+        None if user.spec.tenant_vhosts.is_some() => EffectiveAccess::Tenant,
         None => EffectiveAccess::All,
     }
 }
@@ -35,12 +38,18 @@ fn list_path(user: &User) -> String {
     path(&["api", "users", name(user), "permissions"])
 }
 
-fn everything_in(vhosts: &[FoundVhost]) -> Vec<Permission> {
+fn full_access(vhost: &str) -> Permission {
     let all = || ".*".to_owned();
-    vhosts
-        .iter()
-        .map(|vhost| Permission { vhost: vhost.name.clone(), configure: all(), write: all(), read: all() })
-        .collect()
+    Permission { vhost: vhost.to_owned(), configure: all(), write: all(), read: all() }
+}
+
+fn everything_in(vhosts: &[FoundVhost]) -> Vec<Permission> {
+    vhosts.iter().map(|vhost| full_access(&vhost.name)).collect()
+}
+
+fn everything_of_tenant(user: &User) -> Vec<Permission> {
+    let vhosts = BTreeSet::from_iter(user.spec.tenant_vhosts.iter().flatten());
+    vhosts.into_iter().map(|vhost| full_access(vhost)).collect()
 }
 
 fn is(there: &FoundPermission, wanted: &Permission) -> bool {
@@ -57,19 +66,13 @@ pub async fn are_up_to_date(broker: &Broker, user: &User, status: &DeclaredStatu
     let there: Vec<_> = all.iter().filter(|there| there.user == name(user)).collect();
     let wanted = match access {
         EffectiveAccess::All => everything_in(&lists.vhosts.part(client, VHOSTS).await?),
+        EffectiveAccess::Tenant => everything_of_tenant(user),
         _ => user.spec.permissions.clone(),
     };
     Ok(wanted.iter().all(|wanted| there.iter().any(|there| is(there, wanted)))
         && (access == EffectiveAccess::Adopted || there.len() == wanted.len())
+        && topic_permissions::are_up_to_date(broker, user).await?
         && mark(user, "").cached(broker).await?.is_none_or(|is_marked| is_marked == status.restricted))
-}
-
-async fn list<T: serde::de::DeserializeOwned>(client: &BrokerClient, path: &str) -> Result<Vec<T>, Error> {
-    match client.get(path).await? {
-        ReadResult::Found(list) => Ok(list),
-        ReadResult::Missing => Ok(Vec::new()),
-        ReadResult::TooLarge => Err(Error::Refused(format!("cannot read {path}: the response is too large"))),
-    }
 }
 
 /// Sets a user's permissions, and returns whether anything changed.
@@ -78,15 +81,18 @@ pub async fn apply(client: &BrokerClient, user: &User, status: &mut DeclaredStat
     let access = access(user, status);
     status.access = Some(access);
     let wanted = match access {
-        EffectiveAccess::All => everything_in(&list(client, VHOSTS).await?),
+        EffectiveAccess::All => everything_in(&client.list(VHOSTS).await?),
+        EffectiveAccess::Tenant => everything_of_tenant(user),
         _ => user.spec.permissions.clone(),
     };
-    let there: Vec<FoundPermission> = list(client, &list_path(user)).await?;
+    let there: Vec<FoundPermission> = client.list(&list_path(user)).await?;
     // Removals come first, because a missing virtual host must not delay them.
     let mut changed = false;
     for unwanted in there.iter().filter(|there| wanted.iter().all(|wanted| wanted.vhost != there.vhost)) {
         changed |= remove(client, user, &unwanted.vhost, access != EffectiveAccess::Adopted).await?;
     }
+    // Topic permissions restrict the others, so they must be in effect first.
+    changed |= topic_permissions::apply(client, user, status).await?;
     for wanted in &wanted {
         if !status.created {
             mark(user, &wanted.vhost).merge(client, &mut true).await?;
@@ -114,7 +120,7 @@ async fn remove(client: &BrokerClient, user: &User, vhost: &str, always: bool) -
 
 /// Removes the marked permissions of a User that is deleted.
 pub async fn withdraw(client: &BrokerClient, user: &User) -> Result<(), Error> {
-    for there in list::<FoundPermission>(client, &list_path(user)).await? {
+    for there in client.list::<FoundPermission>(&list_path(user)).await? {
         remove(client, user, &there.vhost, false).await?;
     }
     mark(user, "").clear(client).await

@@ -1,5 +1,6 @@
 //! Writes a resource's status when it has changed, and publishes an event for each change.
 
+use super::tenants::quotas;
 use crate::context::Context;
 use crate::crd::DeclaredStatus;
 use crate::error::Error;
@@ -54,7 +55,8 @@ pub async fn declared<K>(
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
 {
-    let conditions = status::conditions(&before.conditions, health, generation, Timestamp::now());
+    let mut conditions = status::conditions(&before.conditions, health, generation, Timestamp::now());
+    conditions.extend(quotas::condition(&status.conditions).cloned());
     let status = DeclaredStatus { observed_generation: generation, conditions, ..status };
     // Each write starts another check, which would find another number in a busy queue.
     if is_recount(before, &status) && was_just_written(object) {

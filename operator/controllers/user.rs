@@ -4,11 +4,13 @@
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
 use super::differences::Differences;
+use super::limits::Limits;
 use super::permissions;
+use super::tenants::confinement;
 use crate::broker_client::{FoundUser, path};
 use crate::brokers::Broker;
 use crate::context::Guarded;
-use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, EffectiveAccess, SecretName, User};
+use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, EffectiveAccess, SecretName, Tenant, User};
 use crate::error::Error;
 use crate::events::{self, EventType};
 use crate::resources::{binding_secret, config_map};
@@ -20,6 +22,7 @@ use kube::api::Api;
 use kube::core::PartialObjectMeta;
 use kube::runtime::reflector::ObjectRef;
 use serde_json::json;
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 /// The user that a Secret belongs to.
@@ -33,12 +36,29 @@ pub fn of_secret(secret: PartialObjectMeta<Secret>) -> Option<ObjectRef<Guarded<
 }
 
 impl Declared for User {
+    const HAS_OWN_RIGHTS: bool = true;
+
     fn cluster_ref(&self) -> &ClusterRef {
         &self.spec.cluster_ref
     }
 
     fn name_in_broker(&self) -> (&str, &str) {
         ("", name(self))
+    }
+
+    fn confine(&self, tenant: &Tenant) -> Result<Cow<'_, Self>, Error> {
+        let mut user = self.clone();
+        user.spec.name = Some(confinement::user_name(self)?);
+        user.spec.tenant_vhosts = Some(tenant.vhosts.clone());
+        Ok(Cow::Owned(user))
+    }
+
+    fn check_references(&self, tenant: &Tenant) -> Result<(), Error> {
+        confinement::check_user(tenant, self)
+    }
+
+    fn is_private(&self) -> bool {
+        self.spec.tenant_vhosts.is_some()
     }
 
     fn declared_status(&self) -> Option<&DeclaredStatus> {
@@ -69,7 +89,8 @@ impl Declared for User {
         if there.is_none_or(|there| there.tags != wanted_tags(self) || has_unwanted_password(self, &there)) {
             return Ok(false);
         }
-        permissions::are_up_to_date(access.broker, self, status).await
+        Ok(permissions::are_up_to_date(access.broker, self, status).await?
+            && limits(self).are_up_to_date(access.broker, status.has_limits).await?)
     }
 
     async fn apply(&self, access: &BrokerAccess<'_>, status: &mut DeclaredStatus) -> Result<bool, Error> {
@@ -103,7 +124,8 @@ impl Declared for User {
             authority_sha256: authority_sha256(access.broker),
             protocols: access.broker.protocols.clone(),
         });
-        Ok(permissions::apply(client, self, status).await? || changed)
+        let has_new_limits = limits(self).apply(client, &mut status.has_limits).await;
+        Ok(permissions::apply(client, self, status).await? | has_new_limits? | changed)
     }
 
     async fn warnings(&self, broker: &Broker, status: &DeclaredStatus) -> Result<Vec<String>, Error> {
@@ -141,6 +163,10 @@ impl Declared for User {
 
 pub(super) fn name(user: &User) -> &str {
     user.spec.name.as_deref().or(user.metadata.name.as_deref()).unwrap_or_default()
+}
+
+fn limits(user: &User) -> Limits<'_> {
+    Limits::of_user(name(user), user.spec.limits.as_ref())
 }
 
 fn known_version(status: Option<&DeclaredStatus>) -> Option<&str> {

@@ -3,12 +3,14 @@
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
 use super::differences::Differences;
+use super::limits::Limits;
 use super::preview::Precondition;
 use crate::broker_client::{FoundQueue, FoundVhost, ReadResult, path};
 use crate::brokers::Broker;
-use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, Vhost};
+use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, QueueType, Tenant, Vhost};
 use crate::error::Error;
 use serde_json::json;
+use std::borrow::Cow;
 
 impl Declared for Vhost {
     fn cluster_ref(&self) -> &ClusterRef {
@@ -17,6 +19,13 @@ impl Declared for Vhost {
 
     fn name_in_broker(&self) -> (&str, &str) {
         ("", name(self))
+    }
+
+    fn confine(&self, tenant: &Tenant) -> Result<Cow<'_, Self>, Error> {
+        Err(Error::NotAllowed(format!(
+            "a tenant cannot declare virtual hosts: delete this resource, and use '{}', which the BrokerCluster provides",
+            tenant.vhosts.join("' or '")
+        )))
     }
 
     fn declared_status(&self) -> Option<&DeclaredStatus> {
@@ -35,11 +44,27 @@ impl Declared for Vhost {
             .vhosts
             .find(&access.broker.client, &declared_object(self).path, is_this)
             .await?;
-        Ok(there.is_some_and(|there| compare(self, &there).list().is_empty()))
+        let has_limits = self.status.as_ref().is_some_and(|status| status.has_limits);
+        Ok(there.is_some_and(|there| compare(self, &there).list().is_empty())
+            && limits(self).are_up_to_date(access.broker, has_limits).await?)
     }
 
     async fn apply(&self, access: &BrokerAccess<'_>, status: &mut DeclaredStatus) -> Result<bool, Error> {
-        declared_object(self).apply(&access.broker.client, status, |there| compare(self, there)).await
+        let is_of_tenant = access.context.read_cluster(self.cluster(), |cluster| {
+            Some(cluster.spec.tenants.iter().any(|it| it.has_vhost(name(self))))
+        });
+        if is_of_tenant == Some(true) {
+            status.has_limits = false;
+            if self.spec.limits.is_some() || self.spec.default_queue_type.is_some() {
+                return Err(Error::NotAllowed(format!(
+                    "virtual host '{}' belongs to a tenant: set its limits and defaultQueueType in spec.tenants of the BrokerCluster",
+                    name(self)
+                )));
+            }
+        }
+        let client = &access.broker.client;
+        let changed = declared_object(self).apply(client, status, |there| compare(self, there)).await?;
+        Ok(limits(self).apply(client, &mut status.has_limits).await? || changed)
     }
 
     async fn remove(&self, broker: &Broker, _: &mut DeclaredStatus, if_empty: bool) -> Result<(), Error> {
@@ -68,12 +93,16 @@ fn name(vhost: &Vhost) -> &str {
     vhost.spec.name.as_deref().or(vhost.metadata.name.as_deref()).unwrap_or_default()
 }
 
+fn limits(vhost: &Vhost) -> Limits<'_> {
+    Limits::of_vhost(name(vhost), vhost.spec.limits.as_ref())
+}
+
 fn declared_object(vhost: &Vhost) -> DeclaredObject {
     let name = name(vhost);
     DeclaredObject {
         what: format!("virtual host '{name}'"),
         path: path(&["api", "vhosts", name]),
-        body: json!({ "description": vhost.spec.description }),
+        body: json!({ "description": vhost.spec.description, "default_queue_type": vhost.spec.default_queue_type }),
         mark: Declared::mark(vhost),
         adoption: vhost.spec.adoption_policy,
         update: Update::InPlace,
@@ -81,5 +110,18 @@ fn declared_object(vhost: &Vhost) -> DeclaredObject {
 }
 
 fn compare(vhost: &Vhost, there: &FoundVhost) -> Differences {
-    Differences::default().property("description", &*there.description, &*vhost.spec.description)
+    compare_queue_type(there, vhost.spec.default_queue_type).property(
+        "description",
+        &*there.description,
+        &*vhost.spec.description,
+    )
+}
+
+/// Compares the default queue type, if one is wanted.
+pub(super) fn compare_queue_type(there: &FoundVhost, wanted: Option<QueueType>) -> Differences {
+    Differences::default().property(
+        "defaultQueueType",
+        wanted.and(there.default_queue_type.as_deref()),
+        json!(wanted),
+    )
 }

@@ -2,16 +2,17 @@
 
 use super::apply::patch_named;
 use super::findings::Findings;
+use super::volume_growth::{self, sizes};
 use super::{members, restore};
 use crate::broker_client::{BrokerClient, ReadResult};
+use crate::context::Context;
 use crate::crd::BrokerCluster;
 use crate::error::Error;
 use crate::resources::config_map::sha256;
 use crate::resources::{quantity, stateful_set};
 use crate::status::Health;
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 
@@ -23,11 +24,13 @@ const VOLUME_LOST: &str = "VolumeLost";
 /// # Errors
 /// When the API server does not answer.
 pub async fn reconcile(
-    client: &Client,
+    context: &Context,
     cluster: &BrokerCluster,
+    pods: &[Pod],
     is_cluster: bool,
     findings: &mut Findings,
 ) -> Result<(), Error> {
+    let client = &context.client;
     let claims = members::claims(client, cluster).await?;
     let first = claims.get(&0).filter(|claim| !restore::is_unfinished(claim));
     // A single broker's volume has the only copy of its data until a cluster has adopted it.
@@ -46,8 +49,19 @@ pub async fn reconcile(
     {
         findings.status.cluster_id = None;
     }
+    let mut grown = None;
+    if let Some(claim) = claims.values().next().filter(|_| cluster.spec.storage.auto_grow.is_some()) {
+        match findings.tolerate(allows_expansion(client, class_of(claim)).await)? {
+            Some(true) => grown = volume_growth::grown_size(context, cluster, pods, &claims, findings).await,
+            Some(false) => findings.warn(format!(
+                "spec.storage.autoGrow has no effect, because StorageClass '{}' does not allow expansion",
+                class_of(claim)
+            )),
+            None => {}
+        }
+    }
     for claim in claims.values().filter(|claim| claim.metadata.deletion_timestamp.is_none()) {
-        let outcome = resize(client, cluster, claim, findings).await;
+        let outcome = resize(client, cluster, claim, grown.as_deref(), findings).await;
         findings.tolerate(outcome)?;
     }
     Ok(())
@@ -93,23 +107,23 @@ fn require_consent(cluster: &BrokerCluster, lost: &str, found: &str, findings: &
     is_accepted
 }
 
-/// The requested and the actual size of a claim that has its volume.
-fn sizes(claim: &PersistentVolumeClaim) -> Option<(&str, &str)> {
-    let Quantity(requested) = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?;
-    let Quantity(actual) = claim.status.as_ref()?.capacity.as_ref()?.get("storage")?;
-    Some((requested, actual))
+fn class_of(claim: &PersistentVolumeClaim) -> &str {
+    claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref()).unwrap_or_default()
 }
 
+/// Expands a claim to the `grown` size, or else to that of the spec.
 async fn resize(
     client: &Client,
     cluster: &BrokerCluster,
     claim: &PersistentVolumeClaim,
+    grown: Option<&str>,
     findings: &mut Findings,
 ) -> Result<(), Error> {
     let Some((requested, actual)) = sizes(claim) else { return Ok(()) };
-    let (name, Quantity(wanted)) = (claim.name_any(), &cluster.spec.storage.size);
+    let (name, wanted) = (claim.name_any(), grown.unwrap_or(&cluster.spec.storage.size.0));
+    let source = if grown.is_some() { "spec.storage.autoGrow asks for" } else { "spec.storage.size is" };
     let is_less = |one, other| quantity::value(one) < quantity::value(other);
-    let state = format!("PersistentVolumeClaim '{name}' has {actual}, and spec.storage.size is {wanted}");
+    let state = format!("PersistentVolumeClaim '{name}' has {actual}, and {source} {wanted}");
     if !is_less(actual, wanted) {
         if is_less(wanted, requested) {
             findings.warn(format!("{state}: a volume cannot shrink"));
@@ -117,8 +131,7 @@ async fn resize(
         return Ok(());
     }
     if is_less(requested, wanted) {
-        let class =
-            claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref()).unwrap_or_default();
+        let class = class_of(claim);
         if !allows_expansion(client, class).await? {
             let message = format!(
                 "{state}, but StorageClass '{class}' does not allow expansion: set its allowVolumeExpansion if its driver supports that, or set the size back"

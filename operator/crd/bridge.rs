@@ -1,5 +1,7 @@
 //! The Bridge custom resource: moves or copies messages between a broker and another broker or virtual host.
 
+#![allow(dead_code, reason = "KubeSchema copies the spec with its skipped field, which nothing reads there")]
+
 use super::common::{
     AdoptionPolicy, Arguments, ClusterRef, DataDeletionPolicy, DeclaredStatus, SAME_CLUSTER, SAME_NAME,
     SAME_VHOST, default_vhost, free_form,
@@ -109,6 +111,9 @@ pub struct BridgeSpec {
     /// spec, but never deletes it. `Fail` leaves it unchanged and marks this resource as Degraded.
     #[serde(default)]
     pub adoption_policy: AdoptionPolicy,
+    /// Set by the operator in its own copy of a tenant's resource.
+    #[serde(skip)]
+    pub is_of_tenant: bool,
 }
 
 impl BridgeSpec {
@@ -314,7 +319,7 @@ pub enum Protocol {
     Amqp100,
 }
 
-/// The type of a buffer queue.
+/// The type of a queue.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum QueueType {

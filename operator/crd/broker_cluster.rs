@@ -2,8 +2,9 @@
 
 use super::backup::Restore;
 use super::broker_cluster_status::BrokerClusterStatus;
-use super::common::{Protocol, free_form, yes};
+use super::common::{Protocol, free_form, size, yes};
 use super::service::{ExternalService, Service};
+use super::tenant::Tenant;
 use k8s_openapi::api::core::v1::{
     Affinity, LocalObjectReference, ResourceRequirements, Toleration, TopologySpreadConstraint,
 };
@@ -41,6 +42,10 @@ use std::collections::{BTreeMap, BTreeSet};
     "!has(self.restore) || has(oldSelf.restore)",
     "restore cannot be added to an existing BrokerCluster: create a new BrokerCluster from the backup",
 ))]
+#[x_kube(validation = (
+    "!has(self.tenants) || !has(self.allowedNamespaces) || self.tenants.all(t, !('*' in self.allowedNamespaces) && t.namespaces.all(n, !(n in self.allowedNamespaces)))",
+    "allowedNamespaces gives control of the whole broker, so it cannot contain a tenant's namespace or '*'",
+))]
 pub struct BrokerClusterSpec {
     /// The number of brokers: 1 for a single broker, and 3 or 5 for a cluster with replicated queues. 0 stops all
     /// brokers and keeps their volumes. A single broker can become a cluster, but a cluster cannot become a single
@@ -75,6 +80,24 @@ pub struct BrokerClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(max = 63), pattern(r"^(\*|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$")))]
     pub allowed_namespaces: Vec<String>,
+    /// The teams whose namespaces may use only their own virtual hosts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 100))]
+    #[x_kube(
+        validation = (
+            "self.all(t, t.namespaces.all(n, self.exists_one(u, n in u.namespaces)))",
+            "a namespace can belong to only one tenant",
+        ),
+        validation = (
+            "self.all(t, t.vhosts.all(v, self.exists_one(u, v in u.vhosts)))",
+            "a virtual host can belong to only one tenant",
+        ),
+        validation = (
+            "self.all(t, !('/' in t.vhosts))",
+            "a tenant cannot have the virtual host '/', which has the broker's management exchanges",
+        ),
+    )]
+    pub tenants: Vec<Tenant>,
     /// Restrictions for the broker's bridges.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bridges: Option<Bridges>,
@@ -162,7 +185,12 @@ impl BrokerClusterSpec {
         self.bridges.as_ref().map_or(&[], |bridges| &bridges.allowed_hosts)
     }
 
-    /// Whether the resources of another namespace may refer to this cluster.
+    /// The tenant that a namespace belongs to.
+    pub fn tenant_of(&self, namespace: &str) -> Option<&Tenant> {
+        self.tenants.iter().find(|tenant| tenant.namespaces.iter().any(|own| own == namespace))
+    }
+
+    /// Whether the resources of another namespace may use the whole broker.
     pub fn allows_namespace(&self, namespace: &str) -> bool {
         self.allowed_namespaces.iter().any(|allowed| allowed == "*" || allowed == namespace)
     }
@@ -234,11 +262,23 @@ pub struct Storage {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub class_name: Option<String>,
+    /// If set, the operator doubles the volumes before one of them reaches the disk alarm.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_grow: Option<AutoGrow>,
+}
+
+/// The automatic expansion of volumes.
+#[derive(Clone, Debug, Deserialize, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct AutoGrow {
+    /// The size up to which each volume grows, such as `100Gi`.
+    #[schemars(schema_with = "size")]
+    pub max_size: Quantity,
 }
 
 impl Default for Storage {
     fn default() -> Self {
-        Self { size: default_size(), class_name: None }
+        Self { size: default_size(), class_name: None, auto_grow: None }
     }
 }
 

@@ -4,6 +4,7 @@ use super::common::conditions;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The observed state of the broker.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize, JsonSchema)]
@@ -13,7 +14,7 @@ pub struct BrokerClusterStatus {
     #[serde(default)]
     pub observed_generation: i64,
     /// The conditions Ready, Progressing, Degraded, AllReplicasReady, QuorumHealthy, UpgradePaused and Available, and
-    /// Reconciling or Stalled while one of them is true.
+    /// Reconciling, Stalled or QuotaReached while one of them is true.
     #[serde(default)]
     #[schemars(schema_with = "conditions")]
     pub conditions: Vec<Condition>,
@@ -69,6 +70,9 @@ pub struct BrokerClusterStatus {
     /// The last container that was killed for exceeding its memory limit. It stays when the pod is replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_memory_kill: Option<MemoryKill>,
+    /// The virtual hosts of tenants that are at a limit, each with what it refuses.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub reached_quotas: BTreeMap<String, String>,
     /// Warnings about settings that are valid but probably unintended, about a certificate that expires soon, and
     /// about bridges that a restore has paused.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

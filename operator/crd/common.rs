@@ -30,7 +30,7 @@ pub struct ClusterRef {
     #[schemars(length(min = 1, max = 63))]
     pub name: String,
     /// The namespace of the BrokerCluster. Defaults to the namespace of this resource. A BrokerCluster in another
-    /// namespace must list this resource's namespace in `spec.allowedNamespaces`.
+    /// namespace must list this resource's namespace in `spec.allowedNamespaces` or `spec.tenants`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63), pattern(r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
     pub namespace: Option<String>,
@@ -115,7 +115,8 @@ pub struct DeclaredStatus {
     /// The generation of the spec that this status describes.
     #[serde(default)]
     pub observed_generation: i64,
-    /// The conditions Ready, Progressing and Degraded, and Reconciling or Stalled while one of them is true.
+    /// The conditions Ready, Progressing and Degraded, and Reconciling or Stalled while one of them is true. A
+    /// tenant's resource also has QuotaReached while its virtual host is at a limit.
     #[serde(default)]
     #[schemars(schema_with = "conditions")]
     pub conditions: Vec<Condition>,
@@ -136,9 +137,15 @@ pub struct DeclaredStatus {
     pub restricted: bool,
     /// Users only. The user's effective access. `All` is full access to every virtual host, and `None` is no
     /// access. `Listed` is the permissions in the spec. `Adopted` is those permissions plus the ones that the
-    /// user had before it was adopted.
+    /// user had before it was adopted. `Tenant` is full access to the virtual hosts of the user's tenant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<EffectiveAccess>,
+    /// Users and Vhosts only. True if the operator has applied `spec.limits`, so it removes the limits with that field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_limits: bool,
+    /// Users only. True if the operator has applied `spec.topicPermissions`, so it removes them with that field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_topic_permissions: bool,
     /// Warnings about settings that are valid but probably unintended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -165,6 +172,8 @@ pub enum EffectiveAccess {
     None,
     /// What the permissions allow, and what the user could do before this object.
     Adopted,
+    /// Everything in the virtual hosts of its tenant.
+    Tenant,
 }
 
 /// A binding that is saved while its queue or exchange is recreated.
@@ -214,6 +223,15 @@ pub enum Protocol {
 /// The schema of an object with any keys and values. The broker validates them.
 pub fn free_form(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
+}
+
+/// The schema of a number of bytes. A validation rule for quantities would be too costly inside a list.
+pub fn size(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({
+        "x-kubernetes-int-or-string": true,
+        "minimum": 0,
+        "pattern": r"^[0-9]{1,18}(\.[0-9]{1,9})?([KMGTP]i|[kMGTP])?$",
+    })
 }
 
 /// The schema of conditions. They are merged by their type, so that several writers can each have their own.

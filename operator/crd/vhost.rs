@@ -1,8 +1,10 @@
 //! The Vhost custom resource: a virtual host.
 
+use super::bridge::QueueType;
 use super::common::{
     AdoptionPolicy, ClusterRef, DataDeletionPolicy, DeclaredStatus, SAME_CLUSTER, SAME_NAME,
 };
+use super::limits::VhostLimits;
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +33,12 @@ pub struct VhostSpec {
     #[serde(default)]
     #[schemars(length(max = 1024))]
     pub description: String,
+    /// The type of new durable queues that name none. Without this field, the operator leaves the setting alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_queue_type: Option<QueueType>,
+    /// The limits of the virtual host. Without this field, limits that were set in another way stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limits: Option<VhostLimits>,
     /// What happens to the virtual host when this resource is deleted. `Delete` deletes it with all its
     /// queues and messages. `DeleteIfEmpty` waits until it has no queues, and this resource remains until
     /// then. `Retain` keeps it. The operator deletes only a virtual host that it created.

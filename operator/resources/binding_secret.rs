@@ -28,7 +28,8 @@ pub fn content(
     let cluster = &user.spec.cluster_ref;
     let namespace = cluster.namespace.clone().or_else(|| user.namespace()).unwrap_or_default();
     let host = client_service::host(&namespace, &cluster.name);
-    let vhost = user.spec.permissions.first().map_or("/", |permission| &*permission.vhost).to_owned();
+    let listed = user.spec.permissions.iter().map(|permission| &permission.vhost);
+    let vhost = listed.chain(user.spec.tenant_vhosts.iter().flatten()).next().map_or("/", |it| it).to_owned();
     let escaped = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
     let (scheme, port) = if tls.is_some() { ("amqps", AMQPS_PORT) } else { ("amqp", AMQP_PORT) };
     let uri =

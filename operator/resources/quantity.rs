@@ -39,6 +39,11 @@ pub fn check_one(field: String, amount: &str) -> Result<(), Error> {
     })
 }
 
+/// A size in bytes. An invalid one is 0.
+pub fn bytes(text: &str) -> u64 {
+    value(text).unwrap_or_default() as u64
+}
+
 /// The value of a quantity. It is exact enough to compare the sizes of volumes.
 pub fn value(text: &str) -> Option<f64> {
     let end = text.find(|letter: char| !letter.is_ascii_digit() && !".+-".contains(letter));

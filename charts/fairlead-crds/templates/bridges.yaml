@@ -70,7 +70,7 @@ spec:
                   namespace:
                     description: |-
                       The namespace of the BrokerCluster. Defaults to the namespace of this resource. A BrokerCluster in another
-                      namespace must list this resource's namespace in `spec.allowedNamespaces`.
+                      namespace must list this resource's namespace in `spec.allowedNamespaces` or `spec.tenants`.
                     maxLength: 63
                     minLength: 1
                     nullable: true
@@ -147,7 +147,7 @@ spec:
                         nullable: true
                         type: integer
                       queueType:
-                        description: The type of a buffer queue.
+                        description: The type of a queue.
                         enum:
                         - classic
                         - quorum
@@ -533,6 +533,7 @@ spec:
                 - Listed
                 - None
                 - Adopted
+                - Tenant
                 nullable: true
                 type: string
               binding:
@@ -608,9 +609,9 @@ spec:
                 type: object
               conditions:
                 default: []
-                description: >-
-                  The conditions Ready, Progressing and Degraded, and Reconciling or Stalled
-                  while one of them is true.
+                description: |-
+                  The conditions Ready, Progressing and Degraded, and Reconciling or Stalled while one of them is true. A
+                  tenant's resource also has QuotaReached while its virtual host is at a limit.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -665,6 +666,16 @@ spec:
                 description: |-
                   True if the operator created the object in the broker. The operator never deletes an object that it
                   did not create.
+                type: boolean
+              hasLimits:
+                description: >-
+                  Users and Vhosts only. True if the operator has applied `spec.limits`, so it
+                  removes the limits with that field.
+                type: boolean
+              hasTopicPermissions:
+                description: >-
+                  Users only. True if the operator has applied `spec.topicPermissions`, so it
+                  removes them with that field.
                 type: boolean
               observedGeneration:
                 default: 0

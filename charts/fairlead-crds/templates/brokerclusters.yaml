@@ -1453,6 +1453,20 @@ spec:
                   The persistent volume of each broker. It is kept when the BrokerCluster is deleted, and a new
                   BrokerCluster with the same name reuses it.
                 properties:
+                  autoGrow:
+                    description: >-
+                      If set, the operator doubles the volumes before one of them reaches the disk
+                      alarm.
+                    nullable: true
+                    properties:
+                      maxSize:
+                        description: The size up to which each volume grows, such as `100Gi`.
+                        minimum: 0.0
+                        pattern: ^[0-9]{1,18}(\.[0-9]{1,9})?([KMGTP]i|[kMGTP])?$
+                        x-kubernetes-int-or-string: true
+                    required:
+                    - maxSize
+                    type: object
                   className:
                     description: >-
                       The StorageClass of the volume. Defaults to the Kubernetes cluster's default
@@ -1478,6 +1492,104 @@ spec:
                   rule: >-
                     has(self.className) == has(oldSelf.className) && (!has(self.className) ||
                     self.className == oldSelf.className)
+              tenants:
+                description: The teams whose namespaces may use only their own virtual hosts.
+                items:
+                  description: A team that is confined to its own virtual hosts.
+                  properties:
+                    allowedBridgeHosts:
+                      description: |-
+                        The remotes that the tenant's bridges may name, as `HOST:PORT`. `HOST` is a DNS name, `*.SUFFIX` or an IP
+                        address, and `PORT` is a number or `*`. `spec.bridges.allowedHosts` must allow them too.
+                      items:
+                        maxLength: 261
+                        pattern: ^((\*\.)?[-_.A-Za-z0-9]+|\[[:.0-9A-Fa-f]+\]):(\*|[0-9]{1,5})$
+                        type: string
+                      maxItems: 64
+                      type: array
+                    defaultQueueType:
+                      description: The type of a queue.
+                      enum:
+                      - classic
+                      - quorum
+                      nullable: true
+                      type: string
+                    limits:
+                      description: The limits of each of these virtual hosts.
+                      nullable: true
+                      properties:
+                        maxBytes:
+                          description: |-
+                            The size of all messages, such as `10Gi`, at which publishes are refused. This is the broker's
+                            `max-stored-bytes`, so it includes headers, except in queues that were created without this limit.
+                          minimum: 0.0
+                          nullable: true
+                          pattern: ^[0-9]{1,18}(\.[0-9]{1,9})?([KMGTP]i|[kMGTP])?$
+                          x-kubernetes-int-or-string: true
+                        maxChannels:
+                          description: The most channels and sessions on each pod.
+                          format: int64
+                          minimum: 0.0
+                          nullable: true
+                          type: integer
+                        maxConnections:
+                          description: The most connections to each pod.
+                          format: int64
+                          minimum: 0.0
+                          nullable: true
+                          type: integer
+                        maxPublishRate:
+                          description: >-
+                            The most published messages per second on each pod. Faster publishers are
+                            slowed down.
+                          format: int64
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                        maxQueues:
+                          description: The most queues, including those that clients declare.
+                          format: int64
+                          minimum: 0.0
+                          nullable: true
+                          type: integer
+                      type: object
+                    namespaces:
+                      description: >-
+                        The namespaces of the tenant. Removing one deletes its users from the broker
+                        and pauses its bridges.
+                      items:
+                        maxLength: 63
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                        type: string
+                      maxItems: 16
+                      minItems: 1
+                      type: array
+                    vhosts:
+                      description: >-
+                        The virtual hosts of the tenant, which cannot include `/`. The operator creates
+                        them, and never deletes them.
+                      items:
+                        maxLength: 255
+                        minLength: 1
+                        type: string
+                      maxItems: 16
+                      minItems: 1
+                      type: array
+                  required:
+                  - namespaces
+                  - vhosts
+                  type: object
+                maxItems: 100
+                type: array
+                x-kubernetes-validations:
+                - message: a namespace can belong to only one tenant
+                  rule: self.all(t, t.namespaces.all(n, self.exists_one(u, n in u.namespaces)))
+                - message: a virtual host can belong to only one tenant
+                  rule: self.all(t, t.vhosts.all(v, self.exists_one(u, v in u.vhosts)))
+                - message: >-
+                    a tenant cannot have the virtual host '/', which has the broker's management
+                    exchanges
+                  rule: self.all(t, !('/' in t.vhosts))
               tls:
                 description: |-
                   Enables TLS on ports 5671 and 15671. The broker then rejects passwords on unencrypted connections.
@@ -1504,6 +1616,10 @@ spec:
             x-kubernetes-validations:
             - message: "restore cannot be added to an existing BrokerCluster: create a new BrokerCluster from the backup"
               rule: "!has(self.restore) || has(oldSelf.restore)"
+            - message: >-
+                allowedNamespaces gives control of the whole broker, so it cannot contain a
+                tenant's namespace or '*'
+              rule: "!has(self.tenants) || !has(self.allowedNamespaces) || self.tenants.all(t, !('*' in self.allowedNamespaces) && t.namespaces.all(n, !(n in self.allowedNamespaces)))"
           status:
             default:
               observedGeneration: -1
@@ -1524,7 +1640,7 @@ spec:
                 default: []
                 description: |-
                   The conditions Ready, Progressing, Degraded, AllReplicasReady, QuorumHealthy, UpgradePaused and Available, and
-                  Reconciling or Stalled while one of them is true.
+                  Reconciling, Stalled or QuotaReached while one of them is true.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -1680,6 +1796,11 @@ spec:
                 description: The generation of the spec that this status describes.
                 format: int64
                 type: integer
+              reachedQuotas:
+                additionalProperties:
+                  type: string
+                description: The virtual hosts of tenants that are at a limit, each with what it refuses.
+                type: object
               readyReplicas:
                 default: 0
                 description: The number of pods that serve clients.

@@ -78,7 +78,7 @@ spec:
                   namespace:
                     description: |-
                       The namespace of the BrokerCluster. Defaults to the namespace of this resource. A BrokerCluster in another
-                      namespace must list this resource's namespace in `spec.allowedNamespaces`.
+                      namespace must list this resource's namespace in `spec.allowedNamespaces` or `spec.tenants`.
                     maxLength: 63
                     minLength: 1
                     nullable: true
@@ -96,10 +96,38 @@ spec:
                 - Delete
                 - Retain
                 type: string
+              limits:
+                description: >-
+                  The limits of the user. Without this field, limits that were set in another way
+                  stay.
+                nullable: true
+                properties:
+                  maxChannels:
+                    description: The most channels and sessions on each pod.
+                    format: int64
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  maxConnections:
+                    description: The most connections to each pod.
+                    format: int64
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  maxPublishRate:
+                    description: >-
+                      The most published messages per second on each pod. Faster publishers are
+                      slowed down.
+                    format: int64
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                type: object
               name:
                 description: |-
                   The name of the user in the broker. Defaults to `metadata.name`. For a service account, use
-                  `system:serviceaccount:NAMESPACE:NAME`. Immutable.
+                  `system:serviceaccount:NAMESPACE:NAME`. The other names of a tenant's users begin with `NAMESPACE_`, and so
+                  does their default. Immutable.
                 maxLength: 255
                 minLength: 1
                 nullable: true
@@ -118,7 +146,7 @@ spec:
                 description: |-
                   The user's permissions, with one entry per virtual host. The user's Secret names the first entry's
                   virtual host. A user that has never had an entry has full access to every virtual host, unless
-                  `access` is `None`.
+                  `access` is `None`. For a tenant's user, that covers only the tenant's virtual hosts.
                 items:
                   description: A user's permissions in one virtual host.
                   properties:
@@ -157,13 +185,52 @@ spec:
                   rule: self.all(a, self.exists_one(b, a.vhost == b.vhost))
               tags:
                 default: []
-                description: "The user's management roles: `administrator`, `policymaker`, `monitoring` or `management`."
+                description: |-
+                  The user's management roles: `administrator`, `policymaker`, `monitoring` or `management`. A tenant's user can
+                  have only `management`.
                 items:
                   maxLength: 64
                   minLength: 1
                   type: string
                 maxItems: 16
                 type: array
+              topicPermissions:
+                description: |-
+                  Further restrictions for topic exchanges, with one entry per exchange. Without this field, topic permissions
+                  that were set in another way stay.
+                items:
+                  description: The keys that a user may use with one topic exchange.
+                  properties:
+                    exchange:
+                      description: The topic exchange.
+                      maxLength: 255
+                      minLength: 1
+                      type: string
+                    read:
+                      default: ""
+                      description: A regular expression for the keys with which the user may bind.
+                      maxLength: 4096
+                      type: string
+                    vhost:
+                      default: /
+                      description: The virtual host.
+                      maxLength: 255
+                      minLength: 1
+                      type: string
+                    write:
+                      default: ""
+                      description: A regular expression for the routing keys with which the user may publish.
+                      maxLength: 4096
+                      type: string
+                  required:
+                  - exchange
+                  type: object
+                maxItems: 100
+                nullable: true
+                type: array
+                x-kubernetes-validations:
+                - message: each exchange may appear only once in topicPermissions
+                  rule: self.all(a, self.exists_one(b, a.vhost == b.vhost && a.exchange == b.exchange))
             required:
             - clusterRef
             type: object
@@ -187,6 +254,7 @@ spec:
                 - Listed
                 - None
                 - Adopted
+                - Tenant
                 nullable: true
                 type: string
               binding:
@@ -262,9 +330,9 @@ spec:
                 type: object
               conditions:
                 default: []
-                description: >-
-                  The conditions Ready, Progressing and Degraded, and Reconciling or Stalled
-                  while one of them is true.
+                description: |-
+                  The conditions Ready, Progressing and Degraded, and Reconciling or Stalled while one of them is true. A
+                  tenant's resource also has QuotaReached while its virtual host is at a limit.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -319,6 +387,16 @@ spec:
                 description: |-
                   True if the operator created the object in the broker. The operator never deletes an object that it
                   did not create.
+                type: boolean
+              hasLimits:
+                description: >-
+                  Users and Vhosts only. True if the operator has applied `spec.limits`, so it
+                  removes the limits with that field.
+                type: boolean
+              hasTopicPermissions:
+                description: >-
+                  Users only. True if the operator has applied `spec.topicPermissions`, so it
+                  removes them with that field.
                 type: boolean
               observedGeneration:
                 default: 0

@@ -120,7 +120,8 @@ fn check_urls(spec: &BridgeSpec) -> Result<(), Error> {
     Ok(())
 }
 
-fn without_secrets(spec: &BridgeSpec) -> Value {
+/// The definition without the values from Secrets.
+pub fn without_secrets(spec: &BridgeSpec) -> Value {
     let BridgeSpec { from, to, .. } = spec;
     let buffer = from.buffer.as_ref().map(|buffer| {
         without_nulls(json!({
@@ -132,7 +133,7 @@ fn without_secrets(spec: &BridgeSpec) -> Value {
     });
     let keys = if from.follow { json!("follow") } else { json!(from.keys) };
     let source = json!({
-        "remote": from.remote.as_ref().map(remote),
+        "remote": from.remote.as_ref().map(|it| remote(it, spec.is_of_tenant)),
         "vhost": from.vhost,
         "queue": from.queue,
         "exchange": from.exchange,
@@ -143,7 +144,7 @@ fn without_secrets(spec: &BridgeSpec) -> Value {
         "buffer": buffer,
     });
     let target = json!({
-        "remote": to.remote.as_ref().map(remote),
+        "remote": to.remote.as_ref().map(|it| remote(it, spec.is_of_tenant)),
         "vhost": to.vhost,
         "queue": to.queue,
         "exchange": to.exchange,
@@ -167,12 +168,14 @@ fn without_secrets(spec: &BridgeSpec) -> Value {
     }))
 }
 
-fn remote(remote: &Remote) -> Value {
+fn remote(remote: &Remote, is_of_tenant: bool) -> Value {
     without_nulls(json!({
         "urls": remote.urls,
         "protocol": remote.protocol,
         "server_name": remote.server_name,
         "heartbeat_seconds": remote.heartbeat_seconds,
+        // A name that resolves to the broker itself would otherwise open any virtual host with the operator's rights.
+        "refuse_self": is_of_tenant.then_some(true),
     }))
 }
 

@@ -10,11 +10,13 @@ mod tests;
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
 use super::preview::{self, Precondition};
+use super::tenants::confinement;
 use crate::broker_client::{BrokerClient, FoundBridge, ReadResult, path};
 use crate::brokers::Broker;
 use crate::context::Guarded;
 use crate::crd::{
     AdoptionPolicy, AppliedBridge, Bridge, BrokerCluster, ClusterRef, DataDeletionPolicy, DeclaredStatus,
+    Tenant,
 };
 use crate::error::Error;
 use definition::Definition;
@@ -23,6 +25,7 @@ use kube::core::PartialObjectMeta;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Api, ResourceExt};
 use serde_json::Value;
+use std::borrow::Cow;
 
 /// The origin of the bridges that `/api/bridges` can replace and delete.
 const API_ORIGIN: &str = "api";
@@ -66,12 +69,29 @@ pub fn of_secret(
 }
 
 impl Declared for Bridge {
+    const HAS_OWN_RIGHTS: bool = true;
+
     fn cluster_ref(&self) -> &ClusterRef {
         &self.spec.cluster_ref
     }
 
     fn name_in_broker(&self) -> (&str, &str) {
         (&self.spec.vhost, self.spec.name.as_deref().or(self.metadata.name.as_deref()).unwrap_or_default())
+    }
+
+    fn confine(&self, tenant: &Tenant) -> Result<Cow<'_, Self>, Error> {
+        confinement::check_vhost(tenant, "spec.vhost", &self.spec.vhost)?;
+        let mut bridge = self.clone();
+        bridge.spec.is_of_tenant = true;
+        Ok(Cow::Owned(bridge))
+    }
+
+    fn check_references(&self, tenant: &Tenant) -> Result<(), Error> {
+        confinement::check_bridge(tenant, &definition::without_secrets(&self.spec))
+    }
+
+    fn is_private(&self) -> bool {
+        self.spec.is_of_tenant
     }
 
     fn declared_status(&self) -> Option<&DeclaredStatus> {

@@ -1,0 +1,111 @@
+//! What the resources of a tenant may name. A refusal never depends on other tenants, so it reveals nothing about them.
+//!
+//! `crd/tenant_fields.txt` says for each field of the CRDs why it is safe.
+
+use crate::crd::{Access, Tenant, User};
+use crate::error::Error;
+use kube::ResourceExt;
+use serde_json::Value;
+
+fn refuse<T>(field: &str, value: &str, allowed: &str) -> Result<T, Error> {
+    Err(Error::NotAllowed(format!("{field} is '{value}', but this tenant may use only {allowed}")))
+}
+
+pub fn check_vhost(tenant: &Tenant, field: &str, vhost: &str) -> Result<(), Error> {
+    if tenant.has_vhost(vhost) {
+        return Ok(());
+    }
+    refuse(field, vhost, &format!("'{}'", tenant.vhosts.join("' or '")))
+}
+
+/// The name of a tenant's user in the broker. A namespace contains neither `_` nor `:`, so no two share a name.
+pub fn user_name(user: &User) -> Result<String, Error> {
+    let namespace = user.namespace().unwrap_or_default();
+    let (prefix, of_accounts) = (format!("{namespace}_"), format!("system:serviceaccount:{namespace}:"));
+    match &user.spec.name {
+        None => Ok(prefix + &user.name_any()),
+        Some(name) if name.starts_with(&prefix) || name.starts_with(&of_accounts) => Ok(name.clone()),
+        Some(name) => {
+            refuse("spec.name", name, &format!("names that begin with '{prefix}' or '{of_accounts}'"))
+        }
+    }
+}
+
+pub fn check_user(tenant: &Tenant, User { spec, .. }: &User) -> Result<(), Error> {
+    if spec.access == Some(Access::All) {
+        return refuse("spec.access", "All", "its own virtual hosts: omit the field for full access to them");
+    }
+    // Even a policymaker can create bridges to the hosts of other tenants, and read global parameters.
+    if let Some((index, tag)) = spec.tags.iter().enumerate().find(|(_, tag)| *tag != "management") {
+        return refuse(&format!("spec.tags[{index}]"), tag, "'management'");
+    }
+    for (index, permission) in spec.permissions.iter().enumerate() {
+        check_vhost(tenant, &format!("spec.permissions[{index}].vhost"), &permission.vhost)?;
+    }
+    for (index, permission) in spec.topic_permissions.iter().flatten().enumerate() {
+        check_vhost(tenant, &format!("spec.topicPermissions[{index}].vhost"), &permission.vhost)?;
+    }
+    Ok(())
+}
+
+/// Checks a definition in the form of the HTTP API, so that the same rules apply to bridges whose resources are gone.
+pub fn check_bridge(tenant: &Tenant, definition: &Value) -> Result<(), Error> {
+    for end in ["from", "to"] {
+        if let Some(vhost) = definition[end]["vhost"].as_str() {
+            check_vhost(tenant, &format!("spec.{end}.vhost"), vhost)?;
+        }
+        let is_allowed = |url: &str| tenant.allowed_bridge_hosts.iter().any(|entry| allows(entry, url));
+        let mut urls = definition[end]["remote"]["urls"].as_array().into_iter().flatten();
+        if let Some(index) = urls.position(|url| !url.as_str().is_some_and(is_allowed)) {
+            return Err(Error::NotAllowed(format!(
+                "the host of spec.{end}.remote.urls[{index}] is not in this tenant's allowedBridgeHosts, which are [{}]",
+                tenant.allowed_bridge_hosts.join(", ")
+            )));
+        }
+    }
+    // This would have the effect of the tag `impersonator`.
+    if definition["trust_user_id"] == true && !definition["from"]["remote"].is_null() {
+        return refuse("spec.trustUserId", "true", "the user ids of a local source");
+    }
+    Ok(())
+}
+
+/// Whether an entry of `allowedBridgeHosts` covers a URL.
+fn allows(entry: &str, url: &str) -> bool {
+    let (entry, url) = (entry.to_ascii_lowercase(), url.to_ascii_lowercase());
+    let Some(((hosts, ports), (scheme, rest))) = entry.rsplit_once(':').zip(url.split_once("://")) else {
+        return false;
+    };
+    let address = rest.split('/').next().unwrap_or_default();
+    let (host, port) = match address.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() => (host, port),
+        _ => (address, if scheme == "amqps" { "5671" } else { "5672" }),
+    };
+    // The broker could read any other character as the end of the host.
+    let is_name = host.chars().all(|it| it.is_ascii_alphanumeric() || "-._".contains(it));
+    (ports == "*" || ports == port)
+        && hosts.strip_prefix('*').map_or(hosts == host, |suffix| is_name && host.ends_with(suffix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_covers_only_its_own_hosts_and_ports() {
+        for (entry, url, expected) in [
+            ("MQ.example:5672", "amqp://mq.Example/a:1", true),
+            ("mq.example:5672", "amqps://mq.example", false),
+            ("mq.example:*", "amqp://mq.example:1", true),
+            ("mq.example:*", "amqp://mq.example:1@other", false),
+            ("*.example:5672", "amqp://a.b.example:5672/x", true),
+            ("*.example:*", "amqp://badexample", false),
+            ("*.example:*", "amqp://other/.example", false),
+            ("*.example:*", "amqp://[::1].example", false),
+            ("*.example:*", "amqp://other%00.example", false),
+            ("[2001:db8::1]:5672", "amqp://[2001:db8::1]", true),
+        ] {
+            assert_eq!(allows(entry, url), expected, "{entry} for {url}");
+        }
+    }
+}

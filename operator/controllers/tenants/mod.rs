@@ -1,0 +1,129 @@
+//! Provides the virtual hosts and limits of a BrokerCluster's tenants.
+//!
+//! - `confinement`: what their resources may name.
+//! - `withdrawal`: ends access that is no longer granted.
+//! - `quotas`: reports reached limits.
+
+pub mod confinement;
+pub mod quotas;
+mod withdrawal;
+
+use super::findings::Findings;
+use super::limits::Limits;
+use super::vhost::compare_queue_type;
+use super::volume_growth;
+use crate::broker_client::{BrokerClient, path};
+use crate::brokers::Broker;
+use crate::context::Context;
+use crate::crd::{BrokerCluster, Tenant};
+use crate::error::Error;
+use crate::resources::quantity;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use serde_json::json;
+
+/// Makes the broker match `spec.tenants`.
+///
+/// # Errors
+/// When the API server does not answer.
+pub async fn reconcile(
+    context: &Context,
+    cluster: &BrokerCluster,
+    pods: &[Pod],
+    findings: &mut Findings,
+) -> Result<(), Error> {
+    let (namespace, name, tenants) =
+        (cluster.namespace().unwrap_or_default(), cluster.name_any(), &cluster.spec.tenants);
+    warn(cluster, findings);
+    findings.status.reached_quotas.clear();
+    if findings.status.ready_replicas == 0 {
+        return Ok(());
+    }
+    let outcome = async {
+        let broker = context.brokers.get(&namespace, &name).await?;
+        withdrawal::reconcile(&broker, &cluster.spec, findings).await?;
+        for tenant in tenants {
+            findings.tolerate(provide(&broker, tenant).await)?;
+        }
+        Ok(())
+    }
+    .await;
+    context.brokers.forget_after(&namespace, &name, &outcome).await;
+    // Without tenants, only the other steps report a broker that does not respond. The next check tries again.
+    if !tenants.is_empty() {
+        findings.tolerate(outcome)?;
+        // Each pod counts its own connections.
+        for (_, broker) in context.brokers.serving(&name, pods).await {
+            quotas::collect(&broker, tenants, &mut findings.status).await;
+        }
+    }
+    Ok(())
+}
+
+async fn provide(broker: &Broker, tenant: &Tenant) -> Result<(), Error> {
+    for vhost in &tenant.vhosts {
+        let path = path(&["api", "vhosts", vhost]);
+        let found = broker.lists.vhosts.find(&broker.client, &path, |it| it.name == *vhost).await?;
+        if !found.is_some_and(|found| compare_queue_type(&found, tenant.default_queue_type).list().is_empty())
+        {
+            broker.client.put(&path, &json!({ "default_queue_type": tenant.default_queue_type })).await?;
+        }
+        let limits = Limits::of_vhost(vhost, tenant.limits.as_ref());
+        if !limits.are_up_to_date(broker, true).await? {
+            limits.apply(&broker.client, &mut true).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Lets a tenant's resource wait for the limits, because a queue that is created before them never counts headers.
+pub async fn require_limits(client: &BrokerClient, tenant: &Tenant) -> Result<(), Error> {
+    for vhost in &tenant.vhosts {
+        if !Limits::of_vhost(vhost, tenant.limits.as_ref()).exist(client).await? {
+            return Err(Error::Missing(format!(
+                "the BrokerCluster has not set the limits of virtual host '{vhost}' yet"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Warns of settings with which one tenant can affect the others.
+fn warn(cluster: &BrokerCluster, findings: &mut Findings) {
+    let (spec, mut total) = (&cluster.spec, 0_u64);
+    for (index, tenant) in spec.tenants.iter().enumerate() {
+        match tenant.limits.as_ref().and_then(|limits| limits.max_bytes.as_ref()) {
+            Some(size) => {
+                total =
+                    total.saturating_add(quantity::bytes(&size.0).saturating_mul(tenant.vhosts.len() as u64))
+            }
+            None => findings.warn(format!(
+                "spec.tenants[{index}] has no limits.maxBytes, so its backlog can block all publishers"
+            )),
+        }
+    }
+    if spec.tenants.is_empty() {
+        return;
+    }
+    // The journal compacts a segment only when half of it is unused. The rest is its own space and the alarm's threshold.
+    let volume = quantity::bytes(&spec.storage.size.0).max(volume_growth::max_size(cluster));
+    let needed = total.saturating_mul(2).saturating_add((volume / 8).min(1 << 30) + (256 << 20));
+    if total > 0 && needed > volume {
+        findings.warn(format!(
+            "the quotas in spec.tenants can need {}Mi, but a volume has at most {}Mi, so the disk alarm can block all tenants: enlarge spec.storage, or lower limits.maxBytes",
+            needed >> 20,
+            volume >> 20
+        ));
+    }
+    if spec.tenant_of(&cluster.namespace().unwrap_or_default()).is_some() {
+        findings.warn(
+            "spec.tenants lists the BrokerCluster's own namespace, which always controls the whole broker"
+                .into(),
+        );
+    }
+    if spec.config.get("authentication").is_some_and(|it| it["required"] == false)
+        || spec.config.get("management").is_some_and(|it| it["anonymous_reads"] == true)
+    {
+        findings.warn("spec.config allows access without a login, so the tenants are not confined".into());
+    }
+}
