@@ -283,3 +283,24 @@ def test_the_first_of_many_consumers_of_a_connection_continues_under_a_new_leade
     for _ in range(20):
         send(channel, "q", "x" * 20_000)
     assert len(first.wait(20)) == 20
+
+
+def test_a_prefetch_stays_exact_when_the_leader_dies_with_uncommitted_acknowledgements(nodes):
+    declare(nodes[0], queue_type="quorum")
+    leader, other, _ = leader_first(nodes)
+    channel, tags = other.channel(), []
+    submit(channel, "job " * 50)
+
+    def work(_channel, method, *_):
+        tags.append(method.delivery_tag)
+        if len(tags) < 20:
+            channel.basic_ack(method.delivery_tag)
+
+    channel.basic_qos(prefetch_count=1)
+    channel.basic_consume("q", work)
+    pump_until(channel.connection, lambda: len(tags) == 20)
+    leader.kill()
+    # The new leader answers this after it has got the acknowledgements again.
+    assert depth(channel, "q") == 30
+    channel.basic_ack(tags[-1])
+    assert depth(channel, "q") == 29

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A boxed future.
 pub type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -170,6 +171,8 @@ pub trait Replica: Send + Sync {
     /// As the leader, adds an entry. Entries are added in the order of the calls. A failure is reported by
     /// [`ReplicaHost::proposal_failed`].
     fn propose(&self, data: Bytes);
+    /// Waits by the node's clock.
+    fn sleep(&self, time: Duration) -> Boxed<()>;
     /// Asks for votes now. A leader that a majority follows is not disturbed.
     fn campaign(&self);
     /// As the leader, makes another voter the leader.

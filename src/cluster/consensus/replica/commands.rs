@@ -73,6 +73,10 @@ impl Replica for Handle {
         self.send(Command::Propose(data));
     }
 
+    fn sleep(&self, time: Duration) -> Boxed<()> {
+        self.scope.runtime.sleep(time)
+    }
+
     fn campaign(&self) {
         self.send(Command::Campaign);
     }

@@ -23,7 +23,7 @@ use crate::raft::types::{LogId, Types, data_length};
 /// No further request is sent while this many bytes are unacknowledged.
 pub const WINDOW_BYTES: usize = 8 << 20;
 const WINDOW_REQUESTS: usize = 128;
-/// How long a request that only announces a commit is held back. Under load, the next entry replaces it.
+/// How long a request that only announces a commit is held back, or up to twice that. Under load, the next entry replaces it.
 const COMMIT_DELAY: Duration = Duration::from_millis(5);
 
 struct InFlight {
@@ -44,6 +44,8 @@ pub struct Pipeline {
     bytes: usize,
     held_commit: Option<AppendEntriesRequest<Types>>,
     commit_timer: Option<Boxed<()>>,
+    /// Whether an entry has announced the commit for which the timer was started.
+    is_timer_outdated: bool,
     purging: Boxed<()>,
 }
 
@@ -63,6 +65,7 @@ impl Pipeline {
             bytes: 0,
             held_commit: None,
             commit_timer: None,
+            is_timer_outdated: false,
         }
     }
 
@@ -74,19 +77,29 @@ impl Pipeline {
             match request {
                 Some(request) if request.entries.is_empty() && self.route.is_some() => {
                     self.held_commit = Some(request);
-                    self.commit_timer.get_or_insert_with(|| self.local.runtime().sleep(COMMIT_DELAY));
                 }
                 Some(request) => {
-                    self.held_commit = None;
+                    (self.held_commit, self.is_timer_outdated) = (None, self.commit_timer.is_some());
                     self.send(request)?;
                 }
                 None => self.requests = None,
             }
         }
-        let is_due = self.commit_timer.take_if(|timer| timer.as_mut().poll(context).is_ready()).is_some();
+        let is_due = self.held_commit.is_some() && self.poll_commit_timer(context).is_ready();
         match self.held_commit.take_if(|_| is_due || self.requests.is_none()) {
             Some(request) => self.send(request),
             None => Ok(()),
+        }
+    }
+
+    fn poll_commit_timer(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        loop {
+            let timer = self.commit_timer.get_or_insert_with(|| self.local.runtime().sleep(COMMIT_DELAY));
+            std::task::ready!(timer.as_mut().poll(context));
+            self.commit_timer = None;
+            if !std::mem::take(&mut self.is_timer_outdated) {
+                return Poll::Ready(());
+            }
         }
     }
 

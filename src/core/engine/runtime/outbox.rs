@@ -110,6 +110,11 @@ impl Outbox {
         }
     }
 
+    /// Like [`Outbox::send`], for several events.
+    pub(crate) fn send_all(&self, events: impl Iterator<Item = Event>) -> Result<Option<Waker>, Closed> {
+        self.put(|contents| contents.events.extend(events.map(|event| (contents.deliveries.len(), event))))
+    }
+
     /// Holds an event until the record at `position` is on disk. Returns true if no other event is held.
     pub(crate) fn hold(&self, position: Position, event: Event) -> bool {
         let mut held = self.held.lock();

@@ -155,6 +155,9 @@ impl Log {
     pub(crate) fn after_step(&mut self, queue: &mut Queue) {
         if let Some(log) = self.journal_mut() {
             log.release(queue);
+            if let Some(entry) = log.open_entry.as_ref().filter(|_| queue.awaits_commit()) {
+                entry.mark();
+            }
             // A large transaction, or a recovery, can leave a stream with many pages to write.
             if log.make_page(queue) && queue.kind() == fairlead_kernel::settings::QueueKind::Stream {
                 (0..MORE_PAGES).all(|_| log.make_page(queue));

@@ -92,6 +92,9 @@ impl Queue {
             holder.filter(|slot| self.consumers.get(*slot).is_some_and(|consumer| consumer.windowed))
         {
             let held = u32::try_from(deliveries.len() - refused.len()).unwrap_or(u32::MAX);
+            if let Some(consumer) = self.consumers.get_mut(slot) {
+                consumer.excess += held.saturating_sub(consumer.credit);
+            }
             self.consumers.change_credit(slot, |credit, _| *credit = credit.saturating_sub(held));
             if self.consumers.get(slot).is_some_and(|consumer| !consumer.has_credit()) {
                 self.consumers.end_turn(slot.index);
@@ -101,6 +104,12 @@ impl Queue {
                 .adjust_window(slot, -i32::try_from(deliveries.len() - refused.len()).unwrap_or(i32::MAX));
         }
         refused
+    }
+
+    /// Whether proposed commands hold up deliveries, or keep settled messages counting against the length limit.
+    #[must_use]
+    pub fn awaits_commit(&self) -> bool {
+        self.state.delivery_waits() || (self.keeps_dead_letters() && self.leaving().messages > 0)
     }
 
     /// Lets a browser continue after the last message that an earlier leader has shown it. A browser of a

@@ -2,7 +2,7 @@
 
 use super::route::Route;
 use super::source::Source;
-use crate::cluster::format::NINTH_FORMAT;
+use crate::cluster::format::SIXTEENTH_FORMAT;
 use crate::cluster::link::LinkScope;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::settings::REQUEST_TIMEOUT;
@@ -45,9 +45,17 @@ pub(crate) struct Declared {
     pub(crate) changed: Option<BTreeSet<QueueId>>,
 }
 
-/// The waker of the group's task, while that sleeps. Rank: leaf.
+/// Rank: leaf.
 #[derive(Default)]
-struct Signal(Mutex<Option<Waker>>);
+struct Signal(Mutex<TaskState>);
+
+#[derive(Default)]
+enum TaskState {
+    #[default]
+    Woken,
+    Running,
+    Sleeping(Waker),
+}
 
 impl Wake for Signal {
     fn wake(self: Arc<Self>) {
@@ -55,8 +63,10 @@ impl Wake for Signal {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        let waker = self.0.lock().take();
-        waker.into_iter().for_each(Waker::wake);
+        let before = std::mem::take(&mut *self.0.lock());
+        if let TaskState::Sleeping(task) = before {
+            task.wake();
+        }
     }
 }
 
@@ -64,7 +74,7 @@ impl Group {
     pub(super) fn new(id: GroupId, timeout: Option<Duration>, memory: &Memory, now: Time) -> Group {
         let (peer, signal) =
             (Arc::new(Peer::new(Place::Group(id), Arc::default(), memory)), Arc::<Signal>::default());
-        peer.set_format(NINTH_FORMAT);
+        peer.set_format(SIXTEENTH_FORMAT);
         Group {
             id,
             source: Mutex::new(Source::new(Arc::clone(&peer), timeout, now)),
@@ -76,10 +86,19 @@ impl Group {
         }
     }
 
-    /// Registers the group's task for the next wake-up. Returns whether a tick is due.
-    pub(crate) fn begin_step(&self, task: &Waker) -> bool {
-        *self.signal.0.lock() = Some(task.clone());
-        self.is_tick_due.swap(false, Ordering::AcqRel)
+    /// Does the work of the group's task, and registers the task for the next wake-up. `step` is told whether a tick is due.
+    pub(crate) fn run_steps(&self, task: &Waker, mut step: impl FnMut(bool)) {
+        // Most steps wake their own task, for which the runtime would wake another thread.
+        for _ in 0..2 {
+            *self.signal.0.lock() = TaskState::Running;
+            step(self.is_tick_due.swap(false, Ordering::AcqRel));
+            let mut state = self.signal.0.lock();
+            if let TaskState::Running = *state {
+                *state = TaskState::Sleeping(task.clone());
+                return;
+            }
+        }
+        task.wake_by_ref();
     }
 
     pub(crate) fn id(&self) -> GroupId {

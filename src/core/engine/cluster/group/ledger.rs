@@ -4,13 +4,12 @@
 use crate::cluster::request::has_reply;
 use crate::cluster::wire::group::{ConsumerClaim, GuestClaim};
 use crate::cluster::wire::held::{Removal, is_browsed};
-use crate::cluster::wire::{FromGuest, Reader, Record, ToGuest, held};
+use crate::cluster::wire::{FromGuest, Record, ToGuest};
 use crate::services::Services;
-use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::effect::Run;
 use fairlead_kernel::refusal::Unavailable;
-use fairlead_kernel::session::{Reply, Request, Unsettled};
-use fairlead_kernel::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
+use fairlead_kernel::session::{Delivery, Reply, Request, Unsettled};
+use fairlead_kernel::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -75,7 +74,7 @@ impl Ledger {
                 }
             }
             ToGuest::Request { session, request: Request::KeepDeliveries { deliveries }, .. } => {
-                held::keep(&mut guest.held, *session, deliveries)
+                guest.held.keep(*session, deliveries)
             }
             // A restored consumer starts with a whole transfer window.
             ToGuest::Credit(..) => {}
@@ -163,13 +162,7 @@ impl Ledger {
             (Request::CloseSession { .. }, _) => {
                 guest.sessions.remove(&session);
                 guest.consumers.retain(|_, claim| claim.session != session);
-                guest
-                    .held
-                    .extract_if(
-                        (session, QueueId(0), Sequence(0))..=(session, QueueId(u64::MAX), Sequence(u64::MAX)),
-                        |_, _| true,
-                    )
-                    .for_each(drop);
+                guest.held.take(session..=session);
             }
             (Request::EnsureQueue { name, settings }, _) if settings.exclusive.is_some() => {
                 guest.sessions.entry(session).or_default().owned.insert(name.clone());
@@ -181,8 +174,7 @@ impl Ledger {
                 for (browsed, sequence) in
                     deliveries.iter().zip(sequences).filter_map(|(it, got)| Some((it, (*got)?)))
                 {
-                    guest.held.remove(&(session, browsed.queue, browsed.sequence));
-                    guest.held.insert((session, browsed.queue, sequence), browsed.consumer);
+                    guest.held.acquire(session, browsed, sequence);
                 }
             }
             // `absorb`, `committed` and `delivered` follow those of these that change a claim.
@@ -225,39 +217,38 @@ impl Ledger {
         responses
     }
 
+    /// Returns the function that notes each delivery of a run.
     pub(crate) fn delivered(
         &mut self,
         services: &Services,
         connection: ConnectionId,
-        run: &Run,
-        mut messages: Reader<'_>,
-    ) -> Result<(), Unreadable> {
-        let Some(GuestClaim { consumers, held, .. }) = self.guests.get_mut(&connection) else {
-            return Ok(());
-        };
-        let mut consumer = run.consumer.and_then(|id| consumers.get_mut(&id));
-        (0..run.count).try_for_each(|_| {
-            messages.delivery(run, Time(0), |delivery| {
-                if run.acknowledge {
-                    held.insert((run.session, run.queue, delivery.sequence), run.consumer);
-                }
-                let Some(ConsumerClaim { settings, credit, seen, counted, .. }) = &mut consumer else {
-                    return;
-                };
-                if is_browsed(delivery.sequence) {
-                    *seen = delivery.sequence;
-                }
-                if let Some(counted) = counted {
-                    counted.delivered = counted.delivered.wrapping_add(1);
-                } else if settings.granted {
-                    let size = || services.readers().of(delivery.message.origin).size(&delivery.message);
-                    *credit = (
-                        credit.0.map(|left| left.saturating_sub(1)),
-                        credit.1.map(|left| left.saturating_sub(size())),
-                    );
-                }
-            })
-        })
+        run: Run,
+    ) -> impl FnMut(&Delivery<'_>) {
+        let mut claims = self.guests.get_mut(&connection).map(|GuestClaim { consumers, held, .. }| {
+            (held, run.consumer.and_then(|id| consumers.get_mut(&id)))
+        });
+        move |delivery| {
+            let Some((held, consumer)) = &mut claims else { return };
+            if run.acknowledge {
+                held.insert(
+                    run.session,
+                    Unsettled { queue: run.queue, sequence: delivery.sequence, consumer: run.consumer },
+                );
+            }
+            let Some(ConsumerClaim { settings, credit, seen, counted, .. }) = consumer else { return };
+            if is_browsed(delivery.sequence) {
+                *seen = delivery.sequence;
+            }
+            if let Some(counted) = counted {
+                counted.delivered = counted.delivered.wrapping_add(1);
+            } else if settings.granted {
+                let size = || services.readers().of(delivery.message.origin).size(&delivery.message);
+                *credit = (
+                    credit.0.map(|left| left.saturating_sub(1)),
+                    credit.1.map(|left| left.saturating_sub(size())),
+                );
+            }
+        }
     }
 
     /// Forgets all deliveries, because the group has requeued them.

@@ -501,10 +501,16 @@ impl Source {
                 self.answer(|it| it.is_request_of(*connection, None), |_, _| ())
             }
             Record::FromGuest(connection, FromGuest::Deliveries(run)) => {
-                self.ledger.delivered(services, *connection, run, messages)?;
                 if run.consumer.is_none() {
                     self.answer(|it| it.is_request_of(*connection, Some(run.session)), |_, _| ());
                 }
+                let note = self.ledger.delivered(services, *connection, *run);
+                return Responses { services, links, peer: &self.peer, arrived: &mut self.arrived }.deliver(
+                    (*connection, *run),
+                    messages,
+                    now,
+                    note,
+                );
             }
             Record::FromGuest(connection, FromGuest::Cancelled(_, consumer)) => {
                 self.ledger.cancelled(*connection, *consumer)

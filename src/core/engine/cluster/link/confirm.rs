@@ -73,24 +73,36 @@ impl Confirm {
     }
 }
 
-/// Tell confirms to their sessions, in ranges.
+/// Sends confirms to their sessions, in ranges.
 pub(crate) fn tell_confirms(services: &Services, confirms: impl Iterator<Item = Confirm>) {
-    let mut confirms = confirms.peekable();
-    while let Some(first) = confirms.next() {
-        let (from, mut to, accepted) = (first.number, first.number, first.is_accepted());
-        let alike =
-            |next: &Confirm| Arc::ptr_eq(&next.publisher, &first.publisher) && next.is_accepted() == accepted;
-        while confirms.next_if(|next| alike(next) && next.number == to + 1).is_some() {
-            to += 1;
+    let (mut confirms, mut events) = (confirms.peekable(), Vec::new());
+    while let Some(publisher) = confirms.peek().map(|first| Arc::clone(&first.publisher)) {
+        let Publisher { ref outbox, session, ref ended, position, relayed, .. } = *publisher;
+        let mut accepted_count = 0;
+        while let Some(confirm) = confirms.next_if(|next| Arc::ptr_eq(&next.publisher, &publisher)) {
+            let (number, is_accepted) = (confirm.number, confirm.is_accepted());
+            accepted_count += u64::from(is_accepted && !relayed);
+            match events.last_mut() {
+                Some(Event::Confirmed { to, accepted, .. })
+                    if (*to + 1, *accepted) == (number, is_accepted) =>
+                {
+                    *to = number
+                }
+                _ => {
+                    events.push(Event::Confirmed { session, from: number, to: number, accepted: is_accepted })
+                }
+            }
         }
-        let Publisher { ref outbox, session, ref ended, position, relayed, .. } = *first.publisher;
-        if !ended.load(Ordering::Acquire) {
-            services.counters().add(Counter::Confirmed, if accepted && !relayed { to - from + 1 } else { 0 });
-            services.queues().tell_when_durable(
-                outbox,
-                position,
-                Event::Confirmed { session, from, to, accepted },
-            );
+        let events = events.drain(..);
+        if ended.load(Ordering::Acquire) {
+            continue;
+        }
+        services.counters().add(Counter::Confirmed, accepted_count);
+        if position.is_some() {
+            events.for_each(|event| services.queues().tell_when_durable(outbox, position, event));
+        } else if let Ok(Some(reader)) = outbox.send_all(events) {
+            // A batch for several groups has many short ranges, which the reader sends in one write.
+            reader.wake();
         }
     }
 }

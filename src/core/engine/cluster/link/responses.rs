@@ -9,9 +9,10 @@ use crate::cluster::wire::{FromGuest, Reader, Record, unreadable};
 use crate::queue::KEEP;
 use crate::services::Services;
 use fairlead_cluster_api::Unreadable;
-use fairlead_kernel::Time;
 use fairlead_kernel::effect::{DeliveryBatch, Run};
 use fairlead_kernel::session::{Delivery, Event};
+use fairlead_kernel::{ConnectionId, Time};
+use std::sync::Arc;
 
 pub(crate) struct Responses<'a> {
     pub(crate) services: &'a Services,
@@ -50,12 +51,7 @@ impl Responses<'_> {
                 peer.make_room(bytes);
                 links.departures.send(links, services, now);
             }
-            Record::FromGuest(connection, message) => {
-                // The guest of a connection that has ended returns these deliveries itself.
-                if let Some(client) = peer.with(|state| state.clients.get(&connection).cloned()).flatten() {
-                    self.tell_client(&client, message, messages, now)?;
-                }
-            }
+            Record::FromGuest(connection, message) => self.tell_client(connection, message, messages, now)?,
             Record::Return(number, result) => {
                 // The caller may have given up.
                 if let Some(caller) = peer.with(|state| state.calls.remove(&number)).flatten() {
@@ -71,34 +67,53 @@ impl Responses<'_> {
         Ok(())
     }
 
+    /// Passes deliveries to their client. `observe` sees each one, even if the client has gone.
+    pub(crate) fn deliver(
+        &mut self,
+        (connection, run): (ConnectionId, Run),
+        mut messages: Reader<'_>,
+        now: Time,
+        mut observe: impl FnMut(&Delivery<'_>),
+    ) -> Result<(), Unreadable> {
+        // The guest of a connection that has ended returns these deliveries itself.
+        let Some(client) = self.client(connection) else {
+            return (0..run.count).try_for_each(|_| messages.delivery(&run, now, &mut observe));
+        };
+        let (batch, generation) = (&mut *self.arrived, client.generation(self.peer.place));
+        batch.clear(KEEP);
+        batch.begin(Run { count: 0, cost: 0, ..run });
+        // Only the sum of the costs matters: the queue gets it back as credit.
+        let mut cost = run.cost;
+        for left in (1..=u64::from(run.count)).rev() {
+            let share = u32::try_from(cost / left).unwrap_or(u32::MAX);
+            cost -= u64::from(share);
+            messages.delivery(&run, now, |delivery| {
+                observe(delivery);
+                let sequence = tag_sequence(delivery.sequence, generation);
+                batch.push_remote(&Delivery { sequence, ..*delivery }, share);
+            })?;
+        }
+        client.deliver(self.peer.place, batch, run.consumer.is_none());
+        Ok(())
+    }
+
+    fn client(&self, connection: ConnectionId) -> Option<Arc<ClientHandle>> {
+        self.peer.with(|state| state.clients.get(&connection).cloned()).flatten()
+    }
+
     fn tell_client(
         &mut self,
-        client: &ClientHandle,
+        connection: ConnectionId,
         message: FromGuest,
         mut messages: Reader<'_>,
         now: Time,
     ) -> Result<(), Unreadable> {
-        let place = self.peer.place;
+        let (Some(client), place) = (self.client(connection), self.peer.place) else { return Ok(()) };
         match message {
             FromGuest::Reply(session, answer) => client.answer(place, session, answer),
             FromGuest::Attached(slot) => client.set_slot(place, slot),
             FromGuest::Again => client.conclude(place, Outcome::Again),
-            FromGuest::Deliveries(run) => {
-                let (batch, generation) = (&mut *self.arrived, client.generation(place));
-                batch.clear(KEEP);
-                batch.begin(Run { count: 0, cost: 0, ..run });
-                // Only the sum of the costs matters: the queue gets it back as credit.
-                let mut cost = run.cost;
-                for left in (1..=u64::from(run.count)).rev() {
-                    let share = u32::try_from(cost / left).unwrap_or(u32::MAX);
-                    cost -= u64::from(share);
-                    messages.delivery(&run, now, |delivery| {
-                        let sequence = tag_sequence(delivery.sequence, generation);
-                        batch.push_remote(&Delivery { sequence, ..*delivery }, share);
-                    })?;
-                }
-                client.deliver(place, batch, run.consumer.is_none());
-            }
+            FromGuest::Deliveries(run) => self.deliver((connection, run), messages, now, |_| ())?,
             FromGuest::Returned(session) => {
                 client.tell(Event::Returned { session, message: messages.message()?.view().to_shared() });
             }

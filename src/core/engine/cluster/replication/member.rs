@@ -156,7 +156,7 @@ impl Member {
             OnStop(move || _ = member.with_replica(None, |replica| replica.stop(member.scope(&own_node))));
         Box::pin(std::future::poll_fn(move |context| {
             let _ = &guard;
-            self.step(&node, self.group.begin_step(context.waker()));
+            self.group.run_steps(context.waker(), |is_tick| self.step(&node, is_tick));
             Poll::Pending
         }))
     }

@@ -236,7 +236,8 @@ impl Replica {
         };
         leadership.advance(scope, Stored { state: &self.state, cells: &self.cells });
         while self.steering.retention.may_propose(scope.now)
-            && let Some(data) = leadership.next_proposal(scope, &self.state, self.steering.retain_from())
+            && let Some(data) =
+                leadership.next_proposal(scope, &*raft, &self.state, self.steering.retain_from())
         {
             self.steering.retention.note_proposal(data.len(), scope.now);
             raft.propose(data);

@@ -9,7 +9,7 @@ use crate::cluster::client::forwarded::Forwarded;
 use crate::cluster::format::SIXTEENTH_FORMAT;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::wire::held::{HeldDeliveries, Removal, is_browsed};
-use crate::cluster::wire::{FromGuest, Reader, Record, ToGuest, held};
+use crate::cluster::wire::{FromGuest, Reader, Record, ToGuest};
 use crate::queue::QueueCell;
 use crate::runtime::Charge;
 use crate::services::Services;
@@ -65,7 +65,7 @@ impl Guest {
             dispatcher,
             peer: Arc::clone(peer),
             waker,
-            held: BTreeMap::new(),
+            held: HeldDeliveries::default(),
             refused: BTreeMap::new(),
             delivered,
             unread_gets: (clients.cluster.nodes().format >= SIXTEENTH_FORMAT).then(Charge::default),
@@ -130,7 +130,7 @@ impl Guest {
             Request::Settle { deliveries, .. } | Request::Modify { deliveries, .. } => {
                 _ = self.let_go(session, deliveries)
             }
-            Request::KeepDeliveries { deliveries } => return held::keep(&mut self.held, session, deliveries),
+            Request::KeepDeliveries { deliveries } => return self.held.keep(session, deliveries),
             Request::Commit { settlements } => {
                 let mut refusal = self.refused.remove(&session);
                 for (_, deliveries) in settlements.iter_mut() {
@@ -143,7 +143,7 @@ impl Guest {
                 }
             }
             Request::CloseSession { unsettled, .. } => {
-                *unsettled = self.take_held(session, session);
+                *unsettled = self.held.take(session..=session);
                 self.refused.remove(&session);
             }
             Request::Acquire { deliveries } => return self.acquire(session, deliveries, now),
@@ -208,18 +208,11 @@ impl Guest {
             for (browsed, sequence) in
                 deliveries.iter().zip(sequences).filter_map(|(it, got)| Some((it, (*got)?)))
             {
-                self.held.remove(&(session, browsed.queue, browsed.sequence));
-                self.held.insert((session, browsed.queue, sequence), browsed.consumer);
+                self.held.acquire(session, browsed, sequence);
                 self.note_delivered(browsed.queue, sequence);
             }
         }
         self.connection.caller().send_later(Event::Reply { session, result: Ok(reply) });
-    }
-
-    fn take_held(&mut self, first: SessionId, last: SessionId) -> Vec<Unsettled> {
-        let range = (first, QueueId(0), Sequence(0))..=(last, QueueId(u64::MAX), Sequence(u64::MAX));
-        let held = self.held.extract_if(range, |_, _| true);
-        held.map(|((_, queue, sequence), consumer)| Unsettled { queue, sequence, consumer }).collect()
     }
 
     /// Send all that waits in the outbox. The consumers' windows bound that.
@@ -278,7 +271,10 @@ impl Guest {
         peer.write(|writer| {
             let walked = taken_events.walk_run(run, |delivery| {
                 if run.acknowledge {
-                    held.insert((run.session, run.queue, delivery.sequence), run.consumer);
+                    held.insert(
+                        run.session,
+                        Unsettled { queue: run.queue, sequence: delivery.sequence, consumer: run.consumer },
+                    );
                 }
                 highest = highest.max(Some(delivery.sequence).filter(|sequence| !is_browsed(*sequence)));
                 writer.delivery(delivery, now);
@@ -313,8 +309,9 @@ impl Guest {
         now: Time,
     ) {
         let refused = self.connection.consuming().reclaim((session, consumer), cell, deliveries, now);
-        self.held.extend(deliveries.iter().map(|sequence| ((session, cell.id(), *sequence), consumer)));
-        refused.into_iter().for_each(|sequence| _ = self.held.remove(&(session, cell.id(), sequence)));
+        let unsettled = |sequence: &Sequence| Unsettled { queue: cell.id(), sequence: *sequence, consumer };
+        deliveries.iter().map(unsettled).for_each(|delivery| self.held.insert(session, delivery));
+        refused.iter().map(unsettled).for_each(|delivery| _ = self.held.remove(session, &delivery));
     }
 
     pub(crate) fn tell(&self, message: FromGuest) {
@@ -327,7 +324,7 @@ impl Guest {
 
     pub(crate) fn end(&mut self, end: SessionEnd, now: Time) {
         (self.ended, self.unread_gets) = (true, None);
-        let held = self.take_held(SessionId(0), SessionId(u16::MAX));
+        let held = self.held.take(SessionId(0)..=SessionId(u16::MAX));
         self.connection.end(&held, end, now);
     }
 }

@@ -80,9 +80,8 @@ impl GuestClaim {
             claim.seen = Sequence(0);
             restarted.insert(Some(*id));
         }
-        self.held.retain(|(_, _, sequence), consumer| {
-            sequence.stream_offset().is_some() && !restarted.contains(consumer)
-        });
+        let of_streams = self.held.iter().filter(|(_, it)| it.sequence.stream_offset().is_some());
+        self.held = of_streams.filter(|(_, it)| !restarted.contains(&it.consumer)).collect();
     }
 }
 

@@ -18,6 +18,7 @@ pub(super) mod held;
 pub(super) mod statistics;
 pub(super) mod step;
 
+use crate::cluster::format::SIXTEENTH_FORMAT;
 use crate::model::{decode, write_compact, write_named};
 use crate::queue::{QueueCell, TotalTraffic};
 use crate::runtime::events::Actor;
@@ -35,7 +36,7 @@ use fairlead_kernel::{
     ConnectionId, ConsumerId, MessageView, Origin, QueueId, Refusal, Sequence, SessionId, Time,
 };
 use forms::{AnswerForm, CallResult, CallResultForm, RefusalForm, RequestForm};
-use group::GroupMessage;
+use group::{GroupMessage, ToLeader, ToSource};
 use serde::{Deserialize, Serialize};
 use statistics::Statistics;
 use std::sync::Arc;
@@ -98,6 +99,23 @@ pub(crate) enum Alarm {
 pub(crate) struct Digests(pub(crate) [u32; 2]);
 
 impl Record {
+    /// Whether every message needs such a record. Field names would be most of its cost, so it has none, and a new field
+    /// must come last. Readers of all formats accept that.
+    fn is_frequent(&self) -> bool {
+        matches!(
+            self,
+            Record::Publish(_)
+                | Record::Confirmed { .. }
+                | Record::FromGuest(_, FromGuest::Deliveries(_))
+                | Record::ToGuest(_, ToGuest::Request { request: Request::Settle { .. }, .. })
+                | Record::Group(
+                    _,
+                    GroupMessage::ToLeader(_, ToLeader::Input { .. })
+                        | GroupMessage::ToSource(_, ToSource::Output(_))
+                )
+        )
+    }
+
     /// The record of one message for these queues.
     pub(crate) fn publish_one(cells: &[Arc<QueueCell>]) -> Record {
         Record::Publish(cells.iter().map(|cell| (cell.id(), std::iter::once(0..1).collect())).collect())
@@ -156,7 +174,11 @@ pub(crate) fn write_record<'m>(
     out.put_bytes(0, 12);
     let record = write(&mut Writer { out, format, last: None });
     let middle = out.len();
-    encode(&mut out.writer(), format, &record);
+    if format >= SIXTEENTH_FORMAT && record.is_frequent() {
+        write_compact(&mut out.writer(), &record);
+    } else {
+        encode(&mut out.writer(), format, &record);
+    }
     let (messages, rest) = ((middle - start - 12) as u64, (out.len() - middle) as u32);
     out[start..start + 8].copy_from_slice(&messages.to_le_bytes());
     out[start + 8..start + 12].copy_from_slice(&rest.to_le_bytes());
@@ -362,7 +384,10 @@ impl<'a> Reader<'a> {
             self.last.origin = Origin::from_byte(origin).ok_or_else(|| unreadable("unknown protocol"))?;
             self.last.persistent = persistent != 0;
             self.last.publisher = ConnectionId(self.number()?);
-            self.last.exchange = str::from_utf8(self.bytes()?).map_err(unreadable)?;
+            let exchange = self.bytes()?;
+            if exchange != self.last.exchange.as_bytes() {
+                self.last.exchange = str::from_utf8(exchange).map_err(unreadable)?;
+            }
             self.last.routing_key = str::from_utf8(self.bytes()?).map_err(unreadable)?;
         }
         let (head, body) = (self.bytes()?, self.bytes()?);

@@ -54,7 +54,7 @@ fn a_log_entry_with_a_message_keeps_its_bytes() {
          08 00 0100 0100 01000000 00000000 00000000 78 6b 68 62 \
          81a7436f6d6d616e64920581a7456e7175657565920601 1700000000000000",
     );
-    assert_eq!(hex(&open.take(|| header, true).unwrap()), hex(&golden));
+    assert_eq!(hex(&open.take(|| header, 0).unwrap()), hex(&golden));
     let read = Sections::of(&golden).unwrap();
     assert_eq!((read.header, read.messages().flatten().count(), read.items().unwrap().len()), (header, 1, 1));
 }

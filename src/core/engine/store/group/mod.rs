@@ -37,7 +37,7 @@ pub(super) use entry::{put_with_length, take_message};
 pub(crate) use log::{GroupLog, StoredMessages};
 pub use merging::Skipped;
 pub(crate) use merging::{CopyError, MergedJournal};
-pub(crate) use open_entry::{OpenEntry, SHARED_IN_LONG_ENTRIES};
+pub(crate) use open_entry::{OpenEntry, SHARED_IN_LONG_ENTRIES, Waiters};
 pub(crate) use recovery::RecoveredGroup;
 pub(super) use recovery::RecoveredGroups;
 pub(crate) use source_queue::SourceQueue;

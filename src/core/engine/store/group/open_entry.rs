@@ -7,7 +7,7 @@ use crate::store::shared_bodies::SHARE_FROM;
 use bytes::Bytes;
 use fairlead_journal::Position;
 use fairlead_kernel::QueueId;
-use fairlead_kernel::command::{Apply, Command, DropReason, NewEntry};
+use fairlead_kernel::command::{Apply, Command, DropReason, NewEntry, Settled};
 use fairlead_kernel::message::Message;
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
@@ -18,6 +18,18 @@ use std::task::Waker;
 const ENTRY_BYTES: usize = 1 << 20;
 /// Once an entry is longer than that, its queues share bodies of this size too, although each read then needs two records.
 pub(crate) const SHARED_IN_LONG_ENTRIES: usize = 256;
+
+/// Who has to wait until a change is committed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Waiters {
+    /// The source repeats the change if it is lost, so it can wait for others to share an entry with.
+    #[default]
+    Nobody,
+    /// Confirms wait, but the deliveries of other messages do not.
+    Publishers,
+    /// All later output waits.
+    Everybody,
+}
 
 /// The entries of one leader epoch that are not proposed yet. Rank: leaf.
 #[derive(Debug)]
@@ -33,6 +45,9 @@ struct State {
     data: Vec<u8>,
     items: Vec<u8>,
     messages: u64,
+    waiters: Waiters,
+    /// The number of the last entry that everybody waits for.
+    barrier: u64,
     /// The large messages that several queues receive, by address, with their indexes.
     shared: HashMap<usize, (Arc<Message>, u64)>,
     /// The number of entries that were closed.
@@ -54,12 +69,18 @@ impl OpenEntry {
     }
 
     pub(crate) fn add(&self, item: &Item) {
-        self.change(|state| write_named(&mut state.items, item));
+        let waiters = if let Item::Progress { .. } = item { Waiters::Nobody } else { Waiters::Everybody };
+        self.change(waiters, |state| write_named(&mut state.items, item));
     }
 
     pub(in crate::store) fn record(&self, queue: QueueId, command: &Command<'_>) -> Apply {
         let Some(encoded) = QueueCommand::of(command) else { return Apply::Now };
-        self.change(|state| {
+        let waiters = match command {
+            Command::Settle { outcome: Settled::Accepted, .. } => Waiters::Nobody,
+            Command::Enqueue { .. } => Waiters::Publishers,
+            _ => Waiters::Everybody,
+        };
+        self.change(waiters, |state| {
             match *command {
                 Command::Enqueue { entries, .. } | Command::TxPart { entries, .. } => {
                     entries.iter().for_each(|entry| state.add_message(entry));
@@ -76,25 +97,50 @@ impl OpenEntry {
         Apply::Later
     }
 
-    fn change(&self, change: impl FnOnce(&mut State)) {
+    /// Returns the number of the entry with which the change, and all before it, is applied.
+    fn change(&self, waiters: Waiters, change: impl FnOnce(&mut State)) -> u64 {
         let mut state = self.state.lock();
         if state.has_ended {
-            return;
+            // What is discarded after the end is never applied.
+            return u64::MAX;
         }
-        let is_first = state.items.is_empty();
+        let before = state.is_awaited();
         change(&mut state);
-        let wakes = is_first || state.has_ended;
+        let number = state.closed + u64::from(!state.items.is_empty());
+        if number > state.closed {
+            state.waiters = state.waiters.max(waiters);
+        }
+        if waiters == Waiters::Everybody {
+            state.barrier = number;
+        }
+        let wakes = state.is_awaited() != before || state.has_ended;
         drop(state);
         if wakes {
             self.waker.wake_by_ref();
         }
+        number
     }
 
-    /// The number of the entry with which everything that was added so far is applied.
+    /// The number of the entry with which everything that was added so far is applied. All later output waits for it.
     pub(crate) fn mark(&self) -> u64 {
+        self.mark_for(Waiters::Everybody)
+    }
+
+    /// Like [`OpenEntry::mark`], for fewer waiters.
+    pub(crate) fn mark_for(&self, waiters: Waiters) -> u64 {
+        self.change(waiters, |_| ())
+    }
+
+    /// The number of the last entry that everybody waits for.
+    pub(crate) fn barrier(&self) -> u64 {
         let state = self.state.lock();
-        // What is discarded after the end is never applied.
-        if state.has_ended { u64::MAX } else { state.closed + u64::from(!state.items.is_empty()) }
+        if state.has_ended { u64::MAX } else { state.barrier }
+    }
+
+    /// The number of the open entry, if it has items and nobody waits for them.
+    pub(crate) fn unawaited(&self) -> Option<u64> {
+        let state = self.state.lock();
+        (state.is_awaited() == Some(false)).then_some(state.closed + 1)
     }
 
     /// Closes the open entry if it is full. Call this only between two records of a source.
@@ -105,13 +151,14 @@ impl OpenEntry {
         }
     }
 
-    /// The next entry to propose. Its header is created after its last item. The open entry is taken only with `even_open`.
-    pub(crate) fn take(&self, header: impl FnOnce() -> Header, even_open: bool) -> Option<Bytes> {
+    /// The next entry to propose. Its header is created after its last item. The open entry is taken only if
+    /// somebody waits for it, and its messages have `least_bytes`.
+    pub(crate) fn take(&self, header: impl FnOnce() -> Header, least_bytes: usize) -> Option<Bytes> {
         let mut state = self.state.lock();
         if state.has_ended || state.not_before.is_some() {
             return None;
         }
-        if state.waiting.is_empty() && even_open && !state.items.is_empty() {
+        if state.waiting.is_empty() && state.is_awaited() == Some(true) && state.data.len() >= least_bytes {
             state.close();
         }
         let mut data = state.waiting.pop_front()?;
@@ -149,9 +196,14 @@ impl OpenEntry {
 }
 
 impl State {
+    /// `None` if the open entry is empty.
+    fn is_awaited(&self) -> Option<bool> {
+        (!self.items.is_empty()).then_some(self.waiters > Waiters::Nobody)
+    }
+
     fn begin(&mut self) {
         if self.data.is_empty() {
-            self.data.reserve(self.last_length.min(ENTRY_BYTES));
+            self.data.reserve((self.last_length + self.last_length / 2).min(ENTRY_BYTES));
             self.data.resize(HEADER_BYTES, 0);
         }
     }
@@ -182,7 +234,7 @@ impl State {
             data.shrink_to_fit();
         }
         (self.messages, self.shared, self.last_length) = (0, HashMap::new(), data.len());
-        self.closed += 1;
+        (self.closed, self.waiters) = (self.closed + 1, Waiters::Nobody);
         self.waiting.push_back(data);
     }
 }

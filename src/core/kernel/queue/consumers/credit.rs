@@ -31,8 +31,9 @@ impl Consumers {
         if let Some(consumer) = self.get_mut(slot)
             && consumer.windowed
         {
-            consumer.credit =
-                consumer.credit.saturating_add(messages).min(consumer.window.max(consumer.credit));
+            let freed = messages.saturating_sub(consumer.excess);
+            consumer.excess -= messages - freed;
+            consumer.credit = consumer.credit.saturating_add(freed).min(consumer.window.max(consumer.credit));
             self.join_ring(slot.index);
         } else {
             self.adjust_window(slot, i32::try_from(messages).unwrap_or(i32::MAX));

@@ -38,6 +38,8 @@ pub(crate) struct Consumer {
     pub(crate) windowed: bool,
     /// The most credit that settlements can give. A new leader does not know the deliveries that have timed out.
     pub(crate) window: u32,
+    /// The deliveries of an earlier leader that exceed the window, because their acknowledgements were not committed.
+    pub(crate) excess: u32,
     /// Bytes that the outbox still has room for. The last message may exceed it.
     pub(crate) outbox_room: i64,
     /// Bytes that the client gave as credit and that are not used; `u64::MAX` is no limit.
@@ -253,6 +255,7 @@ impl Consumers {
             limit: CreditLimit::new(window),
             window: window.unwrap_or(u32::MAX).min(u32::MAX - 1),
             windowed: window.is_some() && !new.granted,
+            excess: 0,
             outbox_room: attachment.transfer_window.into(),
             byte_credit: if new.granted { 0 } else { u64::MAX },
             starved: new.granted,

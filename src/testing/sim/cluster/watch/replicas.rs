@@ -344,6 +344,10 @@ impl Replica for WatchedReplica {
         }
     }
 
+    fn sleep(&self, time: std::time::Duration) -> Boxed<()> {
+        self.raft.sleep(time)
+    }
+
     fn campaign(&self) {
         self.raft.campaign();
     }

@@ -2,9 +2,10 @@
 //! for a commit.
 
 use super::deferred::DeferredRequests;
+use super::output::{HeldOutput, SortedResponses};
 use super::queues::LedQueues;
 use super::transactions::LedTransactions;
-use crate::cluster::format::NINTH_FORMAT;
+use crate::cluster::format::SIXTEENTH_FORMAT;
 use crate::cluster::group::ledger::{expects_answer, refusal_of};
 use crate::cluster::group::route::{Route, send};
 use crate::cluster::link::peer::Peer;
@@ -18,12 +19,8 @@ use crate::store::group::{Conversation, GroupState, Item, OpenEntry};
 use bytes::Bytes;
 use fairlead_cluster_api::{RunId, Unreadable};
 use fairlead_kernel::session::Request;
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-
-/// The longest result of a call that the group keeps. Longer ones come from calls that change nothing.
-const KEPT_BYTES: usize = 1024;
 
 pub(super) struct Attachment {
     source: RunId,
@@ -43,8 +40,7 @@ pub(super) struct Attachment {
     acknowledged: u64,
     /// Whether the log has to note `last`.
     has_progress: bool,
-    /// Messages for the source, each with the number of the entry that it waits for.
-    held: VecDeque<(u64, ToSource, Bytes)>,
+    held: HeldOutput,
 }
 
 enum Stage {
@@ -81,9 +77,10 @@ impl Attachment {
             Arc::default(),
             scope.node.services.runtime().memory(),
         ));
-        responses.set_format(NINTH_FORMAT);
+        responses.set_format(SIXTEENTH_FORMAT);
+        let mut held = HeldOutput::default();
         // The number and the kept responses are filled in when everything before is applied.
-        let held = [(entry.mark(), ToSource::Leads(0), Bytes::new())].into();
+        held.hold(entry, ToSource::Leads(0));
         Attachment {
             source,
             route,
@@ -139,7 +136,7 @@ impl Attachment {
             claims.guests.values_mut().for_each(GuestClaim::void);
             self.entry.add(&Item::Attached(self.source, self.conversation));
         }
-        self.hold(ToSource::Restored(self.continues.unwrap_or(self.conversation)), Bytes::new());
+        self.held.hold(&self.entry, ToSource::Restored(self.continues.unwrap_or(self.conversation)));
         let serving = Serving::new(
             &scope.node.services,
             &scope.context.server,
@@ -179,7 +176,7 @@ impl Attachment {
                 refusal_of(&record)
                     .filter(|_| expects_answer(&record))
                     .map(|refusal| self.responses.send(refusal));
-            } else if let Some(record) = self.deferred.defer(record, self.entry.mark(), scope.now) {
+            } else if let Some(record) = self.deferred.defer(record, &self.entry, scope.now) {
                 serving.take(record, messages, scope.now)?;
             } else if let Some(applied) = applied {
                 self.deferred.run_last(scope, serving, applied);
@@ -195,36 +192,36 @@ impl Attachment {
     /// Takes what the guests have to say, and logs what must survive a failover.
     pub(super) fn collect_output(&mut self, scope: Scope<'_>, queues: &mut LedQueues) {
         let (Stage::Restored, Some(serving)) = (&self.stage, &mut self.serving) else { return };
-        let (context, mut frames) = (&mut Context::from_waker(scope.group.waker()), Vec::new());
+        let (context, mut responses) =
+            (&mut Context::from_waker(scope.group.waker()), SortedResponses::default());
+        // An older leader would enlarge a consumer's window by the acknowledgements that deliveries have overtaken.
+        let may_overtake = scope.node.services.runtime().has_format_16();
         serving.poll(context);
         loop {
             serving.send_ready();
             let Poll::Ready(frame) = self.responses.poll_frame(context) else { break };
-            frames.extend(frame);
+            frame.inspect(|frame| responses.add(frame, may_overtake));
         }
         serving.take_delivered().for_each(|(queue, sequence)| queues.note_delivered(queue, sequence));
-        let kept: Vec<&[u8]> = frames.iter().flat_map(|frame| responses_to_keep(frame)).collect();
-        if std::mem::take(&mut self.has_progress) || !kept.is_empty() {
+        if std::mem::take(&mut self.has_progress) || !responses.to_keep.is_empty() {
             self.entry.add(&Item::Progress {
                 source: self.source,
                 last: self.last,
                 acknowledged: self.acknowledged,
             });
-            kept.into_iter().for_each(|response| self.entry.add(&Item::Keep(self.source, response.to_vec())));
-            frames.extend(frames.is_empty().then(Bytes::new));
+            responses
+                .to_keep
+                .drain(..)
+                .for_each(|response| self.entry.add(&Item::Keep(self.source, response)));
+        } else if responses.is_empty() {
+            return;
         }
-        let last = frames.pop();
-        frames.into_iter().for_each(|frame| self.hold(ToSource::Output(0), frame));
-        last.into_iter().for_each(|frame| self.hold(ToSource::Output(self.last), frame));
-    }
-
-    fn hold(&mut self, message: ToSource, records: Bytes) {
-        self.held.push_back((self.entry.mark(), message, records));
+        self.held.hold_responses(&self.entry, responses, self.last);
     }
 
     /// Sends the output whose entries are applied.
     pub(super) fn release_output(&mut self, scope: Scope<'_>, state: &GroupState) {
-        while let Some((_, message, records)) = self.held.pop_front_if(|(mark, ..)| *mark <= state.number) {
+        while let Some((message, records)) = self.held.release(state.number) {
             if let (ToSource::Leads(_), Some(source)) = (&message, state.sources.get(&self.source)) {
                 let kept: Bytes = source.kept.iter().flat_map(|(_, response)| response).copied().collect();
                 self.send(scope, ToSource::Leads(source.last), &kept);
@@ -259,7 +256,7 @@ impl Attachment {
         if was_restored && self.serving.as_ref().is_some_and(|serving| !serving.has_guests()) {
             self.entry.add(&Item::Detached(self.source));
         }
-        self.hold(ToSource::Closed { complete: was_restored }, Bytes::new());
+        self.held.hold(&self.entry, ToSource::Closed { complete: was_restored });
     }
 
     /// Requeues the source's deliveries. Its claims to them are void from here on.
@@ -282,19 +279,4 @@ impl Attachment {
         self.send(scope, ToSource::Closed { complete: false }, &Bytes::new());
         self.detach(scope);
     }
-}
-
-/// The responses in a frame that a source could not infer from the number of its last committed record.
-fn responses_to_keep(frame: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut records = Reader::new(frame);
-    let all = std::iter::from_fn(move || {
-        let rest = Some(records.rest).filter(|rest| !rest.is_empty())?;
-        let (record, _) = records.record().ok()?;
-        Some((record, &rest[..rest.len() - records.rest.len()]))
-    });
-    all.filter(|(record, bytes)| {
-        matches!(record, Record::Confirmed { accepted: false, .. } | Record::Return(..))
-            && bytes.len() <= KEPT_BYTES
-    })
-    .map(|(_, bytes)| bytes)
 }

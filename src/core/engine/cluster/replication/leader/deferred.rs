@@ -14,6 +14,7 @@ use crate::cluster::wire::calls::Call;
 use crate::cluster::wire::{FromGuest, Reader, Record, ToGuest};
 use crate::model::group_of;
 use crate::session::Answer;
+use crate::store::group::OpenEntry;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::Request;
 use fairlead_kernel::{ConnectionId, QueueId, SessionId, Time};
@@ -38,8 +39,8 @@ struct Deletion {
 }
 
 impl DeferredRequests {
-    /// Keeps a record that has to wait for the entry with the number `mark`. Returns any other record.
-    pub(super) fn defer(&mut self, record: Record, mark: u64, now: Time) -> Option<Record> {
+    /// Keeps a record that has to wait for the commands so far. Returns any other record.
+    pub(super) fn defer(&mut self, record: Record, entry: &OpenEntry, now: Time) -> Option<Record> {
         let waits = match &record {
             Record::ToGuest(_, ToGuest::Request { request, .. }) => {
                 queue_of(request).is_some()
@@ -56,7 +57,7 @@ impl DeferredRequests {
         if !waits {
             return Some(record);
         }
-        self.0.push((Deferred::Request(record.into(), mark), now.after(REQUEST_TIMEOUT)));
+        self.0.push((Deferred::Request(record.into(), entry.mark()), now.after(REQUEST_TIMEOUT)));
         None
     }
 

@@ -2,16 +2,21 @@
 //!
 //! A new leader announces itself to all sources and collects their claims. It then flags the messages that
 //! may have been delivered but are unclaimed, restores the claims, and serves. Its responses to a source wait
-//! until the preceding commands are committed, so a client never sees a change that could be rolled back.
+//! until the commands that they depend on are committed, so a client never sees a change that could be
+//! rolled back.
 //!
 //! - `attachment`: the conversation with one source
 //! - `deferred`: requests that wait for earlier commands or for the cluster metadata
+//! - `output`: the responses that wait for a commit
+//! - `pacing`: when the open entry is proposed
 //! - `queues`: the queues that the leader runs, which follow the cluster metadata
 //! - `restore`: gives the sources' clients their consumers and deliveries back
 //! - `transactions`: prepared parts, and the decisions that the group logs
 
 mod attachment;
 mod deferred;
+mod output;
+mod pacing;
 mod queues;
 mod restore;
 mod transactions;
@@ -25,9 +30,10 @@ use crate::queue::QueueCell;
 use crate::store::group::{Conversation, GroupState, Header, Item, OpenEntry};
 use attachment::Attachment;
 use bytes::Bytes;
-use fairlead_cluster_api::replication::ReplicaId;
+use fairlead_cluster_api::replication::{Replica, ReplicaId};
 use fairlead_cluster_api::{RunId, Unreadable};
 use fairlead_kernel::{QueueId, Time};
+use pacing::LingerTimer;
 use queues::LedQueues;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -38,10 +44,6 @@ use transactions::LedTransactions;
 const CLAIMS_WITHIN: u64 = 1000;
 /// Milliseconds for which a leader that hands over waits for its dead letters to arrive.
 const DEPARTURES_WITHIN: u64 = 500;
-/// The most entries that are proposed and not applied.
-const IN_FLIGHT: u64 = 4;
-/// An entry that is not full is proposed only while fewer are in flight, because each entry has a fixed cost.
-const IN_FLIGHT_SMALL: u64 = 2;
 
 /// What the replica has applied.
 #[derive(Clone, Copy)]
@@ -58,6 +60,7 @@ pub(super) struct Leadership {
     proposed: u64,
     /// When each entry was proposed that is not applied yet.
     proposed_at: VecDeque<Time>,
+    linger: LingerTimer,
     queues: LedQueues,
     transactions: LedTransactions,
     attachments: BTreeMap<RunId, Attachment>,
@@ -92,6 +95,7 @@ impl Leadership {
             transactions: LedTransactions::new(Arc::clone(&entry)),
             entry,
             proposed: 0,
+            linger: LingerTimer::default(),
             proposed_at: VecDeque::new(),
             attachments: BTreeMap::new(),
             conversations: 0,
@@ -250,7 +254,9 @@ impl Leadership {
             self.queues.serve_applied(scope, stored.state);
         }
         if self.phase == Phase::Serving {
-            restore::restore_late(scope, &self.queues, &mut self.attachments);
+            if self.attachments.values().any(|it| it.claims().is_some()) {
+                restore::restore_late(scope, &self.queues, &mut self.attachments);
+            }
             self.attachments.values_mut().for_each(|it| it.run_deferred(scope, applied));
         }
         self.attachments.values_mut().for_each(|it| it.collect_output(scope, &mut self.queues));
@@ -311,17 +317,19 @@ impl Leadership {
     pub(super) fn next_proposal(
         &mut self,
         scope: Scope<'_>,
+        raft: &dyn Replica,
         state: &GroupState,
         retain_from: u64,
     ) -> Option<Bytes> {
-        let in_flight = Some(self.proposed - state.number).filter(|count| *count < IN_FLIGHT)?;
+        self.linger.poll(&self.entry, scope.group.waker(), |time| raft.sleep(time));
+        let least_bytes = pacing::least_bytes(self.proposed - state.number)?;
         let header = || Header {
             epoch: self.epoch,
             number: self.proposed + 1,
             metadata_version: scope.context.metadata_version.load(Ordering::SeqCst),
             retain_from,
         };
-        self.entry.take(header, in_flight < IN_FLIGHT_SMALL).inspect(|_| {
+        self.entry.take(header, least_bytes).inspect(|_| {
             self.proposed += 1;
             self.proposed_at.push_back(scope.now);
         })

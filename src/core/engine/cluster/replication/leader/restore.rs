@@ -47,7 +47,7 @@ pub(super) fn restore_claims(scope: Scope<'_>, queues: &LedQueues, attachments: 
     }
     let mut consumers = Vec::new();
     for (run, connection, claim) in &guests {
-        let holders: BTreeSet<ConsumerId> = claim.held.values().flatten().copied().collect();
+        let holders: BTreeSet<ConsumerId> = claim.held.iter().filter_map(|(_, it)| it.consumer).collect();
         consumers.extend(claim.consumers.iter().map(|(id, it)| {
             ((!holders.contains(id) && !it.has_position(), it.since), (*run, *connection), *id, it)
         }));
@@ -116,8 +116,8 @@ fn subscribe(scope: Scope<'_>, queues: &LedQueues, guest: &mut Guest, id: Consum
 
 fn reclaim(scope: Scope<'_>, queues: &LedQueues, guest: &mut Guest, claim: &GuestClaim) {
     let mut by_holder = BTreeMap::<(SessionId, Option<ConsumerId>, QueueId), Vec<Sequence>>::new();
-    for ((session, queue, sequence), consumer) in &claim.held {
-        by_holder.entry((*session, *consumer, *queue)).or_default().push(*sequence);
+    for (session, delivery) in claim.held.iter() {
+        by_holder.entry((session, delivery.consumer, delivery.queue)).or_default().push(delivery.sequence);
     }
     for ((session, consumer, queue), deliveries) in by_holder {
         queues.cell(queue).inspect(|cell| guest.reclaim((session, consumer), cell, &deliveries, scope.now));
