@@ -6,7 +6,7 @@ import pytest
 from pika.exceptions import ChannelClosedByBroker
 
 from cluster.members import PERSISTENT, Members, start, together
-from cluster.replicas import are_current, leader_of
+from cluster.replicas import are_current, are_led_as_preferred, leader_of
 from support.steps import get_one
 from support.waiting import until
 
@@ -59,6 +59,42 @@ def test_a_replicated_queue_is_led_by_the_node_that_it_names(three):
     assert len(three[0].queue("led")["members"]) == 3
 
 
+def leaders(node, queues):
+    """How many of these queues each node leads."""
+    until(lambda: are_led_as_preferred(node), "the groups have their usual leaders")
+    return Counter(leader_of(node, queue) for queue in queues)
+
+
+def test_a_client_gets_its_queues_on_its_own_node(three, name):
+    queues, channel = [f"{name}.{number}" for number in range(3)], three[1].channel()
+    for queue in queues:
+        channel.queue_declare(queue, durable=True)
+    assert leaders(three[0], queues) == {"c2": 3}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("way", ["singly", "import"])
+def test_no_node_leads_most_of_the_queues_that_are_declared_over_http(three, name, way):
+    queues = [f"{name}.{number}" for number in range(30)]
+    if way == "import":
+        three[0].api.post("definitions", queues=[{"vhost": "/", "name": queue} for queue in queues])
+    else:
+        for queue in queues:
+            three[0].api.put(f"queues/%2F/{queue}", durable=True)
+    found = leaders(three[0], queues)
+    assert found.keys() == {"c1", "c2", "c3"} and max(found.values()) <= 15, found
+
+
+@pytest.mark.long
+def test_configured_queues_are_spread_over_the_nodes(members):
+    nodes, queues = members.planned(3), [f"configured-{number}" for number in range(30)]
+    for node in nodes:
+        node.settings["topology"] = {"queues": [{"name": queue, "durable": True} for queue in queues]}
+    together(*start(*nodes))
+    found = leaders(nodes[0], queues)
+    assert found.keys() == {"c1", "c2", "c3"} and max(found.values()) <= 15, found
+
+
 def test_an_import_spreads_its_queues_over_the_groups_and_keeps_the_named_nodes(three):
     names = [f"imported-{number}" for number in range(200)]
     queues = [{"vhost": "/", "name": name} for name in names]
@@ -68,8 +104,8 @@ def test_an_import_spreads_its_queues_over_the_groups_and_keeps_the_named_nodes(
     three[1].channel().basic_publish("amq.topic", "k", b"each")
     found = {queue["name"]: queue for queue in three[2].api.get("queues")}
     assert found["named"]["node"] == "fairlead@c2" and {found[name]["messages"] for name in names} == {1}
-    # Twelve groups have a share of 17 each, and those of the asked node take up to 1.5 times that.
-    assert max(Counter(found[name]["group"] for name in names).values()) <= 34
+    # Twelve groups have a share of 17 each. Concurrent declarations are counted only approximately.
+    assert max(Counter(found[name]["group"] for name in names).values()) <= 25
 
 
 def test_an_import_leaves_out_the_node_of_another_cluster(pair, name):

@@ -179,7 +179,7 @@ def test_a_deleted_virtual_host_is_imported_again_with_empty_replicated_queues(t
     node.api.put(f"permissions/{name}/guest", configure=".*", write=".*", read=".*")
     message = {"properties": {}, "payload": "x", "payload_encoding": "string"}
     for other in trio:
-        other.api.put(f"queues/{name}/{other.name}", durable=True, arguments={"x-max-length": 5})
+        other.api.put(f"queues/{name}/{other.name}", durable=True, arguments={"x-max-length": 5, "x-queue-node": other.name})
         assert node.api.post(f"exchanges/{name}/amq.default/publish", routing_key=other.name, **message)["routed"]
     definitions = node.api.get("definitions")
     node.api.delete(f"vhosts/{name}")

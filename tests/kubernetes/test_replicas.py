@@ -5,13 +5,14 @@ import os
 import pathlib
 import re
 import time
+from collections import Counter
 
 import pika
 import pytest
 
 from kubernetes import nodes
 from kubernetes.authority import Authority
-from kubernetes.broker import Broker
+from kubernetes.broker import Broker, declared
 from kubernetes.devices import Devices
 from kubernetes.installation import CHART, IMAGES
 from kubernetes.kube import Namespace, Refused, run
@@ -68,6 +69,20 @@ def declare_local_queue(cluster, pod):
         channel.basic_publish("", "local", b"only copy", PERSISTENT)
 
 
+def check_spread_of_leaders(cluster):
+    """No pod leads more than half of 30 queues, although the operator declares them all through one pod."""
+    cluster.until_replicated()
+    names = [f"spread-{number}" for number in range(30)]
+    cluster.namespace.apply({"apiVersion": "v1", "kind": "List", "items": [declared("Queue", it, clusterRef={"name": cluster.name}) for it in names]})
+
+    def are_spread():
+        status, queues = cluster.http("GET", "queues")
+        leaders = [it["leader"] for it in queues if it["name"] in names] if status == 200 else []
+        return len(leaders) == len(names) and all(leaders) and max(Counter(leaders).values()) <= 15
+
+    eventually(are_spread, "30 queues, of which no pod leads more than half")
+
+
 def test_three_replicas_pass_a_message_within_45_seconds_of_helm_install(installation, fresh, timed):
     installation.helm("uninstall", "fairlead", "--wait", "--timeout=60s")
     begun = time.monotonic()
@@ -80,6 +95,7 @@ def test_three_replicas_pass_a_message_within_45_seconds_of_helm_install(install
         assert [row[column] for column in ("REPLICAS", "READY-REPLICAS", "QUORUM")] == ["3", "3", "True"]
         queue = {"CONSUMERS": "1", "REPLICAS": "3/3"}
         eventually(lambda: queue.items() <= table(cluster, "queues").items(), "the statistics of the queue")
+        check_spread_of_leaders(cluster)
     timed("from helm install to the first message on three replicas", seconds, 45)
 
 

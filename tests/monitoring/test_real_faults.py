@@ -105,7 +105,7 @@ def test_alerts_fire_for_the_affected_brokers_and_clear(make_node, tmp_path_fact
     nodes = {name: make_node(configuration(settings)).start() for name, settings in CONFIGURATIONS.items()}
     with Members(tmp_path_factory.mktemp("cluster")) as members, Prometheus(members.folder / "prometheus", [{"job_name": "all"}], rules) as server:
         c1, c2, c3 = cluster = members.started(3)
-        c1.api.put("queues/%2F/replicated", durable=True)
+        c1.api.put("queues/%2F/replicated", durable=True, arguments={"x-queue-node": "c1"})
         until(lambda: are_current(cluster), "three replicas", pause=0.1)
         nodes |= {node.name: node for node in cluster}
         until_scraped(server, nodes)

@@ -239,7 +239,7 @@ def test_a_missing_node_and_its_queues_are_reported(tmp_path):
     with Members(tmp_path) as members:
         c1, c2, c3 = members.started(3)
         c1.api.put("queues/%2F/local", durable=True, arguments={"x-quorum-initial-group-size": 1, "x-queue-node": "c3"})
-        c1.api.put("queues/%2F/replicated", durable=True)
+        c1.api.put("queues/%2F/replicated", durable=True, arguments={"x-queue-node": "c1"})
         c3.kill()
         wait_for(c1.api, {("node_away", "fairlead"), ("queue_down", "local")})
         c2.kill()

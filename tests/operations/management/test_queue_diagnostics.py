@@ -139,7 +139,7 @@ def test_every_node_knows_the_age_consumers_and_publishers_of_every_queue(tmp_pa
     with Members(tmp_path) as members:
         c1, c2, c3 = nodes = members.started(3)
         c1.api.put("queues/%2F/local")
-        c1.api.put("queues/%2F/replicated", durable=True)
+        c1.api.put("queues/%2F/replicated", durable=True, arguments={"x-queue-node": "c1"})
         publisher = c2.channel()
         for queue in ["local", "replicated"]:
             for _ in range(5):

@@ -7,7 +7,7 @@ use super::{Place, Treatment};
 const REPLICATION: &str =
     "`cluster.replicate` decides which queues are replicated, and each of them has three replicas.";
 const PLACEMENT: &str =
-    "The node that declares a queue, or the one in `x-queue-node`, owns it or usually leads it.";
+    "`x-queue-node` chooses a node. By default, leaders are near the declaring client, or else spread.";
 const BACKLOG_ON_DISK: &str = "Every durable queue keeps a long backlog on disk.";
 const EXACT_FILTERS: &str = "The filters of streams are exact.";
 

@@ -5,6 +5,7 @@
 //! meanwhile, it is decided again.
 
 use super::{Asked, Client, Wait};
+use crate::cluster::group::placement::Declarer;
 use crate::cluster::link::mailbox::Outcome;
 use crate::cluster::map::Proposal;
 use crate::cluster::proposals::Waiter;
@@ -118,7 +119,9 @@ impl Client {
         if declares_exclusive(&asked.request) == Some(true) && !connection.caller().role().is_forwarded() {
             cluster.exclusive.lock().entry(connection.id()).or_default();
         }
-        cluster.placer().place_queues(&mut commands);
+        let declarer =
+            if connection.caller().role().is_command() { Declarer::Administrator } else { Declarer::Client };
+        cluster.placer().place_queues(&mut commands, declarer);
         let proposal = Proposal::for_request(basis, Arc::clone(host.name()), &asked.request, commands);
         cluster.proposals.propose(&proposal, Some(self.waiter(&asked)));
         self.wait(asked, Wait::Proposal)

@@ -25,6 +25,15 @@ pub fn member_name(name: &str) -> &str {
     name.strip_prefix("fairlead@").unwrap_or(name)
 }
 
+/// Who declares a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Declarer {
+    /// A client of this node, which probably uses the queue too.
+    Client,
+    /// The HTTP API, an import or the configuration. The queue's clients may connect to any node.
+    Administrator,
+}
+
 pub(crate) struct Placer<'a> {
     pub(crate) settings: &'a NodeSettings,
     pub(crate) groups: &'a Groups,
@@ -89,8 +98,9 @@ impl Placer<'_> {
     }
 
     /// Gives the new queues that are to be replicated their ids in a group.
-    pub(crate) fn place_queues(&self, commands: &mut [TopologyCommand]) {
+    pub(crate) fn place_queues(&self, commands: &mut [TopologyCommand], declarer: Declarer) {
         let Some((run, _)) = self.nodes.run else { return };
+        let near = self.nodes.own.filter(|_| declarer == Declarer::Client);
         let (is_idle, mut counts) = (!self.proposals.is_pending(self.proposals.last()), None);
         let mut proposed = self.groups.proposed_queues.lock();
         if is_idle {
@@ -102,7 +112,7 @@ impl Placer<'_> {
                 && let Ok(chosen) = self.chosen_node(settings)
                 && let Some(group) = choose(
                     counts.get_or_insert_with(|| self.groups.queue_counts(&self.nodes, &proposed)),
-                    chosen.or(self.nodes.own),
+                    chosen.or(near),
                     chosen.is_none(),
                 )
             {
@@ -118,14 +128,19 @@ impl Placer<'_> {
 pub(super) type Counts = BTreeMap<GroupId, (usize, NodeId)>;
 
 /// The emptiest group that `node` should lead. With `may_spill`, the emptiest of all if that one has 1.5
-/// times its share.
+/// times its share. Without `node`, the emptiest of all. Of equal groups, the one whose leader has the fewest queues.
 fn choose(counts: &mut Counts, node: Option<NodeId>, may_spill: bool) -> Option<GroupId> {
     let share = counts.values().map(|(queues, _)| queues).sum::<usize>() / counts.len().max(1);
     let is_near = |queues: usize, leader| {
         Some(leader) == node && (!may_spill || queues < FEW_QUEUES.max(share * 3 / 2))
     };
-    let (group, (queues, _)) =
-        counts.iter_mut().min_by_key(|(_, (queues, leader))| (!is_near(*queues, *leader), *queues))?;
+    let mut led = BTreeMap::<NodeId, usize>::new();
+    for (queues, leader) in counts.values() {
+        *led.entry(*leader).or_default() += queues;
+    }
+    let (group, (queues, _)) = counts.iter_mut().min_by_key(|(_, (queues, leader))| {
+        (!is_near(*queues, *leader), *queues, led.get(leader).copied())
+    })?;
     *queues += 1;
     Some(*group)
 }

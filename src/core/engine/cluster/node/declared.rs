@@ -4,6 +4,7 @@ use super::handle::NodeHandle;
 use super::planning::Planning;
 use crate::administration::{Command, Configuration, Decide, Fault, MetadataLog, Outcome};
 use crate::cluster::context::Node;
+use crate::cluster::group::placement::Declarer;
 use crate::cluster::map::{Change, Proposal};
 use crate::runtime::BoxFuture;
 use crate::runtime::events::Actor;
@@ -53,7 +54,7 @@ impl Declaring {
             cluster.format().fit_declarations(&mut commands);
             cluster.placer().retain_own_declarations(&mut commands);
             commands.truncate(COMMANDS);
-            cluster.placer().place_queues(&mut commands);
+            cluster.placer().place_queues(&mut commands, Declarer::Administrator);
             if !commands.is_empty() || !map.hosts.contains_key(&host) {
                 changes.push(Change::Topology(host, commands));
             }
