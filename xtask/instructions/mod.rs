@@ -1,4 +1,4 @@
-//! `cargo xtask instructions`: counts the instructions per message in the codec, the kernel and the engine,
+//! `cargo xtask instructions`: counts the instructions per message in the codec, the kernel, the engine and a cluster,
 //! without sockets. It runs callgrind on fixed input, so the result does not depend on the machine's load.
 //!
 //! Each stage of `fairlead-instructions` is run with few rounds and with many, and the difference
@@ -13,7 +13,8 @@ use clap::Args;
 use crate::image::PRODUCTION;
 
 const PROGRAM: &str = "fairlead-instructions";
-const STAGES: [&str; 6] = ["typical", "codec", "kernel", "engine", "engine-0-10", "engine-0-10-explicit"];
+const STAGES: [&str; 7] =
+    ["typical", "replicated", "codec", "kernel", "engine", "engine-0-10", "engine-0-10-explicit"];
 /// Rounds of the two runs of a stage.
 const ROUNDS: [u32; 2] = [10, 110];
 /// Where the last figures are recorded, as rows `| STAGE | FIGURE | ...`.

@@ -37,7 +37,7 @@ pub trait Client: Sized {
 
 /// Runs this many rounds. Returns the number of messages.
 pub fn run<C: Client>(rounds: u32) -> Result<u64, String> {
-    let broker = broker()?;
+    let broker = Broker::new(settings(), readers()).map_err(|fault| fault.to_string())?;
     let mut client = C::open(&broker)?;
     for _ in 0..rounds {
         client.round();
@@ -52,8 +52,8 @@ pub fn run<C: Client>(rounds: u32) -> Result<u64, String> {
     }
 }
 
-fn broker() -> Result<Arc<Broker>, String> {
-    let readers = readers();
+/// The settings of a broker with the user `guest`.
+pub fn settings() -> Settings {
     let authentication = Authentication { built_in_guest: true, ..Authentication::default() };
     // Real patterns, so that the cost of permissions is in the count.
     let [vhost, user, configure, write, read] =
@@ -63,7 +63,7 @@ fn broker() -> Result<Arc<Broker>, String> {
         .access
         .permissions
         .insert(user.clone(), vec![Permission { vhost, user, configure, write, read }]);
-    Broker::new(settings, readers).map_err(|fault| fault.to_string())
+    settings
 }
 
 /// Reads the heads of messages, as in the broker.

@@ -10,12 +10,14 @@
 //! - `engine-0-10`: like `engine`, but with AMQP 0-10, unbounded credit and no accepts.
 //! - `engine-0-10-explicit`: like `engine-0-10`, but with a window; the client accepts and completes each round.
 //! - `typical`: like `engine`, but with its own rounds of varied messages, confirms and acknowledgements.
+//! - `replicated`: like `typical`, but with persistent messages in the replicated queues of three nodes.
 
 mod client_0_10;
 mod client_0_9_1;
 mod codec;
 mod engine;
 mod kernel;
+mod replicated;
 mod typical;
 
 use client_0_9_1::Amqp091Client;
@@ -39,6 +41,7 @@ fn main() -> ExitCode {
             rounds.parse().map_err(|_| format!("`{rounds}` is not a number")).and_then(|rounds: u32| {
                 match stage {
                     "typical" => engine::run::<typical::TypicalClient>(rounds),
+                    "replicated" => replicated::run(rounds),
                     "codec" => Ok(codec::run(rounds)),
                     "kernel" => kernel::run(rounds),
                     "engine" => engine::run::<Amqp091Client>(rounds),

@@ -2,7 +2,7 @@
 
 use crate::client_0_9_1::{FRAME_MAX, Side, call, log_in};
 use crate::engine::Client;
-use fairlead_amqp_0_9_1::codec::frame;
+use fairlead_amqp_0_9_1::codec::{EncodeMethod, frame};
 use fairlead_amqp_0_9_1::spec::{basic, confirm, exchange, queue};
 use fairlead_bench::typical::{KEYS, MESSAGES_PER_WRITE, Message, PREFETCH, PUBLISHERS, TOPICS, binding_key};
 use fairlead_engine::Broker;
@@ -34,45 +34,61 @@ struct Write {
 }
 
 impl Write {
-    fn new(first: usize) -> Write {
+    fn new(first: usize, persistent: bool) -> Write {
         let mut write = Write::default();
         for message in (first..first + MESSAGES_PER_WRITE).map(Message::new) {
             let body = vec![b'.'; message.body_size];
-            message.publish(EXCHANGE, false, FRAME_MAX).encode(&body, &mut write.bytes);
+            message.publish(EXCHANGE, persistent, FRAME_MAX).encode(&body, &mut write.bytes);
             write.counts[message.topic] += 1;
         }
         write
     }
 }
 
+/// Lets a cluster work on a request.
+type Wait<'a> = &'a mut dyn FnMut() -> Result<(), String>;
+
+fn ask(side: &mut Side, wait: Wait<'_>, method: &impl EncodeMethod) -> Result<(), String> {
+    call(side, 1, method)?;
+    wait().map(|()| side.turn())
+}
+
 impl Consumer {
-    fn open(broker: &Arc<Broker>, queue: &str) -> Result<Consumer, String> {
+    fn open(broker: &Arc<Broker>, queue: &str, durable: bool, wait: Wait<'_>) -> Result<Consumer, String> {
         let (mut side, exchange, routing_key) = (log_in(broker)?, EXCHANGE, &binding_key(queue));
-        call(&mut side, 1, &exchange::Declare { exchange, type_: "topic", ..exchange::Declare::default() })?;
-        call(&mut side, 1, &queue::Declare { queue, ..queue::Declare::default() })?;
-        call(&mut side, 1, &queue::Bind { queue, exchange, routing_key, ..queue::Bind::default() })?;
-        call(&mut side, 1, &basic::Qos { prefetch_count: PREFETCH, ..basic::Qos::default() })?;
-        call(&mut side, 1, &basic::Consume { queue, ..basic::Consume::default() })?;
+        ask(
+            &mut side,
+            wait,
+            &exchange::Declare { exchange, type_: "topic", ..exchange::Declare::default() },
+        )?;
+        ask(&mut side, wait, &queue::Declare { queue, durable, ..queue::Declare::default() })?;
+        ask(&mut side, wait, &queue::Bind { queue, exchange, routing_key, ..queue::Bind::default() })?;
+        ask(&mut side, wait, &basic::Qos { prefetch_count: PREFETCH, ..basic::Qos::default() })?;
+        ask(&mut side, wait, &basic::Consume { queue, ..basic::Consume::default() })?;
         Ok(Consumer { side, routed: 0, acknowledged: 0 })
     }
 }
 
-impl Client for TypicalClient {
-    fn open(broker: &Arc<Broker>) -> Result<TypicalClient, String> {
+impl TypicalClient {
+    /// With `durable`, the queues are durable and the messages persistent.
+    pub fn connect(broker: &Arc<Broker>, durable: bool, wait: Wait<'_>) -> Result<TypicalClient, String> {
         let publisher = |_| {
             let mut side = log_in(broker)?;
-            call(&mut side, 1, &confirm::Select::default()).map(|()| side)
+            ask(&mut side, wait, &confirm::Select::default()).map(|()| side)
         };
         Ok(TypicalClient {
             publishers: (0..PUBLISHERS).map(publisher).collect::<Result<_, _>>()?,
-            consumers: TOPICS.iter().map(|topic| Consumer::open(broker, topic)).collect::<Result<_, _>>()?,
-            writes: (0..KEYS).step_by(MESSAGES_PER_WRITE).map(Write::new).collect(),
+            consumers: TOPICS
+                .iter()
+                .map(|topic| Consumer::open(broker, topic, durable, wait))
+                .collect::<Result<_, _>>()?,
+            writes: (0..KEYS).step_by(MESSAGES_PER_WRITE).map(|first| Write::new(first, durable)).collect(),
             rounds: 0,
             acknowledgements: Vec::new(),
         })
     }
 
-    fn round(&mut self) {
+    pub fn publish(&mut self) {
         let spacing = self.writes.len() / PUBLISHERS;
         for (number, publisher) in self.publishers.iter_mut().enumerate() {
             let write = &self.writes[(self.rounds + number * spacing) % self.writes.len()];
@@ -82,6 +98,17 @@ impl Client for TypicalClient {
                 .zip(write.counts)
                 .for_each(|(consumer, count)| consumer.routed += count);
         }
+        self.rounds += 1;
+    }
+
+    /// Takes the confirms and deliveries that have arrived.
+    pub fn receive(&mut self) {
+        self.publishers.iter_mut().for_each(Side::turn);
+        self.consumers.iter_mut().for_each(|consumer| consumer.side.turn());
+    }
+
+    /// Acknowledges everything that was published.
+    pub fn acknowledge(&mut self) {
         for Consumer { side, routed, acknowledged } in &mut self.consumers {
             side.turn();
             self.acknowledgements.clear();
@@ -94,7 +121,17 @@ impl Client for TypicalClient {
             }
             side.take(&self.acknowledgements);
         }
-        self.rounds += 1;
+    }
+}
+
+impl Client for TypicalClient {
+    fn open(broker: &Arc<Broker>) -> Result<TypicalClient, String> {
+        Self::connect(broker, false, &mut || Ok(()))
+    }
+
+    fn round(&mut self) {
+        self.publish();
+        self.acknowledge();
     }
 
     fn count(&self) -> u64 {
