@@ -35,6 +35,7 @@ export interface Branch {
 
 export interface Bridge {
   backlog: number | null;
+  backlog_end: number | null;
   definition: unknown;
   dropped: number;
   duplicates: number;
@@ -42,8 +43,10 @@ export interface Bridge {
   failures: number;
   forwarded: number;
   held: number;
+  missed: number;
   name: string;
   node: string | null;
+  not_stored: number;
   oldest_unconfirmed_seconds: number;
   origin: "file" | "api" | "shovel" | "federation" | "qpid";
   other_consumers: number | null;
@@ -51,8 +54,10 @@ export interface Bridge {
   parked: number;
   paused: boolean;
   paused_by_restore: boolean;
+  repeated: number;
   source: string | null;
   source_consumers: number | null;
+  started_at: number | null;
   state: "starting" | "running" | "idle" | "blocked" | "retrying" | "paused" | "finished";
   target: string | null;
   unconfirmed: number;
@@ -73,6 +78,7 @@ export interface BridgeDefinition {
   from: BridgeSource;
   keep_routing_key?: boolean;
   max_hops?: number;
+  migration?: Record<string, unknown>;
   prefetch?: number;
   skip_bridged_queues?: boolean;
   to: BridgeTarget;
@@ -592,7 +598,7 @@ export interface File {
 
 export interface Finding {
   action: string;
-  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "quota_reached" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
+  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "quota_reached" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "client_id_contested" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
   evidence: Record<string, number>;
   object: FindingObject;
   related: FindingObject[];
@@ -894,6 +900,7 @@ export interface MqttSession {
   messages_dropped: number;
   messages_ready: number;
   messages_unacknowledged: number;
+  offline_since: number | null;
   queue: string;
   state: "connected" | "offline";
   user: string | null;
@@ -1321,7 +1328,7 @@ export interface QueueFilter {
 }
 
 export interface QueueFinding {
-  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "quota_reached" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
+  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "quota_reached" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "dead_letter_exchange" | "dead_letters" | "client_id_contested" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
   severity: "critical" | "warning";
   summary: string;
 }
@@ -1384,6 +1391,10 @@ export interface RefusedConfiguration {
 export interface Removal {
   name: string;
   shrink?: boolean;
+}
+
+export interface Replaced {
+  replaces?: string;
 }
 
 export interface Replica {
