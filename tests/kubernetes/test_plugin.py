@@ -108,7 +108,8 @@ def test_the_report_has_no_planted_secret(supporter, broker, namespace):
         supporter.plugin("report", "--output", "whole.tar.gz")
     files = unpacked(supporter.folder / "whole.tar.gz")
     password = namespace.secret("broker-admin")["password"]
-    for secret in ("planted", "cGxhbnRl", "PRIVATE KEY", password, base64.b64encode(password.encode()).decode()):
+    digest = broker.resource()["status"]["configuration"]["sha256"]
+    for secret in ("planted", "cGxhbnRl", "PRIVATE KEY", digest, password, base64.b64encode(password.encode()).decode()):
         assert [name for name, text in files.items() if secret in text] == [], secret
     parsed = {name: json.loads(text) for name, text in files.items() if name.endswith(".json")}
     assert [queue["name"] for queue in parsed["broker/queues.json"]] == ["orders"]

@@ -27,8 +27,9 @@ impl Redactor {
     pub(super) fn new() -> Result<Redactor, regex::Error> {
         Ok(Redactor {
             secrets: BTreeSet::new(),
+            // The hash of a configuration file would let a reader test guesses of a password in it.
             sensitive_name: Regex::new(
-                r"(?i)(pass(word|wd|phrase)?(.?hash)?|pwd|secret|token|credentials?|authorization|(api|access|private|secret).?key)$",
+                r"(?i)(pass(word|wd|phrase)?(.?hash)?|pwd|sha256|secret|token|credentials?|authorization|(api|access|private|secret).?key)$",
             )?,
             url_login: Regex::new(r#"://[^\s"]*@"#)?,
             url_query: Regex::new(r#"(://[^\s"?]*\?)[^\s"\\]+"#)?,
