@@ -43,6 +43,12 @@ def test_the_old_login_publishes_through_the_old_topology(broker):
     def received(channel, queue):
         return until(lambda: channel.basic_get(queue, auto_ack=True)[2], f"a message in {queue}")
 
+    for name in ("archiver", "depot"):
+        assert broker.namespace.get("flbr", name)["spec"]["paused"]
+        broker.namespace.patch("flbr", name, {"spec": {"paused": False}})
+    bindings = ("exchanges", "parcels", "scans", "bindings", "source")
+    until(lambda: any(it["routing_key"] == "#" for it in broker.http("GET", *bindings)[1]), "the archiver's binding", 60, pause=1)
+
     with broker.connect("scanner", username="handheld", password="beep-beep") as connection:
         channel = connection.channel()
         channel.confirm_delivery()
@@ -54,8 +60,6 @@ def test_the_old_login_publishes_through_the_old_topology(broker):
         with broker.connect("post-default-user", username="postmaster", password="first-class") as depot:
             depot.channel().queue_declare("outbound", durable=True)
             depot.channel().basic_publish("", "outbound", b"cheese")
-        assert broker.namespace.get("flbr", "depot")["spec"]["paused"]
-        broker.namespace.patch("flbr", "depot", {"spec": {"paused": False}})
         assert received(channel, "Sorting.Zürich") == b"cheese"
 
         with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="403"):

@@ -124,6 +124,6 @@ fn unsupported(kind: &str) -> &'static str {
         "SuperStream" => {
             "RabbitMQ's stream protocol is not supported; declare an Exchange and a Queue per partition"
         }
-        _ => "Fairlead has no counterpart of this kind",
+        _ => "the kind is unknown or not supported",
     }
 }

@@ -44,7 +44,7 @@ pub(super) fn convert(source: &mut Source, conversion: &mut Conversion) -> Outco
         "to": to.spec,
         "prefetch": prefetch(source)?,
         "when": ending.filter(|it| it == "queue-length").map(|_| "once"),
-        "paused": (!hosts.is_empty()).then_some(true),
+        "paused": true,
         "deletionPolicy": deletion_policy(source)?,
     });
     source.leave_out(
@@ -57,11 +57,12 @@ pub(super) fn convert(source: &mut Source, conversion: &mut Conversion) -> Outco
     for (name, login) in [from.secret, to.secret].into_iter().flatten() {
         conversion.add_secret(source, &cluster, &name, login);
     }
+    source.note(Level::Changed, "the Bridge is paused, because RabbitMQ may still run the shovel");
     if !hosts.is_empty() {
         let list = hosts.join(", ");
         source.note(
             Level::Changed,
-            format!("the Bridge is paused, because RabbitMQ may still run the shovel; it connects to {list}"),
+            format!("the Bridge connects to {list}; check whether that is the old cluster"),
         );
         match conversion.find("BrokerCluster", &cluster, |_| true) {
             Some(broker) => {

@@ -177,8 +177,10 @@ impl Source {
     fn report_fields(&mut self, prefix: &str, mapping: &Value) {
         for (key, value) in mapping.as_object().into_iter().flatten() {
             match value {
+                Value::Object(fields) if !fields.is_empty() => {
+                    self.report_fields(&format!("{prefix}{key}."), value)
+                }
                 _ if is_empty(value) => self.note(Level::Ignored, format!("{prefix}{key}: it is empty")),
-                Value::Object(_) => self.report_fields(&format!("{prefix}{key}."), value),
                 _ => {
                     self.note(Level::Refused, format!("{prefix}{key}: the field is unknown or not supported"))
                 }
