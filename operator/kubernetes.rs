@@ -1,15 +1,15 @@
 //! Clients for the Kubernetes API server. Requests have a timeout, so that a lost response cannot block the
 //! operator. Callers retry.
 
-mod nesting;
+mod filter;
 
 use crate::error::Error;
+use filter::Filter;
 use http::Response;
 use http::header::CONTENT_TYPE;
 use http_body_util::BodyExt;
 use kube::client::{ClientBuilder, DynBody};
 use kube::{Client, Config};
-use nesting::Nesting;
 use std::time::Duration;
 use tower::util::MapResponseLayer;
 
@@ -27,7 +27,7 @@ pub async fn requests() -> Result<Client, Error> {
     config.read_timeout = Some(READ_TIMEOUT);
     config.reset_reader_on_write = true;
     config.default_retry = false;
-    client(config)
+    client(config, false)
 }
 
 /// Creates a client for watches, where nothing may come for minutes. The watcher itself ends one that stays
@@ -36,20 +36,20 @@ pub async fn requests() -> Result<Client, Error> {
 /// # Errors
 /// When there is no API server to be found in the environment.
 pub async fn watches() -> Result<Client, Error> {
-    client(config().await?)
+    client(config().await?, true)
 }
 
-fn client(config: Config) -> Result<Client, Error> {
-    let limit = MapResponseLayer::new(|response: Response<Box<DynBody>>| {
+fn client(config: Config, is_for_watches: bool) -> Result<Client, Error> {
+    let layer = MapResponseLayer::new(move |response: Response<Box<DynBody>>| {
         let is_json = response
             .headers()
             .get(CONTENT_TYPE)
             .is_some_and(|it| it.as_bytes().starts_with(b"application/json"));
-        let mut nesting = Nesting::default();
-        let mut filter = move |part| if is_json { nesting.limit(part) } else { part };
-        response.map(|body| body.map_frame(move |frame| frame.map_data(&mut filter)))
+        let mut filter = Filter::new(is_for_watches);
+        let mut apply = move |part| if is_json { filter.apply(part) } else { part };
+        response.map(|body| body.map_frame(move |frame| frame.map_data(&mut apply)))
     });
-    Ok(ClientBuilder::try_from(config)?.with_layer(&limit).build())
+    Ok(ClientBuilder::try_from(config)?.with_layer(&layer).build())
 }
 
 async fn config() -> Result<Config, Error> {

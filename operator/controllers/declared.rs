@@ -229,7 +229,9 @@ pub(super) async fn reconcile<K: Declared>(
         Ok(confined) => confined,
         // The grant is from the cache, which may lag behind the change that has woken the object.
         Err(refusal) => {
-            return release(context, &object, before, refusal).await.map(|()| Action::requeue(resync::next()));
+            return release(context, &object, before, refusal)
+                .await
+                .map(|()| Action::requeue(resync::next()));
         }
     };
     if object.meta().deletion_timestamp.is_some() {

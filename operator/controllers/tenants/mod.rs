@@ -48,9 +48,9 @@ pub async fn reconcile(
         Ok(())
     }
     .await;
-    context.brokers.forget_after(&namespace, &name, &outcome).await;
     // Without tenants, only the other steps report a broker that does not respond. The next check tries again.
     if !tenants.is_empty() {
+        context.brokers.forget_after(&namespace, &name, &outcome).await;
         findings.tolerate(outcome)?;
         // Each pod counts its own connections.
         for (_, broker) in context.brokers.serving(&name, pods).await {
