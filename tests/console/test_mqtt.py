@@ -57,3 +57,11 @@ def test_a_retained_message_is_deleted(connect, console):
     console.click("Delete message")
     console.submit("Delete 1 message", "Deleted 1 message.")
     assert connect.subscriber("#").payloads() == [b"locked"]
+
+
+def test_an_offline_session_that_drops_messages_is_marked(api, connect, console):
+    connect.subscriber("t", client_id="meter", stored=True).disconnect()
+    api.put("policies/%2F/short", pattern="^mqtt-", definition={"max-length": 1})
+    publish_all(connect(), "t", numbered(3))
+    console.follow("MQTT sessions")
+    expect(console.rows("MQTT sessions")).to_contain_text([re.compile(r"Offline, has dropped messages.*60 min.*\d\sm?s$")])

@@ -183,6 +183,9 @@ def test_a_queue_is_paused_and_resumed(api, console):
     console.submit("Pause queue", "Paused the queue.")
     console.shows("The queue is paused.")
     assert api.get("queues/%2F/jobs")["state"] == "paused"
+    console.open("queues")
+    expect(console.rows("Queues")).to_contain_text(["Paused"])
+    console.follow("jobs")
     console.click("Resume queue")
     console.submit("Resume queue", "Resumed the queue.")
     assert api.get("queues/%2F/jobs")["state"] == "running"
@@ -204,3 +207,12 @@ def test_arguments_are_changed_and_a_key_is_purged(node, api, console):
     console.submit("Save arguments", "Changed the arguments.")
     assert api.get("queues/%2F/jobs")["arguments"] == {"x-fair-key": "tenant", "x-max-length": 9}
     assert take_all(node.channel(), "jobs") == "b1"
+
+
+def test_a_parked_message_shows_its_own_key_and_the_reason(api, console):
+    api.put("queues/%2F/orders", durable=True)
+    api.post("exchanges/%2F/amq.default/publish", routing_key="orders", payload="x")
+    api.put("bridges/%2F/b", **{"from": {"queue": "orders"}, "to": {"exchange": "amq.direct"}})
+    until(lambda: api.get("bridges/%2F/b")["parked"])
+    console.open("queues/%2F/bridge.b.parked?tab=messages")
+    expect(console.rows("Messages")).to_contain_text(["ordersthe target exchange has no queue"])

@@ -72,6 +72,8 @@ def migrate(shop, new, seconds, returns=False):
 
     new.shell(steps["import"])
     new.shell("""fairlead ctl queues update hourly --arguments '{"x-deduplication-window": 3600000}'""")
+    # This also reaches the queues that have policies of their own.
+    new.api.put("operator-policies/%2F/sooner", pattern=".*", definition={"expires": 3_600_000})
     print(new.shell(steps["bridge"]))
     # This stands for a migration that takes longer than the catch-all policy allows.
     new.api.put("operator-policies/%2F/sooner", pattern=".*", definition={"expires": 10_000})

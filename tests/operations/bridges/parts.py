@@ -128,12 +128,12 @@ class Relay(socketserver.ThreadingTCPServer):
     """Forwards connections to a port of `host`. While it is `silent`, it discards what arrives in both directions.
 
     While `muted` is "client" or "server", it discards only what that side sends. It exchanges the first bytes of
-    `replaced` for the second ones.
+    `replaced` for the second ones, and ends a connection just before the bytes `fatal`.
     """
 
     daemon_threads = True
     replaced = (b"", b"")
-    muted = None
+    muted = fatal = None
 
     def __init__(self, destination, host="127.0.0.1"):
         super().__init__(("127.0.0.1", 0), None)
@@ -169,6 +169,9 @@ class Relay(socketserver.ThreadingTCPServer):
                 broken.update(other if self.silent else {"client": [request], "server": [server]}.get(self.muted, []))
                 if side in broken:
                     self.discarded += len(data)
+                elif self.fatal and self.fatal in data:
+                    other[side].sendall(data.partition(self.fatal)[0])
+                    break
                 else:
                     other[side].sendall(data.replace(*self.replaced))
             # A silent network does not deliver the server's close either.

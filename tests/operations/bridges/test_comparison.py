@@ -6,8 +6,9 @@ import subprocess
 import pika
 import pytest
 
-from operations.bridges.parts import Relay, numbers
+from operations.bridges.parts import Fairlead, Relay, numbers
 from operations.bridges.test_migration import accepting, api_of, begin, migrate
+from support import provided
 from support.node import binary
 from support.waiting import TIMEOUT, pump_until, until
 
@@ -27,6 +28,7 @@ def counts(report, column):
     return {it["queue"]: it[column] for it in report["counts"]}
 
 
+# Only the core tier always has the development build, which the planted losses need.
 def test_five_planted_losses_are_reported_until_each_is_accepted(broker, there, monkeypatch):
     monkeypatch.setenv("PLANT_BRIDGE_LOSSES", "1")
     here, lost = broker(), {"swallow": 4, "pretend": 4, "drop": 4, "misroute": 20, "deduplicate": 19, "healthy": 0}
@@ -49,7 +51,7 @@ def test_five_planted_losses_are_reported_until_each_is_accepted(broker, there, 
     assert here.api.get("bridges") == []
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_losses_on_either_broker_are_reported(here, there):
     queues = ["purged there", "purged here", "replaced", "expired", "consumed"]
     for queue in queues:
@@ -68,6 +70,7 @@ def test_losses_on_either_broker_are_reported(here, there):
     assert counts(compared(here, there, "--check", code=3), "missing") == dict.fromkeys(queues, 10) | {"consumed": 0}
 
 
+@pytest.mark.long
 def test_objects_that_differ_are_named_before_anything_moves(here, there):
     there.declare("q", "amq.topic", "a")
     there.send("q", "x")
@@ -84,7 +87,7 @@ def test_objects_that_differ_are_named_before_anything_moves(here, there):
     assert there.depth("q") == 1
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_a_target_does_not_expire_and_an_idle_bridge_reports_its_deletion(here, there):
     for queue in ["billing", "paused"]:
         there.declare(queue, "amq.topic", queue)
@@ -161,3 +164,70 @@ def test_a_crash_during_the_move_reports_the_transient_messages(here, there):
         assert process.wait(TIMEOUT) != 0
     here.start()
     assert counts(compared(here, there, "--finish", code=3), "missing") == {"transient": 10, "persistent": 0}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("protocol", ["0-9-1", "1.0"])
+def test_a_bridge_spares_its_source_while_the_network_fails_and_then_continues(here, there, protocol):
+    there.declare("q", arguments={"x-queue-type": "quorum", "x-delivery-limit": 5})
+    there.send("q", "unlucky", *numbers(20))
+    with Relay(there.port) as relay:
+        relay.fatal = b"unlucky"
+        here.bridge("b", {"remote": there.remote(relay.port, protocol=protocol), "queue": "q"}, {"queue": "q", "declare": True}, wait=None)
+        here.wait("b", failures=3)
+        here.wait("b", state="blocked", error="pauses for 10 s", failures=4)
+        relay.fatal = None
+        here.wait("b", state="running", forwarded=21)
+
+
+@pytest.mark.long
+def test_a_backlog_that_ends_with_an_auto_delete_queue_is_a_difference(here, there):
+    for queue, count in [("lost", 500), ("emptied", 1)]:
+        there.api.put(f"queues/%2F/{queue}", durable=True, auto_delete=True)
+        there.send(queue, *numbers(count))
+    here.api.post("definitions", **there.api.get("definitions"))
+    with Relay(there.port) as relay, here.open() as connection:
+        migrate(here, "--from", there.url(port=relay.port))
+        channel = connection.channel()
+        channel.basic_qos(prefetch_count=1)
+        for queue in ["lost", "emptied"]:
+            channel.basic_consume(queue, print)
+            here.wait(f"migrate.queue.{queue}", source_consumers=1)
+        relay.cut()
+        moved, _ = (here.wait(f"migrate.queue.{queue}", state="finished")["forwarded"] for queue in ["lost", "emptied"])
+        expected = {"lost": 500 - moved, "emptied": 0}
+        assert counts(json.loads(migrate(here, "--check", "--json", code=3).splitlines()[0]), "missing") == expected
+        there.api.put("queues/%2F/lost", durable=True, auto_delete=True)
+        for name in [it["name"] for it in here.api.get("bridges") if "exchange" in it["name"]]:
+            here.wait(name, state="running")
+        migrate(here, "--from", there.url(port=relay.port), *api_of(there))
+        here.wait("migrate.queue.lost", state="running")
+        assert counts(compared(here, there, "--finish", code=3), "missing") == expected
+
+
+@pytest.mark.long
+def test_a_deleted_bridge_and_a_remaining_buffer_are_named(here, there):
+    there.declare("q")
+    begin(here, there, *api_of(there))
+    here.api.delete(here.path("migrate.queue.q"))
+    there.declare("bridge.earlier./.migrate.exchange.e")
+    report = compared(here, there, "--finish")
+    assert not report["verified"] and [it["queues"] for it in report["not_checked"]] == [["q"]]
+    assert report["warnings"] == ['buffer "bridge.earlier./.migrate.exchange.e" is still on the old broker: delete it there']
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("older", ["source", "target"])
+def test_a_migration_works_with_the_previous_release_and_keeps_all_properties(make_node, here, older):
+    previous = make_node({}, kind=Fairlead)
+    previous.binary = provided("LATEST_FAIRLEAD")
+    old, new = (previous.start(), here) if older == "source" else (here, previous.start())
+    headers = {"table": {"list": [1, "a", None]}, "bytes": b"\xff", "x-flag": True, "large": 1 << 40}
+    sent = pika.BasicProperties("text/plain", "identity", headers, 2, 3, "c", "answers", "600000", "m", 1_700_000_000, "kind", "guest", "app")
+    old.declare("q")
+    old.send("q", "x", properties=sent)
+    assert ("are upgraded" in begin(new, old, *api_of(old))) == (older == "target")
+    assert compared(new, old, "--finish")["verified"] == (older == "source")
+    [(_, received, _)] = new.receive("q", 1)
+    assert 0 < int(received.expiration) <= 600_000
+    assert vars(received) | {"expiration": "600000", "headers": {name: received.headers.get(name) for name in headers}} == vars(sent)

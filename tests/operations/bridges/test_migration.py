@@ -168,7 +168,7 @@ def test_a_finish_waits_for_a_publisher_and_moves_nothing_meanwhile(here, there)
     command = [binary(), "ctl", "--url", here.http, "--user", "guest:guest", "bridges", "migrate", "--finish", "--timeout", "8"]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
         until(lambda: there.send("q", "x") or process.poll() is not None, "the timeout", pause=0.1)
-        assert "messages still arrive" in process.stderr.read()
+        assert "from a publisher or a delay queue" in process.stderr.read()
     assert (process.returncode, here.depth("q")) == (3, 0)
 
 

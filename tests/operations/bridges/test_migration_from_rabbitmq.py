@@ -66,10 +66,12 @@ def test_a_bridge_stops_at_a_message_that_ends_its_connection(here, rabbit, odd)
     rabbit.declare("q", arguments=QUORUM)
     send(rabbit, "q", 30, odd)
     here.bridge("b", {"remote": rabbit.remote(), "queue": "q"}, {"queue": "q", "declare": True}, wait=None)
-    assert here.wait("b", state="blocked", error="at the first message", backlog=30 - odd)["failures"] <= 5
+    # RabbitMQ returns the message behind the others of the first window.
+    assert here.wait("b", state="blocked", error="choose another protocol", backlog=1)["failures"] <= 8
     here.bridge("b", {"remote": rabbit.remote(protocol="1.0"), "queue": "q"}, {"queue": "q"})
-    here.wait("b", forwarded=30 - odd)
+    here.wait("b", forwarded=1)
     assert 30 <= here.depth("q") <= 30 + 2 * odd
+    assert len({body for *_, body in here.receive("q", here.depth("q"))}) == 30
 
 
 def test_what_rabbitmq_discards_is_a_difference(here, rabbit):
@@ -133,3 +135,10 @@ def test_rabbitmq_delivers_a_dead_letter_that_came_over_amqp_1_0(here, rabbit):
     until(lambda: rabbit.depth("jobs"))
     [(_, properties, body)] = rabbit.receive("jobs", 1)
     assert (body, properties.headers["x-death"][0]["queue"]) == (b"retried", "wait")
+
+
+def test_a_user_who_cannot_list_policies_can_migrate(here, rabbit):
+    rabbit.api.add_user("watcher", "monitoring")
+    rabbit.declare("q")
+    begin(here, rabbit, *api_of(rabbit, "watcher:secret"))
+    assert "the migration is finished" in migrate(here, "--finish", *api_of(rabbit, "watcher:secret"))

@@ -1,12 +1,17 @@
 """MQTT sessions and retained messages in a migration between two Fairleads."""
 
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+import pika
 import pytest
 
 from operations.bridges.test_comparison import compared, names
 from operations.bridges.test_migration import api_of, begin
 from support.mqtt import Mqtt
+from support.waiting import until
+
+SESSION = "mqtt-subscription-dqos1"
 
 
 @contextmanager
@@ -36,7 +41,7 @@ def publish(node, topic, payload, **options):
         assert client.publish(topic, payload, **options) == 0
 
 
-@pytest.mark.extended
+@pytest.mark.long
 def test_sessions_and_retained_messages_move_and_return(here, there):
     for name, topic in [("early", "fw/1.2/+"), ("late", "fw/1.2/+"), ("empty", "quiet/x"), ("member", "$share/g/fw/#")]:
         with device(there, name) as client:
@@ -91,6 +96,42 @@ def test_only_an_administrator_moves_the_state_of_devices(here, there):
     user = there.api.add_user("user")
     assert user.request("POST", "mqtt/retained/%2F", {"routing_key": "t", "payload": "x"})[0] in (401, 403)
     assert "empty" in there.api.refused(400, "POST", "mqtt/retained/%2F", routing_key="", payload="x")
-    for name, login, queue in [("session", "user:secret", "mqtt-subscription-dqos1"), ("state", "guest:guest", "amq.mqtt.sessions")]:
+    there.api.add_user("restricted", "administrator", read="^$")
+    for login, queue in [("user:secret", SESSION), ("restricted:secret", SESSION), ("guest:guest", "amq.mqtt.sessions")]:
+        name = login.partition(":")[0]
         here.bridge(name, {"remote": {"urls": [there.url(login)], "protocol": "1.0"}, "queue": queue}, {"queue": "in", "declare": True}, wait=None)
-        here.wait(name, error="reserved", forwarded=0)
+        here.wait(name, error="unauthorized-access", forwarded=0)
+
+
+@pytest.mark.long
+def test_a_moved_session_is_protected_before_its_client_connects(here, there):
+    with device(there, "d") as client:
+        client.subscribe("t")
+    here.api.add_user("user")
+    begin(here, there, *api_of(there))
+    with pika.BlockingConnection(pika.URLParameters(here.url("user:secret"))) as connection:
+        for attempt in [lambda it: it.basic_get(SESSION), lambda it: it.queue_bind(SESSION, "amq.fanout"), lambda it: it.queue_purge(SESSION)]:
+            with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="403"):
+                attempt(connection.channel())
+
+
+def test_a_client_cannot_pass_its_queue_off_as_a_moved_shared_subscription(here):
+    here.declare("mqtt-share/g/t", arguments={"x-mqtt-reserved": True, "x-dead-letter-exchange": "amq.fanout"})
+    with device(here) as client:
+        assert client.subscribe("$share/g/t") == [0x87]
+
+
+@pytest.mark.long
+def test_a_copy_never_replaces_the_value_that_a_client_sets_at_the_same_time(here):
+    def copy(name):
+        """Repeats the copy until the client's value refuses it."""
+        body = {"routing_key": f"config.{name}", "payload": "old"}
+        until(lambda: here.api.request("POST", "mqtt/retained/%2F", body)[0] == 409, "the conflict", pause=0)
+
+    topics = [str(number) for number in range(200)]
+    with ThreadPoolExecutor(1) as pool:
+        for name in topics:
+            copying = pool.submit(copy, name)
+            retain(here, **{name: "new"})
+            copying.result()
+    assert retained(here) == dict.fromkeys(topics, "new")

@@ -195,7 +195,6 @@ pub(crate) async fn retain(
         return Err(Refusal::from(Unavailable::Format("setting a retained message".to_owned())).into());
     }
     let mut session = Session::open(&state, &manager, vhost.clone())?;
-    session.connection.caller().permit(&[Right::Write.queue(RETAINED)])?;
     let (bytes, messages) = state.options.configuration.retained_limits();
     for request in ensure_queues(bytes, messages) {
         session.ask(request).await?;

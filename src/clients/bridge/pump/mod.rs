@@ -533,7 +533,11 @@ impl Pump {
         let depth = self.intake.depth.filter(|_| self.intake.position.knows_backlog());
         Status {
             state,
-            error: failure
+            error: self
+                .intake
+                .caution
+                .problem()
+                .or(failure)
                 .or(alarm)
                 .or(obstacle)
                 .or(full)

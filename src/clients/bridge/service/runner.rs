@@ -98,9 +98,14 @@ async fn record_finish(bridges: &Bridges, bridge: &Bridge, ending: Ending) -> bo
             bridges.definitions.find(*component, key).is_some_and(|(it, _)| it.value == bridge.definition);
         if is_same { bridges.definitions.delete(*component, key, None).await } else { Ok(()) }
     } else {
-        bridges
-            .change_control(&bridge.key, |control| control.finished = Some(bridge.definition_digest()))
-            .await
+        // A migration changes its records in the definition while the bridge runs.
+        let source = |it: &Bridge| {
+            it.route.as_ref().ok().filter(|it| it.is_migration).map(|it| (it.from.clone(), it.source.clone()))
+        };
+        let current = bridges.catalog().bridges.get(&bridge.key).cloned();
+        let current = current.filter(|it| ending == Ending::SourceDeleted && source(it) == source(bridge));
+        let digest = current.as_deref().unwrap_or(bridge).definition_digest();
+        bridges.change_control(&bridge.key, |control| control.finished = Some(digest)).await
     };
     match &result {
         Ok(()) if ending == Ending::SourceDeleted => tracing::info!(

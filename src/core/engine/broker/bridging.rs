@@ -117,11 +117,10 @@ impl Bridging<'_> {
         })
     }
 
-    /// Starts the idle time of a queue again, if it runs on this node and can expire.
+    /// Starts the idle time of a queue again, if it runs on this node. A later policy would count the earlier time too.
     pub fn keep_queue(&self, vhost: &str, queue: &str) {
         let Some(topology) = self.topology(vhost) else { return };
-        let expiring = topology.queue(queue).filter(|it| it.effective_limits().expires.is_some());
-        if let Some(cell) = expiring.and_then(|it| self.running_here(it.id())) {
+        if let Some(cell) = topology.queue(queue).and_then(|it| self.running_here(it.id())) {
             let now = self.0.services.clock().now();
             // A queue that was deleted meanwhile has no idle time.
             self.0.services.queues().step(&cell, now, |q| q.queue.touch(now).unwrap_or(()));

@@ -36,14 +36,19 @@ pub(super) fn annotate(
     }
 }
 
+/// RabbitMQ disconnects a message's AMQP 0-9-1 consumers unless it finds exactly these fields in this order.
 fn put_death(map: &mut Writer<'_>, death: &Death) {
+    if let Some(ttl) = death.original_expiry {
+        map.symbol("ttl");
+        map.uint(ttl.try_into().unwrap_or(u32::MAX));
+    }
     map.symbol("queue");
     map.string(&death.queue);
     map.symbol("reason");
     map.symbol(death.reason.name());
     map.symbol("count");
     map.ulong(death.count);
-    // A record has one time. Without both fields, RabbitMQ disconnects the message's AMQP 0-9-1 consumers.
+    // A record has one time.
     for name in ["first-time", "last-time"] {
         map.symbol(name);
         map.timestamp((death.time.0 / MILLISECOND).cast_signed());
@@ -52,10 +57,6 @@ fn put_death(map: &mut Writer<'_>, death: &Death) {
     map.string(&death.exchange);
     map.symbol("routing-keys");
     map.array(code::STRING_32, |keys| death.routing_keys.iter().for_each(|key| keys.string(key)));
-    if let Some(ttl) = death.original_expiry {
-        map.symbol("ttl");
-        map.uint(ttl.try_into().unwrap_or(u32::MAX));
-    }
 }
 
 /// The history of a dead letter that was published again. Incomplete records are skipped.

@@ -1,5 +1,7 @@
 """The state of MQTT is neither a loss nor a backlog."""
 
+import time
+
 import pytest
 
 from protocols.mqtt.steps import numbered, publish_all
@@ -74,3 +76,34 @@ def test_the_series_of_findings_name_no_client(connect, server):
         connect.subscriber("news", client_id=name, stored=True).disconnect()
     publish_all(connect(), "news", numbered(20))
     assert until(lambda: finding_series(server), pause=0.2) == {("limit_drops", "mqtt-subscription-*")}
+
+
+def test_a_session_shows_since_when_it_is_offline(connect, server):
+    def since():
+        return server.api.get("mqtt/sessions")[0]["offline_since"]
+
+    device = connect(client_id="device", stored=True)
+    assert since() is None
+    before = time.time()
+    device.disconnect()
+    assert before - 1 < until(since) / 1000 < time.time() + 1
+    connect(client_id="device", stored=True)
+    assert since() is None
+
+
+@pytest.mark.long
+def test_a_contested_client_id_and_a_full_session_are_findings(connect, server):
+    def findings():
+        connect(client_id="twin", stored=True)
+        publisher.publish("news", "x")
+        found = {it["code"]: it for it in server.api.get("findings")}
+        return len(found) == 2 and found
+
+    for _ in range(2):
+        sleeper = connect(client_id="sleeper", stored=True)
+    sleeper.subscribe("news")
+    sleeper.disconnect()
+    publisher = connect()
+    found = until(findings, pause=0.5)
+    assert found["client_id_contested"]["object"]["name"] == "mqtt-subscription-twinqos1"
+    assert "offline or slow" in found["limit_drops"]["action"]

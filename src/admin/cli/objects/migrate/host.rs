@@ -2,7 +2,7 @@
 
 use super::{EXCHANGE_PREFIX, PASSWORD, RETURN_PREFIX, count, has_prefix, text, unmet};
 use crate::api::{Api, CtlError, Target, segment};
-use crate::objects::bridges::name_of;
+use crate::objects::bridges::{name_of, wait_until_started};
 use crate::objects::rows_of;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
@@ -159,6 +159,14 @@ impl Host {
             .into_values()
             .filter(is_chosen)
             .collect())
+    }
+
+    /// Like [`Host::bridges`], but waits for their counts, which a bridge lacks for a moment after its definition changes.
+    pub(super) fn started_bridges(&self, is_chosen: impl Fn(&Value) -> bool) -> Result<Vec<Value>, CtlError> {
+        match wait_until_started("set", || self.bridges(&is_chosen)) {
+            Ok(()) | Err(CtlError::Unmet { .. }) => self.bridges(is_chosen),
+            Err(error) => Err(error),
+        }
     }
 
     /// Sets a bridge. Returns false if that was only possible without the field `migration`, which older nodes lack.

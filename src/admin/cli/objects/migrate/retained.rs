@@ -219,6 +219,7 @@ pub(super) fn copy(direction: Direction<'_>, found: &mut Comparison) -> Result<(
         progress.extend(plan.progress);
         bridge["definition"]["migration"] = json!({ "retained": progress });
         direction.new.set_bridge(name_of(&bridge), bridge["definition"].clone())?;
+        direction.new.started_bridges(|it| it["name"] == bridge["name"])?;
     }
     Ok(())
 }

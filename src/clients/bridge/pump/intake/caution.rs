@@ -72,9 +72,15 @@ impl Caution {
     }
 
     /// `window` is that of the failed connection's consumer.
-    pub(super) fn note_failure(&mut self, window: u32, unsettled: usize, failure: &Failure, now: Time) {
+    pub(super) fn note_failure(
+        &mut self,
+        window: u32,
+        unsettled: usize,
+        (failure, is_internal): (&Failure, bool),
+        now: Time,
+    ) {
         let (since, has_delivered) = (self.consuming_since.take(), std::mem::take(&mut self.has_delivered));
-        let is_internal = window > 0 && failure.is_internal_error();
+        let is_internal = is_internal && window > 0;
         let is_suspect = is_internal || since.is_some_and(|since| now.since(since) < YOUNG);
         if is_suspect && self.is_active() && !has_delivered && (is_internal || self.backlog != Some(0)) {
             self.failures += 1;
@@ -121,7 +127,7 @@ mod tests {
             if let Some(window) = caution.limit(Some(100), now) {
                 assert_eq!(window, if count == 0 { 100 } else { 1 });
                 caution.note_consumer(now);
-                caution.note_failure(window, 0, failure, now);
+                caution.note_failure(window, 0, (failure, failure.is_internal_error()), now);
                 count += 1;
             }
         }

@@ -5,7 +5,7 @@ mod held;
 
 use super::Job;
 use super::demand::Pace;
-use super::end::{Cause, Depth, Event, Failure, Request, Room};
+use super::end::{Cause, Depth, Event, Failure, Product, Request, Room};
 use super::link::Link;
 use super::mirror::Mirror;
 use super::position::Position;
@@ -189,7 +189,10 @@ impl Intake {
     pub(super) fn fail(&mut self, failure: Failure, now: Time) {
         // Neither a stream nor a local queue counts failed deliveries.
         if self.job.route.from.remote().is_some() && !self.position.is_stream() {
-            self.caution.note_failure(self.window.unwrap_or(0), self.unsettled, &failure, now);
+            // Fairlead reports an outage of its cluster in the same way.
+            let is_internal = failure.is_internal_error()
+                && self.link.end().is_some_and(|end| end.peer().product != Product::Fairlead);
+            self.caution.note_failure(self.window.unwrap_or(0), self.unsettled, (&failure, is_internal), now);
         }
         self.link.fail(&Failure { cause: Cause::Other, ..failure }, now);
         self.depth = None;

@@ -62,7 +62,7 @@ impl<'a> Direction<'a> {
 
     fn queue_bridges(self) -> Result<Vec<Value>, CtlError> {
         let is_chosen = if self.is_return { is_return } else { is_forward };
-        self.new.bridges(|it| is_chosen(it) && source_queue(it).is_some())
+        self.new.started_bridges(|it| is_chosen(it) && source_queue(it).is_some())
     }
 
     fn statistics_lag(self) -> Duration {
