@@ -1618,6 +1618,8 @@ spec:
                 allowedNamespaces gives control of the whole broker, so it cannot contain a
                 tenant's namespace or '*'
               rule: "!has(self.tenants) || !has(self.allowedNamespaces) || self.tenants.all(t, !('*' in self.allowedNamespaces) && t.namespaces.all(n, !(n in self.allowedNamespaces)))"
+            - message: "an allowed namespace cannot become a tenant in one step, because its logins and bridges would keep their rights: delete its Users and Bridges, remove it or '*' from allowedNamespaces, and then add the tenant"
+              rule: "!has(self.tenants) || !has(oldSelf.allowedNamespaces) || self.tenants.all(t, !('*' in oldSelf.allowedNamespaces) && t.namespaces.all(n, !(n in oldSelf.allowedNamespaces)))"
           status:
             default:
               observedGeneration: -1

@@ -46,6 +46,10 @@ use std::collections::{BTreeMap, BTreeSet};
     "!has(self.tenants) || !has(self.allowedNamespaces) || self.tenants.all(t, !('*' in self.allowedNamespaces) && t.namespaces.all(n, !(n in self.allowedNamespaces)))",
     "allowedNamespaces gives control of the whole broker, so it cannot contain a tenant's namespace or '*'",
 ))]
+#[x_kube(validation = (
+    "!has(self.tenants) || !has(oldSelf.allowedNamespaces) || self.tenants.all(t, !('*' in oldSelf.allowedNamespaces) && t.namespaces.all(n, !(n in oldSelf.allowedNamespaces)))",
+    "an allowed namespace cannot become a tenant in one step, because its logins and bridges would keep their rights: delete its Users and Bridges, remove it or '*' from allowedNamespaces, and then add the tenant",
+))]
 pub struct BrokerClusterSpec {
     /// The number of brokers: 1 for a single broker, and 3 or 5 for a cluster with replicated queues. 0 stops all
     /// brokers and keeps their volumes. A single broker can become a cluster, but a cluster cannot become a single

@@ -13,6 +13,7 @@ from support.waiting import until
 
 # Inside its pod, this is the broker itself.
 SELF = "127.0.0.1:5672"
+LIMITS = {"maxBytes": "8Mi", "maxQueues": 200, "maxConnections": 100}
 
 
 class Team(Namespace):
@@ -23,7 +24,7 @@ class Team(Namespace):
         self.broker = broker
 
     def grant(self, **fields):
-        return {"namespaces": [self.name], "vhosts": [self.name], "limits": {"maxBytes": "8Mi"}, **fields}
+        return {"namespaces": [self.name], "vhosts": [self.name], "limits": LIMITS, **fields}
 
     def resource(self, kind, name, /, **spec):
         return declared(kind, name, **{"clusterRef": {"name": self.broker.name, "namespace": self.broker.namespace.name}, **spec})
@@ -56,10 +57,10 @@ class Team(Namespace):
         queue = self.resource("Queue", f"{self.name}-orders", vhost=self.name, deletionPolicy="Delete")
         return [self.resource("User", "app", tags=["management"]), queue]
 
-    def channel(self, user="app", vhost=None):
+    def channel(self, user="app", vhost=None, address=None):
         login = self.secret(f"{user}-binding")
         credentials = pika.PlainCredentials(login["username"], login["password"])
-        address = self.broker.namespace.address(self.broker.name)
+        address = address or self.broker.namespace.address(self.broker.name)
         parameters = pika.ConnectionParameters(address, 5672, vhost or login["virtual-host"], credentials, heartbeat=0)
         channel = pika.BlockingConnection(parameters).channel()
         channel.confirm_delivery()

@@ -15,7 +15,7 @@ from kubernetes.alerting import Alerts, monitored
 from kubernetes.broker import Broker, declared
 from kubernetes.installation import IMAGES, RESOURCES
 from kubernetes.kube import Refused
-from kubernetes.replicas import eventually
+from kubernetes.replicas import Cluster, eventually
 from kubernetes.tenancy import SELF, Team, api_of, bridge
 from kubernetes.test_backups import back_up, until_complete
 from operations.bridges.parts import Relay
@@ -168,9 +168,21 @@ def test_overlapping_grants_are_rejected_and_oversized_quotas_cause_a_warning(te
         with pytest.raises(Refused, match=message):
             broker.change(**spec)
     regrant(broker, [store.grant(limits={"maxBytes": "1Gi"}), ads.grant()])
-    assert "a volume has at most 512Mi" in broker.resource()["status"]["warnings"][0]
+    unlimited, oversized = broker.resource()["status"]["warnings"]
+    assert "spec.tenants[0].limits lacks maxQueues, maxConnections" in unlimited and "a volume has at most 512Mi" in oversized
     regrant(broker, grants(*teams))
     assert "warnings" not in broker.resource()["status"]
+
+
+def test_an_allowed_namespace_cannot_become_a_tenant_in_one_step(place):
+    broker = Broker(place)
+    tenants = [Team("trusted", broker).grant()]
+    for allowed in ("trusted", "*"):
+        broker.apply(replicas=0, allowedNamespaces=[allowed])
+        with pytest.raises(Refused, match="delete its Users and Bridges"):
+            broker.change(allowedNamespaces=None, tenants=tenants)
+    broker.change(allowedNamespaces=["other"])
+    broker.change(tenants=tenants)
 
 
 def test_limits_and_topic_permissions_follow_their_fields(teams, admin):
@@ -262,6 +274,27 @@ def test_a_withdrawal_ends_access_keeps_messages_and_releases_finalizers(teams, 
     regrant(ads.broker, grants(*teams))
     ads.declare(feed, *ads.basics())
     assert ads.channel().queue_declare("ads-orders", passive=True).method.message_count == 1
+
+
+def test_quotas_and_a_withdrawal_apply_on_every_pod_of_a_cluster(place):
+    cluster = Cluster(place)
+    team = Team(f"{place.name}-team", cluster).make()
+    cluster.apply(replicas=3, tenants=[team.grant(limits=tenancy.LIMITS | {"maxQueues": 1, "maxConnections": 1})]).until_settled()
+    team.declare(*team.basics())
+    team.publish()
+    assert "queue limit" in team.declare(team.resource("Queue", "second", vhost=team.name), reasons=["RefusedByBroker"])[0]
+    first = {"cluster-0": cluster.uids()["cluster-0"]}
+    place.delete("pod", "cluster-0")
+    cluster.until_restarted(first)
+
+    # The operator sends its changes to another pod.
+    connection = team.channel(address=cluster.pods()["cluster-2"]["status"]["podIP"]).connection
+    eventually(lambda: "New connections are refused" in str(team.condition("flu", "app", "QuotaReached")), "the condition")
+    regrant(cluster, None)
+    with pytest.raises(AMQPConnectionError):
+        connection.sleep(60)
+    assert api_of(cluster).get(f"queues/{team.name}/{team.name}-orders")["messages"] == 1
+    team.kubectl("delete", "namespace", team.name, "--timeout=90s")
 
 
 def access(api):

@@ -39,6 +39,8 @@ pub async fn reconcile(
     if findings.status.ready_replicas == 0 {
         return Ok(());
     }
+    // A request to a pod that has gone would delay every later step by its timeout.
+    context.brokers.forget_if_stale(cluster, pods, None).await;
     let outcome = async {
         let broker = context.brokers.get(&namespace, &name).await?;
         withdrawal::reconcile(&broker, &cluster.spec, findings).await?;
@@ -91,19 +93,24 @@ pub async fn require_limits(client: &BrokerClient, tenant: &Tenant) -> Result<()
 /// Warns of settings with which one tenant can affect the others.
 fn warn(cluster: &BrokerCluster, findings: &mut Findings) {
     let (spec, mut total) = (&cluster.spec, 0_u64);
-    for (index, tenant) in spec.tenants.iter().enumerate() {
-        match tenant.limits.as_ref().and_then(|limits| limits.max_bytes.as_ref()) {
-            Some(size) => {
-                total =
-                    total.saturating_add(quantity::bytes(&size.0).saturating_mul(tenant.vhosts.len() as u64))
-            }
-            None => findings.warn(format!(
-                "spec.tenants[{index}] has no limits.maxBytes, so its backlog can block all publishers"
-            )),
-        }
-    }
     if spec.tenants.is_empty() {
         return;
+    }
+    for (index, tenant) in spec.tenants.iter().enumerate() {
+        let limits = tenant.limits.clone().unwrap_or_default();
+        let missing = [
+            limits.max_bytes.is_none().then_some("maxBytes"),
+            limits.max_queues.is_none().then_some("maxQueues"),
+            limits.clients.max_connections.is_none().then_some("maxConnections"),
+        ];
+        let missing = Vec::from_iter(missing.into_iter().flatten()).join(", ");
+        if !missing.is_empty() {
+            findings.warn(format!(
+                "spec.tenants[{index}].limits lacks {missing}, so this tenant can cause an alarm that blocks all publishers"
+            ));
+        }
+        let size = limits.max_bytes.map_or(0, |size| quantity::bytes(&size.0));
+        total = total.saturating_add(size.saturating_mul(tenant.vhosts.len() as u64));
     }
     // The journal compacts a segment only when half of it is unused. The rest is its own space and the alarm's threshold.
     let volume = quantity::bytes(&spec.storage.size.0).max(volume_growth::max_size(cluster));

@@ -32,7 +32,13 @@ pub(super) async fn collect(broker: &Broker, tenants: &[Tenant], status: &mut Br
         it.code == "quota_reached" && tenants.iter().any(|tenant| tenant.has_vhost(&it.object.name))
     };
     for finding in broker.client.search("/api/findings", is_wanted).await.unwrap_or_default() {
-        status.reached_quotas.entry(finding.object.name).or_insert(finding.summary);
+        // Each limit has a sentence, and the pods can have reached different limits.
+        let known = status.reached_quotas.entry(finding.object.name).or_default();
+        for sentence in finding.summary.split_inclusive('.').map(str::trim) {
+            if !known.contains(sentence) {
+                known.extend([if known.is_empty() { "" } else { " " }, sentence]);
+            }
+        }
     }
 }
 
