@@ -88,6 +88,18 @@ def test_objects_that_differ_are_named_before_anything_moves(here, there):
 
 
 @pytest.mark.long
+def test_a_stored_offset_that_is_left_behind_is_a_difference(here, there):
+    there.declare("log", arguments={"x-queue-type": "stream"})
+    there.send("log", *numbers(10))
+    there.ctl("queues", "set-offset", "log", "billing", 4)
+    assert 'the stored offsets of stream "log" do not move' in begin(here, there, *api_of(there))
+    assert "stored offsets" in str(compared(here, there, "--check")["not_checked"])
+    assert names(compared(here, there, "--finish", code=3)) == ["offsets:log"]
+    here.ctl("queues", "set-offset", "log", "billing", 4)
+    assert compared(here, there, "--finish")["verified"]
+
+
+@pytest.mark.long
 def test_a_target_does_not_expire_and_an_idle_bridge_reports_its_deletion(here, there):
     for queue in ["billing", "paused"]:
         there.declare(queue, "amq.topic", queue)

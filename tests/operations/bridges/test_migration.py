@@ -195,7 +195,7 @@ def test_imported_bridges_that_would_lose_messages_are_named(here, there):
     here.api.post("definitions/%2F", parameters=[{"component": "shovel", "name": name, "value": it} for name, it in shovels.items()])
     warnings = json.loads(begin(here, there, "--json").splitlines()[0])["warnings"]
     by_host = 'imported bridge "by-host" has a URI of the old broker'
-    assert [it.split(":")[0] for it in warnings] == [by_host, 'imported bridge "outbound" copies a local exchange']
+    assert [it.split(":")[0] for it in warnings] == ["--old-api is missing", by_host, 'imported bridge "outbound" copies a local exchange']
     here.ctl("bridges", "resume", "--all", "--wait")
     assert [it["state"] for it in here.api.get("shovels")] == ["running"] * 3
     expect_refusal(here, ["--finish"], f"not finished after 0 s: {by_host}")
@@ -216,7 +216,7 @@ def test_an_abandoned_migration_returns_each_message_to_its_one_queue(here, ther
     with here.open() as connection:
         connection.channel().basic_consume("work", print)
         reasons = ['"work" of this broker has consumers', '"short" of this broker does not fit', "missing on the old broker", "is connected"]
-        expect_refusal(here, abandon, *reasons)
+        expect_refusal(here, abandon, *reasons, "before the return: messages that return over AMQP 1.0")
     assert there.bodies("short", 1) == ["old"]
     assert "returned queues: 2" in migrate(here, *abandon, "--ignore-queue", "new")
     for queue in ["work", "short"]:

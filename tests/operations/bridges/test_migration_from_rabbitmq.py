@@ -61,6 +61,16 @@ def test_each_queue_moves_over_the_protocol_of_its_consumers(here, rabbit):
     assert sorted(it["queue"] for it in sources if it["remote"].get("protocol") == "1.0") == ["chosen", "new"]
 
 
+def test_a_later_publisher_of_another_protocol_is_named(here, rabbit):
+    for queue in ["nightly", "plain"]:
+        rabbit.declare(queue)
+    assert "moves over" not in begin(here, rabbit, *api_of(rabbit))
+    send(rabbit, "nightly", 3)
+    rabbit.send("plain", "x")
+    report = compared(here, rabbit, "--finish")
+    assert [it["queues"] for it in report["not_checked"] if "another protocol" in it["subject"]] == [["nightly"]]
+
+
 @pytest.mark.parametrize("odd", [0, 4])
 def test_a_bridge_stops_at_a_message_that_ends_its_connection(here, rabbit, odd):
     rabbit.declare("q", arguments=QUORUM)

@@ -23,6 +23,8 @@ use std::time::{Duration, Instant};
 const EMPTY_FOR: Duration = Duration::from_secs(5);
 const NEW_ADDRESS: &str =
     "messages that return over AMQP 1.0 get the temporary exchange as their `to` address";
+const NO_USER_IDS: &str =
+    "any user ids are removed, because the old broker's user lacks the tag impersonator";
 
 struct Abandon<'a> {
     options: &'a Migrate,
@@ -51,6 +53,7 @@ pub(super) fn run(
 ) -> Result<String, CtlError> {
     let abandon = Abandon { options, new, old, remote, keeps_user_ids: old.user_has_tag(&["impersonator"])? };
     let mut waiter = Waiter::new(options.timeout)?;
+    abandon.announce_changes()?;
     if !old.is_rabbitmq() {
         sessions::copy(new, old)?;
     }
@@ -77,9 +80,7 @@ pub(super) fn run(
     let queues = abandon.delete_returns()?;
     warnings.extend(options.ignore_queue.iter().map(|name| format!("queue {name:?} was ignored")));
     if queues > 0 && !abandon.keeps_user_ids {
-        warnings.push(
-            "any user ids were removed, because the old broker's user lacks the tag impersonator".to_owned(),
-        );
+        warnings.push(NO_USER_IDS.to_owned());
     }
     let summary = format!("the migration is abandoned; returned queues: {queues}");
     Ok(found.report(options, call, json!({ "queues": queues }), &summary, &warnings))
@@ -88,6 +89,26 @@ pub(super) fn run(
 impl Abandon<'_> {
     fn direction(&self) -> Direction<'_> {
         Direction { options: self.options, new: self.new, old: Some(self.old), is_return: true }
+    }
+
+    /// Prints how the returning messages can change, before the first of them moves.
+    fn announce_changes(&self) -> Result<(), CtlError> {
+        let (queues, targets) = (self.new.queues()?, self.old.queues()?);
+        let protocols = Protocols::read(self.options, self.remote, Some(self.old), &targets)?;
+        let (existing, mut changes) = (self.new.objects("bridges")?, BTreeSet::new());
+        for (name, target) in targets.iter().filter(|(name, it)| is_shared(it) && !self.options.ignores(name))
+        {
+            if queues.get(name).is_some_and(|it| total(it) != Some(0)) {
+                let bridge = existing.get(&bridge_name(RETURN_PREFIX, name)).unwrap_or(&Value::Null);
+                let (remote, warning) =
+                    protocols.for_queue(name, target, &bridge["definition"]["to"]["remote"]);
+                changes.extend(warning);
+                changes.extend((remote["protocol"] == "1.0").then(|| NEW_ADDRESS.to_owned()));
+                changes.extend((!self.keeps_user_ids).then(|| NO_USER_IDS.to_owned()));
+            }
+        }
+        changes.iter().for_each(|change| eprintln!("before the return: {change}"));
+        Ok(())
     }
 
     fn progress(&self) -> Result<Progress, CtlError> {

@@ -18,6 +18,8 @@ use serde_json::{Value, json};
 
 /// A binding to an exchange of another type would take messages away from the old queues instead of copying them.
 const COPYING_TYPES: [&str; 4] = ["direct", "topic", "fanout", "headers"];
+const WITHOUT_API: &str = "--old-api is missing: messages that were published over another protocol than the bridges' \
+                           can change, and MQTT sessions and retained messages can be left behind";
 
 pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> Result<String, CtlError> {
     let Direction { new, old, .. } = direction;
@@ -54,9 +56,11 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
     retained::copy(direction, &mut found)?;
     let open = found.differences.iter().filter(|(name, _)| !direction.options.accept.contains(name));
     warnings.extend(open.map(|(name, detail)| format!("the brokers differ in {name:?}: {detail}")));
-    if let Some(old) = old.filter(|old| old.is_rabbitmq()) {
-        warnings.extend(rabbitmq_warnings(old, &queues)?);
-    }
+    warnings.extend(match old {
+        Some(old) if old.is_rabbitmq() => rabbitmq_warnings(old, &queues)?,
+        Some(old) => offset_warnings(old, &queues)?,
+        None => Vec::from_iter((remote["protocol"] != "0-10").then(|| WITHOUT_API.to_owned())),
+    });
     warnings.extend(queues.values().filter(|it| it["auto_delete"] == true).map(|it| {
         format!(
             "queue {:?} is auto-delete: stop its last old consumer only after a new one receives messages",
@@ -128,6 +132,18 @@ fn rabbitmq_warnings(old: &Host, queues: &Objects) -> Result<Vec<String>, CtlErr
     }
     if old.listens_for("stream") && queues.values().any(is_stream) {
         warnings.push("the copy of a stream lacks the compressed batches, filter values and stored offsets of RabbitMQ's stream protocol".to_owned());
+    }
+    Ok(warnings)
+}
+
+fn offset_warnings(old: &Host, queues: &Objects) -> Result<Vec<String>, CtlError> {
+    let mut warnings = Vec::new();
+    for (name, _) in queues.iter().filter(|(_, it)| is_stream(it)) {
+        if !old.stored_offsets(name)?.is_empty() {
+            warnings.push(format!(
+                "the stored offsets of stream {name:?} do not move: set each with `queues set-offset` before its consumer starts here"
+            ));
+        }
     }
     Ok(warnings)
 }

@@ -143,6 +143,14 @@ impl Host {
         self.api.post(&path, &json!({ "routing_key": key, "arguments": arguments })).map(drop)
     }
 
+    /// The stored offsets of a stream by consumer name. RabbitMQ does not list them.
+    pub(super) fn stored_offsets(&self, stream: &str) -> Result<BTreeMap<String, u64>, CtlError> {
+        let path = format!("{}/offsets", self.path("queues", stream));
+        let report = if self.is_rabbitmq() { None } else { if_revealed(self.api.get(&path))? };
+        let stored = report.iter().flat_map(|it| rows_of(&it["readers"])).filter(|it| it["stored"] == true);
+        Ok(stored.map(|it| (name_of(it).to_owned(), count(it, "offset"))).collect())
+    }
+
     /// Without statistics, RabbitMQ refuses to list them.
     pub(super) fn consumers(&self) -> Result<Vec<Value>, CtlError> {
         if self.has_statistics() {

@@ -29,6 +29,21 @@ fn published(queue: &Value) -> u64 {
     count(&queue["message_stats"], "publish")
 }
 
+fn converts(old: &Host) -> bool {
+    old.is_rabbitmq() && old.major_version() >= 4
+}
+
+/// Whether the counts of an old queue suggest messages of another protocol than its bridge's. Their publisher may have
+/// connected only after the protocol was chosen.
+pub(super) fn may_convert(old: &Host, queue: &Value, bridge: &Value) -> bool {
+    let has_others = if bridge["definition"]["from"]["remote"]["protocol"] == NEW {
+        published(queue) > 0
+    } else {
+        count(bridge, "forwarded") + count(bridge, "backlog") > published(queue)
+    };
+    has_others && converts(old) && !is_session(name_of(queue))
+}
+
 impl<'a> Protocols<'a> {
     pub(super) fn read(
         options: &'a Migrate,
@@ -37,7 +52,7 @@ impl<'a> Protocols<'a> {
         queues: &Objects,
     ) -> Result<Protocols<'a>, CtlError> {
         let (mut of_consumers, mut in_use) = (BTreeMap::<_, BTreeSet<_>>::new(), BTreeSet::new());
-        let converting = old.filter(|old| old.is_rabbitmq() && old.major_version() >= 4);
+        let converting = old.filter(|old| converts(old));
         if let Some(old) = converting {
             let connections = old.connections()?;
             let protocol = |it| if text(it, "protocol").contains("AMQP 1") { NEW } else { OLD };

@@ -1,6 +1,6 @@
 //! The comparison of both brokers that ends each move, and that `--check` prints.
 //!
-//! - `objects`: queues, exchanges, bindings and policies.
+//! - `objects`: queues, exchanges, bindings, policies and stored offsets.
 //! - `reading`: the counts of both brokers and of the bridges. `account`: what they prove about one queue.
 
 mod account;
@@ -8,6 +8,7 @@ mod objects;
 mod reading;
 
 use super::host::{Host, is_shared, total};
+use super::protocols::may_convert;
 use super::{Migrate, has_ended, is_copy, is_forward, is_return, retained, source_queue, target_queue};
 use crate::api::CtlError;
 use crate::objects::Call;
@@ -22,6 +23,8 @@ use std::time::Duration;
 const COLUMNS: [&str; 7] = ["queue", "left", "forwarded", "parked", "stored", "missing", "remaining"];
 /// The most queues that a line of text names. The JSON has all.
 const MAX_NAMED: usize = 10;
+const CONVERTED: &str =
+    "whether RabbitMQ changes messages that were published over another protocol than the bridge's";
 
 /// The two brokers, and which of them receives the messages.
 #[derive(Clone, Copy)]
@@ -134,6 +137,10 @@ impl<'a> Direction<'a> {
                 found.differs(kind, name, format!("{missing} of {left} messages are missing"));
             }
             tally.doubts.iter().for_each(|doubt| found.not_checked(doubt.text(), vec![name.to_owned()]));
+            let old_queue = self.source().zip(reading.source.queues.get(name));
+            if old_queue.is_some_and(|(old, queue)| may_convert(old, queue, bridge)) {
+                found.not_checked(CONVERTED, vec![name.to_owned()]);
+            }
             found.counts.push(json!({
                 "queue": name, "direction": direction, "left": left, "forwarded": tally.forwarded, "parked": tally.parked,
                 "stored": tally.stored, "missing": missing,

@@ -1,4 +1,5 @@
-//! Finds the queues, exchanges, bindings and policies of the source that the target lacks, or has in another form.
+//! Finds the queues, exchanges, bindings, policies and stored offsets of the source that the target lacks, or has in
+//! another form.
 
 use super::{Comparison, Direction};
 use crate::api::CtlError;
@@ -49,6 +50,9 @@ pub(super) fn compare(direction: Direction<'_>, found: &mut Comparison) -> Resul
             found.differs(kind, name, detail);
         }
     }
+    for (name, _) in queues.iter().filter(|(_, it)| is_stream(it) && !direction.is_return) {
+        compare_offsets((source, target), name, direction.options.finish, found)?;
+    }
     let theirs = binding_identities(target)?;
     for binding in source.bindings()?.iter().filter(|it| !theirs.contains(&identity(it))) {
         let [from, to, key] = ["source", "destination", "routing_key"].map(|field| text(binding, field));
@@ -60,6 +64,28 @@ pub(super) fn compare(direction: Direction<'_>, found: &mut Comparison) -> Resul
                 format!("the binding from {from:?} with the key {key:?} is missing on {place}"),
             );
         }
+    }
+    Ok(())
+}
+
+/// A named consumer without its stored offset would skip what it has not read. The offsets are not copied, because the
+/// copy of a stream can have other ones. They change until their consumers move, so they are due only at the end.
+fn compare_offsets(
+    (source, target): (&Host, &Host),
+    stream: &str,
+    is_due: bool,
+    found: &mut Comparison,
+) -> Result<(), CtlError> {
+    let (mut missing, theirs) = (source.stored_offsets(stream)?, target.stored_offsets(stream)?);
+    missing.retain(|name, _| !theirs.contains_key(name));
+    if is_due {
+        for (name, offset) in missing {
+            let detail = format!("the stored offset {offset} of {name:?} is missing on this broker");
+            found.differs("offsets", stream, detail);
+        }
+    } else if !missing.is_empty() {
+        found
+            .not_checked("the stored offsets that are yet to be set on this broker", vec![stream.to_owned()]);
     }
     Ok(())
 }
