@@ -10,7 +10,7 @@ from support.streams import append, declare_delayed, send_delayed
 def test_a_stream_shows_its_retention_readers_and_offsets(node, api, console):
     append(declare(node, queue_type="stream", max_age="7D"), "q", (f"event {number}" for number in range(60)))
     api.put("queues/%2F/q/offsets/audit", offset=10)
-    console.open("queues/%2F/q").shows("The stream keeps its messages for 7D", "Next offset")
+    console.open("queues/%2F/q").shows("Stream in virtual host", "The stream keeps its messages for 7D", "Next offset")
     expect(console.role("button", "Purge")).to_have_count(0)
     console.follow("Readers")
     expect(console.rows("Readers")).to_contain_text([re.compile(r"audit\s*10\s*50")])

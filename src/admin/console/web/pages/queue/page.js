@@ -252,8 +252,9 @@ export function page({ lifetime, object, findings }) {
         ({ object: { kind, vhost, name } }) =>
           kind === 'queue' && keyOf({ vhost: vhost ?? '', name }) === keyOf(object),
       ) ?? [];
+    const noun = poll.data?.type === 'stream' ? 'Stream' : 'Queue';
     return [
-      heading(named(object.name), ['Queue in virtual host ', named(object.vhost)], poll.data && actions(poll.data)),
+      heading(named(object.name), [`${noun} in virtual host `, named(object.vhost)], poll.data && actions(poll.data)),
       loaded(poll, (queue) => [
         card('', [
           h(
