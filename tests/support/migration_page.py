@@ -1,4 +1,4 @@
-"""The commands of the manual's migration page."""
+"""The commands of the manual's migration guide and of its reference page."""
 
 import re
 
@@ -9,7 +9,7 @@ STEPS = ["import", "bridge", "resume", "finish", "check", "abandon"]
 
 def page_steps(old, new):
     """The shell blocks by name, with the addresses of these nodes. Each begins with the page's variables."""
-    page = (ROOT / "docs/operating/migration.md").read_text()
+    page = "".join((ROOT / "docs" / part / "migration.md").read_text() for part in ("operating", "reference"))
     addresses = {
         "localhost:15672": new.http.removeprefix("http://"),
         "old.example:15672": old.http.removeprefix("http://"),

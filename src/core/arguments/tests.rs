@@ -35,8 +35,8 @@ export const QUEUE_SETTINGS = [
 }
 
 #[test]
-fn each_setting_is_in_the_clients_manual() {
-    let page = include_str!("../../../docs/clients/queues.md");
+fn each_setting_is_in_the_manual() {
+    let page = include_str!("../../../docs/reference/queues.md");
     for setting in SETTINGS {
         assert!(page.contains(&format!("\n| `{}` |", setting.name)), "{}", setting.name);
         assert!(

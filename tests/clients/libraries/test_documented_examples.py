@@ -42,7 +42,8 @@ def rust(folder, _program):
 
 
 def test_there_is_a_program_in_each_language():
-    assert list(PROGRAMS) == ["python", "java", "javascript", "go", "rust"]
+    # The page says that the C# program is not run.
+    assert list(PROGRAMS) == ["python", "java", "javascript", "go", "rust", "csharp"]
 
 
 @pytest.mark.parametrize("prepare", [python, java, javascript, go, rust], ids=lambda prepare: prepare.__name__)

@@ -1,4 +1,4 @@
-"""Runs the commands of README.md and docs/tutorial.md in order, as a reader would.
+"""Runs the commands of the README, the tutorial and the guides in order, as a reader would.
 
 The pages follow these conventions:
 
@@ -6,6 +6,7 @@ The pages follow these conventions:
 - A `python` block starts with a comment that names its file. The test saves the block under that name.
 - A `fairlead` command without a subcommand starts the broker. If the broker is running, the test stops it with SIGINT first.
 - `cargo run --release` stands for `fairlead`. The test runs its own build of that binary instead.
+- A guide continues from the quickstart, whose broker and variables it uses.
 
 The broker listens on loopback ports that the OS chooses, and the test substitutes them for the default ports.
 Commands that compile or download are not executed. `CHECKED` verifies that everything they refer to exists.
@@ -24,7 +25,20 @@ from support import ROOT
 from support.node import Node, binary
 from support.waiting import TIMEOUT
 
-PAGES = ["README.md", "docs/tutorial.md"]
+QUICKSTART = "docs/quickstart.md"
+PAGES = ["README.md", QUICKSTART, "docs/tutorial.md"]
+GUIDES = [
+    "publishing",
+    pytest.param("consuming", marks=pytest.mark.long),
+    "exchanges",
+    "request-reply",
+    "queues",
+    "policies",
+    "dead-lettering",
+    "deduplication",
+    "fair-queues",
+    "amqp-0-10",
+]
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```\n", re.M | re.S)
 STARTS_BROKER = re.compile(r"fairlead( --data-dir \S+)?")
 CARGO_RUN = re.compile(r"^cargo run --release( --quiet --(?= )|$)")
@@ -36,11 +50,16 @@ def read(path):
     return (ROOT / path).read_text()
 
 
+def local_part(page):
+    """The page without its section for Kubernetes, which kubernetes/test_walkthrough.py runs."""
+    return re.sub(r"^## On Kubernetes\n.*?(?=^## )", "", read(page), flags=re.M | re.S)
+
+
 def check_cargo_install():
     assert '[[bin]]\nname = "fairlead"\n' in read("src/broker/Cargo.toml")
     assert (ROOT / "Cargo.lock").is_file()
     version = re.search(r'^rust-version = "(.+)"', read("Cargo.toml"), re.M)[1]
-    assert f"Rust {version} or later" in read("README.md")
+    assert all(f"Rust {version} or later" in read(page) for page in ("README.md", QUICKSTART))
 
 
 def check_cargo_run():
@@ -56,13 +75,14 @@ def check_cargo_xtask_test():
 
 
 def check_pip_install(*packages):
-    assert set(packages) <= {line.partition("==")[0] for line in read("tests/requirements.txt").splitlines()}
+    pinned = read("tests/requirements.txt").splitlines()
+    assert set(packages) <= {*pinned, *(line.partition("==")[0] for line in pinned)}
 
 
 CHECKED = {
     "cargo install --locked --path src/broker": check_cargo_install,
     "cargo xtask test": check_cargo_xtask_test,
-    "python3 -m pip install pika": lambda: check_pip_install("pika"),
+    "python3 -m pip install pika==1.4.4": lambda: check_pip_install("pika==1.4.4"),
     "python3 -m pip install paho-mqtt stomp.py": lambda: check_pip_install("paho-mqtt", "stomp.py"),
 }
 
@@ -128,15 +148,14 @@ class Reader(Node):
 
 
 def commands(block):
-    """The commands of a `sh` block, with continuation lines joined."""
-    return block.replace("\\\n", "").splitlines()
+    """The commands of a `sh` block, with continued and indented lines joined."""
+    return block.replace("\\\n", "").replace("\n ", " ").splitlines()
 
 
-@pytest.mark.parametrize("page", PAGES)
-def test_every_command_works_and_prints_what_the_page_shows(make_node, page):
-    reader = make_node(kind=Reader)
+def follow(reader, page):
+    """Runs the page's blocks, and returns the number of outputs that it has compared."""
     output, compared = None, 0
-    for language, block in BLOCK.findall(read(page)):
+    for language, block in BLOCK.findall(local_part(page)):
         if language == "sh":
             output = "".join(reader.run(command) for command in commands(block))
         elif language == "python":
@@ -146,14 +165,27 @@ def test_every_command_works_and_prints_what_the_page_shows(make_node, page):
             assert language == "text", f"the test does not know what to do with a block of type {language!r}"
             assert output == block
             output, compared = None, compared + 1
-    assert compared > 0
+    return compared
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_every_command_works_and_prints_what_the_page_shows(make_node, page):
+    reader = make_node(kind=Reader)
+    assert follow(reader, page) > 0
     reader.press_ctrl_c()
+
+
+@pytest.mark.parametrize("guide", GUIDES)
+def test_a_guide_works_after_the_quickstart(make_node, guide):
+    reader = make_node(kind=Reader)
+    follow(reader, QUICKSTART)
+    follow(reader, f"docs/clients/{guide}.md")
 
 
 @pytest.mark.parametrize("page", PAGES)
 def test_no_command_is_outside_the_tested_blocks(page):
-    tested = [command for language, block in BLOCK.findall(read(page)) if language == "sh" for command in commands(block)]
-    prose = BLOCK.sub("", read(page))
+    tested = [command for language, block in BLOCK.findall(local_part(page)) if language == "sh" for command in commands(block)]
+    prose = BLOCK.sub("", local_part(page))
     assert "```" not in prose and not re.search(r"^ {4}", prose, re.M), "use an unindented, fenced block"
     for mention in re.findall(r"`((?:fairlead|cargo|curl|docker|helm|kubectl|pip|python3) [^`]+)`", prose):
         assert any(command.startswith(mention) for command in tested), mention

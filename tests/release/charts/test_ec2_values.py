@@ -47,9 +47,9 @@ def _three_zones():
         yield
 
 
-def follow(heading):
+def follow(heading, page="operating/ec2.md"):
     """Runs a section of the EC2 page."""
-    return programs.run("bash", "-ec", commands("operating/ec2.md", heading), cwd=ROOT, env={**os.environ, "ADDRESS": "localhost"})
+    return programs.run("bash", "-ec", commands(page, heading), cwd=ROOT, env={**os.environ, "ADDRESS": "localhost"})
 
 
 def ports(service):
@@ -118,6 +118,6 @@ def test_the_page_leads_to_a_first_message_over_three_zones_and_back(namespace, 
     accepted = programs.run("bash", "-ec", dry_run, env={**os.environ, "BUCKET": "backups", "AWS_REGION": "eu-west-1"})
     assert "backup.fairlead.dev/first created (server dry run)" in accepted
 
-    follow("Delete the brokers, the volumes and the load balancer")
+    follow("Delete the brokers, the volumes and the load balancer", "operating/ec2-operations.md")
     assert namespace.get("namespace", "fairlead") is None
     assert namespace.list("pv", "stands-in-for=ebs") == []

@@ -17,6 +17,7 @@ from support import ROOT
 
 HERE = Path(__file__).parent
 PAGE = "operating/ec2.md"
+REMOVAL = "operating/ec2-operations.md"
 ZONES = ["eu-west-1a", "eu-west-1b", "eu-west-1c"]
 
 
@@ -37,11 +38,11 @@ def account(tmp_path_factory):
         "echo messages | aws s3 cp - s3://$BUCKET/fairlead/expired && aws s3 rm s3://$BUCKET/fairlead/expired",
         "echo messages | aws s3 cp - s3://$BUCKET/fairlead/first",
         inventory("created"),
-        commands(PAGE, "Check that they are gone"),
+        commands(REMOVAL, "Check that they are gone"),
         f"python {shlex.quote(str(HERE / 'delete_route_tables.py'))}",
-        commands(PAGE, "Delete the stack"),
+        commands(REMOVAL, "Delete the stack"),
         inventory("without_stack"),
-        commands(PAGE, "Delete the backups"),
+        commands(REMOVAL, "Delete the backups"),
         inventory("removed"),
     ]
     run(HERE / "account.sh", "\n".join(script), cwd=ROOT)
