@@ -1,4 +1,4 @@
-//! The fuzz targets. Each takes any bytes and panics if it finds a bug. docs/internals/fuzzing.md lists what they check.
+//! The fuzz targets. Each takes any bytes and panics if it finds a bug. docs/internals/fuzzing.md shows how to run them.
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "a panic is how a target reports a bug")]
 
 mod sockets;
