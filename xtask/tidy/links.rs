@@ -8,22 +8,28 @@ pub fn check(text: &Text, paths: &[String]) -> Vec<Finding> {
     if !text.path.ends_with(".md") {
         return Vec::new();
     }
-    let (mut findings, mut in_code) = (Vec::new(), false);
-    for (index, line) in text.text.lines().enumerate() {
+    let broken =
+        links(&text.text).into_iter().filter(|(_, target)| !leads_somewhere(&text.path, target, paths));
+    let finding = |(line, target)| {
+        let words = format!("'{target}' is no file or folder of the project, seen from this file");
+        Finding::fault(Rule::Link, &text.path, line, words)
+    };
+    broken.map(finding).collect()
+}
+
+/// The line number and the target of each link outside code.
+pub fn links(markdown: &str) -> Vec<(usize, String)> {
+    let (mut links, mut in_code) = (Vec::new(), false);
+    for (index, line) in markdown.lines().enumerate() {
         if line.trim_start().starts_with("```") {
             in_code = !in_code;
         }
         if in_code {
             continue;
         }
-        for target in targets(&without_code(line)) {
-            if !leads_somewhere(&text.path, &target, paths) {
-                let words = format!("'{target}' is no file or folder of the project, seen from this file");
-                findings.push(Finding::fault(Rule::Link, &text.path, index + 1, words));
-            }
-        }
+        links.extend(targets(&without_code(line)).into_iter().map(|target| (index + 1, target)));
     }
-    findings
+    links
 }
 
 /// The line less its code spans: what is between each two backticks.
@@ -42,23 +48,35 @@ fn targets(line: &str) -> Vec<String> {
     targets.into_iter().filter_map(|target| target.split_whitespace().next()).map(bare).collect()
 }
 
-fn leads_somewhere(from: &str, target: &str, paths: &[String]) -> bool {
-    let of_the_web = target.contains("://") || target.starts_with("mailto:");
+/// Whether a link's target is a URL instead of a path.
+pub fn is_external(target: &str) -> bool {
+    target.contains("://") || target.starts_with("mailto:")
+}
+
+/// The path to which a relative link in the file `from` leads, or `None` if it leaves the root.
+pub fn resolve(from: &str, target: &str) -> Option<String> {
     let place = target.split('#').next().unwrap_or_default();
-    if of_the_web || place.is_empty() {
-        return true;
+    if place.is_empty() {
+        return Some(from.to_owned());
     }
     let mut parts: Vec<&str> = from.split('/').collect();
     parts.pop();
     for part in place.trim_end_matches('/').split('/') {
         match part {
             "." => {}
-            ".." if parts.pop().is_none() => return false,
+            ".." if parts.pop().is_none() => return None,
             ".." => {}
             name => parts.push(name),
         }
     }
-    let place = parts.join("/");
+    Some(parts.join("/"))
+}
+
+fn leads_somewhere(from: &str, target: &str, paths: &[String]) -> bool {
+    if is_external(target) {
+        return true;
+    }
+    let Some(place) = resolve(from, target) else { return false };
     let within = |path: &String| {
         path.strip_prefix(&place).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };

@@ -10,7 +10,8 @@ mod files;
 mod finding;
 mod folders;
 mod layers;
-mod links;
+pub mod links;
+mod manual;
 mod source;
 mod words;
 
@@ -79,6 +80,7 @@ fn check(texts: &[Text], paths: &[String], crates: &[arrows::Crate]) -> Vec<Find
         findings.extend(words::check(text));
         findings.extend(links::check(text, paths));
     }
+    findings.extend(manual::check(texts));
     findings.extend(folders::check(paths));
     let page = |path| texts.iter().find(|text| text.path == path).map_or("", |text| &text.text);
     findings.extend(arrows::check(page(arrows::PAGE), crates));
