@@ -9,8 +9,10 @@ mod image;
 mod instructions;
 mod machine;
 mod publish;
+mod quickstart;
 mod reference;
 mod sim;
+mod site;
 mod test;
 mod tidy;
 
@@ -35,7 +37,7 @@ enum Command {
     /// Write the definitions of the operator's kinds to config/crds and the chart.
     Crds(crds::Arguments),
     /// Build the files of a release in target/dist.
-    Dist,
+    Dist(dist::Arguments),
     /// Run the fuzz targets, each for a time.
     Fuzz(fuzz::Arguments),
     /// Build the images of broker and operator.
@@ -44,10 +46,14 @@ enum Command {
     Instructions(instructions::Arguments),
     /// Push and sign the images and charts of a release.
     Publish(publish::Arguments),
+    /// Build the images, install Fairlead in kubectl's current context, and send a message.
+    Quickstart(quickstart::Arguments),
     /// Generate the reference pages for the configuration and the CRDs.
     Reference,
     /// Run seeds of the simulation.
     Sim(sim::Arguments),
+    /// Build the manual's site in target/site, and check its links.
+    Site(site::Arguments),
     /// Run the core tests, or a higher tier with --all or --long.
     Test(test::Arguments),
     /// Check the house rules that neither the compiler nor clippy knows.
@@ -59,13 +65,15 @@ fn main() -> ExitCode {
         Command::Cluster(arguments) => cluster::run(&arguments).map_err(Into::into),
         Command::Codegen(arguments) => codegen::run(&arguments).map_err(Into::into),
         Command::Crds(arguments) => crds::run(&arguments).map_err(Into::into),
-        Command::Dist => dist::run().map_err(Into::into),
+        Command::Dist(arguments) => dist::run(&arguments).map_err(Into::into),
         Command::Fuzz(arguments) => fuzz::run(&arguments).map_err(Into::into),
         Command::Image(arguments) => image::run(&arguments).map_err(Into::into),
         Command::Instructions(arguments) => instructions::run(&arguments).map_err(Into::into),
         Command::Publish(arguments) => publish::run(&arguments).map_err(Into::into),
+        Command::Quickstart(arguments) => quickstart::run(&arguments).map_err(Into::into),
         Command::Reference => reference::run().map_err(Into::into),
         Command::Sim(arguments) => sim::run(&arguments).map_err(Into::into),
+        Command::Site(arguments) => site::run(&arguments).map_err(Into::into),
         Command::Test(arguments) => test::run(&arguments).map_err(Into::into),
         Command::Tidy => tidy::run().map_err(Into::into),
     };

@@ -54,7 +54,8 @@ monitoring:
   # Create a PrometheusRule with Fairlead's alerts, if the PrometheusRule CRD is installed.
   prometheusRule: true
   prometheusRuleLabels: {}  # further labels for the PrometheusRule
-  runbookUrl: ""            # the URL of your copy of docs/operating/alerts.md, to which the alerts link
+  # The URL of docs/operating/alerts.md, to which the alerts link. A released chart has that of the published manual.
+  runbookUrl: ""
   # Create the Grafana dashboards as ConfigMaps. Grafana's sidecar finds them by dashboardLabels.
   dashboard: true
   dashboardLabels: {grafana_dashboard: "1"}

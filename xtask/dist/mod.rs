@@ -1,4 +1,4 @@
-//! `cargo xtask dist`: builds the files of a release in `target/dist`. docs/installation.md describes each file.
+//! `cargo xtask dist`: builds the files of a release in `target/dist`. docs/reference/releases.md describes each file.
 //!
 //! Each program is compiled and staged once, so the archive, the Debian package and the image contain the same binary.
 //! The checksums are written last, so a directory without them is incomplete.
@@ -13,11 +13,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use clap::Args;
+
 use crate::image::{
     AUTHORITIES, BROKER, BUILDER, CERTIFICATES, DROP_IN, OPERATOR, PRODUCTION, Program, RESOLVER, SHELLS,
     drop_in,
 };
 use crate::machine::{self, MachineError, Need, io, need, output, works};
+use crate::site::RUNBOOKS;
 use crates::Graph;
 
 /// The version of the release.
@@ -42,6 +45,14 @@ const HELM: Need = Need {
 };
 const STRIP: Need =
     Need { name: "strip", packages: &["binutils"], is_there: || works("strip", &["--version"]) };
+
+/// Build the files of a release.
+#[derive(Args)]
+pub struct Arguments {
+    /// The URL at which the manual will be published. The chart's alerts then link to its runbooks by default.
+    #[arg(long, value_name = "URL")]
+    site_url: Option<String>,
+}
 
 /// What can go wrong.
 #[derive(Debug, thiserror::Error)]
@@ -76,7 +87,7 @@ pub fn directory(root: &Path) -> PathBuf {
 ///
 /// # Errors
 /// A tool is missing, or a step failed.
-pub fn run() -> Result<(), DistError> {
+pub fn run(arguments: &Arguments) -> Result<(), DistError> {
     let root = machine::root();
     let logs = machine::logs(&root)?;
     // These checks come first, because compiling takes minutes.
@@ -103,7 +114,7 @@ pub fn run() -> Result<(), DistError> {
         &archive,
     )?)?;
     println!("[5/7] charts");
-    release.charts()?;
+    release.charts(arguments.site_url.as_deref())?;
     println!("[6/7] software bills of materials");
     let toolchain = sbom::Toolchain::detect()?;
     for graph in &graphs {
@@ -125,7 +136,12 @@ impl Release {
     /// Compiles a program and stages the files of its image. Returns the crates that it contains.
     fn stage(&self, program: &Program) -> Result<Graph, DistError> {
         program.compile(&self.root, PRODUCTION)?;
-        program.stage(&self.root, &self.logs, PRODUCTION, &self.staging.join(program.name))?;
+        program.stage(
+            &self.root,
+            &self.logs,
+            &program.path(&self.root, PRODUCTION),
+            &self.staging.join(program.name),
+        )?;
         let graph = Graph::resolve(&self.root, program)?;
         machine::write(&self.documents(program).join("THIRD-PARTY-LICENSES"), &licences::text(&graph)?)?;
         let certificates = files_in(Path::new(PUBLIC_AUTHORITIES))?;
@@ -183,9 +199,14 @@ impl Release {
         output(&mut build).map(drop)
     }
 
-    fn charts(&self) -> Result<(), MachineError> {
+    fn charts(&self, site_url: Option<&str>) -> Result<(), MachineError> {
+        output(Command::new("cp").arg("--recursive").arg(self.root.join("charts")).arg(&self.staging))?;
+        if let Some(url) = site_url {
+            let values = self.staging.join("charts/fairlead/values.yaml");
+            machine::write(&values, &with_runbooks(&machine::read(&values)?, url))?;
+        }
         let mut helm = Command::new("helm");
-        helm.arg("package").args(CHARTS.map(|name| format!("charts/{name}"))).current_dir(&self.root);
+        helm.arg("package").args(CHARTS.map(|name| format!("charts/{name}"))).current_dir(&self.staging);
         helm.args(["--version", VERSION, "--app-version", VERSION, "--destination"]).arg(&self.output);
         output(&mut helm).map(drop)
     }
@@ -224,4 +245,25 @@ pub fn files_in(directory: &Path) -> Result<Vec<PathBuf>, MachineError> {
 /// The last part of a path.
 pub fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// Sets the default of `monitoring.runbookUrl` in the text of the chart's values, which keeps their comments.
+fn with_runbooks(values: &str, site_url: &str) -> String {
+    values.replace(
+        "runbookUrl: \"\"",
+        &format!("runbookUrl: \"{}/{RUNBOOKS}\"", site_url.trim_end_matches('/')),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_released_chart_links_to_the_runbooks_of_the_site() {
+        let values = machine::read(&machine::root().join("charts/fairlead/values.yaml")).unwrap();
+        let values: serde_json::Value =
+            serde_yaml::from_str(&with_runbooks(&values, "https://example.org/a/")).unwrap();
+        assert_eq!(values["monitoring"]["runbookUrl"], "https://example.org/a/operating/alerts.html");
+    }
 }

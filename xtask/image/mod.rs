@@ -11,6 +11,7 @@ use std::process::Command;
 use clap::Args;
 
 use crate::cluster;
+use crate::dist::IMAGES;
 use crate::machine::{self, MachineError, Need, io, need, says, works};
 
 /// A program that has an image.
@@ -78,6 +79,9 @@ pub struct Arguments {
     /// Push them to a registry: with registry.example.com/team they are .../team/fairlead and .../team/fairlead-operator.
     #[arg(long, value_name = "ADDRESS")]
     push: Option<String>,
+    /// The images to build, separated by commas.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = IMAGES, default_values = IMAGES)]
+    only: Vec<String>,
     /// The tag that they are pushed with.
     #[arg(long, default_value = env!("CARGO_PKG_VERSION"))]
     tag: String,
@@ -94,7 +98,7 @@ fn has_static_resolver(version: &str) -> bool {
     version.trim().split([' ', '.']).filter_map(|part| part.parse::<u32>().ok()).ge([2, 34])
 }
 
-/// Builds all images.
+/// Builds the selected images.
 ///
 /// # Errors
 /// The step that did not work.
@@ -102,7 +106,8 @@ pub fn run(arguments: &Arguments) -> Result<(), MachineError> {
     let root = machine::root();
     let logs = machine::logs(&root)?;
     need(&RESOLVER, &logs)?;
-    for program in [&BROKER, &OPERATOR] {
+    let is_selected = |name: &str| arguments.only.iter().any(|selected| selected == name);
+    for program in [&BROKER, &OPERATOR].into_iter().filter(|program| is_selected(program.name)) {
         program.compile(&root, &arguments.profile)?;
         let address = arguments
             .push
@@ -117,6 +122,14 @@ pub fn run(arguments: &Arguments) -> Result<(), MachineError> {
         if arguments.load {
             cluster::load(&root, &archive)?;
         }
+    }
+    if !is_selected(DROP_IN) {
+        return Ok(());
+    }
+    if !is_selected(BROKER.name) {
+        // The stand-in is built from the files of the broker's image.
+        BROKER.compile(&root, &arguments.profile)?;
+        BROKER.image(&root, &logs, &arguments.profile, None)?;
     }
     let address =
         arguments.push.as_ref().map(|to| format!("{}/{DROP_IN}:{}", to.trim_end_matches('/'), arguments.tag));
@@ -214,7 +227,7 @@ impl Program {
         need(&BUILDER, logs)?;
         need(&CERTIFICATES, logs)?;
         let context = root.join("target/image").join(self.name);
-        self.stage(root, logs, profile, &context)?;
+        self.stage(root, logs, &self.path(root, profile), &context)?;
         let archive = context.with_extension("tar");
         let mut build = self.image_command(root, &context, &self.tag(), &archive);
         machine::step(logs, &format!("image-{}", self.name), build.args(address))?;
@@ -225,12 +238,18 @@ impl Program {
     ///
     /// # Errors
     /// A file could not be copied, or the binary could not be stripped.
-    pub fn stage(&self, root: &Path, logs: &Path, profile: &str, context: &Path) -> Result<(), MachineError> {
+    pub fn stage(
+        &self,
+        root: &Path,
+        logs: &Path,
+        compiled: &Path,
+        context: &Path,
+    ) -> Result<(), MachineError> {
         let image = context.join("image");
         let binary = image.join("usr/bin").join(self.name);
         // The libraries of a dynamically linked binary must not remain in the next image.
         let _absent = fs::remove_dir_all(&image);
-        machine::copy(&self.path(root, profile), &binary)?;
+        machine::copy(compiled, &binary)?;
         for library in shared_libraries(&binary) {
             machine::copy(Path::new(&library), &image.join(&library[1..]))?;
         }

@@ -364,6 +364,7 @@ pub fn variables(root: &Path) -> Vec<(Tool, &'static str, PathBuf)> {
         (Testcontainers, "TESTCONTAINERS", at("testcontainers")),
         (Testcontainers, "TESTCONTAINERS_JAVA", at("testcontainers-java").join(TESTCONTAINERS)),
         (Libraries, "WATERMILL", at("watermill")),
+        (Images, "XTASK", BROKER.path(root, "dev").with_file_name("xtask")),
     ]
 }
 
