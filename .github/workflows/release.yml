@@ -11,7 +11,35 @@ jobs:
   test:
     uses: ./.github/workflows/ci.yml
 
+  # The repository's Pages must have the source "GitHub Actions", and their environment must allow the tags v*.
+  site:
+    runs-on: ubuntu-24.04
+    container: rust:1.95-bookworm
+    permissions:
+      contents: read
+      pages: read
+    outputs:
+      url: ${{ steps.pages.outputs.base_url }}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/configure-pages@v5
+        id: pages
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          environment-name: mdbook
+          create-args: --channel conda-forge mdbook=0.5.2
+          init-shell: none
+      - run: |
+          export PATH="$MAMBA_ROOT_PREFIX/envs/mdbook/bin:$PATH"
+          cargo xtask site --source-url "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME"
+        env:
+          MDBOOK_OUTPUT__HTML__SITE_URL: ${{ steps.pages.outputs.base_path }}/
+      - uses: actions/upload-pages-artifact@v3
+        with:
+          path: target/site
+
   build:
+    needs: site
     strategy:
       matrix:
         include:
@@ -24,7 +52,9 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: azure/setup-helm@v4
-      - run: cargo xtask dist
+      - run: cargo xtask dist --site-url "$SITE_URL"
+        env:
+          SITE_URL: ${{ needs.site.outputs.url }}
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.architecture }}
@@ -67,3 +97,15 @@ jobs:
           cargo xtask publish --tag "$GITHUB_REF_NAME" --registry "ghcr.io/$GITHUB_REPOSITORY" --from target/artifacts
       - name: Create the release
         run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --notes-file target/notes.md target/publish/*
+
+  publish-site:
+    needs: [site, publish]
+    runs-on: ubuntu-24.04
+    permissions:
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ needs.site.outputs.url }}
+    steps:
+      - uses: actions/deploy-pages@v4
