@@ -46,7 +46,7 @@ struct Waiting {
 /// The traces of one connection. Spans that still wait end with it, without an outcome.
 pub struct ConnectionTraces {
     tracer: &'static Tracer,
-    version: &'static str,
+    protocol: &'static str,
     readers: HeadReaders,
     virtual_host: String,
     /// The queues of consumers, and of each session's latest Get.
@@ -57,12 +57,12 @@ pub struct ConnectionTraces {
 }
 
 impl ConnectionTraces {
-    /// The traces of a new connection with this version of AMQP; `None` if traces are off.
+    /// The traces of a new connection with a protocol such as `AMQP 1.0` or `MQTT`; `None` if traces are off.
     #[must_use]
-    pub fn if_on(version: &'static str, readers: HeadReaders) -> Option<Box<ConnectionTraces>> {
+    pub fn if_on(protocol: &'static str, readers: HeadReaders) -> Option<Box<ConnectionTraces>> {
         Some(Box::new(ConnectionTraces {
             tracer: crate::TRACER.get()?,
-            version,
+            protocol,
             readers,
             virtual_host: String::new(),
             queues: BTreeMap::new(),
@@ -283,8 +283,12 @@ impl ConnectionTraces {
     }
 
     fn describe(&self, span: &Span, message: &MessageView<'_>) {
-        span.set_attribute("network.protocol.name", "amqp");
-        span.set_attribute("network.protocol.version", self.version);
+        // One adapter serves all versions of MQTT or STOMP, so their names have no version.
+        let (name, version) = self.protocol.split_once(' ').unwrap_or((self.protocol, ""));
+        span.set_attribute("network.protocol.name", name.to_ascii_lowercase());
+        if !version.is_empty() {
+            span.set_attribute("network.protocol.version", version);
+        }
         span.set_attribute("messaging.fairlead.vhost", self.virtual_host.clone());
         describe_message(span, self.readers.of(message.origin), message);
     }

@@ -55,7 +55,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             adapter,
             sessions,
             status: ConnectionStatus::new(Arc::clone(broker), Arc::clone(engine.entry())),
-            traces: ConnectionTraces::if_on(A::NAME.trim_start_matches("AMQP "), *broker.readers()),
+            traces: ConnectionTraces::if_on(A::NAME, *broker.readers()),
             budget: PublishBudget::default(),
             checked: CheckedSettlements::default(),
             is_opening: false,

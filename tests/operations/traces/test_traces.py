@@ -13,6 +13,7 @@ from pathlib import Path
 import pika
 import pytest
 
+from support import mqtt
 from support.waiting import TIMEOUT, pump_until, until
 
 HERE = Path(__file__).parent
@@ -95,6 +96,23 @@ def test_spans_follow_the_conventions_and_stay_out_of_the_log(start, receiver):
         "network.protocol.version": "0-9-1",
     }
     assert "messaging" not in node.log()
+
+
+@pytest.mark.parametrize("protocol", ["mqtt", "stomp"])
+def test_spans_name_the_protocols_other_than_amqp(start, receiver, protocol):
+    node, packets = start(), mqtt.Encoder(mqtt.V5)
+    channel = node.channel()
+    channel.queue_bind("orders", "amq.topic", "orders")
+    login, message = {
+        "mqtt": (packets.connect("till"), packets.publish("orders", user_properties=[("traceparent", PARENT)])),
+        "stomp": (b"CONNECT\nlogin:guest\npasscode:guest\n\n\0", f"SEND\ndestination:/topic/orders\ntraceparent:{PARENT}\n\n\0".encode()),
+    }[protocol]
+    with socket.create_connection(("127.0.0.1", node.port), TIMEOUT) as client:
+        client.sendall(login + message)
+        until(lambda: channel.basic_get("orders", auto_ack=True)[0], "the message")
+    node.terminate()
+    attributes = receiver.one("publish").attributes
+    assert (attributes["network.protocol.name"], attributes.get("network.protocol.version")) == (protocol, None)
 
 
 @pytest.mark.parametrize("given", [{}, {"customer": 7}])
