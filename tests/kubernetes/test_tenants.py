@@ -282,7 +282,7 @@ def test_quotas_and_a_withdrawal_apply_on_every_pod_of_a_cluster(place):
     cluster.apply(replicas=3, tenants=[team.grant(limits=tenancy.LIMITS | {"maxQueues": 1, "maxConnections": 1})]).until_settled()
     team.declare(*team.basics())
     team.publish()
-    assert "queue limit" in team.declare(team.resource("Queue", "second", vhost=team.name), reasons=["RefusedByBroker"])[0]
+    assert "the limit of 1 queues" in team.declare(team.resource("Queue", "second", vhost=team.name), reasons=["RefusedByBroker"])[0]
     first = {"cluster-0": cluster.uids()["cluster-0"]}
     place.delete("pod", "cluster-0")
     cluster.until_restarted(first)
