@@ -16,18 +16,20 @@ from cluster.replicas import are_current
 from operations.bridges.parts import MANY_FAULTS, ClusterNode, Relay, numbers
 from support.waiting import until
 
+WINDOW = 10
+
 
 class Path:
     """A bridge that `here` runs through a relay, between two queues that have the name of its direction."""
 
-    def __init__(self, stack, here, there, direction, protocol="1.0"):
+    def __init__(self, stack, here, there, direction, protocol="1.0", prefetch=WINDOW):
         self.here, self.queue, self.numbers, self.sent = here, direction, itertools.count(), []
         self.relay = stack.enter_context(Relay(there.port))
         self.source, self.target = (there, here) if direction == "pull" else (here, there)
         here.declare(direction)
         there.declare(direction)
         ends = [{"remote": there.remote(self.relay.port, protocol=protocol), "queue": direction}, {"queue": direction}]
-        here.bridge(direction, *(ends if direction == "pull" else reversed(ends)))
+        here.bridge(direction, *(ends if direction == "pull" else reversed(ends)), prefetch=prefetch)
 
     def send(self, count):
         """Sends messages, and waits until the target has that many."""
@@ -41,8 +43,10 @@ class Path:
 
     def leave_in_doubt(self):
         """Afterwards both queues have the last five messages."""
-        self.send(10)
-        self.settle()
+        # After a failure, a bridge takes one window of messages singly. The last round trip ensures that it has credit.
+        for count in [WINDOW, 1]:
+            self.send(count)
+            self.settle()
         self.lose_answers()
         self.send(5)
 
@@ -194,7 +198,7 @@ def test_ids_reach_a_replica_by_a_snapshot(nodes, there, stack):
 @pytest.mark.long
 @pytest.mark.timeout(3000)
 def test_many_kills_under_load(here, there, stack):
-    paths = both_paths(stack, here, there)
+    paths = both_paths(stack, here, there, prefetch=None)
     publishers = [Publisher(path.source, path.queue) for path in paths]
     for publisher in publishers:
         stack.callback(publisher.stop)
