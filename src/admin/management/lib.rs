@@ -212,7 +212,7 @@ fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router
     }
     findings::start(state.clone(), listeners);
     peers::start_responding(&state);
-    let unread = UnreadBytes::default();
+    let unread = (state.clone(), UnreadBytes::default());
     let api = routes::api()
         .into_router()
         .route_layer(from_fn(preview::refuse_unsupported))

@@ -31,5 +31,10 @@ pub(crate) fn value(value: &Value) -> Json {
 
 /// Converts named values to an object.
 pub(crate) fn map(entries: &[(String, Value)]) -> Table {
-    entries.iter().map(|(name, v)| (name.clone(), value(v))).collect()
+    entries.iter().map(|(name, v)| (key(name), value(v))).collect()
+}
+
+/// The JSON parser reserves some keys. One client could otherwise make a list unreadable for `ctl` and the operator.
+fn key(name: &str) -> String {
+    name.strip_prefix("$serde_json::").map_or_else(|| name.to_owned(), |rest| format!("$serde_json:_{rest}"))
 }

@@ -1,4 +1,7 @@
-"""The limit on a virtual host's stored bytes, and the finding for a reached limit."""
+"""The limit on a virtual host's stored bytes, the finding for a reached limit, and its share of the HTTP API."""
+
+import http.client
+from contextlib import ExitStack, closing
 
 import pika
 import pytest
@@ -6,7 +9,7 @@ import pytest
 from cluster.members import Members
 from support.client import Client
 from support.metrics import samples
-from support.waiting import until
+from support.waiting import TIMEOUT, until
 
 LIMIT = "vhost-limits/%2F/max-stored-bytes"
 HEADERS = pika.BasicProperties(delivery_mode=2, headers={"padding": "x" * 10_000})
@@ -75,3 +78,21 @@ def test_only_the_users_of_a_virtual_host_see_that_it_has_reached_its_limits(nod
     assert outsider.get("findings") == []
     api.delete("queues/%2F/orders")
     until(lambda: api.get("findings") == [], "the end of the finding", pause=0.3, deadline=60)
+
+
+@pytest.mark.long
+def test_unread_responses_stop_only_the_users_of_one_virtual_host(node, api):
+    slow, neighbour, other = (api.add_user(name) for name in ("slow", "neighbour", "other"))
+    api.put("vhosts/other")
+    api.put("permissions/other/other", configure=".*", write=".*", read=".*")
+    api.delete("permissions/%2F/other")
+    channel = node.channel()
+    for number in range(200):
+        channel.queue_declare(f"large-{number}", arguments={"note": "x" * 100_000})
+    with ExitStack() as stack:
+        for _ in range(4):
+            connection = stack.enter_context(closing(http.client.HTTPConnection(node.http.removeprefix("http://"), timeout=TIMEOUT)))
+            connection.request("GET", "/api/queues", headers=slow.login)
+            stack.enter_context(connection.getresponse())
+        assert [client.request("GET", "vhosts")[0] for client in (neighbour, other, api)] == [503, 200, 200]
+    assert neighbour.get("vhosts")

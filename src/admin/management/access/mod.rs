@@ -17,7 +17,7 @@ mod permissions;
 pub(crate) mod rights;
 
 pub(crate) use logins::Logins;
-pub(crate) use permissions::{Manager, Monitor, Visible, check_virtual_host};
+pub(crate) use permissions::{Manager, Monitor, Party, Visible, check_virtual_host};
 
 use crate::answers::{Fault, ToAudit};
 use crate::port::names::SentUri;

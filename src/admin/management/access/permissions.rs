@@ -22,7 +22,30 @@ const SEE_ALL: &[&str] = &[ADMINISTRATOR, MONITORING];
 /// Users with one of these tags may change queues, exchanges and bindings.
 pub(super) const MANAGERS: &[&str] = &[MANAGEMENT, ADMINISTRATOR];
 
+/// The clients that share a limit. Users are not parties, because a tenant can create any number of them.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Party {
+    /// The clients without a login or without a virtual host.
+    Anonymous,
+    /// The clients that are trusted to see all virtual hosts.
+    Unrestricted,
+    /// The users whose first virtual host is this one.
+    Vhost(Arc<str>),
+}
+
 impl Caller {
+    pub(crate) fn party(&self, state: &AppState) -> Party {
+        match (&self.requester, self.restricted(SEE_ALL)) {
+            (Requester::AnonymousReader(_), _) => Party::Anonymous,
+            (_, None) => Party::Unrestricted,
+            (_, Some(principal)) => {
+                let vhosts = state.source.vhosts().into_iter();
+                let own = vhosts.filter(|vhost| state.administration.may_use(principal, vhost));
+                own.min().map_or(Party::Anonymous, Party::Vhost)
+            }
+        }
+    }
+
     /// The user, unless one of these tags frees them from permissions.
     pub(super) fn restricted(&self, free: &'static [&'static str]) -> Option<&Principal> {
         match &self.requester {
