@@ -243,6 +243,24 @@ impl BrokerClient {
         }
     }
 
+    /// Reads a list of everybody's objects. Returns `None` if it is missing, too long or unreadable. Callers then ask for
+    /// single objects, so that one unusual object does not affect the others.
+    ///
+    /// # Errors
+    /// When the broker does not answer, or refuses.
+    pub async fn shared_list<T: DeserializeOwned>(&self, path: &str) -> Result<Option<Vec<T>>, Error> {
+        let Some((status, body)) = self.send(Method::GET, path, None).await? else { return Ok(None) };
+        match self.check_status(status, &body) {
+            Ok(_) => Ok(serde_json::from_slice(&body)
+                .inspect_err(
+                    |error| tracing::warn!(%error, address = %self.address, path, "cannot read a list"),
+                )
+                .ok()),
+            Err(Error::Missing(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Reads a list, which is empty if it does not exist.
     ///
     /// # Errors

@@ -136,16 +136,15 @@ impl<T: Clone + DeserializeOwned> SharedList<T> {
         })
     }
 
-    /// Returns the list, unless it is too long or the broker does not have it.
+    /// Returns the list, unless it is too long or unreadable, or the broker does not have it.
     pub async fn read(&self, client: &BrokerClient) -> Result<Option<Arc<Vec<T>>>, Error> {
         let mut cached = self.cached.lock().await;
         let fresh = cached.take().filter(|(read_at, _)| read_at.elapsed() < SHARED_FOR);
         let (read_at, list) = match fresh {
             Some(fresh) => fresh,
             None => {
-                let list = match client.get(self.path).await {
-                    Ok(ReadResult::Found(list)) => Ok(Some(Arc::new(list))),
-                    Ok(ReadResult::Missing | ReadResult::TooLarge) => Ok(None),
+                let list = match client.shared_list(self.path).await {
+                    Ok(list) => Ok(list.map(Arc::new)),
                     Err(Error::Unreachable { address, words }) => Err((address, words)),
                     Err(error) => return Err(error),
                 };
@@ -360,11 +359,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_object_is_requested_if_the_list_is_too_long() {
-        let long = " ".repeat(5 << 20);
+    async fn one_object_is_requested_if_the_list_is_too_long_or_unreadable() {
+        expect_a_request_for_one_object(" ".repeat(5 << 20)).await;
+        expect_a_request_for_one_object(r#"[{"name":7}]"#.into()).await;
+    }
+
+    async fn expect_a_request_for_one_object(list: String) {
         let one = r#"{"name":"/v","description":"asked"}"#;
         let broker = axum::Router::new()
-            .route("/api/vhosts", axum::routing::get(async move || long.clone()))
+            .route("/api/vhosts", axum::routing::get(async move || list.clone()))
             .route("/api/vhosts/{name}", axum::routing::get(async move || one));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = BrokerClient::new(listener.local_addr().unwrap().to_string(), "a", "b").unwrap();

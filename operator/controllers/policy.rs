@@ -5,9 +5,10 @@ use super::declared_object::{DeclaredObject, Update};
 use super::differences::Differences;
 use super::exchange::missing_exchange;
 use super::preview::Precondition;
+use super::tenants::confinement;
 use crate::broker_client::{FoundPolicy, path};
 use crate::brokers::Broker;
-use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, Policy};
+use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, Policy, Tenant};
 use crate::error::Error;
 use fairlead_arguments::compatibility::Place;
 use serde_json::json;
@@ -19,6 +20,10 @@ impl Declared for Policy {
 
     fn name_in_broker(&self) -> (&str, &str) {
         (&self.spec.vhost, name(self))
+    }
+
+    fn check_references(&self, _: &Tenant) -> Result<(), Error> {
+        confinement::check_pattern("spec.pattern", &self.spec.pattern)
     }
 
     fn declared_status(&self) -> Option<&DeclaredStatus> {

@@ -13,6 +13,7 @@ from support.waiting import until
 
 # Inside its pod, this is the broker itself.
 SELF = "127.0.0.1:5672"
+BACKTRACKING = r"(a*)*\1(?=b)"
 LIMITS = {"maxBytes": "8Mi", "maxQueues": 200, "maxConnections": 100}
 
 
@@ -115,6 +116,9 @@ def forbidden(own, other):
         *(("User", {"name": name}) for name in (f"{other}_app", "fairlead-operator", f"system:serviceaccount:{other}:default")),
         *(("User", {"tags": [tag]}) for tag in ("administrator", "monitoring", "impersonator", "policymaker", "management,administrator")),
         ("User", {"access": "All"}),
+        ("Policy", {"vhost": own, "pattern": BACKTRACKING, "definition": {"max-length": 1}}),
+        ("User", {"permissions": [{"vhost": own, "configure": BACKTRACKING}]}),
+        ("User", {"topicPermissions": [{"vhost": own, "exchange": "amq.topic", "write": BACKTRACKING}]}),
         *(("Bridge", bridge(own, end, mine)) for end in ends),
         *(("Bridge", bridge(own, mine, end)) for end in ends),
         ("Bridge", bridge(own, theirs | {"remote": {"urls": [f"amqp://{SELF}"]}}, mine, trustUserId=True)),

@@ -15,6 +15,7 @@ from kubernetes.alerting import Alerts, monitored
 from kubernetes.broker import Broker, declared
 from kubernetes.installation import IMAGES, RESOURCES
 from kubernetes.kube import Refused
+from kubernetes.person import Person
 from kubernetes.replicas import Cluster, eventually
 from kubernetes.tenancy import SELF, Team, api_of, bridge
 from kubernetes.test_backups import back_up, until_complete
@@ -120,10 +121,17 @@ def test_an_allowed_host_that_is_the_broker_itself_opens_no_virtual_host(teams, 
     ads.send(loop, "delete", "--timeout=90s")
 
 
-def test_unusual_objects_of_a_tenant_do_not_stop_the_operator(installation, teams):
+def test_unusual_objects_of_a_tenant_do_not_stop_the_operator(installation, teams, namespace, tmp_path):
     store, ads = teams
+    owner = Person(namespace, "owner", tmp_path).allow("*", "pods,pods/portforward,secrets")
     deep = ads.resource("Queue", "deep", vhost="ads", arguments=functools.reduce(lambda inner, _: {"a": inner}, range(200), {}))
     ads.declare(deep, reasons=["RefusedByBroker"])
+    huge = [ads.resource("Queue", "huge", vhost="ads", arguments={"a": [{"a": 0}] * 150_000})]
+    ads.send(huge, "create")
+    assert "too large" in ads.until_reasons(huge, "InvalidSpec")[0]
+    reserved = {"a": {"$serde_json::private::RawValue": 1}}
+    ads.declare(ads.resource("Queue", "reserved", vhost="ads", arguments=reserved))
+    ads.channel().queue_declare("reserved-by-client", durable=True, arguments=reserved)
     ads.declare(ads.resource("Queue", "late"), reasons=["NotAllowed"])
     changes = {"/metadata/labels": {"a": "b"}, "/metadata/managedFields/0/time": "9999-12-31T23:59:59Z"}
     ads.kubectl("patch", "flq/late", "--type=json", "-p", json.dumps([{"op": "add", "path": path, "value": it} for path, it in changes.items()]))
@@ -132,10 +140,16 @@ def test_unusual_objects_of_a_tenant_do_not_stop_the_operator(installation, team
         team.apply({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "fairlead-operator"}, "spec": spec})
     installation.operator.kubectl("delete", "pods", "-l", "pod-template-hash")
     store.declare(store.resource("Queue", "next", vhost="store"))
-    assert "manages the same resources" not in installation.operator.kubectl("logs", "-l", "pod-template-hash", "--tail=-1")
+    api = store.api()
+    api.delete("queues/store/next")
+    eventually(lambda: api.request("GET", "queues/store/next")[0] == 200, "the restored queue")
+    log = installation.operator.kubectl("logs", "-l", "pod-template-hash", "--tail=-1")
+    assert "manages the same resources" not in log and "cannot read a list" not in log
+    for command in (("queues", "list"), ("definitions", "export")):
+        assert "reserved-by-client" in owner.plugin(*command)
     for team in teams:
         team.delete("lease", "fairlead-operator")
-    ads.delete("flq", "late")
+    ads.kubectl("delete", "flq/late", "flq/huge")
     ads.send([deep], "delete", "--timeout=90s")
 
 
@@ -188,7 +202,7 @@ def test_an_allowed_namespace_cannot_become_a_tenant_in_one_step(place):
 def test_limits_and_topic_permissions_follow_their_fields(teams, admin):
     _, ads = teams
     assert admin.get("queues/ads/ads-orders")["type"] == "quorum"
-    topics = [{"vhost": "ads", "exchange": "amq.topic", "write": "^clicks"}]
+    topics = [{"vhost": "ads", "exchange": "amq.topic", "write": "^clicks", "read": "^{username}"}]
     ads.declare(ads.resource("User", "tracker", topicPermissions=topics, limits={"maxConnections": 1}))
     channel = ads.channel("tracker")
     channel.basic_publish("amq.topic", "clicks.new", b"")

@@ -18,6 +18,21 @@ pub fn check_vhost(tenant: &Tenant, field: &str, vhost: &str) -> Result<(), Erro
     refuse(field, vhost, &format!("'{}'", tenant.vhosts.join("' or '")))
 }
 
+/// The broker would match other patterns by backtracking, on the threads that serve all tenants.
+pub fn check_pattern(field: &str, pattern: &str) -> Result<(), Error> {
+    if regex_syntax::ast::parse::Parser::new().parse(pattern).is_ok() {
+        return Ok(());
+    }
+    Err(Error::NotAllowed(format!(
+        "{field} is not a simple regular expression: a tenant cannot use look-around, back-references or \\Q"
+    )))
+}
+
+/// The broker replaces these variables of a permission by literal text.
+fn without_variables(pattern: &str) -> String {
+    ["{username}", "{vhost}", "{client_id}"].iter().fold(pattern.to_owned(), |text, it| text.replace(it, "a"))
+}
+
 /// The name of a tenant's user in the broker. A namespace contains neither `_` nor `:`, so no two share a name.
 pub fn user_name(user: &User) -> Result<String, Error> {
     let namespace = user.namespace().unwrap_or_default();
@@ -41,9 +56,17 @@ pub fn check_user(tenant: &Tenant, User { spec, .. }: &User) -> Result<(), Error
     }
     for (index, permission) in spec.permissions.iter().enumerate() {
         check_vhost(tenant, &format!("spec.permissions[{index}].vhost"), &permission.vhost)?;
+        for (right, pattern) in
+            [("configure", &permission.configure), ("write", &permission.write), ("read", &permission.read)]
+        {
+            check_pattern(&format!("spec.permissions[{index}].{right}"), &without_variables(pattern))?;
+        }
     }
     for (index, permission) in spec.topic_permissions.iter().flatten().enumerate() {
         check_vhost(tenant, &format!("spec.topicPermissions[{index}].vhost"), &permission.vhost)?;
+        for (right, pattern) in [("write", &permission.write), ("read", &permission.read)] {
+            check_pattern(&format!("spec.topicPermissions[{index}].{right}"), &without_variables(pattern))?;
+        }
     }
     Ok(())
 }
