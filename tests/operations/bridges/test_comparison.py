@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+from decimal import Decimal
 
 import pika
 import pytest
@@ -132,6 +133,19 @@ def test_a_deduplication_window_drops_nothing_in_either_direction(here, there, p
 
 
 @pytest.mark.long
+def test_the_translation_between_two_fairleads_is_named_and_can_be_avoided(here, there):
+    sent = pika.BasicProperties("tëxt", headers={"price": Decimal("1.25")}, correlation_id=b"\xff", timestamp=1 << 60, cluster_id="c")
+    for queue in ["q", "other"]:
+        there.declare(queue)
+    there.send("q", "x", properties=sent)
+    assert begin(here, there, *api_of(there)).count("decimals become doubles") == 1
+    assert "AMQP 1.0 messages lose" in migrate(here, "--from", there.url(), *api_of(there), "--queue-protocol", "q=0-9-1")
+    compared(here, there, "--finish")
+    [(_, received, _)] = here.receive("q", 1)
+    assert vars(received) | {"headers": {"price": received.headers["price"]}} == vars(sent)
+
+
+@pytest.mark.long
 def test_a_loss_on_the_way_back_is_reported(here, there):
     there.declare("q")
     begin(here, there, *api_of(there))
@@ -215,6 +229,21 @@ def test_a_backlog_that_ends_with_an_auto_delete_queue_is_a_difference(here, the
         migrate(here, "--from", there.url(port=relay.port), *api_of(there))
         here.wait("migrate.queue.lost", state="running")
         assert counts(compared(here, there, "--finish", code=3), "missing") == expected
+
+
+@pytest.mark.long
+def test_creating_the_bridges_again_keeps_the_loss_of_a_deleted_source(here, there):
+    for queue, count in [("full", 10), ("empty", 0)]:
+        there.declare(queue)
+        there.send(queue, *numbers(count))
+    begin(here, there, *api_of(there))
+    for queue in ["full", "empty"]:
+        there.api.delete(f"queues/%2F/{queue}")
+        here.wait(f"migrate.queue.{queue}", state="retrying")
+    assert "the old queue is gone" in begin(here, there, *api_of(there))
+    assert counts(compared(here, there, "--finish", code=3), "missing") == {"full": 10}
+    begin(here, there, *api_of(there), *accepting("messages:full"))
+    assert compared(here, there, "--check")["counts"] == []
 
 
 @pytest.mark.long

@@ -10,7 +10,7 @@ from operations.bridges.parts import numbers
 from operations.bridges.stream_protocol import publish_compressed
 from operations.bridges.test_comparison import compared, counts
 from operations.bridges.test_migration import api_of, begin, migrate
-from operations.bridges.test_migration_of_devices import device, publish
+from operations.bridges.test_migration_of_devices import check_changed_subscriptions, device, publish
 from support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("empty_rabbit")]
@@ -62,13 +62,17 @@ def test_each_queue_moves_over_the_protocol_of_its_consumers(here, rabbit):
 
 
 def test_a_later_publisher_of_another_protocol_is_named(here, rabbit):
-    for queue in ["nightly", "plain"]:
+    for queue in ["nightly", "plain", "mixed"]:
         rabbit.declare(queue)
-    assert "moves over" not in begin(here, rabbit, *api_of(rabbit))
+        rabbit.send(queue, *numbers(10))
+        rabbit.receive(queue, 10)
+    send(rabbit, "mixed", 3)
+    output = begin(here, rabbit, *api_of(rabbit))
+    assert output.count("moves over") == 1 and 'queue "mixed" moves over' in output
     send(rabbit, "nightly", 3)
     rabbit.send("plain", "x")
     report = compared(here, rabbit, "--finish")
-    assert [it["queues"] for it in report["not_checked"] if "another protocol" in it["subject"]] == [["nightly"]]
+    assert [it["queues"] for it in report["not_checked"] if "another protocol" in it["subject"]] == [["mixed", "nightly"]]
 
 
 @pytest.mark.parametrize("odd", [0, 4])
@@ -121,7 +125,8 @@ def test_mqtt_sessions_keep_their_backlogs_and_subscriptions(here, rabbit):
                 client.subscribe(topic, qos=qos)
     for topic in ["fw/1.2/cmd", "news", "alarm"]:
         publish(rabbit, topic, "old")
-    assert "retained MQTT messages" in begin(here, rabbit, *api_of(rabbit))
+    output = begin(here, rabbit, *api_of(rabbit))
+    assert "retained MQTT messages" in output and output.count("converts the queued messages of MQTT sessions") == 1
     with device(here, "both") as client:
         assert sorted((it.topic, it.qos) for it in (client.receive(), client.receive())) == [("alarm", 1), ("news", 0)]
     report = compared(here, rabbit, "--finish")
@@ -134,6 +139,10 @@ def test_mqtt_sessions_keep_their_backlogs_and_subscriptions(here, rabbit):
             publish(here, topic, "new")
             assert client.payloads() == [b"old", b"new"]
     assert not [it for it in here.api.get("queues") if it["name"].endswith("qos0")]
+
+
+def test_subscriptions_that_change_on_rabbitmq_are_differences(here, rabbit):
+    check_changed_subscriptions(here, rabbit)
 
 
 def test_rabbitmq_delivers_a_dead_letter_that_came_over_amqp_1_0(here, rabbit):

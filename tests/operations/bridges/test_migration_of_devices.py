@@ -7,7 +7,7 @@ import pika
 import pytest
 
 from operations.bridges.test_comparison import compared, names
-from operations.bridges.test_migration import api_of, begin
+from operations.bridges.test_migration import api_of, begin, migrate
 from support.mqtt import Mqtt
 from support.waiting import until
 
@@ -78,6 +78,67 @@ def test_sessions_and_retained_messages_move_and_return(here, there):
     assert retained(there)["only_here"] == "4"
     with device(there, "empty") as client:
         assert client.payloads() == [b"back"]
+
+
+def check_changed_subscriptions(here, old):
+    for name in ["moved", "raised", "reduced", "unchanged"]:
+        with device(old, name) as client:
+            client.subscribe("a", qos=int(name != "raised"))
+    begin(here, old, *api_of(old))
+    for node, name, topic in [(old, "moved", "b"), (old, "raised", "a"), (here, "moved", "c")]:
+        with device(node, name) as client:
+            client.subscribe(topic)
+    for node, name in [(old, "reduced"), (here, "unchanged")]:
+        with device(node, name) as client:
+            client.unsubscribe("a")
+    differences = [f"bindings:mqtt-subscription-{name}qos1" for name in ["moved", "raised", "reduced"]]
+    assert names(compared(here, old, "--check", code=3)) == differences
+    migrate(here, "--from", old.url(), *api_of(old))
+    assert names(compared(here, old, "--check", code=3)) == differences[:1]
+    with device(here, "moved") as client:
+        client.subscribe("b")
+    compared(here, old, "--finish")
+    publish(here, "a", "x")
+    for name, expected in [("raised", [1]), ("reduced", [])]:
+        with device(here, name) as client:
+            assert [it.qos for it in client.drain()] == expected
+
+
+@pytest.mark.long
+def test_subscriptions_that_change_on_the_old_broker_are_differences(here, there):
+    check_changed_subscriptions(here, there)
+
+
+@pytest.mark.long
+def test_a_later_expiry_and_a_later_membership_are_differences(here, there):
+    with device(there, "d", session_expiry=600) as client:
+        client.subscribe("a")
+    begin(here, there, *api_of(there))
+    with device(there, "d") as client:
+        client.subscribe("$share/g/b")
+    assert {f"bindings:{SESSION}", f"queue:{SESSION}"} <= set(names(compared(here, there, "--check", code=3)))
+    migrate(here, "--from", there.url(), *api_of(there))
+    assert names(compared(here, there, "--check", code=3)) == [f"bindings:{SESSION}"]
+    with device(here, "d") as client:
+        client.subscribe("$share/g/b")
+        client.subscribe("$share/h/c")
+    compared(here, there, "--check")
+    assert f"bindings:{SESSION}" in names(compared(here, there, "--abandon", "--from", there.url(), code=3))
+
+
+@pytest.mark.long
+def test_retained_messages_of_an_abandoned_migration_do_not_count_as_newer(here, there):
+    retain(there, early="1", late="1", gone="1")
+    begin(here, there, *api_of(there))
+    retain(here, early="2", late="2")
+    compared(here, there, "--abandon", "--from", there.url())
+    retain(there, early="3", gone="")
+    assert "2 retained messages differ" in begin(here, there, *api_of(there))
+    assert names(compared(here, there, "--finish", code=3)) == ["retained:/"]
+    retain(here, early="", gone="")
+    retain(there, late="3")
+    compared(here, there, "--finish")
+    assert retained(here) == {"early": "3", "late": "3"}
 
 
 @pytest.mark.long

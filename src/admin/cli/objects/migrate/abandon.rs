@@ -181,7 +181,7 @@ impl Abandon<'_> {
             let target = targets.get(queue).unwrap_or(&Value::Null);
             let (remote, warning) = protocols.for_queue(queue, target, &current["to"]["remote"]);
             warnings.extend(warning);
-            if remote["protocol"] == "1.0" && !warnings.iter().any(|it| it == NEW_ADDRESS) {
+            if remote["protocol"] == "1.0" {
                 warnings.push(NEW_ADDRESS.to_owned());
             }
             let definition = json!({
@@ -190,7 +190,7 @@ impl Abandon<'_> {
                 "trust_user_id": self.keeps_user_ids,
                 "migration": current.get("migration").cloned().unwrap_or_else(|| reading.first_record(queue, queue, true)),
             });
-            if !new.set_bridge(&name, definition)? && !warnings.iter().any(|it| it == NO_RECORDS) {
+            if !new.set_bridge(&name, definition)? {
                 warnings.push(NO_RECORDS.to_owned());
             }
         }

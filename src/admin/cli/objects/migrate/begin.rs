@@ -1,6 +1,6 @@
 //! Creates a bridge for each queue and exchange of a migration, and warns about those that get none.
 
-use super::compare::Direction;
+use super::compare::{Comparison, Direction};
 use super::host::{
     Host, NO_RECORDS, Objects, is_buffer, is_own_exchange, is_private, is_shared, is_stream,
     keeps_last_values,
@@ -15,6 +15,7 @@ use crate::api::CtlError;
 use crate::objects::Call;
 use crate::objects::bridges::{name_of, wait_until_started};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// A binding to an exchange of another type would take messages away from the old queues instead of copying them.
 const COPYING_TYPES: [&str; 4] = ["direct", "topic", "fanout", "headers"];
@@ -26,7 +27,7 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
     if !new.bridges(is_return)?.is_empty() {
         return Err(unmet("messages are returning to the old broker: repeat --abandon first".to_owned()));
     }
-    old.map_or(Ok(()), |old| sessions::copy(old, new))?;
+    let filters = old.map(|old| sessions::copy(old, new)).transpose()?.unwrap_or_default();
     let (mut queues, mut exchanges) = (new.queues()?, new.exchanges()?);
     queues.retain(|_, queue| is_shared(queue));
     exchanges.retain(|_, exchange| is_copied(exchange, remote));
@@ -38,7 +39,7 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
         )));
     }
     let mut warnings = match old {
-        Some(old) => keep_common((new, old), &mut queues, &mut exchanges)?,
+        Some(old) => keep_common((direction, old), &mut queues, &mut exchanges)?,
         None => skip_subscribers(&mut queues, &new.bridges(is_forward)?),
     };
     warnings.extend(stream_warnings(&queues, &new.bridges(is_forward)?));
@@ -47,7 +48,7 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
     {
         return Err(unmet(format!("--queue-protocol names {name:?}, expected a queue of both brokers")));
     }
-    warnings.extend(set_bridges(direction, remote, &queues, &exchanges)?);
+    warnings.extend(set_bridges(direction, remote, &queues, &exchanges, &filters)?);
     let has_target = |it: &Value| super::source_queue(it).is_none_or(|it| queues.contains_key(it));
     let started = wait_until_started("set", || new.bridges(|it| is_forward(it) && has_target(it)));
     direction.record_starts()?;
@@ -85,6 +86,7 @@ fn set_bridges(
     remote: &Value,
     queues: &Objects,
     exchanges: &Objects,
+    filters: &BTreeMap<String, String>,
 ) -> Result<Vec<String>, CtlError> {
     let Direction { options, new, old, .. } = direction;
     let reading = direction.read_twice()?;
@@ -98,6 +100,9 @@ fn set_bridges(
             definition["migration"] = reading.renewed_record(ended);
         } else if let Some(records) = current(bridge).get("migration") {
             definition["migration"] = records.clone();
+        }
+        if let Some(digest) = filters.get(super::text(&definition["to"], "queue")) {
+            definition["migration"]["filters"] = json!(digest);
         }
         has_records &= new.set_bridge(bridge, definition)?;
         eprintln!("set bridge {bridge:?}");
@@ -177,7 +182,7 @@ fn is_copied(exchange: &Value, remote: &Value) -> bool {
 /// Keeps the objects that both brokers have, and returns a warning for each other queue of the old broker. Each of
 /// the `queues` is then listed under the name of its source.
 fn keep_common(
-    (new, old): (&Host, &Host),
+    (direction, old): (Direction<'_>, &Host),
     queues: &mut Objects,
     exchanges: &mut Objects,
 ) -> Result<Vec<String>, CtlError> {
@@ -187,23 +192,37 @@ fn keep_common(
     *queues = sources
         .filter_map(|(name, _)| Some((name.clone(), queues.get(&merged_name(name))?.clone())))
         .collect();
-    // A bridge without a source would keep the copies of the exchange bridges out of its target queue.
-    let has_no_source =
-        |it: &Value| super::source_queue(it).is_some_and(|name| !old_queues.contains_key(name));
-    for bridge in new.bridges(|it| {
-        is_forward(it)
-            && it["state"] == "retrying"
-            && has_no_source(it)
-            && it["definition"]["delete_with_source"] != true
-    })? {
-        new.delete("bridges", name_of(&bridge))?;
-    }
     let warning = |(name, queue): (&String, &Value)| {
         let advice = if is_shared(queue) { "import it, and repeat this command" } else { "empty it there" };
         (!queues.contains_key(name) && !is_buffer(queue) && !is_private(queue))
             .then(|| format!("queue {name:?} of the old broker is not bridged: {advice}"))
     };
-    Ok(old_queues.iter().filter_map(warning).collect())
+    Ok(old_queues.iter().filter_map(warning).chain(delete_sourceless(direction, &old_queues)?).collect())
+}
+
+/// A bridge without a source would keep the copies of the exchange bridges out of its target queue. It stays, with a
+/// warning, only if its counts are the proof of a loss that the operator has not accepted.
+fn delete_sourceless(direction: Direction<'_>, old_queues: &Objects) -> Result<Vec<String>, CtlError> {
+    let bridges = direction.new.bridges(|it| {
+        is_forward(it)
+            && it["state"] == "retrying"
+            && super::source_queue(it).is_some_and(|name| !old_queues.contains_key(name))
+            && it["definition"]["delete_with_source"] != true
+    })?;
+    let (mut found, mut warnings) = (Comparison::default(), Vec::new());
+    if !bridges.is_empty() {
+        direction.compare_counts(&mut found)?;
+    }
+    for bridge in &bridges {
+        let name = format!("messages:{}", super::source_queue(bridge).unwrap_or_default());
+        match found.differences.iter().find(|(it, _)| *it == name && !direction.options.accept.contains(it)) {
+            Some((_, detail)) => warnings.push(format!(
+                "the brokers differ in {name:?}: {detail}, and the old queue is gone; add --accept NAME to delete its bridge"
+            )),
+            None => direction.new.delete("bridges", name_of(bridge))?,
+        }
+    }
+    Ok(warnings)
 }
 
 /// Removes the temporary queues of subscribers that have moved, because a bridge would interrupt their copies.

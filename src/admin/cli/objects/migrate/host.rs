@@ -143,6 +143,13 @@ impl Host {
         self.api.post(&path, &json!({ "routing_key": key, "arguments": arguments })).map(drop)
     }
 
+    /// Deletes a listed binding of a queue.
+    pub(super) fn unbind(&self, binding: &Value) -> Result<(), CtlError> {
+        let [from, to, key] =
+            ["source", "destination", "properties_key"].map(|field| segment(text(binding, field)));
+        self.api.delete(&format!("bindings/{}/e/{from}/q/{to}/{key}", segment(&self.vhost))).map(drop)
+    }
+
     /// The stored offsets of a stream by consumer name. RabbitMQ does not list them.
     pub(super) fn stored_offsets(&self, stream: &str) -> Result<BTreeMap<String, u64>, CtlError> {
         let path = format!("{}/offsets", self.path("queues", stream));

@@ -29,6 +29,7 @@ use host::Host;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 const QUEUE_PREFIX: &str = "migrate.queue.";
@@ -146,10 +147,14 @@ fn vhost_in(url: &str) -> Option<String> {
     Some(percent_decode_str(path.unwrap_or("/")).decode_utf8_lossy().into_owned())
 }
 
+fn short_digest(input: &str) -> String {
+    Sha256::digest(input).iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+}
+
 /// Shortens a name to 255 bytes, and keeps it unique.
 fn bridge_name(prefix: &str, object: &str) -> String {
     let name = format!("{prefix}{object}");
-    let digest: String = Sha256::digest(&name).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+    let digest = short_digest(&name);
     if name.len() <= 255 { name } else { format!("{}~{digest}", &name[..name.floor_char_boundary(230)]) }
 }
 
@@ -159,8 +164,11 @@ fn unmet(reason: String) -> CtlError {
 
 /// The output of a step: its result, followed by its warnings.
 fn report(call: &Call<'_>, mut result: Value, summary: String, warnings: &[String]) -> String {
+    // Many queues can cause the same warning.
+    let mut seen = BTreeSet::new();
+    let warnings: Vec<&str> = warnings.iter().map(String::as_str).filter(|it| seen.insert(*it)).collect();
     result["warnings"] = json!(warnings);
-    call.done(&result, &warnings.iter().fold(summary, |text, warning| text + "\nwarning: " + warning))
+    call.done(&result, &warnings.into_iter().fold(summary, |text, warning| text + "\nwarning: " + warning))
 }
 
 impl Migrate {

@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const OLD: &str = "0-9-1";
 const NEW: &str = "1.0";
+const OF_SESSIONS: &str = "RabbitMQ converts the queued messages of MQTT sessions: they can lose their retain flag, payload \
+                           format, expiry and subscription ids, and their user properties and response topics can change";
 
 /// What the old broker shows of its clients.
 pub(super) struct Protocols<'a> {
@@ -29,6 +31,12 @@ fn published(queue: &Value) -> u64 {
     count(&queue["message_stats"], "publish")
 }
 
+/// The ready messages that RabbitMQ's counts of AMQP 0-9-1 explain. `None` if more have left than were counted.
+fn explained(queue: &Value) -> Option<u64> {
+    let stat = |name| count(&queue["message_stats"], name);
+    (published(queue) + stat("redeliver")).checked_sub(stat("deliver_get"))
+}
+
 fn converts(old: &Host) -> bool {
     old.is_rabbitmq() && old.major_version() >= 4
 }
@@ -36,12 +44,13 @@ fn converts(old: &Host) -> bool {
 /// Whether the counts of an old queue suggest messages of another protocol than its bridge's. Their publisher may have
 /// connected only after the protocol was chosen.
 pub(super) fn may_convert(old: &Host, queue: &Value, bridge: &Value) -> bool {
+    let messages = count(bridge, "forwarded") + count(bridge, "backlog");
     let has_others = if bridge["definition"]["from"]["remote"]["protocol"] == NEW {
         published(queue) > 0
     } else {
-        count(bridge, "forwarded") + count(bridge, "backlog") > published(queue)
+        messages > published(queue) || explained(queue) != Some(count(queue, "messages_ready"))
     };
-    has_others && converts(old) && !is_session(name_of(queue))
+    messages > 0 && converts(old) && (has_others || is_session(name_of(queue)))
 }
 
 impl<'a> Protocols<'a> {
@@ -81,7 +90,6 @@ impl<'a> Protocols<'a> {
             self.of_consumers.get(name_of(queue)).filter(|it| it.len() == 1).and_then(BTreeSet::first);
         let (messages, counted) = (count(queue, "messages"), published(queue));
         match consumers {
-            _ if is_session(name_of(queue)) => (OLD, true),
             // A stream stores every message as AMQP 1.0, but its AMQP 0-9-1 consumers expect RabbitMQ's conversion.
             _ if is_stream(queue) => (NEW, counted == 0 && consumers != Some(&OLD)),
             Some(protocol) => (*protocol, true),
@@ -90,7 +98,8 @@ impl<'a> Protocols<'a> {
             }
             None if self.in_use.iter().eq([&NEW]) => (NEW, true),
             // The old queue shows nothing of the messages that return to it.
-            None => (OLD, !self.in_use.contains(NEW) && messages <= counted && !self.options.abandon),
+            None if self.options.abandon || self.in_use.contains(NEW) => (OLD, false),
+            None => (OLD, messages == 0 || explained(queue) == Some(messages)),
         }
     }
 
@@ -109,10 +118,16 @@ impl<'a> Protocols<'a> {
             self.options.queue_protocol.iter().rfind(|(queue, _)| queue == name).map(|(_, it)| it.as_str());
         let kept = current.is_object().then(|| current["protocol"].as_str().unwrap_or(OLD));
         let given = own.or(self.options.protocol.as_deref()).or(kept);
+        if is_session(name) && !self.is_fairlead && queue["reserved_for"].is_null() {
+            return (self.with(given), Some(OF_SESSIONS.to_owned()));
+        }
         if !self.converts {
             // Fairlead lets only this protocol take the messages of a session.
             let required = (!queue["reserved_for"].is_null()).then_some(NEW);
-            return (self.with(required.or(given).or(self.is_fairlead.then_some(NEW))), None);
+            let remote = self.with(required.or(given).or(self.is_fairlead.then_some(NEW)));
+            let warning =
+                (self.is_fairlead && required.is_none()).then(|| translation_warning(&remote).to_owned());
+            return (remote, warning);
         }
         let (suggested, is_certain) = self.suggest(queue);
         let chosen = given.unwrap_or(suggested);
@@ -140,6 +155,24 @@ impl<'a> Protocols<'a> {
     pub(super) fn warning_for_exchanges(&self) -> Option<String> {
         (self.in_use.contains(NEW) && self.options.protocol.is_none())
             .then(|| format!("temporary queues get their copies over AMQP {OLD}, so {}", loss_over(OLD)))
+    }
+}
+
+/// Fairlead loses little, but does not show with which protocols the messages of a queue were published.
+fn translation_warning(remote: &Value) -> &'static str {
+    match text(remote, "protocol") {
+        NEW => {
+            "over AMQP 1.0, AMQP 0-9-1 messages lose cluster-id, content types that are not ASCII, and the headers \
+             x-exchange and x-routing-key; binary ids move into headers, decimals become doubles, and timestamps that are \
+             not in seconds change; --queue-protocol QUEUE=0-9-1 avoids that"
+        }
+        OLD => {
+            "over AMQP 0-9-1, AMQP 1.0 messages lose their address, footer, milliseconds, some annotations, and the types \
+             of ids and values; --queue-protocol QUEUE=1.0 avoids that"
+        }
+        _ => {
+            "messages that were published over another protocol than the bridges' are translated, which can change them"
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Copies retained MQTT messages between two Fairleads. A value that a client has set on the new broker is the newer one.
+//! Copies retained MQTT messages between two Fairleads. A value that a client has set on the new broker since the first
+//! copy is the newer one.
 //!
 //! The old broker numbers its values. One bridge records up to which numbers they are copied, so that a later copy does
 //! not restore a topic that a client has cleared.
@@ -105,9 +106,18 @@ impl Plan {
             }
             let is_outdated =
                 |it| header(it, COPIED).is_some_and(|at| at != header(value, POSITION).unwrap_or_default());
+            let is_equal = |other: &Value| other["payload"] == value["payload"];
             match (present.get(key), direction.is_return) {
                 (_, true) if header(value, COPIED).is_some() => {}
-                (Some(other), _) if other["payload"] == value["payload"] && !is_outdated(other) => {}
+                // A value from before the migration may be the older one. An equal one becomes a copy, to follow its original.
+                (Some(other), false) if copied.is_empty() && header(other, COPIED).is_none() => {
+                    if !is_equal(other) {
+                        plan.conflicts.push(key.clone());
+                    } else if value["payload_bytes"].as_u64() <= Some(MAX_PAYLOAD) {
+                        plan.writes.push(copy_of(value));
+                    }
+                }
+                (Some(other), _) if is_equal(other) && !is_outdated(other) => {}
                 (Some(other), false) if header(other, COPIED).is_none() => plan.superseded += 1,
                 (None, false) if is_covered(value, POSITION) => plan.superseded += 1,
                 (Some(other), true) if !is_covered(other, POSITION) => plan.conflicts.push(key.clone()),
@@ -124,6 +134,9 @@ impl Plan {
                 || (header(other, COPIED) == Some("") && !source.is_rabbitmq())
             {
                 plan.writes.push(json!({ "routing_key": key, "payload": "" }));
+            } else if header(other, COPIED).is_some() && !source.is_rabbitmq() {
+                // An earlier migration has made this copy, possibly from another broker.
+                plan.conflicts.push(key.clone());
             }
         }
         Ok(Plan { present, ..plan })
@@ -140,7 +153,7 @@ impl Plan {
         }
         if let Some(first) = self.conflicts.first() {
             let detail = format!(
-                "{} retained messages are not copied, such as that of the key {first:?}",
+                "{} retained messages differ, such as that of the key {first:?}",
                 self.conflicts.len()
             );
             found.differs("retained", &source.vhost, detail);
@@ -213,8 +226,9 @@ pub(super) fn copy(direction: Direction<'_>, found: &mut Comparison) -> Result<(
     let keys = plan.writes.iter().map(|write| text(write, "routing_key"));
     plan.conflicts.extend(keys.filter(|key| id(&stored, key) == id(&plan.present, key)).map(str::to_owned));
     plan.report(source, found);
+    let has_advanced = plan.progress.iter().any(|(series, at)| progress.get(series) < Some(at));
     if let Some(mut bridge) =
-        bridge.filter(|_| !direction.is_return && plan.conflicts.is_empty() && !plan.writes.is_empty())
+        bridge.filter(|_| !direction.is_return && plan.conflicts.is_empty() && has_advanced)
     {
         progress.extend(plan.progress);
         bridge["definition"]["migration"] = json!({ "retained": progress });

@@ -95,6 +95,8 @@ pub(super) struct Record {
     /// Whether the source is unused in this period, so that all its messages must arrive.
     pub(super) is_final: bool,
     pub(super) earlier: Tally,
+    /// The digest of the filters that were last copied, if the queue is an MQTT session.
+    pub(super) filters: Option<String>,
 }
 
 /// A counter that has fallen has begun again at zero.

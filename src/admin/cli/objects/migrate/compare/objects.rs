@@ -4,7 +4,7 @@
 use super::{Comparison, Direction};
 use crate::api::CtlError;
 use crate::objects::migrate::host::{Host, Objects, if_revealed, is_own_exchange, is_shared, is_stream};
-use crate::objects::migrate::sessions::{is_session, merged_name};
+use crate::objects::migrate::sessions::{self, is_session, merged_name};
 use crate::objects::migrate::text;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ pub(super) fn compare(direction: Direction<'_>, found: &mut Comparison) -> Resul
     let their_queues: Objects =
         target.queues()?.into_iter().map(|(name, it)| (merged_name(&name), it)).collect();
     let their_exchanges = target.exchanges()?;
-    // The clients of a temporary object declare it again. A device that has moved manages its own subscriptions.
+    // The clients of a temporary object declare it again. A device that has moved manages its own queues.
     let is_expected = |object: &Value, theirs: Option<&Value>| match theirs {
         None => object["durable"] == true && object["auto_delete"] != true,
         Some(theirs) => direction.is_return || theirs["reserved_for"].is_null(),
@@ -53,11 +53,12 @@ pub(super) fn compare(direction: Direction<'_>, found: &mut Comparison) -> Resul
     for (name, _) in queues.iter().filter(|(_, it)| is_stream(it) && !direction.is_return) {
         compare_offsets((source, target), name, direction.options.finish, found)?;
     }
+    sessions::compare(direction, (source, target), found)?;
     let theirs = binding_identities(target)?;
     for binding in source.bindings()?.iter().filter(|it| !theirs.contains(&identity(it))) {
         let [from, to, key] = ["source", "destination", "routing_key"].map(|field| text(binding, field));
         let destinations = if binding["destination_type"] == "queue" { &queues } else { &exchanges };
-        if exchanges.contains_key(from) && destinations.contains_key(to) {
+        if exchanges.contains_key(from) && destinations.contains_key(to) && !is_session(to) {
             found.differs(
                 "bindings",
                 to,
@@ -122,13 +123,9 @@ fn binding_identities(host: &Host) -> Result<BTreeSet<Vec<String>>, CtlError> {
     Ok(host.bindings()?.iter().map(identity).collect())
 }
 
-/// The brokers store the options of an MQTT subscription, and a dot in its filter, in different ways.
 fn identity(binding: &Value) -> Vec<String> {
     let [from, kind, to, key] = ["source", "destination_type", "destination", "routing_key"]
         .map(|field| text(binding, field).to_owned());
-    if is_session(&to) {
-        return vec![from, kind, merged_name(&to), key.replace('/', ".")];
-    }
     let mut arguments = binding["arguments"].clone();
     arguments.sort_all_objects();
     vec![from, kind, to, key, arguments.to_string()]

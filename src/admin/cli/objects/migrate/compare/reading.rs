@@ -162,7 +162,7 @@ impl Reading {
         let mut source = self.source.side(from);
         source.is_busy |= self.source.has_consumers(from);
         let since = Mark { source, bridge: Flow::default(), target: self.target_side(to) };
-        json!(Record { since, is_final, earlier: Tally::default() })
+        json!(Record { since, is_final, ..Record::default() })
     }
 
     /// The field `migration` of a bridge that has ended, and starts again because its source was declared again.
@@ -214,6 +214,6 @@ impl Reading {
         let mut since = self.mark(bridge);
         (since.source.depth, since.source.is_busy) =
             (backlog(bridge, since.bridge), bridge["other_consumers"] != 0);
-        Record { since, is_final, earlier: self.tally(bridge) }
+        Record { since, is_final, earlier: self.tally(bridge), ..record_of(bridge).unwrap_or_default() }
     }
 }
