@@ -8,6 +8,7 @@
 use crate::error::Error;
 use crate::fields::text;
 use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -15,7 +16,7 @@ use rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use std::sync::Arc;
 
 /// The public part of a Secret of type `kubernetes.io/tls`.
@@ -23,8 +24,21 @@ use std::sync::Arc;
 pub struct Certificates {
     /// The broker's certificate.
     pub own: CertificateDer<'static>,
+    /// The further certificates of `tls.crt`.
+    pub intermediates: Vec<CertificateDer<'static>>,
     /// `ca.crt`, in PEM. Secrets from public authorities have none.
     pub authority: Option<String>,
+}
+
+/// Whether a client that trusts only `ca.crt` accepts the broker's certificate.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Trust {
+    /// None of its authorities has issued the certificate.
+    Never,
+    /// The authority's own certificate expires then.
+    Until(Timestamp),
+    /// There is no `ca.crt`, or the certificate has a problem that other checks report or that some clients tolerate.
+    Unknown,
 }
 
 impl Certificates {
@@ -36,11 +50,43 @@ impl Certificates {
         let missing = |what| Error::Missing(format!("Secret '{name}' (spec.tls.secretName) {what}"));
         let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
         let secret = secrets.get_opt(name).await?.ok_or_else(|| missing("does not exist"))?;
-        let own = text(&secret, "tls.crt")
-            .and_then(|pem| CertificateDer::from_pem_slice(pem.as_bytes()).ok())
+        let pem = text(&secret, "tls.crt").unwrap_or_default();
+        let mut chain = CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok);
+        let own = chain
+            .next()
             .filter(|_| text(&secret, "tls.key").is_some())
             .ok_or_else(|| missing("is incomplete: expected tls.crt and tls.key in PEM format"))?;
-        Ok(Self { own, authority: text(&secret, "ca.crt") })
+        Ok(Self { own, intermediates: chain.collect(), authority: text(&secret, "ca.crt") })
+    }
+
+    /// The best result of all authorities in `ca.crt`, which has several during a rotation.
+    pub fn trust(&self) -> Trust {
+        let Some(pem) = self.authority.as_ref().filter(|pem| !pem.is_empty()) else { return Trust::Unknown };
+        let authorities = CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok);
+        authorities.map(|it| self.trust_of(&it).unwrap_or(Trust::Unknown)).max().unwrap_or(Trust::Never)
+    }
+
+    fn trust_of(&self, authority: &CertificateDer<'_>) -> Option<Trust> {
+        let (own, mut roots) = (ParsedCertificate::try_from(&self.own).ok()?, RootCertStore::empty());
+        roots.add(authority.clone()).ok()?;
+        let algorithms = provider().signature_verification_algorithms.all;
+        match verify_server_cert_signed_by_trust_anchor(
+            &own,
+            &roots,
+            &self.intermediates,
+            UnixTime::now(),
+            algorithms,
+        ) {
+            // rustls ignores the expiry of an authority, but OpenSSL and Go do not.
+            Ok(()) => {
+                let (_, parsed) = x509_parser::parse_x509_certificate(authority).ok()?;
+                Timestamp::from_second(parsed.validity().not_after.timestamp()).ok().map(Trust::Until)
+            }
+            Err(rustls::Error::InvalidCertificate(
+                CertificateError::UnknownIssuer | CertificateError::BadSignature,
+            )) => Some(Trust::Never),
+            Err(_) => None,
+        }
     }
 
     /// The configuration of a client for the broker whose Service has the name `host`.
@@ -149,6 +195,25 @@ mod tests {
         client.with_tls(secret.client_config(HOST).unwrap()).delete("/api/users/a").await.is_ok()
     }
 
+    #[test]
+    fn trust_ends_with_the_authority_that_issued_the_certificate() {
+        let [expired, other] = [2001, 3001].map(|year| {
+            let mut params = CertificateParams::default();
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            params.not_after = rcgen::date_time_ymd(year, 1, 1);
+            CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+        });
+        let own = CertificateParams::default().signed_by(&KeyPair::generate().unwrap(), &expired).unwrap();
+        let trust =
+            |authority| Certificates { own: own.der().clone(), intermediates: Vec::new(), authority }.trust();
+        assert_eq!(trust(None), Trust::Unknown);
+        assert_eq!(trust(Some(other.pem())), Trust::Never);
+        assert_eq!(
+            trust(Some(other.pem() + &expired.pem())),
+            Trust::Until("2001-01-01T00:00Z".parse().unwrap())
+        );
+    }
+
     #[tokio::test]
     async fn a_broker_has_the_secrets_certificate_or_one_of_its_authority_for_the_service() {
         let mut params = CertificateParams::default();
@@ -158,7 +223,8 @@ mod tests {
         let named = |name: &str| CertificateParams::new([name.to_owned()]).unwrap();
         let signed = |name| named(name).signed_by(&key, &authority).unwrap().der().clone();
 
-        let mut secret = Certificates { own: signed("shop.example"), authority: None };
+        let mut secret =
+            Certificates { own: signed("shop.example"), intermediates: Vec::new(), authority: None };
         assert!(reaches(&secret, &secret.own, &key).await);
         assert!(!reaches(&secret, &signed(HOST), &key).await);
         secret.authority = Some(authority.pem());

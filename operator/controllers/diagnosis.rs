@@ -10,6 +10,7 @@ use crate::error::Error;
 use crate::resources::covers::first_difference;
 use crate::resources::stateful_set;
 use crate::status::Health;
+use crate::tls::{Certificates, Trust};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -21,6 +22,8 @@ use serde_json::{Value, json};
 const KILL_REPORTED_FOR: SignedDuration = SignedDuration::from_hours(1);
 /// The check for certificates that expire soon. cert-manager renews them earlier than that.
 const EXPIRY_CHECK: &str = "/api/health/checks/certificate-expiration/7/days";
+/// The broker does not know `ca.crt`, so the operator reports its expiry, as early as the broker's alert would.
+const AUTHORITY_NOTICE: SignedDuration = SignedDuration::from_hours(14 * 24);
 /// The annotation of a StatefulSet with its pod template as the API server has first stored it.
 const STORED_TEMPLATE: &str = "fairlead.dev/stored-template";
 
@@ -81,6 +84,29 @@ pub async fn ask_broker(cluster: &BrokerCluster, broker: &Broker, pod: &str, fin
         )),
         Some(at) => findings.warn(format!("the certificate expires at {at}: renew it in Secret '{secret}'")),
         None => {}
+    }
+}
+
+/// Reports a `ca.crt` with which clients cannot verify the brokers. Other steps report a Secret that cannot be read.
+pub async fn check_authority(client: &Client, cluster: &BrokerCluster, findings: &mut Findings) {
+    let Some(secret) = cluster.spec.tls_secret() else { return };
+    let certificates = Certificates::read(client, &cluster.namespace().unwrap_or_default(), secret).await;
+    let (file, now) = (format!("ca.crt in Secret '{secret}'"), Timestamp::now());
+    match certificates.map_or(Trust::Unknown, |it| it.trust()) {
+        Trust::Never => findings.report(Health::incident(
+            "CertificateUntrusted",
+            format!(
+                "{file} lacks the issuer of tls.crt, so clients that use it cannot connect: add the issuer"
+            ),
+        )),
+        Trust::Until(at) if at <= now => findings.report(Health::incident(
+            "CertificateExpired",
+            format!("{file} expired at {at}, so clients that use it cannot connect: renew it"),
+        )),
+        Trust::Until(at) if at <= now + AUTHORITY_NOTICE => {
+            findings.warn(format!("{file} expires at {at}: renew it"))
+        }
+        Trust::Until(_) | Trust::Unknown => {}
     }
 }
 

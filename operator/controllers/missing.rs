@@ -47,20 +47,51 @@ pub async fn blocking_event(
     object: &impl ResourceExt,
     what: &str,
 ) -> Result<Option<Error>, kube::Error> {
-    let events: Api<Event> = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
-    let selector = format!("type=Warning,involvedObject.uid={}", object.uid().unwrap_or_default());
-    let mut events = events.list(&ListParams::default().fields(&selector)).await?.items;
-    events.retain(|event| {
-        event.last_timestamp.as_ref().is_some_and(|at| Timestamp::now().duration_since(at.0) < RECENT)
-    });
-    // The messages of later events differ in ids, and the status should not change with each of them.
-    events.sort_by_key(|event| event.first_timestamp.as_ref().map(|at| at.0));
-    Ok(BLOCKING.into_iter().find_map(|reason| {
-        let same = || events.iter().filter(move |event| event.reason.as_deref() == Some(reason));
-        let occurrences = same().map(|event| event.count.unwrap_or(1)).fold(0, i32::saturating_add);
-        let message = same().next().filter(|_| occurrences >= MIN_OCCURRENCES)?.message.as_deref()?;
-        Some(Error::Pod { reason: reason.into(), message: format!("{what}: {message}") })
-    }))
+    Ok(Warnings::read(client, object, None).await?.blocking(what))
+}
+
+/// The recent warning events of one object, oldest first.
+pub struct Warnings(Vec<Event>);
+
+impl Warnings {
+    /// Lists those that have occurred after `since`.
+    ///
+    /// # Errors
+    /// When the API server does not answer.
+    pub async fn read(
+        client: &Client,
+        object: &impl ResourceExt,
+        since: Option<Timestamp>,
+    ) -> Result<Self, kube::Error> {
+        let events: Api<Event> = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
+        let selector = format!("type=Warning,involvedObject.uid={}", object.uid().unwrap_or_default());
+        let mut events = events.list(&ListParams::default().fields(&selector)).await?.items;
+        let since = since.max(Some(Timestamp::now() - RECENT));
+        events.retain(|event| event.last_timestamp.as_ref().map(|at| at.0) > since);
+        // The messages of later events differ in ids, and the status should not change with each of them.
+        events.sort_by_key(|event| event.first_timestamp.as_ref().map(|at| at.0));
+        Ok(Self(events))
+    }
+
+    /// The error that keeps the object from creating or starting something. Its message begins with `what`.
+    pub fn blocking(&self, what: &str) -> Option<Error> {
+        BLOCKING.into_iter().find_map(|reason| {
+            let occurrences =
+                self.of(reason).map(|event| event.count.unwrap_or(1)).fold(0, i32::saturating_add);
+            let message =
+                self.of(reason).next().filter(|_| occurrences >= MIN_OCCURRENCES)?.message.as_deref()?;
+            Some(Error::Pod { reason: reason.into(), message: format!("{what}: {message}") })
+        })
+    }
+
+    /// Whether the message of an event with this reason contains `text`.
+    pub fn mention(&self, reason: &str, text: &str) -> bool {
+        self.of(reason).any(|event| event.message.as_ref().is_some_and(|it| it.contains(text)))
+    }
+
+    fn of(&self, reason: &str) -> impl Iterator<Item = &Event> {
+        self.0.iter().filter(move |event| event.reason.as_deref() == Some(reason))
+    }
 }
 
 /// Finds out why a cluster that seems to be starting makes no progress. `set` is its StatefulSet.

@@ -108,7 +108,8 @@ mod tests {
     #[test]
     fn with_tls_it_has_that_address_and_the_authority() {
         let user = snapshot::user(json!({ "clusterRef": { "name": "broker" } }));
-        let tls = Certificates { own: Vec::new().into(), authority: Some("PEM".into()) };
+        let tls =
+            Certificates { own: Vec::new().into(), intermediates: Vec::new(), authority: Some("PEM".into()) };
         let content = content(&user, "p", Some(&tls), &BTreeSet::new());
         let expected = ["amqps://orders:p@broker.shop.svc:5671/%2F", "5671", "PEM"];
         assert_eq!(["uri", "port", "ca.crt"].map(|key| &*content[key]), expected);
@@ -122,7 +123,7 @@ mod tests {
             ["mqtt-uri", "mqtt-username", "mqtt-port", "stomp-port"].map(|key| content[key].clone())
         };
         assert_eq!(values("/", None), ["mqtt://orders:p@broker.shop.svc:1883", "orders", "1883", "61613"]);
-        let tls = Certificates { own: Vec::new().into(), authority: None };
+        let tls = Certificates { own: Vec::new().into(), intermediates: Vec::new(), authority: None };
         let expected = ["mqtts://a%3Aorders:p@broker.shop.svc:8883", "a:orders", "8883", "61614"];
         assert_eq!(values("a", Some(&tls)), expected);
     }

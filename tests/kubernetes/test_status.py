@@ -8,8 +8,8 @@ import urllib.request
 import pika
 import pytest
 
-from kubernetes import nodes
-from kubernetes.broker import Broker
+from kubernetes import authority, nodes
+from kubernetes.broker import Broker, declared
 from kubernetes.kube import Refused
 from kubernetes.replicas import eventually
 from support.certificates import Authority
@@ -123,6 +123,30 @@ def test_a_quota_that_refuses_the_pod_is_named(place):
     broker.change(resources={"limits": {"cpu": 0.5}})
     broker.until_healthy()
     assert broker.pod()["spec"]["containers"][0]["resources"]["limits"]["cpu"] == "500m"
+
+
+def test_a_schedule_that_creates_no_job_is_reported(place):
+    Broker(place).make()
+    place.kubectl("create", "quota", "jobs", "--hard=count/jobs.batch=0")
+    storage = {"volume": {"claimName": "backups"}}
+    place.apply(declared("Backup", "nightly", clusterRef={"name": "broker"}, schedule="0 3 30 2 *", storage=storage))
+    assert place.until_reason("backup", "nightly", "InvalidSchedule")["Degraded"]["status"] == "True"
+    place.patch("backup", "nightly", {"spec": {"schedule": "* * * * *"}})
+    assert "exceeded quota" in place.until_reason("backup", "nightly", "FailedCreate", 150)["Degraded"]["message"]
+    place.patch("backup", "nightly", {"spec": {"suspend": True}})
+    place.until_reason("backup", "nightly", "Ready")
+
+
+def test_a_ca_that_did_not_issue_the_certificate_is_reported(place, tmp_path_factory):
+    issuer, other = (authority.Authority(tmp_path_factory.mktemp("authority")) for _ in range(2))
+    secret = issuer.secret(f"broker.{place.name}.svc")
+    secret["stringData"]["ca.crt"] = other.pem
+    place.apply(secret)
+    broker = Broker(place).apply(tls={"secretName": "pair"})
+    assert "ca.crt in Secret 'pair'" in broker.until_degraded("CertificateUntrusted")
+    secret["stringData"]["ca.crt"] += issuer.pem
+    place.apply(secret)
+    broker.until_healthy()
 
 
 def test_a_sandbox_that_cannot_start_is_named(place):

@@ -8,6 +8,7 @@ use crate::resources::backup_job;
 use crate::status::{Health, Rollout};
 use k8s_openapi::api::batch::v1::{Job, JobCondition};
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::{Api, DeleteParams, ListParams};
 use kube::{Client, ResourceExt};
 
@@ -42,6 +43,11 @@ impl Attempts {
     /// Whether no Job exists.
     pub fn is_empty(&self) -> bool {
         self.jobs.is_empty()
+    }
+
+    /// When the newest Job was created.
+    pub fn last_created(&self) -> Option<Timestamp> {
+        Some(self.jobs.first()?.creation_timestamp()?.0)
     }
 
     /// The newest backup that a pod has completed.

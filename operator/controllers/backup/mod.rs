@@ -2,11 +2,13 @@
 //!
 //! - `attempts`: derives the state from the Jobs and their pods.
 //! - `outcome`: reads the result of one pod.
+//! - `schedule`: finds out why a CronJob creates no Jobs.
 
 mod attempts;
 pub mod outcome;
+mod schedule;
 
-use super::apply::{apply, kind};
+use super::apply::{apply, find, kind};
 use super::watched::{self, Changes};
 use super::{Stop, live, reports};
 use crate::context::{Context, Guarded};
@@ -103,7 +105,14 @@ async fn apply_spec(client: &Client, backup: &Backup, status: &mut BackupStatus)
         let version = workload["metadata"]["labels"][backup_job::VERSION].as_str().unwrap_or_default();
         attempts.delete_outdated(client, version, is_scheduled).await?;
         if is_scheduled {
+            let name = workload["metadata"]["name"].as_str().unwrap_or_default().to_owned();
             apply(client, backup, &kind::<CronJob>(), workload).await?;
+            if let Some(cron_job) = find(client, backup, &kind::<CronJob>(), &name).await?
+                && let Some(problem) =
+                    schedule::problem(client, backup, &cron_job, attempts.last_created()).await?
+            {
+                return Err(problem);
+            }
         } else if attempts.is_empty() {
             // Only the brokers know whether an absent member has data of its own. The Job fails if it does.
             if cluster.status.as_ref().is_none_or(|it| it.ready_replicas <= cluster.spec.replicas / 2) {
