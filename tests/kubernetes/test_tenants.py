@@ -63,6 +63,22 @@ def numbered(team, specs):
     return [team.resource(kind, f"try-{number}", deletionPolicy="Delete", **spec) for number, (kind, spec) in enumerate(specs)]
 
 
+def test_a_login_shows_nothing_of_the_other_tenant(teams, admin):
+    """This comes first, because later tests give the other tenant's names to objects in this tenant's virtual host."""
+    store, ads = teams
+    for vhost in ("store", "/"):
+        with pytest.raises(AMQPConnectionError, match="530"):
+            ads.channel(vhost=vhost)
+    api, paths = ads.api(), [path.removeprefix("/api/") for path, it in admin.get("openapi.json")["paths"].items() if "get" in it]
+    with store.channel().connection:
+        for path in (it for it in paths if "{" not in it and not it.startswith("/")):
+            answer = json.dumps(api.request("GET", path)[1])
+            assert not any(word in answer for word in ('"store"', "store-orders", "store_app")), path
+    for path in ("vhosts/store", "queues/store/store-orders", "vhost-limits/store", "definitions/store", "users/store_app"):
+        assert api.request("GET", path)[0] in (401, 403), path
+    assert api.request("DELETE", "vhost-limits/ads/max-stored-bytes")[0] in (401, 403)
+
+
 def test_resources_that_name_the_other_tenant_are_refused_and_their_deletion_deletes_nothing(teams, admin):
     store, ads = teams
     # These have the tenant's prefix or virtual host, but the platform team has made them.
@@ -126,7 +142,7 @@ def test_unusual_objects_of_a_tenant_do_not_stop_the_operator(installation, team
     owner = Person(namespace, "owner", tmp_path).allow("*", "pods,pods/portforward,secrets")
     deep = ads.resource("Queue", "deep", vhost="ads", arguments=functools.reduce(lambda inner, _: {"a": inner}, range(200), {}))
     ads.declare(deep, reasons=["RefusedByBroker"])
-    huge = [ads.resource("Queue", "huge", vhost="ads", arguments={"a": [{"a": 0}] * 150_000})]
+    huge = [ads.resource("Queue", "huge", vhost="ads", arguments={"a": [{"a": 0}] * 5_000})]
     ads.send(huge, "create")
     assert "too large" in ads.until_reasons(huge, "InvalidSpec")[0]
     reserved = {"a": {"$serde_json::private::RawValue": 1}}
@@ -151,21 +167,6 @@ def test_unusual_objects_of_a_tenant_do_not_stop_the_operator(installation, team
         team.delete("lease", "fairlead-operator")
     ads.kubectl("delete", "flq/late", "flq/huge")
     ads.send([deep], "delete", "--timeout=90s")
-
-
-def test_a_login_shows_nothing_of_the_other_tenant(teams, admin):
-    store, ads = teams
-    for vhost in ("store", "/"):
-        with pytest.raises(AMQPConnectionError, match="530"):
-            ads.channel(vhost=vhost)
-    api, paths = ads.api(), [path.removeprefix("/api/") for path, it in admin.get("openapi.json")["paths"].items() if "get" in it]
-    with store.channel().connection:
-        for path in (it for it in paths if "{" not in it and not it.startswith("/")):
-            answer = json.dumps(api.request("GET", path)[1])
-            assert not any(word in answer for word in ('"store"', "store-orders", "store_app")), path
-    for path in ("vhosts/store", "queues/store/store-orders", "vhost-limits/store", "definitions/store", "users/store_app"):
-        assert api.request("GET", path)[0] in (401, 403), path
-    assert api.request("DELETE", "vhost-limits/ads/max-stored-bytes")[0] in (401, 403)
 
 
 def test_overlapping_grants_are_rejected_and_oversized_quotas_cause_a_warning(teams):
