@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use super::plan::{Job, Tier};
+use super::suites::SOAK;
 use super::tools::Tool;
 
 /// The budget in seconds of a job that is not listed, and of installing a tool.
@@ -14,6 +15,7 @@ const DEFAULT: u64 = 110;
 const BUILD: u64 = 800;
 /// The budget of each job of the long tier. `estimates.rs` divides the suites to fit it.
 const LONG_JOB: Duration = Duration::from_mins(20);
+const SOAK_JOB: Duration = Duration::from_mins(70);
 
 /// The budgets in seconds of the slower jobs, by the names in the output. Each part of a suite has this budget.
 const JOBS: &[(&str, u64)] = &[
@@ -44,7 +46,11 @@ const JOBS: &[(&str, u64)] = &[
 pub fn of_job(job: &Job) -> Duration {
     let name = job.whole_name();
     let listed = JOBS.iter().find(|(listed, _)| *listed == name).map(|(_, seconds)| *seconds);
-    if job.tier == Tier::Long { LONG_JOB } else { Duration::from_secs(listed.unwrap_or(DEFAULT)) }
+    match job.tier {
+        Tier::Long if name == SOAK => SOAK_JOB,
+        Tier::Long => LONG_JOB,
+        Tier::Core | Tier::Extended => Duration::from_secs(listed.unwrap_or(DEFAULT)),
+    }
 }
 
 /// The tools that only the long tier needs have no budget.

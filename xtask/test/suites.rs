@@ -6,6 +6,9 @@ use super::runners::Runner;
 use super::seeds::Scenario;
 use super::tools::Tool::{self, *};
 
+/// The suite whose one test takes an hour, so that it cannot be divided into jobs of the usual length.
+pub const SOAK: &str = "soak";
+
 /// One suite.
 pub struct Suite {
     /// Its name on the command line, in logs and in the list of known failures.
@@ -211,6 +214,7 @@ pub static ALL: &[Suite] = &[
     pytest("crossing", "protocols/crossing", WITH_JMS),
     pytest("system_calls", "storage/system_calls", &[(Extended, &[Python, Strace])]),
     pytest("object_storage", "storage/object_storage", &[(Long, &[Python, Seaweed])]),
+    pytest(SOAK, "soak", &[(Long, &[Python, QpidPython, Proton])]),
     pytest("monitoring", "monitoring", &[(Long, &[Python, Prometheus, Strace])]),
     pytest("release", "release/artifacts", &[(Long, &[Python, Distribution, ReleaseTools, DebianRoot])]),
     pytest("ec2", "release/ec2", &[(Long, &[Python, ReleaseTools])]),
