@@ -63,6 +63,7 @@ pub fn open(
                 node_timeout: Some(cluster.node_timeout),
                 peers: cluster.peers.len(),
                 retention: None,
+                overlaps_small_entries: false,
                 groups_per_node: None,
             };
             Broker::open_node(settings, readers, storage, node)

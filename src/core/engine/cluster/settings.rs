@@ -31,6 +31,8 @@ pub struct NodeSettings {
     pub peers: usize,
     /// For simulations: the bytes of applied entries that a replica keeps for others. A small value makes snapshots common.
     pub retention: Option<usize>,
+    /// For simulations, whose messages are small: a second entry is proposed before the first is applied, whatever its size.
+    pub overlaps_small_entries: bool,
     /// For simulations, which have few queues: the groups per node. All nodes need the same value.
     pub groups_per_node: Option<usize>,
 }

@@ -187,6 +187,7 @@ impl Machine {
             node_timeout: Some(options.node_timeout),
             peers: options.peers.len(),
             retention: plan.retention,
+            overlaps_small_entries: plan.overlaps_small_entries,
             groups_per_node: plan.groups_per_node,
         };
         let opened = Broker::open_node(settings, self.readers, storage, node)

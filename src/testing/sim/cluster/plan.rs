@@ -39,6 +39,8 @@ pub(crate) struct Plan {
     pub retention: Option<usize>,
     /// `None` is the number that real clusters have. Fewer groups make a seed faster, and put more queues into each.
     pub groups_per_node: Option<usize>,
+    /// Whether two small entries can be in flight, as large ones are in real clusters.
+    pub overlaps_small_entries: bool,
     /// One in so many proposals of a group's leader fails. 0 is never.
     pub failing_proposal_one_in: u64,
     /// Whether the nodes are in zones and the last founder avoids leading, so that replicas and leaders have to move.
@@ -85,6 +87,7 @@ impl Plan {
             },
             retention: [Some(0), Some(4 << 10), None][random.below(3) as usize],
             groups_per_node: (!seed.is_multiple_of(9)).then_some(1),
+            overlaps_small_entries: seed % 4 == 1,
             failing_proposal_one_in: if is_harsh { [0, 30, 200][random.below(3) as usize] } else { 0 },
             has_traits: is_harsh && seed.is_multiple_of(5),
             place: random.one_in(8).then_some(0),

@@ -26,6 +26,11 @@ fn replicates_from_the_start(plan: &Plan) -> bool {
     plan.replicate == Replicate::Durable && plan.founders == 3 && plan.outdated.is_none()
 }
 
+/// An entry is void if it follows a refused one, so two must be in flight.
+fn can_have_void_entries(plan: &Plan) -> bool {
+    plan.overlaps_small_entries && (1..100).contains(&plan.failing_proposal_one_in)
+}
+
 /// Runs seeds until all these kinds of events have occurred.
 fn assert_covered(suits: impl Fn(&Plan) -> bool, kinds: &[&str]) {
     let mut missing = kinds.to_vec();
@@ -61,7 +66,11 @@ fn seeds_hold_and_go_through_what_they_are_for() {
 #[test]
 fn groups_outlive_lost_disks() {
     assert_covered(
-        |plan| replicates_from_the_start(plan) && plan.data_loss == DataLoss::LostDisks,
+        |plan| {
+            replicates_from_the_start(plan)
+                && plan.data_loss == DataLoss::LostDisks
+                && can_have_void_entries(plan)
+        },
         &["lost disk", "forget", "group snapshot", "replicated delivery", "void entry", "committed branch"],
     );
 }
@@ -108,7 +117,8 @@ fn can_show(bug: Bug, plan: &Plan) -> bool {
     let has_groups = plan.is_harsh() && replicates_from_the_start(plan);
     match bug {
         Bug::UnreadableDropped => has_groups && matches!(plan.data_loss, DataLoss::Unreadable(_)),
-        Bug::ChainIgnored | Bug::RefusalNotLogged | Bug::HorizonIgnored | Bug::TombstoneMissing => {
+        Bug::ChainIgnored => has_groups && can_have_void_entries(plan),
+        Bug::RefusalNotLogged | Bug::HorizonIgnored | Bug::TombstoneMissing => {
             has_groups && (1..100).contains(&plan.failing_proposal_one_in)
         }
         Bug::GroupVoteNotSynced
@@ -128,9 +138,11 @@ fn known_seed(bug: Bug) -> Option<u64> {
         Bug::ChainIgnored | Bug::VoidClaimAccepted => Some(9),
         Bug::FeatureIgnored => Some(10),
         Bug::EndlessLease => Some(21),
-        Bug::FormerLeaderConfirms | Bug::HorizonIgnored | Bug::TombstoneMissing => Some(50),
+        Bug::LateCommitAccepted => Some(43),
+        Bug::HorizonIgnored | Bug::TombstoneMissing => Some(50),
         Bug::CutsIgnored => Some(52),
         Bug::LossConfirmed => Some(62),
+        Bug::FormerLeaderConfirms => Some(69),
         Bug::RefusalNotLogged => Some(520),
         Bug::VoteForgotten => Some(307),
         _ => None,

@@ -322,7 +322,7 @@ impl Leadership {
         retain_from: u64,
     ) -> Option<Bytes> {
         self.linger.poll(&self.entry, scope.group.waker(), |time| raft.sleep(time));
-        let least_bytes = pacing::least_bytes(self.proposed - state.number)?;
+        let least_bytes = pacing::least_bytes(self.proposed - state.number, &scope.node.cluster.settings)?;
         let header = || Header {
             epoch: self.epoch,
             number: self.proposed + 1,

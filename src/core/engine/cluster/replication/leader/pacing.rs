@@ -1,6 +1,7 @@
 //! Decides when a leader proposes its open entry. Every entry costs a sync on three nodes, so changes share entries
 //! where that delays nobody for long.
 
+use crate::cluster::settings::NodeSettings;
 use crate::store::group::{OpenEntry, Waiters};
 use fairlead_cluster_api::replication::Boxed;
 use std::task::{Context, Waker};
@@ -13,7 +14,10 @@ const LEAST_BYTES: [usize; 4] = [0, 32 << 10, usize::MAX, usize::MAX];
 const LINGER: Duration = Duration::from_millis(5);
 
 /// `None` if no further entry may be proposed.
-pub(super) fn least_bytes(in_flight: u64) -> Option<usize> {
+pub(super) fn least_bytes(in_flight: u64, settings: &NodeSettings) -> Option<usize> {
+    if in_flight == 1 && settings.overlaps_small_entries {
+        return Some(0);
+    }
     LEAST_BYTES.get(usize::try_from(in_flight).ok()?).copied()
 }
 
