@@ -135,10 +135,13 @@ fn command(job: &Job, root: &Path) -> Result<(Command, Report), TestError> {
         Runner::Cargo => {
             // Most unit tests are in modules of this name. The second part has all other tests.
             const UNIT: &str = "tests::";
+            // These unit tests of the simulation take about as long as all others together.
+            const SLOW: &str = "cluster::tests::";
             let only: &[&str] = match job.part.map(|part| part.number) {
                 None => &[],
-                Some(1) => &["--tests", "--", UNIT],
-                Some(_) => &["--", "--skip", UNIT],
+                Some(1) => &["--tests", "--", UNIT, "--skip", SLOW],
+                Some(2) => &["--", "--skip", UNIT],
+                Some(_) => &["--tests", "--", SLOW],
             };
             (cargo_test(root, only), reports::cargo)
         }

@@ -78,7 +78,7 @@ impl Suite {
     }
 
     const fn in_parts(self, parts: usize) -> Suite {
-        assert!(matches!((self.runner, parts), (Runner::Pytest(_), _) | (Runner::Cargo, 2)));
+        assert!(matches!((self.runner, parts), (Runner::Pytest(_), _) | (Runner::Cargo, 3)));
         Suite { parts, ..self }
     }
 
@@ -121,10 +121,10 @@ const AMQP_1_0_CONFORMANCE: Suite =
 
 /// Every suite. tests/README.md says what each is about. Jobs with equal budgets start in this order.
 pub static ALL: &[Suite] = &[
-    Suite::new("rust", Runner::Cargo, &[(Core, &[TestBuild])]).in_parts(2),
+    Suite::new("rust", Runner::Cargo, &[(Core, &[TestBuild])]).in_parts(3),
     QPID_PYTHON,
     pytest("console", "console", &[(Extended, &[Python, QpidPython, Browser]), (Long, &[Keycloak])])
-        .in_parts(2),
+        .in_parts(3),
     pytest("differential", "protocols/differential", &[(Long, &[Python, Proton, RabbitMq])]),
     pytest(
         "security",
