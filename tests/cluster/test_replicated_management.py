@@ -239,8 +239,10 @@ def test_the_journal_tools_read_the_records_of_groups(members):
     nodes = settled(*members.started(3, replicate="durable"))
     number = nodes[0].api.get(fill(nodes[0], "q", ["a", "x" * (3 << 20)]))["group"]
     until(lambda: len({node.status()["groups"][number]["applied"] for node in nodes}) == 1, "all replicas have the messages")
-    for node, end in zip(nodes, ["term", "kill", "kill"], strict=True):
-        node.end(end)
+    # A node that kept running would have the time to replace its first records by a checkpoint.
+    for node in nodes:
+        node.terminate()
+    for node in nodes:
         assert "no damage" in run("journal", "verify", "--data-dir", node.folder / "data")
         records = [json.loads(line) for line in run("journal", "dump", "--json", "--data-dir", node.folder / "data").splitlines()]
         assert [record for record in records if record["kind"] == "unknown"] == []
