@@ -198,17 +198,20 @@ def call_off_a_sale(shop):
         client.channel.queue_declare("sale", durable=True)
         client.channel.queue_bind("sale", "sales", "sale")
     [holder] = until(lambda: [it["name"] for it in api.get("queues") if it.get("delayed_exchange") == "sales"], "the exchange's queue")
-    for exchange, header, queue, request, reason in (
-        ("", "x-opt-delivery-delay", "sale", ("PUT", "policies/%2F/sale", policy), "expired"),
-        ("sales", "x-delay", holder, ("DELETE", "queues/%2F/sale"), "unroutable"),
+    for exchange, headers, request, reason in (
+        # The broker refuses to deliver these early, because the queue would drop them.
+        ("", {"x-opt-delivery-delay": 3000}, ("PUT", "policies/%2F/sale", policy), "expired"),
+        ("sales", {"x-delay": 86_400_000}, ("DELETE", "queues/%2F/sale"), "unroutable"),
     ):
         messages = [shop.ledger.new("sale", "sale") for _ in range(random.randint(1, 5))]
         with shop.client() as client:
             for message in messages:
-                client.publish(exchange, message, headers={header: 86_400_000})
-        assert confirm(shop, preview(shop, *request), *request) < 300
-        expected, deliver = shop.deployment.discards()[reason] + len(messages), ("POST", f"queues/%2F/{queue}/deliver", {"state": "delayed"})
-        until(lambda deliver=deliver: api.request(*deliver)[0] == 200, "the announcements are due")
+                client.publish(exchange, message, headers=headers)
+        expected = shop.deployment.discards()[reason] + len(messages)
+        # A message that falls due meanwhile can outdate the preview.
+        until(lambda request=request: confirm(shop, preview(shop, *request), *request) < 300, "the confirmed change")
+        if exchange:
+            until(lambda: api.request("POST", f"queues/%2F/{holder}/deliver", {"state": "delayed"})[0] == 200, "the announcements are due")
         until(lambda reason=reason, expected=expected: shop.deployment.discards()[reason] >= expected, "the discards", pause=0.1)
         shop.ledger.remove(messages, reason)
     api.delete("policies/%2F/sale")
