@@ -49,6 +49,7 @@ def test_a_stored_session_is_listed_with_its_filters_and_backlog(connect, server
     until(lambda: sessions(server, "messages_dropped") == {"meter": (3,)}, "the drops")
     (session,) = server.api.get("mqtt/sessions/%2F")
     assert {it["filter"]: it["qos"] for it in session.pop("filters")} == {"v1.0/+/#": 2, "$share/group/jobs": 0}
+    assert 0 < session.pop("offline_since") <= time.time() * 1000 + 1000
     assert session == {
         "vhost": "/",
         "client_id": "meter",
