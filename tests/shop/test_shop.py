@@ -49,8 +49,12 @@ def run_shop(deployment, operations, seconds=0, migrate_from=None):
         drive(shop, operations, seconds)
 
 
-def test_each_operation_once_after_a_migration(members):
-    run_shop(Single(members).start(), OPERATIONS, migrate_from=Single(members).start())
+def test_each_daily_operation_once(members):
+    run_shop(Single(members).start(), daily_operations.ALL)
+
+
+def test_each_outage_once_after_a_migration(members):
+    run_shop(Single(members).start(), outages.ALL, migrate_from=Single(members).start())
 
 
 @long
