@@ -19,6 +19,7 @@ use crate::raft::storage::{Log, Machine};
 use crate::raft::types::{
     Data, Entry, LogId, Membership, Payload, Snapshot, SnapshotMeta, Vote, log_id, members_of,
 };
+use crate::raft::wire::Appended;
 use crate::store::Update;
 use crate::{Boxed, Error, Store};
 
@@ -128,12 +129,12 @@ fn refused(error: impl ToString) -> Error {
 
 fn config(options: &GroupOptions) -> Result<Config, Error> {
     let config = Config {
-        // openraft also waits only so long for the answer to a heartbeat.
+        // This is also the timeout of a heartbeat.
         heartbeat_interval: 500,
         election_timeout_min: ELECTION_TIMEOUT,
         election_timeout_max: 2000,
         enable_pre_vote: Some(true),
-        // A leader may have sent entries that its own disk never got.
+        // A former leader would otherwise campaign at its start without a pre-vote, and disturb its successor.
         enable_leader_restore: Some(false),
         // Otherwise a follower whose disk has lost entries makes the leader panic.
         allow_log_reversion: Some(true),
@@ -263,11 +264,15 @@ impl Group {
                         *group.leader_until.lock() = now + Duration::from_millis(ELECTION_TIMEOUT);
                     }
                     let _shared = group.installing.read().await;
-                    group.raft.append_entries(request).await.map_err(refused)?.encode()
+                    Appended::from(group.raft.append_entries(request).await.map_err(refused)?).encode()
                 }
-                Request::Vote(request) => group.raft.vote(request).await.map_err(refused)?.encode(),
-                Request::PreVote(request) => {
-                    let mut response = group.raft.pre_vote(request).await.map_err(refused)?;
+                Request::Vote(candidacy) => {
+                    let request = candidacy.into_request(group.store.contents.lock().vote);
+                    group.raft.vote(request).await.map_err(refused)?.encode()
+                }
+                Request::PreVote(candidacy) => {
+                    let mut response =
+                        group.raft.pre_vote(candidacy.into_request(None)).await.map_err(refused)?;
                     // openraft never renews a lease that `give_up_leader` has ended. After a false suspicion, it would
                     // let any returning node depose a working leader.
                     response.vote_granted &= !(reaches_leader && now < *group.leader_until.lock());
@@ -327,7 +332,7 @@ impl Group {
                 Vote::new_committed(term, *lost.first().ok_or_else(|| refused("no node is marked as lost"))?);
             let request = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None };
             let answer = group.raft.append_entries(request).await.map_err(refused)?;
-            answer.is_success().then_some(()).ok_or_else(|| refused("the log changed during the operation"))
+            answer.map(drop).map_err(|_| refused("the log changed during the operation"))
         })
     }
 

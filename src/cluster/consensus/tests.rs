@@ -6,13 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fairlead_journal::backend::simulated::Disk;
 use futures::FutureExt;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, VoteResponse};
 
 use crate::codec::Codec;
 use crate::raft::network::Request;
 use crate::raft::types::{
     Data, Entry, Membership, Payload, SnapshotMeta, StoredMembership, Types, Vote, log_id,
 };
+use crate::raft::wire::{Appended, Candidacy};
 use crate::store::{Update, encode_in_parts};
 use crate::{Members, Opened, Scope, Store, TokioRuntime, journal_options};
 
@@ -88,7 +89,7 @@ fn raft_messages_keep_their_bytes() {
         }),
         &format!("00 {voted} 01 {} 01 {} 00000001 {} 01 00000001 07", id(4), id(3), id(5)),
     );
-    let ask = || VoteRequest { vote, last_log_id: prev_log_id, leadership_transfer: false };
+    let ask = || Candidacy { vote, last_log_id: prev_log_id, is_transfer: false };
     check(Request::Vote(ask()), &format!("01 {voted} 01 {} 00", id(4)));
     check(Request::PreVote(ask()), &format!("02 {voted} 01 {} 00", id(4)));
     check(
@@ -99,10 +100,9 @@ fn raft_messages_keep_their_bytes() {
         VoteResponse::<Types> { vote, vote_granted: false, last_log_id: prev_log_id },
         &format!("{voted} 00 01 {}", id(4)),
     );
-    check(AppendEntriesResponse::<Types>::Success, "00");
-    check(AppendEntriesResponse::<Types>::PartialSuccess(prev_log_id), &format!("01 01 {}", id(4)));
-    check(AppendEntriesResponse::<Types>::Conflict, "02");
-    check(AppendEntriesResponse::<Types>::HigherVote(vote), &format!("03 {voted}"));
+    check(Appended::Success, "00");
+    check(Appended::Conflict, "02");
+    check(Appended::HigherVote(vote), &format!("03 {voted}"));
 }
 
 #[tokio::test]

@@ -7,18 +7,18 @@ use std::ops::RangeBounds;
 use bytes::Bytes;
 use futures::Stream;
 use openraft::base::{BoxFuture, BoxStream};
-use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
+use openraft::errors::{ReplicationClosed, StreamingError};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::storage::{EntryResponder, IOFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::{
     EmptyNode, LogState, OptionalSend, RaftLogReader, RaftNetworkFactory, RaftNetworkV2, RaftSnapshotBuilder,
 };
 
-use super::network::{self, Answer};
+use super::network::{self, Answer, with_timeout};
 use super::storage;
 use super::types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, Types, Vote};
 use crate::replica;
@@ -167,7 +167,7 @@ impl RaftNetworkV2<Types> for Client {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Answer<AppendEntriesResponse<Types>> {
+    ) -> Answer<AppendResult<Types>> {
         delegate!(self, client => client.append_entries(request, option).await)
     }
 
@@ -175,7 +175,7 @@ impl RaftNetworkV2<Types> for Client {
         &'s mut self,
         requests: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Answer<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>>>
+    ) -> BoxFuture<'s, Answer<BoxStream<'s, Answer<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -183,7 +183,7 @@ impl RaftNetworkV2<Types> for Client {
     }
 
     async fn vote(&mut self, request: VoteRequest<Types>, option: RPCOption) -> Answer<VoteResponse<Types>> {
-        delegate!(self, client => client.vote(request, option).await)
+        delegate!(self, client => with_timeout(&option, client.vote(request, option.clone())).await)
     }
 
     async fn pre_vote(
@@ -191,7 +191,7 @@ impl RaftNetworkV2<Types> for Client {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Answer<VoteResponse<Types>> {
-        delegate!(self, client => client.pre_vote(request, option).await)
+        delegate!(self, client => with_timeout(&option, client.pre_vote(request, option.clone())).await)
     }
 
     async fn full_snapshot(
@@ -209,7 +209,7 @@ impl RaftNetworkV2<Types> for Client {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Answer<TransferLeaderResponse<Types>> {
-        delegate!(self, client => client.transfer_leader(request, option).await)
+        delegate!(self, client => with_timeout(&option, client.transfer_leader(request, option.clone())).await)
     }
 
     fn backoff(&self) -> Option<Backoff> {

@@ -7,3 +7,4 @@ mod runtime;
 pub mod storage;
 pub mod types;
 mod watch;
+pub mod wire;

@@ -6,19 +6,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::{EmptyNode, LogIdOptionExt, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use super::types::{Snapshot, SnapshotMeta, Types, Vote};
+use super::wire::{Appended, Candidacy};
 use crate::codec::Codec;
-use crate::{Error, Host, codec, unless};
+use crate::{Error, Host, Scope, codec, unless};
 
 pub enum Request {
     Append(AppendEntriesRequest<Types>),
-    Vote(VoteRequest<Types>),
-    PreVote(VoteRequest<Types>),
+    Vote(Candidacy),
+    PreVote(Candidacy),
     Snapshot(Vote, SnapshotMeta, Bytes),
 }
 
@@ -55,13 +54,18 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Client;
 
     async fn new_client(&mut self, target: u64, _: &EmptyNode) -> Client {
-        Client { host: Arc::clone(&self.0), target }
+        Client { host: Arc::clone(&self.0), target, sends_heartbeats: false }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, _: &EmptyNode) -> Client {
+        Client { host: Arc::clone(&self.0), target, sends_heartbeats: true }
     }
 }
 
 pub struct Client {
     host: Arc<dyn Host>,
     target: u64,
+    sends_heartbeats: bool,
 }
 
 pub fn no_answer() -> Unreachable<Types> {
@@ -77,29 +81,35 @@ impl Client {
 
 pub type Answer<T> = Result<T, RPCError<Types>>;
 
+/// Gives a call up after openraft's timeout, which openraft itself does not enforce. Unanswered votes would otherwise
+/// accumulate, and one unanswered heartbeat would hold back all later ones.
+pub async fn with_timeout<T>(option: &RPCOption, call: impl Future<Output = Answer<T>>) -> Answer<T> {
+    let timeout = Scope::current().runtime.sleep(option.hard_ttl());
+    unless(call, timeout).await.ok_or_else(no_answer)?
+}
+
 impl RaftNetworkV2<Types> for Client {
     type SnapshotData = Bytes;
 
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Answer<AppendEntriesResponse<Types>> {
-        let from_start = request.prev_log_id.is_none();
-        match self.call(Request::Append(request)).await? {
-            // No node of ours answers so.
-            AppendEntriesResponse::Conflict if from_start => Err(no_answer().into()),
-            AppendEntriesResponse::PartialSuccess(_) => Err(no_answer().into()),
-            answer => Ok(answer),
-        }
+        option: RPCOption,
+    ) -> Answer<AppendResult<Types>> {
+        let (previous, last) = (request.prev_log_id, request.last_log_id());
+        let call = async {
+            let reply: Appended = self.call(Request::Append(request)).await?;
+            Ok(reply.into_result(previous, last).ok_or_else(no_answer)?)
+        };
+        if self.sends_heartbeats { with_timeout(&option, call).await } else { call.await }
     }
 
     async fn vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> Answer<VoteResponse<Types>> {
-        Ok(self.call(Request::Vote(request)).await?)
+        Ok(self.call(Request::Vote(request.into())).await?)
     }
 
     async fn pre_vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> Answer<VoteResponse<Types>> {
-        Ok(self.call(Request::PreVote(request)).await?)
+        Ok(self.call(Request::PreVote(request.into())).await?)
     }
 
     async fn full_snapshot(

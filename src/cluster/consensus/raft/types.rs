@@ -5,7 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use openraft::EmptyNode;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, VoteResponse};
 
 use crate::codec::Codec;
 use crate::{Error, Members, codec};
@@ -24,12 +24,12 @@ pub type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
 pub type Term = openraft::vote::leader_id_std::CommittedLeaderId<u64>;
 pub type Vote = openraft::Vote<LeaderId>;
 pub type LogId = openraft::LogId<Term>;
-pub type Payload = openraft::EntryPayload<Data, u64, EmptyNode>;
+pub type Payload = openraft::EntryPayload<Data, Membership>;
 pub type Entry = openraft::Entry<Term, Payload>;
 pub type Membership = openraft::Membership<u64, EmptyNode>;
-pub type StoredMembership = openraft::StoredMembership<Term, u64, EmptyNode>;
-pub type SnapshotMeta = openraft::SnapshotMeta<Term, u64, EmptyNode>;
-pub type Snapshot = openraft::Snapshot<Term, u64, EmptyNode, Bytes>;
+pub type StoredMembership = openraft::StoredMembership<Term, Membership>;
+pub type SnapshotMeta = openraft::SnapshotMeta<Term, Membership>;
+pub type Snapshot = openraft::Snapshot<Term, Membership, Bytes>;
 
 /// What the host has proposed. It may hold secrets, so only its length is printed.
 #[derive(Clone)]
@@ -77,8 +77,6 @@ codec!(enum Payload { 0 => Blank, 1 => Normal(data), 2 => Membership(members) })
 codec!(struct Entry { log_id, payload });
 codec!(struct SnapshotMeta { last_log_id, last_membership });
 codec!(struct AppendEntriesRequest<Types> { vote, prev_log_id, leader_commit, entries });
-codec!(enum AppendEntriesResponse<Types> { 0 => Success, 1 => PartialSuccess(last), 2 => Conflict, 3 => HigherVote(vote) });
-codec!(struct VoteRequest<Types> { vote, last_log_id, leadership_transfer });
 codec!(struct VoteResponse<Types> { vote, vote_granted, last_log_id });
 
 impl Codec for Membership {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest};
 use tokio::sync::oneshot;
 
 use super::Sender;
@@ -59,11 +59,16 @@ pub fn begin(instance: Arc<Instance>, sender: Sender, request: Request, reply_to
 async fn election(instance: &Instance, request: Request) -> Option<Reply> {
     let raft = &instance.raft;
     match request {
-        Request::Vote(request) => raft.vote(request).await.ok().map(Reply::Voted),
+        Request::Vote(candidacy) => {
+            let request = candidacy.into_request(Some(instance.metrics(|metrics| metrics.vote)));
+            raft.vote(request).await.ok().map(Reply::Voted)
+        }
         // openraft never renews a lease that `give_up_leader` has ended, as happens after every restart. It would let
         // any returning replica depose a working leader.
         Request::PreVote(_) if instance.local.state.lock().view.leader.is_some() => None,
-        Request::PreVote(request) => raft.pre_vote(request).await.ok().map(Reply::Voted),
+        Request::PreVote(candidacy) => {
+            raft.pre_vote(candidacy.into_request(None)).await.ok().map(Reply::Voted)
+        }
         Request::Transfer { vote, to, last } => {
             let request = TransferLeaderRequest::new(vote, to, last);
             raft.handle_transfer_leader(request).await.ok()?.ok().map(|()| Reply::Done)
@@ -86,8 +91,8 @@ fn note_leader(local: &Local, sender: Sender, vote: Vote) {
     }
 }
 
-/// openraft answers a heartbeat only when all earlier entries are on disk, so a long entry would cost the leader its
-/// lease. This answers as soon as openraft has accepted the leader's vote.
+/// openraft answers a new leader's heartbeat only when all earlier writes are on disk, so a long entry would cost that
+/// leader its lease. This answers as soon as openraft has accepted the leader's vote.
 async fn heartbeat(
     instance: Arc<Instance>,
     request: AppendEntriesRequest<Types>,
@@ -148,12 +153,12 @@ pub fn submit(instance: &Arc<Instance>, request: AppendEntriesRequest<Types>) ->
     })))
 }
 
-/// Returns `Done` when the request's entries and all earlier writes are on disk.
+/// Returns `Done` when the leader's vote and the log up to the end of the request are on disk.
 pub async fn append(instance: &Instance, request: AppendEntriesRequest<Types>) -> Reply {
     match instance.raft.append_entries(request).await {
-        Ok(AppendEntriesResponse::Success) => Reply::Done,
-        Ok(AppendEntriesResponse::Conflict) => Reply::Conflict,
-        Ok(AppendEntriesResponse::HigherVote(vote)) => Reply::HigherVote(vote),
-        Ok(AppendEntriesResponse::PartialSuccess(_)) | Err(_) => Reply::Refused,
+        Ok(Ok(_)) => Reply::Done,
+        Ok(Err(AppendError::Conflict { .. })) => Reply::Conflict,
+        Ok(Err(AppendError::HigherVote(vote))) => Reply::HigherVote(vote),
+        Err(_) => Reply::Refused,
     }
 }

@@ -142,9 +142,10 @@ impl Instance {
 fn config() -> Config {
     let lease = SILENCE_LIMIT.as_millis() as u64;
     Config {
-        // `election` sends the heartbeats and starts the campaigns. openraft's own timer would wake an idle replica ten
-        // times per second. The next two values remain the timeouts of heartbeats and votes.
+        // `election` sends the heartbeats and starts the campaigns. The next two durations remain the timeouts of
+        // heartbeats and votes.
         enable_tick: false,
+        enable_elect: false,
         heartbeat_interval: election::HEARTBEAT_INTERVAL.as_millis() as u64,
         election_timeout_min: 1200,
         // openraft also uses this as the leader's lease.
@@ -153,7 +154,7 @@ fn config() -> Config {
         // A leader without a majority pauses its heartbeats, so that the followers that it still reaches can vote.
         quorum_loss_probe_interval: Some(2 * lease),
         removed_leader_step_down: StepDownPolicy::After(10),
-        // A leader may have sent entries that never reached its own disk.
+        // A former leader would otherwise campaign at its start without a pre-vote, and disturb its successor.
         enable_leader_restore: Some(false),
         // Otherwise a follower whose disk has lost entries makes the leader panic.
         allow_log_reversion: Some(true),

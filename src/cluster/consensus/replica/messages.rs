@@ -1,13 +1,14 @@
 //! The requests and replies between the replicas of a group, and their validation.
 
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendResult, VoteResponse};
 
 use super::Lane;
 use crate::codec::Codec;
 use crate::raft::divergence::share_a_log;
-use crate::raft::network::is_consistent;
+use crate::raft::network::{Answer, is_consistent, no_answer};
 use crate::raft::types::{Entry, LogId, Membership, Payload, SnapshotMeta, Types, Vote};
+use crate::raft::wire::{Appended, Candidacy};
 use crate::{Error, codec};
 
 /// Terms and indexes stay below this limit, so that arithmetic on them cannot overflow.
@@ -24,8 +25,8 @@ pub enum Request {
     Append(AppendEntriesRequest<Types>),
     /// An append without entries. Its reply does not wait for the disk, and therefore acknowledges no entry.
     Heartbeat(AppendEntriesRequest<Types>),
-    Vote(VoteRequest<Types>),
-    PreVote(VoteRequest<Types>),
+    Vote(Candidacy),
+    PreVote(Candidacy),
     Transfer {
         vote: Vote,
         to: u64,
@@ -162,6 +163,17 @@ impl Reply {
             Some(Ok(reply)) => reply,
             Some(Err(_)) | None => Self::Refused,
         }
+    }
+
+    /// The result of the append that follows the entry `previous` and ends with `last`.
+    pub fn into_result(self, previous: Option<LogId>, last: Option<LogId>) -> Answer<AppendResult<Types>> {
+        let appended = match self {
+            Self::Done => Appended::Success,
+            Self::Conflict => Appended::Conflict,
+            Self::HigherVote(vote) => Appended::HigherVote(vote),
+            Self::Refused | Self::Voted(_) | Self::Inventory(_) => return Err(no_answer().into()),
+        };
+        Ok(appended.into_result(previous, last).ok_or_else(no_answer)?)
     }
 }
 

@@ -9,8 +9,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{ReplicationClosed, StreamingError};
 use openraft::network::{Backoff, RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::{EmptyNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
@@ -19,7 +19,7 @@ use super::messages::{Reply, Request};
 use super::pipeline::Pipeline;
 use super::snapshot;
 use crate::codec::Codec;
-use crate::raft::network::{Answer, no_answer};
+use crate::raft::network::{Answer, no_answer, with_timeout};
 use crate::raft::types::{Snapshot, Types, Vote};
 use crate::unless;
 
@@ -78,22 +78,18 @@ impl RaftNetworkV2<Types> for Client {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> Answer<AppendEntriesResponse<Types>> {
-        let can_conflict = request.prev_log_id.is_some();
-        match call(&self.local, self.target, Request::Heartbeat(request)).await {
-            Reply::Done => Ok(AppendEntriesResponse::Success),
-            Reply::Conflict if can_conflict => Ok(AppendEntriesResponse::Conflict),
-            Reply::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote)),
-            _ => Err(no_answer().into()),
-        }
+        option: RPCOption,
+    ) -> Answer<AppendResult<Types>> {
+        let previous = request.prev_log_id;
+        let reply = call(&self.local, self.target, Request::Heartbeat(request));
+        with_timeout(&option, async { reply.await.into_result(previous, previous) }).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         requests: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Answer<BoxStream<'s, Answer<StreamAppendResult<Types>>>>>
+    ) -> BoxFuture<'s, Answer<BoxStream<'s, Answer<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -105,11 +101,11 @@ impl RaftNetworkV2<Types> for Client {
     }
 
     async fn vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> Answer<VoteResponse<Types>> {
-        self.ask_for_vote(Request::Vote(request)).await
+        self.ask_for_vote(Request::Vote(request.into())).await
     }
 
     async fn pre_vote(&mut self, request: VoteRequest<Types>, _: RPCOption) -> Answer<VoteResponse<Types>> {
-        self.ask_for_vote(Request::PreVote(request)).await
+        self.ask_for_vote(Request::PreVote(request.into())).await
     }
 
     async fn full_snapshot(

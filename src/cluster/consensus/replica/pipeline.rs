@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use openraft::LogIdOptionExt;
 use openraft::base::BoxStream;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 
 use super::Connection;
 use super::instance::Local;
@@ -112,8 +112,7 @@ impl Pipeline {
             self.route = self.local.node.peers.log_connection(node).map(|connection| (address, connection));
         }
         let (address, connection) = self.route.as_ref().ok_or_else(no_answer)?;
-        let previous = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
+        let (previous, last) = (request.prev_log_id, request.last_log_id());
         let bytes = request.entries.iter().map(data_length).sum();
         let reply = connection.call(Request::Append(request).encode_parts(*address));
         self.bytes += bytes;
@@ -131,17 +130,12 @@ impl Pipeline {
         self.in_flight.front().is_some_and(|oldest| oldest.previous.next_index() < first_retained)
     }
 
-    fn poll_reply(&mut self, context: &mut Context<'_>) -> Poll<Option<Answer<StreamAppendResult<Types>>>> {
+    fn poll_reply(&mut self, context: &mut Context<'_>) -> Poll<Option<Answer<AppendResult<Types>>>> {
         let Some(oldest) = self.in_flight.front_mut() else {
             return if self.requests.is_none() { Poll::Ready(None) } else { Poll::Pending };
         };
         let reply = Reply::read(std::task::ready!(oldest.reply.as_mut().poll(context)), self.local.id());
-        let result = match (reply, oldest.previous) {
-            (Reply::Done, _) => Ok(Ok(oldest.last)),
-            (Reply::Conflict, Some(previous)) => Ok(Err(StreamAppendError::Conflict(previous))),
-            (Reply::HigherVote(vote), _) => Ok(Err(StreamAppendError::HigherVote(vote))),
-            _ => Err(no_answer().into()),
-        };
+        let result = reply.into_result(oldest.previous, oldest.last);
         self.bytes -= oldest.bytes;
         self.in_flight.pop_front();
         Poll::Ready(Some(result))
@@ -150,7 +144,7 @@ impl Pipeline {
 
 /// openraft drops the stream after its first error or conflict.
 impl Stream for Pipeline {
-    type Item = Answer<StreamAppendResult<Types>>;
+    type Item = Answer<AppendResult<Types>>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.send_requests(context)?;

@@ -140,8 +140,7 @@ async fn install(
     sink: Box<dyn SnapshotSink>,
 ) -> Option<Reply> {
     let Instance { local, raft, .. } = instance;
-    // openraft can panic if a snapshot arrives while earlier commands wait for the disk, because it then applies
-    // entries that the snapshot has purged. The reply to this append shows that no such command is left.
+    // A sender that has been deposed during the transfer learns that here, before its snapshot is compared with the log.
     match answer::append(instance, empty_append(vote, None)).await {
         Reply::Done => {}
         reply => return Some(reply),

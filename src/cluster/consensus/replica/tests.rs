@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, VoteResponse};
 
 use super::Lane;
 use super::messages::{Address, Reply, Request};
@@ -11,6 +11,7 @@ use crate::codec::Codec;
 use crate::raft::types::{
     Data, Entry, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Types, Vote, log_id,
 };
+use crate::raft::wire::Candidacy;
 
 const TO: Address = Address { group: 1, replica: 7 };
 
@@ -34,8 +35,8 @@ fn meta(last: LogId, voters: &[u64]) -> SnapshotMeta {
     SnapshotMeta { last_log_id: Some(last), last_membership }
 }
 
-fn ask(vote: Vote) -> VoteRequest<Types> {
-    VoteRequest { vote, last_log_id: Some(log_id(2, 4)), leadership_transfer: true }
+fn ask(vote: Vote) -> Candidacy {
+    Candidacy { vote, last_log_id: Some(log_id(2, 4)), is_transfer: true }
 }
 
 fn id(index: u64) -> String {
