@@ -46,7 +46,7 @@ impl Topic {
 enum Names {
     All,
     None,
-    Some(Box<Pattern>),
+    Some(Pattern),
 }
 
 impl Names {
@@ -54,9 +54,7 @@ impl Names {
         match pattern {
             ".*" => Names::All,
             "" => Names::None,
-            _ => {
-                Pattern::new(pattern, PATTERN_SIZE, false).map_or(Names::None, |it| Names::Some(Box::new(it)))
-            }
+            _ => Pattern::new(pattern, PATTERN_SIZE, false).map_or(Names::None, Names::Some),
         }
     }
 

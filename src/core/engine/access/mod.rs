@@ -46,15 +46,37 @@ pub use explain::Decision;
 pub use reserved::Purpose;
 pub use stamp::PasswordStamp;
 
-/// The most compiled rights that are kept for the next connection.
-const COMPILED_MOST: usize = 4096;
-
 static EVERYTHING: LazyLock<Arc<Rights>> =
     LazyLock::new(|| Arc::new(Rights::of_patterns(Rights::EVERYTHING, Vec::new())));
 static NOTHING: LazyLock<Arc<Rights>> = LazyLock::new(|| Arc::new(Rights::of_patterns([""; 3], Vec::new())));
 
 /// The texts that rights are compiled from.
 type RightsText = ([String; 3], Vec<TopicPermission>);
+
+/// The most memory for the rights that are kept for the next connection, in bytes.
+const MAX_KEPT_BYTES: usize = 8 << 20;
+
+/// Rights that users with the same patterns share. Each client id can give the patterns of one user another text.
+#[derive(Default)]
+struct KeptRights {
+    by_text: HashMap<RightsText, Arc<Rights>>,
+    bytes: usize,
+}
+
+impl KeptRights {
+    fn insert(&mut self, text: RightsText, rights: Arc<Rights>) {
+        let keys = text.1.iter().flat_map(|it| [&it.write, &it.read]);
+        // The key and the rights each have a copy of every pattern.
+        let bytes: usize = text.0.iter().chain(keys).map(|pattern| 512 + 2 * pattern.len()).sum();
+        if self.bytes + bytes > MAX_KEPT_BYTES {
+            *self = KeptRights::default();
+        }
+        if bytes <= MAX_KEPT_BYTES {
+            self.bytes += bytes;
+            self.by_text.insert(text, rights);
+        }
+    }
+}
 
 /// Decides what a user may do, and counts what each user takes.
 pub(crate) struct AccessControl {
@@ -64,8 +86,8 @@ pub(crate) struct AccessControl {
     hosts: Arc<VirtualHosts>,
     /// The metadata version about which connections were last woken.
     announced: AtomicU64,
-    /// Compiled permissions, which users with the same patterns share. Rank: leaf.
-    compiled: Mutex<HashMap<RightsText, Arc<Rights>>>,
+    /// Rank: leaf.
+    compiled: Mutex<KeptRights>,
     /// Rank: leaf.
     failed_logins: Mutex<FailedLogins>,
     /// Rank: leaf.
@@ -97,16 +119,12 @@ impl AccessControl {
     }
 
     fn compile(&self, text: RightsText) -> Arc<Rights> {
-        if let Some(known) = self.compiled.lock().get(&text) {
+        if let Some(known) = self.compiled.lock().by_text.get(&text) {
             return Arc::clone(known);
         }
         let topics = text.1.iter().map(|it| Topic::new(&it.exchange, [&it.write, &it.read]));
         let rights = Arc::new(Rights::of_patterns(text.0.each_ref().map(String::as_str), topics.collect()));
-        let mut compiled = self.compiled.lock();
-        if compiled.len() >= COMPILED_MOST {
-            compiled.clear();
-        }
-        compiled.insert(text, Arc::clone(&rights));
+        self.compiled.lock().insert(text, Arc::clone(&rights));
         rights
     }
 
@@ -269,4 +287,19 @@ fn check(rights: &Rights, host: Option<&VirtualHost>, needs: &[Need<'_>]) -> Res
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rights_that_are_kept_have_a_limit_in_bytes() {
+        let mut kept = KeptRights::default();
+        for number in 0..1000 {
+            let pattern = format!("{number:a<16000}");
+            kept.insert(([0; 3].map(|_| pattern.clone()), Vec::new()), Arc::clone(&NOTHING));
+            assert!((1..=MAX_KEPT_BYTES / 96_000).contains(&kept.by_text.len()));
+        }
+    }
 }

@@ -3,8 +3,19 @@
 //! The `regex` crate matches in linear time, and supports most patterns. Some need more, for example those
 //! with look-ahead such as `^(?!amq\.)`. They are matched by backtracking, which gives up after a limited
 //! number of steps.
+//!
+//! A short pattern can compile to hundreds of kilobytes, and users can store many. A [`Pattern`] therefore owns only its
+//! text. Its compiled form (`matcher`) is subject to a limit for the whole process (`cache`).
 
+mod cache;
+mod matcher;
+
+use cache::{Cache, Slot};
 use std::fmt;
+use std::sync::Arc;
+
+/// All compiled patterns together take at most 32 MiB.
+static CACHE: Cache = Cache::new(32 << 20);
 
 /// The most steps for one name. A name has up to 255 bytes, and a look-ahead from each of them needs some
 /// hundreds.
@@ -23,44 +34,63 @@ pub struct TooManySteps;
 
 /// A regular expression for names. Cloning is cheap.
 #[derive(Clone)]
-pub struct Pattern(Kind);
+pub struct Pattern {
+    syntax: Arc<Syntax>,
+    slot: Arc<Slot>,
+}
 
-#[derive(Clone)]
-enum Kind {
-    Linear(regex::Regex),
-    Backtracking(fancy_regex::Regex),
+/// A valid pattern, with everything that is needed to compile it again.
+struct Syntax {
+    text: Box<str>,
+    size: usize,
+    ignore_case: bool,
+    needs_backtracking: bool,
 }
 
 impl fmt::Debug for Pattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = match &self.0 {
-            Kind::Linear(pattern) => pattern.as_str(),
-            Kind::Backtracking(pattern) => pattern.as_str(),
-        };
-        f.debug_tuple("Pattern").field(&text).finish()
+        f.debug_tuple("Pattern").field(&self.syntax.text).finish()
     }
 }
 
 impl Pattern {
-    /// Compile a pattern, to `size` bytes at most. `ignore_case` makes capital and small letters equal.
+    /// Checks that a pattern compiles to at most `size` bytes. `ignore_case` makes capital and small letters equal.
     ///
     /// # Errors
     /// What is wrong with the pattern, as text for people.
     pub fn new(text: &str, size: usize, ignore_case: bool) -> Result<Pattern, String> {
         let text = &*with_quotations_escaped(text);
         // For all of Unicode, each `\w` takes some 45 KB. In RabbitMQ it stands for ASCII only.
-        Pattern::compile(text, size, ignore_case).or_else(|reason| match with_ascii_classes(text) {
-            ascii if ascii == text => Err(reason),
-            ascii => Pattern::compile(&ascii, size, ignore_case).map_err(|_| reason),
-        })
+        let syntax =
+            Syntax::check(text, size, ignore_case).or_else(|reason| match with_ascii_classes(text) {
+                ascii if ascii == text => Err(reason),
+                ascii => Syntax::check(&ascii, size, ignore_case).map_err(|_| reason),
+            })?;
+        Ok(Pattern { syntax: Arc::new(syntax), slot: Arc::default() })
     }
 
-    fn compile(text: &str, size: usize, ignore_case: bool) -> Result<Pattern, String> {
+    /// Whether a name may need too many steps.
+    #[must_use]
+    pub fn may_give_up(&self) -> bool {
+        self.syntax.needs_backtracking
+    }
+
+    /// Whether the pattern is found anywhere in the name.
+    ///
+    /// # Errors
+    /// The name needs too many steps.
+    pub fn is_found_in(&self, name: &str) -> Result<bool, TooManySteps> {
+        CACHE.search(&self.syntax, &self.slot, name)
+    }
+}
+
+impl Syntax {
+    /// The size is measured with the `regex` crate, although a matcher is smaller. The size decides whether `\w` stands for
+    /// ASCII, so another measure would change what stored patterns match.
+    fn check(text: &str, size: usize, ignore_case: bool) -> Result<Syntax, String> {
+        let valid = |needs_backtracking| Syntax { text: text.into(), size, ignore_case, needs_backtracking };
         let linear = regex::RegexBuilder::new(text).case_insensitive(ignore_case).size_limit(size).build();
-        let error = match linear {
-            Ok(pattern) => return Ok(Pattern(Kind::Linear(pattern))),
-            Err(error) => error,
-        };
+        let Err(error) = linear else { return Ok(valid(false)) };
         // The error has several lines, and the last one says what is wrong.
         let drawing = error.to_string();
         let reason = drawing.lines().last().unwrap_or_default().trim_start_matches("error: ");
@@ -78,35 +108,23 @@ impl Pattern {
                 ),
             });
         }
-        let backtracking = fancy_regex::RegexBuilder::new(text)
-            .case_insensitive(ignore_case)
-            .backtrack_limit(MAX_STEPS)
-            .delegate_size_limit(size)
-            .max_prog_size(MAX_INSTRUCTIONS)
-            .build();
-        match backtracking {
-            Ok(pattern) => Ok(Pattern(Kind::Backtracking(pattern))),
+        match backtracking(text, size, ignore_case) {
+            Ok(_) => Ok(valid(true)),
             Err(_) if is_known => Err(reason.to_owned()),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error),
         }
     }
+}
 
-    /// Whether a name may need too many steps.
-    #[must_use]
-    pub fn may_give_up(&self) -> bool {
-        matches!(self.0, Kind::Backtracking(_))
-    }
-
-    /// Whether the pattern is found anywhere in the name.
-    ///
-    /// # Errors
-    /// The name needs too many steps.
-    pub fn is_found_in(&self, name: &str) -> Result<bool, TooManySteps> {
-        match &self.0 {
-            Kind::Linear(pattern) => Ok(pattern.is_match(name)),
-            Kind::Backtracking(pattern) => pattern.is_match(name).map_err(|_| TooManySteps),
-        }
-    }
+fn backtracking(text: &str, size: usize, ignore_case: bool) -> Result<fancy_regex::Regex, String> {
+    fancy_regex::RegexBuilder::new(text)
+        .case_insensitive(ignore_case)
+        .backtrack_limit(MAX_STEPS)
+        .delegate_size_limit(size)
+        .delegate_dfa_size_limit(matcher::DFA_BYTES)
+        .max_prog_size(MAX_INSTRUCTIONS)
+        .build()
+        .map_err(|error| error.to_string())
 }
 
 /// The pattern with each `\Q...\E` of PCRE replaced by the escaped text.
@@ -175,6 +193,28 @@ mod tests {
             (r"^\\w\\\w{8}$", r"\w\abcdefgh", r"\a\abcdefgh"),
         ] {
             assert_eq!((found(text, name), found(text, other)), (Ok(true), Ok(false)), "{text}");
+        }
+    }
+
+    #[test]
+    fn linear_patterns_match_as_in_the_regex_crate() {
+        let texts = [
+            "",
+            "^$",
+            "a|b$",
+            r"^(a|ö)+\.\w*$",
+            r"\bö",
+            r"(?-u:\B)",
+            "(?i)Ö",
+            "(?m)^b",
+            "[^a]",
+            "a.{0,200}b",
+        ];
+        for text in texts {
+            let regex = regex::Regex::new(text).unwrap();
+            for name in ["", "a", "ö", "aöa", "aö.größe", "a\nb", "a ö b"] {
+                assert_eq!(found(text, name), Ok(regex.is_match(name)), "{text} {name}");
+            }
         }
     }
 
