@@ -4,6 +4,9 @@ import json
 import signal
 import time
 
+import pika
+import pytest
+
 from operations.management import company
 from support.client import Client
 
@@ -86,3 +89,30 @@ def test_the_buffers_of_a_migration_are_not_imported(api):
     name = "bridge.3636a066f1b6ff18./.migrate.exchange.amq.topic"
     imported = api.post("definitions/%2F", queues=[{"name": name}], bindings=[{"source": "amq.topic", "destination": name, "routing_key": "#"}])
     assert len(imported["left_out"]) == 2 and api.get("queues") == []
+
+
+def declarations(arguments):
+    """A function for each kind of object that has arguments."""
+    return [
+        lambda channel: channel.queue_declare("large", durable=True, arguments=arguments),
+        lambda channel: channel.exchange_declare("large", durable=True, arguments=arguments),
+        lambda channel: channel.exchange_bind("amq.fanout", "amq.direct", arguments=arguments),
+    ]
+
+
+@pytest.mark.parametrize("value", ["\0" * 120_000, b"\xff" * 120_000, [None] * 19_899, [{}] * 1998], ids=["text", "bytes", "values", "tables"])
+def test_the_largest_arguments_can_be_imported_again(node, api, value):
+    for declare in declarations({"a": value}):
+        declare(node.channel())
+    exported = api.get("definitions/%2F")
+    api.put("vhosts/copy")
+    indented = json.dumps(exported, indent=2).encode()
+    assert len(api.request("POST", "definitions/copy", indented)[1]["made"]) == 3
+    assert api.get("definitions/copy") == exported
+
+
+@pytest.mark.parametrize(("value", "reason"), [([None] * 19_900, "19901 values"), ([{}] * 1999, "1999 tables")], ids=["values", "tables"])
+def test_arguments_that_could_not_be_imported_are_refused(node, value, reason):
+    for declare in declarations({"a": value}):
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker, match=f"406.*the arguments have {reason}, expected at most"):
+            declare(node.channel())

@@ -4,7 +4,6 @@ use crate::administration::fault::{Fault, Thing};
 use crate::model::encode_compact;
 use fairlead_kernel::settings::Limits;
 use fairlead_kernel::topology::{Policy, PolicyDefinition, check_pattern};
-use serde::Serialize;
 
 /// Most bytes of a name, as in AMQP.
 const NAME_MOST: usize = 255;
@@ -16,8 +15,8 @@ const DESCRIPTION_MOST: usize = 4096;
 const PASSWORD_MOST: usize = 4096;
 /// Most tags of a user or a virtual host.
 const TAGS_MOST: usize = 32;
-/// Most bytes of the settings of an exchange, a queue or a binding.
-const SETTINGS_MOST: usize = 64 << 10;
+/// Most bytes of the keys of a policy.
+const MAX_POLICY_BYTES: usize = 64 << 10;
 
 /// Most virtual hosts of a broker.
 pub(super) const HOSTS_MOST: usize = 10_000;
@@ -105,18 +104,12 @@ impl Subject<'_> {
         self.invalid(field, format!("{pattern:?}"), format!("a regular expression: {reason}"))
     }
 
-    /// Check the size of declared settings.
-    pub(super) fn check_settings(self, settings: &impl Serialize) -> Result<(), Fault> {
-        let length = encode_compact(settings).len();
-        self.check_length("the declaration", length, SETTINGS_MOST)
-    }
-
     /// Check a policy, and compile its pattern.
     pub(super) fn compile_policy(self, policy: &PolicyDefinition) -> Result<Policy, Fault> {
         let PolicyDefinition { name: _, pattern, applies_to: _, priority: _, limits, alternate, other_keys } =
             policy;
         let Limits { dead_letter_exchange, dead_letter_key, .. } = limits;
-        self.check_settings(other_keys)?;
+        self.check_length("the declaration", encode_compact(other_keys).len(), MAX_POLICY_BYTES)?;
         self.check_name()?;
         self.check_length("pattern", pattern.len(), PATTERN_MOST)?;
         self.check_other_name("alternate-exchange", alternate.as_deref().unwrap_or_default())?;

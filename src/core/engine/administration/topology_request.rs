@@ -116,11 +116,8 @@ impl TopologyRequest {
             }
             Request::DeclareExchange { name, settings: Some(settings) } => {
                 check_name(topology.exchange(name).is_some())?;
-                subject.check_other_name(
-                    "alternate-exchange",
-                    settings.alternate.as_deref().unwrap_or_default(),
-                )?;
-                subject.check_settings(settings)
+                subject
+                    .check_other_name("alternate-exchange", settings.alternate.as_deref().unwrap_or_default())
             }
             Request::DeclareQueue { name, settings: Some(settings) } => {
                 check_name(topology.queue(name).is_some())?;
@@ -129,11 +126,9 @@ impl TopologyRequest {
                         "false: an exclusive queue is deleted when the declaring connection closes";
                     return Err(subject.invalid("exclusive", "true".to_owned(), expected.to_owned()));
                 }
-                subject.check_settings(settings)
+                Ok(())
             }
-            Request::Bind(binding) => subject
-                .check_other_name("routing key", &binding.key)
-                .and_then(|()| subject.check_settings(binding)),
+            Request::Bind(binding) => subject.check_other_name("routing key", &binding.key),
             _ => Ok(()),
         }
     }

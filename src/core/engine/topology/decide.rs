@@ -6,6 +6,7 @@
 use crate::model::HostMetadata;
 use crate::model::{AdministeredState, Holder, Limit, NO_LIMIT, Settings};
 use fairlead_arguments::declare::check_classic_queue;
+use fairlead_arguments::size::check_arguments;
 use fairlead_kernel::refusal::{BadBinding, Bound, Resource};
 use fairlead_kernel::session::Request;
 use fairlead_kernel::settings::{
@@ -64,6 +65,16 @@ pub(crate) fn is_declaration(request: &Request) -> bool {
 impl Decider<'_> {
     /// Decides on a request for which [`is_declaration`] is true. `new_id` provides the id for a queue.
     pub(crate) fn decide(
+        &self,
+        request: &Request,
+        new_id: impl FnOnce() -> QueueId,
+    ) -> Result<Decision, Refusal> {
+        let decision = self.decide_unchecked(request, new_id)?;
+        decision.commands.iter().try_for_each(check_importable)?;
+        Ok(decision)
+    }
+
+    fn decide_unchecked(
         &self,
         request: &Request,
         new_id: impl FnOnce() -> QueueId,
@@ -260,6 +271,31 @@ impl Decider<'_> {
         }
         Ok(None)
     }
+}
+
+/// Refuses an object that would make the export of all definitions impossible to import. Only changes are checked, so an
+/// existing object can always be declared again.
+fn check_importable(command: &TopologyCommand) -> Result<(), Refusal> {
+    let check = |arguments: &[Argument]| check_arguments(arguments.iter().map(|it| (&it.name, &it.value)));
+    let (checked, what, name) = match command {
+        TopologyCommand::DeclareQueue { name, settings, .. } => {
+            (check(&settings.arguments), "queue", &**name)
+        }
+        TopologyCommand::UpdateQueue { name, update, .. } => (check(&update.arguments), "queue", &**name),
+        TopologyCommand::DeclareExchange { name, settings } => {
+            let checked = match settings.alternate.as_deref().map_or(0, str::len) {
+                0..=255 => check(&settings.arguments),
+                length => Err(format!("alternate-exchange has {length} bytes, expected at most 255")),
+            };
+            (checked, "exchange", &**name)
+        }
+        TopologyCommand::Bind(binding) => {
+            let arguments = binding.arguments.iter().map(|(name, value)| (name, value));
+            (check_arguments(arguments), "a binding of exchange", binding.source.as_str())
+        }
+        _ => return Ok(()),
+    };
+    checked.map_err(|reason| Refusal::Invalid(format!("{reason}, for {what} '{name}'")))
 }
 
 /// Explains why the limit on queues refuses an exchange.
