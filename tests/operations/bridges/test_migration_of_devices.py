@@ -74,6 +74,8 @@ def test_sessions_and_retained_messages_move_and_return(here, there):
     abandon = ["--abandon", "--from", there.url()]
     assert names(compared(here, there, *abandon, code=3)) == ["retained:/"]
     retain(there, changed_here="3")
+    assert "config.cleared_here" in str(compared(here, there, *abandon, code=3))
+    retain(there, cleared_here="")
     compared(here, there, *abandon)
     assert retained(there)["only_here"] == "4"
     with device(there, "empty") as client:
@@ -139,6 +141,46 @@ def test_retained_messages_of_an_abandoned_migration_do_not_count_as_newer(here,
     retain(there, late="3")
     compared(here, there, "--finish")
     assert retained(here) == {"early": "3", "late": "3"}
+
+
+@pytest.mark.long
+def test_a_cleared_topic_stays_empty_while_another_differs(here, there):
+    retain(here, differing="0")
+    retain(there, differing="1", cleared="1")
+    assert "config.differing" in begin(here, there, *api_of(there))
+    retain(here, cleared="", differing="")
+    compared(here, there, "--finish")
+    assert retained(here) == {"differing": "1"}
+
+
+@pytest.mark.long
+def test_a_return_reports_a_topic_that_was_cleared_on_the_new_broker(here, there):
+    retain(there, cleared="1")
+    begin(here, there, *api_of(there))
+    retain(here, cleared="")
+    retain(there, later="1")
+    abandon = ["--abandon", "--from", there.url()]
+    assert names(compared(here, there, *abandon, code=3)) == ["retained:/"]
+    retain(there, cleared="")
+    compared(here, there, *abandon)
+    assert retained(there) == {"later": "1"}
+
+
+@pytest.mark.long
+def test_a_second_migration_reports_the_topics_that_were_cleared_on_either_broker(here, there):
+    retain(there, cleared_here="1")
+    begin(here, there, *api_of(there))
+    retain(here, cleared_there="1")
+    compared(here, there, "--finish")
+    retain(here, cleared_here="")
+    retain(there, cleared_there="1")
+    retain(there, cleared_there="", added="1")
+    assert "2 retained messages differ" in begin(here, there, *api_of(there))
+    assert names(compared(here, there, "--finish", code=3)) == ["retained:/"]
+    assert retained(here) == {"cleared_there": "1", "added": "1"}
+    retain(here, cleared_there="")
+    retain(there, cleared_here="")
+    compared(here, there, "--finish")
 
 
 @pytest.mark.long

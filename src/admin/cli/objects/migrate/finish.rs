@@ -44,6 +44,7 @@ pub(super) fn run(options: &Migrate, call: &Call<'_>, new: &Host) -> Result<Stri
     finish.restore_pace()?;
     let survey = finish.empty_old_broker().map_err(|error| finish.undo(error))?;
     let found = finish.compare(&survey).map_err(|error| finish.undo(error))?;
+    retained::finish(new).map_err(|error| finish.undo(error))?;
     let deleted = survey.bridges.iter().filter(|it| is_forward(it)).count();
     let (has_api, mut warnings) = (finish.old.is_some(), survey.warnings());
     warnings.extend(delete_bridges(new, finish.old.as_ref())?);
