@@ -1,7 +1,7 @@
 //! Publishes one message.
 
 use super::properties::{self, Properties};
-use super::session::{PATIENCE, SESSION, Session};
+use super::session::{ENGINE_TIMEOUT, SESSION, Session};
 use super::{Failure, PayloadEncoding};
 use crate::AppState;
 use crate::access::{Administrator, Manager};
@@ -164,7 +164,7 @@ async fn ask_owner(
 ) -> Result<(), Failure> {
     let unavailable = || Failure::Unavailable("the queues amq.mqtt.* are unavailable".to_owned());
     let answer = state.options.mqtt_owner.as_ref().ok_or_else(unavailable)?.ask(vhost, sender, action);
-    match tokio::time::timeout(PATIENCE, answer).await {
+    match tokio::time::timeout(ENGINE_TIMEOUT, answer).await {
         Ok(Outcome::Done) => Ok(()),
         Ok(Outcome::Superseded) => Err(Failure::Superseded),
         Ok(Outcome::Full) => {

@@ -32,7 +32,7 @@ const BROWSER: ConsumerId = ConsumerId(1);
 pub(super) const BATCH_MESSAGES: u64 = 500;
 const BATCH_BYTES: u64 = 4 << 20;
 /// How long a request may wait for the engine in all.
-pub(super) const PATIENCE: Duration = Duration::from_secs(25);
+pub(super) const ENGINE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// A message that the engine has delivered, or that a search has found.
 pub(super) struct Received {
@@ -102,7 +102,7 @@ impl Session {
         let (by, principal) = manager.user();
         let (broker, connection) =
             (Arc::clone(&state.broker), state.administration.connect_for(&by, principal, &vhost)?);
-        let (deadline, (events, received, held)) = (Instant::now() + PATIENCE, Default::default());
+        let (deadline, (events, received, held)) = (Instant::now() + ENGINE_TIMEOUT, Default::default());
         let mut session =
             Session { broker, connection, by, vhost, deadline, events, received, held, published: 0 };
         session.connection.report_duplicates();
@@ -190,7 +190,7 @@ impl Session {
     pub(super) async fn search(&mut self, search: Search) -> Result<Found, Failure> {
         // Without a consumer, nothing else notices that the connection was closed, for example with its user's deletion.
         self.connection.next_urgent().map(check).transpose()?;
-        let found = tokio::time::timeout(PATIENCE, self.broker.operations().search(search)).await;
+        let found = tokio::time::timeout(ENGINE_TIMEOUT, self.broker.operations().search(search)).await;
         Ok(found.map_err(|_| too_late("the queue did not respond"))??)
     }
 
@@ -330,7 +330,7 @@ impl Drop for Session {
 }
 
 fn too_late(what: &str) -> Failure {
-    Failure::Unavailable(format!("{what} within {} s", PATIENCE.as_secs()))
+    Failure::Unavailable(format!("{what} within {} s", ENGINE_TIMEOUT.as_secs()))
 }
 
 /// Turns an event that ends the request into its failure.
