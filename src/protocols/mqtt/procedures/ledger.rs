@@ -69,18 +69,19 @@ async fn hold(engine: &Engine) -> Result<Record, Fault> {
     }
 }
 
-async fn locate(engine: &Engine, part: Part) -> Result<Option<Box<QueueLocation>>, Refusal> {
-    let reply = engine.ask(Request::LocateQueue { name: engine.name(part) }).await?;
+pub(super) async fn locate(engine: &Engine, name: String) -> Result<Option<Box<QueueLocation>>, Refusal> {
+    let reply = engine.ask(Request::LocateQueue { name }).await?;
     Ok(if let Reply::QueueLocated(location) = reply { location } else { None })
 }
 
-fn is_replicated(place: &QueueLocation) -> bool {
+pub(super) fn is_replicated(place: &QueueLocation) -> bool {
     place.replicas.len() > 1
 }
 
 async fn open(engine: &Engine) -> Result<(), Refusal> {
     engine.keep(LEDGER_KEEPER, &engine.name(Part::Ledger)).await?;
-    let places = [locate(engine, Part::Ledger).await?, locate(engine, Part::Stored).await?];
+    let places =
+        [locate(engine, engine.name(Part::Ledger)).await?, locate(engine, engine.name(Part::Stored)).await?];
     let [is_ledger_replicated, is_session_replicated] =
         places.each_ref().map(|it| it.as_deref().is_some_and(is_replicated));
     with_ledger(engine, |ledger| {
@@ -122,7 +123,10 @@ async fn create(engine: &Engine) -> Result<(), Fault> {
     check_creation(engine).await?;
     let mut settings = queues::for_ledger(engine.with(|state| state.expiry));
     // In the journal of the session's queue, a commit also makes the messages that it names durable.
-    let node = locate(engine, Part::Stored).await?.filter(|it| !is_replicated(it)).and_then(|it| it.leader);
+    let node = locate(engine, engine.name(Part::Stored))
+        .await?
+        .filter(|it| !is_replicated(it))
+        .and_then(|it| it.leader);
     settings
         .arguments
         .extend(node.map(|name| queues::argument(NODE_ARGUMENT, Value::Text(name.to_string()))));

@@ -3,6 +3,7 @@
 //! A subscription is bound first. The owner then names a position up to which all its values are in the session's queue. The
 //! client gets that backlog, then the retained values up to the position, and then the further live messages.
 
+use super::ledger::{is_replicated, locate};
 use super::{Engine, for_storage, owner};
 use crate::Fault;
 use crate::codec::control::Options;
@@ -14,7 +15,7 @@ use crate::session::reads::Read;
 use crate::session::{BROWSER, OWN, State};
 use crate::topic::{self, Filter};
 use fairlead_adapter::{Fate, OwnedBatch};
-use fairlead_kernel::session::{OwnedPublish, Reply, Request};
+use fairlead_kernel::session::{OwnedPublish, Request};
 use fairlead_kernel::settings::{ConsumerSettings, KEY_RANGE};
 use fairlead_kernel::{ConnectionId, ConsumerId, Refusal, Value};
 use std::collections::BTreeSet;
@@ -178,8 +179,7 @@ async fn renew_positions(engine: &Engine) -> Result<bool, Fault> {
 
 /// Whether a queue can be down or restart while this connection continues.
 async fn is_on_one_other_node(engine: &Engine, queue: &str) -> bool {
-    let reply = engine.ask(Request::LocateQueue { name: queue.to_owned() }).await;
-    matches!(reply, Ok(Reply::QueueLocated(Some(place))) if place.replicas.len() <= 1)
+    matches!(locate(engine, queue.to_owned()).await, Ok(Some(place)) if !is_replicated(&place))
 }
 
 async fn is_down(engine: &Engine, queue: &str) -> Result<bool, Refusal> {
