@@ -9,7 +9,8 @@ use super::{Job, copy, fitted};
 use crate::route::{Arguments, Place, Source};
 use fairlead_engine::{Broker, explain};
 use fairlead_kernel::message::HeaderValue;
-use fairlead_kernel::stream::{AUTOMATIC_TRACKING, CONSUMER_NAME, OFFSET, TIMESTAMP};
+use fairlead_kernel::settings::ConsumerSettings;
+use fairlead_kernel::stream::{CONSUMER_NAME, OFFSET, TIMESTAMP, has_consumer_name};
 use fairlead_kernel::{Message, Refusal, Value};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -60,7 +61,7 @@ impl Position {
                 Source::Address(_) => Some(false),
                 _ => route.copy_stream.then_some(true),
             },
-            is_stored: has_default_name(&job) || names_offset(&route.consumer_arguments),
+            is_stored: has_default_name(&job) || has_given_name(&job),
             copy_name: route.copy_stream.then(|| copy::source_name(&job.key, &job.source_queue())),
             last: None,
             unreadable: 0,
@@ -306,8 +307,8 @@ impl Position {
 }
 
 /// Whether a source stream stores the offset under [`default_name`], so that a stopped bridge misses nothing.
-fn has_default_name(Job { route, .. }: &Job) -> bool {
-    route.from.remote().is_none() && !names_offset(&route.consumer_arguments) && !route.copy_stream
+fn has_default_name(job: &Job) -> bool {
+    job.route.from.remote().is_none() && !job.route.copy_stream && !has_given_name(job)
 }
 
 /// Bridges in different virtual hosts may have the same name and read the same stream.
@@ -320,11 +321,10 @@ fn default_name(job: &Job) -> String {
     }
 }
 
-/// Whether these consumer arguments ask for a stored offset.
-fn names_offset(arguments: &Arguments) -> bool {
-    arguments.iter().any(|(name, value)| {
-        name == CONSUMER_NAME || (name == AUTOMATIC_TRACKING && *value == Value::Boolean(true))
-    })
+/// Whether the route's own consumer arguments ask for a stored offset.
+fn has_given_name(job: &Job) -> bool {
+    let (tag, arguments) = (job.consumer_tag(), job.route.consumer_arguments.clone());
+    has_consumer_name(&ConsumerSettings { tag, arguments, ..ConsumerSettings::default() })
 }
 
 fn failure(operation: &str, refusal: &Refusal) -> Failure {
