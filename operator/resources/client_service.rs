@@ -51,9 +51,7 @@ fn service(
     overlay::check_metadata(field, &wanted.overlay)?;
     overlay::merge(&mut service, &wanted.overlay);
     overlay::check::<core::Service>(field, &service)?;
-    if let Some(port) =
-        service["spec"]["ports"].as_array().into_iter().flatten().find(|port| port["port"].is_null())
-    {
+    if let Some(port) = entries(&service["spec"]["ports"]).find(|port| port["port"].is_null()) {
         let place = format!("{field}.spec.ports[{}]", port["name"].as_str().unwrap_or_default());
         return Err(overlay::refuse(
             &place,
@@ -70,7 +68,37 @@ fn service(
             "no value, because the operator sets it",
         ));
     }
+    check_targets(cluster, field, &service)?;
     Ok(service)
+}
+
+/// Checks that each of the broker's ports still leads to its listener, or to a sidecar, which may be a proxy. Kubernetes
+/// accepts any target, and the pods stay ready while no client reaches them.
+fn check_targets(cluster: &BrokerCluster, field: &str, service: &Value) -> Result<(), Error> {
+    let pod = cluster.spec.pod_overlay.get("spec").unwrap_or(&Value::Null);
+    let sidecars = entries(&pod["containers"]).chain(entries(&pod["initContainers"]));
+    let of_sidecars = Vec::from_iter(sidecars.flat_map(|sidecar| entries(&sidecar["ports"])));
+    for (name, number) in ports(cluster) {
+        let Some(port) = entries(&service["spec"]["ports"]).find(|port| port["name"] == name) else {
+            continue;
+        };
+        let target = &port["targetPort"];
+        let is_sidecar = of_sidecars.iter().any(|it| it["name"] == *target || it["containerPort"] == *target);
+        if *target != name && *target != number && !is_sidecar {
+            return Err(Error::Invalid {
+                field: format!("{field}.spec.ports[{name}].targetPort"),
+                value: target.to_string(),
+                expected: format!(
+                    "\"{name}\", {number} or a port of a sidecar in spec.podOverlay, because clients would not reach the broker"
+                ),
+            });
+        }
+    }
+    Ok(())
+}
+
+fn entries(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
 }
 
 /// The host name of the Service within the Kubernetes cluster.
@@ -109,6 +137,26 @@ mod tests {
             ports(external_service(&snapshot::cluster(spec)).unwrap().unwrap()),
             "amqp:5672 amqps:5671 mqtt:1883 mqtts:8883 stomp:61613 stomps:61614"
         );
+    }
+
+    #[test]
+    fn a_target_port_leads_to_its_listener_or_to_a_sidecar() {
+        let with = |target: &Value| {
+            let proxy = json!({ "name": "proxy", "ports": [{ "name": "proxied", "containerPort": 9000 }] });
+            let ports = json!([{ "name": "amqp", "targetPort": target }, { "name": "added", "port": 9100 }]);
+            client_service(&snapshot::cluster(json!({
+                "service": { "overlay": { "spec": { "ports": ports } } },
+                "podOverlay": { "spec": { "initContainers": [proxy] } },
+            })))
+        };
+        for target in [json!("amqp"), json!(5672), json!("proxied"), json!(9000)] {
+            assert_eq!(with(&target).unwrap()["spec"]["ports"][0]["targetPort"], target);
+        }
+        for target in [json!("ampq"), json!(5673), json!("http"), json!(15672)] {
+            let error = with(&target).unwrap_err().to_string();
+            let expected = format!("spec.service.overlay.spec.ports[amqp].targetPort is {target}: expected");
+            assert!(error.starts_with(&expected), "{error}");
+        }
     }
 
     #[test]

@@ -98,6 +98,13 @@ def test_a_refused_service_does_not_block_the_configuration(broker):
     broker.apply().until_healthy()
 
 
+def test_a_wrong_target_port_is_refused_and_clients_still_connect(broker):
+    broker.apply(service={"overlay": {"spec": {"ports": [{"name": "amqp", "targetPort": 5673}]}}})
+    assert "ports[amqp].targetPort is 5673" in broker.until_degraded("InvalidSpec")
+    broker.connect("app").close()
+    broker.apply().until_healthy()
+
+
 def test_evictions_can_be_blocked(broker, namespace):
     eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "broker-0"}})
     path = f"/api/v1/namespaces/{namespace.name}/pods/broker-0/eviction?dryRun=All"
