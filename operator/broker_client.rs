@@ -93,6 +93,8 @@ pub struct FoundQueue {
     pub members: Option<Vec<IgnoredAny>>,
     /// The members that are available.
     pub online: Option<Vec<IgnoredAny>>,
+    /// `subscription` or `state`, if the broker has created the queue for MQTT clients.
+    pub reserved_for: Option<String>,
 }
 
 /// An exchange in the broker.

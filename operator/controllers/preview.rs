@@ -68,9 +68,19 @@ fn harm(preview: &Preview, limit: i64) -> Option<String> {
     parts.extend((*would_expire > 0).then(|| format!("shorten the time to live of {would_expire}")));
     parts.extend(match bridges.iter().find(|bridge| bridge.would_lose > Some(0)) {
         Some(bridge) => Some(format!("for example in the buffer of bridge '{}'", bridge.name)),
-        None => queues.first().map(|queue| format!("for example in queue '{}'", queue.name)),
+        None => queues.first().map(|queue| format!("for example in {}", describe_queue(&queue.name))),
     });
     Some(parts.join(", "))
+}
+
+/// Names a queue in a message. The broker's own queues for MQTT are described by their content, because users do not
+/// manage them.
+pub fn describe_queue(name: &str) -> String {
+    match name.strip_prefix("amq.mqtt.") {
+        Some("retained") => "retained MQTT messages".into(),
+        Some(_) => "the state of MQTT clients, such as wills".into(),
+        None => format!("queue '{name}'"),
+    }
 }
 
 fn token(preview: &Preview) -> Result<String, Error> {

@@ -1,10 +1,10 @@
-//! Reconciles Vhosts. A virtual host counts as empty if it has no queues.
+//! Reconciles Vhosts. A virtual host counts as empty if it has no queues, apart from empty ones with MQTT's state.
 
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
 use super::differences::Differences;
 use super::limits::Limits;
-use super::preview::Precondition;
+use super::preview::{Precondition, describe_queue};
 use crate::broker_client::{FoundQueue, FoundVhost, ReadResult, path};
 use crate::brokers::Broker;
 use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, QueueType, Tenant, Vhost};
@@ -80,13 +80,22 @@ impl Declared for Vhost {
 async fn refuse_queues(broker: &Broker, vhost: &str) -> Result<(), Error> {
     let what = match broker.client.get::<Vec<FoundQueue>>(&path(&["api", "queues", vhost])).await? {
         ReadResult::Missing => return Ok(()),
-        ReadResult::Found(queues) => match queues.first() {
+        ReadResult::Found(queues) => match obstacle(&queues) {
             None => return Ok(()),
-            Some(queue) => format!("queue '{}'", queue.name),
+            Some(what) => what,
         },
         ReadResult::TooLarge => "many queues".into(),
     };
     Err(Error::NotEmpty(format!("virtual host '{vhost}' still has {what}")))
+}
+
+/// Describes the queue to deal with first. The broker never deletes its queues for MQTT's state, so only their messages
+/// count, and only after the queues that a user can delete.
+fn obstacle(queues: &[FoundQueue]) -> Option<String> {
+    let is_state = |queue: &FoundQueue| queue.reserved_for.as_deref() == Some("state");
+    let obstacles = queues.iter().filter(|queue| !is_state(queue) || queue.messages != Some(0));
+    let first = obstacles.min_by_key(|queue| (is_state(queue), queue.name.starts_with("amq.")))?;
+    Some(describe_queue(&first.name))
 }
 
 fn name(vhost: &Vhost) -> &str {
@@ -124,4 +133,30 @@ pub(super) fn compare_queue_type(there: &FoundVhost, wanted: Option<QueueType>) 
         wanted.and(there.default_queue_type.as_deref()),
         json!(wanted),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_blocked_deletion_names_no_internal_queue() {
+        let with = |queues: &[(&str, Option<i64>)]| {
+            let queue = |(name, messages): &(&str, Option<i64>)| {
+                let queue = json!({
+                    "name": name, "vhost": "a", "durable": true, "auto_delete": false, "messages": messages,
+                    "reserved_for": name.starts_with("amq.mqtt.").then_some("state"),
+                });
+                serde_json::from_value::<FoundQueue>(queue).unwrap()
+            };
+            obstacle(&Vec::from_iter(queues.iter().map(queue))).unwrap_or_default()
+        };
+        let (inbox, retained) = (("amq.mqtt.inbox", Some(0)), ("amq.mqtt.retained", Some(1)));
+        assert_eq!(with(&[inbox, retained, ("orders", Some(0))]), "queue 'orders'");
+        assert_eq!(with(&[inbox, retained]), "retained MQTT messages");
+        assert_eq!(with(&[inbox]), "");
+        for messages in [Some(1), None] {
+            assert_eq!(with(&[("amq.mqtt.inbox", messages)]), "the state of MQTT clients, such as wills");
+        }
+    }
 }

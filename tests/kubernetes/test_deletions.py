@@ -1,5 +1,7 @@
 """The operator deletes and recreates nothing that would lose a message, unless the resource allows that."""
 
+import socket
+
 import pika
 import pytest
 
@@ -7,6 +9,7 @@ from kubernetes import nodes
 from kubernetes.broker import Broker, declared
 from kubernetes.replicas import eventually
 from support import provided
+from support.mqtt import Mqtt
 
 DELAYED = {"type": "x-delayed-message", "arguments": {"x-delayed-type": "direct"}}
 TOMORROW = {"x-delay": 86_400_000}
@@ -80,6 +83,31 @@ def test_a_bridge_stays_until_its_buffer_is_empty(broker, namespace):
     broker.http("POST", "bridges", "/", "copy", "resume")
     until_gone(namespace, "flbr", "copy")
     assert queue(broker, "copies")["messages"] == 50
+
+
+def test_a_virtual_host_with_mqtt_names_only_what_its_user_can_remove(place):
+    broker = Broker(place).make(protocols=["mqtt"])
+    broker.declare("Vhost", "home")
+    broker.declare("User", "app", access="All")
+    broker.declare("Queue", "orders", vhost="home")
+    login = place.secret("app-binding")
+
+    def retain(body):
+        with Mqtt(socket.create_connection((place.address(broker.name), 1883), 10)) as client:
+            client.connect("door", user=f"home:{login['username']}", password=login["password"])
+            client.publish("door", body, qos=1, retain=True)
+
+    def blocker():
+        return place.until_reason("vhost", "home", "NotEmpty")["Ready"]["message"]
+
+    retain(b"open")
+    place.delete("vhost", "home")
+    assert "queue 'orders'" in blocker()
+    place.delete("flq", "orders")
+    eventually(lambda: "retained MQTT messages" in blocker(), "the next obstacle", 60)
+    assert "amq.mqtt" not in blocker()
+    retain(b"")
+    until_gone(place, "vhost", "home")
 
 
 def test_a_tenants_waiting_queue_shows_its_messages_and_the_way_to_end_its_namespace(broker, namespace, place):
