@@ -195,7 +195,6 @@ async fn apply_spec(
     }
     restore::warn_if_skipped(cluster, findings);
     diagnosis::check_memory(cluster, &pods, findings);
-    diagnosis::check_authority(client, cluster, findings).await;
     if set.is_some() {
         let checked = diagnosis::check_template(client, cluster, &existing, findings).await;
         findings.tolerate(checked)?;

@@ -2,7 +2,8 @@
 
 use super::apply::{apply_over, find, kind, patch};
 use super::configuration::WantedFile;
-use super::{pods, preflight, refused_configuration, service_accounts};
+use super::findings::Findings;
+use super::{diagnosis, pods, preflight, refused_configuration, service_accounts};
 use crate::context::Context;
 use crate::crd::{BrokerCluster, BrokerClusterStatus};
 use crate::error::Error;
@@ -43,7 +44,7 @@ pub async fn write(
     context: &Context,
     cluster: &BrokerCluster,
     mut set: Value,
-    status: &mut BrokerClusterStatus,
+    findings: &mut Findings,
     (existing, pods): (Value, &[Pod]),
 ) -> Result<Files, Error> {
     stateful_set::customize(&mut set, cluster, !context.options.no_scrape_annotations);
@@ -51,6 +52,7 @@ pub async fn write(
     let (client, name) = (&context.client, cluster.name_any());
     // First of all, so that a broker that runs is not replaced by one that waits for its Secret.
     let tls = certificates(client, cluster, cluster.spec.tls_secret()).await?;
+    diagnosis::check_authority(cluster, tls.as_ref(), findings);
     let secrets: Api<Secret> = Api::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());
     let wanted = |password: &str| admin_secret::admin_secret(cluster, password);
     let password = secrets::ensure(&secrets, &admin_secret::name(&name), &name, wanted).await?;
@@ -90,7 +92,7 @@ pub async fn write(
         }
     }
     if fault.is_none() {
-        let in_force = status.configuration.as_ref().map(|known| &*known.sha256);
+        let in_force = findings.status.configuration.as_ref().map(|known| &*known.sha256);
         // The template of an earlier operator, like that of a single broker, has no file of its own for TLS.
         let template = if stateful_set::replaces_pod(&set, &existing) { &set } else { &existing };
         let is_separate = tls.is_none()
@@ -102,17 +104,11 @@ pub async fn write(
                 config_map::keep_for_other_pods(wanted, there);
             }
         };
-        apply_over(
-            client,
-            cluster,
-            &kind::<ConfigMap>(),
-            config_map::config_map(cluster, &broker_yaml),
-            keep,
-        )
-        .await?;
+        let wanted = config_map::config_map(cluster, &broker_yaml);
+        apply_over(client, cluster, &kind::<ConfigMap>(), wanted, keep).await?;
     }
     write_stateful_set(client, cluster, set.clone(), &existing).await?;
-    record_versions(set, &existing, status);
+    record_versions(set, &existing, &mut findings.status);
     preflight::clean_up(client, cluster).await?;
 
     Ok(Files { files: files(&broker_yaml), fault, is_held: false, tls })

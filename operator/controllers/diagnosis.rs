@@ -87,12 +87,15 @@ pub async fn ask_broker(cluster: &BrokerCluster, broker: &Broker, pod: &str, fin
     }
 }
 
-/// Reports a `ca.crt` with which clients cannot verify the brokers. Other steps report a Secret that cannot be read.
-pub async fn check_authority(client: &Client, cluster: &BrokerCluster, findings: &mut Findings) {
-    let Some(secret) = cluster.spec.tls_secret() else { return };
-    let certificates = Certificates::read(client, &cluster.namespace().unwrap_or_default(), secret).await;
+/// Reports a `ca.crt` with which clients cannot verify the brokers.
+pub fn check_authority(
+    cluster: &BrokerCluster,
+    certificates: Option<&Certificates>,
+    findings: &mut Findings,
+) {
+    let Some((secret, certificates)) = cluster.spec.tls_secret().zip(certificates) else { return };
     let (file, now) = (format!("ca.crt in Secret '{secret}'"), Timestamp::now());
-    match certificates.map_or(Trust::Unknown, |it| it.trust()) {
+    match certificates.trust() {
         Trust::Never => findings.report(Health::incident(
             "CertificateUntrusted",
             format!(

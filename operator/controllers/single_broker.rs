@@ -28,12 +28,12 @@ pub async fn reconcile(
     (set, pods): (Value, &[Pod]),
     findings: &mut Findings,
 ) -> Result<Health, Error> {
-    let Findings { status, serves, .. } = &mut *findings;
     let (client, name) = (&context.client, cluster.name_any());
     // The user may have withdrawn the growth to a cluster.
     members::remove_network_policy(client, cluster).await?;
     let wanted = stateful_set::stateful_set(cluster, image);
-    let files = broker_objects::write(context, cluster, wanted, status, (set, pods)).await;
+    let files = broker_objects::write(context, cluster, wanted, findings, (set, pods)).await;
+    let Findings { status, serves, .. } = &mut *findings;
     let set = json!(find(client, cluster, &kind::<StatefulSet>(), &name).await?);
     let image = stateful_set::image(&set).unwrap_or(image);
     status.image = Some(image.to_owned());

@@ -234,6 +234,24 @@ async fn tls_replaces_the_pod_only_when_its_secret_and_configuration_are_there()
 }
 
 #[tokio::test]
+async fn an_untrusted_certificate_stays_reported_while_its_secret_cannot_be_read() {
+    let fixture = Fixture::new().await;
+    let certificate = rcgen::generate_simple_self_signed([]).unwrap().cert.pem();
+    let data = json!({ "tls.crt": k8s_openapi::ByteString(certificate.into()), "tls.key": "a2V5", "ca.crt": "a2V5" });
+    let place = "/api/v1/namespaces/shop/secrets/pair";
+    fixture.kubernetes.lock().unwrap().objects.insert(place.into(), json!({ "metadata": {}, "data": data }));
+    change(&fixture.kubernetes, CLUSTER, json!({ "spec": { "tls": { "secretName": "pair" } } }));
+    fixture.reconcile().await;
+    let before = fixture.object(CLUSTER);
+    assert_eq!(before["status"]["conditions"][0]["reason"], "CertificateUntrusted");
+
+    change(&fixture.kubernetes, place, json!({ "data": "unreadable" }));
+    let cluster = serde_json::from_value(before.clone()).unwrap();
+    assert!(reconcile(Arc::new(cluster), Arc::clone(&fixture.context)).await.is_err());
+    assert_eq!(fixture.object(CLUSTER), before);
+}
+
+#[tokio::test]
 async fn the_keys_of_kubernetes_join_the_issuers_and_stay_when_they_cannot_be_read() {
     let fixture = Fixture::new().await;
     let keys = json!({ "keys": [{ "kty": "RSA", "n": "a-_".repeat(114), "e": "AQAB" }] });

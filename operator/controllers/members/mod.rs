@@ -86,7 +86,7 @@ pub async fn reconcile(
         }
         let mut wanted = stateful_set::clustered(cluster, image, size);
         stage.apply_to(&mut wanted, &cluster.name_any());
-        broker_objects::write(context, cluster, wanted, &mut findings.status, (set, pods)).await
+        broker_objects::write(context, cluster, wanted, findings, (set, pods)).await
     };
     // A wrong spec must not keep the cluster from being repaired.
     let files = match files.await {
