@@ -50,7 +50,7 @@ pub async fn find(
     }
 }
 
-/// Creates or updates an object.
+/// Creates or updates an object, and returns it as the API server has it.
 ///
 /// # Errors
 /// An object with this name belongs to somebody else, or the API server refuses.
@@ -59,11 +59,11 @@ pub async fn apply(
     parent: &impl Parent,
     kind: &ApiResource,
     wanted: Value,
-) -> Result<(), Error> {
+) -> Result<DynamicObject, Error> {
     apply_over(client, parent, kind, wanted, |_, _| ()).await
 }
 
-/// Creates or updates an object. `keep` may copy values from the existing one first.
+/// Like [`apply`], but `keep` may copy values from the existing one first.
 ///
 /// # Errors
 /// An object with this name belongs to somebody else, or the API server refuses.
@@ -73,19 +73,18 @@ pub async fn apply_over(
     kind: &ApiResource,
     mut wanted: Value,
     keep: impl Fn(&mut Value, &Value),
-) -> Result<(), Error> {
+) -> Result<DynamicObject, Error> {
     let name = wanted["metadata"]["name"].as_str().unwrap_or_default().to_owned();
     wanted["metadata"]["annotations"][APPLIED] = json!(config_map::sha256(&wanted.to_string()));
-    if let Some(there) = find(client, parent, kind, &name).await? {
-        let there = serde_json::to_value(there).map_err(|error| Error::Unreadable(error.to_string()))?;
+    if let Some(found) = find(client, parent, kind, &name).await? {
+        let there = serde_json::to_value(&found).map_err(|error| Error::Unreadable(error.to_string()))?;
         keep(&mut wanted, &there);
         if covers(&there, &wanted) {
-            return Ok(());
+            return Ok(found);
         }
     }
     let params = PatchParams::apply(MANAGER).force();
-    objects(client, parent, kind).patch(&name, &params, &Patch::Apply(wanted)).await?;
-    Ok(())
+    Ok(objects(client, parent, kind).patch(&name, &params, &Patch::Apply(wanted)).await?)
 }
 
 /// Merges a change into the object that has the parent's name.
@@ -180,7 +179,21 @@ fn owner(object: &DynamicObject, parent: &impl Parent) -> Owner {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::controllers::fake_kubernetes;
     use crate::resources::{pods_service, snapshot};
+    use k8s_openapi::api::core::v1::Service;
+
+    #[tokio::test]
+    async fn the_stored_object_is_returned_whether_or_not_it_is_written() {
+        let (server, cluster) = (fake_kubernetes::SharedServer::default(), snapshot::cluster(json!({})));
+        let (client, kind) = (fake_kubernetes::client(&server), kind::<Service>());
+        let applied = async || apply(&client, &cluster, &kind, pods_service::pods_service(&cluster)).await;
+        assert!(applied().await.unwrap().annotations().contains_key(APPLIED));
+        let path = server.lock().unwrap().objects.keys().next().unwrap().clone();
+        fake_kubernetes::change(&server, &path, json!({ "metadata": { "uid": "7" } }));
+        assert_eq!(applied().await.unwrap().uid().as_deref(), Some("7"));
+        assert_eq!(server.lock().unwrap().writes.len(), 1);
+    }
 
     #[test]
     fn objects_of_other_owners_are_not_changed() {

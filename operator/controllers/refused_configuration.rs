@@ -67,7 +67,7 @@ pub async fn put_back(
     match file_before(&there).as_str() {
         Some(before) => {
             let config_map = without(cluster, before, file, image.unwrap_or_default(), reason);
-            apply_over(client, cluster, &kind, config_map, config_map::keep_for_other_pods).await
+            apply_over(client, cluster, &kind, config_map, config_map::keep_for_other_pods).await.map(drop)
         }
         None => Ok(()),
     }

@@ -34,10 +34,13 @@ pub async fn write(
     let for_pods = apply(client, cluster, &service, pods_service::pods_service(cluster)).await;
     let written =
         async { apply(client, cluster, &service, client_service::client_service(cluster)?).await }.await;
-    let main = find(client, cluster, &service, &name).await?;
+    let main = match &written {
+        Ok(main) => Some(main.clone()),
+        Err(_) => find(client, cluster, &service, &name).await?,
+    };
     findings.lacks_service = main.is_none();
     for_pods?;
-    let Some(main) = main else { return written };
+    let Some(main) = main else { return written.map(drop) };
     findings.tolerate(written)?;
     let external = findings.tolerate(write_external(client, cluster).await)?.flatten();
     let addresses: Vec<_> =
@@ -60,7 +63,7 @@ pub async fn write_budget(
     let wanted = disruption_budget::disruption_budget(cluster, findings.is_redundant);
     let budget = kind::<PodDisruptionBudget>();
     findings.tolerate(if is_cluster || cluster.spec.block_evictions {
-        apply(client, cluster, &budget, wanted).await
+        apply(client, cluster, &budget, wanted).await.map(drop)
     } else {
         remove(client, cluster, &budget, &cluster.name_any()).await
     })?;
@@ -72,8 +75,7 @@ async fn write_external(client: &Client, cluster: &BrokerCluster) -> Result<Opti
     let Some(wanted) = client_service::external_service(cluster)? else {
         return remove(client, cluster, &service, &name).await.map(|()| None);
     };
-    apply(client, cluster, &service, wanted).await?;
-    find(client, cluster, &service, &name).await
+    apply(client, cluster, &service, wanted).await.map(Some)
 }
 
 /// The AMQP address of a load balancer. One without an address is reported.
@@ -127,6 +129,7 @@ async fn write_pod_monitor(context: &Context, cluster: &BrokerCluster) -> Result
     if cluster.spec.monitoring.pod_monitor {
         apply(client, cluster, &kind, pod_monitor::pod_monitor(cluster, &context.options.pod_monitor_labels))
             .await
+            .map(drop)
     } else {
         remove(client, cluster, &kind, &cluster.name_any()).await
     }

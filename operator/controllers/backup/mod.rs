@@ -8,7 +8,7 @@ mod attempts;
 pub mod outcome;
 mod schedule;
 
-use super::apply::{apply, find, kind};
+use super::apply::{apply, kind};
 use super::watched::{self, Changes};
 use super::{Stop, live, reports};
 use crate::context::{Context, Guarded};
@@ -105,11 +105,9 @@ async fn apply_spec(client: &Client, backup: &Backup, status: &mut BackupStatus)
         let version = workload["metadata"]["labels"][backup_job::VERSION].as_str().unwrap_or_default();
         attempts.delete_outdated(client, version, is_scheduled).await?;
         if is_scheduled {
-            let name = workload["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-            apply(client, backup, &kind::<CronJob>(), workload).await?;
-            if let Some(cron_job) = find(client, backup, &kind::<CronJob>(), &name).await?
-                && let Some(problem) =
-                    schedule::problem(client, backup, &cron_job, attempts.last_created()).await?
+            let cron_job = apply(client, backup, &kind::<CronJob>(), workload).await?;
+            if let Some(problem) =
+                schedule::problem(client, backup, &cron_job, attempts.last_created()).await?
             {
                 return Err(problem);
             }

@@ -22,7 +22,8 @@ pub async fn write_protection(client: &Client, cluster: &BrokerCluster) -> Resul
     secrets::ensure(&secrets, &link_secret::name(&name), &name, secret).await?;
     if cluster.spec.network_policy {
         return apply(client, cluster, &kind::<NetworkPolicy>(), network_policy::network_policy(cluster))
-            .await;
+            .await
+            .map(drop);
     }
     remove_network_policy(client, cluster).await
 }
