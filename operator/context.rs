@@ -3,6 +3,7 @@
 use crate::brokers::Brokers;
 use crate::crd::{BrokerCluster, Tenant};
 use crate::error::Error;
+use crate::kubernetes::budget::Budget;
 use crate::metrics::Metrics;
 use crate::options::Options;
 use crate::status;
@@ -35,6 +36,8 @@ pub struct Context {
     pub client: Client,
     /// The client for watches.
     pub watches: Client,
+    /// The memory that the watched resources of each namespace take.
+    pub budget: Arc<Budget>,
     /// The brokers of all clusters.
     pub brokers: Brokers,
     /// All clusters.

@@ -41,10 +41,12 @@ use clap::{Parser, Subcommand};
 use controllers::Stop;
 use error::Error;
 use futures::FutureExt;
+use kubernetes::budget::Budget;
 use metrics::Metrics;
 use options::Options;
 use std::net::SocketAddr;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info};
@@ -150,9 +152,10 @@ async fn lead(metrics: Metrics, options: Options, stop: Stop) -> Result<(), Erro
 
 /// Runs the controllers. They have their own clients, so that they never occupy the connection of the lease.
 async fn reconcile(metrics: Metrics, options: Options, stop: Stop) -> Result<(), Error> {
-    let (client, watches) = (kubernetes::requests().await?, kubernetes::watches().await?);
+    let budget = Arc::new(Budget::new(options.namespace_memory_mib));
+    let (client, watches) = (kubernetes::requests().await?, kubernetes::watches(Arc::clone(&budget)).await?);
     tokio::select! {
-        () = controllers::run(client, watches, metrics, options, stop.clone()) => {}
+        () = controllers::run(client, watches, budget, metrics, options, stop.clone()) => {}
         () = async { stop.await; tokio::time::sleep(SHUTDOWN_TIMEOUT).await } => {}
     }
     Ok(())

@@ -12,6 +12,9 @@ pub struct Options {
     /// The namespaces to manage, separated by commas. By default, the operator manages all namespaces.
     #[arg(long = "namespaces", env = "FAIRLEAD_NAMESPACES", default_value = "", global = true)]
     pub scope: Scope,
+    /// The memory in MiB that the large resources of one namespace may take. Further ones are reported as invalid.
+    #[arg(long, env = "FAIRLEAD_NAMESPACE_MEMORY_MIB", default_value = "8", global = true)]
+    pub namespace_memory_mib: usize,
     /// The labels for the PodMonitors of all brokers, as a JSON object.
     #[arg(long, env = "FAIRLEAD_POD_MONITOR_LABELS", default_value = "{}", value_parser = labels, global = true)]
     pub pod_monitor_labels: BTreeMap<String, String>,

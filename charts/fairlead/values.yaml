@@ -7,6 +7,8 @@ operator:
   namespaces: []
   # Let the standard roles admin, edit and view use Fairlead's resources.
   aggregatedRoles: true
+  # The memory that the large resources of one namespace may take in the operator. Raise `resources.limits` with it.
+  namespaceMemoryMiB: 8
 
 # The operator's image. No image is published yet; build and push one with `cargo xtask image --push ADDRESS`.
 image:

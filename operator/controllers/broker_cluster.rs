@@ -78,7 +78,7 @@ fn error_policy(cluster: Arc<Guarded<BrokerCluster>>, error: &Error, context: Ar
 
 async fn reconcile(cluster: Arc<Guarded<BrokerCluster>>, context: Arc<Context>) -> Result<Action, Error> {
     let _timer = context.metrics.reconciled("BrokerCluster");
-    let Some(found) = live::read(&context.client, &cluster).await? else { return Ok(Action::await_change()) };
+    let Some(found) = live::read(&context, &cluster).await? else { return Ok(Action::await_change()) };
     if found.metadata.deletion_timestamp.is_some() {
         context.brokers.forget(&cluster.namespace().unwrap_or_default(), &cluster.name_any()).await;
         return Ok(Action::await_change());

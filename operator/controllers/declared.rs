@@ -11,6 +11,7 @@ use crate::context::{Context, Grant, Guarded};
 use crate::crd::{BrokerCluster, ClusterRef, DataDeletionPolicy, DeclaredStatus, Tenant};
 use crate::error::Error;
 use crate::events::{self, EventType};
+use crate::kubernetes::budget;
 use crate::status::{self, Health, Rollout};
 use futures::StreamExt;
 
@@ -137,7 +138,7 @@ pub struct ControllerContext<K: Declared> {
 
 /// Creates a controller that also reacts to changes of clusters.
 pub fn controller<K: Declared>(context: &Arc<Context>, stop: &Stop) -> Controller<Guarded<K>> {
-    let (objects, changes) = watched::objects::<K>(&context.watches, &context.options.scope);
+    let (objects, changes) = watched::objects::<K>(&context.watches, &context.options.scope, &context.budget);
     let of_clusters = objects.clone();
     let clusters = watched::metadata::<BrokerCluster>(context, &watcher::Config::default());
     Controller::for_stream(changes, objects)
@@ -193,7 +194,12 @@ async fn reconcile_in_turn<K: Declared>(
     object: Arc<Guarded<K>>,
     controller_context: Arc<ControllerContext<K>>,
 ) -> Result<Action, Error> {
-    let (cluster, from) = object.0.as_ref().map(|it| (it.cluster(), it.own_namespace())).unwrap_or_default();
+    let from = &*object.namespace().unwrap_or_default();
+    // Objects without a grant share their turns. A namespace could otherwise get any number by inventing clusters.
+    let has_grant = |(namespace, name): &(&str, &str)| {
+        controller_context.context.cached_grant(namespace, name, from).is_some()
+    };
+    let cluster = object.0.as_ref().ok().map(K::cluster).filter(has_grant).unwrap_or_default();
     let _turn = controller_context.turns.wait(cluster, from).await;
     // Thousands of objects can wait for their turn, so the large future is allocated only now.
     Box::pin(reconcile(object, controller_context)).await
@@ -211,7 +217,7 @@ pub(super) async fn reconcile<K: Declared>(
     {
         return Ok(action);
     }
-    let Some(found) = live::read(&context.client, &object).await? else { return Ok(Action::await_change()) };
+    let Some(found) = live::read(context, &object).await? else { return Ok(Action::await_change()) };
     let before = found.status();
     let object = match found.object {
         Ok(object) => object,
@@ -273,6 +279,12 @@ async fn check_cached<K: Declared>(context: &Context, object: &K) -> Option<Acti
     let (meta, (namespace, cluster)) = (object.meta(), object.cluster());
     let status = object.declared_status()?;
     let generation = meta.generation.unwrap_or_default();
+    if budget::is_abridged(object) {
+        let refusal = Health::from(&context.budget.check(object).err()?);
+        let is_reported =
+            status.observed_generation == generation && status::matches(&status.conditions, &refusal);
+        return (is_reported && meta.deletion_timestamp.is_none()).then(|| Action::requeue(resync::next()));
+    }
     let grant = context.cached_grant(namespace, cluster, object.own_namespace())?;
     let object = &*within(&grant, object).ok()?;
     if meta.deletion_timestamp.is_some()
@@ -464,7 +476,7 @@ async fn release<K: Declared>(
     Ok(())
 }
 
-/// Reports that an object does not fit its kind. It can be deleted like others.
+/// Reports that an object does not fit its kind or its memory budget. Its deletion changes nothing in the broker.
 async fn unreadable<K: Declared>(
     context: &Context,
     object: &Guarded<K>,
@@ -479,7 +491,8 @@ async fn unreadable<K: Declared>(
     let health = Health::from(&error);
     let generation = metadata.generation.unwrap_or_default();
     reports::declared(context, object, generation, before, before.clone(), &health).await?;
-    Ok(Action::await_change())
+    // No event announces that the budget has room again.
+    Ok(if budget::is_abridged(object) { Action::requeue(resync::next()) } else { Action::await_change() })
 }
 
 #[cfg(test)]

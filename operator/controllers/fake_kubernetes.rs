@@ -4,6 +4,7 @@
 use crate::broker_client::BrokerClient;
 use crate::brokers::{Broker, Brokers};
 use crate::context::Context;
+use crate::kubernetes::budget::Budget;
 use crate::metrics::Metrics;
 use crate::options::Options;
 use axum::Router;
@@ -50,6 +51,7 @@ pub async fn context(server: &SharedServer, router: Router) -> (Context, JoinHan
     let context = Context {
         watches: client.clone(),
         client,
+        budget: Arc::new(Budget::new(1)),
         brokers,
         clusters: reflector::store().0,
         secrets: reflector::store().0,

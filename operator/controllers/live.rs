@@ -1,12 +1,12 @@
 //! Reads a resource directly from the API server. The cache can lag behind the last write, and a status based
 //! on stale data would undo newer changes.
 
-use crate::context::Guarded;
+use crate::context::{Context, Guarded};
 use crate::error::Error;
 use k8s_openapi::NamespaceResourceScope;
 use kube::api::{Api, DynamicObject};
 use kube::core::{ApiResource, ObjectMeta};
-use kube::{Client, Resource, ResourceExt};
+use kube::{Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::fmt::Debug;
@@ -28,18 +28,20 @@ impl<K> Live<K> {
     }
 }
 
-/// Reads an object, if it is still there.
+/// Reads an object, if it is still there. One that exceeds the memory budget of its namespace counts as invalid.
 ///
 /// # Errors
 /// When the API server does not answer.
-pub async fn read<K>(client: &Client, object: &Guarded<K>) -> Result<Option<Live<K>>, Error>
+pub async fn read<K>(context: &Context, object: &Guarded<K>) -> Result<Option<Live<K>>, Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Debug + DeserializeOwned,
 {
     let kind = ApiResource::erase::<K>(&());
     let namespace = object.namespace().unwrap_or_default();
-    let objects: Api<DynamicObject> = Api::namespaced_with(client.clone(), &namespace, &kind);
-    objects.get_opt(&object.name_any()).await?.map(live).transpose()
+    let objects: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), &namespace, &kind);
+    let Some(found) = objects.get_opt(&object.name_any()).await? else { return Ok(None) };
+    let found: Live<K> = live(found)?;
+    Ok(Some(Live { object: found.object.and_then(|it| context.budget.check(object).map(|()| it)), ..found }))
 }
 
 fn live<K: DeserializeOwned>(found: DynamicObject) -> Result<Live<K>, Error> {

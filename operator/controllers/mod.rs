@@ -82,6 +82,7 @@ mod watched;
 use crate::brokers::Brokers;
 use crate::context::Context;
 use crate::crd::{Backup, Bridge, BrokerCluster, Exchange, Policy, Queue, User, Vhost};
+use crate::kubernetes::budget::Budget;
 use crate::metrics::Metrics;
 use crate::options::Options;
 pub use finalizers::remove_finalizer_from;
@@ -94,13 +95,21 @@ use std::sync::Arc;
 pub type Stop = Shared<BoxFuture<'static, ()>>;
 
 /// Runs all controllers until they are stopped.
-pub async fn run(client: Client, watches: Client, metrics: Metrics, options: Options, stop: Stop) {
-    let (clusters, cluster_stream) = watched::objects::<BrokerCluster>(&watches, &options.scope);
+pub async fn run(
+    client: Client,
+    watches: Client,
+    budget: Arc<Budget>,
+    metrics: Metrics,
+    options: Options,
+    stop: Stop,
+) {
+    let (clusters, cluster_stream) = watched::objects::<BrokerCluster>(&watches, &options.scope, &budget);
     let (secrets, secret_stream) = watched::secrets(&watches, &options.scope);
     let context = Arc::new(Context {
         brokers: Brokers::new(client.clone()),
         client,
         watches,
+        budget,
         clusters: clusters.clone(),
         secrets,
         metrics,
@@ -116,7 +125,8 @@ pub async fn run(client: Client, watches: Client, metrics: Metrics, options: Opt
     let all_bridges = bridges.store();
     let bridges =
         bridges.watches_stream(bridge_secrets, move |secret| bridge::of_secret(&all_bridges, &secret));
-    let (backups, backup_stream) = watched::objects::<Backup>(&context.watches, &context.options.scope);
+    let (backups, backup_stream) =
+        watched::objects::<Backup>(&context.watches, &context.options.scope, &context.budget);
     let counts = vec![
         census::clusters(clusters.clone()),
         census::backups(backups.clone()),

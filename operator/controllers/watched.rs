@@ -1,7 +1,8 @@
-//! Watches Kubernetes objects with a minimal cache. Managed fields are dropped. For Secrets, only the
-//! metadata is cached, and only if the Secret has Fairlead's label.
+//! Watches Kubernetes objects with a minimal cache. The client drops annotations and managed fields. For Secrets, only
+//! the metadata is cached, and only if the Secret has Fairlead's label.
 
 use crate::context::{Context, Guarded};
+use crate::kubernetes::budget::Budget;
 use crate::resources::labels;
 use crate::scope::Scope;
 use futures::channel::mpsc;
@@ -15,9 +16,10 @@ use kube::runtime::WatchStreamExt;
 
 use kube::runtime::reflector::{self, Store};
 use kube::runtime::watcher::{self, Event, watcher};
-use kube::{Client, Resource, ResourceExt};
+use kube::{Client, Resource};
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
+use std::sync::Arc;
 use tracing::warn;
 
 /// How many changes the second stream of `duplicate` may lag behind.
@@ -69,11 +71,15 @@ fn without_errors<K: Watched>(
 }
 
 /// Watches all objects of a kind.
-pub fn objects<K>(client: &Client, scope: &Scope) -> (Store<Guarded<K>>, Changes<Guarded<K>>)
+pub fn objects<K>(
+    client: &Client,
+    scope: &Scope,
+    budget: &Arc<Budget>,
+) -> (Store<Guarded<K>>, Changes<Guarded<K>>)
 where
     K: Watched,
 {
-    let (store, events) = cache(scope.apis::<Guarded<K>>(client), &watcher::Config::default());
+    let (store, events) = cache(scope.apis::<Guarded<K>>(client), &watcher::Config::default(), Some(budget));
     (store, without_errors(events.applied_objects()))
 }
 
@@ -82,7 +88,8 @@ pub fn secrets(
     client: &Client,
     scope: &Scope,
 ) -> (Store<PartialObjectMeta<Secret>>, Changes<PartialObjectMeta<Secret>>) {
-    let (store, events) = cache(scope.apis(client), &watcher::Config::default().labels(labels::CLUSTER));
+    let (store, events) =
+        cache(scope.apis(client), &watcher::Config::default().labels(labels::CLUSTER), None);
     (store, without_errors(events.touched_objects()))
 }
 
@@ -106,12 +113,22 @@ pub fn metadata<K: Watched>(context: &Context, config: &watcher::Config) -> Chan
 }
 
 /// Keeps the objects of one or several watches in one store.
-fn cache<K: Watched>(apis: Vec<Api<K>>, config: &watcher::Config) -> (Store<K>, Changes<Event<K>>) {
+fn cache<K: Watched>(
+    apis: Vec<Api<K>>,
+    config: &watcher::Config,
+    budget: Option<&Arc<Budget>>,
+) -> (Store<K>, Changes<Event<K>>) {
     let (store, writer) = reflector::store();
     let watch = |api: Api<K>| {
-        let namespace = api.namespace().unwrap_or_default().to_owned();
-        let events = watcher(api, config.clone()).default_backoff();
-        (namespace, events.modify(|object| object.managed_fields_mut().clear()).boxed())
+        let (namespace, budget) = (api.namespace().map(ToOwned::to_owned), budget.cloned());
+        let name = namespace.clone().unwrap_or_default();
+        // The watcher requests its list only after this event.
+        let events = watcher(api, config.clone()).default_backoff().inspect(move |event| {
+            if let (Ok(Event::Init), Some(budget)) = (event, &budget) {
+                budget.reset(&K::kind(&()), namespace.as_deref());
+            }
+        });
+        (name, events.boxed())
     };
     let mut watches: Vec<_> = apis.into_iter().map(watch).collect();
     let events = match watches.len() {

@@ -1,10 +1,14 @@
-"""The operator reads only the Secrets that are its own: others cost it nothing."""
+"""Neither foreign Secrets nor the large objects of one namespace can exhaust the operator's memory."""
 
 import base64
 import json
 
+import pytest
+
+from kubernetes.broker import Broker
 from kubernetes.kube import Namespace
 from kubernetes.nodes import working_sets
+from kubernetes.tenancy import Team, api_of
 from support.waiting import until
 
 SECRETS = 200
@@ -31,3 +35,45 @@ def test_an_operator_needs_less_than_40_megabytes_among_200_foreign_secrets(inst
         foreign.delete("namespace", "foreign")
     measured(f"an operator's memory among {SECRETS} foreign Secrets of 1 MB", f"{max(memory) / MEGABYTE:.1f} MB")
     assert max(memory) < 40 * MEGABYTE
+
+
+@pytest.mark.timeout(900)
+def test_the_large_objects_of_one_tenant_affect_only_its_own_large_resources(installation, place, measured):
+    broker = Broker(place)
+    greedy, modest = teams = [Team(f"{place.name}-{name}", broker).make() for name in ("greedy", "modest")]
+    broker.make(tenants=[team.grant() for team in teams])
+    try:
+        kept = greedy.resource("Queue", "kept", vhost=greedy.name, updatePolicy="Recreate", deletionPolicy="Delete")
+        greedy.declare(kept)
+        # Each spec needs 1.7 MiB. The default virtual host keeps those within the budget away from the broker.
+        large = [greedy.resource("Queue", f"a{number}", arguments={"a": [{"a": 0}] * 3_000}) for number in range(100)]
+        annotations, label = {"padding": "x" * 250_000}, {"fairlead.dev/cluster": broker.name}
+        metadata = [{"name": f"padded-{number}", "annotations": annotations, "labels": label} for number in range(150)]
+        padded = [greedy.resource("Queue", "") | {"metadata": it} for it in metadata]
+        secrets = [{"apiVersion": "v1", "kind": "Secret", "metadata": it} for it in metadata]
+        for objects in (large, padded, secrets):
+            greedy.send(objects, "create", "--validate=false")
+        messages = greedy.until_reasons(large, "NotAllowed", "InvalidSpec")
+        assert sum("8 MiB of the operator's memory" in it for it in messages) == 96
+        greedy.patch("flq", "kept", {"spec": {"arguments": large[0]["spec"]["arguments"]}})
+        greedy.until_reasons([kept], "InvalidSpec")
+
+        # A new leader receives everything in its first lists.
+        installation.operator.kubectl("rollout", "restart", "deployment/fairlead-operator")
+        installation.until_rolled_out()
+        for team in teams:
+            team.declare(team.resource("Queue", "small", vhost=team.name))
+        bindings = [{"source": "amq.topic", "routingKey": f"key-{number}"} for number in range(100)]
+        modest.declare(modest.resource("Queue", "large", vhost=modest.name, bindings=bindings))
+        memory = until(lambda: working_sets([installation.leader()]), "the memory of the leader")[0]
+        measured("an operator's memory with 170 MiB of specs and 75 MB of annotations", f"{memory / MEGABYTE:.1f} MB")
+        pods = installation.operator.list("pods", "pod-template-hash")
+        assert not any(it["restartCount"] for pod in pods for it in pod["status"]["containerStatuses"])
+
+        greedy.kubectl("delete", "flq/kept")
+        assert "a" not in api_of(broker).get(f"queues/{greedy.name}/kept")["arguments"]
+        greedy.send(large[:-2], "delete")
+        greedy.until_reasons(large[-2:], "NotAllowed")
+    finally:
+        for team in teams:
+            team.delete("namespace", team.name)

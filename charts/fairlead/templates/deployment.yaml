@@ -43,6 +43,8 @@ spec:
               value: {{ .Values.logLevel | quote }}
             - name: FAIRLEAD_NAMESPACES
               value: {{ include "fairlead.namespaces" . | quote }}
+            - name: FAIRLEAD_NAMESPACE_MEMORY_MIB
+              value: {{ dig "namespaceMemoryMiB" 8 (.Values.operator | default dict) | int | quote }}
             - name: FAIRLEAD_POD_MONITOR_LABELS
               value: {{ .Values.monitoring.podMonitorLabels | default dict | toJson | quote }}
             - name: FAIRLEAD_NO_SCRAPE_ANNOTATIONS

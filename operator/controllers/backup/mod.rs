@@ -65,7 +65,7 @@ fn error_policy(backup: Arc<Guarded<Backup>>, error: &Error, context: Arc<Contex
 
 async fn reconcile(backup: Arc<Guarded<Backup>>, context: Arc<Context>) -> Result<Action, Error> {
     let _timer = context.metrics.reconciled(KIND);
-    let found = live::read(&context.client, &backup).await?;
+    let found = live::read(&context, &backup).await?;
     let Some(found) = found.filter(|found| found.metadata.deletion_timestamp.is_none()) else {
         return Ok(Action::await_change());
     };

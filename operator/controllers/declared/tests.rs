@@ -3,6 +3,7 @@
 use super::super::fake_kubernetes::{self, SharedServer, change, merge, nothing};
 use super::*;
 use crate::crd::Queue;
+use crate::kubernetes::as_watched;
 use crate::names::FINALIZER;
 use axum::Router;
 use axum::extract::State;
@@ -173,4 +174,54 @@ async fn created_objects_are_recorded_even_if_the_broker_stops_midway() {
     fixture.reconcile(&fixture.queue()).await;
     assert_eq!(fixture.queue()["status"]["created"], true);
     assert_eq!(fixture.condition("Ready").0, "False");
+}
+
+#[tokio::test]
+async fn a_queue_beyond_the_memory_budget_changes_nothing_in_the_broker() {
+    let fixture = Fixture::new(json!({ "clusterRef": { "name": "broker" } })).await;
+    let watched = |queue: &Value| as_watched(&fixture.controller_context.context.budget, queue);
+    fixture.reconcile(&watched(&fixture.queue())).await;
+    let spec = json!({ "arguments": { "a": "x".repeat(700_000) }, "updatePolicy": "Recreate", "deletionPolicy": "Delete" });
+    change(&fixture.kubernetes, QUEUE, json!({ "spec": spec }));
+    let mut neighbour = fixture.queue();
+    neighbour["metadata"]["name"] = json!("neighbour");
+    watched(&neighbour);
+
+    assert_eq!(
+        fixture.reconcile(&watched(&fixture.queue())).await,
+        [&*format!("PATCH {QUEUE}/status"), EVENT]
+    );
+    assert!(fixture.condition("Degraded").1.contains("more than 1 MiB of the operator's memory"));
+    assert_eq!(fixture.queue()["status"]["created"], true);
+    assert_eq!(fixture.reconcile(&watched(&fixture.queue())).await, [""; 0]);
+
+    change(
+        &fixture.kubernetes,
+        QUEUE,
+        json!({ "metadata": { "deletionTimestamp": "2026-01-01T00:00:00Z" } }),
+    );
+    assert_eq!(fixture.reconcile(&watched(&fixture.queue())).await, [format!("PATCH {QUEUE}")]);
+    assert!(fixture.broker.lock().unwrap().objects.contains_key(IN_BROKER));
+}
+
+#[tokio::test]
+async fn a_refused_queue_is_applied_in_full_when_the_budget_has_room() {
+    let spec = json!({ "clusterRef": { "name": "broker" }, "arguments": { "a": "x".repeat(700_000) } });
+    let fixture = Fixture::new(spec).await;
+    let watched = |queue: &Value| as_watched(&fixture.controller_context.context.budget, queue);
+    let mut neighbour = fixture.queue();
+    neighbour["metadata"]["name"] = json!("neighbour");
+    watched(&neighbour);
+    fixture.reconcile(&watched(&fixture.queue())).await;
+    let cached = watched(&fixture.queue());
+    assert!(fixture.broker.lock().unwrap().objects.is_empty());
+
+    neighbour["spec"]["arguments"] = json!({});
+    watched(&neighbour);
+    fixture.reconcile(&cached).await;
+    assert_eq!(fixture.condition("Ready").0, "True");
+    assert!(
+        fixture.broker.lock().unwrap().objects[IN_BROKER]["arguments"]
+            == fixture.queue()["spec"]["arguments"]
+    );
 }
