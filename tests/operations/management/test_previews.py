@@ -84,6 +84,52 @@ def test_displaced_messages_are_lost_in_a_retry_loop(node, api):
     until(lambda: lengths(api) == {"q": 10, "dead": 0})
 
 
+@pytest.mark.parametrize(
+    ("kind", "bindings", "counts"),
+    [
+        pytest.param("direct", ["full q"], (40, 0), id="besides an alternate exchange"),
+        pytest.param("direct", ["dead q"], (0, 40), id="no limit"),
+        pytest.param("topic", ["dead #", "full q"], (40, 0), id="besides a binding for every key"),
+        pytest.param("fanout", ["full q", "also q"], (45, 0), id="two full queues"),
+        pytest.param("x-consistent-hash", ["dead 1000", "full 1"], (40, 0), id="by a hash"),
+    ],
+)
+def test_dead_letters_need_room_in_every_queue_that_they_may_reach(node, api, kind, bindings, counts):
+    fill(node, "q", 50), fill(node, "dead"), fill(node, "rest")
+    for queue in ("full", "also"):
+        fill(node, queue, 5, **{"x-max-length": 5})
+    api.put("exchanges/%2F/dlx", type=kind, arguments={"alternate-exchange": "amq.fanout"})
+    api.post("bindings/%2F/e/amq.fanout/q/rest")
+    for queue, key in map(str.split, bindings):
+        api.post(f"bindings/%2F/e/dlx/q/{queue}", routing_key=key)
+    assert policy(api, {"max-length": 10, "dead-letter-exchange": "dlx"}).counts == counts
+
+
+def test_dead_letters_are_lost_on_a_way_that_leads_to_no_queue(node, api):
+    fill(node, "q", 50), fill(node, "rest")
+    api.put("exchanges/%2F/dlx", type="direct", arguments={"alternate-exchange": "amq.fanout"})
+    api.post("bindings/%2F/e/amq.fanout/q/rest")
+    api.post("bindings/%2F/e/dlx/e/amq.topic", routing_key="q")
+    assert policy(api, {"max-length": 10, "dead-letter-exchange": "dlx"}).counts == (40, 0)
+
+
+@pytest.mark.parametrize(("onward", "counts"), [("q", (40, 0)), ("parked", (0, 40))])
+def test_dead_letters_are_lost_in_a_queue_that_they_may_have_come_from(node, api, onward, counts):
+    fill(node, "q", 50), fill(node, "parked")
+    fill(node, "dead", **{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": onward})
+    assert policy(api, {"max-length": 10, **TO_DEAD}).counts == counts
+
+
+@pytest.mark.parametrize(("limit", "counts"), [(1 << 22, (5, 0)), (1 << 30, (0, 5))])
+def test_dead_letters_must_fit_into_a_stream(node, api, limit, counts):
+    fill(node, "q")
+    api.put("queues/%2F/dead", durable=True, arguments={"x-queue-type": "stream", "x-max-length-bytes": limit})
+    for _ in range(5):
+        node.channel().basic_publish("", "q", bytes(1 << 20))
+    until(lambda: lengths(api)["q"] == 5)
+    assert policy(api, {"max-length": 0, **TO_DEAD}).counts == counts
+
+
 def test_a_limit_in_bytes_counts_the_worst_case(node, api):
     fill(node, "q", 10)
     node.channel().basic_publish("", "q", bytes(1000))

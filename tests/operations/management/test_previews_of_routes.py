@@ -80,11 +80,12 @@ def test_the_deletion_of_a_dead_letter_policy_counts_messages_with_their_own_exp
     assert Previewed(api, "DELETE", "policies/%2F/retry")["would_lose"] == lost
 
 
-def test_a_time_to_live_of_zero_counts_delayed_messages(node, api):
+def test_a_time_to_live_counts_delayed_messages(node, api):
     path = fill(node, "q", 10, **{"x-delayed-retry-min": 3_600_000, "x-delayed-retry-type": "all"})
     hold(node, "q", 10).basic_nack(multiple=True)
     until(lambda: api.get(path)["messages_delayed"] == 10)
     assert Previewed(api, "PUT", "policies/%2F/p", pattern="^q", definition={"message-ttl": 0}).counts == (10, 0)
+    assert Previewed(api, "PUT", "policies/%2F/p", pattern="^q", definition={"message-ttl": 500})["would_expire"] == 10
 
 
 def test_a_policy_that_ends_a_federation_link_is_destructive(api):

@@ -30,10 +30,13 @@ const NO_ROUTE: &str = "Its dead letters reach no other queue.";
 const UNKNOWN_ROUTE: &str =
     "Its dead letters are kept only if their own routing keys or headers match a binding.";
 const NO_ROOM: &str = "A queue that receives its dead letters may not keep them all.";
+const DISPLACED: &str = "The dead letters of another queue may push its messages out.";
 const ROUTE_LOST: &str = "It loses its dead-letter route, so rejected and expired messages will be lost.";
 const STRANDED: &str =
     "Its exchange loses a route, so its delayed messages may reach no queue when they are due.";
 const UNCOUNTED: &str = "Its node has not supplied a count, so it may have more messages.";
+/// A stream's limit also counts the properties of a message, whose size a queue does not report.
+const ASSUMED_HEAD_BYTES: u64 = 4096;
 
 /// The effects of the commands so far.
 pub(crate) struct Forecast {
@@ -291,8 +294,9 @@ impl Host {
         if leaving.messages == 0 {
             return;
         }
-        let (reach, targets) = routing.follow(source.id(), route);
-        let kept = targets.iter().map(|target| self.receive(target, leaving)).min().unwrap_or(0);
+        let reach = route.map_or(Reach::Nothing, |route| routing.follow_strictly(source.id(), route));
+        let least_kept = route.map_or(0, |route| self.distribute(source, leaving, route, routing));
+        let kept = if reach == Reach::All { least_kept } else { 0 };
         let shown = &mut self.tally(source).shown;
         shown.would_dead_letter += kept;
         shown.would_lose += leaving.messages - kept;
@@ -305,12 +309,39 @@ impl Host {
         }
     }
 
-    /// Adds dead letters to their target. Returns how many of them it keeps without dropping anything.
-    fn receive(&mut self, target: &QueueRecord, arriving: Volume) -> u64 {
-        if target.settings().kind == QueueKind::Stream {
-            return arriving.messages;
+    /// Adds dead letters to every queue that they may reach. Returns how many of them each of these queues keeps.
+    fn distribute(
+        &mut self,
+        source: &QueueRecord,
+        leaving: Volume,
+        route: Route<'_>,
+        routing: &Routing<'_>,
+    ) -> u64 {
+        let mut outcomes = Vec::new();
+        for &target in &*routing.targets(route) {
+            let fitting = if target.id() == source.id() { 0 } else { self.receive(target, leaving) };
+            outcomes.push((
+                if routing.may_be_cycle(source.id(), target) { 0 } else { fitting },
+                fitting,
+                target,
+            ));
         }
-        let (limits, tally) = (target.effective_limits(), self.tally(target));
+        outcomes.sort_by_key(|(kept, ..)| *kept);
+        // The source's count covers what the worst target drops. The other ones can drop their own messages as well.
+        for (_, fitting, target) in outcomes.iter().skip(1).filter(|(.., it)| it.id() != source.id()) {
+            self.tally(target).displace(target.effective_limits(), leaving.messages - fitting);
+        }
+        outcomes.first().map_or(0, |(kept, ..)| *kept)
+    }
+
+    /// Adds dead letters to their target. Returns how many of them it keeps without dropping anything.
+    fn receive(&mut self, target: &QueueRecord, mut arriving: Volume) -> u64 {
+        let retention = Limits { max_bytes: target.effective_limits().kept_bytes(), ..Limits::default() };
+        let (mut limits, tally) = (target.effective_limits(), self.tally(target));
+        if target.settings().kind == QueueKind::Stream {
+            limits = &retention;
+            arriving.bytes += arriving.messages * ASSUMED_HEAD_BYTES;
+        }
         let used = tally.counted(target);
         let is_limited = limits.max_messages.or(limits.max_bytes).is_some();
         let lacks_bytes = limits.max_bytes.is_some_and(|limit| used.bytes + arriving.bytes > limit);
@@ -361,15 +392,15 @@ impl Host {
         };
         for old in before.topology().queues() {
             let Some(new) = after.queue(old.name()) else { continue };
-            let loses_route = new_routes.follow(new.id(), new.dead_letter_route()).0
-                < old_routes.follow(old.id(), old.dead_letter_route()).0;
+            let loses_route = new_routes.follow(new.id(), new.dead_letter_route())
+                < old_routes.follow(old.id(), old.dead_letter_route());
             let has_policy =
                 policy.is_some_and(|(_, name)| [policy_of(old), policy_of(new)].contains(&Some(name)));
             let (old_limits, new_limits) = (old.effective_limits(), new.effective_limits());
             if !loses_route && !has_policy && old_limits == new_limits {
                 continue;
             }
-            let Tally { ready, shown, .. } = self.tally(old);
+            let Tally { ready, delayed, shown, .. } = self.tally(old);
             shown.policy_before = policy_of(old).map(str::to_owned);
             shown.policy_after = policy_of(new).map(str::to_owned);
             shown.changes = changed_settings(old_limits, new_limits);
@@ -378,7 +409,7 @@ impl Host {
             if is_lower(new_limits.message_ttl, old_limits.message_ttl)
                 || is_lower(max_age(new_limits), max_age(old_limits))
             {
-                shown.would_expire = ready.messages;
+                shown.would_expire = ready.messages + *delayed;
             }
         }
     }
@@ -406,6 +437,18 @@ impl Tally {
         let counts_held = queue.settings().extensions.as_ref().is_some_and(|it| it.limits_count_held);
         let held = if counts_held { self.unacknowledged } else { Volume::default() };
         self.ready + held + Volume { messages: self.leaving, bytes: 0 }
+    }
+
+    /// Counts the queue's own messages that this many surplus dead letters push out, but none of them twice.
+    fn displace(&mut self, limits: &Limits, surplus: u64) {
+        let drops = matches!(limits.overflow.unwrap_or_default(), Overflow::DropHead | Overflow::DropLowest);
+        let shown = &mut self.shown;
+        let displaced =
+            shown.messages.saturating_sub(shown.would_lose + shown.would_dead_letter).min(surplus);
+        if drops && limits.max_messages.is_some() && displaced > 0 {
+            shown.would_lose += displaced;
+            shown.notes.insert(DISPLACED.into());
+        }
     }
 
     /// Deletes the queue, and returns its messages.

@@ -42,7 +42,7 @@ pub(super) fn find<'a>(
         let is_cut = if old.settings().delayed_exchange().is_some() {
             loses_path()
         } else {
-            match (old_routes.follow(id, Some(route)).0, new_routes.follow(id, new_route).0) {
+            match (old_routes.follow(id, Some(route)), new_routes.follow(id, new_route)) {
                 (Reach::Unknown, Reach::Unknown) => new_route != Some(route) || loses_path(),
                 (old_reach, new_reach) => new_reach < old_reach,
             }
@@ -50,15 +50,16 @@ pub(super) fn find<'a>(
         if is_cut {
             stranded.insert(name);
         } else {
-            intact.extend(new_route.map(|route| (name, id, route)));
+            intact.extend(new_route.map(|route| (name, route)));
         }
     }
     for _ in 0..if stranded.is_empty() { 0 } else { MAX_CHAIN } {
         let mut known = HashMap::new();
-        let feeders = intact.extract_if(.., |(_, id, route)| {
-            *known.entry(*route).or_insert_with(|| new_routes.may_reach(*id, *route, &stranded))
+        let feeders = intact.extract_if(.., |(_, route)| {
+            let may_reach = || new_routes.targets(*route).iter().any(|it| stranded.contains(&**it.name()));
+            *known.entry(*route).or_insert_with(may_reach)
         });
-        let feeders: Vec<_> = feeders.map(|(name, ..)| name).collect();
+        let feeders: Vec<_> = feeders.map(|(name, _)| name).collect();
         if feeders.is_empty() {
             break;
         }
