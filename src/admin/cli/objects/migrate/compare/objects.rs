@@ -115,7 +115,9 @@ fn changed<'a>(ours: &'a Value, theirs: &Value, fields: &[&'a str]) -> Vec<&'a s
             entries.filter(|(name, value)| theirs[table][name] != **value).map(|(name, _)| name.as_str()),
         );
     }
-    names.extend((is_stream(ours) != is_stream(theirs)).then_some("type"));
+    // A quorum queue may take the place of a classic one, because it keeps at least as much.
+    let is_weaker = ours["type"] == "quorum" && theirs["type"] != "quorum";
+    names.extend((is_weaker || is_stream(ours) != is_stream(theirs)).then_some("type"));
     names
 }
 
@@ -129,4 +131,17 @@ fn identity(binding: &Value) -> Vec<String> {
     let mut arguments = binding["arguments"].clone();
     arguments.sort_all_objects();
     vec![from, kind, to, key, arguments.to_string()]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_classic_queue_does_not_replace_a_quorum_queue() {
+        let [quorum, classic] = ["quorum", "classic"].map(|kind| json!({ "type": kind }));
+        assert_eq!(changed(&quorum, &classic, &[]), ["type"]);
+        assert!(changed(&classic, &quorum, &[]).is_empty());
+    }
 }
