@@ -162,9 +162,10 @@ impl<'a> Protocols<'a> {
 fn translation_warning(remote: &Value) -> &'static str {
     match text(remote, "protocol") {
         NEW => {
-            "over AMQP 1.0, AMQP 0-9-1 messages lose cluster-id, content types that are not ASCII, and the headers \
-             x-exchange and x-routing-key; binary ids move into headers, decimals become doubles, and timestamps that are \
-             not in seconds change; --queue-protocol QUEUE=0-9-1 avoids that"
+            "over AMQP 1.0, AMQP 0-9-1 messages lose cluster-id, content types and encodings that are not ASCII, and the \
+             headers x-exchange and x-routing-key; binary ids move into headers, headers such as x-basic-type become \
+             properties, decimals become doubles, and timestamps that are not in seconds change; \
+             --queue-protocol QUEUE=0-9-1 avoids that"
         }
         OLD => {
             "over AMQP 0-9-1, AMQP 1.0 messages lose their address, footer, milliseconds, some annotations, and the types \
