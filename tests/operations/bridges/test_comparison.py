@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from decimal import Decimal
 
 import pika
@@ -155,6 +156,43 @@ def test_a_loss_on_the_way_back_is_reported(here, there):
     for _ in range(2):
         assert names(compared(here, there, *abandon, code=3)) == ["returned:q"]
     assert counts(compared(here, there, *abandon, "--accept", "returned:q"), "missing") == {"q": 10}
+
+
+@pytest.mark.long
+def test_what_a_stream_trims_or_a_dead_letter_queue_drops_is_missing(here, there):
+    there.declare("log", arguments={"x-queue-type": "stream"})
+    there.send("log", *[bytes(100_000)] * 100)
+    for queue in ["dropped", "kept"]:
+        there.declare(queue)
+        there.send(queue, *numbers(20))
+        here.declare(f"{queue}.dead", arguments={"x-max-length": 5} if queue == "dropped" else {})
+        route = {"dead-letter-exchange": "", "dead-letter-routing-key": f"{queue}.dead"}
+        here.api.put(f"policies/%2F/{queue}", pattern=f"^{queue}$", definition={"message-ttl": 1, **route})
+    here.api.put("policies/%2F/log", pattern="^log$", definition={"max-length-bytes": 5_000_000})
+    begin(here, there, *api_of(there))
+    missing = counts(compared(here, there, "--finish", code=3), "missing")
+    assert missing == {"dropped": 15, "kept": 0, "log": 100 - here.queue("log")["messages"]} and missing["log"] > 0
+
+
+@pytest.mark.long
+def test_a_queue_does_not_expire_before_its_return_and_its_deletion_is_reported(here, there):
+    for queue in ["expiring", "deleted"]:
+        there.declare(queue)
+    begin(here, there, *api_of(there))
+    for queue in ["expiring", "deleted"]:
+        here.send(queue, *numbers(10))
+    # A buffer that stays makes the command wait for 15 s between stopping the bridges and the return.
+    there.declare("bridge.earlier./.migrate.exchange.e")
+    for node, expires in [(there, 3_600_000), (here, 5000)]:
+        node.api.put("policies/%2F/p", pattern="^expiring$", definition={"expires": expires})
+    abandon = ["--abandon", "--from", there.url(), *accepting("policy:p")]
+    with ThreadPoolExecutor() as pool:
+        report = pool.submit(compared, here, there, *abandon, code=3)
+        until(lambda: not any("exchange" in it["name"] for it in here.api.get("bridges")), "the end of the bridges")
+        here.api.delete("queues/%2F/deleted")
+        assert counts(report.result(), "missing") == {"expiring": 0, "deleted": 10}
+    compared(here, there, *abandon, *accepting("returned:deleted"))
+    assert (there.depth("expiring"), here.api.get("bridges")) == (10, [])
 
 
 @pytest.mark.long

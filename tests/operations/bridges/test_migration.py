@@ -3,6 +3,7 @@
 import json
 import signal
 import subprocess
+from contextlib import closing
 
 import pika
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from cluster.members import start, together
 from operations.bridges.parts import ClusterNode, Fairlead, numbers
 from support.node import binary
+from support.qpid_clients import Qpid
 from support.waiting import TIMEOUT, pump_until, until
 
 FROM_GUEST = pika.BasicProperties(delivery_mode=2, user_id="guest")
@@ -251,3 +253,26 @@ def test_a_backlog_is_not_moved_into_a_queue_that_would_lose_messages(here, ther
     expect_refusal(here, ["--abandon", "--from", there.url(), *api_of(there)], "could replace newer")
     assert "own API" in migrate(here, "--abandon", "--from", here.url(), *api_of(here), code=3)
     assert (here.bodies("prices", 1), there.depth("offers")) == (["new"], 1)
+
+
+@pytest.mark.extended
+def test_a_prepared_transaction_keeps_its_broker_in_use(here, there):
+    there.declare("q")
+    begin(here, there)
+    for node in [there, here]:
+        with closing(Qpid(node.port)) as client:
+            client.start("worker", "x"), client.put("worker", "q", "body"), client.end("worker", "x")
+            assert client.prepare("worker", "x") == 0
+    options = [*api_of(there), "--ignore-connections"]
+    expect_refusal(here, ["--finish", *options], "is prepared on the old broker")
+    expect_refusal(here, ["--abandon", "--from", there.url(), *options], "is prepared on this broker")
+
+
+def test_the_loss_of_bcc_keys_is_named_where_dead_letters_need_them(here, there):
+    there.declare("own", arguments={"x-dead-letter-exchange": "amq.direct"})
+    there.declare("fixed", arguments={"x-dead-letter-exchange": "amq.direct", "x-dead-letter-routing-key": "k"})
+    output, warning = begin(here, there), 'queue "own" lose their BCC keys'
+    assert warning in output and output.count("BCC keys") == 1
+    here.send("own", "x")
+    with here.open():
+        expect_refusal(here, ["--abandon", "--from", there.url(), *api_of(there)], warning)

@@ -8,7 +8,7 @@ import pytest
 
 from operations.bridges.parts import numbers
 from operations.bridges.stream_protocol import publish_compressed
-from operations.bridges.test_comparison import compared, counts
+from operations.bridges.test_comparison import compared, counts, names
 from operations.bridges.test_migration import api_of, begin, migrate
 from operations.bridges.test_migration_of_devices import check_changed_subscriptions, device, publish
 from support.waiting import TIMEOUT, until
@@ -98,6 +98,14 @@ def test_what_rabbitmq_discards_is_a_difference(here, rabbit):
     rabbit.api.delete("queues/%2F/purged/contents")
     rabbit.receive("polled", 4)
     assert counts(compared(here, rabbit, "--finish", code=3), "missing") == {"limited": 1, "purged": 10, "polled": 0}
+
+
+def test_a_source_that_ends_with_its_counts_is_a_difference(here, rabbit):
+    rabbit.declare("q")
+    begin(here, rabbit, *api_of(rabbit))
+    rabbit.send("q", *numbers(10))
+    rabbit.api.delete("queues/%2F/q")
+    assert names(compared(here, rabbit, "--check", code=3)) == ["messages:q"]
 
 
 def test_a_stream_keeps_its_properties_and_its_compressed_batches_are_a_difference(here, rabbit):

@@ -1,25 +1,29 @@
-//! `--abandon`: waits until the new broker is unused, deletes the bridges, and returns its messages to the old broker.
+//! `--abandon`: waits until the new broker is unused, stops the bridges, and returns its messages to the old broker.
 //!
 //! The default exchange would replace the routing keys. Each queue's messages therefore return through a fanout
 //! exchange that is bound to only that queue, and that has the name of their bridge.
 
-use super::compare::Direction;
+use super::compare::{Direction, Reading};
 use super::finish::delete_bridges;
 use super::host::{
-    Host, NO_RECORDS, Objects, has_room, hazard, is_shared, is_state, is_stream, total, withheld,
+    Host, NO_RECORDS, Objects, has_room, hazard, hidden_keys_warning, is_shared, is_state, is_stream, total,
+    withheld,
 };
 use super::imported::is_imported;
 use super::protocols::Protocols;
 use super::waiting::{Waiter, leaving};
-use super::{Migrate, RETURN_PREFIX, bridge_name, count, is_return, retained, sessions, source_queue};
+use super::{
+    Migrate, RETURN_PREFIX, bridge_name, count, has_ended, is_forward, is_return, retained, sessions,
+    source_queue, target_queue,
+};
 use crate::api::CtlError;
 use crate::objects::Call;
-use crate::objects::bridges::{name_of, trouble};
+use crate::objects::bridges::{name_of, path_of, trouble};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// A deleted bridge forwards its last messages for up to 4 s, so the queues must stay empty for longer than that.
+/// A stopped bridge forwards its last messages for up to 4 s, so the queues must stay empty for longer than that.
 const EMPTY_FOR: Duration = Duration::from_secs(5);
 const NEW_ADDRESS: &str =
     "messages that return over AMQP 1.0 get the temporary exchange as their `to` address";
@@ -57,26 +61,29 @@ pub(super) fn run(
     if !old.is_rabbitmq() {
         sessions::copy(new, old)?;
     }
-    loop {
-        let Progress { obstacles, .. } = abandon.progress()?;
+    let filled = loop {
+        let Progress { obstacles, returnable, .. } = abandon.progress()?;
         if obstacles.is_empty() {
-            break;
+            break returnable;
         }
         waiter.pause(&obstacles).map_err(|error| leaving(error, "nothing was changed"))?;
-    }
+    };
     let back = abandon.direction();
-    let mut found = back.compare_objects()?;
-    // The records of the way here end with their bridges.
-    Direction { is_return: false, ..back }.compare_counts(&mut found)?;
+    let (before, mut found) = (back.read()?, back.compare_objects()?);
+    // The records of the way here end when the return begins.
+    if new.bridges(is_return)?.is_empty() {
+        Direction { is_return: false, ..back }.compare_counts(&mut found)?;
+    }
     retained::copy(back, &mut found)?;
     found.judge(options, call).map_err(|error| leaving(error, "no bridge was changed"))?;
-    let mut warnings = delete_bridges(new, Some(old))?;
+    let mut warnings = abandon.stop_bridges()?;
     waiter.begin_move();
     abandon
-        .return_messages(&mut waiter, &mut warnings)
+        .return_messages((&before, filled), &mut waiter, &mut warnings)
         .and_then(|()| back.compare_counts(&mut found))
         .and_then(|()| found.judge(options, call).or_else(|error| back.begin_period(true).and(Err(error))))
         .map_err(|error| leaving(error, "messages keep returning to the old broker; repeat the command"))?;
+    delete_bridges(new, None, &new.bridges(is_forward)?)?;
     let queues = abandon.delete_returns()?;
     warnings.extend(options.ignore_queue.iter().map(|name| format!("queue {name:?} was ignored")));
     if queues > 0 && !abandon.keeps_user_ids {
@@ -102,7 +109,7 @@ impl Abandon<'_> {
                 let bridge = existing.get(&bridge_name(RETURN_PREFIX, name)).unwrap_or(&Value::Null);
                 let (remote, warning) =
                     protocols.for_queue(name, target, &bridge["definition"]["to"]["remote"]);
-                changes.extend(warning);
+                changes.extend(warning.into_iter().chain(hidden_keys_warning(target)));
                 changes.extend((remote["protocol"] == "1.0").then(|| NEW_ADDRESS.to_owned()));
                 changes.extend((!self.keeps_user_ids).then(|| NO_USER_IDS.to_owned()));
             }
@@ -112,15 +119,20 @@ impl Abandon<'_> {
     }
 
     fn progress(&self) -> Result<Progress, CtlError> {
-        let (bridges, old_queues) = (self.new.bridges(|_| true)?, self.old.queues()?);
-        let mut progress = Progress::default();
+        // A commit turns a branch into messages, so the branches are read before the queues.
+        let mut progress =
+            Progress { obstacles: self.new.prepared_branches("this broker")?, ..Progress::default() };
+        let (bridges, queues, old_queues) =
+            (self.new.bridges(|_| true)?, self.new.queues()?, self.old.queues()?);
         let running = bridges.iter().filter(|it| is_imported(it) && it["paused"] != true);
         progress.obstacles.extend(running.map(|it| format!("imported bridge {:?} still runs", name_of(it))));
         let returns = || bridges.iter().filter(|it| is_return(it));
-        progress.remainder.extend(returns().filter_map(trouble));
+        // The comparison reports the messages of a queue that was deleted.
+        let has_source = |it: &&Value| source_queue(it).is_some_and(|name| queues.contains_key(name));
+        progress.remainder.extend(returns().filter(has_source).filter_map(trouble));
         let returning: BTreeSet<_> = returns().filter_map(source_queue).collect();
         for (name, queue) in
-            self.new.queues()?.into_iter().filter(|(name, it)| !self.options.ignores(name) && !is_state(it))
+            queues.into_iter().filter(|(name, it)| !self.options.ignores(name) && !is_state(it))
         {
             let is_returning = returning.contains(name.as_str());
             if let Some(problem) = obstacle(&queue, &old_queues, is_returning) {
@@ -136,14 +148,37 @@ impl Abandon<'_> {
         Ok(progress)
     }
 
-    fn return_messages(&self, waiter: &mut Waiter, warnings: &mut Vec<String>) -> Result<(), CtlError> {
+    /// Deletes the bridges from the old broker, but only pauses those whose target may have messages to return. A paused
+    /// bridge still keeps its target from expiring. Returns the warnings of [`delete_bridges`].
+    fn stop_bridges(&self) -> Result<Vec<String>, CtlError> {
+        let (bridges, queues) = (self.new.bridges(is_forward)?, self.new.queues()?);
+        let (kept, others): (Vec<_>, Vec<_>) = bridges.into_iter().partition(|bridge| {
+            let target = target_queue(bridge).and_then(|name| queues.get(name));
+            !has_ended(bridge)
+                && target.is_some_and(|it| total(it) != Some(0) || bridge["state"] == "running")
+        });
+        for bridge in &kept {
+            self.new.api.post(&format!("{}/pause", path_of(bridge)), &json!({}))?;
+        }
+        delete_bridges(self.new, Some(self.old), &others)
+    }
+
+    /// The queues that were `filled` at the reading `before` get a bridge even if they have lost their messages since,
+    /// because only its record can show that loss.
+    fn return_messages(
+        &self,
+        (before, mut filled): (&Reading, Vec<String>),
+        waiter: &mut Waiter,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), CtlError> {
         let (mut bridged, mut busy_at) = (BTreeSet::new(), Instant::now());
         loop {
             let Progress { obstacles, mut returnable, remainder } = self.progress()?;
+            returnable.append(&mut filled);
             returnable.retain(|it| bridged.insert(it.clone()));
             self.direction().record_starts()?;
             if !returnable.is_empty() {
-                warnings.extend(self.set_bridges(&returnable)?);
+                warnings.extend(self.set_bridges(&returnable, before)?);
             }
             let reasons = [obstacles, remainder].concat();
             if !reasons.is_empty() {
@@ -166,7 +201,7 @@ impl Abandon<'_> {
     }
 
     /// Returns the warnings about messages that may change.
-    fn set_bridges(&self, queues: &[String]) -> Result<Vec<String>, CtlError> {
+    fn set_bridges(&self, queues: &[String], before: &Reading) -> Result<Vec<String>, CtlError> {
         let Abandon { options, new, old, remote, .. } = *self;
         // The old queues may have just been emptied, which their statistics must show before they are recorded.
         let (reading, existing, mut warnings) =
@@ -188,7 +223,7 @@ impl Abandon<'_> {
                 "from": { "queue": queue },
                 "to": { "remote": remote, "exchange": name },
                 "trust_user_id": self.keeps_user_ids,
-                "migration": current.get("migration").cloned().unwrap_or_else(|| reading.first_record(queue, queue, true)),
+                "migration": current.get("migration").cloned().unwrap_or_else(|| reading.return_record(queue, before)),
             });
             if !new.set_bridge(&name, definition)? {
                 warnings.push(NO_RECORDS.to_owned());

@@ -2,8 +2,8 @@
 
 use super::compare::{Comparison, Direction};
 use super::host::{
-    Host, NO_RECORDS, Objects, is_buffer, is_own_exchange, is_private, is_shared, is_stream,
-    keeps_last_values,
+    Host, NO_RECORDS, Objects, hidden_keys_warning, is_buffer, is_own_exchange, is_private, is_shared,
+    is_stream, keeps_last_values,
 };
 use super::protocols::Protocols;
 use super::sessions::{self, merged_name};
@@ -71,6 +71,7 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
     warnings.extend(queues.values().filter(|it| keeps_last_values(it)).map(|it| {
         format!("queue {:?} keeps last values: empty the old queue before its publishers move", name_of(it))
     }));
+    warnings.extend(queues.values().filter_map(hidden_keys_warning));
     warnings.extend(imported::warnings_at_start(&new.bridges(|_| true)?));
     let (queues, exchanges) = (queues.len(), exchanges.len());
     let summary = format!(
@@ -114,7 +115,7 @@ fn set_bridges(
             (bridge_name(QUEUE_PREFIX, name), reading.source.queues.get(name).unwrap_or(target));
         let (remote, warning) = protocols.for_queue(name, source, &current(&bridge)["from"]["remote"]);
         let mut definition = queue_bridge(name, target, &remote);
-        definition["migration"] = reading.first_record(name, name_of(target), false);
+        definition["migration"] = reading.first_record(name, name_of(target));
         warnings.extend(warning);
         set(&bridge, definition)?;
     }

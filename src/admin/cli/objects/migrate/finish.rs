@@ -17,8 +17,9 @@ use std::time::{Duration, Instant};
 
 /// A deleted bridge stops within 4 s, and then tries for 10 s to delete its buffer.
 const CLEANUP_TIME: Duration = Duration::from_secs(15);
-const UNVERIFIED: &str = "without --old-api, this command cannot see unacknowledged or delayed messages, or queues that \
-                          exist only on the old broker: check that the old broker is empty before you stop it";
+const UNVERIFIED: &str = "without --old-api, this command cannot see unacknowledged or delayed messages, prepared \
+                          transactions, or queues that exist only on the old broker: check that the old broker is empty \
+                          before you stop it";
 
 struct Finish<'a> {
     options: &'a Migrate,
@@ -47,7 +48,7 @@ pub(super) fn run(options: &Migrate, call: &Call<'_>, new: &Host) -> Result<Stri
     retained::finish(new).map_err(|error| finish.undo(error))?;
     let deleted = survey.bridges.iter().filter(|it| is_forward(it)).count();
     let (has_api, mut warnings) = (finish.old.is_some(), survey.warnings());
-    warnings.extend(delete_bridges(new, finish.old.as_ref())?);
+    warnings.extend(delete_bridges(new, finish.old.as_ref(), &new.bridges(is_forward)?)?);
     warnings.extend((!has_api).then(|| UNVERIFIED.to_owned()));
     let result =
         if has_api { "the migration is finished" } else { "the bridged queues have no ready messages" };
@@ -55,9 +56,12 @@ pub(super) fn run(options: &Migrate, call: &Call<'_>, new: &Host) -> Result<Stri
     Ok(found.report(options, call, json!({ "deleted": deleted }), &summary, &warnings))
 }
 
-/// Deletes the bridges from the old broker, and returns a warning for each buffer that stays there.
-pub(super) fn delete_bridges(new: &Host, old: Option<&Host>) -> Result<Vec<String>, CtlError> {
-    let bridges = new.bridges(is_forward)?;
+/// Deletes bridges from the old broker, and returns a warning for each buffer that stays there.
+pub(super) fn delete_bridges(
+    new: &Host,
+    old: Option<&Host>,
+    bridges: &[Value],
+) -> Result<Vec<String>, CtlError> {
     bridges.iter().try_for_each(|bridge| new.delete("bridges", name_of(bridge)))?;
     let (Some(old), began) = (old.filter(|_| !bridges.is_empty()), Instant::now()) else {
         return Ok(Vec::new());

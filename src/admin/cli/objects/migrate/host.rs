@@ -223,6 +223,17 @@ impl Host {
         Ok(self.connections()?.iter().map(describe).collect())
     }
 
+    /// Describes each prepared branch of a distributed transaction. It outlives its connection, and its commit would add
+    /// messages to a broker that has been retired. RabbitMQ has no such transactions.
+    pub(super) fn prepared_branches(&self, broker: &str) -> Result<Vec<String>, CtlError> {
+        let path = format!("branches/{}", segment(&self.vhost));
+        let branches = if self.is_rabbitmq() { None } else { if_revealed(self.list(&path))? };
+        let describe = |it: &Value| {
+            format!("transaction branch {} is prepared on {broker}: commit it or roll it back", it["xid"])
+        };
+        Ok(branches.iter().flatten().map(describe).collect())
+    }
+
     /// Deletes an object if it exists.
     pub(super) fn delete(&self, kind: &str, name: &str) -> Result<(), CtlError> {
         match self.api.delete(&self.path(kind, name)) {
@@ -285,6 +296,36 @@ pub(super) fn withheld(queue: &Value) -> u64 {
 pub(super) fn total(queue: &Value) -> Option<u64> {
     let is_down = ["down", "crashed", "stopped", "minority"].iter().any(|state| queue["state"] == *state);
     queue["messages"].as_u64().filter(|_| !is_down).map(|messages| messages + withheld(queue))
+}
+
+/// A setting of an object by its policy key, or null. An argument takes precedence over the policy.
+pub(super) fn setting<'a>(object: &'a Value, key: &str) -> &'a Value {
+    let argument = &object["arguments"][format!("x-{key}")];
+    if argument.is_null() { &object["effective_policy_definition"][key] } else { argument }
+}
+
+/// The dead-letter exchange of a queue, and the routing key if its dead letters do not keep their own.
+pub(super) fn dead_letter_route(queue: &Value) -> Option<(&str, Option<&str>)> {
+    Some((
+        setting(queue, "dead-letter-exchange").as_str()?,
+        setting(queue, "dead-letter-routing-key").as_str(),
+    ))
+}
+
+/// Whether a queue routes its messages again by their own keys. These include BCC keys, which no bridge receives.
+pub(super) fn routes_by_own_keys(queue: &Value) -> bool {
+    dead_letter_route(queue).is_some_and(|(_, key)| key.is_none())
+}
+
+/// The warning for a target queue in which the loss of BCC keys matters.
+pub(super) fn hidden_keys_warning(target: &Value) -> Option<String> {
+    routes_by_own_keys(target).then(|| {
+        format!(
+            "messages that move into queue {:?} lose their BCC keys, by which its dead letters are routed: if publishers \
+             set BCC, let the queue run empty where it is",
+            name_of(target)
+        )
+    })
 }
 
 /// Whether this many more messages and bytes stay within the limits of a queue.

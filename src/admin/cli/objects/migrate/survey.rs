@@ -21,6 +21,7 @@ const SETTLING_TIME: Duration = Duration::from_secs(5);
 struct OldBroker {
     queues: Objects,
     exchanges: Objects,
+    /// Describes the connections and the prepared transactions.
     clients: Vec<String>,
 }
 
@@ -35,8 +36,9 @@ pub(super) struct Survey<'a> {
 impl<'a> Survey<'a> {
     pub(super) fn take(options: &'a Migrate, new: &Host, old: Option<&Host>) -> Result<Survey<'a>, CtlError> {
         let read = |old: &Host| -> Result<OldBroker, CtlError> {
-            let clients =
+            let mut clients =
                 if options.ignore_connections { Vec::new() } else { old.clients("the old broker")? };
+            clients.extend(old.prepared_branches("the old broker")?);
             Ok(OldBroker { queues: old.queues()?, exchanges: old.exchanges()?, clients })
         };
         let old = old.map(read).transpose()?;

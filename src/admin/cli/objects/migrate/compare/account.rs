@@ -18,11 +18,16 @@ pub(super) struct Side {
     pub(super) consumed: u64,
     /// The messages that were rejected or dead-lettered.
     pub(super) diverted: u64,
+    pub(super) dead_lettered: u64,
+    /// The discards of the other queues that the dead letters can reach. It is only read for a target.
+    pub(super) lost_downstream: u64,
     /// The discards that the queue's limits ask for, and all others.
     pub(super) limited: u64,
     pub(super) lost: u64,
     /// Whether these counts can miss messages that leave the queue in an ordinary way.
     pub(super) is_opaque: bool,
+    /// Whether the queue's limits discard messages without counting them.
+    pub(super) hides_limited: bool,
     /// Whether the counts are changing, so that they may not belong to one moment.
     pub(super) is_busy: bool,
 }
@@ -70,7 +75,9 @@ impl Doubt {
             Doubt::Target => "what the target did with the messages that it has confirmed",
             Doubt::Restart => "what the bridge moved before its last start",
             Doubt::Repeats => "whether repeats after a failed connection hide a loss",
-            Doubt::Limits => "which messages the queue's own limits discarded while it was in use",
+            Doubt::Limits => {
+                "which messages the limits of the queue or of its dead-letter queues discarded while it was in use"
+            }
         }
     }
 }
@@ -84,6 +91,8 @@ pub(super) struct Tally {
     pub(super) forwarded: u64,
     pub(super) parked: u64,
     pub(super) stored: u64,
+    /// The most messages that the target has stored and the source still has, because it lost their acknowledgements.
+    pub(super) unsettled: u64,
     pub(super) doubts: BTreeSet<Doubt>,
 }
 
@@ -117,9 +126,12 @@ impl Side {
             published: grown(|it| it.published),
             consumed: grown(|it| it.consumed),
             diverted: grown(|it| it.diverted),
+            dead_lettered: grown(|it| it.dead_lettered),
+            lost_downstream: grown(|it| it.lost_downstream),
             limited: grown(|it| it.limited),
             lost: grown(|it| it.lost),
             is_opaque: self.is_opaque || before.is_opaque || was_reset || !has_counts,
+            hides_limited: self.hides_limited || before.hides_limited,
             is_busy: self.is_busy || before.is_busy,
         }
     }
@@ -164,18 +176,32 @@ impl Record {
         let discarded = |side: Side| side.lost + if self.is_final { side.limited } else { 0 };
         let (gone, kept_back) =
             (self.gone(source, flow), flow.parked + flow.dropped + discarded(source).max(flow.missed));
-        let (counted, due) =
+        let (new, due) =
             (flow.forwarded.saturating_sub(flow.repeated), gone.map(|it| it.saturating_sub(kept_back)));
+        // These leave the source only now, but the target has stored them in an earlier period.
+        let stored_before =
+            due.unwrap_or(0).saturating_sub(new).min(flow.repeated).min(self.earlier.unsettled);
+        let counted = new + stored_before;
         let has_repeats = flow.failures > 0 && self.is_final && due.is_some_and(|due| counted > due);
         // If the bridge's count is unusable, the target must show everything that the source has lost.
         let forwarded = due.filter(|due| has_repeats || (has_restarted && *due > counted)).unwrap_or(counted);
-        let found = self.found(target).filter(|_| self.is_final || !has_restarted);
+        let found =
+            self.found(target).filter(|_| self.is_final || !has_restarted).map(|it| it + stored_before);
         let kept = forwarded.saturating_sub(flow.not_stored);
+        // A dead letter is stored only if the queues that it reaches keep it.
+        let dead_and_lost = target.dead_lettered.min(target.lost_downstream);
+        let target = Side { limited: target.limited + dead_and_lost, ..target };
+        let limits_may_hide_loss = if self.is_final {
+            target.limited > kept && self.earlier.stored > 0
+        } else {
+            source.limited > 0 || (target.limited > 0 && self.earlier.stored + forwarded > 0)
+        };
 
         let mut sum = self.earlier.clone();
         sum.left += gone.unwrap_or(0).max(forwarded + kept_back);
         sum.forwarded += forwarded;
         sum.parked += flow.parked;
+        sum.unsettled = sum.unsettled - stored_before + counted.saturating_sub(due.unwrap_or(0));
         // A discard can also hit a message of an earlier period.
         let earlier_lost = target.lost.saturating_sub(kept);
         sum.stored = sum.stored.saturating_sub(earlier_lost)
@@ -185,15 +211,15 @@ impl Record {
             (Doubt::Source, gone.is_none() || (source.depth.is_none() && !self.is_final)),
             (Doubt::Target, forwarded > 0 && (found.is_none() || target.is_busy)),
             (Doubt::Restart, has_restarted),
-            (Doubt::Repeats, has_repeats),
-            (Doubt::Limits, !self.is_final && source.limited + target.limited.min(forwarded) > 0),
+            (Doubt::Repeats, has_repeats || stored_before > 0),
+            (Doubt::Limits, limits_may_hide_loss),
         ]);
         sum
     }
 
     /// What has left the source by its own counts, except in the ordinary ways. `None` if the counts cannot tell.
     fn gone(&self, source: Side, flow: Flow) -> Option<u64> {
-        if source.is_busy || (source.is_opaque && !self.is_final) {
+        if source.is_busy || ((source.is_opaque || source.hides_limited) && !self.is_final) {
             return None;
         }
         let ordinary =
@@ -205,15 +231,20 @@ impl Record {
     /// What the target has gained or passed on by its own counts. `None` if the counts cannot tell.
     fn found(&self, target: Side) -> Option<u64> {
         let passed = target.consumed + target.diverted + if self.is_final { 0 } else { target.limited };
-        Some((target.depth.filter(|_| !target.is_opaque)? + passed).saturating_sub(self.since.target.depth?))
+        let is_opaque = target.is_opaque || (target.hides_limited && !self.is_final);
+        Some((target.depth.filter(|_| !is_opaque)? + passed).saturating_sub(self.since.target.depth?))
     }
 
-    /// A stream keeps its messages, so its copy has one period and must have them all.
+    /// A stream keeps its messages, so its copy has one period and must have all that the source still has.
     pub(super) fn tally_of_copy(&self, now: &Mark) -> Tally {
         let (whole, had) = (now.bridge.since(self.since.bridge), self.since.target.depth.unwrap_or(0));
-        let held = now.target.depth.unwrap_or(0) + now.target.limited;
-        let forwarded = whole.map_or(held, |flow| had + flow.forwarded.saturating_sub(flow.repeated));
-        let (stored, original) = (held.min(forwarded), now.source.depth.filter(|_| !now.source.is_busy));
+        let (held, trimmed) =
+            (now.target.depth.unwrap_or(0), growth(self.since.target.limited, now.target.limited));
+        let forwarded =
+            whole.map_or(held + trimmed, |flow| had + flow.forwarded.saturating_sub(flow.repeated));
+        // Retention removes the oldest messages, and the copies precede those of the publishers that have moved.
+        let stored = held.min(forwarded.saturating_sub(trimmed));
+        let original = now.source.depth.filter(|_| !now.source.is_busy);
         let left = original.unwrap_or(0).max(stored + now.bridge.missed);
         let mut tally = Tally { left, forwarded, stored, ..Tally::default() };
         tally.doubt([(Doubt::Source, original.is_none()), (Doubt::Restart, whole.is_none() || had > 0)]);
@@ -253,6 +284,65 @@ mod tests {
         let mut now = mark(0, 2, 9);
         now.bridge.started_at = Some(2);
         assert_eq!(result(now), (1, vec![Doubt::Restart]));
+    }
+
+    /// The record of the period that begins at `now`.
+    fn next(record: &Record, now: Mark, is_final: bool) -> Record {
+        Record { since: now, is_final, earlier: record.tally(&now), filters: None }
+    }
+
+    #[test]
+    fn a_copy_must_keep_what_its_source_keeps() {
+        let record = Record { since: mark(600, 0, 0), ..Record::default() };
+        // The length of the source, the length of the target, what the target has trimmed, and what is missing.
+        for (source, target, trimmed, missing) in
+            [(600, 125, 475, 475), (125, 125, 475, 0), (600, 600, 50, 50)]
+        {
+            let mut now = mark(source, 600, target);
+            now.target.limited = trimmed;
+            assert_eq!(record.tally_of_copy(&now).missing(), missing, "{now:?}");
+        }
+    }
+
+    #[test]
+    fn a_dead_letter_is_missing_if_a_later_queue_discards_it() {
+        for (dead_lettered, lost_downstream, missing) in [(10, 7, 7), (10, 0, 0), (0, 7, 0), (2, 7, 2)] {
+            let mut now = mark(0, 10, 10 - dead_lettered);
+            now.target = Side { diverted: dead_lettered, dead_lettered, lost_downstream, ..now.target };
+            assert_eq!(result(now), (missing, vec![]), "{now:?}");
+        }
+    }
+
+    #[test]
+    fn a_repeat_of_a_message_from_an_earlier_period_is_not_missing() {
+        let first = Record { since: mark(10, 0, 0), is_final: true, ..Record::default() };
+        // The source has crashed, and has lost three of five acknowledgements.
+        let mut crashed = mark(8, 5, 5);
+        crashed.bridge.failures = 1;
+        let second = next(&next(&first, crashed, false), crashed, true);
+        for (forwarded, target, missing) in [(13, 10, 0), (12, 9, 1), (13, 9, 1)] {
+            let mut now = mark(0, forwarded, target);
+            (now.bridge.failures, now.bridge.repeated) = (1, 3);
+            let tally = second.tally(&now);
+            assert_eq!((tally.left, tally.missing()), (10, missing), "{now:?}");
+        }
+    }
+
+    #[test]
+    fn a_limit_that_acts_after_a_move_leaves_its_messages_unchecked() {
+        let first = Record { since: mark(10, 0, 0), is_final: true, ..Record::default() };
+        let mut now = mark(0, 10, 0);
+        now.target.limited = 10;
+        for is_final in [false, true] {
+            assert_eq!(next(&first, mark(0, 10, 10), is_final).tally(&now).doubts, [Doubt::Limits].into());
+        }
+    }
+
+    #[test]
+    fn a_target_that_does_not_count_its_discards_must_show_the_messages() {
+        let mut now = mark(0, 10, 0);
+        now.target.hides_limited = true;
+        assert_eq!(result(now), (10, vec![]));
     }
 
     #[test]

@@ -2,12 +2,14 @@
 //!
 //! - `objects`: queues, exchanges, bindings, policies and stored offsets.
 //! - `reading`: the counts of both brokers and of the bridges. `account`: what they prove about one queue.
+//! - `dead_letters`: the queues in which the dead letters of a target can be lost.
 
 mod account;
+mod dead_letters;
 mod objects;
 mod reading;
 
-use super::host::{Host, is_shared, total};
+use super::host::{Host, is_shared, routes_by_own_keys, total};
 use super::protocols::may_convert;
 use super::{Migrate, has_ended, is_copy, is_forward, is_return, retained, source_queue, target_queue};
 use crate::api::CtlError;
@@ -15,7 +17,8 @@ use crate::objects::Call;
 use crate::objects::bridges::path_of;
 use crate::table;
 use account::Record;
-use reading::{Reading, record_of};
+pub(super) use reading::Reading;
+use reading::record_of;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,6 +28,7 @@ const COLUMNS: [&str; 7] = ["queue", "left", "forwarded", "parked", "stored", "m
 const MAX_NAMED: usize = 10;
 const CONVERTED: &str =
     "whether RabbitMQ changes messages that were published over another protocol than the bridge's";
+const HIDDEN_KEYS: &str = "whether messages had BCC keys, by which their dead letters are no longer routed";
 
 /// The two brokers, and which of them receives the messages.
 #[derive(Clone, Copy)]
@@ -135,6 +139,11 @@ impl<'a> Direction<'a> {
             let (missing, left) = (tally.missing(), tally.left);
             if missing > 0 {
                 found.differs(kind, name, format!("{missing} of {left} messages are missing"));
+            } else if reading.has_lost_source(bridge) {
+                found.differs(kind, name, "an unknown number of messages ended with the source".to_owned());
+            }
+            if tally.forwarded > 0 && reading.target.queues.get(name).is_some_and(routes_by_own_keys) {
+                found.not_checked(HIDDEN_KEYS, vec![name.to_owned()]);
             }
             tally.doubts.iter().for_each(|doubt| found.not_checked(doubt.text(), vec![name.to_owned()]));
             let old_queue = self.source().zip(reading.source.queues.get(name));

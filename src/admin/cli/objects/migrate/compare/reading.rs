@@ -2,9 +2,10 @@
 
 use super::Direction;
 use super::account::{Flow, Mark, Record, Side, Tally};
+use super::dead_letters::Routes;
 use crate::api::{CtlError, segment};
 use crate::objects::bridges::name_of;
-use crate::objects::migrate::host::{Host, Objects, is_stream, total};
+use crate::objects::migrate::host::{Host, Objects, dead_letter_route, is_stream, setting, total};
 use crate::objects::migrate::{count, is_copy, sessions, source_queue, target_queue};
 use crate::objects::rows_of;
 use serde::Deserialize;
@@ -55,6 +56,10 @@ impl Counts {
         Side { has_counts: self.is_read, ..self.sides.get(name).copied().unwrap_or_default() }
     }
 
+    fn discarded(&self, name: &str) -> u64 {
+        self.sides.get(name).map_or(0, |it| it.limited + it.lost)
+    }
+
     fn has_consumers(&self, name: &str) -> bool {
         self.queues.get(name).is_some_and(|queue| count(queue, "consumers") > 0)
     }
@@ -82,16 +87,14 @@ fn of_fairlead(queue: &Value) -> Side {
         published: stat("publish"),
         consumed: stat("ack") + stat("deliver_get").saturating_sub(stat("deliver")),
         diverted: stat("dead_lettered"),
+        dead_lettered: stat("dead_lettered"),
         ..Side::default()
     }
 }
 
 fn of_rabbitmq(host: &Host, queue: &Value, is_blind: bool) -> Result<Side, CtlError> {
     let stat = |name| count(&queue["message_stats"], name);
-    let is_set = |key: &&str| {
-        !queue["arguments"][format!("x-{key}")].is_null()
-            || !queue["effective_policy_definition"][*key].is_null()
-    };
+    let has_limits = UNCOUNTED.iter().any(|key| !setting(queue, key).is_null());
     // The length of a stream includes one record of RabbitMQ's own for each segment after the first.
     let segments = if is_stream(queue) {
         count(&host.api.get(&host.path("queues", name_of(queue)))?, "segments")
@@ -102,7 +105,10 @@ fn of_rabbitmq(host: &Host, queue: &Value, is_blind: bool) -> Result<Side, CtlEr
         depth: total(queue).map(|depth| depth.saturating_sub(segments.saturating_sub(1))),
         published: stat("publish"),
         consumed: stat("deliver_get"),
-        is_opaque: is_blind || sessions::is_session(name_of(queue)) || UNCOUNTED.iter().any(is_set),
+        is_opaque: is_blind
+            || sessions::is_session(name_of(queue))
+            || (has_limits && dead_letter_route(queue).is_some()),
+        hides_limited: has_limits,
         ..Side::default()
     })
 }
@@ -122,12 +128,17 @@ pub(in crate::objects::migrate) struct Reading {
     pub(in crate::objects::migrate) source: Counts,
     pub(super) bridges: Vec<Value>,
     pub(super) target: Counts,
+    /// The routes of the target, which are only needed if one of its queues has discarded messages.
+    routes: Option<Routes>,
 }
 
 impl Reading {
     pub(super) fn take(direction: Direction<'_>) -> Result<Reading, CtlError> {
         let (source, bridges) = (Counts::read(direction.source())?, direction.queue_bridges()?);
-        Ok(Reading { source, bridges, target: Counts::read(direction.target())? })
+        let target = Counts::read(direction.target())?;
+        let has_discards = target.sides.keys().any(|name| target.discarded(name) > 0);
+        let routes = direction.target().filter(|_| has_discards).map(Routes::read).transpose()?;
+        Ok(Reading { source, bridges, target, routes })
     }
 
     /// Reads again when the statistics have caught up, and marks the sources that have changed meanwhile.
@@ -151,18 +162,38 @@ impl Reading {
 
     fn target_side(&self, name: &str) -> Side {
         let side = self.target.side(name);
+        let downstream = self.routes.iter().flat_map(|it| it.downstream(&self.target.queues, name));
         Side {
+            lost_downstream: downstream.filter(|it| *it != name).map(|it| self.target.discarded(it)).sum(),
             is_opaque: side.is_opaque || (self.target.is_rabbitmq && self.target.has_consumers(name)),
             ..side
         }
     }
 
     /// The field `migration` of a bridge that does not exist yet.
-    pub(in crate::objects::migrate) fn first_record(&self, from: &str, to: &str, is_final: bool) -> Value {
+    pub(in crate::objects::migrate) fn first_record(&self, from: &str, to: &str) -> Value {
+        json!(Record { since: self.first_mark(from, to), ..Record::default() })
+    }
+
+    /// The same for a bridge that returns a queue. What the queue has lost since the reading `before` is missing.
+    pub(in crate::objects::migrate) fn return_record(&self, queue: &str, before: &Reading) -> Value {
+        let since = self.first_mark(queue, queue);
+        let left = since.source.lost.saturating_sub(before.source.side(queue).lost);
+        json!(Record { since, is_final: true, earlier: Tally { left, ..Tally::default() }, filters: None })
+    }
+
+    fn first_mark(&self, from: &str, to: &str) -> Mark {
         let mut source = self.source.side(from);
         source.is_busy |= self.source.has_consumers(from);
-        let since = Mark { source, bridge: Flow::default(), target: self.target_side(to) };
-        json!(Record { since, is_final, ..Record::default() })
+        Mark { source, bridge: Flow::default(), target: self.target_side(to) }
+    }
+
+    /// Whether RabbitMQ has deleted a source that should have stayed. Its counts end with it, and can hide any loss.
+    pub(super) fn has_lost_source(&self, bridge: &Value) -> bool {
+        let is_gone = |name: &str| !self.source.queues.contains_key(name) && !sessions::is_session(name);
+        self.source.is_rabbitmq
+            && bridge["definition"]["delete_with_source"] != true
+            && source_queue(bridge).is_some_and(is_gone)
     }
 
     /// The field `migration` of a bridge that has ended, and starts again because its source was declared again.
