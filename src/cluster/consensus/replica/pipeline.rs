@@ -140,17 +140,25 @@ impl Pipeline {
         self.in_flight.pop_front();
         Poll::Ready(Some(result))
     }
-}
 
-/// openraft drops the stream after its first error or conflict.
-impl Stream for Pipeline {
-    type Item = Answer<AppendResult<Types>>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+    fn poll_result(&mut self, context: &mut Context<'_>) -> Poll<Option<Answer<AppendResult<Types>>>> {
         self.send_requests(context)?;
         match self.poll_reply(context) {
             Poll::Pending if self.blocks_purge(context) => Poll::Ready(Some(Err(no_answer().into()))),
             other => other,
         }
+    }
+}
+
+/// The stream ends after its first error, because openraft reads a stream that it has closed to the end, past any errors.
+impl Stream for Pipeline {
+    type Item = Answer<AppendResult<Types>>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let result = self.poll_result(context);
+        if let Poll::Ready(Some(Err(_))) = result {
+            (self.requests, self.held_commit, self.in_flight) = (None, None, VecDeque::new());
+        }
+        result
     }
 }
