@@ -79,7 +79,10 @@ pub async fn apply_over(
     if let Some(found) = find(client, parent, kind, &name).await? {
         let there = serde_json::to_value(&found).map_err(|error| Error::Unreadable(error.to_string()))?;
         keep(&mut wanted, &there);
-        if covers(&there, &wanted) {
+        // An added key makes a Service select no pod. The selector is atomic, so the write below replaces all of it.
+        let has_other_selector =
+            kind.kind == "Service" && there["spec"]["selector"] != wanted["spec"]["selector"];
+        if covers(&there, &wanted) && !has_other_selector {
             return Ok(found);
         }
     }
@@ -193,6 +196,9 @@ mod tests {
         fake_kubernetes::change(&server, &path, json!({ "metadata": { "uid": "7" } }));
         assert_eq!(applied().await.unwrap().uid().as_deref(), Some("7"));
         assert_eq!(server.lock().unwrap().writes.len(), 1);
+        fake_kubernetes::change(&server, &path, json!({ "spec": { "selector": { "added": "key" } } }));
+        applied().await.unwrap();
+        assert_eq!(server.lock().unwrap().writes.len(), 2);
     }
 
     #[test]

@@ -196,6 +196,13 @@ def test_a_template_that_was_changed_by_hand_is_reported_and_a_restart_puts_it_b
     assert "readinessProbe" in broker.pod()["spec"]["containers"][0]
 
 
+def test_a_key_that_was_added_to_the_selector_of_a_service_is_removed(place):
+    broker = Broker(place).make()
+    selector = place.get("service", broker.name)["spec"]["selector"]
+    place.patch("service", broker.name, {"spec": {"selector": {"added": "key"}}})
+    eventually(lambda: place.get("service", broker.name)["spec"]["selector"] == selector, "the original selector", 60)
+
+
 def test_a_volume_grows_where_its_class_allows_it(place):
     for size in (10, "100m", "-1Gi"):
         with pytest.raises(Refused, match="expected at least 64Mi"):
