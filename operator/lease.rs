@@ -33,7 +33,7 @@ const RETRY_PERIOD: Duration = Duration::from_secs(2);
 /// How long nobody leads after `fairlead-operator release`.
 const RELEASE_DURATION: Duration = Duration::from_secs(60);
 
-/// The annotation of a Lease with the namespaces that its holder manages.
+/// The annotation of a Lease or a ClusterRoleBinding with the namespaces that its operator manages.
 const SCOPE: &str = "fairlead.dev/namespaces";
 /// The holder of the lease during and after `fairlead-operator release`.
 pub const RELEASE_IDENTITY: &str = "release";
@@ -238,7 +238,8 @@ fn holder(lease: &Lease, us: &str, unchanged_for: Duration) -> Holder {
     }
     let seconds =
         spec.and_then(|spec| spec.lease_duration_seconds).and_then(|seconds| u64::try_from(seconds).ok());
-    if unchanged_for > seconds.map_or(LEASE_DURATION, Duration::from_secs) {
+    // No operator writes a longer duration.
+    if unchanged_for > seconds.map_or(LEASE_DURATION, Duration::from_secs).min(RELEASE_DURATION) {
         return Holder::Nobody;
     }
     Holder::Other(identity.to_owned())

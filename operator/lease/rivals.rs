@@ -1,9 +1,12 @@
 //! Finds a leading operator of another installation that manages some of the same namespaces.
+//!
+//! The role `edit` can write any Lease in its namespace. A Lease therefore counts only if the chart has a
+//! ClusterRoleBinding for an operator in that namespace, which only an administrator of the cluster can create.
 
 use super::{Holder, NAME, ObservedLease, RELEASE_IDENTITY, SCOPE, holder};
-use crate::crd::BrokerCluster;
 use crate::scope::Scope;
 use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::{Api, ListParams};
 use kube::core::Request;
@@ -16,6 +19,9 @@ use tracing::warn;
 /// A Lease that was last renewed this long ago has expired, however much the clocks of the nodes differ. This saves
 /// the wait for Leases that earlier installations have left.
 const ABANDONED_AFTER: SignedDuration = SignedDuration::from_mins(10);
+
+/// The label that every version of the chart gives to the operator's ClusterRoleBinding.
+const OPERATOR_LABEL: &str = "app.kubernetes.io/name=fairlead-operator";
 
 /// The Leases in other namespaces.
 pub struct Rivals {
@@ -43,19 +49,18 @@ impl Rivals {
             }
             leases => leases?,
         };
-        let mut leader = None;
+        let mut held = Vec::new();
         for lease in leases {
             let namespace = lease.namespace().unwrap_or_default();
             if namespace == self.client.default_namespace() || !self.is_relevant(&lease) {
                 continue;
             }
             let observed = self.observed.entry(namespace.clone()).or_insert_with(ObservedLease::new);
-            if let Holder::Other(_) = holder(&lease, RELEASE_IDENTITY, observed.unchanged_for(&lease))
-                && !self.is_of_tenant(&namespace).await
-            {
-                leader = Some(namespace);
+            if let Holder::Other(_) = holder(&lease, RELEASE_IDENTITY, observed.unchanged_for(&lease)) {
+                held.push(namespace);
             }
         }
+        let leader = self.first_with_operator(held).await?;
         if let Some(namespace) = leader.as_ref().filter(|_| leader != self.reported) {
             warn!(
                 namespace,
@@ -66,22 +71,37 @@ impl Rivals {
         Ok(self.reported.is_some())
     }
 
-    /// A tenant can create a Lease of any name, and must not be able to stop the operator with it.
-    async fn is_of_tenant(&self, namespace: &str) -> bool {
-        for api in self.scope.apis::<BrokerCluster>(&self.client) {
-            let clusters = list_readable(api, &ListParams::default()).await.unwrap_or_default();
-            if clusters.iter().any(|cluster| cluster.spec.tenant_of(namespace).is_some()) {
-                return true;
-            }
+    /// Returns the first of these namespaces with an operator that may manage some of the same resources.
+    async fn first_with_operator(&self, namespaces: Vec<String>) -> Result<Option<String>, kube::Error> {
+        if namespaces.is_empty() {
+            return Ok(None);
         }
-        false
+        let params = ListParams::default().labels(OPERATOR_LABEL);
+        let bindings = match list_readable(Api::<ClusterRoleBinding>::all(self.client.clone()), &params).await
+        {
+            // With the permissions of an earlier chart, waiting is safer than having two leaders.
+            Err(kube::Error::Api(status)) if status.code == 403 => {
+                warn!("cannot check whether another Lease belongs to an operator: upgrade the chart");
+                return Ok(namespaces.into_iter().next());
+            }
+            bindings => bindings?,
+        };
+        let overlapping = bindings.iter().filter(|binding| self.overlaps(*binding));
+        let subjects = overlapping.flat_map(|binding| binding.subjects.iter().flatten());
+        let installed: Vec<&String> = subjects.filter_map(|subject| subject.namespace.as_ref()).collect();
+        Ok(namespaces.into_iter().find(|namespace| installed.contains(&namespace)))
     }
 
     fn is_relevant(&self, lease: &Lease) -> bool {
-        let Ok(scope) = lease.annotations().get(SCOPE).map_or("", String::as_str).parse();
         let renewed = lease.spec.as_ref().and_then(|spec| spec.renew_time.as_ref());
-        self.scope.overlaps(&scope)
+        self.overlaps(lease)
             && renewed.is_some_and(|at| Timestamp::now().duration_since(at.0) < ABANDONED_AFTER)
+    }
+
+    /// Whether an object names some of this operator's namespaces. Without the annotation, it stands for all.
+    fn overlaps(&self, object: &impl ResourceExt) -> bool {
+        let Ok(scope) = object.annotations().get(SCOPE).map_or("", String::as_str).parse();
+        self.scope.overlaps(&scope)
     }
 }
 

@@ -34,6 +34,18 @@ async fn answer(
     if cut.load(Ordering::Relaxed) {
         pending().await
     }
+    if uri.path().ends_with("/clusterrolebindings") {
+        let binding = |namespace: &str, annotations: Value| {
+            json!({
+                "metadata": { "annotations": annotations },
+                "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "operator" },
+                "subjects": [{ "kind": "ServiceAccount", "name": "operator", "namespace": namespace }],
+            })
+        };
+        // The first one is from an earlier chart.
+        let items = [binding("one", json!({})), binding("three", json!({ SCOPE: "c" }))];
+        return (StatusCode::OK, json!({ "metadata": {}, "items": items }).to_string());
+    }
     let mut leases = server.lock().unwrap();
     let Some(namespace) = uri.path().split('/').nth(5) else {
         let items: Vec<_> = leases.values().flatten().collect();
@@ -135,6 +147,24 @@ async fn a_second_installation_leads_only_in_other_namespaces_or_after_the_first
     assert!(won_at + Duration::from_secs(60) < stops && stops < leads);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_lease_counts_only_in_a_namespace_whose_operator_may_manage_the_same_resources() {
+    let server = Server::default();
+    for namespace in ["shop", "three"] {
+        let forged = json!({
+            "metadata": { "name": NAME, "namespace": namespace, "resourceVersion": "1" },
+            "spec": {
+                "holderIdentity": "x", "leaseDurationSeconds": 2_000_000_000,
+                "renewTime": "2099-01-01T00:00:00.000000Z",
+            },
+        });
+        server.lock().unwrap().insert(namespace.into(), Some(serde_json::from_value(forged).unwrap()));
+    }
+    let (operator, _) = installed(&server, "operator", "one", "a");
+    let begun = Instant::now();
+    assert_eq!(at(operator.wait_until_leading()).await, begun);
+}
+
 fn lease(identity: Option<&str>, seconds: i32) -> Lease {
     let spec = LeaseSpec {
         holder_identity: identity.map(Into::into),
@@ -152,6 +182,7 @@ fn a_lease_is_free_when_it_is_released_or_not_renewed() {
     assert_eq!(after(Some("a"), 99), Holder::Us);
     assert_eq!(after(Some("b"), 12), Holder::Other("b".into()));
     assert_eq!(after(Some("b"), 13), Holder::Nobody);
+    assert_eq!(holder(&lease(Some("b"), i32::MAX), "a", Duration::from_secs(61)), Holder::Nobody);
 }
 
 #[test]

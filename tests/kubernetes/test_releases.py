@@ -94,6 +94,18 @@ def test_a_second_operator_is_refused_or_waits(installation, place):
         place.kubectl("delete", "-f", "-", text_in=rendered)
 
 
+def test_a_lease_in_a_namespace_without_an_operator_is_ignored(installation, broker, place):
+    spec = {"holderIdentity": "x", "leaseDurationSeconds": 2_000_000_000, "renewTime": "2099-01-01T00:00:00.000000Z"}
+    place.apply({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "fairlead-operator"}, "spec": spec})
+    try:
+        installation.operator.kubectl("rollout", "restart", "deployment/fairlead-operator")
+        installation.until_rolled_out()
+        broker.declare("Queue", "despite-the-lease")
+        assert "manages the same resources" not in installation.operator.kubectl("logs", "-l", "pod-template-hash", "--tail=-1")
+    finally:
+        place.delete("lease", "fairlead-operator")
+
+
 def test_a_release_can_have_only_a_broker(place):
     values = "operator.enabled=false,cluster.enabled=true,cluster.spec.storage.size=1Gi"
     helm(place, "install", "shop", CHART, *IMAGES, "--set", f"{values},cluster.queues.old.durable=true")

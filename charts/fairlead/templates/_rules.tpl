@@ -76,6 +76,10 @@
   resources: [leases]
   resourceNames: [fairlead-operator]
   verbs: [list]
+# To tell their Leases from those that any user with the role `edit` can create.
+- apiGroups: [rbac.authorization.k8s.io]
+  resources: [clusterrolebindings]
+  verbs: [list]
 # The public keys that brokers use to verify service account tokens.
 - nonResourceURLs: [/.well-known/openid-configuration, /openid/v1/jwks]
   verbs: [get]

@@ -64,6 +64,8 @@ kind: ClusterRoleBinding
 metadata:
   name: {{ $clusterWide }}
   labels: {{- include "fairlead.labels" . | nindent 4 }}
+  # Other operators respect this installation's Lease only because of this object, which they find by its name label.
+  annotations: {fairlead.dev/namespaces: {{ $namespaces | quote }}}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $clusterWide }}}
 subjects: [{{ $account }}]
 {{- range $namespace := splitList "," $namespaces | compact }}
