@@ -1,18 +1,19 @@
 //! A client for the part of the broker's HTTP API that the operator uses. Responses are typed, and have a
 //! timeout and a size limit.
 //!
-//! The `Found` types hold a few fields of responses whose full types depend on the engine. `fairlead_api` has the others.
+//! `found` has the types of the responses, apart from those in `fairlead_api` that have no free-form fields.
 
+mod found;
 mod previews;
 
-use crate::crd::{Arguments, TopicPermission};
+pub use found::*;
+
 use crate::error::Error;
 use crate::silence::Silence;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use fairlead_api::ErrorBody;
-use fairlead_api::preview::{Preview, Previewed};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
@@ -23,12 +24,11 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use previews::{Document, Previews};
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::OnceCell;
+use tokio::sync::{Mutex, MutexGuard, OnceCell};
 use tokio::time::Instant;
 
 /// The longest time for a request and its answer.
@@ -37,6 +37,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const SILENT_AFTER: Duration = Duration::from_secs(2);
 /// The largest answer, in bytes. If a list is longer, its objects are read one by one.
 const ANSWER_BYTES: usize = 4 << 20;
+/// Only one answer of each broker at a time is read beyond this many bytes.
+const SMALL_ANSWER_BYTES: usize = 256 << 10;
 /// The characters that are not escaped in an address. All others are, even the `/` in a name.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
@@ -48,6 +50,15 @@ pub struct BrokerClient {
     address: String,
     login: HeaderValue,
     previews: Arc<OnceCell<Previews>>,
+    locks: Arc<Locks>,
+}
+
+/// The locks that all clients of one BrokerCluster share. They are granted in the order of arrival, and every request
+/// has a timeout, so no caller waits for ever.
+#[derive(Default)]
+pub struct Locks {
+    removal: Mutex<()>,
+    large_answer: Mutex<()>,
 }
 
 #[derive(Clone)]
@@ -76,114 +87,15 @@ pub enum ReadResult<T> {
     TooLarge,
 }
 
-/// A queue in the broker.
-#[derive(Clone, Debug, Deserialize)]
-pub struct FoundQueue {
-    pub name: String,
-    pub vhost: String,
-    pub durable: bool,
-    pub auto_delete: bool,
-    #[serde(default)]
-    pub arguments: Arguments,
-    pub messages: Option<i64>,
-    pub consumers: Option<i64>,
-    /// `running`, `paused`, or `down` while the owner node or the majority of the replicas is unavailable.
-    pub state: Option<String>,
-    /// The nodes with a replica, if the queue is replicated.
-    pub members: Option<Vec<IgnoredAny>>,
-    /// The members that are available.
-    pub online: Option<Vec<IgnoredAny>>,
-    /// `subscription` or `state`, if the broker has created the queue for MQTT clients.
-    pub reserved_for: Option<String>,
-}
-
-/// An exchange in the broker.
-#[derive(Clone, Debug, Deserialize)]
-pub struct FoundExchange {
-    pub name: String,
-    pub vhost: String,
-    #[serde(rename = "type")]
-    pub type_: String,
-    pub durable: bool,
-    pub auto_delete: bool,
-    #[serde(default)]
-    pub internal: bool,
-    #[serde(default)]
-    pub arguments: Arguments,
-}
-
-/// A policy in the broker.
-#[derive(Clone, Debug, Deserialize)]
-pub struct FoundPolicy {
-    pub name: String,
-    pub vhost: String,
-    pub pattern: String,
-    #[serde(rename = "apply-to")]
-    pub apply_to: String,
-    pub definition: Arguments,
-    pub priority: i64,
-}
-
-/// A bridge in the broker.
-#[derive(Clone, Debug, Deserialize)]
-pub struct FoundBridge {
-    pub name: String,
-    pub vhost: String,
-    /// The interface that created it, such as `api` or `file`.
-    pub origin: String,
-    /// The definition as it was given, with masked passwords and keys.
-    #[serde(default)]
-    pub definition: Value,
-    pub paused: bool,
-    pub state: String,
-    /// The cause of the last failure.
-    pub error: Option<String>,
-}
-
-/// A virtual host in the broker.
-#[derive(Clone, Debug, Deserialize)]
-pub struct FoundVhost {
-    pub name: String,
-    #[serde(default)]
-    pub description: String,
-    pub default_queue_type: Option<String>,
-}
-
-/// The limits of a virtual host or a user in the broker.
-#[derive(Clone, Debug, Deserialize)]
-pub struct FoundLimits {
-    #[serde(rename = "vhost", alias = "user")]
-    pub holder: String,
-    pub value: BTreeMap<String, u64>,
-}
-
-/// A topic permission in the broker.
-#[derive(Clone, Debug, Deserialize)]
-pub struct FoundTopicPermission {
-    pub user: String,
-    #[serde(flatten)]
-    pub permission: TopicPermission,
+#[derive(Deserialize)]
+struct Previewed {
+    preview: FoundPreview,
 }
 
 #[derive(Deserialize)]
 struct Page<T> {
     items: Vec<T>,
     page_count: usize,
-}
-
-/// A user in the broker.
-#[derive(Clone, Debug, Deserialize)]
-pub struct FoundUser {
-    pub name: String,
-    pub tags: BTreeSet<String>,
-    /// 0 if the user has no previous password. Brokers that cannot keep one do not have this field.
-    pub previous_password_expires_at: Option<u64>,
-}
-
-/// The broker's overview.
-#[derive(Clone, Debug, Deserialize)]
-pub struct Overview {
-    pub product_version: String,
 }
 
 /// Joins parts to a path. Each part may contain any character.
@@ -211,12 +123,23 @@ impl BrokerClient {
             login,
             silence: Arc::default(),
             previews: Arc::default(),
+            locks: Arc::default(),
         })
     }
 
     /// Shares what is known about its address with earlier clients.
     pub fn with_silence(self, silence: Arc<Silence>) -> Self {
         Self { silence, ..self }
+    }
+
+    /// Shares its locks with the other clients of the same cluster.
+    pub fn with_locks(self, locks: Arc<Locks>) -> Self {
+        Self { locks, ..self }
+    }
+
+    /// Excludes the other changes that may remove messages, until the result is dropped.
+    pub async fn lock_removals(&self) -> MutexGuard<'_, ()> {
+        self.locks.removal.lock().await
     }
 
     /// Lets it speak https.
@@ -369,7 +292,7 @@ impl BrokerClient {
         method: Method,
         path: &str,
         body: Option<&Value>,
-    ) -> Result<Option<Box<Preview>>, Error> {
+    ) -> Result<Option<FoundPreview>, Error> {
         if !self.previews.get_or_try_init(|| self.read_previews()).await?.contains(&method, path) {
             return Ok(None);
         }
@@ -449,11 +372,20 @@ impl BrokerClient {
             };
             let answer = answer.await.map_err(|error| self.unreachable(chain(&error)))?;
             let status = answer.status();
-            match Limited::new(answer.into_body(), ANSWER_BYTES).collect().await {
-                Ok(body) => Ok(Some((status, body.to_bytes()))),
-                Err(error) if error.is::<http_body_util::LengthLimitError>() => Ok(None),
-                Err(error) => Err(self.unreachable(error.to_string())),
+            let mut body = Limited::new(answer.into_body(), ANSWER_BYTES);
+            let (mut text, mut turn) = (Vec::new(), None);
+            while let Some(frame) = body.frame().await {
+                match frame {
+                    Ok(frame) => text.extend_from_slice(&frame.into_data().unwrap_or_default()),
+                    Err(error) if error.is::<http_body_util::LengthLimitError>() => return Ok(None),
+                    Err(error) => return Err(self.unreachable(error.to_string())),
+                }
+                // Callers parse the text before they yield, so large texts cannot pile up.
+                if text.len() > SMALL_ANSWER_BYTES && turn.is_none() {
+                    turn = Some(self.locks.large_answer.lock().await);
+                }
             }
+            Ok(Some((status, Bytes::from(text))))
         };
         match tokio::time::timeout(TIMEOUT, exchange).await {
             Ok(answer) => answer,

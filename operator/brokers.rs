@@ -1,8 +1,8 @@
 //! Connections to the brokers, which are opened on first use, and cached lists of each broker's objects.
 
 use crate::broker_client::{
-    BrokerClient, FoundBridge, FoundExchange, FoundLimits, FoundPolicy, FoundQueue, FoundTopicPermission,
-    FoundUser, FoundVhost, ReadResult,
+    BrokerClient, FoundBinding, FoundBridge, FoundExchange, FoundLimits, FoundPolicy, FoundQueue,
+    FoundTopicPermission, FoundUser, FoundVhost, Locks, ReadResult,
 };
 use crate::crd::{BrokerCluster, Protocol};
 use crate::error::Error;
@@ -13,12 +13,13 @@ use crate::resources::{
 use crate::secrets;
 use crate::silence::Silence;
 use crate::tls::Certificates;
-use fairlead_api::objects::{Binding, Mark, Permission};
+use fairlead_api::objects::{Mark, Permission};
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use std::collections::{BTreeSet, HashMap};
+use std::hash::Hash;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
@@ -41,6 +42,8 @@ pub struct Brokers {
     known: Mutex<HashMap<ClusterKey, Arc<Search>>>,
     /// These outlive a search, for as long as a broker is probed.
     silences: Mutex<HashMap<SocketAddr, Weak<Silence>>>,
+    /// These outlive a search too, for as long as a client of the cluster is in use.
+    locks: Mutex<HashMap<ClusterKey, Weak<Locks>>>,
 }
 
 /// A search for a broker, and its result: the broker, or what is still missing.
@@ -76,7 +79,7 @@ pub struct Lists {
     pub vhosts: SharedList<FoundVhost>,
     pub exchanges: SharedList<FoundExchange>,
     pub queues: SharedList<FoundQueue>,
-    pub bindings: SharedList<Binding>,
+    pub bindings: SharedList<FoundBinding>,
     pub policies: SharedList<FoundPolicy>,
     pub bridges: SharedList<FoundBridge>,
     pub users: SharedList<FoundUser>,
@@ -180,7 +183,7 @@ impl Broker {
 impl Brokers {
     /// Creates this without any broker.
     pub fn new(kubernetes: Client) -> Self {
-        Self { kubernetes, known: Mutex::default(), silences: Mutex::default() }
+        Self { kubernetes, known: Mutex::default(), silences: Mutex::default(), locks: Mutex::default() }
     }
 
     /// Returns the broker of a cluster.
@@ -253,14 +256,6 @@ impl Brokers {
         }
     }
 
-    async fn silence(&self, address: SocketAddr) -> Arc<Silence> {
-        let mut silences = self.silences.lock().await;
-        silences.retain(|_, silence| silence.strong_count() > 0);
-        let silence = silences.get(&address).and_then(Weak::upgrade).unwrap_or_default();
-        silences.insert(address, Arc::downgrade(&silence));
-        silence
-    }
-
     async fn find(&self, namespace: &str, cluster: &str) -> Result<Arc<Broker>, Error> {
         let pods: Api<Pod> = Api::namespaced(self.kubernetes.clone(), namespace);
         let pods = pods.list(&ListParams::default().labels(&labels::selector(cluster))).await?;
@@ -305,7 +300,8 @@ impl Brokers {
             Error::Waiting(format!("Secret '{}' does not exist yet", admin_secret::name(cluster)))
         })?;
         let client = BrokerClient::new(address.to_string(), &login.user, &login.password)?
-            .with_silence(self.silence(address).await);
+            .with_silence(shared(&self.silences, address).await)
+            .with_locks(shared(&self.locks, (namespace.clone(), cluster.to_owned())).await);
         let protocols = stateful_set::protocols(pod);
         let Some(secret) = stateful_set::tls_secret(pod) else {
             return Ok(Arc::new(Broker { protocols, pod: pod.uid(), ..Broker::new(client) }));
@@ -314,6 +310,15 @@ impl Brokers {
         let client = client.with_tls(tls.client_config(&client_service::host(namespace, cluster))?);
         Ok(Arc::new(Broker { tls: Some(tls), protocols, pod: pod.uid(), ..Broker::new(client) }))
     }
+}
+
+/// Returns the value that is still in use for a key, or else a new one.
+async fn shared<K: Eq + Hash, V: Default>(values: &Mutex<HashMap<K, Weak<V>>>, key: K) -> Arc<V> {
+    let mut values = values.lock().await;
+    values.retain(|_, value| value.strong_count() > 0);
+    let value = values.get(&key).and_then(Weak::upgrade).unwrap_or_default();
+    values.insert(key, Arc::downgrade(&value));
+    value
 }
 
 /// Whether a cluster has its groups. Two of three nodes can be ready before that, and a queue that is declared

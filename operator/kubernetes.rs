@@ -10,6 +10,8 @@ mod json;
 mod sanitizer;
 mod trim;
 
+pub use json::memory;
+
 use crate::error::Error;
 use budget::Budget;
 use bytes::Bytes;

@@ -3,11 +3,11 @@
 
 use super::differences::same_arguments;
 use super::preview::{self, Precondition};
-use crate::broker_client::{BrokerClient, ReadResult, WriteResult, path};
+use crate::broker_client::{BrokerClient, FoundBinding, ReadResult, WriteResult, path};
 use crate::brokers::Broker;
 use crate::crd::{Binding, DataDeletionPolicy, DeclaredStatus};
 use crate::error::Error;
-use fairlead_api::objects::{Binding as FoundBinding, DestinationType};
+use fairlead_api::objects::DestinationType;
 use serde_json::json;
 
 /// The destination of bindings.
@@ -67,7 +67,7 @@ impl Destination<'_> {
             Kind::Exchange => DestinationType::Exchange,
         };
         let mine = |found: &&FoundBinding| {
-            found.destination == self.name && &*found.vhost == self.vhost && found.destination_type == kind
+            found.destination == self.name && found.vhost == self.vhost && found.destination_type == kind
         };
         let there: Vec<&FoundBinding> = there.iter().filter(mine).collect();
         Ok(wanted.iter().all(|binding| there.iter().any(|found| is(found, binding))))
@@ -112,7 +112,8 @@ impl Destination<'_> {
         }
         let (mut changed, mut failure) = (false, None::<Error>);
         let there: Vec<FoundBinding> = match client.get(&self.listed()).await? {
-            ReadResult::Found(there) => there,
+            // Applications may have added thousands of others, which would stay in memory during the requests below.
+            ReadResult::Found(all) => matching(all, [wanted, &status.bindings]),
             ReadResult::Missing => Vec::new(),
             ReadResult::TooLarge => {
                 return Err(Error::Refused(format!("{} '{}' has too many bindings", self.kind(), self.name)));
@@ -167,8 +168,15 @@ impl Destination<'_> {
     }
 }
 
+/// Keeps only the bindings that are in one of the lists.
+fn matching(mut found: Vec<FoundBinding>, lists: [&[Binding]; 2]) -> Vec<FoundBinding> {
+    found.retain(|found| lists.into_iter().flatten().any(|binding| is(found, binding)));
+    found.shrink_to_fit();
+    found
+}
+
 fn is(found: &FoundBinding, binding: &Binding) -> bool {
     found.source == binding.source
         && found.routing_key == binding.routing_key
-        && same_arguments(&found.arguments, &binding.arguments)
+        && same_arguments(&found.arguments.arguments(), &binding.arguments)
 }

@@ -2,7 +2,7 @@
 
 use super::differences::Differences;
 use super::ownership::Mark;
-use super::preview::{self, Precondition};
+use super::preview::{self, Approved, Precondition};
 use super::saved_bindings;
 use crate::broker_client::{BrokerClient, ReadResult, WriteResult};
 use crate::crd::{AdoptionPolicy, DeclaredStatus, UpdatePolicy};
@@ -45,6 +45,12 @@ pub enum Update {
         /// The object's virtual host, and the paths that list its bindings.
         bindings: (String, Vec<String>),
     },
+}
+
+/// The number of messages in a queue, if it is known.
+#[derive(serde::Deserialize)]
+struct Backlog {
+    messages: Option<i64>,
 }
 
 impl DeclaredObject {
@@ -92,9 +98,11 @@ impl DeclaredObject {
         if differences.is_empty() {
             return Ok(false);
         }
-        let path = self.confirmed_path(client, Some(&self.body)).await?;
+        let approved = self.approve(client, Some(&self.body)).await?;
         // The broker decides, because it may treat two different values as equal.
-        match (client.put(&path, &self.body).await, &self.update) {
+        let written = client.put(&approved.path, &self.body).await;
+        drop(approved);
+        match (written, &self.update) {
             (Ok(_), Update::InPlace | Update::Previewed(_)) => Ok(true),
             (Ok(written), Update::Recreated { .. }) => Ok(written == WriteResult::Created),
             (
@@ -108,21 +116,25 @@ impl DeclaredObject {
         }
     }
 
-    /// The path for a `PUT` of `body`, or else for a deletion, with the token of a preview if the object needs one.
-    pub async fn confirmed_path(&self, client: &BrokerClient, body: Option<&Value>) -> Result<String, Error> {
-        let Update::Previewed(limit) = self.update else { return Ok(self.path.clone()) };
+    /// Approves a `PUT` of `body`, or else a deletion, with a preview if the object needs one.
+    pub async fn approve<'a>(
+        &self,
+        client: &'a BrokerClient,
+        body: Option<&Value>,
+    ) -> Result<Approved<'a>, Error> {
+        let Update::Previewed(limit) = self.update else { return Ok(Approved::without_preview(&self.path)) };
         let method = if body.is_some() { Method::PUT } else { Method::DELETE };
         let consent = format!("spec.maxRemovedMessages is {limit}");
-        let token = preview::approve(client.dry_run(method, &self.path, body).await?, limit, &consent)?;
-        Ok(format!("{}?confirm={token}", self.path))
+        preview::approve(client, (method, &self.path, body), limit, &consent).await
     }
 
     /// Creates the object with its mark, and records in the status whether the operator owns it.
     pub async fn make(&self, client: &BrokerClient, status: &mut DeclaredStatus) -> Result<(), Error> {
-        let path = self.confirmed_path(client, Some(&self.body)).await?;
+        let approved = self.approve(client, Some(&self.body)).await?;
         // The mark comes first, so that nothing is left without one if the operator stops in between.
         self.mark.set(client).await?;
-        let written = client.put(&path, &self.body).await;
+        let written = client.put(&approved.path, &self.body).await;
+        drop(approved);
         let is_in_doubt =
             |error: &Error| error.is_broker_unavailable() || matches!(error, Error::Unavailable(_));
         if !written.as_ref().is_err_and(is_in_doubt) {
@@ -140,8 +152,8 @@ impl DeclaredObject {
         // A preview examines the whole virtual host, which is too costly for every queue that waits to be drained.
         // The oldest brokers also lack `if-drained`, and would not count unacknowledged messages.
         if let Some(Precondition::Drained) = guard
-            && let ReadResult::Found(there) = client.get::<Value>(&self.path).await?
-            && let Some(messages @ 1..) = there["messages"].as_u64()
+            && let ReadResult::Found(Backlog { messages: Some(messages @ 1..) }) =
+                client.get::<Backlog>(&self.path).await?
         {
             return Err(Error::NotEmpty(format!("{} is not empty: it has {messages} messages", self.what)));
         }
@@ -226,7 +238,8 @@ return (StatusCode::OK, json!({ "owner": crate::names::MANAGER }).to_string());
         };
         let mut status = DeclaredStatus { created: true, ..DeclaredStatus::default() };
         let wanted = serde_json::from_value(json!({ "x-max-length": 9 })).unwrap();
-        let compare = |there: &FoundQueue| Differences::default().arguments(&there.arguments, &wanted);
+        let compare =
+            |there: &FoundQueue| Differences::default().arguments(&there.arguments.arguments(), &wanted);
         let outcome = tokio::select! {
             outcome = declared_object.apply(&client, &mut status, compare) => outcome,
             ended = axum::serve(listener, broker) => panic!("the server has ended: {ended:?}"),

@@ -120,7 +120,7 @@ fn compare(exchange: &Exchange, there: &FoundExchange) -> Differences {
         .property("durable", there.durable, spec.durable)
         .property("autoDelete", there.auto_delete, spec.auto_delete)
         .property("internal", there.internal, spec.internal)
-        .arguments(&there.arguments, &spec.arguments)
+        .arguments(&there.arguments.arguments(), &spec.arguments)
 }
 
 /// The warning if the argument `key` of an object names an exchange that does not exist.

@@ -65,9 +65,10 @@ impl Declared for Policy {
                 .delete(&broker.client, if_empty.then_some(Precondition::None))
                 .await;
         }
-        match declared_object(self).confirmed_path(&broker.client, None).await {
+        match declared_object(self).approve(&broker.client, None).await {
             Err(Error::Missing(_)) => Ok(()),
-            path => broker.client.delete(&path?).await,
+            Err(error) => Err(error),
+            Ok(approved) => broker.client.delete(&approved.path).await,
         }
     }
 }
@@ -99,5 +100,5 @@ fn compare(policy: &Policy, there: &FoundPolicy) -> Differences {
         .property("pattern", &*there.pattern, &*spec.pattern)
         .property("applyTo", &*there.apply_to, json!(spec.apply_to))
         .property("priority", there.priority, spec.priority)
-        .arguments(&there.definition, &spec.definition)
+        .arguments(&there.definition.arguments(), &spec.definition)
 }

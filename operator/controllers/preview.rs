@@ -1,11 +1,15 @@
 //! Asks the broker what a change would do to messages, and makes the change only if the resource allows that.
 //!
 //! Only the totals of a preview decide, so whatever the broker learns to count is protected without a change here.
+//!
+//! A preview and its change hold the broker's removal lock. Two concurrent deletions could otherwise both be approved,
+//! because each preview counts on the route that the other one removes.
 
-use crate::broker_client::{BrokerClient, with_parameter};
+use crate::broker_client::{BrokerClient, FoundPreview, with_parameter};
 use crate::error::Error;
-use fairlead_api::preview::Preview;
 use http::Method;
+use serde_json::Value;
+use tokio::sync::MutexGuard;
 
 /// A condition of a deletion that the broker checks in addition to the preview, or without one.
 #[derive(Clone, Copy)]
@@ -17,19 +21,41 @@ pub enum Precondition {
     Drained,
 }
 
-/// Returns the token that confirms a change, unless the change may remove more than `limit` messages. `consent`
-/// names the field of the resource that sets the limit.
-pub fn approve(preview: Option<Box<Preview>>, limit: i64, consent: &str) -> Result<String, Error> {
+/// An approved change. Keep it until the broker has responded to the change.
+pub struct Approved<'a> {
+    /// The path of the request, with the token of its preview.
+    pub path: String,
+    _lock: Option<MutexGuard<'a, ()>>,
+}
+
+impl Approved<'_> {
+    /// Approves a change that needs no preview.
+    pub fn without_preview(path: &str) -> Self {
+        Self { path: path.to_owned(), _lock: None }
+    }
+}
+
+/// Approves a request, unless it may remove more than `limit` messages. `consent` names the field of the resource
+/// that sets the limit.
+pub async fn approve<'a>(
+    client: &'a BrokerClient,
+    (method, path, body): (Method, &str, Option<&Value>),
+    limit: i64,
+    consent: &str,
+) -> Result<Approved<'a>, Error> {
+    let lock = client.lock_removals().await;
+    let preview = client.dry_run(method, path, body).await?;
     let preview = preview
         .ok_or_else(|| Error::Refused(format!("the broker is too old to preview the change; {consent}")))?;
-    match harm(&preview, limit) {
-        Some(harm) => Err(Error::WouldRemoveMessages(format!("the change {harm}; {consent}"))),
-        None => token(&preview),
+    if let Some(harm) = harm(&preview, limit) {
+        return Err(Error::WouldRemoveMessages(format!("the change {harm}; {consent}")));
     }
+    Ok(Approved { path: with_parameter(path, &format!("confirm={}", token(&preview)?)), _lock: Some(lock) })
 }
 
 /// Deletes the object at `path`. With a `guard`, it fails with `Error::NotEmpty` instead of removing any message.
 pub async fn delete(client: &BrokerClient, path: &str, guard: Option<Precondition>) -> Result<(), Error> {
+    let _lock = client.lock_removals().await;
     let Some(precondition) = guard else { return client.delete(path).await };
     let path = match precondition {
         Precondition::Unused => with_parameter(path, "if-unused=true"),
@@ -42,8 +68,9 @@ pub async fn delete(client: &BrokerClient, path: &str, guard: Option<Preconditio
     if let Some(harm) = preview.as_ref().and_then(|preview| harm(preview, 0)) {
         return Err(Error::NotEmpty(format!("the deletion {harm}")));
     }
-    let path = match (precondition, preview.as_deref().map(token).transpose()?) {
-        // The broker accepts no token with this condition, which is atomic too and also covers transactions.
+    let path = match (precondition, preview.as_ref().map(token).transpose()?) {
+        // The broker accepts no token with this condition. It covers the queue's own messages, even in transactions, and
+        // the lock covers the routes.
         (Precondition::Drained, _) => with_parameter(&path, "if-empty=true&if-drained=true"),
         (_, Some(token)) => with_parameter(&path, &format!("confirm={token}")),
         (_, None) => path,
@@ -55,8 +82,8 @@ pub async fn delete(client: &BrokerClient, path: &str, guard: Option<Preconditio
 }
 
 /// Describes what a change would remove, if that may exceed `limit` messages.
-fn harm(preview: &Preview, limit: i64) -> Option<String> {
-    let Preview { would_lose, would_dead_letter, would_expire, queues, bridges, .. } = preview;
+fn harm(preview: &FoundPreview, limit: i64) -> Option<String> {
+    let FoundPreview { would_lose, would_dead_letter, would_expire, queues, bridges, .. } = preview;
     if i128::from(*would_lose) + i128::from(*would_dead_letter) + i128::from(*would_expire) <= limit.into() {
         let name = &bridges.iter().find(|bridge| bridge.would_lose.is_none())?.name;
         return Some(format!(
@@ -83,20 +110,21 @@ pub fn describe_queue(name: &str) -> String {
     }
 }
 
-fn token(preview: &Preview) -> Result<String, Error> {
+fn token(preview: &FoundPreview) -> Result<String, Error> {
     let uncounted = || Error::Unavailable("the messages of an affected queue cannot be counted".into());
     preview.confirm.clone().ok_or_else(uncounted)
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::broker_client::BrokerClient;
+    use crate::broker_client::{BrokerClient, Locks};
     use crate::controllers::declared_object::{DeclaredObject, Update};
     use crate::controllers::differences::Differences;
     use crate::controllers::ownership::Mark;
     use crate::crd::{AdoptionPolicy, DeclaredStatus};
     use axum::http::{Method, StatusCode, Uri};
     use serde_json::{Value, json};
+    use std::sync::atomic::{AtomicUsize, Ordering};
     use std::sync::{Arc, Mutex};
 
     /// Applies a policy whose preview counts 6 messages. Returns the reason of the error and the queries of the writes.
@@ -177,6 +205,41 @@ mod tests {
         assert_eq!(delete(Some(preview(1, Some("t")))).await, "NotEmpty: dry_run=true");
         assert_eq!(delete(Some(preview(0, None))).await, "Unavailable: dry_run=true");
         assert_eq!(delete(None).await, "ok: plain");
+    }
+
+    #[tokio::test]
+    async fn the_last_of_two_routes_stays_if_both_are_deleted_at_once() {
+        let routes = Arc::new(AtomicUsize::new(2));
+        let left = Arc::clone(&routes);
+        let broker = axum::Router::new().fallback(async move |method: Method, uri: Uri| {
+            if method == Method::GET {
+                let delete = json!({ "delete": { "parameters": [{ "name": "dry_run" }] } });
+                return json!({ "paths": { "/api/queues/{name}": delete } }).to_string();
+            } else if uri.query() != Some("dry_run=true") {
+                left.fetch_sub(1, Ordering::SeqCst);
+                return String::new();
+            }
+            let lost = if left.load(Ordering::SeqCst) == 1 { 10 } else { 0 };
+            // A concurrent preview would arrive during this time.
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            let preview = json!({
+                "confirm": "t", "would_lose": lost, "would_dead_letter": 0, "would_expire": 0, "queues": [],
+            });
+            json!({ "preview": preview }).to_string()
+        });
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, locks) = (listener.local_addr().unwrap().to_string(), Arc::<Locks>::default());
+        // A broker gets a new client whenever it is searched for again.
+        let delete = async |path: &str| {
+            let client = BrokerClient::new(address.clone(), "a", "b").unwrap().with_locks(Arc::clone(&locks));
+            super::delete(&client, path, Some(super::Precondition::Drained)).await
+        };
+        let outcomes = tokio::select! {
+            outcomes = futures::future::join(delete("/api/queues/a"), delete("/api/queues/b")) => outcomes,
+            ended = axum::serve(listener, broker) => panic!("the server has ended: {ended:?}"),
+        };
+        assert!(matches!(outcomes, (Ok(()), Err(super::Error::NotEmpty(_)))), "{outcomes:?}");
+        assert_eq!(routes.load(Ordering::SeqCst), 1);
     }
 
     #[tokio::test]

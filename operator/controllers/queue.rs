@@ -146,8 +146,8 @@ impl Declared for Queue {
 fn new_age_warning(queue: &Queue, there: Option<&FoundQueue>, is_owned: bool) -> Option<Value> {
     let field = queue.spec.message_age_warning_seconds.map(|seconds| json!(i64::from(seconds) * 1000));
     let wanted = field.or_else(|| queue.spec.arguments.get(AGE_WARNING).cloned());
-    let current = there.and_then(|there| there.arguments.get(AGE_WARNING)).unwrap_or(&Value::Null);
-    wanted.or(is_owned.then_some(Value::Null)).filter(|wanted| !is_equal(current, wanted))
+    let current = there.and_then(|there| there.arguments.arguments().remove(AGE_WARNING)).unwrap_or_default();
+    wanted.or(is_owned.then_some(Value::Null)).filter(|wanted| !is_equal(&current, wanted))
 }
 
 fn without_age_warning(arguments: &Arguments) -> Arguments {
@@ -163,23 +163,29 @@ async fn update_in_place(
     client: &BrokerClient,
     is_owned: bool,
 ) -> Result<bool, Error> {
-    let (wanted, path) = (&queue.spec.arguments, declared_object(queue).path);
-    let changes: serde_json::Map<_, _> = (there.arguments.keys().chain(wanted.keys()))
-        .filter(|name| *name != AGE_WARNING)
-        .filter(|name| Setting::of_argument(name).and_then(Setting::policy_key).is_some())
-        .map(|name| (name.clone(), wanted.get(name).cloned().unwrap_or_default()))
-        .filter(|(name, value)| !is_equal(&there.arguments.get(name).cloned().unwrap_or_default(), value))
-        .collect();
+    let path = declared_object(queue).path;
+    let changes = changes_in_place(&there.arguments.arguments(), &queue.spec.arguments);
     if changes.is_empty() {
         return Ok(false);
     }
     let body = json!({ "arguments": changes });
     if is_owned && queue.spec.deletion_policy == DataDeletionPolicy::Delete {
+        let _lock = client.lock_removals().await;
         return client.patch(&path, &body).await.map(|()| true);
     }
     let consent = "that needs spec.deletionPolicy Delete, and a queue that the operator created";
-    let token = preview::approve(client.dry_run(Method::PATCH, &path, Some(&body)).await?, 0, consent)?;
-    client.patch(&format!("{path}?confirm={token}"), &body).await.map(|()| true)
+    let approved = preview::approve(client, (Method::PATCH, &path, Some(&body)), 0, consent).await?;
+    client.patch(&approved.path, &body).await.map(|()| true)
+}
+
+/// The wanted values of the differing arguments that the broker can change in place. Null removes an argument.
+fn changes_in_place(there: &Arguments, wanted: &Arguments) -> Arguments {
+    (there.keys().chain(wanted.keys()))
+        .filter(|name| *name != AGE_WARNING)
+        .filter(|name| Setting::of_argument(name).and_then(Setting::policy_key).is_some())
+        .map(|name| (name.clone(), wanted.get(name).cloned().unwrap_or_default()))
+        .filter(|(name, value)| !is_equal(&there.get(name).cloned().unwrap_or_default(), value))
+        .collect()
 }
 
 fn is_down(queue: &FoundQueue) -> bool {
@@ -235,5 +241,8 @@ fn compare(queue: &Queue, there: &FoundQueue) -> Differences {
     Differences::default()
         .property("durable", there.durable, queue.spec.durable)
         .property("autoDelete", there.auto_delete, queue.spec.auto_delete)
-        .arguments(&without_age_warning(&there.arguments), &without_age_warning(&queue.spec.arguments))
+        .arguments(
+            &without_age_warning(&there.arguments.arguments()),
+            &without_age_warning(&queue.spec.arguments),
+        )
 }

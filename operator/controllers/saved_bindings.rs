@@ -1,19 +1,22 @@
 //! Saves and restores the bindings of a queue or an exchange that is recreated, including bindings that
 //! applications created.
 
-use crate::broker_client::{BrokerClient, ReadResult, path};
-use crate::crd::{DeclaredStatus, SavedBinding};
+use crate::broker_client::{BrokerClient, FoundBinding, PARSED_BYTES, ReadResult, path};
+use crate::crd::{Arguments, DeclaredStatus, SavedBinding};
 use crate::error::Error;
-use fairlead_api::objects::{Binding, DestinationType};
+use fairlead_api::objects::DestinationType;
 use serde_json::json;
 
 /// Adds the bindings that the broker lists at these paths to the status.
 pub async fn save(client: &BrokerClient, lists: &[String], status: &mut DeclaredStatus) -> Result<(), Error> {
     for list in lists {
-        let found: Vec<Binding> = match client.get(list).await? {
-            ReadResult::Found(found) => found,
+        let fits = |found: &[FoundBinding]| {
+            found.iter().map(|it| it.arguments.memory()).sum::<usize>() <= PARSED_BYTES
+        };
+        let found = match client.get::<Vec<FoundBinding>>(list).await? {
+            ReadResult::Found(found) if fits(&found) => found,
             ReadResult::Missing => Vec::new(),
-            ReadResult::TooLarge => {
+            ReadResult::Found(_) | ReadResult::TooLarge => {
                 return Err(Error::Differs(
                     "cannot recreate the object: it has too many bindings to save and restore".into(),
                 ));
@@ -21,12 +24,16 @@ pub async fn save(client: &BrokerClient, lists: &[String], status: &mut Declared
         };
         // Every queue is bound to the default exchange by itself.
         for it in found.into_iter().filter(|it| !it.source.is_empty()) {
+            let Some(arguments) = it.arguments.parse::<Option<Arguments>>() else {
+                let words = "cannot recreate the object: a binding has arguments that cannot be read";
+                return Err(Error::Differs(words.into()));
+            };
             let binding = SavedBinding {
                 source: it.source,
                 destination: it.destination,
                 to_exchange: it.destination_type == DestinationType::Exchange,
                 routing_key: it.routing_key,
-                arguments: it.arguments,
+                arguments: arguments.unwrap_or_default(),
             };
             // An earlier attempt may have saved it, and then waited for the broker.
             if !status.saved_bindings.contains(&binding) {

@@ -72,6 +72,22 @@ def test_the_only_target_of_delayed_messages_stays_with_its_binding(broker, name
     until_gone(namespace, "flq", "target")
 
 
+def test_the_last_route_of_delayed_messages_stays_if_all_are_removed_together(broker, namespace):
+    pairs = {f"pair-{number}": [f"pair-{number}-{side}" for side in "ab"] for number in range(4)}
+    for exchange, names in pairs.items():
+        broker.declare("Exchange", exchange, **DELAYED)
+        for name in names:
+            broker.declare("Queue", name, bindings=[{"source": exchange, "routingKey": "k"}])
+        publish(broker, exchange, "k", 10, TOMORROW)
+    namespace.kubectl("delete", "--wait=false", "flq", *(name for names in pairs.values() for name in names))
+    for exchange, names in pairs.items():
+        eventually(lambda names=names: not all(namespace.get("flq", name) for name in names), "the first deletion", 60)
+        (last,) = (name for name in names if namespace.get("flq", name))
+        assert "10 messages" in namespace.until_degraded("flq", last, "NotEmpty")
+        assert broker.http("DELETE", "queues", "/", f"amq.delayed.{exchange}", "contents")[1] == {"messages": 10}
+        until_gone(namespace, "flq", last)
+
+
 def test_a_bridge_stays_until_its_buffer_is_empty(broker, namespace):
     broker.declare("Queue", "copies")
     broker.declare("Bridge", "copy", to={"queue": "copies"}, **{"from": {"exchange": "stocks", "keys": ["copied"]}})

@@ -77,3 +77,36 @@ def test_the_large_objects_of_one_tenant_affect_only_its_own_large_resources(ins
     finally:
         for team in teams:
             team.delete("namespace", team.name)
+
+
+def test_the_large_arguments_of_a_tenants_client_do_not_exhaust_the_operator(installation, place):
+    def restarts():
+        pods = installation.operator.list("pods", "pod-template-hash")
+        return sum(it["restartCount"] for pod in pods for it in pod["status"]["containerStatuses"])
+
+    broker = Broker(place)
+    greedy, modest = teams = [Team(f"{place.name}-{name}", broker).make() for name in ("greedy", "modest")]
+    broker.make(tenants=[team.grant() for team in teams])
+    try:
+        bindings = [{"source": "amq.topic", "routingKey": "k"}]
+        for team in teams:
+            queue = team.resource("Queue", "bound", vhost=team.name, bindings=bindings)
+            team.declare(team.resource("User", "app"), team.resource("Exchange", "events", vhost=team.name), queue)
+        before = restarts()
+        # Each list has 1.6 MB of text, and would need 130 MB after parsing.
+        channel, arguments = greedy.channel(), {"t": [{"a": 0}] * 1_900}
+        for number in range(100):
+            channel.exchange_declare(f"big-{number}", durable=True, arguments=arguments)
+            channel.queue_declare(f"big-{number}", durable=True, arguments=arguments)
+            channel.queue_bind("bound", "amq.topic", f"big-{number}", arguments=arguments)
+        channel.connection.close()
+        # Only the cached lists reveal these deletions.
+        api, paths = api_of(broker), [f"exchanges/{modest.name}/events", f"queues/{modest.name}/bound"]
+        for path in paths:
+            api.delete(path)
+        until(lambda: all(api.request("GET", path)[0] == 200 for path in paths), "the restored objects", 90, pause=1)
+        greedy.declare(greedy.resource("Queue", "bound", vhost=greedy.name, bindings=[{"source": "amq.topic", "routingKey": "other"}]))
+        assert restarts() == before
+    finally:
+        for team in teams:
+            team.delete("namespace", team.name)

@@ -124,9 +124,7 @@ impl Declared for Bridge {
         let is_this = |found: &FoundBridge| (&*found.vhost, &*found.name) == self.name_in_broker();
         let found = broker.lists.bridges.find(&broker.client, &api_path(self), is_this).await?;
         Ok(found.is_some_and(|found| {
-            found.state == applied.state
-                && found.paused == self.spec.paused
-                && definition::matches(&self.spec, &found.definition)
+            found.state == applied.state && found.paused == self.spec.paused && has_definition(self, &found)
         }))
     }
 
@@ -184,6 +182,10 @@ fn describe(bridge: &Bridge) -> String {
     format!("bridge '{name}' in virtual host '{vhost}'")
 }
 
+fn has_definition(bridge: &Bridge, found: &FoundBridge) -> bool {
+    found.definition.parse::<Value>().is_some_and(|there| definition::matches(&bridge.spec, &there))
+}
+
 fn has_remote(bridge: &Bridge) -> bool {
     bridge.spec.remotes().next().is_some()
 }
@@ -229,7 +231,7 @@ async fn write(
     remotes: Remotes,
     status: &mut DeclaredStatus,
 ) -> Result<bool, Error> {
-    let differs = found.is_none_or(|found| !definition::matches(&bridge.spec, &found.definition));
+    let differs = found.is_none_or(|found| !has_definition(bridge, found));
     let has_new_secrets = status.bridge.as_ref().is_none_or(|it| it.secret_versions != secret_versions);
     let resumes = !bridge.spec.paused && found.is_some_and(|found| found.paused);
     if remotes != Remotes::Allowed {

@@ -9,6 +9,7 @@ use crate::brokers::Broker;
 use crate::crd::{BrokerClusterSpec, Tenant};
 use crate::error::Error;
 use fairlead_api::objects::Mark as FoundMark;
+use serde_json::Value;
 use std::sync::atomic::Ordering::Relaxed;
 use tracing::info;
 
@@ -66,7 +67,11 @@ async fn restrict_bridge(
     let must_pause = |bridge: FoundBridge| {
         !bridge.paused
             && !tenant.is_some_and(|it| {
-                it.has_vhost(vhost) && confinement::check_bridge(it, &bridge.definition).is_ok()
+                it.has_vhost(vhost)
+                    && bridge
+                        .definition
+                        .parse::<Value>()
+                        .is_some_and(|definition| confinement::check_bridge(it, &definition).is_ok())
             })
     };
     let cached = lists.bridges.find(client, &path, |it| it.vhost == vhost && it.name == name).await?;
