@@ -358,6 +358,13 @@ groups:
         annotations:
           summary: "Messages to exchange {{ $labels.exchange }} in {{ $labels.vhost }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} have reached no queue"
           runbook: docs/operating/alerts.md#fairleadmessagesunroutable
+      - alert: FairleadPublishesRefused
+        expr: max without (code) (fairlead:finding{code="publishes_refused"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Publishes to exchange {{ $labels.exchange }} in {{ $labels.vhost }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} keep being refused"
+          runbook: docs/operating/alerts.md#fairleadpublishesrefused
       - alert: FairleadDeduplicationFailing
         expr: max without (code) (max_over_time(fairlead:finding{code=~"retries_dropped|ids_forgotten"}[15m]))
         labels: {severity: warning}
@@ -368,7 +375,7 @@ groups:
         expr: max without (code) (max_over_time(fairlead:finding{code="quota_reached"}[15m]))
         labels: {severity: warning}
         annotations:
-          summary: "Virtual host {{ $labels.vhost }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} has reached a quota"
+          summary: "{{ with $labels.vhost }}Virtual host {{ . }}{{ else }}A user{{ end }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} has reached a quota"
           runbook: docs/operating/alerts.md#fairleadquotareached
       - alert: FairleadStreamReaderOvertaken
         expr: max without (code) (max_over_time(fairlead:finding{code="reader_overtaken"}[15m]))
@@ -449,7 +456,8 @@ groups:
           runbook: docs/operating/alerts.md#fairleadacknowledgementtimeouts
       - alert: FairleadDeliveriesFailing
         expr: >-
-          max without (code) (fairlead:finding{code=~"redeliveries|dead_letters"})
+          max without (code) (fairlead:finding{code="redeliveries"} or (fairlead:finding{code="dead_letters"}
+            unless on (job, namespace, app_kubernetes_io_instance, broker, vhost, queue) ALERTS{alertname="FairleadDeadLetterTargetMissing"}))
           unless on (job, namespace, app_kubernetes_io_instance, broker, vhost, queue) ALERTS{alertname=~"Fairlead(DeadLettersLost|QueueFull)"}
           unless on (job, namespace, app_kubernetes_io_instance, broker, vhost, queue)
           ALERTS{alertstate="firing", problem="delivery", alertname!="FairleadDeliveriesFailing"}

@@ -239,6 +239,12 @@ CASES = [
     *of_findings("DeduplicationFailing", "retries_dropped ids_forgotten", 0, "Queue {} may have dropped retries or stored duplicates"),
     *of_findings("StreamReaderOvertaken", "reader_overtaken", 0, "Stream {} has removed messages that a reader had not read"),
     *of_findings("QuotaReached", "quota_reached", 0, "Virtual host / on broker has reached a quota", {"vhost": "/"}),
+    *of_findings("QuotaReached", "quota_reached", 0, "A user on broker has reached a quota", {}),
+    *of_findings("PublishesRefused", "publishes_refused", 5, "Publishes to exchange {} keep being refused", {"vhost": "/", "exchange": "orders"}),
+    Case(
+        "DeadLetterTargetMissing", finding("dead_letter_exchange", **QUEUE) | finding("dead_letters", **QUEUE), 15, "warning",
+        "The dead letters of queue orders in / on broker would reach no queue", CLUSTER | QUEUE, continues=5,
+    ),
     *of_findings("StreamUnlimited", "stream_unlimited", 15, "Stream {} is large and has no retention"),
     *of_delivery("QueuePaused", "queue_paused", 15, "Queue {} is paused while messages wait"),
     *of_delivery("ConsumersStuck", "consumer_stuck not_acknowledging reader_stalled", 5, "Consumers of queue {} acknowledge nothing"),

@@ -1,4 +1,6 @@
 //! `/api/events`: the latest lines of the audit trail. The log subscriber of the process passes them to this module.
+//!
+//! It also passes the errors of sessions, which the findings read together with the refusals.
 
 use crate::AppState;
 use crate::access::Administrator;
@@ -26,6 +28,8 @@ type History = Mutex<VecDeque<Arc<Line>>>;
 static LINES: History = Mutex::new(VecDeque::new());
 /// Refusals are also kept separately, so that the logins and declarations of a busy broker do not displace them.
 static REFUSALS: History = Mutex::new(VecDeque::new());
+/// The refusals and session errors since the last round of findings, oldest first. Further ones are dropped when it is full.
+static CLIENT_ERRORS: Mutex<Vec<Arc<Line>>> = Mutex::new(Vec::new());
 
 struct Line {
     time: u64,
@@ -50,6 +54,16 @@ impl Visit for Line {
 }
 
 impl Line {
+    fn from_event(event: &tracing::Event<'_>) -> Arc<Line> {
+        let mut line = Line {
+            time: unix_milliseconds(),
+            text: String::with_capacity(USUAL_LINE_BYTES),
+            fields: Vec::with_capacity(event.fields().count()),
+        };
+        event.record(&mut line);
+        Arc::new(line)
+    }
+
     /// Takes the text from `start` on as the field's value, and shortens it if it is too long.
     fn end_field(&mut self, field: &Field, start: usize) {
         if self.text.len() - start > MAX_VALUE_BYTES {
@@ -110,18 +124,53 @@ pub(crate) fn unix_milliseconds() -> u64 {
 
 /// Keeps a line of the audit trail for `/api/events`.
 pub fn record_audit_event(event: &tracing::Event<'_>) {
-    let mut line = Line {
-        time: unix_milliseconds(),
-        text: String::with_capacity(USUAL_LINE_BYTES),
-        fields: Vec::with_capacity(event.fields().count()),
-    };
-    event.record(&mut line);
-    let line = Arc::new(line);
+    let line = Line::from_event(event);
     for history in [&LINES].into_iter().chain(line.is_refusal().then_some(&REFUSALS)) {
         let mut lines = history.lock().unwrap_or_else(PoisonError::into_inner);
         lines.truncate(MAX_EVENTS - 1);
         lines.push_front(Arc::clone(&line));
     }
+    if line.is_refusal() {
+        keep_client_error(line);
+    }
+}
+
+/// Keeps a log line of a connection for the findings, if it reports an error that has closed a session.
+pub fn record_connection_event(event: &tracing::Event<'_>) {
+    if event.metadata().fields().field("channel").is_some() {
+        keep_client_error(Line::from_event(event));
+    }
+}
+
+fn keep_client_error(line: Arc<Line>) {
+    let mut lines = CLIENT_ERRORS.lock().unwrap_or_else(PoisonError::into_inner);
+    if lines.len() < MAX_EVENTS {
+        lines.push(line);
+    }
+}
+
+/// A refusal or a session error. A field that its log line lacks is empty.
+pub(crate) struct ClientError {
+    pub(crate) user: String,
+    pub(crate) vhost: String,
+    /// The reason of a refusal, or the reply text of a session error.
+    pub(crate) text: String,
+}
+
+/// Removes and returns the errors since the previous call.
+pub(crate) fn take_client_errors() -> Vec<ClientError> {
+    let lines = std::mem::take(&mut *CLIENT_ERRORS.lock().unwrap_or_else(PoisonError::into_inner));
+    let to_error = |line: &Arc<Line>| {
+        let field = |wanted: &str| {
+            line.fields()
+                .find(|(name, _)| *name == wanted)
+                .map(|(_, value)| value.to_owned())
+                .unwrap_or_default()
+        };
+        let text = field(if line.is_refusal() { "reason" } else { "text" });
+        ClientError { user: field("user"), vhost: field("vhost"), text }
+    };
+    lines.iter().map(to_error).collect()
 }
 
 /// The events of this node, newest first.

@@ -65,7 +65,7 @@ pub use cluster::Cluster;
 pub use definitions::{
     DefinitionsError, Imported, check_definitions, create_first_user, delete_default_guest, import_at_start,
 };
-pub use events::record_audit_event;
+pub use events::{record_audit_event, record_connection_event};
 pub use health::checks::Listeners;
 pub use life::Life;
 pub use metrics::MetricsError;

@@ -120,13 +120,15 @@ pub fn start(logging: &Logging) -> Result<Levels, StartError> {
     Ok(Levels { handle, text: Arc::new(Mutex::new(logging.level.clone())) })
 }
 
-/// Keeps the latest lines of the audit trail for `/api/events`.
+/// Keeps the latest lines of the audit trail for `/api/events`, and the errors of clients for the findings.
 struct AuditEvents;
 
 impl<S: tracing::Subscriber> Layer<S> for AuditEvents {
     fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
         if event.metadata().target() == "audit" {
             fairlead_management::record_audit_event(event);
+        } else if event.metadata().target().starts_with("fairlead_driver") {
+            fairlead_management::record_connection_event(event);
         }
     }
 }

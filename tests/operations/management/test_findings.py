@@ -107,7 +107,7 @@ def test_slow_faults_appear_within_75_seconds_and_clear_while_healthy_patterns_s
     for queue in ["abandoned", "stalled", "behind", "poisoned", "work", "rpc", "graves", "shared"]:
         channel.queue_declare(queue)
     channel.queue_declare("retried", arguments=dead_letters_to("wait"))
-    channel.queue_declare("wait", arguments=dead_letters_to("retried", **{"x-message-ttl": 100_000}))
+    channel.queue_declare("wait", arguments=dead_letters_to("retried", **{"x-message-ttl": 10_000}))
     channel.queue_declare("source", arguments=dead_letters_to("graves"))
     reply_to = channel.queue_declare("", exclusive=True).method.queue
     api.put("bridges/%2F/broken", **{"from": {"queue": "missing"}, "to": {"queue": "work"}})
@@ -120,10 +120,10 @@ def test_slow_faults_appear_within_75_seconds_and_clear_while_healthy_patterns_s
 
     for queue, deliveries in held.items():
         consume(queue, lambda own, tag, _, deliveries=deliveries: deliveries.append((own, tag)))
-    for queue in ["work", "work", "shared", reply_to]:
+    for queue in ["work", "work", "shared", "source", reply_to]:
         consume(queue, lambda own, tag, _: own.basic_ack(tag))
     consume("rpc", lambda own, tag, properties: (own.basic_publish("", properties.reply_to, b""), own.basic_ack(tag)))
-    consume("retried", lambda own, tag, _: own.basic_reject(tag, requeue=False))
+    consume("retried", lambda own, tag, properties: own.basic_ack(tag) if properties.headers else own.basic_reject(tag, requeue=False))
     channel.basic_publish("", "poisoned", b"")
 
     def work(pause):
@@ -165,6 +165,9 @@ def test_only_the_queues_that_match_a_dead_letter_key_need_no_consumers(node, ap
         channel.queue_declare(queue, arguments=arguments.get(queue))
         channel.queue_bind(queue, "amq.topic", f"{queue}.*")
         channel.basic_publish("", queue, b"")
+    # The acknowledgement shows that `orders` is a work queue.
+    channel.basic_publish("", "orders", b"")
+    channel.basic_ack(channel.basic_get("orders")[0].delivery_tag)
     wait_for(api, {("no_consumers", "orders"), ("no_consumers", "mail")}, deadline=90, idle=channel.connection.sleep)
 
 
@@ -177,6 +180,59 @@ def test_a_queue_with_a_time_to_live_needs_consumers_if_nobody_reads_its_dead_le
         channel.basic_publish("", queue, b"")
     channel.basic_consume("work", lambda *_: None)
     wait_for(api, {("no_consumers", "abandoned")}, deadline=90, idle=channel.connection.sleep)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(300)
+def test_faults_behind_dead_letter_routes_and_refused_clients_are_reported_beside_healthy_twins(node, api):
+    channel, kept = node.channel(), {"x-dead-letter-exchange": "amq.direct", "x-dead-letter-strategy": "at-least-once"}
+    queues = {
+        "dead": {},
+        "orders": dead_letters_to("dead", **{"x-message-ttl": 30_000}),
+        "never-started": dead_letters_to("dead", **{"x-message-ttl": 30_000}),
+        "stopped": {},
+        "stopped.retry": dead_letters_to("stopped"),
+        "mistyped": kept | {"x-dead-letter-routing-key": "typo"},
+        "own-key": kept,
+    }
+    for queue in ["rejecting", "recovering"]:
+        queues |= {queue: dead_letters_to(f"{queue}.retry"), f"{queue}.retry": dead_letters_to(queue, **{"x-message-ttl": 10_000})}
+    for queue, arguments in queues.items():
+        channel.queue_declare(queue, durable=True, arguments=arguments)
+    channel.queue_bind("dead", "amq.direct", "dead")
+    channel.exchange_declare("later", "x-delayed-message", durable=True, arguments={"x-delayed-type": "direct"})
+    for queue in ["mistyped", "own-key"]:
+        channel.basic_publish("", queue, b"")
+        channel.basic_reject(channel.basic_get(queue)[0].delivery_tag, requeue=False)
+    channel.basic_consume("orders", lambda own, it, *_: own.basic_ack(it.delivery_tag))
+    channel.basic_consume("rejecting", lambda own, it, *_: own.basic_reject(it.delivery_tag, requeue=False))
+    channel.basic_consume(
+        "recovering", lambda own, it, sent, _: own.basic_ack(it.delivery_tag) if sent.headers else own.basic_reject(it.delivery_tag, requeue=False)
+    )
+    api.add_user("limited", write="^nothing$")
+    api.put("user-limits/limited/max-connections", value=1)
+    login = pika.PlainCredentials("limited", "secret")
+    limited = node.connect(credentials=login)
+
+    def work(pause):
+        for queue in ["dead", "orders", "never-started", "stopped", "rejecting", "recovering"]:
+            channel.basic_publish("", queue, b"")
+        channel.basic_publish("later", "unbound", b"", pika.BasicProperties(headers={"x-delay": 100}))
+        for connection, exchange in [(channel.connection, "removed"), (limited, "")]:
+            publisher = connection.channel()
+            publisher.confirm_delivery()
+            with pytest.raises(pika.exceptions.ChannelClosedByBroker):
+                publisher.basic_publish(exchange, "orders", b"")
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker):
+            channel.connection.channel().queue_declare("optional", passive=True)
+        with pytest.raises(pika.exceptions.AMQPConnectionError):
+            node.connect(credentials=login)
+        channel.connection.sleep(5 * pause)
+
+    faults = {("unroutable", "later"), ("no_consumers", "stopped"), ("no_consumers", "never-started"), ("redeliveries", "rejecting")}
+    faults |= {("publishes_refused", "removed"), ("publishes_refused", ""), ("quota_reached", "fairlead")}
+    wait_for(api, faults | {("dead_letter_exchange", "mistyped"), ("dead_letter_exchange", "own-key")}, deadline=110, idle=work)
+    assert {it["exchange"] for it, _ in samples(node, "finding") if it["code"] == "publishes_refused"} == {"removed", "amq.default"}
 
 
 def test_a_queue_that_expires_with_messages_is_reported_unless_it_is_temporary(node, api):

@@ -23,8 +23,14 @@ pub(super) struct DeadLetterRoutes<'a> {
     /// The routes of waiting queues whose targets nobody reads either. After a restart, only this reveals a work queue
     /// that has lost its consumers.
     dead_ends: HashSet<Route<'a>>,
-    /// The queues that receive the dead letters of failures.
+    /// The queues that receive the dead letters of failures, from a queue that is in use.
     graves: HashSet<&'a str>,
+    /// The targets of queues that show no sign of use. Such a source may be a retry queue that has expired nothing yet.
+    possible_graves: HashSet<&'a str>,
+    /// The routes that reach no queue.
+    unmatched: HashSet<Route<'a>>,
+    /// The routes whose dead letters wait for a queue that refuses messages.
+    to_full_queues: HashSet<Route<'a>>,
     /// Whether each route leads to waiting queues only.
     is_retry: HashMap<Route<'a>, bool>,
     /// The value of the key `discards`, by the name of the policy.
@@ -59,6 +65,41 @@ fn routed(topology: &Topology, readers: &HeadReaders, exchange: &str, key: &str)
     targets.queues().to_vec()
 }
 
+/// The queues that have a dead-letter route, by what they have done so far.
+#[derive(Default)]
+struct Sources<'a> {
+    waiting: HashSet<&'a str>,
+    /// The routes of the waiting queues.
+    expiry_routes: HashSet<Route<'a>>,
+    /// The routes of all other queues, each with whether one of its queues has had consumers or dead letters.
+    failure_routes: HashMap<Route<'a>, bool>,
+    /// The routes with dead letters that have not left their queue.
+    backed_up: HashSet<Route<'a>>,
+}
+
+impl<'a> Sources<'a> {
+    fn classify(topology: &'a Topology, report: &impl Fn(&str) -> Option<QueueReport>) -> Sources<'a> {
+        let mut sources = Sources::default();
+        for queue in topology.queues() {
+            let Some(route) = route_of(topology, queue.effective_limits()) else { continue };
+            let Some(counts) = report(queue.name()) else { continue };
+            // A work queue may have a time to live too, but it has had consumers. Expired messages reveal a time to live
+            // that the publishers set.
+            let is_read = counts.consumers > 0 || counts.acknowledged > 0;
+            if !is_read && (queue.effective_limits().message_ttl.is_some() || counts.expired > 0) {
+                sources.waiting.insert(&**queue.name());
+                sources.expiry_routes.insert(route);
+            } else {
+                *sources.failure_routes.entry(route).or_default() |= is_read || counts.dead_lettered > 0;
+            }
+            if counts.leaving > 0 {
+                sources.backed_up.insert(route);
+            }
+        }
+        sources
+    }
+}
+
 impl<'a> DeadLetterRoutes<'a> {
     /// `report` looks a queue up by its name.
     pub(super) fn new(
@@ -66,20 +107,8 @@ impl<'a> DeadLetterRoutes<'a> {
         readers: &HeadReaders,
         report: impl Fn(&str) -> Option<QueueReport>,
     ) -> DeadLetterRoutes<'a> {
-        let if_unread = |name: &str| report(name).filter(|it| it.consumers == 0 && it.acknowledged == 0);
-        let (mut waiting, mut routes, mut dead_ends) = (HashSet::new(), HashSet::new(), HashSet::new());
-        for queue in topology.queues() {
-            let Some(route) = route_of(topology, queue.effective_limits()) else { continue };
-            // A work queue may have a time to live too, but it has had consumers. Expired messages reveal a time to live
-            // that the publishers set.
-            let has_ttl = queue.effective_limits().message_ttl.is_some();
-            if if_unread(queue.name()).is_some_and(|it| has_ttl || it.expired > 0) {
-                waiting.insert(&**queue.name());
-                dead_ends.insert(route);
-            } else {
-                routes.insert(route);
-            }
-        }
+        let Sources { waiting, expiry_routes: mut dead_ends, failure_routes, backed_up: mut to_full_queues } =
+            Sources::classify(topology, &report);
         let names =
             LazyCell::new(|| topology.queues().map(|it| (it.id(), &**it.name())).collect::<HashMap<_, _>>());
         let targets_of = |(exchange, key): Route<'a>| match key {
@@ -90,25 +119,46 @@ impl<'a> DeadLetterRoutes<'a> {
                 .collect(),
             None => bound(topology, exchange),
         };
-        // A target with messages has a finding of its own.
-        let is_unused = |name: &str| {
-            !waiting.contains(name) && if_unread(name).is_some_and(|it| it.ready == 0 && it.delivered == 0)
+        let (mut graves, mut possible_graves) = (HashSet::new(), HashSet::new());
+        let (mut is_retry, mut unmatched) = (HashMap::new(), HashSet::new());
+        for (route, is_used) in failure_routes {
+            let targets = targets_of(route);
+            let kind = if is_used { &mut graves } else { &mut possible_graves };
+            kind.extend(targets.iter().copied());
+            is_retry.insert(route, !targets.is_empty() && targets.iter().all(|it| waiting.contains(it)));
+            unmatched.extend(targets.is_empty().then_some(route));
+        }
+        // Any other target reports its own backlog.
+        let is_silent = |name: &str| {
+            !waiting.contains(name)
+                && report(name).is_some_and(|it| {
+                    let is_unused = it.ready == 0 && it.delivered == 0 && it.acknowledged == 0;
+                    it.consumers == 0 && (is_unused || graves.contains(name))
+                })
         };
         dead_ends.retain(|route| {
             let targets = targets_of(*route);
-            !targets.is_empty() && targets.into_iter().all(is_unused)
+            unmatched.extend(targets.is_empty().then_some(*route));
+            !targets.is_empty() && targets.into_iter().all(is_silent)
         });
-        let (mut graves, mut is_retry) = (HashSet::new(), HashMap::new());
-        for route in routes {
-            let targets = targets_of(route);
-            graves.extend(targets.iter().copied());
-            is_retry.insert(route, !targets.is_empty() && targets.iter().all(|it| waiting.contains(it)));
-        }
+        to_full_queues.retain(|route| {
+            targets_of(*route).into_iter().filter_map(&report).any(|it| it.refused > 0 && it.ready > 0)
+        });
         let discards = topology.policies().iter().filter_map(|policy| {
             let (_, value) = policy.other_keys.iter().find(|(key, _)| key == DISCARDS)?;
             Some((policy.name.as_str(), value))
         });
-        DeadLetterRoutes { topology, waiting, dead_ends, graves, is_retry, discards: discards.collect() }
+        DeadLetterRoutes {
+            topology,
+            waiting,
+            dead_ends,
+            graves,
+            possible_graves,
+            is_retry,
+            unmatched,
+            to_full_queues,
+            discards: discards.collect(),
+        }
     }
 
     pub(super) fn purpose(&self, queue: &'a QueueRecord) -> Purpose {
@@ -122,6 +172,8 @@ impl<'a> DeadLetterRoutes<'a> {
                 || queue.settings().reservation.is_some()
                 || queue.settings().delayed_exchange().is_some()
                 || self.graves.contains(&**queue.name()),
+            may_keep_dead_letters: self.possible_graves.contains(&**queue.name()),
+            has_reported_obstacle: route.is_some_and(|route| self.to_full_queues.contains(&route)),
             is_part_of_retry: is_waiting
                 || queue.settings().delayed_exchange().is_some()
                 || route.is_some_and(|route| self.is_retry.get(&route) == Some(&true)),
@@ -153,7 +205,16 @@ impl<'a> DeadLetterRoutes<'a> {
             Some(it) if it.route_count() == 0 && it.alternate().is_none() => {
                 Some(format!("The dead-letter exchange '{name}' has no bindings."))
             }
-            Some(_) => None,
+            Some(it) => {
+                let key = key.filter(|_| self.unmatched.contains(&(name, key)))?;
+                // Further exchanges may route by headers, which only a real message has.
+                let mut destinations = self.topology.exchange(name).into_iter().flat_map(|it| it.routes());
+                let is_last = it.alternate().is_none()
+                    && destinations.all(|binding| matches!(binding.destination(), (Resource::Queue, _)));
+                is_last.then(|| {
+                    format!("No binding of the dead-letter exchange '{name}' matches the key '{key}'.")
+                })
+            }
         }
     }
 }

@@ -142,6 +142,8 @@ catalogue! {
         "Give the queue a dead-letter exchange. If this is intended, set `discards` to `expected` in its policy.";
     Unroutable: "unroutable", Warning, Event(MINUTE), "FairleadMessagesUnroutable",
         "Check the publishers' routing keys. Add a binding or an alternate exchange.";
+    PublishesRefused: "publishes_refused", Warning, Lasting(0), "FairleadPublishesRefused",
+        "Declare the exchange, or correct the publishers or their permissions. The log names their connections.";
     DeadLetterExchange: "dead_letter_exchange", Warning, Lasting(0), "FairleadDeadLetterTargetMissing",
         "Declare the dead-letter target, and bind a queue to it.";
     DeadLetters: "dead_letters", Warning, Event(MINUTE), "FairleadDeliveriesFailing",

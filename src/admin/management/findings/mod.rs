@@ -7,6 +7,7 @@
 //! - `discards`: lost dead letters and expired queues.
 //! - `streams`, `fair_keys`: what only the node that runs a queue knows.
 //! - `nodes`, `bridges`, `quotas`: the symptoms of nodes, bridges and virtual hosts.
+//! - `refusals`: publishers and users that keep being refused.
 //! - `tracker`: decides when symptoms become findings, by the timings of `kinds`.
 //! - `published`: the result, as requests read it.
 //! - `metrics`: the result, as alerts read it.
@@ -22,6 +23,7 @@ mod nodes;
 mod published;
 mod queues;
 mod quotas;
+mod refusals;
 mod scan;
 mod streams;
 #[cfg(test)]
@@ -77,6 +79,7 @@ struct Rounds {
     discards: discards::Discards,
     consumers: consumers::FullConsumers,
     takeovers: queues::takeovers::Takeovers,
+    refusals: refusals::Refusals,
     scan: Scan,
     /// The symptoms of the last scan, if another scan would find the same.
     reusable: Option<Vec<Symptom>>,
@@ -109,6 +112,7 @@ impl Rounds {
             of_streams.into_iter().chain(self.discards.symptoms(state, |it| self.scan.could_expire(it))),
         );
         symptoms.extend(self.takeovers.symptoms(state, now));
+        symptoms.extend(self.refusals.symptoms(state, now));
         bridges::add_symptoms(state, bridges, &mut symptoms);
         let acknowledged =
             |it: &ConsumerReport| state.source.queue(&it.vhost, &it.queue).map_or(0, |it| it.acknowledged);

@@ -11,8 +11,9 @@ use crate::AppState;
 use crate::cluster::{self, full_name};
 use fairlead_arguments::{DISCARDS, DISCARDS_EXPECTED};
 use fairlead_engine::counters::Counter;
-use fairlead_engine::report::{ExchangeReport, QueueReport};
+use fairlead_engine::report::{DiscardSite, ExchangeReport, QueueReport};
 use fairlead_kernel::QueueId;
+use fairlead_kernel::queue::DiscardReason;
 use fairlead_kernel::topology::QueueRecord;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -33,6 +34,19 @@ fn expects_discards(state: &AppState, exchange: &ExchangeReport) -> bool {
     let mut keys =
         topology.policies().iter().filter(|policy| policy.name == name).flat_map(|policy| &policy.other_keys);
     keys.any(|(key, value)| key == DISCARDS && value.as_bytes() == Some(DISCARDS_EXPECTED.as_bytes()))
+}
+
+/// The unroutable messages in the account of discards, for each exchange of these virtual hosts.
+fn discarded_as_unroutable(state: &AppState, vhosts: BTreeSet<&Arc<str>>) -> HashMap<Key, u64> {
+    let mut discarded = HashMap::new();
+    for vhost in vhosts {
+        for (name, count) in state.source.discard_counts(vhost) {
+            if count.site == DiscardSite::Exchange && count.reason == DiscardReason::Unroutable {
+                discarded.insert((Arc::clone(vhost), name), count.messages);
+            }
+        }
+    }
+    discarded
 }
 
 /// Whether a queue can expire although nothing else marks it as temporary.
@@ -57,7 +71,8 @@ pub(super) struct Scan {
     watches_ages: bool,
     /// The queues whose expiry would be a loss, in the last scan and in the one before it.
     expiring: [BTreeSet<Object>; 2],
-    unroutable: HashMap<Key, u64>,
+    /// The unroutable messages of each exchange, by its traffic and by the account of discards.
+    unroutable: HashMap<Key, [u64; 2]>,
     /// Whether a queue has consumers, and messages for them.
     pub(super) has_work: bool,
     /// Whether one consumer could be stuck while another one works.
@@ -80,6 +95,10 @@ impl Outages {
             nodes: cluster::other_nodes(state),
             leaderless_groups: leaderless.map(|group| group.id).collect(),
         }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.leaderless_groups.is_empty() && self.nodes.values().all(|is_up| *is_up)
     }
 }
 
@@ -129,20 +148,30 @@ impl Scan {
         let mut exchanges = state.source.exchanges();
         // Qpid's management exchanges often have no subscribers.
         let own: HashSet<_> = ["qmf.default.direct", "qmf.default.topic", "qpid.management"].into();
+        let is_delayed = |it: &ExchangeReport| it.settings.extensions.is_delayed;
         exchanges.retain(|it| {
-            it.traffic.dropped.messages > 0 && !own.contains(&*it.name) && !expects_discards(state, it)
+            (it.traffic.dropped.messages > 0 || is_delayed(it))
+                && !own.contains(&*it.name)
+                && !expects_discards(state, it)
         });
+        // A delayed message counts as routed when it is published. Only the account shows its loss when it is due.
+        let vhosts = exchanges.iter().filter(|it| is_delayed(it)).map(|it| &it.vhost).collect();
+        let discarded = discarded_as_unroutable(state, vhosts);
         for exchange in exchanges {
-            let (key, count) = ((exchange.vhost, exchange.name), exchange.traffic.dropped.messages);
-            let before = if self.count == 0 { count } else { earlier.get(&key).copied().unwrap_or(0) };
+            let key = (Arc::clone(&exchange.vhost), Arc::clone(&exchange.name));
+            let in_account = discarded.get(&key).copied().filter(|_| is_delayed(&exchange));
+            let counts = [exchange.traffic.dropped.messages, in_account.unwrap_or(0)];
+            let before =
+                if self.count == 0 { counts } else { earlier.get(&key).copied().unwrap_or_default() };
             let object = || Object::new("exchange", &key.0, &key.1);
             symptoms.extend(Symptom::event(
                 Code::Unroutable,
                 object,
                 "Messages reach no queue.",
-                count.saturating_sub(before),
+                // A message without a delay can be in both counts.
+                counts[0].saturating_sub(before[0]).max(counts[1].saturating_sub(before[1])),
             ));
-            self.unroutable.insert(key, count);
+            self.unroutable.insert(key, counts);
         }
     }
 
@@ -191,7 +220,7 @@ impl Scan {
         for record in topology.queues() {
             let Some(report) = state.source.queue(vhost, record.name()) else { continue };
             let object = || Object::new("queue", vhost, record.name());
-            let now = Figures::of(&report);
+            let (now, defect) = (Figures::of(&report), routes.defect(record));
             let is_down = match (report.group, &report.node) {
                 (Some(group), _) => outages.leaderless_groups.contains(&group),
                 (None, node) => {
@@ -206,7 +235,9 @@ impl Scan {
                 symptoms.push(Symptom::new(Code::QueueDown, object(), summary, &[]));
                 self.queues.insert(record.id(), (self.count, History::starting_with(&now)));
             } else if now != (Figures { consumers: now.consumers, ..Figures::default() }) {
-                symptoms.extend(self.compare((record.id(), &report), routes.purpose(record), time, is_old));
+                let mut purpose = routes.purpose(record);
+                purpose.has_reported_obstacle |= defect.is_some() || !outages.is_empty();
+                symptoms.extend(self.compare((record.id(), &report), purpose, time, is_old));
                 let warnings = record.effective_limits().warnings.as_deref().filter(|_| now.ready > 0);
                 if let Some(threshold) = warnings.and_then(|it| it.message_age) {
                     self.watches_ages = true;
@@ -217,9 +248,7 @@ impl Scan {
                 self.expiring[0].insert(object());
             }
             self.streams.note(self.count, record.id(), &report, is_old);
-            symptoms.extend(
-                routes.defect(record).map(|text| Symptom::new(Code::DeadLetterExchange, object(), text, &[])),
-            );
+            symptoms.extend(defect.map(|text| Symptom::new(Code::DeadLetterExchange, object(), text, &[])));
             symptoms.extend(bridges::parked(&report));
             symptoms.extend(unlimited(&report, record.effective_limits(), &object));
             if report.runs_here && report.bytes > 0 {

@@ -306,3 +306,69 @@ fn a_consumer_that_holds_the_whole_backlog_is_reported_after_the_threshold() {
     assert_eq!(hung.run(10, |_| {}), [Code::ConsumersStalled]);
     assert_eq!(hung.run(STEP, |it| it.counts.acknowledged += 1), []);
 }
+
+#[test]
+fn the_target_of_an_unused_queue_needs_consumers_once_clients_use_it() {
+    let target = || Watched {
+        purpose: Purpose { may_keep_dead_letters: true, ..Purpose::default() },
+        figures: Figures { ready: 20, ..Figures::default() },
+        ..Watched::default()
+    };
+    let mut queue = target();
+    assert_eq!(queue.run(600, |_| {}), [], "dead letters from before a restart");
+    queue.run(STEP, flow(0, 1, 0));
+    assert_eq!(queue.run(60, |_| {}), [Code::NoConsumers]);
+    queue.purpose.needs_no_consumers = true;
+    assert_eq!(queue.run(STEP, flow(0, 1, 0)), [], "its source has got a consumer");
+    let mut abandoned = target();
+    abandoned.run(STEP, flow(1, 0, 1));
+    assert_eq!(abandoned.run(65, flow(0, 0, 0)), [Code::NoConsumers]);
+}
+
+fn in_retry() -> Watched {
+    let purpose = Purpose { is_part_of_retry: true, has_dead_letter_exchange: true, ..Purpose::default() };
+    Watched { purpose, ..Watched::default() }
+}
+
+#[test]
+fn an_abandoned_queue_that_expires_its_messages_has_one_finding() {
+    let expire = |it: &mut Figures| it.counts.dead_lettered += 1;
+    assert_eq!(in_retry().run(STEP, expire), [Code::DeadLetters]);
+    let mut with_backlog = in_retry();
+    with_backlog.figures.ready = 30;
+    assert_eq!(with_backlog.run(65, expire), [Code::NoConsumers]);
+}
+
+fn reject(it: &mut Figures) {
+    (it.consumers, it.published) = (1, it.published + 1);
+    it.counts.delivered += 1;
+    it.counts.rejected += 1;
+    it.counts.dead_lettered += 1;
+}
+
+#[test]
+fn a_retry_loop_is_reported_only_while_nothing_is_acknowledged() {
+    let mut queue = in_retry();
+    for _ in 0..20 {
+        assert_eq!(queue.run(30, reject), []);
+        assert_eq!(queue.run(STEP, flow(1, 1, 1)), []);
+    }
+    assert_eq!(queue.run(75, reject), [Code::Redeliveries]);
+    assert_eq!(queue.run(300, |_| {}), [Code::Redeliveries], "the messages wait for their next attempt");
+    assert_eq!(queue.run(STEP, flow(1, 1, 1)), []);
+    queue.run(75, reject);
+    assert_eq!(queue.run(605, |_| {}), [], "the messages were removed");
+    assert!(queue.history.is_settled());
+}
+
+#[test]
+fn dead_letters_that_stay_in_their_queue_are_reported_unless_the_cause_is() {
+    let mut queue = in_retry();
+    assert_eq!(queue.run(600, |it| it.leaving = it.leaving % 3 + 1), [], "dead letters in transit");
+    queue.run(STEP, |it| it.leaving = 0);
+    assert_eq!(queue.run(60, |it| it.leaving = 9), []);
+    assert!(!queue.history.is_settled());
+    assert_eq!(queue.run(STEP, |_| {}), [Code::DeadLetterExchange]);
+    queue.purpose.has_reported_obstacle = true;
+    assert_eq!(queue.run(STEP, |_| {}), []);
+}

@@ -1,10 +1,12 @@
 //! The symptoms of one queue, from what it has acknowledged, discarded and kept waiting.
 
+mod failures;
 pub(super) mod takeovers;
 mod window;
 
 use super::kinds::Code;
 use super::tracker::{Object, Symptom};
+use failures::Failures;
 use fairlead_engine::report::QueueReport;
 use fairlead_kernel::delivery_limits::{DeliveryLimits, MAX_DELIVERY_RATE, MAX_UNACKED, MAX_UNACKED_PER_KEY};
 use fairlead_kernel::settings::{Limits, Reservation};
@@ -36,6 +38,8 @@ pub(super) struct Counts {
     pub(super) displaced: u64,
     /// Messages that have expired, were rejected, or have reached the delivery limit.
     pub(super) failed: u64,
+    /// The part of `failed` that consumers have caused, by a rejection or through the delivery limit.
+    pub(super) rejected: u64,
     pub(super) dead_lettered: u64,
     pub(super) forgotten_ids: u64,
     pub(super) duplicates_of_held: u64,
@@ -48,6 +52,8 @@ pub(super) struct Figures {
     pub(super) ready: u64,
     pub(super) unacknowledged: u64,
     pub(super) delayed: u64,
+    /// Dead letters that wait for a target.
+    pub(super) leaving: u64,
     pub(super) consumers: u64,
     pub(super) published: u64,
     /// Deliveries to consumers that acknowledge.
@@ -80,6 +86,7 @@ impl Figures {
             ready: if report.stream.is_some() { 0 } else { report.ready },
             unacknowledged: report.unacknowledged,
             delayed: report.delayed,
+            leaving: if report.stream.is_some() { 0 } else { report.leaving },
             consumers: report.consumers,
             published: report.published,
             to_acknowledge: report.to_acknowledge,
@@ -91,6 +98,7 @@ impl Figures {
                 refused: report.refused,
                 displaced: if report.stream.is_some() { 0 } else { report.displaced },
                 failed: report.expired + report.exhausted + rejected,
+                rejected: report.exhausted + rejected,
                 dead_lettered: report.dead_lettered,
                 forgotten_ids: report.forgotten_ids,
                 duplicates_of_held: report.duplicates_of_held,
@@ -154,6 +162,10 @@ pub(super) fn too_old(
 pub(super) struct Purpose {
     /// It keeps dead letters or the messages of an offline client, or lets its messages wait until they expire.
     pub(super) needs_no_consumers: bool,
+    /// Only queues that show no sign of use dead-letter to it, so it may be the work queue behind a retry queue.
+    pub(super) may_keep_dead_letters: bool,
+    /// Another finding explains why its dead letters cannot leave.
+    pub(super) has_reported_obstacle: bool,
     /// Its dead letters are a step of a retry with a delay, and not failures.
     pub(super) is_part_of_retry: bool,
     pub(super) has_dead_letter_exchange: bool,
@@ -176,7 +188,12 @@ pub(super) struct History {
     delivered_at: u64,
     /// Whether the queue's rate explains why nothing was delivered since then.
     awaits_rate: bool,
+    /// The messages that had been published in the last round.
+    published: u64,
+    /// Whether a queue that may keep dead letters has had consumers, or has received messages that were not dead letters.
+    is_work_queue: bool,
     progress: Progress,
+    failures: Failures,
     /// Present while the queue has work.
     window: Option<Box<Window>>,
 }
@@ -207,12 +224,13 @@ impl Progress {
 impl History {
     /// A history in which what has happened so far is not news.
     pub(super) fn starting_with(figures: &Figures) -> History {
-        History { counts: figures.counts, ..History::default() }
+        History { counts: figures.counts, published: figures.published, ..History::default() }
     }
 
     pub(super) fn is_settled(&self) -> bool {
         !self.awaits_rate
             && self.progress.attempts == 0
+            && self.failures.is_settled()
             && self.window.as_deref().is_none_or(Window::is_settled)
     }
 
@@ -221,10 +239,15 @@ impl History {
         &mut self,
         time: u64,
         now: Figures,
-        purpose: Purpose,
+        mut purpose: Purpose,
         object: &dyn Fn() -> Object,
     ) -> impl Iterator<Item = Symptom> + use<> {
         let before = std::mem::replace(&mut self.counts, now.counts);
+        let has_arrivals = now.published > std::mem::replace(&mut self.published, now.published);
+        self.is_work_queue =
+            purpose.may_keep_dead_letters && (self.is_work_queue || has_arrivals || now.consumers > 0);
+        purpose.needs_no_consumers |= purpose.may_keep_dead_letters && !self.is_work_queue;
+        self.failures.note(time, &before, &now);
         if self.delivered_at == 0 || now.counts.delivered != before.delivered {
             self.delivered_at = time;
         }
@@ -250,10 +273,14 @@ impl History {
                 round.stalled().or_else(|| round.held_too_long(idle)),
                 round.falling_behind(),
                 round.not_acknowledging(),
-                round.redeliveries().or_else(|| round.failing(self.progress.attempts)),
+                round
+                    .redeliveries()
+                    .or_else(|| round.failing(self.progress.attempts))
+                    .or_else(|| self.failures.endless_retries(&round)),
             ]
         };
-        lasting.into_iter().chain([round.mqtt_stalled()]).chain(round.events()).flatten()
+        let stuck = [round.mqtt_stalled(), self.failures.stuck_letters(time, &round)];
+        lasting.into_iter().chain(stuck).chain(round.events()).flatten()
     }
 }
 
@@ -277,6 +304,9 @@ impl Round<'_> {
 
     fn events(&self) -> [Option<Symptom>; 7] {
         let Purpose { is_part_of_retry, has_dead_letter_exchange, expects_discards, .. } = self.purpose;
+        // With a short time to live, an abandoned queue is often empty, and `no_consumers` misses it.
+        let expires_unread = !self.purpose.needs_no_consumers
+            && self.now.ready + self.now.consumers + self.now.counts.delivered == 0;
         let unless =
             |is_normal: bool, count: fn(&Counts) -> u64| if is_normal { 0 } else { self.growth(count) };
         [
@@ -294,7 +324,7 @@ impl Round<'_> {
             (
                 Code::DeadLetters,
                 "Messages of the queue are being dead-lettered.",
-                unless(is_part_of_retry, |it| it.dead_lettered),
+                unless(is_part_of_retry && !expires_unread, |it| it.dead_lettered),
             ),
             (
                 Code::AcknowledgementTimeouts,
