@@ -8,11 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
-use openraft::{ChangeMembers, Config, EmptyNode, LogIdOptionExt, ServerState, SnapshotPolicy};
+use openraft::{Config, LogIdOptionExt, ServerState, SnapshotPolicy};
 use tokio::sync::{RwLock, oneshot};
 
 use crate::codec::Codec;
-use crate::raft::divergence;
 use crate::raft::either::{self, Raft};
 use crate::raft::network::{Network, Request};
 use crate::raft::storage::{Log, Machine};
@@ -20,6 +19,7 @@ use crate::raft::types::{
     Data, Entry, LogId, Membership, Payload, Snapshot, SnapshotMeta, Vote, log_id, members_of,
 };
 use crate::raft::wire::Appended;
+use crate::raft::{divergence, membership};
 use crate::store::Update;
 use crate::{Boxed, Error, Store};
 
@@ -144,21 +144,6 @@ fn config(options: &GroupOptions) -> Result<Config, Error> {
         ..Config::default()
     };
     config.validate().map_err(refused)
-}
-
-/// The next change towards these members: add learners, then change the voters, then remove learners.
-pub(crate) fn membership_step(
-    from: &Members,
-    voters: BTreeSet<u64>,
-    nodes: &BTreeSet<u64>,
-) -> ChangeMembers<u64, EmptyNode> {
-    if !nodes.is_subset(&from.nodes) {
-        ChangeMembers::AddNodes(nodes.iter().map(|node| (*node, EmptyNode {})).collect())
-    } else if from.voters != std::slice::from_ref(&voters) {
-        ChangeMembers::ReplaceAllVoters(voters)
-    } else {
-        ChangeMembers::RemoveNodes(&from.nodes - nodes)
-    }
 }
 
 impl Group {
@@ -308,10 +293,8 @@ impl Group {
         voters: BTreeSet<u64>,
         nodes: &BTreeSet<u64>,
     ) -> Boxed<Result<(), Error>> {
-        let change = membership_step(from, voters, nodes);
-        self.in_scope(|group| async move {
-            group.raft.change_membership(change, true).await.map(drop).map_err(refused)
-        })
+        let (from, nodes) = (from.clone(), nodes.clone());
+        self.in_scope(|group| async move { membership::step(&group.raft, &from, voters, &nodes).await })
     }
 
     /// Add an entry and remove nodes without a majority, as if one of them had done so as the leader of `term`.

@@ -2,6 +2,7 @@
 
 pub mod divergence;
 pub mod either;
+pub mod membership;
 pub mod network;
 mod runtime;
 pub mod storage;

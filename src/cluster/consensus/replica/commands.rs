@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::convert::ToRaft;
 use super::instance::Instance;
 use super::{answer, election};
-use crate::group::membership_step;
+use crate::raft::membership;
 use crate::raft::types::{Data, Entry, Membership, Payload, Types, Vote, log_id, members_of};
 use crate::{Boxed, Scope, unless};
 
@@ -206,7 +206,7 @@ async fn change_membership(instance: Arc<Instance>, voters: BTreeSet<u64>, repli
     if voters.is_empty() || (from.nodes == replicas && from.voters == std::slice::from_ref(&voters)) {
         return;
     }
-    let change = instance.raft.change_membership(membership_step(&from, voters, &replicas), true);
+    let change = membership::step(&instance.raft, &from, voters, &replicas);
     unless(change, instance.local.until(|state| state.view.term > term)).await;
 }
 

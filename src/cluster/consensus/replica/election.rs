@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::Instant as _;
 use openraft::raft::TransferLeaderRequest;
 
 use super::instance::{Instance, SILENCE_LIMIT, State};
@@ -22,14 +23,32 @@ const SLOW_PAUSE: Duration = Duration::from_secs(1);
 
 pub async fn send_heartbeats(instance: Arc<Instance>) {
     let (local, runtime) = (&instance.local, instance.local.runtime());
+    let (mut led_term, mut led_since) = (0, Duration::ZERO);
     loop {
         local.until(|state| state.leads).await;
         // All groups of a node use the same instants, so that their heartbeats share a wake-up and a write.
         let now = runtime.now();
         let elapsed = Duration::from_nanos((now.as_nanos() % HEARTBEAT_INTERVAL.as_nanos()) as u64);
         runtime.sleep_until(now - elapsed + HEARTBEAT_INTERVAL).await;
-        drop(instance.raft.trigger().heartbeat().await);
+        let (term, acknowledged) =
+            instance.metrics(|metrics| (metrics.current_term, metrics.last_quorum_acked));
+        if term != led_term {
+            (led_term, led_since) = (term, now);
+        }
+        let silence = acknowledged.map_or(runtime.now() - led_since, |time| time.into_inner().elapsed());
+        // A sole voter works without acknowledgements.
+        let works = local.state.lock().view.leader.is_some();
+        if works || !pauses_heartbeats(silence) {
+            drop(instance.raft.trigger().heartbeat().await);
+        }
     }
+}
+
+/// A leader without a majority pauses its heartbeats half of the time, so that the followers that it still reaches can
+/// vote. openraft's `quorum_loss_probe_interval` would also hold back the entries and snapshots that restore a majority.
+fn pauses_heartbeats(silence: Duration) -> bool {
+    let phase = (2 * SILENCE_LIMIT).as_millis();
+    silence.checked_sub(SILENCE_LIMIT).is_some_and(|overdue| (overdue.as_millis() / phase).is_multiple_of(2))
 }
 
 /// Asks for pre-votes, unless that would interrupt an election.

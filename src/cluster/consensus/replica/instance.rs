@@ -151,8 +151,6 @@ fn config() -> Config {
         // openraft also uses this as the leader's lease.
         election_timeout_max: lease,
         enable_pre_vote: Some(true),
-        // A leader without a majority pauses its heartbeats, so that the followers that it still reaches can vote.
-        quorum_loss_probe_interval: Some(2 * lease),
         removed_leader_step_down: StepDownPolicy::After(10),
         // A former leader would otherwise campaign at its start without a pre-vote, and disturb its successor.
         enable_leader_restore: Some(false),

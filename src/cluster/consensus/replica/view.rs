@@ -39,7 +39,18 @@ pub async fn report(instance: Arc<Instance>) {
         let raft_changed = if lags || (leads && remaining.is_none()) {
             all.changed().left_future()
         } else {
-            server.changed().right_future()
+            async {
+                loop {
+                    server.changed().await?;
+                    let mut next = server.borrow_and_update().clone();
+                    // This field changes with every request of the leader, and does not affect the view.
+                    next.last_leader_contact = server_now.last_leader_contact;
+                    if next != server_now {
+                        return Ok(());
+                    }
+                }
+            }
+            .right_future()
         };
         let wait = local.runtime().within(remaining.unwrap_or(SILENCE_LIMIT), unless(raft_changed, changed));
         if let Some(Some(Err(_))) = wait.await {
