@@ -1,4 +1,4 @@
-//! Maps the sources and targets of links to queues and exchanges. `docs/clients/amqp-1-0.md` has the rules.
+//! Maps the sources and targets of links to queues and exchanges. `docs/reference/amqp-1-0.md` has the rules.
 
 mod address;
 mod dynamic;
