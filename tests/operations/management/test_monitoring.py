@@ -96,6 +96,19 @@ def test_datadog(watcher):
     assert isinstance(watcher.get(f"queues/{vhost}/jobs/bindings"), list)
 
 
+def test_a_costly_search_is_refused_before_it_is_compiled(watcher):
+    search = "queues/%2F?page=1&use_regex=true&name="
+    for pattern, reason in (
+        (r"\W" * 3000, "6000 bytes"),
+        (r"\W" * 33, "33 classes"),
+        (r"[\s\S]" * 33, "33 classes"),
+        ("[a" + r"~~\S" * 32 + "]", "33 classes"),
+        (r"(a)\g<1>", "subroutine"),
+    ):
+        assert reason in watcher.refused(400, "GET", search + quote_plus(pattern))
+    assert watcher.get(search + quote_plus(r"^(?!amq)[J-K]\w{3}$"))["item_count"] == 1
+
+
 def test_keda(watcher):
     page = watcher.get(f"queues/%2F?page=1&use_regex=true&pagination=false&name={quote_plus('^jo.+$')}&page_size=100")
     assert (page["page_count"], len(page["items"])) == (1, 1)

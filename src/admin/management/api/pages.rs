@@ -18,6 +18,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::marker::PhantomData;
+use std::time::{Duration, Instant};
 
 /// The usual number of objects on a page.
 const PAGE_SIZE: usize = 100;
@@ -25,6 +26,12 @@ const PAGE_SIZE: usize = 100;
 const PAGE_SIZE_MAX: usize = 500;
 /// The largest size of a client's regular expression once it is compiled, in bytes.
 const PATTERN_BYTES: usize = 1 << 20;
+/// The longest text of such an expression, in bytes.
+const MAX_PATTERN_TEXT: usize = 4096;
+/// The most classes and counted repetitions in it.
+const MAX_COSTLY_PARTS: usize = 32;
+/// The longest time for matching it against the names of one list.
+const MAX_SEARCH_TIME: Duration = Duration::from_secs(2);
 
 /// The query parameters of a request that reads. They are strings so that errors can say what was expected.
 pub(crate) struct Paging {
@@ -337,7 +344,11 @@ impl ListQuery {
     fn filtered<'a>(&self, total: usize, name: &dyn Fn(usize) -> &'a str) -> Result<Vec<usize>, Fault> {
         let wanted = if self.page.is_some() { self.wanted()? } else { None };
         let mut filtered = Vec::new();
+        let began = matches!(wanted, Some(Wanted::Pattern(_))).then(Instant::now);
         for index in 0..total {
+            if began.is_some_and(|it| it.elapsed() > MAX_SEARCH_TIME) {
+                return Err(Fault::Paging("the search takes too long: use a simpler expression".to_owned()));
+            }
             let fits = wanted.as_ref().map_or(Ok(true), |wanted| wanted.takes(name(index)));
             if fits.map_err(|error| Fault::Paging(format!("{error} {:?}", name(index))))? {
                 filtered.push(index);
@@ -351,11 +362,33 @@ impl ListQuery {
         if self.use_regex.as_deref() != Some("true") {
             return Ok(Some(Wanted::Text(name.to_lowercase())));
         }
-        match Pattern::new(name, PATTERN_BYTES, true) {
+        match check_cost(name).and_then(|()| Pattern::new(name, PATTERN_BYTES, true)) {
             Ok(pattern) => Ok(Some(Wanted::Pattern(pattern))),
             Err(reason) => Err(Fault::Paging(format!("name is not a valid regular expression: {reason}"))),
         }
     }
+}
+
+/// The limit on the compiled size applies only after all classes have been built, and each can take kilobytes and
+/// milliseconds. Any user can search, on the threads that serve all clients.
+fn check_cost(pattern: &str) -> Result<(), String> {
+    if pattern.len() > MAX_PATTERN_TEXT {
+        return Err(format!("it has {} bytes, expected at most {MAX_PATTERN_TEXT}", pattern.len()));
+    }
+    let text = pattern.replace(r"\\", "_").replace(r"\[", "_").replace(r"\{", "_");
+    // Each call compiles its group again.
+    if [r"\g", "?P>"].into_iter().any(|call| text.contains(call)) {
+        return Err("a search cannot have subroutine calls".to_owned());
+    }
+    let count = |parts: &[&str]| parts.iter().map(|part| text.matches(*part).count()).sum::<usize>();
+    let set_operations = if text.contains('[') { count(&["&&", "--", "~~"]) } else { 0 };
+    let parts = count(&["[", "{", r"\w", r"\W", r"\p", r"\P"]) + set_operations;
+    if parts > MAX_COSTLY_PARTS {
+        return Err(format!(
+            "it has {parts} classes and counted repetitions, expected at most {MAX_COSTLY_PARTS}"
+        ));
+    }
+    Ok(())
 }
 
 fn number(name: &str, text: &str, most: usize) -> Result<usize, Fault> {
