@@ -1,5 +1,6 @@
 //! Reconciles a User's topic permissions. Those of a User that has never declared any are left alone.
 
+use super::tenants::confinement::{MAX_COST, cost};
 use super::user::name;
 use crate::broker_client::{BrokerClient, path};
 use crate::brokers::Broker;
@@ -28,6 +29,14 @@ pub async fn apply(client: &BrokerClient, user: &User, status: &mut DeclaredStat
     let wanted = user.spec.topic_permissions.as_deref().unwrap_or_default();
     let found: Vec<TopicPermission> = client.list(&list_path(user)).await?;
     let mut changed = false;
+    // Specs that fail halfway must not add up beyond a tenant's limit. Empty patterns allow nothing in the meantime.
+    let total: usize = found.iter().map(|it| cost(&it.write) + cost(&it.read)).sum();
+    if user.spec.tenant_vhosts.is_some() && total > MAX_COST {
+        for TopicPermission { vhost, exchange, .. } in found.iter().filter(|it| !wanted.contains(it)) {
+            let body = json!({ "exchange": exchange, "write": "", "read": "" });
+            client.put(&path(&["api", "topic-permissions", vhost, name(user)]), &body).await?;
+        }
+    }
     for TopicPermission { vhost, exchange, write, read } in wanted.iter().filter(|it| !found.contains(it)) {
         let body = json!({ "exchange": exchange, "write": write, "read": read });
         client.put(&path(&["api", "topic-permissions", vhost, name(user)]), &body).await?;

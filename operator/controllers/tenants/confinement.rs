@@ -7,6 +7,10 @@ use crate::error::Error;
 use kube::ResourceExt;
 use serde_json::Value;
 
+/// The highest [`cost`] of a policy's pattern, or of all patterns of a user.
+pub const MAX_COST: usize = 64 << 10;
+const VARIABLES: [&str; 3] = ["{username}", "{vhost}", "{client_id}"];
+
 fn refuse<T>(field: &str, value: &str, allowed: &str) -> Result<T, Error> {
     Err(Error::NotAllowed(format!("{field} is '{value}', but this tenant may use only {allowed}")))
 }
@@ -21,16 +25,38 @@ pub fn check_vhost(tenant: &Tenant, field: &str, vhost: &str) -> Result<(), Erro
 /// The broker would match other patterns by backtracking, on the threads that serve all tenants.
 pub fn check_pattern(field: &str, pattern: &str) -> Result<(), Error> {
     if regex_syntax::ast::parse::Parser::new().parse(pattern).is_ok() {
-        return Ok(());
+        return check_cost(field, cost(pattern));
     }
     Err(Error::NotAllowed(format!(
         "{field} is not a simple regular expression: a tenant cannot use look-around, back-references or \\Q"
     )))
 }
 
+/// Estimates the work of compiling a pattern, in bytes of plain text. The broker limits only the size of the result, and
+/// compiles all patterns of a user during a login.
+pub fn cost(pattern: &str) -> usize {
+    let count = |parts: &[&str]| parts.iter().map(|part| pattern.matches(*part).count()).sum::<usize>();
+    let ignores_case = pattern.split('?').skip(1).any(|rest| {
+        rest.split_once([':', ')'])
+            .is_some_and(|(flags, _)| flags.contains('i') && flags.chars().all(|it| "imsuxRU-".contains(it)))
+    });
+    // Ignoring case visits every character of a class, which can be all of Unicode.
+    let folded = if ignores_case { count(&["[", "&&", "--", "~~", r"\p", r"\P"]) } else { 0 };
+    pattern.len() + 256 * (count(&VARIABLES) + count(&[r"\w", r"\W", r"\p", r"\P"])) + 2048 * folded
+}
+
+fn check_cost(what: &str, cost: usize) -> Result<(), Error> {
+    if cost <= MAX_COST {
+        return Ok(());
+    }
+    Err(Error::NotAllowed(format!(
+        "the cost of {what} is {cost}, but a tenant may use only {MAX_COST}: use less text, fewer variables and \\w, or no (?i)"
+    )))
+}
+
 /// The broker replaces these variables of a permission by literal text.
 fn without_variables(pattern: &str) -> String {
-    ["{username}", "{vhost}", "{client_id}"].iter().fold(pattern.to_owned(), |text, it| text.replace(it, "a"))
+    VARIABLES.iter().fold(pattern.to_owned(), |text, it| text.replace(it, "a"))
 }
 
 /// The name of a tenant's user in the broker. A namespace contains neither `_` nor `:`, so no two share a name.
@@ -54,6 +80,9 @@ pub fn check_user(tenant: &Tenant, User { spec, .. }: &User) -> Result<(), Error
     if let Some((index, tag)) = spec.tags.iter().enumerate().find(|(_, tag)| *tag != "management") {
         return refuse(&format!("spec.tags[{index}]"), tag, "'management'");
     }
+    let names = spec.permissions.iter().flat_map(|it| [&it.configure, &it.write, &it.read]);
+    let keys = spec.topic_permissions.iter().flatten().flat_map(|it| [&it.write, &it.read]);
+    check_cost("this User's patterns", names.chain(keys).map(String::as_str).map(cost).sum())?;
     for (index, permission) in spec.permissions.iter().enumerate() {
         check_vhost(tenant, &format!("spec.permissions[{index}].vhost"), &permission.vhost)?;
         for (right, pattern) in
@@ -113,6 +142,26 @@ fn allows(entry: &str, url: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_patterns_of_a_user_or_a_policy_have_a_limited_cost() {
+        let tenant: Tenant = serde_json::from_value(json!({ "namespaces": ["a"], "vhosts": ["a"] })).unwrap();
+        for (pattern, entries, is_allowed) in [
+            (r"^{username}\.s?items\.[a-z]\w+$".to_owned(), 100, true),
+            (r"(?i)^[a-z]+$".to_owned(), 20, true),
+            (r"(?si:[\s\S])".to_owned(), 40, false),
+            ("{client_id}".repeat(370), 1, false),
+            (r"\W".repeat(2000), 1, false),
+            ("a".repeat(4096), 100, false),
+        ] {
+            let topics = vec![json!({ "vhost": "a", "exchange": "x", "write": pattern }); entries];
+            let spec = json!({ "clusterRef": { "name": "broker" }, "topicPermissions": topics });
+            let user = User::new("app", serde_json::from_value(spec).unwrap());
+            assert_eq!(check_user(&tenant, &user).is_ok(), is_allowed, "{pattern}");
+        }
+        assert!(check_pattern("spec.pattern", &r"(?i)[\s\S]".repeat(40)).is_err());
+    }
 
     #[test]
     fn an_entry_covers_only_its_own_hosts_and_ports() {
