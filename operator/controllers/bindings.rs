@@ -1,7 +1,7 @@
 //! Reconciles the bindings of a queue or an exchange. A binding that the operator created is deleted when it
 //! is removed from the spec. Other bindings are never deleted.
 
-use super::differences::same_arguments;
+use super::differences::canonical;
 use super::preview::{self, Precondition};
 use crate::broker_client::{BrokerClient, FoundBinding, ReadResult, WriteResult, path};
 use crate::brokers::Broker;
@@ -9,6 +9,7 @@ use crate::crd::{Binding, DataDeletionPolicy, DeclaredStatus};
 use crate::error::Error;
 use fairlead_api::objects::DestinationType;
 use serde_json::json;
+use std::collections::{HashMap, HashSet};
 
 /// The destination of bindings.
 #[derive(Clone, Copy)]
@@ -69,8 +70,8 @@ impl Destination<'_> {
         let mine = |found: &&FoundBinding| {
             found.destination == self.name && found.vhost == self.vhost && found.destination_type == kind
         };
-        let there: Vec<&FoundBinding> = there.iter().filter(mine).collect();
-        Ok(wanted.iter().all(|binding| there.iter().any(|found| is(found, binding))))
+        let there = matching(there.iter().filter(mine), [wanted, &[]]);
+        Ok(wanted.iter().all(|binding| there.contains_key(&identity(binding))))
     }
 
     /// Changes the bindings after the destination itself was declared with this outcome. A destination that differs
@@ -111,16 +112,16 @@ impl Destination<'_> {
             return Ok(false);
         }
         let (mut changed, mut failure) = (false, None::<Error>);
-        let there: Vec<FoundBinding> = match client.get(&self.listed()).await? {
+        let there = match client.get::<Vec<FoundBinding>>(&self.listed()).await? {
             // Applications may have added thousands of others, which would stay in memory during the requests below.
-            ReadResult::Found(all) => matching(all, [wanted, &status.bindings]),
-            ReadResult::Missing => Vec::new(),
+            ReadResult::Found(all) => matching(all.iter(), [wanted, &status.bindings]),
+            ReadResult::Missing => HashMap::new(),
             ReadResult::TooLarge => {
                 return Err(Error::Refused(format!("{} '{}' has too many bindings", self.kind(), self.name)));
             }
         };
         for binding in wanted {
-            if there.iter().any(|found| is(found, binding)) {
+            if there.contains_key(&identity(binding)) {
                 // After a lost status, the bindings in the spec of what the operator has created are its own again.
                 if status.created && !status.bindings.contains(binding) {
                     status.bindings.push(binding.clone());
@@ -146,7 +147,7 @@ impl Destination<'_> {
         let unwanted: Vec<Binding> =
             status.bindings.iter().filter(|made| !wanted.contains(made)).cloned().collect();
         for binding in unwanted {
-            if let Some(found) = there.iter().find(|found| is(found, &binding)) {
+            if let Some(found) = there.get(&identity(&binding)) {
                 self.unbind(client, found).await?;
                 changed = true;
             }
@@ -168,15 +169,55 @@ impl Destination<'_> {
     }
 }
 
-/// Keeps only the bindings that are in one of the lists.
-fn matching(mut found: Vec<FoundBinding>, lists: [&[Binding]; 2]) -> Vec<FoundBinding> {
-    found.retain(|found| lists.into_iter().flatten().any(|binding| is(found, binding)));
-    found.shrink_to_fit();
-    found
+/// The source, the routing key and the canonical arguments of a binding.
+type Identity = (String, String, String);
+
+fn identity(binding: &Binding) -> Identity {
+    (binding.source.clone(), binding.routing_key.clone(), canonical(binding.arguments.clone()))
 }
 
-fn is(found: &FoundBinding, binding: &Binding) -> bool {
-    found.source == binding.source
-        && found.routing_key == binding.routing_key
-        && same_arguments(&found.arguments.arguments(), &binding.arguments)
+/// Returns the bindings that are in one of the lists. Each is parsed at most once, because comparing all pairs could
+/// occupy the threads of all controllers for minutes.
+fn matching<'a>(
+    found: impl Iterator<Item = &'a FoundBinding>,
+    lists: [&[Binding]; 2],
+) -> HashMap<Identity, FoundBinding> {
+    let routes: HashSet<_> = lists.into_iter().flatten().map(|it| (&it.source, &it.routing_key)).collect();
+    let listed: HashSet<_> = lists.into_iter().flatten().map(identity).collect();
+    let mut matches = HashMap::new();
+    for it in found.filter(|it| routes.contains(&(&it.source, &it.routing_key))) {
+        let key = (it.source.clone(), it.routing_key.clone(), canonical(it.arguments.arguments()));
+        if listed.contains(&key) {
+            matches.entry(key).or_insert_with(|| it.clone());
+        }
+    }
+    matches
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::Value;
+    use std::time::{Duration, Instant};
+
+    fn found(arguments: &Value) -> FoundBinding {
+        let binding = json!({
+            "vhost": "/", "source": "x", "destination": "q", "destination_type": "queue",
+            "routing_key": "", "arguments": arguments, "properties_key": "~",
+        });
+        serde_json::from_str(&binding.to_string()).unwrap()
+    }
+
+    #[test]
+    fn many_bindings_are_matched_quickly_among_large_ones() {
+        let binding =
+            |n: u32| serde_json::from_value(json!({ "source": "x", "arguments": { "n": n } })).unwrap();
+        let wanted: Vec<Binding> = (0..1000).map(binding).collect();
+        let mut there = vec![found(&json!({ "t": vec![1; 15_000] })); 20];
+        there.push(found(&json!({ "n": 7.0 })));
+        let began = Instant::now();
+        let matches = matching(there.iter(), [&wanted, &[]]);
+        assert_eq!(Vec::from_iter(matches.into_keys()), [identity(&wanted[7])]);
+        assert!(began.elapsed() < Duration::from_secs(20));
+    }
 }

@@ -52,9 +52,24 @@ pub fn is_equal(there: &Value, wanted: &Value) -> bool {
     }
 }
 
-/// Whether arguments are equal for a broker.
-pub fn same_arguments(there: &Arguments, wanted: &Arguments) -> bool {
-    Differences::default().arguments(there, wanted).0.is_empty()
+/// A text that is the same for all arguments that are equal for a broker.
+pub fn canonical(mut arguments: Arguments) -> String {
+    arguments.retain(|_, value| !value.is_null());
+    arguments.values_mut().for_each(normalise);
+    Value::Object(arguments.into_iter().collect()).to_string()
+}
+
+fn normalise(value: &mut Value) {
+    match value {
+        // The addition turns -0 into 0.
+        Value::Number(_) => *value = Value::from(value.as_f64().unwrap_or_default() + 0.0),
+        Value::Array(items) => items.iter_mut().for_each(normalise),
+        Value::Object(fields) => {
+            fields.sort_keys();
+            fields.values_mut().for_each(normalise);
+        }
+        _ => {}
+    }
 }
 
 #[cfg(test)]
@@ -84,7 +99,10 @@ mod tests {
     #[test]
     fn numbers_are_compared_by_value() {
         let there = arguments(json!({ "a": [1, { "b": 2 }] }));
-        assert!(same_arguments(&there, &arguments(json!({ "a": [1.0, { "b": 2.0 }] }))));
-        assert!(!same_arguments(&there, &arguments(json!({ "a": [1.0, { "b": 2.5 }] }))));
+        for (number, is_same) in [(2.0, true), (2.5, false)] {
+            let wanted = arguments(json!({ "a": [1.0, { "b": number }], "c": null }));
+            assert_eq!(Differences::default().arguments(&there, &wanted).list().is_empty(), is_same);
+            assert_eq!(canonical(there.clone()) == canonical(wanted), is_same);
+        }
     }
 }
