@@ -48,8 +48,7 @@ impl Declared for Exchange {
     }
 
     async fn warnings(&self, broker: &Broker, _: &DeclaredStatus) -> Result<Vec<String>, Error> {
-        let mut warnings: Vec<_> =
-            self.spec.arguments.keys().filter_map(|name| Place::ExchangeArgument.warning(name)).collect();
+        let mut warnings = name_warnings(Place::ExchangeArgument, &self.spec.arguments);
         warnings.extend(missing_exchange(self, broker, &self.spec.arguments, "alternate-exchange").await?);
         // Earlier CRDs have stored this value as their default, so the user may not have chosen it.
         if self.spec.type_ == ExchangeType::Delayed && self.deletion() == DataDeletionPolicy::Delete {
@@ -146,4 +145,22 @@ pub(super) async fn missing_exchange(
     Ok(found.is_none().then(|| {
         format!("{key} names the exchange {name:?}, which does not exist, so messages cannot be routed to it")
     }))
+}
+
+/// The warnings about arguments without an effect. Only the first are examined, because each unknown name is compared with
+/// all known ones in every periodic check.
+pub(super) fn name_warnings(place: Place, arguments: &Arguments) -> Vec<String> {
+    const MAX_EXAMINED: usize = 32;
+    arguments.keys().take(MAX_EXAMINED).filter_map(|name| place.warning(name)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_unknown_arguments_cause_few_warnings() {
+        let arguments: Arguments = (0..800).map(|number| (format!("x-{number}"), json!(1))).collect();
+        assert_eq!(name_warnings(Place::QueueArgument, &arguments).len(), 32);
+    }
 }

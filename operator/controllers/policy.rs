@@ -3,7 +3,7 @@
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
 use super::differences::Differences;
-use super::exchange::missing_exchange;
+use super::exchange::{missing_exchange, name_warnings};
 use super::preview::Precondition;
 use super::tenants::confinement;
 use crate::broker_client::{FoundPolicy, path};
@@ -51,8 +51,7 @@ impl Declared for Policy {
     }
 
     async fn warnings(&self, broker: &Broker, _: &DeclaredStatus) -> Result<Vec<String>, Error> {
-        let mut warnings: Vec<_> =
-            self.spec.definition.keys().filter_map(|key| Place::PolicyKey.warning(key)).collect();
+        let mut warnings = name_warnings(Place::PolicyKey, &self.spec.definition);
         for key in ["dead-letter-exchange", "alternate-exchange"] {
             warnings.extend(missing_exchange(self, broker, &self.spec.definition, key).await?);
         }

@@ -4,7 +4,7 @@ use super::bindings::{Destination, Kind};
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
 use super::differences::{Differences, is_equal};
-use super::exchange::missing_exchange;
+use super::exchange::{missing_exchange, name_warnings};
 use super::preview::{self, Precondition};
 use crate::broker_client::{BrokerClient, FoundQueue, ReadResult, path};
 use crate::brokers::Broker;
@@ -107,8 +107,7 @@ impl Declared for Queue {
     }
 
     async fn warnings(&self, broker: &Broker, _: &DeclaredStatus) -> Result<Vec<String>, Error> {
-        let mut warnings: Vec<_> =
-            self.spec.arguments.keys().filter_map(|name| Place::QueueArgument.warning(name)).collect();
+        let mut warnings = name_warnings(Place::QueueArgument, &self.spec.arguments);
         warnings
             .extend(missing_exchange(self, broker, &self.spec.arguments, "x-dead-letter-exchange").await?);
         Ok(warnings)
