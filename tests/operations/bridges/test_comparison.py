@@ -175,6 +175,26 @@ def test_what_a_stream_trims_or_a_dead_letter_queue_drops_is_missing(here, there
 
 
 @pytest.mark.long
+def test_a_restart_does_not_clear_a_reported_loss(here, there):
+    there.declare("log", arguments={"x-queue-type": "stream"})
+    there.send("log", *[bytes(100_000)] * 100)
+    there.declare("purged")
+    there.send("purged", *numbers(10))
+    here.api.put("policies/%2F/log", pattern="^log$", definition={"max-length-bytes": 5_000_000})
+    begin(here, there, *api_of(there))
+    here.wait("migrate.queue.log", forwarded=100)
+    here.send("log", *numbers(100))
+    there.api.delete("queues/%2F/purged/contents")
+    lost = ["messages:log", "messages:purged"]
+    assert names(compared(here, there, "--finish", code=3)) == lost
+    for node in [there, here]:
+        node.terminate()
+        node.start()
+    assert names(compared(here, there, "--finish", code=3)) == lost
+    compared(here, there, "--finish", *accepting(*lost))
+
+
+@pytest.mark.long
 def test_a_queue_does_not_expire_before_its_return_and_its_deletion_is_reported(here, there):
     for queue in ["expiring", "deleted"]:
         there.declare(queue)
@@ -216,10 +236,11 @@ def test_lost_acknowledgements_are_no_difference(here, there, protocol):
 
 @pytest.mark.long
 def test_a_crash_during_the_move_reports_the_transient_messages(here, there):
-    for queue, mode in [("transient", 1), ("persistent", 2)]:
+    for queue, mode in [("transient", 1), ("used", 1), ("persistent", 2)]:
         there.declare(queue)
         there.send(queue, *numbers(10), properties=pika.BasicProperties(delivery_mode=mode))
     begin(here, there, *api_of(there))
+    here.send("used", "new")
     with subprocess.Popen(
         [binary(), "ctl", "--url", here.http, "--user", "guest:guest", "bridges", "migrate", "--finish", *api_of(there)]
     ) as process:
@@ -227,7 +248,7 @@ def test_a_crash_during_the_move_reports_the_transient_messages(here, there):
         here.kill()
         assert process.wait(TIMEOUT) != 0
     here.start()
-    assert counts(compared(here, there, "--finish", code=3), "missing") == {"transient": 10, "persistent": 0}
+    assert counts(compared(here, there, "--finish", code=3), "missing") == {"transient": 10, "used": 10, "persistent": 0}
 
 
 @pytest.mark.long

@@ -1,6 +1,7 @@
 """What a migration keeps of RabbitMQ's AMQP 1.0 messages, streams and MQTT sessions, and what it reports."""
 
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pika
@@ -106,6 +107,29 @@ def test_a_source_that_ends_with_its_counts_is_a_difference(here, rabbit):
     rabbit.send("q", *numbers(10))
     rabbit.api.delete("queues/%2F/q")
     assert names(compared(here, rabbit, "--check", code=3)) == ["messages:q"]
+
+
+def test_a_queue_that_ends_with_the_returned_messages_is_a_difference(here, rabbit):
+    rabbit.declare("q", arguments={"x-expires": 600_000})
+    begin(here, rabbit, *api_of(rabbit))
+    here.send("q", *numbers(10))
+    with ThreadPoolExecutor() as pool:
+        output = pool.submit(migrate, here, "--abandon", "--from", rabbit.url(), *api_of(rabbit), code=3)
+        here.wait("migrate.return.q", forwarded=10)
+        rabbit.api.delete("queues/%2F/q")
+        assert "10 of 10 messages are missing" in output.result() and "can expire" in output.result()
+
+
+def test_the_end_of_a_trimmed_stream_is_not_checked(here, rabbit):
+    rabbit.declare("log", arguments=STREAM)
+    rabbit.send("log", *[bytes(500)] * 100)
+    begin(here, rabbit, *api_of(rabbit))
+    here.wait("migrate.queue.log", forwarded=100)
+    rabbit.api.put("policies/%2F/p", pattern="^log$", definition={"max-length-bytes": 10_000})
+    rabbit.send("log", *[bytes(500)] * 5)
+    publish_compressed(rabbit.stream_port, "log", 9)
+    until(lambda: rabbit.api.get("queues/%2F/log")["messages"] < 100, "the retention", pause=0.2)
+    assert "compressed batches" in str(compared(here, rabbit, "--finish", "--accept=policy:p")["not_checked"])
 
 
 def test_a_stream_keeps_its_properties_and_its_compressed_batches_are_a_difference(here, rabbit):

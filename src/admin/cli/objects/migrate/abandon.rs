@@ -6,8 +6,8 @@
 use super::compare::{Direction, Reading};
 use super::finish::delete_bridges;
 use super::host::{
-    Host, NO_RECORDS, Objects, has_room, hazard, hidden_keys_warning, is_shared, is_state, is_stream, total,
-    withheld,
+    Host, NO_RECORDS, Objects, has_room, hazard, hidden_keys_warning, is_shared, is_state, is_stream,
+    setting, total, withheld,
 };
 use super::imported::is_imported;
 use super::protocols::Protocols;
@@ -110,6 +110,7 @@ impl Abandon<'_> {
                 let (remote, warning) =
                     protocols.for_queue(name, target, &bridge["definition"]["to"]["remote"]);
                 changes.extend(warning.into_iter().chain(hidden_keys_warning(target)));
+                changes.extend(expiry_warning(target));
                 changes.extend((remote["protocol"] == "1.0").then(|| NEW_ADDRESS.to_owned()));
                 changes.extend((!self.keeps_user_ids).then(|| NO_USER_IDS.to_owned()));
             }
@@ -231,6 +232,16 @@ impl Abandon<'_> {
         }
         Ok(warnings)
     }
+}
+
+/// A publish does not keep a queue from expiring.
+fn expiry_warning(target: &Value) -> Option<String> {
+    (!setting(target, "expires").is_null() && count(target, "consumers") == 0).then(|| {
+        format!(
+            "queue {:?} of the old broker can expire with the returned messages: start its consumer",
+            name_of(target)
+        )
+    })
 }
 
 /// Why the messages of a queue cannot return.

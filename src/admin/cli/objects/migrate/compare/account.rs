@@ -104,6 +104,10 @@ pub(super) struct Record {
     /// Whether the source is unused in this period, so that all its messages must arrive.
     pub(super) is_final: bool,
     pub(super) earlier: Tally,
+    /// The most messages that the target had counted at the start of this period, before the bridge did.
+    pub(super) in_flight: u64,
+    /// The loss for which `--finish` has last failed. A restart resets the counts that showed it.
+    pub(super) reported_missing: u64,
     /// The digest of the filters that were last copied, if the queue is an MQTT session.
     pub(super) filters: Option<String>,
 }
@@ -162,6 +166,12 @@ impl Tally {
         self.left.saturating_sub(self.parked + self.stored)
     }
 
+    /// Raises the loss to one that is known from elsewhere.
+    pub(super) fn with_missing(self, missing: u64) -> Tally {
+        let left = if missing > self.missing() { self.parked + self.stored + missing } else { self.left };
+        Tally { left, ..self }
+    }
+
     fn doubt(&mut self, doubts: impl IntoIterator<Item = (Doubt, bool)>) {
         self.doubts.extend(doubts.into_iter().filter_map(|(doubt, applies)| applies.then_some(doubt)));
     }
@@ -170,9 +180,10 @@ impl Tally {
 impl Record {
     /// The sum of all periods up to `now`.
     pub(super) fn tally(&self, now: &Mark) -> Tally {
-        let (source, target) = (now.source.since(self.since.source), now.target.since(self.since.target));
         let whole = now.bridge.since(self.since.bridge);
         let (flow, has_restarted) = (whole.unwrap_or(now.bridge), whole.is_none());
+        let (source, target) =
+            (now.source.since(self.since.source), self.target_growth(now.target, has_restarted));
         let discarded = |side: Side| side.lost + if self.is_final { side.limited } else { 0 };
         let (gone, kept_back) =
             (self.gone(source, flow), flow.parked + flow.dropped + discarded(source).max(flow.missed));
@@ -188,6 +199,8 @@ impl Record {
         let found =
             self.found(target).filter(|_| self.is_final || !has_restarted).map(|it| it + stored_before);
         let kept = forwarded.saturating_sub(flow.not_stored);
+        let may_be_early = self.in_flight > 0 && found.is_some_and(|it| it < kept);
+        let found = found.map(|it| it + self.in_flight);
         // A dead letter is stored only if the queues that it reaches keep it.
         let dead_and_lost = target.dead_lettered.min(target.lost_downstream);
         let target = Side { limited: target.limited + dead_and_lost, ..target };
@@ -209,12 +222,28 @@ impl Record {
         sum.doubt([
             // A deleted queue no longer shows what was published to it.
             (Doubt::Source, gone.is_none() || (source.depth.is_none() && !self.is_final)),
-            (Doubt::Target, forwarded > 0 && (found.is_none() || target.is_busy)),
+            (Doubt::Target, forwarded > 0 && (found.is_none() || target.is_busy || may_be_early)),
             (Doubt::Restart, has_restarted),
             (Doubt::Repeats, has_repeats || stored_before > 0),
             (Doubt::Limits, limits_may_hide_loss),
         ]);
         sum
+    }
+
+    /// The target's counts in this period. In a move, the end of these counts must not excuse missing messages.
+    fn target_growth(&self, now: Side, has_restarted: bool) -> Side {
+        let mut before = self.since.target;
+        // A restart hides only what was consumed, so a queue that was not being consumed must still have the messages.
+        if self.is_final && before.consumed == 0 {
+            before.published = 0;
+        }
+        let grown = now.since(before);
+        let is_deleted = now.has_counts && now.depth.is_none() && !now.is_busy;
+        // Only a Fairlead that keeps running counts the messages that end with a queue.
+        if self.is_final && is_deleted && (has_restarted || now.hides_limited) {
+            return Side { depth: Some(0), is_opaque: false, ..grown };
+        }
+        grown
     }
 
     /// What has left the source by its own counts, except in the ordinary ways. `None` if the counts cannot tell.
@@ -288,7 +317,7 @@ mod tests {
 
     /// The record of the period that begins at `now`.
     fn next(record: &Record, now: Mark, is_final: bool) -> Record {
-        Record { since: now, is_final, earlier: record.tally(&now), filters: None }
+        Record { since: now, is_final, earlier: record.tally(&now), ..Record::default() }
     }
 
     #[test]
@@ -343,6 +372,35 @@ mod tests {
         let mut now = mark(0, 10, 0);
         now.target.hides_limited = true;
         assert_eq!(result(now), (10, vec![]));
+    }
+
+    #[test]
+    fn a_target_that_ends_with_its_counts_has_stored_nothing() {
+        // Whether the target hides its discards, whether it is only down, the bridge's start, and what is missing.
+        for (hides_limited, is_busy, start, missing) in
+            [(true, false, 1, 10), (false, false, 2, 10), (false, false, 1, 0), (true, true, 2, 0)]
+        {
+            let mut now = mark(0, 10, 0);
+            now.bridge.started_at = Some(start);
+            now.target = Side { depth: None, hides_limited, is_busy, ..now.target };
+            assert_eq!(result(now).0, missing, "{now:?}");
+        }
+    }
+
+    #[test]
+    fn only_consumers_explain_what_a_restarted_target_lacks() {
+        for (consumed, missing) in [(0, 10), (1, 0)] {
+            let mut since = mark(10, 0, 1);
+            since.target = Side { published: 1 + consumed, consumed, ..since.target };
+            let record = Record { since, is_final: true, ..Record::default() };
+            assert_eq!(record.tally(&mark(0, 10, 1)).missing(), missing);
+        }
+    }
+
+    #[test]
+    fn messages_in_flight_at_the_start_of_a_period_are_not_missing() {
+        let record = Record { since: mark(10, 0, 2), is_final: true, in_flight: 2, ..Record::default() };
+        assert_eq!([10, 9].map(|target| record.tally(&mark(0, 10, target)).missing()), [0, 1]);
     }
 
     #[test]

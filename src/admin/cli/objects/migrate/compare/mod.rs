@@ -14,7 +14,7 @@ use super::protocols::may_convert;
 use super::{Migrate, has_ended, is_copy, is_forward, is_return, retained, source_queue, target_queue};
 use crate::api::CtlError;
 use crate::objects::Call;
-use crate::objects::bridges::path_of;
+use crate::objects::bridges::{name_of, path_of};
 use crate::table;
 use account::Record;
 pub(super) use reading::Reading;
@@ -28,6 +28,8 @@ const COLUMNS: [&str; 7] = ["queue", "left", "forwarded", "parked", "stored", "m
 const MAX_NAMED: usize = 10;
 const CONVERTED: &str =
     "whether RabbitMQ changes messages that were published over another protocol than the bridge's";
+const LAST_BATCHES: &str =
+    "whether a stream that is shorter than its copy ends with compressed batches, which are not copied";
 const HIDDEN_KEYS: &str = "whether messages had BCC keys, by which their dead letters are no longer routed";
 
 /// The two brokers, and which of them receives the messages.
@@ -114,10 +116,26 @@ impl<'a> Direction<'a> {
     /// Stores the results so far, which then survive a restart, and begins a period.
     pub(super) fn begin_period(self, is_final: bool) -> Result<(), CtlError> {
         let reading = self.read_for_tallies()?;
+        let later = self.new.objects("bridges")?;
         // A new definition would start a bridge that has ended, and reset its counts.
         let mut recorded =
             reading.bridges.iter().filter(|it| !is_copy(it) && !has_ended(it) && record_of(it).is_some());
-        recorded.try_for_each(|bridge| self.store(bridge, &reading.next_record(bridge, is_final)))
+        recorded.try_for_each(|bridge| {
+            let status = later.get(name_of(bridge)).unwrap_or(bridge);
+            self.store(bridge, &reading.next_record(bridge, status, is_final))
+        })
+    }
+
+    /// Stores a loss for which `--finish` is about to fail, so that a restart cannot take the place of `--accept`.
+    fn record_loss(self, bridge: &Value, missing: u64) -> Result<(), CtlError> {
+        let name = format!("messages:{}", source_queue(bridge).unwrap_or_default());
+        let fails = self.options.finish && !self.options.accept.contains(&name);
+        match record_of(bridge) {
+            Some(record) if fails && !has_ended(bridge) && record.reported_missing != missing => {
+                self.store(bridge, &Record { reported_missing: missing, ..record })
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn compare_objects(self) -> Result<Comparison, CtlError> {
@@ -138,6 +156,7 @@ impl<'a> Direction<'a> {
             }
             let (missing, left) = (tally.missing(), tally.left);
             if missing > 0 {
+                self.record_loss(bridge, missing)?;
                 found.differs(kind, name, format!("{missing} of {left} messages are missing"));
             } else if reading.has_lost_source(bridge) {
                 found.differs(kind, name, "an unknown number of messages ended with the source".to_owned());
@@ -168,7 +187,12 @@ impl<'a> Direction<'a> {
             found.not_checked("the messages of queues without a bridge", vec![name.clone()]);
         }
         if self.source().is_some_and(|it| it.is_rabbitmq() && it.listens_for("stream")) {
-            for name in reading.bridges.iter().filter(|it| is_copy(it)).filter_map(source_queue) {
+            for bridge in reading.bridges.iter().filter(|it| is_copy(it)) {
+                let name = source_queue(bridge).unwrap_or_default();
+                // RabbitMQ reports no offsets, and a gap shows only between two deliveries.
+                if reading.mark(bridge).source.depth < Some(reading.tally(bridge).stored) {
+                    found.not_checked(LAST_BATCHES, vec![name.to_owned()]);
+                }
                 found.not_checked("the filter values of RabbitMQ's stream protocol", vec![name.to_owned()]);
             }
         }

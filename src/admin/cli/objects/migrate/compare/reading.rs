@@ -1,7 +1,7 @@
 //! Reads the counts of both brokers and of the bridges between them.
 
 use super::Direction;
-use super::account::{Flow, Mark, Record, Side, Tally};
+use super::account::{Doubt, Flow, Mark, Record, Side, Tally};
 use super::dead_letters::Routes;
 use crate::api::{CtlError, segment};
 use crate::objects::bridges::name_of;
@@ -166,6 +166,8 @@ impl Reading {
         Side {
             lost_downstream: downstream.filter(|it| *it != name).map(|it| self.target.discarded(it)).sum(),
             is_opaque: side.is_opaque || (self.target.is_rabbitmq && self.target.has_consumers(name)),
+            // RabbitMQ does not count the messages that end with a queue.
+            hides_limited: side.hides_limited || (self.target.is_rabbitmq && side.depth.is_none()),
             ..side
         }
     }
@@ -179,7 +181,8 @@ impl Reading {
     pub(in crate::objects::migrate) fn return_record(&self, queue: &str, before: &Reading) -> Value {
         let since = self.first_mark(queue, queue);
         let left = since.source.lost.saturating_sub(before.source.side(queue).lost);
-        json!(Record { since, is_final: true, earlier: Tally { left, ..Tally::default() }, filters: None })
+        let earlier = Tally { left, ..Tally::default() };
+        json!(Record { since, is_final: true, earlier, ..Record::default() })
     }
 
     fn first_mark(&self, from: &str, to: &str) -> Mark {
@@ -203,6 +206,7 @@ impl Reading {
         // The counts of the source are those of another queue.
         since.source.is_busy = true;
         record.earlier = record.tally(&since);
+        record.in_flight = 0;
         json!(Record { since: Mark { bridge: Flow::default(), ..since }, is_final: false, ..record })
     }
 
@@ -230,21 +234,38 @@ impl Reading {
         now.target.is_busy |=
             is_remote && now.target.published > record.since.target.published + now.bridge.forwarded;
         if !is_copy(bridge) {
-            return record.tally(&now);
+            return record.tally(&now).with_missing(record.reported_missing);
         }
         // Once retention has removed RabbitMQ's first segment, every segment has a record of its own.
         let target = target_queue(bridge).and_then(|name| self.target.queues.get(name));
         let is_trimmed = self.source.is_rabbitmq && target.is_some_and(|it| count(it, "first_offset") > 0);
         let mut tally = record.tally_of_copy(&now);
         tally.left -= u64::from(is_trimmed && tally.missing() == 1);
-        tally
+        if !tally.doubts.contains(&Doubt::Restart) {
+            return tally;
+        }
+        // Without the bridge's counts, the messages of publishers that have moved look like copies.
+        let source = source_queue(bridge).and_then(|name| self.source.queues.get(name));
+        let first_offset = |stream: Option<&Value>| stream.and_then(|it| it["first_offset"].as_u64());
+        let trimmed = first_offset(target)
+            .zip(first_offset(source))
+            .map_or(0, |(copy, original)| copy.saturating_sub(original));
+        tally.with_missing(trimmed.min(now.source.depth.unwrap_or(0)).max(record.reported_missing))
     }
 
-    /// The record with which a bridge begins its next period.
-    pub(super) fn next_record(&self, bridge: &Value, is_final: bool) -> Record {
+    /// The record with which a bridge begins its next period. `later` is its status after the target was read.
+    pub(super) fn next_record(&self, bridge: &Value, later: &Value, is_final: bool) -> Record {
         let mut since = self.mark(bridge);
         (since.source.depth, since.source.is_busy) =
             (backlog(bridge, since.bridge), bridge["other_consumers"] != 0);
-        Record { since, is_final, earlier: self.tally(bridge), ..record_of(bridge).unwrap_or_default() }
+        let taken = count(later, "forwarded") + count(later, "unconfirmed");
+        let in_flight = taken.saturating_sub(since.bridge.forwarded);
+        Record {
+            since,
+            is_final,
+            in_flight,
+            earlier: self.tally(bridge),
+            ..record_of(bridge).unwrap_or_default()
+        }
     }
 }
