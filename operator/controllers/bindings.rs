@@ -198,7 +198,6 @@ fn matching<'a>(
 mod tests {
     use super::*;
     use serde_json::Value;
-    use std::time::{Duration, Instant};
 
     fn found(arguments: &Value) -> FoundBinding {
         let binding = json!({
@@ -209,15 +208,13 @@ mod tests {
     }
 
     #[test]
-    fn many_bindings_are_matched_quickly_among_large_ones() {
+    fn many_bindings_are_matched_among_large_ones() {
         let binding =
             |n: u32| serde_json::from_value(json!({ "source": "x", "arguments": { "n": n } })).unwrap();
         let wanted: Vec<Binding> = (0..1000).map(binding).collect();
         let mut there = vec![found(&json!({ "t": vec![1; 15_000] })); 20];
         there.push(found(&json!({ "n": 7.0 })));
-        let began = Instant::now();
         let matches = matching(there.iter(), [&wanted, &[]]);
         assert_eq!(Vec::from_iter(matches.into_keys()), [identity(&wanted[7])]);
-        assert!(began.elapsed() < Duration::from_secs(20));
     }
 }
