@@ -8,7 +8,7 @@ import time
 import pika
 import pytest
 
-from cluster.members import Members
+from cluster.members import Members, start
 from support.certificates import Authority, files
 from support.client import Client
 from support.metrics import samples
@@ -343,3 +343,32 @@ def test_every_node_reports_a_stuck_consumer_but_not_slow_ones(tmp_path):
         assert "'hung'" in c1.queue("shared")["finding"]["summary"]
         stuck.close()
         wait_for(c1.api, set(), idle=work)
+
+
+def pass_time(seconds):
+    due = time.monotonic() + seconds
+    until(lambda: time.monotonic() > due, "the due time", pause=0.2)
+
+
+def test_a_delayed_message_that_is_lost_at_startup_is_reported(node):
+    channel = node.channel()
+    channel.confirm_delivery()
+    channel.exchange_declare("later", "x-delayed-message", durable=True, arguments={"x-delayed-type": "direct"})
+    channel.basic_publish("later", "unbound", b"", pika.BasicProperties(delivery_mode=2, headers={"x-delay": 3000}))
+    node.kill()
+    pass_time(3)
+    wait_for(Client(node.start()), {("unroutable", "later")})
+
+
+def test_a_node_reports_the_messages_that_expired_while_its_cluster_was_down(tmp_path):
+    with Members(tmp_path) as members:
+        c1, *_ = nodes = members.started(3)
+        channel = c1.channel()
+        channel.confirm_delivery()
+        channel.queue_declare("local", durable=True, arguments={"x-quorum-initial-group-size": 1, "x-queue-node": "c1"})
+        channel.basic_publish("", "local", b"", pika.BasicProperties(delivery_mode=2, expiration="3000"))
+        for node in nodes:
+            node.kill()
+        pass_time(3)
+        start(*nodes)
+        wait_for(c1.api, {("discards", "local")})

@@ -118,7 +118,7 @@ pub(super) fn fingerprint(state: &AppState) -> u64 {
 }
 
 impl Scan {
-    /// Returns the symptoms at `time`, in milliseconds. The first scan has no predecessor, so it finds no events.
+    /// Returns the symptoms at `time`, in milliseconds. The first scan finds only the events of this node.
     pub(super) fn run(&mut self, state: &AppState, time: u64) -> Vec<Symptom> {
         let (mut symptoms, outages) = (Vec::new(), Outages::of(state));
         (self.has_work, self.has_shared_work, self.watches_ages, self.suspects, self.largest) =
@@ -161,8 +161,9 @@ impl Scan {
             let key = (Arc::clone(&exchange.vhost), Arc::clone(&exchange.name));
             let in_account = discarded.get(&key).copied().filter(|_| is_delayed(&exchange));
             let counts = [exchange.traffic.dropped.messages, in_account.unwrap_or(0)];
+            // The account starts empty, so the first scan reports what became due during the downtime.
             let before =
-                if self.count == 0 { counts } else { earlier.get(&key).copied().unwrap_or_default() };
+                if self.count == 0 { [counts[0], 0] } else { earlier.get(&key).copied().unwrap_or_default() };
             let object = || Object::new("exchange", &key.0, &key.1);
             symptoms.extend(Symptom::event(
                 Code::Unroutable,
@@ -214,8 +215,7 @@ impl Scan {
         let Some(topology) = state.broker.bridging().topology(vhost) else { return };
         let routes =
             DeadLetterRoutes::new(&topology, state.broker.readers(), |name| state.source.queue(vhost, name));
-        // Other nodes may have counted for long. A single broker's counts are news, such as what its streams have
-        // removed at startup.
+        // Other nodes may have counted for long. This node's counts are news, such as what has expired at startup.
         let is_old = self.count == 0 && !outages.nodes.is_empty();
         for record in topology.queues() {
             let Some(report) = state.source.queue(vhost, record.name()) else { continue };
@@ -237,7 +237,12 @@ impl Scan {
             } else if now != (Figures { consumers: now.consumers, ..Figures::default() }) {
                 let mut purpose = routes.purpose(record);
                 purpose.has_reported_obstacle |= defect.is_some() || !outages.is_empty();
-                symptoms.extend(self.compare((record.id(), &report), purpose, time, is_old));
+                symptoms.extend(self.compare(
+                    (record.id(), &report),
+                    purpose,
+                    time,
+                    is_old && !report.runs_here,
+                ));
                 let warnings = record.effective_limits().warnings.as_deref().filter(|_| now.ready > 0);
                 if let Some(threshold) = warnings.and_then(|it| it.message_age) {
                     self.watches_ages = true;

@@ -372,3 +372,12 @@ fn dead_letters_that_stay_in_their_queue_are_reported_unless_the_cause_is() {
     queue.purpose.has_reported_obstacle = true;
     assert_eq!(queue.run(STEP, |_| {}), []);
 }
+
+#[test]
+fn losses_are_reported_although_their_counter_has_restarted() {
+    let mut queue = Watched::default();
+    assert_eq!(queue.run(120, |it| it.counts.failed = 10), []);
+    assert_eq!(queue.run(STEP, |it| it.counts.failed = 5), [Code::Discards]);
+    assert_eq!(queue.run(120, |_| {}), []);
+    assert_eq!(queue.run(STEP, |it| it.counts.failed = 0), []);
+}

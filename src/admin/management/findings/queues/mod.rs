@@ -307,8 +307,11 @@ impl Round<'_> {
         // With a short time to live, an abandoned queue is often empty, and `no_consumers` misses it.
         let expires_unread = !self.purpose.needs_no_consumers
             && self.now.ready + self.now.consumers + self.now.counts.delivered == 0;
-        let unless =
-            |is_normal: bool, count: fn(&Counts) -> u64| if is_normal { 0 } else { self.growth(count) };
+        let unless = |is_normal: bool, count: fn(&Counts) -> u64| {
+            let now = count(&self.now.counts);
+            // A counter that has fallen has restarted with its node or leader, so all of its losses are new.
+            if is_normal { 0 } else { now.checked_sub(count(&self.before)).unwrap_or(now) }
+        };
         [
             (Code::LimitRefuses, "The queue is full and refuses messages.", self.growth(|it| it.refused)),
             (
