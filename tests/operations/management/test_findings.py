@@ -372,3 +372,28 @@ def test_a_node_reports_the_messages_that_expired_while_its_cluster_was_down(tmp
         pass_time(3)
         start(*nodes)
         wait_for(c1.api, {("discards", "local")})
+
+
+@pytest.mark.long
+@pytest.mark.timeout(200)
+def test_work_queues_on_dead_letter_loops_need_consumers_and_their_retry_queues_do_not(node, api):
+    channel, ttl = node.channel(), {"x-message-ttl": 600_000}
+    queues = {
+        "requeues": {"x-dead-letter-exchange": "amq.direct"},
+        "neighbour": {},
+        "moved": {},
+        "fetched": dead_letters_to("fetched.retry"),
+        "expiring": dead_letters_to("expiring.retry", **ttl),
+    }
+    retries = {f"{queue}.retry": dead_letters_to(queue, **ttl) for queue in ["moved", "fetched", "expiring"]}
+    for queue, arguments in (queues | retries).items():
+        channel.queue_declare(queue, durable=True, arguments=arguments)
+    for queue in ["requeues", "neighbour"]:
+        channel.queue_bind(queue, "amq.direct", queue)
+    for queue in 2 * [*queues, "moved.retry", "fetched.retry"]:
+        channel.basic_publish("", queue, b"")
+    for queue in ["requeues", "neighbour", "moved", "fetched", "fetched.retry"]:
+        channel.basic_ack(channel.basic_get(queue)[0].delivery_tag)
+    move = ["queues", "move", "moved.retry", "moved", "--count", "1"]
+    subprocess.run([binary(), "ctl", "--url", node.http, *move], env={"FAIRLEAD_USER": "guest:guest"}, check=True, timeout=TIMEOUT)
+    wait_for(api, {("no_consumers", queue) for queue in queues}, deadline=90, idle=channel.connection.sleep)

@@ -65,6 +65,43 @@ fn routed(topology: &Topology, readers: &HeadReaders, exchange: &str, key: &str)
     targets.queues().to_vec()
 }
 
+/// Whether clients read a queue. An operator's move counts as an acknowledgement too, but has no delivery.
+fn is_read(queue: &QueueReport) -> bool {
+    queue.consumers > 0 || (queue.delivered > 0 && queue.acknowledged > queue.traffic.moved)
+}
+
+/// The route of each queue that has one, and the queues that each route may reach.
+#[derive(Default)]
+struct Graph<'a> {
+    routes: HashMap<&'a str, Route<'a>>,
+    targets: HashMap<Route<'a>, HashSet<&'a str>>,
+}
+
+impl<'a> Graph<'a> {
+    fn new(topology: &'a Topology, readers: &HeadReaders) -> Graph<'a> {
+        let names =
+            LazyCell::new(|| topology.queues().map(|it| (it.id(), &**it.name())).collect::<HashMap<_, _>>());
+        let mut graph = Graph::default();
+        for queue in topology.queues() {
+            let Some((exchange, key)) = route_of(topology, queue.effective_limits()) else { continue };
+            graph.routes.insert(&**queue.name(), (exchange, key));
+            graph.targets.entry((exchange, key)).or_insert_with(|| match key {
+                _ if exchange.is_empty() => key.into_iter().collect(),
+                Some(key) => routed(topology, readers, exchange, key)
+                    .iter()
+                    .filter_map(|id| names.get(id).copied())
+                    .collect(),
+                None => bound(topology, exchange).into_iter().collect(),
+            });
+        }
+        graph
+    }
+
+    fn leads_to(&self, source: &str, target: &str) -> bool {
+        self.routes.get(source).is_some_and(|route| self.targets[route].contains(target))
+    }
+}
+
 /// The queues that have a dead-letter route, by what they have done so far.
 #[derive(Default)]
 struct Sources<'a> {
@@ -73,24 +110,42 @@ struct Sources<'a> {
     expiry_routes: HashSet<Route<'a>>,
     /// The routes of all other queues, each with whether one of its queues has had consumers or dead letters.
     failure_routes: HashMap<Route<'a>, bool>,
+    /// The failure routes with a queue that is not among their targets. The others only requeue messages.
+    exits: HashSet<Route<'a>>,
     /// The routes with dead letters that have not left their queue.
     backed_up: HashSet<Route<'a>>,
 }
 
 impl<'a> Sources<'a> {
-    fn classify(topology: &'a Topology, report: &impl Fn(&str) -> Option<QueueReport>) -> Sources<'a> {
+    fn classify(
+        topology: &'a Topology,
+        graph: &Graph<'a>,
+        report: &impl Fn(&str) -> Option<QueueReport>,
+    ) -> Sources<'a> {
+        // Expired messages reveal a time to live that the publishers set.
+        let expires = |counts: &QueueReport| {
+            counts.expired > 0
+                || topology.queue(&counts.name).is_some_and(|it| it.effective_limits().message_ttl.is_some())
+        };
         let mut sources = Sources::default();
-        for queue in topology.queues() {
-            let Some(route) = route_of(topology, queue.effective_limits()) else { continue };
-            let Some(counts) = report(queue.name()) else { continue };
-            // A work queue may have a time to live too, but it has had consumers. Expired messages reveal a time to live
-            // that the publishers set.
-            let is_read = counts.consumers > 0 || counts.acknowledged > 0;
-            if !is_read && (queue.effective_limits().message_ttl.is_some() || counts.expired > 0) {
-                sources.waiting.insert(&**queue.name());
+        for (&name, &route) in &graph.routes {
+            let Some(counts) = report(name) else { continue };
+            // A retry queue remains one if an operator gets a message from it.
+            let is_retry_queue = || {
+                counts.consumers + counts.to_acknowledge == 0
+                    && graph.targets[&route].iter().copied().any(|target| {
+                        graph.leads_to(target, name)
+                            && report(target).is_some_and(|it| is_read(&it) && !expires(&it))
+                    })
+            };
+            // A work queue may have a time to live too, but it has had consumers.
+            if expires(&counts) && (!is_read(&counts) || is_retry_queue()) {
+                sources.waiting.insert(name);
                 sources.expiry_routes.insert(route);
             } else {
-                *sources.failure_routes.entry(route).or_default() |= is_read || counts.dead_lettered > 0;
+                *sources.failure_routes.entry(route).or_default() |=
+                    is_read(&counts) || counts.dead_lettered > 0;
+                sources.exits.extend((!graph.leads_to(name, name)).then_some(route));
             }
             if counts.leaving > 0 {
                 sources.backed_up.insert(route);
@@ -107,24 +162,23 @@ impl<'a> DeadLetterRoutes<'a> {
         readers: &HeadReaders,
         report: impl Fn(&str) -> Option<QueueReport>,
     ) -> DeadLetterRoutes<'a> {
-        let Sources { waiting, expiry_routes: mut dead_ends, failure_routes, backed_up: mut to_full_queues } =
-            Sources::classify(topology, &report);
-        let names =
-            LazyCell::new(|| topology.queues().map(|it| (it.id(), &**it.name())).collect::<HashMap<_, _>>());
-        let targets_of = |(exchange, key): Route<'a>| match key {
-            _ if exchange.is_empty() => Vec::from_iter(key),
-            Some(key) => routed(topology, readers, exchange, key)
-                .iter()
-                .filter_map(|id| names.get(id).copied())
-                .collect(),
-            None => bound(topology, exchange),
-        };
+        let graph = Graph::new(topology, readers);
+        let Sources {
+            waiting,
+            expiry_routes: mut dead_ends,
+            failure_routes,
+            exits,
+            backed_up: mut to_full_queues,
+        } = Sources::classify(topology, &graph, &report);
+        let targets_of = |route: Route<'a>| graph.targets[&route].iter().copied().collect::<Vec<&'a str>>();
         let (mut graves, mut possible_graves) = (HashSet::new(), HashSet::new());
         let (mut is_retry, mut unmatched) = (HashMap::new(), HashSet::new());
         for (route, is_used) in failure_routes {
             let targets = targets_of(route);
             let kind = if is_used { &mut graves } else { &mut possible_graves };
-            kind.extend(targets.iter().copied());
+            let is_work_queue =
+                |name: &str| !exits.contains(&route) && report(name).is_some_and(|it| is_read(&it));
+            kind.extend(targets.iter().copied().filter(|&name| !is_work_queue(name)));
             is_retry.insert(route, !targets.is_empty() && targets.iter().all(|it| waiting.contains(it)));
             unmatched.extend(targets.is_empty().then_some(route));
         }
@@ -141,6 +195,16 @@ impl<'a> DeadLetterRoutes<'a> {
             unmatched.extend(targets.is_empty().then_some(*route));
             !targets.is_empty() && targets.into_iter().all(is_silent)
         });
+        // If two unread queues expire into each other, one of them is a work queue.
+        for &name in &waiting {
+            let route = graph.routes[name];
+            let targets = &graph.targets[&route];
+            if targets.len() == 1
+                && targets.iter().all(|&it| waiting.contains(it) && graph.leads_to(it, name))
+            {
+                dead_ends.insert(route);
+            }
+        }
         to_full_queues.retain(|route| {
             targets_of(*route).into_iter().filter_map(&report).any(|it| it.refused > 0 && it.ready > 0)
         });
