@@ -14,7 +14,7 @@ spec: {{- toYaml .Values.cluster.spec | nindent 2 }}
 apiVersion: fairlead.dev/v1alpha1
 kind: {{ $kind }}
 metadata:
-  name: {{ $name }}
+  name: {{ $name | quote }}
   labels: {{- include "fairlead.labels" $ | nindent 4 }}
   annotations: {helm.sh/resource-policy: keep}
 spec:
