@@ -24,6 +24,9 @@ use tracing::warn;
 
 /// How many changes the second stream of `duplicate` may lag behind.
 const DUPLICATE_CAPACITY: usize = 256;
+/// The API server ends a request after 60 s, and the list then begins again. The default of 500 objects can exceed that
+/// time if they are large.
+const PAGE_SIZE: u32 = 50;
 
 /// A namespaced kind that can be watched and cached.
 pub trait Watched:
@@ -108,7 +111,8 @@ pub fn duplicate<K: Watched>(changes: Changes<K>) -> (Changes<K>, Changes<K>) {
 
 /// Watches the metadata of objects, including their deletions, without a cache.
 pub fn metadata<K: Watched>(context: &Context, config: &watcher::Config) -> Changes<PartialObjectMeta<K>> {
-    let watch = |api| watcher(api, config.clone()).default_backoff().touched_objects().boxed();
+    let watch =
+        |api| watcher(api, config.clone().page_size(PAGE_SIZE)).default_backoff().touched_objects().boxed();
     without_errors(select_all(context.options.scope.apis(&context.watches).into_iter().map(watch)))
 }
 
@@ -123,11 +127,12 @@ fn cache<K: Watched>(
         let (namespace, budget) = (api.namespace().map(ToOwned::to_owned), budget.cloned());
         let name = namespace.clone().unwrap_or_default();
         // The watcher requests its list only after this event.
-        let events = watcher(api, config.clone()).default_backoff().inspect(move |event| {
-            if let (Ok(Event::Init), Some(budget)) = (event, &budget) {
-                budget.reset(&K::kind(&()), namespace.as_deref());
-            }
-        });
+        let events =
+            watcher(api, config.clone().page_size(PAGE_SIZE)).default_backoff().inspect(move |event| {
+                if let (Ok(Event::Init), Some(budget)) = (event, &budget) {
+                    budget.reset(&K::kind(&()), namespace.as_deref());
+                }
+            });
         (name, events.boxed())
     };
     let mut watches: Vec<_> = apis.into_iter().map(watch).collect();
