@@ -95,6 +95,12 @@ def test_what_rabbitmq_discards_is_a_difference(here, rabbit):
     for queue in ["purged", "polled"]:
         rabbit.declare(queue)
         rabbit.send(queue, *numbers(10))
+
+    def statistics():
+        return [(it.get("messages"), it.get("message_stats", {}).get("publish")) for it in rabbit.api.get("queues") if it["name"] == "purged"]
+
+    # A source whose statistics change during the first step counts as being in use, and is not checked.
+    until(lambda: statistics() == [(10, 10)], "RabbitMQ's statistics", pause=0.2)
     begin(here, rabbit, *api_of(rabbit), "--protocol", "0-9-1")
     rabbit.api.delete("queues/%2F/purged/contents")
     rabbit.receive("polled", 4)
