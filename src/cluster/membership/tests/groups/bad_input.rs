@@ -10,10 +10,10 @@ use crate::net::messages::{Reply, Request};
 use crate::tests::world::World;
 use crate::{FORMAT, net};
 
-/// A vote request of replica 9 in term 100, which ignores the leader's lease.
+/// A vote request of replica 9 after a transfer from the leader of term 2, which overrides that leader's lease.
 fn vote_request(group: u8, replica: u64) -> Bytes {
-    let vote = ((100u64, 9u64), false);
-    (((group, replica), 2u8), (vote, (Some((100u64, 100u64)), true))).encode()
+    let vote = ((3u64, 9u64), false);
+    (((group, replica), 2u8), (vote, (Some((2u64, 100u64)), true))).encode()
 }
 
 fn frame(body: &[u8]) -> Vec<u8> {
@@ -34,7 +34,7 @@ async fn a_request_for_another_replica_or_group_is_refused() {
     assert_eq!([ask(vote_request(1, 1)).await, ask(vote_request(0, 2)).await], [refused; 2]);
     assert_eq!(group.memory(0).contents.vote.unwrap().term, 2);
     assert_eq!(ask(vote_request(0, 1)).await, voted);
-    assert_eq!(group.memory(0).durable.vote.unwrap().term, 100);
+    assert_eq!(group.memory(0).durable.vote.unwrap().term, 3);
 }
 
 #[tokio::test(start_paused = true)]
