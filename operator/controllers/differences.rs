@@ -36,20 +36,9 @@ impl Differences {
 
 /// Whether two values are equal for a broker. 1 and 1.0 are.
 pub fn is_equal(there: &Value, wanted: &Value) -> bool {
-    match (there, wanted) {
-        (Value::Number(there), Value::Number(wanted)) => there == wanted || there.as_f64() == wanted.as_f64(),
-        (Value::Array(there), Value::Array(wanted)) => {
-            there.len() == wanted.len()
-                && there.iter().zip(wanted).all(|(there, wanted)| is_equal(there, wanted))
-        }
-        (Value::Object(there), Value::Object(wanted)) => {
-            there.len() == wanted.len()
-                && there
-                    .iter()
-                    .all(|(key, value)| wanted.get(key).is_some_and(|wanted| is_equal(value, wanted)))
-        }
-        (there, wanted) => there == wanted,
-    }
+    let mut both = [there.clone(), wanted.clone()];
+    both.iter_mut().for_each(normalise);
+    both[0] == both[1]
 }
 
 /// A text that is the same for all arguments that are equal for a broker.

@@ -21,7 +21,7 @@ use crate::raft::types::{
 use crate::raft::wire::Appended;
 use crate::raft::{divergence, membership};
 use crate::store::Update;
-use crate::{Boxed, Error, Store};
+use crate::{Boxed, Error, Store, refused};
 
 /// A snapshot is also made after so many bytes of entries, or as many as the last snapshot has.
 const SNAPSHOT_AFTER_BYTES: usize = 8 << 20;
@@ -121,10 +121,6 @@ pub struct Group {
     installing: Arc<RwLock<()>>,
     /// Until when the last request of a leader shows that it works.
     leader_until: Arc<parking_lot::Mutex<Duration>>,
-}
-
-fn refused(error: impl ToString) -> Error {
-    Error::Refused(error.to_string())
 }
 
 fn config(options: &GroupOptions) -> Result<Config, Error> {

@@ -37,3 +37,7 @@ pub enum Error {
     #[error("{0}")]
     Refused(String),
 }
+
+fn refused(error: impl ToString) -> Error {
+    Error::Refused(error.to_string())
+}

@@ -10,7 +10,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use super::either::Raft;
 use super::types::{Membership, Payload};
-use crate::{Error, Members};
+use crate::{Error, Members, refused};
 
 /// Takes one step towards these members: it adds learners, or else changes the voters, or else removes learners.
 pub async fn step(
@@ -21,12 +21,12 @@ pub async fn step(
 ) -> Result<(), Error> {
     let mut last = *raft.metrics().borrow_watched().membership_config.log_id();
     if last.map_or(0, |id| id.index) != from.index {
-        return Err(Error::Refused("the members have changed".to_owned()));
+        return Err(refused("the members have changed"));
     }
     for membership in entries(from, voters, nodes) {
         let unchanged = [Precondition::LastMembershipLogId { last_membership_log_id: last }];
         let written = raft.append_membership(membership, Payload::Blank, unchanged).await;
-        last = Some(written.map_err(|error| Error::Refused(error.to_string()))?.log_id);
+        last = Some(written.map_err(refused)?.log_id);
     }
     Ok(())
 }
