@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use fairlead_consensus::{Boxed, Connection, Lane, Sender, Session};
@@ -34,7 +34,8 @@ impl Caller {
             let shared = task_shared;
             let Ok((stream, hello)) = dial::connect(&shared, node, purpose).await else { return };
             let frames = Frames::new(Arc::clone(&shared.runtime), stream);
-            let mut dialler = Dialler { frames, calls, last_number: 0, waiting: BTreeMap::new() };
+            let mut dialler =
+                Dialler { frames, calls, last_number: 0, waiting: BTreeMap::new(), gathering: None };
             if let Failure::Rejected(reason) = run(&shared, &hello, |context| dialler.step(context)).await {
                 shared.warn(format!("closed a replication connection to node {}: {reason}", hello.contact));
             }
@@ -92,9 +93,20 @@ struct Dialler {
     calls: mpsc::UnboundedReceiver<Call>,
     last_number: u64,
     waiting: BTreeMap<u64, oneshot::Sender<Bytes>>,
+    gathering: Option<Boxed<()>>,
 }
 
 impl Dialler {
+    /// On a busy connection, lets the tasks that are ready run first, so that the requests of their groups share a write.
+    fn poll_gathered(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if !self.calls.is_empty() && !self.waiting.is_empty() {
+            let gathering = self.gathering.get_or_insert_with(|| Box::pin(tokio::task::yield_now()));
+            ready!(gathering.as_mut().poll(context));
+        }
+        self.gathering = None;
+        Poll::Ready(())
+    }
+
     /// Returns whether a keep-alive period has ended.
     fn step(&mut self, context: &mut Context<'_>) -> Result<bool, Failure> {
         while let Poll::Ready((number, reply)) = self.frames.poll_frame(context)? {
@@ -103,6 +115,9 @@ impl Dialler {
         let period_has_ended = self.frames.keep_alive(context)?;
         if period_has_ended {
             self.waiting.retain(|_, caller| !caller.is_closed());
+        }
+        if self.poll_gathered(context).is_pending() {
+            return Ok(period_has_ended);
         }
         loop {
             while !self.frames.is_full()

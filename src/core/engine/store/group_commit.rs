@@ -1,4 +1,4 @@
-//! Lets connections that are ready at the same time share a sync.
+//! Lets connections and replicas that are ready at the same time share a sync.
 //!
 //! On a fast disk, each of many small publishers would otherwise get a sync almost to itself, which takes more CPU time
 //! than its message. The request for the sync therefore waits until the tasks that are ready have run. It never waits for
@@ -11,7 +11,9 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// With this many unwritten bytes, it is faster to let the disk work while the other connections run.
-const MAX_BYTES: u64 = 16 << 10;
+pub(super) const MAX_BYTES: u64 = 16 << 10;
+/// The same for replicas, each of whose entries has the messages of several connections.
+pub(super) const MAX_REPLICA_BYTES: u64 = 64 << 10;
 /// The most rounds of the runtime for which a request waits.
 const MAX_ROUNDS: usize = 4;
 /// No further round begins after this time. A round is long if other connections are streaming.
@@ -28,10 +30,10 @@ pub(super) struct GroupCommit {
 }
 
 impl GroupCommit {
-    /// Defers a request of the connection that `waiter` identifies. Returns false if the caller has to ask for the sync.
-    pub(super) fn defer(&self, waiter: usize, position: Position, durable: Position) -> bool {
+    /// Defers a request of the connection or replica `waiter`. Returns false if the caller has to ask for the sync.
+    pub(super) fn defer(&self, waiter: usize, position: Position, durable: Position, max_bytes: u64) -> bool {
         let defers = self.last_waiter.swap(waiter, Ordering::Relaxed) != waiter
-            && position.0.checked_sub(durable.0).is_some_and(|unwritten| unwritten < MAX_BYTES)
+            && position.0.checked_sub(durable.0).is_some_and(|unwritten| unwritten < max_bytes)
             && self.is_running.load(Ordering::Relaxed);
         if defers && self.awaited.fetch_max(position.0, Ordering::Relaxed) == 0 {
             self.requested.notify_one();
@@ -68,7 +70,7 @@ mod tests {
     #[test]
     fn small_requests_of_different_connections_share_a_sync_within_a_few_rounds() {
         let (commit, synced) = (GroupCommit::default(), RefCell::new(Vec::new()));
-        let defer = |waiter, position| commit.defer(waiter, Position(position), Position(100));
+        let defer = |waiter, position| commit.defer(waiter, Position(position), Position(100), MAX_BYTES);
         let mut task = pin!(commit.run(|position| synced.borrow_mut().push(position.0)));
         let mut round = || assert!(task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         assert!(!defer(1, 100), "the task does not run yet");

@@ -467,7 +467,12 @@ impl Store {
     /// Send an event to a connection when the record at that position is on disk.
     pub(crate) fn send_when_durable(&self, outbox: &Arc<Outbox>, position: Position, event: Event) {
         self.durability_waits.send_when_durable(outbox, position, event);
-        if !self.group_commit.defer(Arc::as_ptr(outbox).addr(), position, self.durable()) {
+        self.share_sync(Arc::as_ptr(outbox).addr(), position, group_commit::MAX_BYTES);
+    }
+
+    /// Like [`Store::hurry`], but other waiters that are ready may join the sync.
+    fn share_sync(&self, waiter: usize, position: Position, max_bytes: u64) {
+        if !self.group_commit.defer(waiter, position, self.durable(), max_bytes) {
             self.hurry(position);
         }
     }

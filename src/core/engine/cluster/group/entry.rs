@@ -1,6 +1,7 @@
 //! What every node has of a group, with or without a replica: the link to it, and its declared queues.
 
 use super::route::Route;
+use super::signal::Signal;
 use super::source::Source;
 use crate::cluster::format::SIXTEENTH_FORMAT;
 use crate::cluster::link::LinkScope;
@@ -18,7 +19,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Wake, Waker};
+use std::task::Waker;
 use std::time::Duration;
 
 pub(crate) struct Group {
@@ -45,31 +46,6 @@ pub(crate) struct Declared {
     pub(crate) changed: Option<BTreeSet<QueueId>>,
 }
 
-/// Rank: leaf.
-#[derive(Default)]
-struct Signal(Mutex<TaskState>);
-
-#[derive(Default)]
-enum TaskState {
-    #[default]
-    Woken,
-    Running,
-    Sleeping(Waker),
-}
-
-impl Wake for Signal {
-    fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        let before = std::mem::take(&mut *self.0.lock());
-        if let TaskState::Sleeping(task) = before {
-            task.wake();
-        }
-    }
-}
-
 impl Group {
     pub(super) fn new(id: GroupId, timeout: Option<Duration>, memory: &Memory, now: Time) -> Group {
         let (peer, signal) =
@@ -86,19 +62,9 @@ impl Group {
         }
     }
 
-    /// Does the work of the group's task, and registers the task for the next wake-up. `step` is told whether a tick is due.
-    pub(crate) fn run_steps(&self, task: &Waker, mut step: impl FnMut(bool)) {
-        // Most steps wake their own task, for which the runtime would wake another thread.
-        for _ in 0..2 {
-            *self.signal.0.lock() = TaskState::Running;
-            step(self.is_tick_due.swap(false, Ordering::AcqRel));
-            let mut state = self.signal.0.lock();
-            if let TaskState::Running = *state {
-                *state = TaskState::Sleeping(task.clone());
-                return;
-            }
-        }
-        task.wake_by_ref();
+    /// Does the work of the group's task after each wake-up, and never returns. `step` is told whether a tick is due.
+    pub(crate) async fn run_steps(&self, step: impl Fn(bool)) {
+        self.signal.run(|| step(self.is_tick_due.swap(false, Ordering::AcqRel))).await;
     }
 
     pub(crate) fn id(&self) -> GroupId {

@@ -1,7 +1,7 @@
 //! The groups of replicated queues, as this node's clients use them. A node reaches a group as it reaches another
 //! node: through proxies, a link and forwarded connections. `replication` has the other end.
 //!
-//! - `entry`: one group
+//! - `entry`, `signal`: one group, and the schedule of its task
 //! - `source`, `ledger`, `route`: the link to a group, which outlives its leaders
 //! - `placement`: which group or node gets a new queue
 
@@ -9,6 +9,7 @@ pub(super) mod entry;
 pub(super) mod ledger;
 pub(super) mod placement;
 pub(super) mod route;
+mod signal;
 mod source;
 
 use crate::cluster::link::LinkScope;

@@ -23,7 +23,7 @@ use fairlead_kernel::Time;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
+use std::task::Context;
 use std::time::Duration;
 
 /// A node that is shutting down does not wait longer for a group without a leader.
@@ -137,7 +137,7 @@ impl Member {
                 .with_replica(None, |replica| {
                     let scope = self.scope(node);
                     replica.take(scope, (run, conversation), message, records.rest)?;
-                    replica.advance(scope);
+                    replica.respond(scope);
                     Ok(())
                 })
                 .unwrap_or(Ok(())),
@@ -154,11 +154,10 @@ impl Member {
         // The replica's data stays, because a checkpoint may still follow.
         let guard =
             OnStop(move || _ = member.with_replica(None, |replica| replica.stop(member.scope(&own_node))));
-        Box::pin(std::future::poll_fn(move |context| {
-            let _ = &guard;
-            self.group.run_steps(context.waker(), |is_tick| self.step(&node, is_tick));
-            Poll::Pending
-        }))
+        Box::pin(async move {
+            let _guard = guard;
+            self.group.run_steps(|is_tick| self.step(&node, is_tick)).await;
+        })
     }
 
     fn step(self: &Arc<Self>, node: &Node, is_tick: bool) {

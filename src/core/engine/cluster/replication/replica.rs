@@ -192,7 +192,7 @@ impl Replica {
             }
         }
         self.steering.trim_if_long(scope, &self.log, &self.state);
-        self.advance(scope);
+        self.respond(scope);
         Ok(())
     }
 
@@ -215,7 +215,7 @@ impl Replica {
         }
     }
 
-    /// Takes a source's message. Call [`Replica::advance`] afterwards.
+    /// Takes a source's message. Call [`Replica::respond`] or [`Replica::advance`] afterwards.
     pub(super) fn take(
         &mut self,
         scope: Scope<'_>,
@@ -227,6 +227,14 @@ impl Replica {
         self.leadership
             .as_mut()
             .map_or(Ok(()), |leadership| leadership.take(scope, stored, from, message, records))
+    }
+
+    /// Sends the leader's output. The group's task proposes the next entry, which other clients can join until then.
+    pub(super) fn respond(&mut self, scope: Scope<'_>) {
+        if let Some(leadership) = &mut self.leadership {
+            leadership.advance(scope, Stored { state: &self.state, cells: &self.cells });
+            scope.group.waker().wake_by_ref();
+        }
     }
 
     /// Does whatever the leader can do now.

@@ -7,6 +7,7 @@ use super::entry::{HEADER_BYTES, Sections};
 use super::state::GroupState;
 use super::{kind, stream_of};
 use crate::model::{DecodeError, decode, encode_named};
+use crate::store::group_commit::MAX_REPLICA_BYTES;
 use crate::store::records::message::{BodyAt, PlainMessages, StoredMessage, WHOLE_BODY};
 use crate::store::{Store, message_records};
 use bytes::Bytes;
@@ -189,7 +190,8 @@ impl GroupLog {
             self.unapplied.push_back(logged);
             end = position;
         }
-        self.store.call_when_durable(end, on_disk);
+        self.store.durability_waits.call_when_durable(end, on_disk);
+        self.store.share_sync(std::ptr::from_ref(self).addr(), end, MAX_REPLICA_BYTES);
         Ok(end)
     }
 
