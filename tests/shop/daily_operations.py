@@ -9,6 +9,7 @@ from shop.application import MAIL_RETRY_SECONDS, NEWS, PRICE_LIMIT
 from shop.backlog import Backlog
 from shop.clients import Pika
 from shop.services import Consumer
+from support.previews import wait_for_empty_buffer
 from support.steps import wait_depth
 from support.waiting import until
 
@@ -221,7 +222,7 @@ def end_a_partnership(shop):
     """Deletes a bridge whose buffer has a backlog, because its target is missing."""
     api, path = shop.deployment.api, "bridges/%2F/partner"
     api.put(path, **{"from": {"exchange": "amq.direct", "keys": ["partner"]}, "to": {"queue": "partner"}})
-    until(lambda: api.request("GET", path)[1].get("backlog") == 0, "the buffer", pause=0.1)
+    wait_for_empty_buffer(api, path)
     messages = shop.send("partner", "partner", random.randint(1, 5), exchange="amq.direct")
     until(lambda: api.get(path)["backlog"] == len(messages), "the backlog", pause=0.1)
     assert confirm(shop, preview(shop, "DELETE", path), "DELETE", path) < 300

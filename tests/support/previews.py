@@ -30,6 +30,11 @@ def hold(node, queue, count):
     return channel
 
 
+def wait_for_empty_buffer(api, path):
+    """A bridge that is still starting already reports its backlog, but its buffer may lack the bindings."""
+    until(lambda: {"state": "running", "backlog": 0}.items() <= api.request("GET", path)[1].items(), "the start of the bridge")
+
+
 def check_only_counted_messages_are_taken(node, api, name, action, count=105, **arguments):
     path = fill(node, name, count, **arguments)
     worker = hold(node, name, 20)
