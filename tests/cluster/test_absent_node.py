@@ -6,6 +6,7 @@ import pika
 import pytest
 
 from cluster.members import PERSISTENT, together
+from support.client import Client
 from support.steps import Inbox, channel_refused, connection_refused, consumers, depth, get_one, is_empty
 from support.waiting import pump_until, until
 
@@ -68,6 +69,29 @@ def test_a_publish_without_confirms_closes_its_channel_if_no_queue_receives_it(n
             channel.basic_publish("", "far", "no queue receives it")
         depth(channel, "near")
     assert depth(channel.connection.channel(), "near") == 1
+
+
+def test_a_publish_without_confirms_closes_its_channel_if_it_was_on_its_way_to_the_node(nodes):
+    arrived, fanning_out, replying, losing = (nodes[0].channel(confirms=False) for _ in range(4))
+    nodes[2].channel().queue_declare("reply", exclusive=True)
+    arrived.queue_declare("near", durable=True)
+    for queue in "near", "far":
+        arrived.queue_bind(queue, "amq.fanout")
+    arrived.basic_publish("", "far", "it has arrived", PERSISTENT)
+    assert depth(arrived, "far") == 1
+    nodes[2].pause()
+    fanning_out.basic_publish("amq.fanout", "", "one queue receives it")
+    replying.basic_publish("", "reply", "its queue ends with the node")
+    for _ in range(100):
+        losing.basic_publish("", "far", "no queue receives it", PERSISTENT)
+    for channel in fanning_out, replying, losing:
+        # The reply shows that the publishes were sent before the node is declared down.
+        channel.basic_qos()
+    take_down(nodes)
+    with channel_refused(404):
+        until(lambda: not depth(losing, "near"), "the end of the channel")
+    assert [depth(channel, "near") for channel in (arrived, fanning_out, replying)] == [1, 1, 1]
+    assert Client(nodes[0]).get("discards/%2F")["reasons"]["unavailable"] == 101
 
 
 def test_a_client_declares_binds_and_subscribes_while_the_node_is_down(nodes):

@@ -10,6 +10,7 @@ use crate::cluster::link::confirm::{Confirm, Publisher};
 use crate::cluster::link::handle::ClientHandle;
 use crate::cluster::link::nodes::{Nodes, owner_of};
 use crate::cluster::link::peer::{Peer, Unconfirmed};
+use crate::cluster::link::silent::SilentPublishes;
 use crate::cluster::moving::detours::HeldPublish;
 use crate::cluster::settings::MAX_ENTRY_BODIES;
 use crate::cluster::wire::Record;
@@ -26,6 +27,7 @@ use fairlead_kernel::session::Publish;
 use fairlead_kernel::{QueueId, Refusal, Time};
 use parking_lot::Mutex;
 use std::borrow::Cow;
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -174,6 +176,13 @@ impl Publishing {
                     confirms[index].as_mut().map(Confirm::split)
                 }
             });
+            if let Way::Place(place @ Place::Node(_)) = way
+                && let Some(peer) = nodes.peers.get(&place)
+            {
+                // A queue that is not durable ends with its node, so its messages are not missed.
+                let sent = (0..count).filter(|index| share.durable[*index] == Some(true));
+                watch_silent_publishes(peer, sessions, batch, sent, || stored_elsewhere(batch, lists));
+            }
         }
         forwarded.iter_mut().zip(&lists.forwarded).for_each(|(forwarded, relayed)| *forwarded |= relayed);
         lists.forwarded = forwarded;
@@ -250,10 +259,15 @@ impl Publishing {
             }
         }
         let mut confirms = confirms(sessions, batch, &forwarded);
+        let peer = self.context.cluster.nodes().peer(home);
         let publishes = relayed.into_iter().map(|(index, publish)| {
             (publish, confirms[index].take().map(|confirm| Unconfirmed::Publish(confirm, true)))
         });
         self.send_publishes(batch, home, publishes, Record::Relay(Arc::clone(host.name())));
+        if let Ok(peer) = peer {
+            let sent = (0..forwarded.len()).filter(|index| forwarded[*index]);
+            watch_silent_publishes(&peer, sessions, batch, sent, || vec![false; forwarded.len()]);
+        }
         self.has_relayed.store(true, Ordering::Relaxed);
         scratch.batch.forwarded = forwarded;
     }
@@ -333,6 +347,42 @@ fn report_lost_publishes(batch: &mut Batch<'_, '_>, lists: &BatchScratch, nodes:
     for (index, place) in outcomes.into_iter().filter_map(|(index, down)| Some((index, down?))) {
         batch.end_session_if_silent(index as usize, nodes.away(place));
     }
+}
+
+/// Lets the link report the silent publishes among `sent` if it ends before they have arrived. The loss ends their
+/// sessions, except for the publishes that `is_safe` marks.
+fn watch_silent_publishes(
+    peer: &Peer,
+    sessions: &mut SessionTable,
+    batch: &Batch<'_, '_>,
+    sent: impl Iterator<Item = usize>,
+    is_safe: impl FnOnce() -> Vec<bool>,
+) {
+    let (mut counts, mut ending, is_safe) = (BTreeMap::new(), BTreeMap::new(), LazyCell::new(is_safe));
+    for index in sent.filter(|index| batch.is_silent(*index)) {
+        let Publish { session, ref message, .. } = batch.publishes[index];
+        *counts.entry(message.exchange).or_insert(0) += 1;
+        if batch.loss_ends_session() && !is_safe[index] {
+            let notice = || (Arc::clone(batch.caller.outbox()), sessions.open(session).ended_flag());
+            ending.entry((batch.caller.id(), session)).or_insert_with(notice);
+        }
+    }
+    if let Some(host) = batch.caller.host().filter(|_| !counts.is_empty()) {
+        let counts =
+            counts.into_iter().map(|(name, count)| ((Arc::clone(host.name()), name.to_owned()), count));
+        let silent = SilentPublishes { counts: counts.collect(), sessions: ending };
+        peer.watch(silent).report_loss(batch.caller.services(), &peer.away());
+    }
+}
+
+/// For each publish, whether it goes to a queue that does not depend on another single node.
+fn stored_elsewhere(batch: &Batch<'_, '_>, lists: &BatchScratch) -> Vec<bool> {
+    let mut is_stored = vec![false; batch.publishes.len()];
+    for assignment in &lists.assignments {
+        let owner = owner_of(&lists.groups[assignment.group as usize].cell);
+        is_stored[assignment.publish as usize] |= owner.is_none_or(|it| matches!(it.place, Place::Group(_)));
+    }
+    is_stored
 }
 
 /// The publishes that are routed to a replicated queue, and are too large for it.

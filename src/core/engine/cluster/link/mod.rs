@@ -4,6 +4,7 @@
 //! - `nodes`: the current links
 //! - `peer`: the sending end of one link, which all tasks use. It keeps its unconfirmed messages in `numbered`
 //! - `responses`: passes responses to what waits for them: a `confirm`, a client's `handle` or a `mailbox`
+//! - `silent`: publishes without confirms that may not have arrived
 //! - `departures`: messages that the broker itself sends, such as dead letters
 //! - `addresses`, `alarms`, `digests`, `figures`: the state that nodes report to each other
 
@@ -19,6 +20,7 @@ pub(super) mod nodes;
 mod numbered;
 pub(super) mod peer;
 pub(super) mod responses;
+pub(super) mod silent;
 
 use crate::cluster::settings::MAX_ENTRY_BODIES;
 use crate::runtime::LogLimit;

@@ -8,8 +8,9 @@ use super::departures::Departure;
 use super::digests::LinkDigests;
 use super::figures::SentFigures;
 use super::handle::ClientHandle;
-use super::mailbox::Mailbox;
+use super::mailbox::{Mailbox, Outcome};
 use super::numbered::Numbered;
+use super::silent::{SilentPublishes, SilentWindow};
 use crate::cluster::wire::calls::{Call, Returned};
 use crate::cluster::wire::frames::Frames;
 use crate::cluster::wire::{Record, Writer};
@@ -88,8 +89,16 @@ pub(crate) struct PeerState {
     pub(crate) paused: BTreeMap<ConnectionId, Waker>,
     /// Guests of the peer's clients that have something to send.
     pub(crate) ready: VecDeque<ConnectionId>,
-    /// Who waits for each ping that is not answered.
-    pub(crate) pings: VecDeque<Arc<Mailbox>>,
+    /// Who waits for each ping that is not answered. `None` stands for `silent`.
+    pub(crate) pings: VecDeque<Option<Arc<Mailbox>>>,
+    pub(crate) silent: SilentWindow,
+}
+
+impl PeerState {
+    fn ping(&mut self, mailbox: Option<Arc<Mailbox>>) {
+        self.pings.push_back(mailbox);
+        self.frames.write(|_| Record::Ping);
+    }
 }
 
 impl Peer {
@@ -185,11 +194,22 @@ impl Peer {
 
     /// Send a ping. The mailbox hears of its answer, or of the link's end. Returns false if the link is closed.
     pub(crate) fn ping(&self, mailbox: &Arc<Mailbox>) -> bool {
-        self.wake_with(|state| {
-            state.pings.push_back(Arc::clone(mailbox));
-            state.frames.write(|_| Record::Ping)
-        })
-        .is_some()
+        self.wake_with(|state| state.ping(Some(Arc::clone(mailbox)))).is_some()
+    }
+
+    /// Remembers publishes that were just sent until they have arrived. Returns them if the link is closed.
+    pub(crate) fn watch(&self, mut sent: SilentPublishes) -> SilentPublishes {
+        self.wake_with(|state| state.silent.add(std::mem::take(&mut sent)).then(|| state.ping(None)));
+        sent
+    }
+
+    /// Handles the answer to the oldest ping.
+    pub(crate) fn take_pong(&self) {
+        match self.with(|state| state.pings.pop_front()).flatten() {
+            Some(Some(mailbox)) => mailbox.put(Outcome::Again),
+            Some(None) => _ = self.wake_with(|state| state.silent.advance().then(|| state.ping(None))),
+            None => {}
+        }
     }
 
     /// Send a call now. The future has its result.

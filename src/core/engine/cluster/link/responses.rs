@@ -27,9 +27,7 @@ impl Responses<'_> {
     pub(crate) fn take(&mut self, record: Record, messages: Reader<'_>, now: Time) -> Result<(), Unreadable> {
         let Responses { services, links, peer, .. } = *self;
         match record {
-            Record::Pong => {
-                peer.with(|state| state.pings.pop_front()).flatten().inspect(|it| it.put(Outcome::Again));
-            }
+            Record::Pong => peer.take_pong(),
             Record::Confirmed { from, to, accepted } => {
                 let confirmed = peer.take_unconfirmed(from..=to.max(from));
                 let fate = if accepted { Fate::Taken } else { Fate::Refused };

@@ -141,7 +141,8 @@ impl Link for OpenLink {
         serving.end(now);
         cluster.links.conclude(services, state.unconfirmed.take(0..=u64::MAX), Fate::Unknown(end), now);
         state.clients.values().for_each(|client| client.lose(peer.place, &peer.away()));
-        state.pings.iter().for_each(|mailbox| mailbox.put(Outcome::Lost));
+        state.silent.into_publishes().report_loss(services, &peer.away());
+        state.pings.iter().flatten().for_each(|mailbox| mailbox.put(Outcome::Lost));
         state.paused.into_values().for_each(Waker::wake);
     }
 }

@@ -245,15 +245,23 @@ impl<'b, 'p> Batch<'b, 'p> {
         }
     }
 
-    /// Ends the session of a lost publish, unless a nack or a failed commit notifies its client. The session's other
-    /// publishes in the batch still reach their queues.
+    /// Whether neither a nack nor a failed commit would report the loss of a publish.
+    pub(crate) fn is_silent(&self, index: usize) -> bool {
+        self.publishes[index].confirm.is_none() && !self.publishes[index].transacted
+    }
+
+    /// Only MQTT clients identify themselves, and their QoS 0 permits the loss of a silent publish.
+    pub(crate) fn loss_ends_session(&self) -> bool {
+        matches!(self.caller.role, Role::Client) && self.caller.client.is_none()
+    }
+
+    /// Ends the session of a lost publish if it is silent. The session's other publishes in the batch still reach their
+    /// queues.
     pub(crate) fn end_session_if_silent(&mut self, index: usize, refusal: Refusal) {
-        let Publish { session, confirm, transacted, .. } = self.publishes[index];
-        // Only MQTT clients identify themselves, and their QoS 0 permits the loss.
-        let wants_notice = matches!(self.caller.role, Role::Client) && self.caller.client.is_none();
+        let session = self.publishes[index].session;
         let ends_it =
             |event: &Event| matches!(event, Event::PublishRefused { session: it, .. } if *it == session);
-        if confirm.is_none() && !transacted && wants_notice && !self.events.iter().any(ends_it) {
+        if self.is_silent(index) && self.loss_ends_session() && !self.events.iter().any(ends_it) {
             self.events.push(Event::PublishRefused { session, refusal });
         }
     }
