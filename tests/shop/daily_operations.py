@@ -222,7 +222,7 @@ def end_a_partnership(shop):
     """Deletes a bridge whose buffer has a backlog, because its target is missing."""
     api, path = shop.deployment.api, "bridges/%2F/partner"
     api.put(path, **{"from": {"exchange": "amq.direct", "keys": ["partner"]}, "to": {"queue": "partner"}})
-    wait_for_empty_buffer(api, path)
+    wait_for_empty_buffer(api, path, "amq.direct")
     messages = shop.send("partner", "partner", random.randint(1, 5), exchange="amq.direct")
     until(lambda: api.get(path)["backlog"] == len(messages), "the backlog", pause=0.1)
     assert confirm(shop, preview(shop, "DELETE", path), "DELETE", path) < 300

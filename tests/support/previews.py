@@ -30,9 +30,11 @@ def hold(node, queue, count):
     return channel
 
 
-def wait_for_empty_buffer(api, path):
-    """A bridge that is still starting already reports its backlog, but its buffer may lack the bindings."""
-    until(lambda: {"state": "running", "backlog": 0}.items() <= api.request("GET", path)[1].items(), "the start of the bridge")
+def wait_for_empty_buffer(api, path, exchange):
+    """A bridge can report its backlog before it has bound its buffer to the exchange."""
+    bindings, suffix = f"exchanges/%2F/{exchange}/bindings/source", "." + path.rsplit("/", 1)[1]
+    until(lambda: any(it["destination"].endswith(suffix) for it in api.get(bindings)), "the binding of the buffer")
+    until(lambda: api.request("GET", path)[1].get("backlog") == 0, "the empty buffer")
 
 
 def check_only_counted_messages_are_taken(node, api, name, action, count=105, **arguments):

@@ -96,7 +96,7 @@ def test_a_policy_that_ends_a_federation_link_is_destructive(api):
     api.put("vhosts/up")
     api.put("parameters/federation-upstream/%2F/u", value={"uri": "amqp:///up"})
     api.put("policies/%2F/f", pattern="^amq.topic$", definition={"federation-upstream": "u"})
-    wait_for_empty_buffer(api, f"bridges/%2F/{link['name']}")
+    until(lambda: api.get(f"bridges/%2F/{link['name']}")["backlog"] == 0)
     assert not policy(**{"federation-upstream-set": "all"})["destructive"]
     for change in (policy(**{"alternate-exchange": "amq.fanout"}), Previewed(api, "DELETE", "policies/%2F/f")):
         assert change["destructive"] and change["bridges"] == [link | {"would_lose": 0}]
@@ -110,7 +110,7 @@ def test_the_deletion_of_a_bridge_or_of_its_virtual_host_counts_its_buffer(node,
     api.put("vhosts/v")
     api.put("queues/v/full", durable=True, arguments={"x-max-length": 0, "x-overflow": "reject-publish"})
     api.put("bridges/v/b", **{"from": {"vhost": "/", "exchange": "amq.topic", "keys": ["#"]}, "to": {"queue": "full"}})
-    wait_for_empty_buffer(api, "bridges/v/b")
+    wait_for_empty_buffer(api, "bridges/v/b", "amq.topic")
     empty = Previewed(api, "DELETE", "bridges/v/b")
     publish(node, "amq.topic", 5)
     for path in ("bridges/v/b", "vhosts/v"):
