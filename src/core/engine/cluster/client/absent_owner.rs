@@ -106,6 +106,7 @@ impl Client {
             return asked.reply(Err(refusal));
         }
         let command = TopologyCommand::DeleteQueue { id: queue.id(), name: Arc::clone(&queue.name) };
+        let basis = (basis, self.cluster.format());
         let proposal =
             Proposal::for_request(basis, Arc::clone(queue.host.name()), &asked.request, vec![command]);
         self.cluster.proposals.propose(&proposal, Some(self.waiter(&asked)));

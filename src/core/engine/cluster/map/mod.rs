@@ -22,7 +22,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
-use crate::cluster::format::{FIFTEENTH_FORMAT, NINTH_FORMAT};
+use crate::cluster::format::{FIFTEENTH_FORMAT, Format, NINTH_FORMAT, SIXTEENTH_FORMAT};
 use crate::model::{AdministeredChange, AdministeredState, decode, encode_named, group_of};
 use crate::store::outlives_restart;
 use adoption::Adoption;
@@ -63,13 +63,17 @@ pub(crate) struct Proposal {
     reads: BTreeSet<NarrowPart>,
     writes: BTreeSet<NarrowPart>,
     change: Change,
+    /// The decision has not read the bindings of its exchanges, even if `reads` has their hash. Without this, a binding
+    /// with a colliding name loses against all others of its exchange, however often it is repeated. Cluster format 16.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    ignores_lists: bool,
 }
 
 impl Proposal {
     pub(crate) fn new(basis: u64, change: Change) -> Proposal {
         let (reads, writes) = parts_of(&change);
         let [reads, writes] = [reads, writes].map(|parts| parts.into_iter().map(narrow).collect());
-        Proposal { basis, reads, writes, change }
+        Proposal { basis, reads, writes, change, ignores_lists: false }
     }
 
     /// The bytes of the proposal in the Raft log.
@@ -84,7 +88,7 @@ impl Proposal {
 
     /// The proposal for the commands that a client's request was decided to need.
     pub(crate) fn for_request(
-        basis: u64,
+        (basis, format): (u64, Format),
         host: Arc<str>,
         request: &Request,
         commands: Vec<TopologyCommand>,
@@ -93,6 +97,8 @@ impl Proposal {
         if let Request::BindAlone(binding) = request {
             // The decision has looked at all bindings of the exchange.
             proposal.reads.insert(narrow(part(&[&host, "bindings", &binding.source])));
+        } else {
+            proposal.ignores_lists = format.0 >= SIXTEENTH_FORMAT;
         }
         proposal
     }
@@ -166,7 +172,7 @@ impl Head {
         }
     }
 
-    fn is_stale(&self, Proposal { basis, reads, change, .. }: &Proposal) -> bool {
+    fn is_stale(&self, Proposal { basis, reads, change, ignores_lists, .. }: &Proposal) -> bool {
         let Some(recent) = &self.recent else {
             return reads.iter().any(|part| self.changed.get(part).is_some_and(|changed| changed > basis));
         };
@@ -174,7 +180,7 @@ impl Head {
         let mut read = parts_of(change)
             .0
             .into_iter()
-            .chain(binding_lists(change))
+            .chain(binding_lists(change).filter(|_| !ignores_lists))
             .filter(|part| reads.contains(&narrow(*part)));
         read.any(|part| recent.may_have_changed(part, *basis))
     }

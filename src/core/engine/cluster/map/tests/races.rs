@@ -1,7 +1,8 @@
 //! Races between topology requests on two nodes. Every result must be that of some serial order.
 
 use super::*;
-use crate::cluster::format::NINTH_FORMAT;
+use crate::cluster::format::{Format, NINTH_FORMAT, SIXTEENTH_FORMAT};
+use crate::cluster::map::parts::{narrow, part};
 use crate::model::Settings;
 use crate::tests::{binding, exchange};
 use crate::topology::Decider;
@@ -44,7 +45,8 @@ fn decide(map: &Map, request: &Request) -> Result<Option<Proposal>, Refusal> {
         connection: ConnectionId(1),
     };
     let commands = decider.decide(request, || QueueId(RunId(1).first_number() + map.head.index))?.commands;
-    Ok((!commands.is_empty()).then(|| Proposal::for_request(map.head.version, vhost, request, commands)))
+    let basis = (map.head.version, Format(map.head.format()));
+    Ok((!commands.is_empty()).then(|| Proposal::for_request(basis, vhost, request, commands)))
 }
 
 /// Returns false if the proposal is skipped.
@@ -82,6 +84,27 @@ fn check_race(initial: &[u8], quick: [&Request; 2], slow: &Request) {
         "{slow:?} beside {quick:?} in {}",
         contents(&Map::restore(initial).unwrap())
     );
+}
+
+#[test]
+fn a_binding_whose_hash_collides_with_the_list_of_its_exchange_does_not_lose_against_other_bindings() {
+    let list = narrow(part(&["/", "bindings", "x"]));
+    let collides = |key: &String| narrow(part(&["/", "binding", "x", "a", key])) == list;
+    let colliding = binding("x", "a", &(0..1_000_000).map(|it| it.to_string()).find(collides).unwrap());
+    // Nodes of format 15 skip the proposal, so all nodes of their cluster must.
+    for (format, request, is_applied) in [
+        (SIXTEENTH_FORMAT, Request::Bind(colliding.clone()), true),
+        (SIXTEENTH_FORMAT, Request::BindAlone(colliding.clone()), false),
+        (SIXTEENTH_FORMAT - 1, Request::Bind(colliding), false),
+    ] {
+        let mut map = two_runs();
+        map.apply(3, Agreed::FormatRaised(format)).unwrap();
+        map.host(&"/".into());
+        [0, 1, 4].iter().for_each(|index| execute(&mut map, &requests()[*index]).unwrap());
+        let proposal = decide(&map, &request).unwrap().unwrap();
+        execute(&mut map, &Request::Bind(binding("x", "b", "k"))).unwrap();
+        assert_eq!(commit(&mut map, &proposal), is_applied, "{request:?} in format {format}");
+    }
 }
 
 #[test]
