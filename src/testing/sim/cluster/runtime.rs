@@ -44,8 +44,11 @@ pub(crate) struct Executor {
     wall_clock_at_start: Duration,
 }
 
+/// How far the clock of a process may be ahead of the true time, in milliseconds.
+pub(super) const MAX_CLOCK_OFFSET: u64 = 60_000;
+
 impl Executor {
-    /// A process whose clock is up to a minute ahead, and up to 0.1 % fast or slow.
+    /// A process whose clock is up to [`MAX_CLOCK_OFFSET`] ahead, and up to 0.1 % fast or slow.
     pub fn new(time: &TrueTime, random: &mut Random) -> Executor {
         Executor {
             schedule: Arc::default(),
@@ -53,7 +56,9 @@ impl Executor {
             time: time.clone(),
             started: time.now(),
             rate: 999_000 + random.below(2_000),
-            wall_clock_at_start: Duration::from_millis(1_700_000_000_000 + time.now() + random.below(60_000)),
+            wall_clock_at_start: Duration::from_millis(
+                1_700_000_000_000 + time.now() + random.below(MAX_CLOCK_OFFSET),
+            ),
         }
     }
 

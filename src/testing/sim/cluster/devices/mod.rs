@@ -288,7 +288,7 @@ fn simulate(world: &mut World, bug: Bug) -> Checked<Counts> {
     // The last check sees a whole read that follows the wills of lost nodes.
     for pause in [0, 8_000, 1_000] {
         world.pass(pause)?;
-        world.wait_for(|world| with_fleet(world, Fleet::check_statuses).unwrap_or(Ok(())))?;
+        world.wait_for_deadline(|world| with_fleet(world, Fleet::check_statuses).unwrap_or(Ok(())))?;
     }
     Ok(world.witness.counts.lock().clone())
 }
