@@ -106,9 +106,9 @@ impl Client {
             return asked.reply(Err(refusal));
         }
         let command = TopologyCommand::DeleteQueue { id: queue.id(), name: Arc::clone(&queue.name) };
-        let basis = (basis, self.cluster.format());
+        let host = Arc::clone(queue.host.name());
         let proposal =
-            Proposal::for_request(basis, Arc::clone(queue.host.name()), &asked.request, vec![command]);
+            Proposal::for_request(basis, self.cluster.format(), host, &asked.request, vec![command]);
         self.cluster.proposals.propose(&proposal, Some(self.waiter(&asked)));
         self.wait(asked, Wait::Proposal)
     }

@@ -122,8 +122,8 @@ impl Client {
         let declarer =
             if connection.caller().role().is_command() { Declarer::Administrator } else { Declarer::Client };
         cluster.placer().place_queues(&mut commands, declarer);
-        let basis = (basis, cluster.format());
-        let proposal = Proposal::for_request(basis, Arc::clone(host.name()), &asked.request, commands);
+        let proposal =
+            Proposal::for_request(basis, cluster.format(), Arc::clone(host.name()), &asked.request, commands);
         cluster.proposals.propose(&proposal, Some(self.waiter(&asked)));
         self.wait(asked, Wait::Proposal)
     }

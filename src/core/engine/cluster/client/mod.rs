@@ -16,6 +16,7 @@
 //! - `stale_deliveries`: ignores the settlements of deliveries from a lost link
 //! - `moved_queues`: requests and consumers whose queue moves into a group
 //! - `publish`: publishes to queues on other nodes
+//! - `lost_publishes`: reports those without confirms that do not arrive
 //! - `transactions`: decides where a transaction ends
 //! - `coordinated`: transactions in a group or over several places
 
@@ -25,6 +26,7 @@ pub(super) mod context;
 mod coordinated;
 mod dispatcher;
 pub(super) mod forwarded;
+mod lost_publishes;
 mod moved_queues;
 mod publish;
 mod remote_consumers;

@@ -89,14 +89,21 @@ pub(crate) struct PeerState {
     pub(crate) paused: BTreeMap<ConnectionId, Waker>,
     /// Guests of the peer's clients that have something to send.
     pub(crate) ready: VecDeque<ConnectionId>,
-    /// Who waits for each ping that is not answered. `None` stands for `silent`.
-    pub(crate) pings: VecDeque<Option<Arc<Mailbox>>>,
+    /// The pings that are not answered.
+    pub(crate) pings: VecDeque<Ping>,
     pub(crate) silent: SilentWindow,
 }
 
+/// What waits for the answer to a ping.
+#[derive(Debug)]
+pub(crate) enum Ping {
+    Request(Arc<Mailbox>),
+    SilentPublishes,
+}
+
 impl PeerState {
-    fn ping(&mut self, mailbox: Option<Arc<Mailbox>>) {
-        self.pings.push_back(mailbox);
+    fn ping(&mut self, ping: Ping) {
+        self.pings.push_back(ping);
         self.frames.write(|_| Record::Ping);
     }
 }
@@ -194,20 +201,23 @@ impl Peer {
 
     /// Send a ping. The mailbox hears of its answer, or of the link's end. Returns false if the link is closed.
     pub(crate) fn ping(&self, mailbox: &Arc<Mailbox>) -> bool {
-        self.wake_with(|state| state.ping(Some(Arc::clone(mailbox)))).is_some()
+        self.wake_with(|state| state.ping(Ping::Request(Arc::clone(mailbox)))).is_some()
     }
 
     /// Remembers publishes that were just sent until they have arrived. Returns them if the link is closed.
-    pub(crate) fn watch(&self, mut sent: SilentPublishes) -> SilentPublishes {
-        self.wake_with(|state| state.silent.add(std::mem::take(&mut sent)).then(|| state.ping(None)));
+    pub(crate) fn watch(&self, sent: SilentPublishes) -> Option<SilentPublishes> {
+        let mut sent = Some(sent);
+        self.wake_with(|state| state.silent.add(sent.take()?).then(|| state.ping(Ping::SilentPublishes)));
         sent
     }
 
     /// Handles the answer to the oldest ping.
     pub(crate) fn take_pong(&self) {
         match self.with(|state| state.pings.pop_front()).flatten() {
-            Some(Some(mailbox)) => mailbox.put(Outcome::Again),
-            Some(None) => _ = self.wake_with(|state| state.silent.advance().then(|| state.ping(None))),
+            Some(Ping::Request(mailbox)) => mailbox.put(Outcome::Again),
+            Some(Ping::SilentPublishes) => {
+                self.wake_with(|state| state.silent.advance().then(|| state.ping(Ping::SilentPublishes)));
+            }
             None => {}
         }
     }

@@ -88,7 +88,8 @@ impl Proposal {
 
     /// The proposal for the commands that a client's request was decided to need.
     pub(crate) fn for_request(
-        (basis, format): (u64, Format),
+        basis: u64,
+        format: Format,
         host: Arc<str>,
         request: &Request,
         commands: Vec<TopologyCommand>,

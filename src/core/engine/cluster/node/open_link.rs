@@ -6,7 +6,7 @@ use crate::cluster::context::Node;
 use crate::cluster::link::Fate;
 use crate::cluster::link::figures::take_figures;
 use crate::cluster::link::mailbox::Outcome;
-use crate::cluster::link::peer::Peer;
+use crate::cluster::link::peer::{Peer, Ping};
 use crate::cluster::link::responses::Responses;
 use crate::cluster::serving::Serving;
 use crate::cluster::wire::{Reader, Record};
@@ -142,7 +142,11 @@ impl Link for OpenLink {
         cluster.links.conclude(services, state.unconfirmed.take(0..=u64::MAX), Fate::Unknown(end), now);
         state.clients.values().for_each(|client| client.lose(peer.place, &peer.away()));
         state.silent.into_publishes().report_loss(services, &peer.away());
-        state.pings.iter().flatten().for_each(|mailbox| mailbox.put(Outcome::Lost));
+        for ping in &state.pings {
+            if let Ping::Request(mailbox) = ping {
+                mailbox.put(Outcome::Lost);
+            }
+        }
         state.paused.into_values().for_each(Waker::wake);
     }
 }

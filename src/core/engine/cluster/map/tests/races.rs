@@ -45,8 +45,8 @@ fn decide(map: &Map, request: &Request) -> Result<Option<Proposal>, Refusal> {
         connection: ConnectionId(1),
     };
     let commands = decider.decide(request, || QueueId(RunId(1).first_number() + map.head.index))?.commands;
-    let basis = (map.head.version, Format(map.head.format()));
-    Ok((!commands.is_empty()).then(|| Proposal::for_request(basis, vhost, request, commands)))
+    let (basis, format) = (map.head.version, Format(map.head.format()));
+    Ok((!commands.is_empty()).then(|| Proposal::for_request(basis, format, vhost, request, commands)))
 }
 
 /// Returns false if the proposal is skipped.
