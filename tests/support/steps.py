@@ -66,7 +66,10 @@ def consumers(channel, queue):
 
 def wait_depth(channel, queue, count):
     """Waits until the queue has `count` ready messages."""
-    until(lambda: depth(channel, queue) == count, f"{count} messages in {queue}")
+    try:
+        until(lambda: depth(channel, queue) == count, f"{count} messages in {queue}")
+    except AssertionError as error:
+        raise AssertionError(f"{error}; it has {depth(channel, queue)}") from None
 
 
 class Inbox:
