@@ -16,20 +16,20 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 /// How long a cluster without faults may take for anything, in milliseconds.
-const PATIENCE: u64 = 30_000;
+const TIMEOUT: u64 = 30_000;
 /// How long a cluster has to be whole before it counts as healed. Slow packets have arrived by then.
 const STEADY: u64 = 1_500;
 
 impl World {
     /// Let time pass until something holds.
     pub fn wait_for(&mut self, holds: impl FnMut(&mut World) -> Checked) -> Checked {
-        self.wait_within(PATIENCE, holds)
+        self.wait_within(TIMEOUT, holds)
     }
 
     /// Waits for the effect of a stored deadline. It is absolute, so a process with a slower clock reaches it later than
     /// the process that has set it.
     pub fn wait_for_deadline(&mut self, holds: impl FnMut(&mut World) -> Checked) -> Checked {
-        self.wait_within(PATIENCE + MAX_CLOCK_OFFSET, holds)
+        self.wait_within(TIMEOUT + MAX_CLOCK_OFFSET, holds)
     }
 
     fn wait_within(&mut self, timeout: u64, mut holds: impl FnMut(&mut World) -> Checked) -> Checked {
