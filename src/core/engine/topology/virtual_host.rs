@@ -165,9 +165,16 @@ impl Change<'_> {
 
     /// Records the prepared commands, publishes the result, and returns the commands.
     pub(crate) fn publish(&mut self) -> Vec<TopologyCommand> {
+        self.publish_after(|| ())
+    }
+
+    /// Like [`Self::publish`]. While `prepare` runs, the result is the [newest topology](VirtualHost::newest_topology),
+    /// but clients do not see it yet.
+    pub(crate) fn publish_after(&mut self, prepare: impl FnOnce()) -> Vec<TopologyCommand> {
         let commands = std::mem::take(&mut self.commands);
         let before = self.host.topology.load();
         self.host.newest.store(Arc::clone(&self.current));
+        prepare();
         if let Some(store) = self.host.store.as_ref().filter(|_| !self.host.is_gone()) {
             store.record_topology(&self.host.name, &before, &self.current, &commands);
             store.interrupt();

@@ -165,19 +165,15 @@ impl Follower {
         let after = Arc::new(next(&before));
         names.extend(before.lost_holding_queues(&after).map(|queue| Arc::clone(queue.name())));
         let gone: Vec<_> = names.iter().filter_map(|name| only_in(&before, &after, name)).collect();
-        let (mut recorded, mut ownerless) = (Vec::new(), Vec::new());
+        let (mut recorded, mut remote, mut ownerless) = (Vec::new(), Vec::new(), Vec::new());
         for queue in names.iter().filter_map(|name| only_in(&after, &before, name)) {
             let (id, name, settings) = (queue.id(), Arc::clone(queue.name()), Arc::clone(queue.settings()));
             if let Some(place) = nodes.home_of(id) {
-                self.cluster.groups.set_declared(
-                    id,
-                    Some(QueueHead {
-                        host: Arc::clone(host.name()),
-                        name: Arc::clone(&name),
-                        settings: Arc::clone(&settings),
-                    }),
-                );
                 let home = Owner { place, durable: outlives_restart(&settings) };
+                remote.push((
+                    id,
+                    QueueHead { host: Arc::clone(host.name()), name: Arc::clone(&name), settings },
+                ));
                 services.queues().acknowledgement_timeouts().set(id, Some(queue.effective_limits()));
                 services.queues().registry().insert(QueueCell::proxy(
                     services.queues(),
@@ -202,7 +198,11 @@ impl Follower {
         recorded.extend(own.flat_map(|queue| changes_since(&before, queue)));
         // Deletions were recorded when they happened.
         change.replace(Arc::clone(&after), recorded);
-        change.publish();
+        // A group's leader creates a queue on another thread, with the limits of the newest topology. It has to know
+        // of the queue before a client can route to it.
+        change.publish_after(|| {
+            remote.into_iter().for_each(|(id, head)| self.cluster.groups.set_declared(id, Some(head)));
+        });
         drop(change);
         for queue in gone {
             let successor = after.queue(queue.name()).map(|it| it.id()).filter(|id| group_of(*id).is_some());
