@@ -1,7 +1,9 @@
 """Sessions, wills and retained messages after the loss of a node."""
 
 import itertools
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
@@ -12,7 +14,7 @@ from protocols.mqtt.brokers import ClusterNode
 from protocols.mqtt.interruptions import SCENARIOS, Interrupted
 from protocols.mqtt.steps import Clients, unique
 from protocols.mqtt.traffic import Traffic
-from support.mqtt import SUBACK, Closed
+from support.mqtt import PUBACK, SUBACK, Closed
 from support.waiting import until
 
 
@@ -79,6 +81,36 @@ def test_a_temporary_session_on_a_lost_node_causes_no_refusal(members):
             assert publisher.publish("a", payload) == 0
             assert present.receive().payload == payload
             await_failover(nodes[2], nodes[:2])
+
+
+@pytest.mark.long
+def test_publishes_that_are_routed_while_a_link_ends_are_not_refused(members):
+    """The link has to end within a batch of publishes, so this takes several attempts."""
+    first, _, victim = nodes = members.started(3, kind=ClusterNode)
+
+    def publish_until(publisher, end):
+        ids, reasons = range(1, 11), set()
+        packets = [publisher.encode.publish("a", id=id) for id in ids]
+        # Publishes with QoS 0 keep the node busy, because they wait for no answer of the victim.
+        padding = publisher.encode.publish("a", qos=0) * 300
+        while not end.is_set():
+            publisher.send(*(padding + packet for packet in packets))
+            reasons |= {publisher.expect(PUBACK, id=id).reason for id in ids}
+        return reasons
+
+    for _ in range(60):
+        with Clients(first) as connect, ThreadPoolExecutor(4) as pool:
+            subscriber, end = connect.subscriber("a", to=victim), threading.Event()
+            results = [pool.submit(publish_until, connect(), end) for _ in range(4)]
+            try:
+                subscriber.receive()
+                victim.kill()
+                until(lambda: first.states()[victim.name] == "down", "the end of the node", pause=0.05)
+            finally:
+                end.set()
+            assert max(reason for result in results for reason in result.result()) < 0x80
+        victim.start()
+        together(*nodes)
 
 
 @pytest.mark.long

@@ -167,7 +167,7 @@ impl Publishing {
         let mut confirms = confirms(sessions, batch, &forwarded);
         lists.refused.iter().for_each(|index| confirms[*index as usize].iter_mut().for_each(Confirm::refuse));
         for (way, share) in shares {
-            self.send_share(batch, way, &share, |index| {
+            self.send_share(batch, &nodes, way, &share, |index| {
                 unsent[index] -= 1;
                 if unsent[index] == 0 {
                     confirms[index].take()
@@ -190,6 +190,7 @@ impl Publishing {
     fn send_share(
         &self,
         batch: &Batch<'_, '_>,
+        nodes: &Nodes,
         way: Way,
         share: &Share<'_>,
         mut confirm_of: impl FnMut(usize) -> Option<Confirm>,
@@ -213,7 +214,7 @@ impl Publishing {
                         confirm,
                     )
                 });
-                self.send_publishes(batch, place, publishes, Record::Publish(share.targets()));
+                self.send_publishes(batch, nodes, place, publishes, Record::Publish(share.targets()));
             }
             Way::Detour(queue) => {
                 let held = publishes.map(|(index, mandatory, confirm)| HeldPublish {
@@ -258,14 +259,14 @@ impl Publishing {
             }
         }
         let mut confirms = confirms(sessions, batch, &forwarded);
-        let peer = self.context.cluster.nodes().peer(home);
+        let nodes = self.context.cluster.nodes();
         let publishes = relayed.into_iter().map(|(index, publish)| {
             (publish, confirms[index].take().map(|confirm| Unconfirmed::Publish(confirm, true)))
         });
-        self.send_publishes(batch, home, publishes, Record::Relay(Arc::clone(host.name())));
-        if let Ok(peer) = peer {
+        self.send_publishes(batch, &nodes, home, publishes, Record::Relay(Arc::clone(host.name())));
+        if let Some(peer) = nodes.peers.get(&home) {
             let sent = (0..forwarded.len()).filter(|index| forwarded[*index]);
-            watch_silent_publishes(&peer, sessions, batch, sent, || vec![false; forwarded.len()]);
+            watch_silent_publishes(peer, sessions, batch, sent, || vec![false; forwarded.len()]);
         }
         self.has_relayed.store(true, Ordering::Relaxed);
         scratch.batch.forwarded = forwarded;
@@ -299,16 +300,21 @@ impl Publishing {
         }
     }
 
-    /// Send a record with publishes, or refuse them if the node is away.
+    /// Sends a record with publishes, or refuses them if the node is away.
+    ///
+    /// `nodes` must be the snapshot that they were routed with. If their link has ended since then, they get the same
+    /// result as the publishes that were already on their way.
     fn send_publishes<'m>(
         &self,
         batch: &Batch<'_, '_>,
+        nodes: &Nodes,
         node: Place,
         publishes: impl Iterator<Item = (Publish<'m>, Option<Unconfirmed>)>,
         record: Record,
     ) {
         let (services, now) = (batch.caller.services(), batch.now);
-        let unsent = if let Some(peer) = self.context.cluster.nodes().peers.get(&node) {
+        let peer = nodes.peers.get(&node);
+        let unsent = if let Some(peer) = peer {
             self.used.lock().insert(node, Arc::clone(peer));
             self.unawaited.lock().insert(node);
             peer.publish(publishes, record)
@@ -323,7 +329,8 @@ impl Publishing {
             };
             publishes.filter_map(refuse).collect()
         };
-        self.context.cluster.links.conclude(services, unsent, Fate::Unknown(LinkEnd::Lost), now);
+        let end = peer.and_then(|peer| peer.end()).unwrap_or(LinkEnd::Lost);
+        self.context.cluster.links.conclude(services, unsent, Fate::Unknown(end), now);
     }
 }
 

@@ -17,14 +17,15 @@ use crate::cluster::wire::{Record, Writer};
 use crate::model::Place;
 use crate::runtime::{COPY_OVERHEAD, Charge, Holder, Memory, MemoryAccount};
 use bytes::Bytes;
+use fairlead_cluster_api::LinkEnd;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::{ConnectionId, Refusal};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 use tokio::sync::oneshot;
 
@@ -58,6 +59,8 @@ pub(crate) struct Peer {
     name: Arc<str>,
     /// `None` when the link is closed. Rank: above `alarms`.
     state: Mutex<Option<PeerState>>,
+    /// Set before `state` is taken.
+    end: OnceLock<LinkEnd>,
     /// Bytes of publishes for which the peer has not made room again.
     owed: AtomicU64,
     credit: u64,
@@ -114,6 +117,7 @@ impl Peer {
             place,
             name,
             state: Mutex::new(Some(PeerState::default())),
+            end: OnceLock::new(),
             owed: AtomicU64::new(0),
             credit: (memory.limit() / 256).clamp(LEAST_CREDIT, MOST_CREDIT),
             account: memory.account(Holder::Forwarding).clone(),
@@ -154,8 +158,14 @@ impl Peer {
         Some(result)
     }
 
-    pub(crate) fn close(&self) -> Option<PeerState> {
+    pub(crate) fn close(&self, end: LinkEnd) -> Option<PeerState> {
+        self.end.get_or_init(|| end);
         self.state.lock().take()
+    }
+
+    /// Why the link has ended, if it is closed.
+    pub(crate) fn end(&self) -> Option<LinkEnd> {
+        self.end.get().copied()
     }
 
     pub(crate) fn is_closed(&self) -> bool {

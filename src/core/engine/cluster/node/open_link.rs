@@ -135,7 +135,7 @@ impl Link for OpenLink {
             }
         });
         parts.replicas.link_closed(*run);
-        let (Some(serving), Some(mut state)) = (serving, peer.close()) else { return };
+        let (Some(serving), Some(mut state)) = (serving, peer.close(end)) else { return };
         peer.set_alarm(None);
         let now = services.clock().now();
         serving.end(now);

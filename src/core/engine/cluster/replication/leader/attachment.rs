@@ -17,7 +17,7 @@ use crate::cluster::wire::{Reader, Record, ToGuest};
 use crate::model::Place;
 use crate::store::group::{Conversation, GroupState, Item, OpenEntry};
 use bytes::Bytes;
-use fairlead_cluster_api::{RunId, Unreadable};
+use fairlead_cluster_api::{LinkEnd, RunId, Unreadable};
 use fairlead_kernel::session::Request;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -271,7 +271,7 @@ impl Attachment {
     /// Ends the conversation with a source whose link is closed.
     pub(super) fn detach(mut self, scope: Scope<'_>) {
         self.end_conversation(scope);
-        self.responses.close();
+        self.responses.close(LinkEnd::Lost);
     }
 
     /// Tells the source that this leader has resigned. The output that is held is never sent.
