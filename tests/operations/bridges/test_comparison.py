@@ -12,6 +12,7 @@ from operations.bridges.parts import Fairlead, Relay, numbers
 from operations.bridges.test_migration import accepting, api_of, begin, migrate
 from support import provided
 from support.node import binary
+from support.steps import Inbox
 from support.waiting import TIMEOUT, pump_until, until
 
 SAME_ID = pika.BasicProperties(delivery_mode=2, message_id="report")
@@ -87,6 +88,28 @@ def test_objects_that_differ_are_named_before_anything_moves(here, there):
     assert 'with the key "b" is missing' in migrate(here, "--from", there.url(), *api_of(there))
     assert names(compared(here, there, "--finish", code=3)) == ["bindings:q", "exchange:e", "policy:p", "queue:late"]
     assert there.depth("q") == 1
+
+
+@pytest.mark.long
+def test_bindings_and_policies_that_only_the_target_has_are_named(here, there):
+    for queue in ["bound", "expiring", "same"]:
+        there.declare(queue, "amq.topic", "a")
+    begin(here, there, *api_of(there))
+    here.declare("bound", "amq.topic", "b")
+    here.api.put("operator-policies/%2F/p", pattern="^expiring$", definition={"expires": 3_600_000})
+    assert [it["queues"] for it in compared(here, there, "--finish")["not_checked"]] == [["expiring"], ["bound"]]
+
+
+@pytest.mark.long
+def test_the_restart_of_an_auto_delete_queues_consumer_is_announced_and_is_no_difference(here, there):
+    there.api.put("queues/%2F/live", durable=True, auto_delete=True)
+    there.send("live", *numbers(10))
+    assert "the next one misses the old broker's messages" in begin(here, there, *api_of(there))
+    with here.open() as connection:
+        Inbox(connection.channel(), "live", auto_ack=True).wait(10)
+    here.wait("migrate.queue.live", state="finished")
+    here.api.put("queues/%2F/live", durable=True, auto_delete=True)
+    assert counts(compared(here, there, "--finish"), "missing") == {"live": 0}
 
 
 @pytest.mark.long

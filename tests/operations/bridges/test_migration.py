@@ -187,6 +187,20 @@ def test_a_consumer_gets_copies_once_the_old_broker_has_deleted_its_queue(here, 
         assert addresses(pump_until(connection, lambda: received)) == [("amq.topic", "k", "guest")]
 
 
+def test_a_copy_whose_subscriber_has_left_reaches_the_alternate_exchange(here, there):
+    there.api.put("exchanges/%2F/users", type="direct", durable=True, arguments={"alternate-exchange": "amq.fanout"})
+    there.declare("offline", "amq.fanout", "")
+    begin(here, there)
+    here.declare("subscriber", "users", "bob")
+    until(lambda: there.keys("users") == ["bob"], "the binding of the buffer")
+    here.ctl("bridges", "pause", "migrate.exchange.users")
+    here.wait("migrate.exchange.users", state="paused")
+    here.api.delete("queues/%2F/subscriber")
+    there.send("bob", *numbers(5), exchange="users")
+    here.ctl("bridges", "resume", "migrate.exchange.users")
+    assert sorted(here.bodies("offline", 5)) == numbers(5)
+
+
 def test_imported_bridges_that_would_lose_messages_are_named(here, there):
     there.declare("a")
     shovels = {

@@ -62,6 +62,13 @@ def test_each_queue_moves_over_the_protocol_of_its_consumers(here, rabbit):
     assert sorted(it["queue"] for it in sources if it["remote"].get("protocol") == "1.0") == ["chosen", "new"]
 
 
+def test_a_stream_whose_publishes_were_not_counted_gets_the_protocol_warning(here, rabbit):
+    rabbit.declare("log", arguments=STREAM)
+    rabbit.declare("work", arguments={"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "log"})
+    rabbit.send("work", "x", properties=pika.BasicProperties(app_id="shop"))
+    assert 'queue "log" moves over AMQP 1.0, so AMQP 0-9-1 messages can lose their app id' in begin(here, rabbit, *api_of(rabbit))
+
+
 def test_a_later_publisher_of_another_protocol_is_named(here, rabbit):
     for queue in ["nightly", "plain", "mixed"]:
         rabbit.declare(queue)

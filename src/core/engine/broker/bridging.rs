@@ -39,12 +39,10 @@ impl Bridging<'_> {
         let keys: Vec<&str> =
             [message.routing_key].into_iter().chain(extra.iter().map(String::as_str)).collect();
         let routable = Routable { keys: &keys, reader, head: message.head, seed: services.clock().seed() };
-        let routed = self.topology(vhost)?.route_avoiding(
-            message.exchange,
-            &routable,
-            Some(&filter.exchanges),
-            &mut targets,
-        );
+        let topology = self.topology(vhost)?;
+        let filter = filter.for_message(&topology, message.exchange, &routable);
+        let routed =
+            topology.route_avoiding(message.exchange, &routable, Some(&filter.exchanges), &mut targets);
         routed.ok().filter(|routed| !routed.remembers)?;
         let names = targets.queues().iter().map(|id| Some(Arc::clone(&services.queues().get(*id)?.name)));
         names.filter(|name| name.as_ref().is_none_or(|name| filter.admits(name))).collect()

@@ -112,6 +112,17 @@ impl Topology {
         })
     }
 
+    /// Whether an exchange passes a message to its alternate exchange, because none of its own bindings matches.
+    #[must_use]
+    pub fn uses_alternate(&self, exchange: &str, message: &Routable<'_>) -> bool {
+        self.exchanges.get(exchange).filter(|it| it.alternate().is_some()).is_some_and(|exchange| {
+            let mut queues = Vec::new();
+            let mut matches = Matches::new(&mut queues);
+            exchange.router.route(&exchange.name, &exchange.bindings, message, &mut matches);
+            !matches.matched
+        })
+    }
+
     /// The exchange, if clients may publish to it.
     ///
     /// # Errors

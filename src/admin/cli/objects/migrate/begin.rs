@@ -64,7 +64,8 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
     });
     warnings.extend(queues.values().filter(|it| it["auto_delete"] == true).map(|it| {
         format!(
-            "queue {:?} is auto-delete: stop its last old consumer only after a new one receives messages",
+            "queue {:?} is auto-delete: stop its last old consumer only after a new one receives messages; \
+             whenever it has had no consumer, the next one misses the old broker's messages for a few seconds",
             name_of(it)
         )
     }));

@@ -91,7 +91,8 @@ impl<'a> Protocols<'a> {
         let (messages, counted) = (count(queue, "messages"), published(queue));
         match consumers {
             // A stream stores every message as AMQP 1.0, but its AMQP 0-9-1 consumers expect RabbitMQ's conversion.
-            _ if is_stream(queue) => (NEW, counted == 0 && consumers != Some(&OLD)),
+            // The count proves nothing alone, because it omits dead letters and begins again at a restart.
+            _ if is_stream(queue) => (NEW, counted == 0 && consumers == Some(&NEW)),
             Some(protocol) => (*protocol, true),
             None if counted == 0 && messages > 0 && (self.in_use.contains(NEW) || self.in_use.is_empty()) => {
                 (NEW, false)
@@ -164,7 +165,8 @@ fn translation_warning(remote: &Value) -> &'static str {
         NEW => {
             "over AMQP 1.0, AMQP 0-9-1 messages lose cluster-id, content types and encodings that are not ASCII, and the \
              headers x-exchange and x-routing-key; binary ids move into headers, headers such as x-basic-type become \
-             properties, decimals become doubles, and timestamps that are not in seconds change; \
+             properties, decimals become doubles, and timestamps that are not in seconds change; a missing delivery \
+             mode becomes 1, a queue's time to live becomes an expiration, and a stream drops expirations; \
              --queue-protocol QUEUE=0-9-1 avoids that"
         }
         OLD => {

@@ -303,6 +303,10 @@ impl Intake {
             return Ok(Some((Pending::Kind, Request::InspectKind(self.job.source_queue()))));
         }
         if self.window.take_if(|_| pace.window.is_none()).is_some() {
+            if self.job.route.delete_with_source {
+                // This may delete the source. Other bridges skip the target until this one has noticed that.
+                self.next_inspection = now;
+            }
             return Ok(Some((Pending::Cancellation, Request::Cancel)));
         }
         // A new window brings that many messages at once, so a target with a backlog gets only the smallest one.

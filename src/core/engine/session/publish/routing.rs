@@ -12,8 +12,9 @@ use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::queue::Volume;
 use fairlead_kernel::router::{Routable, STEPS_MAX};
 use fairlead_kernel::session::Publish;
-use fairlead_kernel::topology::RouteMemo;
+use fairlead_kernel::topology::{RouteMemo, Topology};
 use fairlead_kernel::{MessageView, Refusal};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -35,6 +36,21 @@ pub struct RouteFilter {
 }
 
 impl RouteFilter {
+    /// The filter for one message. A bridge's buffer has matched the message at its source, so the alternate exchange was
+    /// not used there. If it is used here, because the binding has ended, its queues have no other copy.
+    pub(crate) fn for_message(
+        &self,
+        topology: &Topology,
+        exchange: &str,
+        message: &Routable<'_>,
+    ) -> Cow<'_, Self> {
+        if self.has_other_path && topology.uses_alternate(exchange, message) {
+            Cow::Owned(RouteFilter { only_queue: self.only_queue.clone(), ..RouteFilter::default() })
+        } else {
+            Cow::Borrowed(self)
+        }
+    }
+
     pub(crate) fn admits(&self, queue: &str) -> bool {
         !self.queues.contains(queue) && self.only_queue.as_deref().is_none_or(|only| only == queue)
     }
@@ -85,7 +101,9 @@ pub(crate) fn find_queues(
     let seed = services.clock().seed();
     let routable = Routable { keys: &keys, reader, head: message.head, seed };
     scratch.targets.clear();
-    let avoided = caller.route_filter.as_ref().map(|filter| &*filter.exchanges);
+    let filter =
+        caller.route_filter.as_ref().map(|it| it.for_message(&batch.topology, message.exchange, &routable));
+    let avoided = filter.as_ref().map(|filter| &*filter.exchanges);
     let mut route =
         || batch.topology.route_avoiding(message.exchange, &routable, avoided, &mut scratch.targets);
     let routed = if batch.steps < STEPS_AT_ONCE { route() } else { run_blocking(route) };
@@ -103,8 +121,7 @@ pub(crate) fn find_queues(
     if message.exchange.is_empty() && caller.client.is_none() && !caller.role.is_forwarded() {
         refuse_reserved_queues(&cells, batch)?;
     }
-    let is_redundant =
-        caller.route_filter.as_ref().is_some_and(|filter| filter.apply(&mut cells) && complete);
+    let is_redundant = filter.is_some_and(|filter| filter.apply(&mut cells) && complete);
     let internal = internal_queue(caller, message).map(|queue| {
         queue.accept_from(caller.id, (caller.own_actor(), caller.authorization.principal().cloned()))
     });

@@ -1,5 +1,5 @@
 //! Finds the queues, exchanges, bindings, policies and stored offsets of the source that the target lacks, or has in
-//! another form.
+//! another form. It also names the settings and bindings that only the target's queues have.
 
 use super::{Comparison, Direction};
 use crate::api::CtlError;
@@ -10,6 +10,9 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 const POLICY_FIELDS: [&str; 3] = ["pattern", "apply-to", "priority"];
+const POLICY: &str = "effective_policy_definition";
+const ADDED_BINDINGS: &str = "what the old broker did not route, because only this broker has a binding";
+const ADDED_POLICIES: &str = "what a policy that applies only on this broker does to the moved messages";
 
 pub(super) fn compare(direction: Direction<'_>, found: &mut Comparison) -> Result<(), CtlError> {
     let (Some(source), Some(target)) = (direction.source(), direction.target()) else {
@@ -54,8 +57,11 @@ pub(super) fn compare(direction: Direction<'_>, found: &mut Comparison) -> Resul
         compare_offsets((source, target), name, direction.options.finish, found)?;
     }
     sessions::compare(direction, (source, target), found)?;
-    let theirs = binding_identities(target)?;
-    for binding in source.bindings()?.iter().filter(|it| !theirs.contains(&identity(it))) {
+    let (ours, theirs) = (source.bindings()?, target.bindings()?);
+    if !direction.is_return {
+        name_additions((&queues, &their_queues), only_in(&theirs, &ours), found);
+    }
+    for binding in only_in(&ours, &theirs) {
         let [from, to, key] = ["source", "destination", "routing_key"].map(|field| text(binding, field));
         let destinations = if binding["destination_type"] == "queue" { &queues } else { &exchanges };
         if exchanges.contains_key(from) && destinations.contains_key(to) && !is_session(to) {
@@ -67,6 +73,25 @@ pub(super) fn compare(direction: Direction<'_>, found: &mut Comparison) -> Resul
         }
     }
     Ok(())
+}
+
+/// Additions on the target are often intended, so they are no differences. But no count shows what they lose.
+fn name_additions<'a>(
+    (queues, their_queues): (&Objects, &Objects),
+    added_bindings: impl Iterator<Item = &'a Value>,
+    found: &mut Comparison,
+) {
+    let to_queues = added_bindings.filter(|it| it["destination_type"] == "queue");
+    let with_more_bindings: BTreeSet<_> = to_queues.map(|it| text(it, "destination")).collect();
+    for (name, queue) in queues.iter().filter(|(name, _)| !is_session(name)) {
+        if with_more_bindings.contains(name.as_str()) {
+            found.not_checked(ADDED_BINDINGS, vec![name.clone()]);
+        }
+        let policy = their_queues.get(name).and_then(|it| it[POLICY].as_object());
+        if policy.into_iter().flatten().any(|(key, value)| queue[POLICY][key] != *value) {
+            found.not_checked(ADDED_POLICIES, vec![name.clone()]);
+        }
+    }
 }
 
 /// A named consumer without its stored offset would skip what it has not read. The offsets are not copied, because the
@@ -121,8 +146,10 @@ fn changed<'a>(ours: &'a Value, theirs: &Value, fields: &[&'a str]) -> Vec<&'a s
     names
 }
 
-fn binding_identities(host: &Host) -> Result<BTreeSet<Vec<String>>, CtlError> {
-    Ok(host.bindings()?.iter().map(identity).collect())
+/// The bindings that `others` lack.
+fn only_in<'a>(bindings: &'a [Value], others: &[Value]) -> impl Iterator<Item = &'a Value> {
+    let known: BTreeSet<_> = others.iter().map(identity).collect();
+    bindings.iter().filter(move |it| !known.contains(&identity(it)))
 }
 
 fn identity(binding: &Value) -> Vec<String> {
