@@ -351,3 +351,39 @@ def test_the_purge_of_a_key_spares_returned_and_later_messages(node, api):
     assert "another queue or key" in api.refused(409, "DELETE", f"queues/%2F/fair/keys?key=b&confirm={early['confirm']}")
     assert api.delete(f"{path}&confirm={early['confirm']}")["messages"] == early["would_lose"] == 2
     assert sorted(it["payload"] for it in api.post("queues/%2F/fair/browse", count=10)) == ["a1", "a2", "a3", "a6", "b1"]
+
+
+def test_a_lower_limit_counts_unacknowledged_messages(node, api):
+    fill(node, "q", 20)
+    worker = hold(node, "q", 20)
+    for harmless in ({"max-length": 20}, {"max-length-bytes": 1000}, {"max-length": 2, "overflow": "reject-publish"}):
+        assert not policy(api, harmless)["destructive"]
+    assert policy(api, {"max-length-bytes": 5}).counts == (20, 0)
+    change = policy(api, {"max-length": 2})
+    assert change.counts == (18, 0)
+    worker.close()
+    change.confirm()
+    until(lambda: lengths(api) == {"q": 2})
+
+
+def test_a_short_time_to_live_counts_unacknowledged_messages(node, api):
+    fill(node, "q", 20)
+    worker = hold(node, "q", 20)
+    assert not policy(api, {"message-ttl": 86_400_000})["destructive"]
+    assert policy(api, {"message-ttl": 0}).counts == (20, 0)
+    api.put("policies/%2F/high", **ROOMY)
+    api.put("policies/%2F/low", pattern="^q", definition={"message-ttl": 1})
+    change = Previewed(api, "DELETE", "policies/%2F/high")
+    assert (change["would_expire"], change["destructive"]) == (20, True)
+    change.confirm()
+    worker.close()
+    until(lambda: lengths(api) == {"q": 0})
+
+
+@pytest.mark.parametrize("definition", [{"message-ttl": 60_000}, {"max-length": 99}], ids=str)
+def test_a_token_stays_valid_while_consumers_keep_up(node, api, definition):
+    fill(node, "q")
+    change = policy(api, definition)
+    fill(node, "q", 5)
+    with hold(node, "q", 5):
+        change.confirm()

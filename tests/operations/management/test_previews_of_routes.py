@@ -121,3 +121,75 @@ def test_the_deletion_of_a_bridge_or_of_its_virtual_host_counts_its_buffer(node,
     assert 'bridge "b" in virtual host "v" would end: up to 5 messages lost' in shown
     subprocess.check_output([*command, "--confirm", shown.split()[-1]], timeout=TIMEOUT)
     api.refused(404, "GET", "bridges/v/b")
+
+
+def test_a_lower_limit_counts_the_messages_of_a_delayed_exchange(node, api):
+    delay(node, api, "direct", "later/e/next k", "next/q/q k")
+    for queue, limit, lost in (("q", 2, 8), ("q", 10, 0), ("other", 2, 0)):
+        assert Previewed(api, "PATCH", f"queues/%2F/{queue}", arguments={"x-max-length": limit}).counts == (lost, 0)
+
+
+@pytest.mark.parametrize(("limit", "bindings", "lost"), [(1, [], 10), (10, [], 0), (1, ["later/q/other k"], 0)])
+def test_delayed_messages_must_fit_into_a_remaining_queue(node, api, limit, bindings, lost):
+    fill(node, "audit", **{"x-max-length": limit})
+    delay(node, api, "topic", "later/q/q k", "later/q/audit #", *bindings)
+    assert Previewed(api, "DELETE", "queues/%2F/q")["would_lose"] == lost
+
+
+def copy_from(api, source, **target):
+    api.put("bridges/%2F/b", **{"from": {"exchange": source, "keys": ["#"]}, "to": target})
+    wait_for_empty_buffer(api, "bridges/%2F/b", source)
+
+
+@pytest.mark.parametrize(("bindings", "lost"), [([], 10), (["later/q/other #"], 0)])
+def test_the_deletion_of_a_bridge_counts_the_delayed_messages_that_lose_their_route(node, api, bindings, lost):
+    delay(node, api, "topic", *bindings)
+    copy_from(api, "later", queue="q")
+    deletion = Previewed(api, "DELETE", "bridges/%2F/b")
+    assert deletion["would_lose"] == lost
+    deletion.confirm()
+
+
+@pytest.mark.parametrize("vhost", ["/", "v"])
+def test_a_deletion_behind_a_bridge_counts_its_buffer_and_delayed_messages(node, api, vhost):
+    host = vhost.replace("/", "%2F")
+    api.put("vhosts/v"), api.put(f"queues/{host}/target"), api.put(f"queues/{host}/unrelated")
+    api.post(f"bindings/{host}/e/amq.direct/q/target", routing_key="k")
+    delay(node, api, "topic")
+    copy_from(api, "later", vhost=vhost, exchange="amq.direct")
+    api.post("bridges/%2F/b/pause")
+    until(lambda: not any(it["consumers"] for it in api.get("queues")), "the end of the bridge's consumer")
+    publish(node, "later", 5)
+    assert Previewed(api, "DELETE", f"queues/{host}/unrelated")["would_lose"] == 0
+    deletion = Previewed(api, "DELETE", f"queues/{host}/target")
+    assert deletion["would_lose"] == 15
+    deletion.confirm()
+    api.post("bridges/%2F/b/resume")
+    until(lambda: api.get("bridges/%2F/b")["dropped"] == 5)
+
+
+def test_a_deletion_behind_a_bridge_needs_the_count_of_a_remote_buffer(node, api):
+    fill(node, "q")
+    api.post("bindings/%2F/e/amq.direct/q/q", routing_key="k")
+    remote = {"urls": [f"amqp://127.0.0.1:{node.port}"], "user": "guest", "password": "guest"}
+    api.put("bridges/%2F/b", **{"from": {"remote": remote, "exchange": "amq.topic", "keys": ["#"]}, "to": {"exchange": "amq.direct"}})
+    wait_for_empty_buffer(api, "bridges/%2F/b", "amq.topic")
+    assert Previewed(api, "DELETE", "queues/%2F/q")["confirm"]
+    api.post("bridges/%2F/b/pause")
+    deletion = Previewed(api, "DELETE", "queues/%2F/q")
+    assert (deletion["uncounted"], deletion["confirm"]) == (1, None)
+
+
+@pytest.mark.parametrize(("auto_delete", "other_consumers", "lost"), [(True, 0, 5), (True, 1, 0), (False, 0, 0)])
+def test_the_deletion_of_a_bridge_counts_its_auto_delete_source(node, api, auto_delete, other_consumers, lost):
+    api.put("queues/%2F/k", durable=True, auto_delete=auto_delete)
+    fill(node, "full", **{"x-max-length": 0, "x-overflow": "reject-publish"})
+    api.put("bridges/%2F/b", **{"from": {"queue": "k"}, "to": {"queue": "full"}})
+    for _ in range(other_consumers):
+        node.channel().basic_consume("k", print)
+    until(lambda: api.get("queues/%2F/k")["consumers"] == 1 + other_consumers)
+    publish(node, "", 5)
+    deletion = Previewed(api, "DELETE", "bridges/%2F/b")
+    assert deletion["would_lose"] == lost
+    deletion.confirm()
+    until(lambda: api.request("GET", "queues/%2F/k")[0] == (404 if lost else 200))

@@ -177,7 +177,8 @@ pub(crate) async fn delete(
         Interface::Api => {
             if mode != Mode::Unchecked {
                 let observed = observe_one(&state, &key).await?;
-                if let Some(preview) = mode.decide(preview::bridges::preview_deletion(&state, &observed))? {
+                let preview = preview::bridges::preview_deletion(&state, observed).await?;
+                if let Some(preview) = mode.decide(preview)? {
                     return Ok(OrPreview::Preview(preview));
                 }
             }

@@ -6,11 +6,14 @@
 
 use super::report::{is_at_risk, summarise};
 use super::routing::{Reach, Route, Routing, is_selective};
+use super::tally::{SIZES, Tally, Upstream, alternate_route};
 use super::{bridges, stranded};
 use crate::AppState;
 use crate::answers::Fault;
 use crate::diagnostics::settings::keys;
 use fairlead_api::preview::{Preview, PreviewedBridge, PreviewedQueue, SettingChange};
+use fairlead_bridge::pump::State;
+use fairlead_bridge::route::Place;
 use fairlead_bridge::service::Observed;
 use fairlead_engine::administration::{Command, Trial};
 use fairlead_engine::report::QueueIndex;
@@ -22,18 +25,16 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-const UNUSED: &str = "It has no consumers, so `expires` deletes it with its messages, possibly at once.";
-const SIZES: &str = "The number depends on the sizes of the messages, so all ready messages are counted.";
-const AGES: &str = "The number depends on the ages of the messages, so all of them are counted.";
-const WHEN_DUE: &str = "The count includes what may not fit when its delayed messages are due.";
 const NO_ROUTE: &str = "Its dead letters reach no other queue.";
 const UNKNOWN_ROUTE: &str =
     "Its dead letters are kept only if their own routing keys or headers match a binding.";
 const NO_ROOM: &str = "A queue that receives its dead letters may not keep them all.";
-const DISPLACED: &str = "The dead letters of another queue may push its messages out.";
 const ROUTE_LOST: &str = "It loses its dead-letter route, so rejected and expired messages will be lost.";
 const STRANDED: &str =
     "Its exchange loses a route, so its delayed messages may reach no queue when they are due.";
+const COPIES_STRANDED: &str =
+    "It is the buffer of a bridge whose target exchange loses a route, so its messages may reach no queue.";
+const LAST_CONSUMER: &str = "It is an auto-delete queue, and the bridge is its last consumer.";
 const UNCOUNTED: &str = "Its node has not supplied a count, so it may have more messages.";
 /// A stream's limit also counts the properties of a message, whose size a queue does not report.
 const ASSUMED_HEAD_BYTES: u64 = 4096;
@@ -44,7 +45,7 @@ pub(crate) struct Forecast {
     /// The other nodes whose statistics are current.
     current_nodes: Arc<[Arc<str>]>,
     hosts: BTreeMap<String, Host>,
-    bridges: Vec<Observed>,
+    bridges: Arc<[Observed]>,
     ended_bridges: Vec<PreviewedBridge>,
 }
 
@@ -56,35 +57,15 @@ struct Host {
     /// The topology after the commands so far, if there were any.
     after: Option<Arc<Topology>>,
     queues: BTreeMap<Arc<str>, Tally>,
-}
-
-/// What is left in a queue, and what has become of its other messages.
-#[derive(Default)]
-struct Tally {
-    ready: Volume,
-    unacknowledged: Volume,
-    delayed: u64,
-    /// The dead letters that wait for a target.
-    leaving: u64,
-    /// The age of a stream's oldest message in milliseconds, and 0 for an empty stream.
-    oldest_age: Option<u64>,
-    is_stale: bool,
-    shown: PreviewedQueue,
-}
-
-fn is_lower(new: Option<u64>, old: Option<u64>) -> bool {
-    new.unwrap_or(u64::MAX) < old.unwrap_or(u64::MAX)
-}
-
-fn max_age(limits: &Limits) -> Option<u64> {
-    limits.retention.as_ref()?.max_age
+    /// The buffer queues whose bridges lose a route at their target.
+    cut_buffers: BTreeSet<String>,
 }
 
 impl Forecast {
     /// Fetches the statistics of all nodes.
     pub(crate) async fn new(state: &AppState) -> Forecast {
         let current_nodes = state.broker.figures_caught_up().await.into();
-        let bridges = state.options.bridges.observe().await;
+        let bridges = state.options.bridges.observe().await.into();
         Forecast {
             state: state.clone(),
             current_nodes,
@@ -110,7 +91,14 @@ impl Forecast {
             let before = state.source.queue_index(vhost)?;
             self.hosts.insert(
                 vhost.to_owned(),
-                Host { state, current_nodes, before, after: None, queues: BTreeMap::new() },
+                Host {
+                    state,
+                    current_nodes,
+                    before,
+                    after: None,
+                    queues: BTreeMap::new(),
+                    cut_buffers: BTreeSet::new(),
+                },
             );
         }
         self.hosts.get_mut(vhost)
@@ -129,7 +117,7 @@ impl Forecast {
         match command {
             Command::DeleteVirtualHost { name } => {
                 self.host(name).into_iter().for_each(Host::delete_all);
-                self.ended_bridges.extend(bridges::ended(&self.state, &self.bridges, name, None));
+                self.end_bridges(name, None);
             }
             Command::PutPolicy { vhost, .. }
             | Command::PutOperatorPolicy { vhost, .. }
@@ -150,19 +138,68 @@ impl Forecast {
     /// Adds the deletion of a queue. `total` is the number of its messages, if its node has counted them.
     pub(super) fn delete_queue(&mut self, vhost: &str, queue: &QueueRecord, total: Option<u64>) {
         let Some(host) = self.host(vhost) else { return };
-        let command = TopologyCommand::DeleteQueue { id: queue.id(), name: Arc::clone(queue.name()) };
-        let (after, tally) = (Arc::new(host.before.topology().apply(&command)), host.tally(queue));
-        let known = tally.take_all();
-        tally.shown.would_drop = total.unwrap_or(known.messages);
-        tally.shown.uncounted = total.is_none();
-        let all = Volume { messages: tally.shown.would_drop, ..known };
-        host.send(queue, all, alternate_route(queue), &host.routing(&after));
-        // An auto-delete exchange goes with its last binding.
-        Arc::clone(&host.before)
-            .topology()
-            .lost_holding_queues(&after)
-            .for_each(|queue| host.lose_all(queue));
-        host.after = Some(after);
+        host.delete_queue(queue, total);
+        host.tally(queue).shown.uncounted = total.is_none();
+    }
+
+    fn end_bridges(&mut self, vhost: &str, after: Option<&Topology>) {
+        let all = Arc::clone(&self.bridges);
+        for observed in bridges::ended(&self.state, &all, vhost, after) {
+            self.end_bridge(observed);
+        }
+    }
+
+    /// Adds the end of a bridge, and the deletion of its local buffer or auto-delete source.
+    pub(super) fn end_bridge(&mut self, observed: &Observed) {
+        self.ended_bridges.push(bridges::describe(&self.state, observed));
+        let Some((Place::Local(vhost), name)) = bridges::source_queue(&self.state, observed) else { return };
+        let deletes_buffer = self.state.options.bridges.deletes_buffer(&observed.bridge);
+        let Some(host) = self.host(vhost) else { return };
+        let Some(queue) = host.before.topology().queue(&name).cloned() else { return };
+        let Tally { shown, is_stale, .. } = host.tally(&queue);
+        if shown.would_delete {
+            return;
+        }
+        let may_consume = !matches!(observed.status.state, State::Paused | State::Finished);
+        if deletes_buffer {
+            // The bridge's own entry counts the messages.
+            host.remove(&queue);
+        } else if queue.settings().auto_delete && may_consume && (shown.consumers <= 1 || *is_stale) {
+            shown.uncounted |= *is_stale;
+            shown.notes.insert(LAST_CONSUMER.into());
+            host.delete_queue(&queue, None);
+        }
+    }
+
+    /// Adds what the last topologies do to bridges. Returns the buffers at risk that are in other brokers.
+    fn follow_bridges(&mut self) -> Vec<PreviewedQueue> {
+        let (all, mut remote) = (Arc::clone(&self.bridges), Vec::new());
+        let changed = self.hosts.values().filter_map(|it| Some((Arc::clone(&it.before), it.after.clone()?)));
+        for (before, after) in changed.collect::<Vec<_>>() {
+            self.end_bridges(before.vhost(), Some(&after));
+            for observed in bridges::cut_off(&self.state, &all, &before, &after) {
+                let Some((place, name)) = bridges::source_queue(&self.state, observed) else { continue };
+                let Place::Local(vhost) = place else {
+                    let buffered = bridges::buffered(observed);
+                    remote.push(PreviewedQueue {
+                        vhost: Arc::clone(before.vhost()),
+                        name: name.into(),
+                        messages: buffered.unwrap_or(0),
+                        would_lose: buffered.unwrap_or(0),
+                        uncounted: buffered.is_none(),
+                        notes: [COPIES_STRANDED.into()].into(),
+                        ..PreviewedQueue::default()
+                    });
+                    continue;
+                };
+                if let Some(host) = self.host(vhost) {
+                    host.cut_buffers.insert(name);
+                    host.after.get_or_insert_with(|| Arc::new(Topology::clone(host.before.topology())));
+                }
+            }
+        }
+        remote.retain(is_at_risk);
+        remote
     }
 
     /// The preview of a single command. For a policy, it also lists the queues that keep their settings.
@@ -178,13 +215,12 @@ impl Forecast {
     }
 
     /// `request` identifies the action, and `policy` is the one that it changes.
-    pub(crate) fn finish(self, request: &[&[u8]], policy: Option<(PolicyKind, &str)>) -> Preview {
-        let (mut queues, mut exchanges, mut ended) = (Vec::new(), Vec::new(), self.ended_bridges);
+    pub(crate) fn finish(mut self, request: &[&[u8]], policy: Option<(PolicyKind, &str)>) -> Preview {
+        let (mut queues, mut exchanges) = (self.follow_bridges(), Vec::new());
         for mut host in self.hosts.into_values() {
             if let Some(after) = host.after.take() {
                 host.count_stranded(&after);
                 host.compare(&after, policy);
-                ended.extend(bridges::ended(&self.state, &self.bridges, host.before.vhost(), Some(&after)));
                 let had = host
                     .before
                     .topology()
@@ -201,7 +237,7 @@ impl Forecast {
                 }
             }
         }
-        summarise(request, queues, exchanges, ended)
+        summarise(request, queues, exchanges, self.ended_bridges)
     }
 }
 
@@ -210,9 +246,8 @@ fn has_alternate(topology: &Topology, exchange: &str) -> Option<bool> {
     Some(topology.exchange(exchange)?.alternate().is_some_and(|name| topology.exchange(name).is_some()))
 }
 
-/// The route that the messages of a deleted queue take.
-fn alternate_route(queue: &QueueRecord) -> Option<Route<'_>> {
-    Some((queue.settings().alternate.as_deref()?, None))
+fn without_queue(topology: &Topology, queue: &QueueRecord) -> Topology {
+    topology.apply(&TopologyCommand::DeleteQueue { id: queue.id(), name: Arc::clone(queue.name()) })
 }
 
 impl Host {
@@ -236,6 +271,7 @@ impl Host {
                     bytes: report.bytes.saturating_sub(report.ready_bytes),
                 },
                 delayed: report.delayed,
+                upstream: None,
                 leaving: report.leaving,
                 oldest_age: report.stream.map(|it| {
                     it.oldest.map_or(0, |time| self.state.broker.clock().now().since(time).as_millis() as u64)
@@ -250,6 +286,22 @@ impl Host {
                 },
             }
         })
+    }
+
+    fn delete_queue(&mut self, queue: &QueueRecord, total: Option<u64>) {
+        let (after, tally) = (self.remove(queue), self.tally(queue));
+        let known = tally.take_all();
+        tally.shown.would_drop = total.unwrap_or(known.messages);
+        let all = Volume { messages: tally.shown.would_drop, ..known };
+        self.send(queue, all, alternate_route(queue), &self.routing(&after));
+    }
+
+    /// Removes a queue from the topology without counting its messages, and returns the new topology.
+    fn remove(&mut self, queue: &QueueRecord) -> Arc<Topology> {
+        let next = Arc::new(without_queue(self.after.as_deref().unwrap_or(self.before.topology()), queue));
+        // An auto-delete exchange is deleted with its last binding, and may have delayed messages.
+        self.advance(Arc::clone(&next));
+        next
     }
 
     fn delete_all(&mut self) {
@@ -271,16 +323,32 @@ impl Host {
         for queue in last.lost_holding_queues(&next) {
             self.lose_all(queue);
         }
-        let mut departures = Vec::new();
+        let (routing, mut departures, mut upstream) = (self.routing(&next), Vec::new(), None);
         for queue in last.changed_limits(&next) {
             let Some(old) = last.queue(queue.name()) else { continue };
+            let upstream = upstream.get_or_insert_with(|| self.count_upstream(&next, &routing));
+            self.tally(queue).upstream.get_or_insert(upstream.get(queue.name()).copied().unwrap_or_default());
             departures.push((queue, self.tally(queue).enforce(old.effective_limits(), queue)));
         }
         // The room in a target is known only when its own new limits are applied.
-        let routing = self.routing(&next);
         for (queue, (leaving, route)) in departures {
             self.send(queue, leaving, route, &routing);
         }
+    }
+
+    /// Counts the messages of each delayed exchange for every queue that they may reach.
+    fn count_upstream(&mut self, topology: &Topology, routing: &Routing<'_>) -> BTreeMap<Arc<str>, Upstream> {
+        let mut counts = BTreeMap::<_, Upstream>::new();
+        for holder in topology.queues() {
+            let Some(exchange) = holder.settings().delayed_exchange() else { continue };
+            let tally = self.tally(holder);
+            for target in &*routing.targets((exchange, None)) {
+                let count = counts.entry(Arc::clone(target.name())).or_default();
+                count.messages += tally.waiting();
+                count.is_stale |= tally.is_stale;
+            }
+        }
+        counts
     }
 
     /// Counts messages that leave a queue as dead-lettered or as lost.
@@ -365,21 +433,51 @@ impl Host {
         kept
     }
 
-    /// Counts the messages that wait in delayed exchanges and retry queues as lost, if they may find no queue in the last topology.
+    /// Counts the messages that wait in delayed exchanges, retry queues and buffers as lost, if they may find no queue in the last topology.
     fn count_stranded(&mut self, after: &Topology) {
         let before = Arc::clone(&self.before);
         let (old_routes, new_routes) = (self.routing(before.topology()), self.routing(after));
-        let names = stranded::find((&before, &old_routes), (after, &new_routes));
+        let buffers = std::mem::take(&mut self.cut_buffers);
+        let mut known: BTreeSet<_> = buffers.iter().map(String::as_str).collect();
+        for queue in before.topology().queues() {
+            if self.loses_capacity(queue, after, [&old_routes, &new_routes]) {
+                known.insert(queue.name());
+            }
+        }
+        let names = stranded::find((&before, &old_routes), (after, &new_routes), known);
         for queue in names.into_iter().filter_map(|name| before.topology().queue(name)) {
             let (tally, is_holding) = (self.tally(queue), queue.settings().delayed_exchange().is_some());
-            let due = if is_holding { tally.leaving } else { 0 };
-            let waiting = std::mem::take(&mut tally.ready).messages + tally.delayed + due;
+            let (in_flight, note) = if is_holding {
+                (tally.leaving, STRANDED)
+            } else if buffers.contains(&**queue.name()) {
+                (tally.unacknowledged.messages, COPIES_STRANDED)
+            } else {
+                (0, ROUTE_LOST)
+            };
+            let waiting = std::mem::take(&mut tally.ready).messages + tally.delayed + in_flight;
             if waiting > 0 || tally.is_stale {
                 tally.shown.would_lose += waiting;
                 tally.shown.uncounted |= tally.is_stale;
-                tally.shown.notes.insert(if is_holding { STRANDED } else { ROUTE_LOST }.into());
+                tally.shown.notes.insert(note.into());
             }
         }
+    }
+
+    /// Whether this is the holding queue of a delayed exchange that keeps a path only to queues that are too short.
+    fn loses_capacity(&mut self, holder: &QueueRecord, after: &Topology, routes: [&Routing<'_>; 2]) -> bool {
+        let Some(exchange) = holder.settings().delayed_exchange() else { return false };
+        let [old_targets, targets] = routes.map(|it| it.targets((exchange, None)));
+        if targets.len() >= old_targets.len() {
+            return false;
+        }
+        let waiting = self.tally(holder).waiting();
+        let (mut old, mut new) = (Topology::clone(self.before.topology()), after.clone());
+        for target in &*targets {
+            if self.tally(target).would_overflow(target.effective_limits(), waiting) {
+                (old, new) = (without_queue(&old, target), without_queue(&new, target));
+            }
+        }
+        self.routing(&old).loses_path(&self.routing(&new), holder.id(), exchange)
     }
 
     /// Notes the lasting differences between the first and the last topology.
@@ -400,17 +498,14 @@ impl Host {
             if !loses_route && !has_policy && old_limits == new_limits {
                 continue;
             }
-            let Tally { ready, delayed, shown, .. } = self.tally(old);
+            let tally = self.tally(old);
+            tally.count_expiring(old_limits, new_limits);
+            let shown = &mut tally.shown;
             shown.policy_before = policy_of(old).map(str::to_owned);
             shown.policy_after = policy_of(new).map(str::to_owned);
             shown.changes = changed_settings(old_limits, new_limits);
             shown.loses_dead_lettering = loses_route;
             shown.notes.extend(loses_route.then_some(ROUTE_LOST.into()));
-            if is_lower(new_limits.message_ttl, old_limits.message_ttl)
-                || is_lower(max_age(new_limits), max_age(old_limits))
-            {
-                shown.would_expire = ready.messages + *delayed;
-            }
         }
     }
 }
@@ -424,126 +519,4 @@ fn changed_settings(old: &Limits, new: &Limits) -> Vec<SettingChange> {
         after: new.remove(name).unwrap_or_default(),
     };
     names.into_iter().map(change).filter(|it| it.before != it.after).collect()
-}
-
-/// Queues do not report the size of delayed messages and waiting dead letters, so these count as a terabyte.
-fn of_unknown_size(messages: u64) -> Volume {
-    Volume { messages, bytes: if messages == 0 { 0 } else { 1 << 40 } }
-}
-
-impl Tally {
-    /// What counts against the limits of a queue that refuses messages or deletes itself.
-    fn counted(&self, queue: &QueueRecord) -> Volume {
-        let counts_held = queue.settings().extensions.as_ref().is_some_and(|it| it.limits_count_held);
-        let held = if counts_held { self.unacknowledged } else { Volume::default() };
-        self.ready + held + Volume { messages: self.leaving, bytes: 0 }
-    }
-
-    /// Counts the queue's own messages that this many surplus dead letters push out, but none of them twice.
-    fn displace(&mut self, limits: &Limits, surplus: u64) {
-        let drops = matches!(limits.overflow.unwrap_or_default(), Overflow::DropHead | Overflow::DropLowest);
-        let shown = &mut self.shown;
-        let displaced =
-            shown.messages.saturating_sub(shown.would_lose + shown.would_dead_letter).min(surplus);
-        if drops && limits.max_messages.is_some() && displaced > 0 {
-            shown.would_lose += displaced;
-            shown.notes.insert(DISPLACED.into());
-        }
-    }
-
-    /// Deletes the queue, and returns its messages.
-    fn take_all(&mut self) -> Volume {
-        let mut all = std::mem::take(&mut self.ready) + std::mem::take(&mut self.unacknowledged);
-        all += of_unknown_size(std::mem::take(&mut self.delayed) + std::mem::take(&mut self.leaving));
-        self.shown.would_delete = true;
-        self.shown.would_drop += all.messages;
-        all
-    }
-
-    /// Applies the new limits of a queue. Returns the most that leaves it, and the route that this takes.
-    fn enforce<'q>(&mut self, old: &Limits, queue: &'q QueueRecord) -> (Volume, Option<Route<'q>>) {
-        if queue.settings().kind == QueueKind::Stream {
-            return (self.retain(old, queue.effective_limits()), None);
-        }
-        let (new, counted) = (queue.effective_limits(), self.counted(queue));
-        let overflow = new.overflow.unwrap_or_default();
-        let bounds = |it: &Limits| {
-            let drops = !matches!(it.overflow, Some(Overflow::Reject | Overflow::RejectDeadLetter));
-            [it.max_messages.filter(|_| drops), it.max_bytes.filter(|_| drops), it.message_ttl, it.expires]
-        };
-        self.shown.uncounted |=
-            self.is_stale && bounds(new).into_iter().zip(bounds(old)).any(|(new, old)| is_lower(new, old));
-        let is_unused = is_lower(new.expires, old.expires) && self.shown.consumers == 0;
-        let is_over = is_lower(new.max_messages, Some(counted.messages))
-            || is_lower(new.max_bytes, Some(counted.bytes));
-        if is_unused || (is_over && overflow == Overflow::SelfDestruct) {
-            self.shown.notes.extend(is_unused.then_some(UNUSED.into()));
-            return (self.take_all(), alternate_route(queue));
-        }
-        // Dead letters that have found no target so far are dropped when the queue stops keeping them.
-        let keeps =
-            |it: &Limits| it.dead_letters_at_least_once == Some(true) && it.dead_letter_exchange.is_some();
-        if keeps(old) && !keeps(new) {
-            self.shown.uncounted |= self.is_stale;
-            self.shown.would_drop += self.leaving;
-            self.shown.would_lose += std::mem::take(&mut self.leaving);
-        }
-        if new.message_ttl == Some(0) {
-            if old.message_ttl != Some(0) {
-                self.ready += of_unknown_size(std::mem::take(&mut self.delayed));
-            }
-            self.shown.would_drop += self.ready.messages;
-            // Expired messages do not go to the alternate exchange.
-            return (
-                std::mem::take(&mut self.ready),
-                queue.dead_letter_route().filter(|_| new.dead_letter_exchange.is_some()),
-            );
-        }
-        let drops = matches!(overflow, Overflow::DropHead | Overflow::DropLowest);
-        let mut excess = if drops { self.take_excess(new) } else { Volume::default() };
-        let [old_messages, old_bytes, ..] = bounds(old);
-        if drops && is_lower(new.max_bytes, old_bytes) {
-            excess += self.take_excess_when_due(0);
-        } else if drops && is_lower(new.max_messages, old_messages) {
-            excess += self.take_excess_when_due(new.max_messages.unwrap_or(u64::MAX));
-        }
-        (excess, queue.dead_letter_route())
-    }
-
-    /// Applies the new retention of a stream. Returns the most that it removes at once.
-    fn retain(&mut self, old: &Limits, new: &Limits) -> Volume {
-        let (is_smaller, is_shorter) =
-            (is_lower(new.kept_bytes(), old.kept_bytes()), is_lower(max_age(new), max_age(old)));
-        self.shown.uncounted |= self.is_stale && (is_smaller || is_shorter);
-        if is_shorter && is_lower(max_age(new), self.oldest_age) {
-            self.shown.notes.insert(AGES.into());
-            self.shown.would_drop += self.ready.messages;
-            return std::mem::take(&mut self.ready);
-        }
-        self.take_excess(&Limits { max_bytes: new.kept_bytes().filter(|_| is_smaller), ..Limits::default() })
-    }
-
-    /// Takes the messages that leave when the delayed ones are due, if only `room` messages are certain to fit.
-    fn take_excess_when_due(&mut self, room: u64) -> Volume {
-        let excess = (self.ready.messages + self.delayed).saturating_sub(room);
-        if self.delayed == 0 || excess == 0 {
-            return Volume::default();
-        }
-        self.shown.notes.insert(WHEN_DUE.into());
-        self.ready.messages -= excess.saturating_sub(self.delayed);
-        self.delayed = self.delayed.saturating_sub(excess);
-        of_unknown_size(excess)
-    }
-
-    fn take_excess(&mut self, limits: &Limits) -> Volume {
-        let Volume { messages, bytes } = self.ready;
-        let fitting = |limit: u64| (u128::from(limit) * u128::from(messages) / u128::from(bytes)) as u64;
-        let by_bytes = limits.max_bytes.filter(|limit| *limit < bytes).map(fitting);
-        let staying = limits.max_messages.into_iter().chain(by_bytes).fold(messages, u64::min);
-        self.shown.would_drop += messages - staying;
-        self.shown.notes.extend(by_bytes.map(|_| SIZES.into()));
-        // The bytes may be in any of the messages, so they count as both staying and leaving.
-        self.ready.messages = if by_bytes.is_some() { 0 } else { staying };
-        Volume { messages: messages - self.ready.messages, bytes }
-    }
 }

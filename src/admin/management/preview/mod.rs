@@ -4,9 +4,10 @@
 //! - `report`, `token`: the preview and its token.
 //! - `options`: refuses the options where they would be ignored.
 //! - `forecast`: what changes of a topology do to the messages in its queues.
+//! - `tally`: what new limits do to the messages of one queue.
 //! - `routing`: whether the messages that leave a queue reach another one.
 //! - `stranded`: the retry queues and delayed exchanges that lose their way.
-//! - `bridges`: the bridges that end, and their buffer queues.
+//! - `bridges`: the bridges that end or lose a route, and their buffer queues.
 //! - `queues`: purges and deletions of queues, which the queue's own node checks.
 
 pub(crate) mod bridges;
@@ -16,6 +17,7 @@ pub(crate) mod queues;
 mod report;
 mod routing;
 mod stranded;
+mod tally;
 mod token;
 
 pub(crate) use fairlead_api::preview::Preview;

@@ -13,23 +13,37 @@ use std::sync::Arc;
 /// The most objects of one kind that a preview lists.
 pub(crate) const MAX_LISTED: usize = 100;
 
-/// The kinds of harm, the worst first.
+pub(super) const HELD_MAY_EXPIRE: &str =
+    "The count includes unacknowledged messages, which can expire if they return.";
+
+/// The part of `would_expire` that a token limits. The number of unacknowledged messages fluctuates under traffic, so
+/// it would outdate most tokens.
+fn limited_expiry(queue: &PreviewedQueue) -> u64 {
+    let held = if queue.notes.contains(HELD_MAY_EXPIRE) { queue.unacknowledged } else { 0 };
+    queue.would_expire.saturating_sub(held)
+}
+
+/// The kinds of harm that a token limits, the worst first.
 fn risks(queue: &PreviewedQueue) -> [bool; 6] {
     [
         queue.would_lose > 0,
         queue.uncounted,
         queue.would_delete,
-        queue.would_expire > 0,
+        limited_expiry(queue) > 0,
         queue.loses_dead_lettering,
         queue.would_dead_letter > 0,
     ]
 }
 
 pub(super) fn is_at_risk(queue: &PreviewedQueue) -> bool {
-    risks(queue).contains(&true)
+    risks(queue).contains(&true) || queue.would_expire > 0
 }
 
-/// `request` identifies the action. The queues are ordered by virtual host and name.
+fn hash_exchanges(names: &[Arc<str>]) -> Sha256 {
+    Sha256::new_with_prefix(format!("{names:?}"))
+}
+
+/// `request` identifies the action. The token depends on the order of the queues.
 pub(super) fn summarise(
     request: &[&[u8]],
     mut queues: Vec<PreviewedQueue>,
@@ -37,8 +51,8 @@ pub(super) fn summarise(
     mut bridges: Vec<PreviewedBridge>,
 ) -> Preview {
     let request = digest(request.iter().fold(Sha256::new(), |hash, part| hash.chain_update(part)));
-    let mut at_risk = Sha256::new_with_prefix(format!("{lose_alternate:?}"));
-    for queue in queues.iter().filter(|queue| is_at_risk(queue)) {
+    let mut at_risk = hash_exchanges(&lose_alternate);
+    for queue in queues.iter().filter(|queue| risks(queue).contains(&true)) {
         at_risk.update(format!(
             "{:?}",
             (&queue.vhost, &queue.name, queue.would_delete, queue.loses_dead_lettering)
@@ -57,8 +71,8 @@ pub(super) fn summarise(
     let uncounted =
         sum(|it| it.uncounted.into()) + bridges.iter().filter(|it| it.would_lose.is_none()).count() as u64;
     bridges.truncate(MAX_LISTED);
-    let token =
-        [request, digest(at_risk), would_lose, would_dead_letter, would_expire].map(|it| format!("{it:x}"));
+    let token = [request, digest(at_risk), would_lose, would_dead_letter, sum(limited_expiry)]
+        .map(|it| format!("{it:x}"));
     Preview {
         confirm: (uncounted == 0).then(|| add_checksum(&token.join("."))),
         destructive: queues.iter().any(is_at_risk) || !lose_alternate.is_empty() || !bridges.is_empty(),
@@ -83,14 +97,14 @@ pub(super) fn check(preview: &Preview, token: &str) -> Result<(), Fault> {
     let Some(current) = &preview.confirm else {
         return outdated("the messages of a queue cannot be counted now");
     };
-    let [current_request, now_at_risk, ..] = numbers::<5>(content(current)?)?;
+    let [current_request, now_at_risk, .., now_expiring] = numbers::<5>(content(current)?)?;
     if request != current_request {
         return outdated("it was made for another request or another queue");
     }
     for (fate, counted, now) in [
         ("be lost", lost, preview.would_lose),
         ("be dead-lettered", dead_lettered, preview.would_dead_letter),
-        ("expire sooner", expiring, preview.would_expire),
+        ("expire sooner", expiring, now_expiring),
     ] {
         if now > counted {
             return outdated(&format!(
@@ -98,7 +112,8 @@ pub(super) fn check(preview: &Preview, token: &str) -> Result<(), Fault> {
             ));
         }
     }
-    if preview.destructive && at_risk != now_at_risk {
+    let nothing_at_risk = digest(hash_exchanges(&[]));
+    if now_at_risk != nothing_at_risk && now_at_risk != at_risk {
         return outdated("the queues or exchanges at risk have changed");
     }
     Ok(())

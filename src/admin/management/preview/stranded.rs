@@ -1,6 +1,6 @@
 //! Finds the queues whose messages only wait to go elsewhere, and may find no way there after a change.
 //!
-//! These are retry queues, and the holding queues of delayed exchanges. They can form chains.
+//! These are retry queues, the buffers of bridges, and the holding queues of delayed exchanges. They can form chains.
 
 use super::routing::{Reach, Route, Routing};
 use fairlead_engine::report::QueueIndex;
@@ -20,12 +20,14 @@ fn has_deadlines(queue: &QueueRecord) -> bool {
 }
 
 /// The names of the stranded queues. A queue that keeps its dead-letter settings and has no consumers counts as a retry
-/// queue, because messages with their own expiry may be on their way to it.
+/// queue, because messages with their own expiry may be on their way to it. `stranded` has the queues that are
+/// already known to be stranded.
 pub(super) fn find<'a>(
     (before, old_routes): (&'a QueueIndex, &Routing<'a>),
     (after, new_routes): (&'a Topology, &Routing<'a>),
+    mut stranded: BTreeSet<&'a str>,
 ) -> BTreeSet<&'a str> {
-    let (mut stranded, mut intact, mut cut_exchanges) = (BTreeSet::new(), Vec::new(), HashMap::new());
+    let (mut intact, mut cut_exchanges) = (Vec::new(), HashMap::new());
     for old in before.topology().queues() {
         let (name, id) = (&**old.name(), old.id());
         let Some((route, new)) = onward_route(old).zip(after.queue(name)) else { continue };
