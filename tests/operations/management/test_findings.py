@@ -397,3 +397,98 @@ def test_work_queues_on_dead_letter_loops_need_consumers_and_their_retry_queues_
     move = ["queues", "move", "moved.retry", "moved", "--count", "1"]
     subprocess.run([binary(), "ctl", "--url", node.http, *move], env={"FAIRLEAD_USER": "guest:guest"}, check=True, timeout=TIMEOUT)
     wait_for(api, {("no_consumers", queue) for queue in queues}, deadline=90, idle=channel.connection.sleep)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(200)
+def test_a_threshold_below_the_time_to_live_marks_a_work_queue_across_a_restart(node, api):
+    channel = node.channel()
+    api.put("policies/%2F/work", pattern="^by-policy$", definition={"message-age-warning": 600_000})
+    thresholds = {"by-argument": 600_000, "urgent": 1000, "by-policy": None, "delay": None, "watched-delay": 7_200_000}
+    channel.queue_declare("target", durable=True)
+    for queue, threshold in thresholds.items():
+        channel.queue_declare(queue, durable=True, arguments=dead_letters_to("target", **{"x-message-ttl": 3_600_000}))
+        if threshold:
+            api.accepted("PATCH", f"queues/%2F/{queue}", {"arguments": {"x-message-age-warning": threshold}})
+        channel.basic_publish("", queue, b"", pika.BasicProperties(delivery_mode=2))
+    node.kill()
+    api, channel = Client(node.start()), node.channel()
+    channel.basic_consume("target", lambda *_: None)
+    faults = {("no_consumers", queue) for queue in ["by-argument", "urgent", "by-policy"]}
+    wait_for(api, faults | {("messages_old", "urgent")}, deadline=100, idle=channel.connection.sleep)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(200)
+def test_a_work_queue_needs_consumers_after_a_consumer_has_drained_its_retry_queue(node, api):
+    channel, queues = node.channel(), ["abandoned", "never-started", "healthy"]
+    for queue in queues:
+        channel.queue_declare(queue, arguments=dead_letters_to(f"{queue}.retry"))
+        channel.queue_declare(f"{queue}.retry", arguments=dead_letters_to(queue, **{"x-message-ttl": 600_000}))
+    for queue in ["abandoned", *(f"{queue}.retry" for queue in queues)]:
+        channel.basic_publish("", queue, b"")
+        channel.basic_ack(next(channel.consume(queue))[0].delivery_tag)
+        channel.cancel()
+    channel.basic_consume("healthy", lambda own, it, *_: own.basic_ack(it.delivery_tag))
+    for queue in ["healthy.retry", *queues]:
+        channel.basic_publish("", queue, b"")
+    wait_for(api, {("no_consumers", "abandoned"), ("no_consumers", "never-started")}, deadline=100, idle=channel.connection.sleep)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(300)
+def test_a_threshold_reveals_hung_consumers_without_a_prefetch_limit(tmp_path):
+    with Members(tmp_path) as members:
+        c1, c2, _ = nodes = members.started(3)
+        channel, held = c2.channel(), []
+        hung = channel.connection.channel()
+        thresholds = {"scheduled": None, "patient": 600_000, "long-job": 1000, "busy": 1000, "idle": 1000, "trickle": 20_000, "shared": 20_000}
+        for queue, threshold in thresholds.items():
+            c1.api.put(f"queues/%2F/{queue}", durable=True, arguments={"x-message-age-warning": threshold} if threshold else {})
+            for _ in range(1 if queue == "long-job" else 5):
+                channel.basic_publish("", queue, b"")
+            if queue != "busy":
+                hung.basic_consume(queue, lambda *_: None, consumer_tag=f"hung-{queue}")
+        channel.basic_consume("shared", lambda own, it, *_: own.basic_ack(it.delivery_tag))
+        channel.basic_consume("busy", lambda _, it, *__: held.append(it.delivery_tag))
+
+        def trickle():
+            channel.basic_publish("", "trickle", b"")
+            channel.connection.call_later(45, trickle)
+
+        def work(pause):
+            for queue in ["shared", "busy"]:
+                channel.basic_publish("", queue, b"")
+            if held:
+                channel.basic_ack(held.pop(0))
+            channel.connection.sleep(5 * pause)
+
+        trickle()
+        faults = {("consumer_stuck", "shared"), ("consumers_stalled", "trickle"), ("consumers_stalled", "idle")}
+        for node in nodes:
+            # Whether the trickle also counts as steady growth depends on the times of the rounds.
+            until(lambda node=node: found(node.api) - {("not_acknowledging", "trickle")} == faults, "the findings", 180, pause=0.2, idle=work)
+        until(lambda: any("'hung-shared'" in it["summary"] for it in c1.api.get("findings")), "the tag", 90, pause=0.2, idle=work)
+        hung.basic_ack(0, multiple=True)
+        until(lambda: not found(c1.api) & faults, "the end of the findings", pause=0.2, idle=work)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(200)
+def test_publishers_that_keep_failing_a_precondition_are_reported(node, api):
+    connection = node.connect()
+    connection.channel().queue_declare("orders", arguments={"x-max-length": 1000})
+    api.add_user("shop")
+    publishing = node.connect(credentials=pika.PlainCredentials("shop", "secret"))
+
+    def work(pause):
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker):
+            connection.channel().queue_declare("orders", arguments={"x-max-length": 500})
+        publisher = publishing.channel()
+        publisher.confirm_delivery()
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker):
+            publisher.basic_publish("", "orders", b"", pika.BasicProperties(user_id="other"))
+        connection.sleep(5 * pause)
+
+    wait_for(api, {("publishes_refused", "orders"), ("publishes_refused", "fairlead")}, deadline=100, idle=work)
+    assert {labels.get("queue", "") for labels, _ in samples(node, "finding")} == {"orders", ""}

@@ -70,6 +70,14 @@ fn is_read(queue: &QueueReport) -> bool {
     queue.consumers > 0 || (queue.delivered > 0 && queue.acknowledged > queue.traffic.moved)
 }
 
+/// Whether messages are meant to leave before they expire. Unlike the counters, this evidence survives a restart.
+///
+/// Other settings for consumers prove nothing, because policies and shared arguments put them on delay queues too.
+fn warns_before_expiry(limits: &Limits) -> bool {
+    let threshold = limits.warnings.as_deref().and_then(|it| it.message_age);
+    threshold.zip(limits.message_ttl).is_some_and(|(threshold, ttl)| threshold < ttl)
+}
+
 /// The route of each queue that has one, and the queues that each route may reach.
 #[derive(Default)]
 struct Graph<'a> {
@@ -114,6 +122,9 @@ struct Sources<'a> {
     exits: HashSet<Route<'a>>,
     /// The routes with dead letters that have not left their queue.
     backed_up: HashSet<Route<'a>>,
+    /// The queues on a loop with an expiring queue whose consumers have left. That may be a retry queue that an
+    /// operator has drained, so its targets do not count as dead-letter queues.
+    retried: HashSet<&'a str>,
 }
 
 impl<'a> Sources<'a> {
@@ -146,6 +157,10 @@ impl<'a> Sources<'a> {
                 *sources.failure_routes.entry(route).or_default() |=
                     is_read(&counts) || counts.dead_lettered > 0;
                 sources.exits.extend((!graph.leads_to(name, name)).then_some(route));
+                if expires(&counts) && counts.consumers == 0 && counts.to_acknowledge > 0 {
+                    let targets = graph.targets[&route].iter().copied();
+                    sources.retried.extend(targets.filter(|target| graph.leads_to(target, name)));
+                }
             }
             if counts.leaving > 0 {
                 sources.backed_up.insert(route);
@@ -169,6 +184,7 @@ impl<'a> DeadLetterRoutes<'a> {
             failure_routes,
             exits,
             backed_up: mut to_full_queues,
+            retried,
         } = Sources::classify(topology, &graph, &report);
         let targets_of = |route: Route<'a>| graph.targets[&route].iter().copied().collect::<Vec<&'a str>>();
         let (mut graves, mut possible_graves) = (HashSet::new(), HashSet::new());
@@ -178,7 +194,7 @@ impl<'a> DeadLetterRoutes<'a> {
             let kind = if is_used { &mut graves } else { &mut possible_graves };
             let is_work_queue =
                 |name: &str| !exits.contains(&route) && report(name).is_some_and(|it| is_read(&it));
-            kind.extend(targets.iter().copied().filter(|&name| !is_work_queue(name)));
+            kind.extend(targets.iter().copied().filter(|&it| !is_work_queue(it) && !retried.contains(it)));
             is_retry.insert(route, !targets.is_empty() && targets.iter().all(|it| waiting.contains(it)));
             unmatched.extend(targets.is_empty().then_some(route));
         }
@@ -230,8 +246,9 @@ impl<'a> DeadLetterRoutes<'a> {
         let route = route_of(self.topology, queue.effective_limits());
         let mut delivery = queue.effective_limits().delivery.as_deref().copied().unwrap_or_default();
         delivery.max_unacked_per_key.take_if(|_| queue.settings().fair_key().is_none());
+        let may_delay = is_waiting && !warns_before_expiry(queue.effective_limits());
         Purpose {
-            needs_no_consumers: route.is_some_and(|route| is_waiting && !self.dead_ends.contains(&route))
+            needs_no_consumers: route.is_some_and(|route| may_delay && !self.dead_ends.contains(&route))
                 || is_parking_queue(queue.name())
                 || queue.settings().reservation.is_some()
                 || queue.settings().delayed_exchange().is_some()

@@ -78,6 +78,7 @@ struct Rounds {
     losses: nodes::Losses,
     discards: discards::Discards,
     consumers: consumers::FullConsumers,
+    holders: queues::holders::Holders,
     takeovers: queues::takeovers::Takeovers,
     refusals: refusals::Refusals,
     scan: Scan,
@@ -119,6 +120,7 @@ impl Rounds {
         // The readers of a stream do not share its messages, so each may have its own pace.
         let of_queues = full.iter().filter(|it| !state.broker.reports().is_stream(&it.vhost, &it.queue));
         symptoms.extend(self.consumers.symptoms(now, of_queues.map(|it| (it, acknowledged(it)))));
+        self.holders.add_symptoms(&mut symptoms);
         let tracker = state.findings.current().tracker.next(now, symptoms);
         let observed = now.saturating_sub(*self.first.get_or_insert(now)) / 1000;
         let needs_history = tracker.has_undecided() || self.scan.has_work;
@@ -170,6 +172,7 @@ pub(crate) fn start(state: AppState, listeners: Listeners) {
             }
             let of_streams = rounds.scan.streams.symptoms(&state, now(&state)).await;
             rounds.scan.blocked_keys = fair_keys::blocked(&state, &mut rounds.scan.suspects).await;
+            rounds.holders.check(&state, &rounds.scan.thresholds, now(&state)).await;
             let bridges = state.options.bridges.observe().await;
             // An idle cluster is not asked.
             let is_needed = rounds.scan.has_shared_work;

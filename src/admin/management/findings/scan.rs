@@ -4,6 +4,7 @@ use super::bridges;
 use super::dead_letters::DeadLetterRoutes;
 use super::fair_keys::{BlockedKeys, Suspect};
 use super::kinds::Code;
+use super::queues::holders::{MIN_HELD, Thresholds};
 use super::queues::{Figures, History, Purpose, too_old, unlimited};
 use super::streams::Streams;
 use super::tracker::{Object, Symptom};
@@ -67,8 +68,9 @@ pub(super) struct Scan {
     pub(super) suspects: Vec<Suspect>,
     /// What the suspects of the previous scan have answered.
     pub(super) blocked_keys: BlockedKeys,
-    /// Whether a queue with a threshold for the age has messages.
+    /// Whether a queue with a threshold for the age has ready messages.
     watches_ages: bool,
+    pub(super) thresholds: Thresholds,
     /// The queues whose expiry would be a loss, in the last scan and in the one before it.
     expiring: [BTreeSet<Object>; 2],
     /// The unroutable messages of each exchange, by its traffic and by the account of discards.
@@ -123,6 +125,7 @@ impl Scan {
         let (mut symptoms, outages) = (Vec::new(), Outages::of(state));
         (self.has_work, self.has_shared_work, self.watches_ages, self.suspects, self.largest) =
             Default::default();
+        self.thresholds.clear();
         self.expiring[1] = std::mem::take(&mut self.expiring[0]);
         for vhost in state.source.vhosts() {
             self.add_queues(state, &vhost, &outages, time, &mut symptoms);
@@ -191,7 +194,9 @@ impl Scan {
         let limit = purpose.delivery.max_unacked_per_key;
         purpose.has_blocked_keys = limit.is_some() && self.blocked_keys.contains_key(&object());
         purpose.age_threshold.take_if(|_| report.stream.is_some() || report.settings.reservation.is_some());
-        self.watches_ages |= purpose.age_threshold.is_some() && now.unacknowledged > 0;
+        if now.unacknowledged >= MIN_HELD && !purpose.delivery.is_paused {
+            self.thresholds.extend(purpose.age_threshold.map(|threshold| (object(), threshold)));
+        }
         let symptoms: Vec<_> = history.observe(time, now, purpose, &object).collect();
         let is_held_up = |it: &Symptom| {
             matches!(it.key().1, Code::FallingBehind | Code::DeliveryLimited | Code::ConsumersStalled)

@@ -101,6 +101,7 @@ fn healthy_patterns_are_not_reported() {
     let mut slow =
         Watched { figures: Figures { unacknowledged: 1, ..Figures::default() }, ..Watched::default() };
     assert_eq!(slow.run(600, flow(1, 0, 0)), [], "a long task for which nothing waits");
+    assert_eq!(holding(0, 20, 1).run(600, |_| {}), [], "scheduled tasks");
     let mut waiting = Watched {
         purpose: Purpose { needs_no_consumers: true, is_part_of_retry: true, ..Purpose::default() },
         ..Watched::default()
@@ -294,17 +295,6 @@ fn occasional_redeliveries_are_not_reported() {
         polled.run(STEP, redeliver);
         assert_eq!(polled.run(30, |_| {}), [], "a client without acknowledgements");
     }
-}
-
-#[test]
-fn a_consumer_that_holds_the_whole_backlog_is_reported_after_the_threshold() {
-    assert_eq!(holding(0, 20, 1).run(600, |_| {}), [], "scheduled tasks");
-    let purpose = Purpose { age_threshold: Some(30_000), ..Purpose::default() };
-    assert_eq!(Watched { purpose, ..holding(0, 2, 2) }.run(600, |_| {}), [], "one long job each");
-    let mut hung = Watched { purpose, ..holding(0, 20, 1) };
-    assert_eq!(hung.run(90, |_| {}), []);
-    assert_eq!(hung.run(10, |_| {}), [Code::ConsumersStalled]);
-    assert_eq!(hung.run(STEP, |it| it.counts.acknowledged += 1), []);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The symptoms of one queue, from what it has acknowledged, discarded and kept waiting.
 
 mod failures;
+pub(super) mod holders;
 pub(super) mod takeovers;
 mod window;
 
@@ -203,18 +204,16 @@ pub(super) struct History {
 struct Progress {
     /// It changes when a message leaves in any way.
     departures: u64,
-    /// The time of the last round in which one did, in milliseconds.
-    at: u64,
     /// The later rounds with redeliveries.
     attempts: u8,
 }
 
 impl Progress {
-    fn note(&mut self, time: u64, before: &Counts, now: &Figures) {
+    fn note(&mut self, before: &Counts, now: &Figures) {
         let departures = now.published.wrapping_sub(now.ready + now.held());
         let is_empty = now.ready + now.unacknowledged == 0;
         if is_empty || departures != self.departures || now.counts.acknowledged != before.acknowledged {
-            *self = Progress { departures, at: time, attempts: 0 };
+            *self = Progress { departures, attempts: 0 };
         } else if now.counts.redelivered > before.redelivered {
             self.attempts = self.attempts.saturating_add(1);
         }
@@ -253,11 +252,10 @@ impl History {
         }
         let seconds = time.saturating_sub(self.delivered_at) as f64 / 1000.0;
         self.awaits_rate = purpose.delivery.rate.is_some_and(|rate| seconds * rate.per_second() < 1.0);
-        self.progress.note(time, &before, &now);
+        self.progress.note(&before, &now);
         if time > self.delivered_at + ATTEMPT_INTERVAL {
             self.progress.attempts = 0;
         }
-        let idle = time.saturating_sub(self.delivered_at.max(self.progress.at));
         if now.has_work() {
             self.window.get_or_insert_default().push(time, now);
         } else {
@@ -270,7 +268,7 @@ impl History {
         } else {
             [
                 round.no_consumers().filter(|_| !self.awaits_rate),
-                round.stalled().or_else(|| round.held_too_long(idle)),
+                round.stalled(),
                 round.falling_behind(),
                 round.not_acknowledging(),
                 round
@@ -417,20 +415,6 @@ impl Round<'_> {
                 ("consumers", consumers),
             ];
             self.symptom(Code::ConsumersStalled, summary, &evidence).with_action(limit.and(Some(RAISE_LIMIT)))
-        })
-    }
-
-    /// A large prefetch moves the backlog into the consumers. Only a threshold tells that from scheduled tasks or a batch.
-    fn held_too_long(&self, idle: u64) -> Option<Symptom> {
-        let Figures { unacknowledged, consumers, .. } = self.now;
-        (idle > self.purpose.age_threshold? && (1..unacknowledged).contains(&consumers)).then(|| {
-            let summary = format!("The consumers hold {unacknowledged} messages and acknowledge none.");
-            let evidence = [
-                ("messages_ready", self.now.ready),
-                ("messages_unacknowledged", unacknowledged),
-                ("consumers", consumers),
-            ];
-            self.symptom(Code::ConsumersStalled, summary, &evidence)
         })
     }
 

@@ -1,4 +1,4 @@
-//! The clients that keep being refused: publishers whose exchange is missing or forbidden, and users at their limit.
+//! The clients that keep being refused: publishers with a wrong exchange, declaration or message, and users at their limit.
 //!
 //! The engine only counts such errors for the whole node. Their log lines name the object, so `events` keeps those lines
 //! for the next round.
@@ -20,6 +20,11 @@ const MAX_SERIES: usize = 1000;
 /// The most users that a summary names.
 const MAX_USERS: usize = 5;
 const RAISE_LIMIT: &str = "Close the user's unused connections, or raise its max-connections.";
+const MATCH_DECLARATION: &str = "Make the clients' declaration match the existing settings. The log lines `session error` name the difference.";
+const CORRECT_MESSAGES: &str =
+    "Correct the publishers. The log lines `session error` name their connections and the cause.";
+/// How the failed preconditions of a message begin. Others, such as an unknown delivery tag, are not about publishing.
+const INVALID_MESSAGE: [&str; 3] = ["user_id property ", "invalid expiration ", "message size "];
 
 /// Why a client was refused. Exchanges are given by their virtual host and name.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,11 +33,18 @@ enum Cause {
     ForbiddenExchange(Arc<str>, Arc<str>),
     InternalExchange(Arc<str>, Arc<str>),
     UserConnections(String),
+    /// A declaration differs from the existing queue or exchange.
+    Mismatch(Object),
+    /// The error does not name the exchange, so the finding belongs to the node.
+    InvalidMessage,
 }
 
 impl Cause {
     /// Returns `None` for all other errors, such as the passive declaration of a missing queue.
     fn parse(ClientError { user, vhost, text }: &ClientError) -> Option<Cause> {
+        if let Some(condition) = text.strip_prefix("PRECONDITION_FAILED - ") {
+            return Cause::parse_precondition(condition);
+        }
         let exchange_after = |prefix: &str| -> Option<(Arc<str>, Arc<str>)> {
             let (name, vhost) = text.strip_prefix(prefix)?.strip_suffix('\'')?.rsplit_once("' in vhost '")?;
             Some((vhost.into(), name.into()))
@@ -58,12 +70,27 @@ impl Cause {
         (limit != "0").then(|| Cause::UserConnections(user.clone()))
     }
 
+    fn parse_precondition(text: &str) -> Option<Cause> {
+        if INVALID_MESSAGE.iter().any(|prefix| text.starts_with(prefix)) {
+            return Some(Cause::InvalidMessage);
+        }
+        let (_, object) = text.strip_prefix("inequivalent arg '")?.split_once("' for ")?;
+        let (kind, names) = object.split_once("': received ")?.0.split_once(" '")?;
+        let kind = ["queue", "exchange"].into_iter().find(|it| *it == kind)?;
+        let (name, vhost) = names.rsplit_once("' in vhost '")?;
+        Some(Cause::Mismatch(Object::new(kind, &vhost.into(), &name.into())))
+    }
+
     /// The most milliseconds between the errors of one series.
     fn max_interval(&self) -> u64 {
         match self {
             // A passive declaration causes the same error as a publish, so only frequent errors count.
-            Cause::MissingExchange(..) => 30_000,
-            Cause::ForbiddenExchange(..) | Cause::InternalExchange(..) | Cause::UserConnections(_) => 90_000,
+            // Some clients also continue after a declaration that differs.
+            Cause::MissingExchange(..) | Cause::Mismatch(_) => 30_000,
+            Cause::InvalidMessage
+            | Cause::ForbiddenExchange(..)
+            | Cause::InternalExchange(..)
+            | Cause::UserConnections(_) => 90_000,
         }
     }
 }
@@ -109,10 +136,25 @@ impl Refusals {
             if errors < MIN_ERRORS || last < first + MINUTE * 1000 {
                 continue;
             }
+            let refused = |object: Object, summary: String| {
+                Symptom::new(Code::PublishesRefused, object, summary, &[("errors", errors)])
+            };
             let (vhost, name, reason) = match cause {
                 Cause::MissingExchange(vhost, name) => (vhost, name, "the exchange does not exist"),
                 Cause::ForbiddenExchange(vhost, name) => (vhost, name, "their user may not write to it"),
                 Cause::InternalExchange(vhost, name) => (vhost, name, "the exchange is internal"),
+                Cause::Mismatch(object) => {
+                    let summary =
+                        format!("{errors} declarations have failed, because their settings differ.");
+                    symptoms.push(refused(object.clone(), summary).with_action(Some(MATCH_DECLARATION)));
+                    continue;
+                }
+                Cause::InvalidMessage => {
+                    let summary =
+                        format!("{errors} messages were refused for their size, user_id or expiration.");
+                    symptoms.push(refused(Object::node(node), summary).with_action(Some(CORRECT_MESSAGES)));
+                    continue;
+                }
                 Cause::UserConnections(user) => {
                     users.push(format!("'{user}'"));
                     logins += errors;
@@ -121,8 +163,7 @@ impl Refusals {
             };
             let summary =
                 format!("Clients have failed to use the exchange {errors} times, because {reason}.");
-            let object = Object::new("exchange", vhost, name);
-            symptoms.push(Symptom::new(Code::PublishesRefused, object, summary, &[("errors", errors)]));
+            symptoms.push(refused(Object::new("exchange", vhost, name), summary));
         }
         if !users.is_empty() {
             // The finding belongs to the node, because metrics need no login and must not reveal the names of users.

@@ -32,6 +32,18 @@ fn publishers_that_keep_failing_are_reported_with_their_exchange() {
 }
 
 #[test]
+fn failed_preconditions_are_reported_if_they_stop_a_publisher() {
+    let failed = |text: &str, interval| found(&format!("PRECONDITION_FAILED - {text}"), interval);
+    for kind in ["queue", "exchange"] {
+        let text = format!("inequivalent arg 'durable' for {kind} 'jobs' in vhost '/': received 'true'");
+        assert_eq!(failed(&text, 5), [(Code::PublishesRefused, "jobs".to_owned())]);
+        assert_eq!(failed(&text, 60), []);
+    }
+    assert_eq!(failed("invalid expiration 'abc'", 60), [(Code::PublishesRefused, "node".to_owned())]);
+    assert_eq!(failed("unknown delivery tag 1", 5), []);
+}
+
+#[test]
 fn passive_declarations_are_not_reported() {
     assert_eq!(found(MISSING, 60), []);
     assert_eq!(found("NOT_FOUND - no queue 'events' in vhost '/'", 5), []);
