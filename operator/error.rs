@@ -71,6 +71,9 @@ pub enum Error {
     /// The preview of a change counts more messages than the spec allows.
     #[error("{0}")]
     WouldRemoveMessages(String),
+    /// A step that can lose messages waits for the resources that may have been applied with it.
+    #[error("the change could lose messages, so it waits for other changes in its virtual host")]
+    Deferred,
     /// The broker refused its new configuration.
     #[error("the new configuration was rejected, and the previous one remains in effect: {0}")]
     Configuration(String),
@@ -146,6 +149,7 @@ impl Error {
             Error::Differs(_) => "Differs",
             Error::NotEmpty(_) => "NotEmpty",
             Error::WouldRemoveMessages(_) => "WouldRemoveMessages",
+            Error::Deferred => "Deferred",
             Error::Configuration(_) => "ConfigurationRefused",
             Error::Pod { reason, .. } => reason,
             Error::Unavailable(_) => "Unavailable",
@@ -165,6 +169,7 @@ impl Error {
             | Error::Unavailable(_)
             | Error::BrokerDown(_)
             | Error::BridgePending(_)
+            | Error::Deferred
             | Error::Missing(_) => true,
             Error::Several { first, .. } => first.is_temporary(),
             // A conflict can disappear; an invalid value or an exceeded quota cannot.
@@ -211,7 +216,12 @@ impl Error {
 
     /// When to try again after the error has lasted for `so_since`: soon at first, then less and less often.
     pub fn retry(&self, so_since: Duration) -> Duration {
-        if self.is_temporary() { backoff(so_since) } else { RESYNC_INTERVAL }
+        match self {
+            // The wait is short, and other deferred steps may wait for this one.
+            Error::Deferred => backoff(Duration::ZERO),
+            _ if self.is_temporary() => backoff(so_since),
+            _ => RESYNC_INTERVAL,
+        }
     }
 }
 

@@ -169,6 +169,12 @@ pub struct FoundPreview {
     pub would_lose: u64,
     pub would_dead_letter: u64,
     pub would_expire: u64,
+    /// Whether the change removes messages, queues or bridges, or a route that keeps messages.
+    #[serde(default)]
+    pub destructive: bool,
+    /// The number of queues that would lose their route for dead letters.
+    #[serde(default)]
+    pub lose_dead_lettering: u64,
     pub queues: Vec<Affected>,
     #[serde(default)]
     pub bridges: Vec<Affected>,

@@ -1,6 +1,7 @@
 //! Reconciles the bindings of a queue or an exchange. A binding that the operator created is deleted when it
 //! is removed from the spec. Other bindings are never deleted.
 
+use super::deferral::Gate;
 use super::differences::canonical;
 use super::preview::{self, Precondition};
 use crate::broker_client::{BrokerClient, FoundBinding, ReadResult, WriteResult, path};
@@ -85,10 +86,11 @@ impl Destination<'_> {
         client: &BrokerClient,
         wanted: &[Binding],
         status: &mut DeclaredStatus,
+        gate: Gate<'_>,
     ) -> Result<bool, Error> {
         match declared {
-            Ok(changed) => Ok(self.bind(client, wanted, status).await? || changed),
-            Err(differs @ Error::Differs(_)) => Err(match self.bind(client, wanted, status).await {
+            Ok(changed) => Ok(self.bind(client, wanted, status, gate).await? || changed),
+            Err(differs @ Error::Differs(_)) => Err(match self.bind(client, wanted, status, gate).await {
                 Ok(_) => differs,
                 Err(error) => differs.and(error),
             }),
@@ -102,11 +104,12 @@ impl Destination<'_> {
     /// # Errors
     /// The broker refuses a binding, for example because its source does not exist. The other bindings are
     /// still created, and the status lists them, but none is deleted.
-    pub async fn bind(
+    async fn bind(
         &self,
         client: &BrokerClient,
         wanted: &[Binding],
         status: &mut DeclaredStatus,
+        gate: Gate<'_>,
     ) -> Result<bool, Error> {
         if wanted.is_empty() && status.bindings.is_empty() {
             return Ok(false);
@@ -148,12 +151,19 @@ impl Destination<'_> {
             status.bindings.iter().filter(|made| !wanted.contains(made)).cloned().collect();
         for binding in unwanted {
             if let Some(found) = there.get(&identity(&binding)) {
+                // The binding may be moving to another resource.
+                gate()?;
                 self.unbind(client, found).await?;
                 changed = true;
             }
             status.bindings.retain(|made| *made != binding);
         }
         Ok(changed)
+    }
+
+    /// Deletes the bindings of a deleted resource, whose finalizer has already passed the gate.
+    pub async fn unbind_all(&self, client: &BrokerClient, status: &mut DeclaredStatus) -> Result<(), Error> {
+        self.bind(client, &[], status, &|| Ok(())).await.map(drop)
     }
 
     async fn unbind(&self, client: &BrokerClient, binding: &FoundBinding) -> Result<(), Error> {

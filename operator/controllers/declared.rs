@@ -1,6 +1,7 @@
 //! The generic controller for resources that declare an object in a broker. It checks that the BrokerCluster
 //! exists, compares the broker's object with the spec, and corrects any difference.
 
+use super::deferral::{Deferrals, Gate, Rank};
 use super::ownership::Mark;
 use super::tenants::{self, confinement, quotas};
 use super::turns::Turns;
@@ -108,6 +109,16 @@ pub trait Declared: Watched {
             .of_tenant(self.is_private().then(|| self.own_namespace()))
     }
 
+    /// The position of this resource among those with a deferred step.
+    fn rank(&self) -> Rank {
+        Rank::Unbind
+    }
+
+    /// Whether `remove` could lose messages if it preceded other changes of the same deployment.
+    fn is_removal_risky(&self, _: &Broker, status: &DeclaredStatus) -> impl Future<Output = bool> + Send {
+        std::future::ready(!status.bindings.is_empty())
+    }
+
     /// Deletes from the broker what this object has created.
     fn remove(
         &self,
@@ -124,6 +135,9 @@ pub struct BrokerAccess<'a> {
 
     /// The cluster's broker.
     pub broker: &'a Broker,
+
+    /// Must be passed before a step that can lose messages.
+    pub gate: Gate<'a>,
 }
 
 /// What the controller of a kind needs.
@@ -134,6 +148,8 @@ pub struct ControllerContext<K: Declared> {
     pub objects: Store<Guarded<K>>,
     /// Limits the objects that are handled at the same time.
     pub turns: Turns,
+    /// The deferred steps of all kinds.
+    pub deferrals: Arc<Deferrals>,
 }
 
 /// Creates a controller that also reacts to changes of clusters.
@@ -163,11 +179,16 @@ fn of_cluster<K: Declared>(
 }
 
 /// Runs a controller until it is stopped.
-pub async fn run<K: Declared>(controller: Controller<Guarded<K>>, context: &Arc<Context>) {
+pub async fn run<K: Declared>(
+    controller: Controller<Guarded<K>>,
+    context: &Arc<Context>,
+    deferrals: &Arc<Deferrals>,
+) {
     let controller_context = Arc::new(ControllerContext {
         context: Arc::clone(context),
         objects: controller.store(),
         turns: Turns::default(),
+        deferrals: Arc::clone(deferrals),
     });
     controller
         .run(reconcile_in_turn::<K>, error_policy::<K>, controller_context)
@@ -257,7 +278,7 @@ pub(super) async fn reconcile<K: Declared>(
 }
 
 /// The resource as it applies under a grant.
-fn within<'a, K: Declared>(grant: &Grant, object: &'a K) -> Result<Cow<'a, K>, Error> {
+pub(super) fn within<'a, K: Declared>(grant: &Grant, object: &'a K) -> Result<Cow<'a, K>, Error> {
     match grant {
         Grant::Everything => Ok(Cow::Borrowed(object)),
         Grant::Tenant(tenant) => object.confine(tenant),
@@ -319,7 +340,9 @@ async fn is_up_to_date<K: Declared>(
     let (namespace, cluster) = object.cluster();
     let broker = context.brokers.get(namespace, cluster).await?;
     let outcome = async {
-        Ok(object.is_up_to_date(&BrokerAccess { context, broker: &broker }).await?
+        Ok(object
+            .is_up_to_date(&BrokerAccess { context, broker: &broker, gate: &|| Err(Error::Deferred) })
+            .await?
             && object.mark().cached(&broker).await?.is_none_or(|is_marked| is_marked == status.created)
             && object.warnings(&broker, status).await? == status.warnings)
     }
@@ -357,7 +380,8 @@ async fn apply_spec<K: Declared>(
             tenants::require_limits(&broker.client, tenant).await?;
         }
         check_claim(&broker, object).await?;
-        let changed = object.apply(&BrokerAccess { context, broker: &broker }, status).await?;
+        let gate = &|| controller_context.deferrals.check(context, object);
+        let changed = object.apply(&BrokerAccess { context, broker: &broker, gate }, status).await?;
         let warnings = object.warnings(&broker, status).await?;
         for warning in
             warnings.iter().filter(|warning| !status.warnings.contains(warning)).take(MAX_WARNING_EVENTS)

@@ -4,7 +4,7 @@ use super::differences::Differences;
 use super::ownership::Mark;
 use super::preview::{self, Approved, Precondition};
 use super::saved_bindings;
-use crate::broker_client::{BrokerClient, ReadResult, WriteResult};
+use crate::broker_client::{BrokerClient, ReadResult, WriteResult, with_parameter};
 use crate::crd::{AdoptionPolicy, DeclaredStatus, UpdatePolicy};
 use crate::error::Error;
 use http::Method;
@@ -14,6 +14,9 @@ use serde_json::Value;
 /// The words in the broker's answer if an object exists with properties that cannot be changed. Any other
 /// refusal means that the declaration itself is wrong, so deleting the object would not help.
 const IS_OTHERWISE: &str = "it exists with";
+
+/// How long a queue must have received nothing before `RecreateIfEmpty` deletes it.
+const IDLE_SECONDS: u64 = 15;
 
 /// An object that the broker should have.
 pub struct DeclaredObject {
@@ -47,10 +50,24 @@ pub enum Update {
     },
 }
 
-/// The number of messages in a queue, if it is known.
+/// The number of messages in a queue and its counters, if they are known.
 #[derive(serde::Deserialize)]
 struct Backlog {
     messages: Option<i64>,
+    #[serde(default)]
+    message_stats: Value,
+}
+
+impl Backlog {
+    /// Whether the queue has received messages during the requested samples.
+    fn is_receiving(&self) -> bool {
+        let published = &self.message_stats["publish"];
+        match self.message_stats["publish_details"]["samples"].as_array().map(Vec::as_slice) {
+            // A new queue has no history yet.
+            Some([_]) => *published != 0,
+            samples => samples.unwrap_or_default().iter().any(|it| it["sample"] != *published),
+        }
+    }
 }
 
 impl DeclaredObject {
@@ -152,12 +169,24 @@ impl DeclaredObject {
         // A preview examines the whole virtual host, which is too costly for every queue that waits to be drained.
         // The oldest brokers also lack `if-drained`, and would not count unacknowledged messages.
         if let Some(Precondition::Drained) = guard
-            && let ReadResult::Found(Backlog { messages: Some(messages @ 1..) }) =
+            && let ReadResult::Found(Backlog { messages: Some(messages @ 1..), .. }) =
                 client.get::<Backlog>(&self.path).await?
         {
             return Err(Error::NotEmpty(format!("{} is not empty: it has {messages} messages", self.what)));
         }
         preview::delete(client, &self.path, guard).await
+    }
+
+    /// A queue whose consumers keep up is empty, but would miss the messages that arrive while it is recreated.
+    async fn require_idle(&self, client: &BrokerClient) -> Result<(), Error> {
+        let path = with_parameter(&self.path, &format!("msg_rates_age={IDLE_SECONDS}&msg_rates_incr=5"));
+        match client.find::<Backlog>(&path).await? {
+            Some(queue) if queue.is_receiving() => Err(Error::NotEmpty(format!(
+                "it has {} messages, and has received some in the last {IDLE_SECONDS} s, so stop its publishers",
+                queue.messages.unwrap_or_default()
+            ))),
+            _ => Ok(()),
+        }
     }
 
     async fn recreate(
@@ -180,7 +209,13 @@ impl DeclaredObject {
             UpdatePolicy::RecreateIfEmpty => Some(precondition),
         };
         saved_bindings::save(client, binding_lists, status).await?;
-        match self.delete(client, guard).await {
+        let deletion = async {
+            if let Some(Precondition::Drained) = guard {
+                self.require_idle(client).await?;
+            }
+            self.delete(client, guard).await
+        };
+        match deletion.await {
             Err(Error::Refused(reason) | Error::NotEmpty(reason)) => {
                 status.saved_bindings.clear();
                 let words = "cannot be recreated yet";

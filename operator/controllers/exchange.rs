@@ -44,7 +44,7 @@ impl Declared for Exchange {
     async fn apply(&self, access: &BrokerAccess<'_>, status: &mut DeclaredStatus) -> Result<bool, Error> {
         let client = &access.broker.client;
         let declared = declared_object(self).apply(client, status, |there| compare(self, there)).await;
-        destination(self).bind_after(declared, client, &self.spec.bindings, status).await
+        destination(self).bind_after(declared, client, &self.spec.bindings, status, access.gate).await
     }
 
     async fn warnings(&self, broker: &Broker, _: &DeclaredStatus) -> Result<Vec<String>, Error> {
@@ -66,7 +66,7 @@ impl Declared for Exchange {
         if_empty: bool,
     ) -> Result<(), Error> {
         if !status.created {
-            return destination(self).bind(&broker.client, &[], status).await.map(drop);
+            return destination(self).unbind_all(&broker.client, status).await;
         }
         declared_object(self).delete(&broker.client, if_empty.then_some(Precondition::None)).await
     }

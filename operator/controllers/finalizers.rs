@@ -100,7 +100,7 @@ pub async fn clean_up<K: Declared>(controller: &ControllerContext<K>, object: &K
     let outcome = match rival(controller, object) {
         Some((_, true)) => Ok(()),
         Some((successor, false)) => hand_over(context, &before, &successor).await,
-        None => remove(context, object, &mut status).await,
+        None => remove(controller, object, &mut status).await,
     };
     let Err(error) = outcome else {
         remove_finalizer(context, object).await?;
@@ -115,7 +115,7 @@ pub async fn clean_up<K: Declared>(controller: &ControllerContext<K>, object: &K
     let now = Timestamp::now();
     let deleted_at = object.meta().deletion_timestamp.as_ref().map_or(now, |time| time.0);
     let since = Duration::try_from(now.duration_since(deleted_at)).unwrap_or_default();
-    Ok(Action::requeue(backoff(since)))
+    Ok(Action::requeue(error.retry(since).min(backoff(since))))
 }
 
 /// Passes what a deleted object owns to another that declares the same. The broker sees no change, and the new status wakes
@@ -136,10 +136,11 @@ async fn hand_over<K: Declared>(
 }
 
 async fn remove<K: Declared>(
-    context: &Context,
+    controller: &ControllerContext<K>,
     object: &K,
     status: &mut DeclaredStatus,
 ) -> Result<(), Error> {
+    let context = &*controller.context;
     let policy = object.deletion();
     let has_applied = status.created || !status.bindings.is_empty() || status.binding.is_some();
     let is_duplicate = status.conditions.iter().any(|condition| condition.reason == "AlreadyExists");
@@ -155,6 +156,9 @@ async fn remove<K: Declared>(
         }
         let has_marks = object.mark().merge(&broker.client, &mut status.created).await?;
         if status.created || has_applied {
+            if object.is_removal_risky(&broker, status).await {
+                controller.deferrals.check(context, object)?;
+            }
             match object.remove(&broker, status, policy == DataDeletionPolicy::DeleteIfEmpty).await {
                 Err(Error::NotEmpty(reason)) => return Err(Error::NotEmpty(format!("{reason}; {WAYS_OUT}"))),
                 removed => removed?,

@@ -7,6 +7,7 @@
 //! - `declared_object`, `bindings`, `permissions`, `topic_permissions`, `limits`: make the broker match the spec.
 //! - `differences`: compares an object with its spec.
 //! - `preview`: asks the broker whether a change would lose messages.
+//! - `deferral`: lets a step that can lose messages wait for the changes that were applied with it.
 //! - `ownership`: marks the objects that the operator created.
 //! - `saved_bindings`: preserves bindings while their queue or exchange is recreated.
 //! - `finalizers`: deletes an object in the broker before its resource is deleted.
@@ -42,6 +43,7 @@ mod census;
 mod configuration;
 mod declared;
 mod declared_object;
+mod deferral;
 mod diagnosis;
 mod differences;
 mod exchange;
@@ -137,15 +139,18 @@ pub async fn run(
         census::declared(users.store(), &clusters),
         census::declared(bridges.store(), &clusters),
     ];
+    let deferrals = Arc::new(
+        deferral::Deferrals::default().with(exchanges.store()).with(queues.store()).with(policies.store()),
+    );
     futures::join!(
         broker_cluster::run(clusters, cluster_stream, Arc::clone(&context), stop.clone()),
         backup::run(backups, backup_stream, Arc::clone(&context), stop.clone()),
-        declared::run(vhosts, &context),
-        declared::run(exchanges, &context),
-        declared::run(queues, &context),
-        declared::run(policies, &context),
-        declared::run(users, &context),
-        declared::run(bridges, &context),
+        declared::run(vhosts, &context, &deferrals),
+        declared::run(exchanges, &context, &deferrals),
+        declared::run(queues, &context, &deferrals),
+        declared::run(policies, &context, &deferrals),
+        declared::run(users, &context, &deferrals),
+        declared::run(bridges, &context, &deferrals),
         futures::future::select(Box::pin(census::run(&context.metrics, counts)), stop.clone()).map(drop),
     );
 }

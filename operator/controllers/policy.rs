@@ -2,16 +2,20 @@
 
 use super::declared::{BrokerAccess, Declared};
 use super::declared_object::{DeclaredObject, Update};
+use super::deferral::Rank;
 use super::differences::Differences;
 use super::exchange::{missing_exchange, name_warnings};
-use super::preview::Precondition;
+use super::preview::{self, Precondition, Risk};
 use super::tenants::confinement;
 use crate::broker_client::{FoundPolicy, path};
 use crate::brokers::Broker;
 use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, Policy, Tenant};
 use crate::error::Error;
+use crate::events::{self, EventType};
 use fairlead_arguments::compatibility::Place;
+use http::Method;
 use serde_json::json;
+use std::cmp::Reverse;
 
 impl Declared for Policy {
     fn cluster_ref(&self) -> &ClusterRef {
@@ -47,7 +51,33 @@ impl Declared for Policy {
     }
 
     async fn apply(&self, access: &BrokerAccess<'_>, status: &mut DeclaredStatus) -> Result<bool, Error> {
-        declared_object(self).apply(&access.broker.client, status, |there| compare(self, there)).await
+        let (client, object) = (&access.broker.client, declared_object(self));
+        let risk = match client.find::<FoundPolicy>(&object.path).await? {
+            Some(there) if compare(self, &there).list().is_empty() => Risk::None,
+            _ => preview::risk(client, Method::PUT, &object.path, Some(&object.body)).await,
+        };
+        if !matches!(risk, Risk::None) {
+            (access.gate)()?;
+        }
+        let changed = object.apply(client, status, |there| compare(self, there)).await?;
+        if changed && let Risk::Harm(harm) = risk {
+            let note = format!("applied the policy, although its preview showed that it {harm}");
+            events::publish(&access.context.client, self, EventType::Warning, "DestructiveChange", &note)
+                .await;
+        }
+        Ok(changed)
+    }
+
+    fn rank(&self) -> Rank {
+        match self.metadata.deletion_timestamp {
+            Some(_) => Rank::PolicyDeletion(self.spec.priority),
+            None => Rank::PolicyWrite(Reverse(self.spec.priority)),
+        }
+    }
+
+    async fn is_removal_risky(&self, broker: &Broker, _: &DeclaredStatus) -> bool {
+        let risk = preview::risk(&broker.client, Method::DELETE, &declared_object(self).path, None).await;
+        !matches!(risk, Risk::None)
     }
 
     async fn warnings(&self, broker: &Broker, _: &DeclaredStatus) -> Result<Vec<String>, Error> {

@@ -81,6 +81,35 @@ pub async fn delete(client: &BrokerClient, path: &str, guard: Option<Preconditio
     }
 }
 
+/// What a change that needs no approval may do to messages.
+pub enum Risk {
+    None,
+    /// The broker has provided no preview.
+    Unknown,
+    /// A description of the harm.
+    Harm(String),
+}
+
+/// Previews a request. This never fails, because the change must take effect even without a preview.
+pub async fn risk(client: &BrokerClient, method: Method, path: &str, body: Option<&Value>) -> Risk {
+    let preview = match client.dry_run(method, path, body).await {
+        Ok(Some(preview)) => preview,
+        // The request itself will fail in the same way.
+        Err(Error::Refused(_) | Error::Missing(_)) => return Risk::None,
+        Ok(None) | Err(_) => return Risk::Unknown,
+    };
+    let routes = preview.lose_dead_lettering;
+    let routes = (routes > 0).then(|| format!("would remove the dead-letter route of {routes} queues"));
+    let parts: Vec<_> = routes.into_iter().chain(harm(&preview, 0)).collect();
+    if !parts.is_empty() {
+        Risk::Harm(parts.join(", and "))
+    } else if preview.destructive {
+        Risk::Harm("could remove messages, a queue, a bridge or an alternate exchange".into())
+    } else {
+        Risk::None
+    }
+}
+
 /// Describes what a change would remove, if that may exceed `limit` messages.
 fn harm(preview: &FoundPreview, limit: i64) -> Option<String> {
     let FoundPreview { would_lose, would_dead_letter, would_expire, queues, bridges, .. } = preview;

@@ -96,7 +96,8 @@ impl Declared for Queue {
                 return Err(Error::Unavailable(format!("the queue is down: {cause}")));
             }
         }
-        let bound = destination(self).bind_after(declared, client, &self.spec.bindings, status).await;
+        let bound =
+            destination(self).bind_after(declared, client, &self.spec.bindings, status, access.gate).await;
         // This comes last, so that a queue is usable even if its broker does not know the argument.
         if let Some(value) = age_warning {
             client
@@ -120,7 +121,7 @@ impl Declared for Queue {
         if_empty: bool,
     ) -> Result<(), Error> {
         if !status.created {
-            return destination(self).bind(&broker.client, &[], status).await.map(drop);
+            return destination(self).unbind_all(&broker.client, status).await;
         }
         let object = declared_object(self);
         let reason = match object.delete(&broker.client, if_empty.then_some(Precondition::Drained)).await {

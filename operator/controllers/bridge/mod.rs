@@ -107,7 +107,7 @@ impl Declared for Bridge {
     }
 
     async fn is_up_to_date(&self, access: &BrokerAccess<'_>) -> Result<bool, Error> {
-        let BrokerAccess { context, broker } = access;
+        let BrokerAccess { context, broker, .. } = access;
         let Some(applied) = self.status.as_ref().and_then(|status| status.bridge.as_ref()) else {
             return Ok(false);
         };

@@ -88,6 +88,7 @@ impl Fixture {
             context: Arc::new(context),
             objects: reflector::store().0,
             turns: Turns::default(),
+            deferrals: Arc::default(),
         });
         Fixture { controller_context, kubernetes: server, broker: in_broker, serving }
     }
