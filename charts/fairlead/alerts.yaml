@@ -363,7 +363,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Publishes to exchange {{ $labels.exchange }} in {{ $labels.vhost }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} keep being refused"
+          summary: "{{ if $labels.queue }}Declarations of queue {{ $labels.queue }}{{ else }}Publishes{{ end }}{{ with $labels.exchange }} to exchange {{ . }}{{ end }}{{ with $labels.vhost }} in {{ . }}{{ end }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} keep being refused"
           runbook: docs/operating/alerts.md#fairleadpublishesrefused
       - alert: FairleadDeduplicationFailing
         expr: max without (code) (max_over_time(fairlead:finding{code=~"retries_dropped|ids_forgotten"}[15m]))

@@ -241,6 +241,7 @@ CASES = [
     *of_findings("QuotaReached", "quota_reached", 0, "Virtual host / on broker has reached a quota", {"vhost": "/"}),
     *of_findings("QuotaReached", "quota_reached", 0, "A user on broker has reached a quota", {}),
     *of_findings("PublishesRefused", "publishes_refused", 5, "Publishes to exchange {} keep being refused", {"vhost": "/", "exchange": "orders"}),
+    *of_findings("PublishesRefused", "publishes_refused", 5, "Declarations of queue {} keep being refused"),
     Case(
         "DeadLetterTargetMissing", finding("dead_letter_exchange", **QUEUE) | finding("dead_letters", **QUEUE), 15, "warning",
         "The dead letters of queue orders in / on broker would reach no queue", CLUSTER | QUEUE, continues=5,

@@ -37,6 +37,7 @@ const FINDINGS = [
   'reader_stalled',
   'stream_unlimited',
   'discards',
+  'publishes_refused',
   'dead_letters',
   'dead_letter_exchange',
 ];
