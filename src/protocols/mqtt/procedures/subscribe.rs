@@ -7,7 +7,7 @@ use crate::codec::replies::FilterResults;
 use crate::codec::{Version, kind};
 use crate::fault::reason;
 use crate::session::filters::Subscription;
-use crate::session::queues::{self, AWAITS_CLIENT, MEMBERS_EXCHANGE, Part};
+use crate::session::queues::{self, AWAITS_CLIENT, IS_INCOMPLETE, MEMBERS_EXCHANGE, Part};
 use crate::session::{CONSUMER, Queue};
 use crate::topic::{Filter, SHARE_PREFIX};
 use fairlead_kernel::session::{Reply, Request};
@@ -357,6 +357,14 @@ pub(super) async fn delete_if_abandoned(engine: &Engine, filter: &Filter) -> Res
         arguments: None,
     };
     if matches!(engine.ask(search).await?, Reply::BindingFound(found) if found.key_matched) {
+        return Ok(());
+    }
+    // Migrated members have no binding until they subscribe again, so their queue is left to expire.
+    if engine
+        .describe(name)
+        .await?
+        .is_some_and(|it| queues::argument_of(&it.settings, IS_INCOMPLETE).is_some())
+    {
         return Ok(());
     }
     match engine.delete(name, true).await {

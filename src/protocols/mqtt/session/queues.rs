@@ -34,7 +34,7 @@ pub(crate) const OWNER: &str = "x-mqtt-owner";
 pub(crate) const HAS_LEDGER: &str = "x-mqtt-ledger";
 /// Set once a session may hold messages that its user is not permitted to read.
 pub(crate) const HAS_WITHDRAWN: &str = "x-mqtt-withdrawn";
-/// Set by a migration that could not copy all subscriptions of a session.
+/// Set by a migration that could not copy all state of a session, or the members of a shared subscription.
 pub(crate) const IS_INCOMPLETE: &str = "x-mqtt-incomplete";
 /// Set by a migration. The engine protects such a queue like a reserved one, until a client makes it one.
 pub(crate) const AWAITS_CLIENT: &str = "x-mqtt-reserved";

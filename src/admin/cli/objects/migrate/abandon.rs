@@ -76,6 +76,7 @@ pub(super) fn run(
     }
     retained::copy(back, &mut found)?;
     found.judge(options, call).map_err(|error| leaving(error, "no bridge was changed"))?;
+    sessions::reset_ledgers(new, old)?;
     let mut warnings = abandon.stop_bridges()?;
     waiter.begin_move();
     abandon

@@ -62,6 +62,7 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
         Some(old) => offset_warnings(old, &queues)?,
         None => Vec::from_iter((remote["protocol"] != "0-10").then(|| WITHOUT_API.to_owned())),
     });
+    warnings.extend(old.map(|old| sessions::warnings(old, new)).transpose()?.unwrap_or_default());
     warnings.extend(queues.values().filter(|it| it["auto_delete"] == true).map(|it| {
         format!(
             "queue {:?} is auto-delete: stop its last old consumer only after a new one receives messages; \
@@ -116,6 +117,11 @@ fn set_bridges(
             (bridge_name(QUEUE_PREFIX, name), reading.source.queues.get(name).unwrap_or(target));
         let (remote, warning) = protocols.for_queue(name, source, &current(&bridge)["from"]["remote"]);
         let mut definition = queue_bridge(name, target, &remote);
+        // A bridge without a source would keep the exchanges' copies from the subscriber. Only the old broker's API
+        // shows whether the queue is created again after the bridge has ended.
+        if old.is_some() && sessions::is_subscription(name) {
+            definition["delete_with_source"] = json!(true);
+        }
         definition["migration"] = reading.first_record(name, name_of(target));
         warnings.extend(warning);
         set(&bridge, definition)?;
@@ -196,7 +202,9 @@ fn keep_common(
         .collect();
     let warning = |(name, queue): (&String, &Value)| {
         let advice = if is_shared(queue) { "import it, and repeat this command" } else { "empty it there" };
-        (!queues.contains_key(name) && !is_buffer(queue) && !is_private(queue))
+        // RabbitMQ declares the queue of a clean session as durable, although it ends with its connection.
+        let is_clean_session = sessions::is_session(name) && queue["exclusive"] == true;
+        (!queues.contains_key(name) && !is_buffer(queue) && !is_private(queue) && !is_clean_session)
             .then(|| format!("queue {name:?} of the old broker is not bridged: {advice}"))
     };
     Ok(old_queues.iter().filter_map(warning).chain(delete_sourceless(direction, &old_queues)?).collect())

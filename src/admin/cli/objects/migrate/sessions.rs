@@ -2,22 +2,45 @@
 //! a session becomes that session when its client connects. See docs/internals/mqtt.md.
 
 use super::compare::{Comparison, Direction};
-use super::host::{Host, Objects, is_shared, total};
+use super::host::{Host, Objects, is_shared, is_state, total};
 use super::{is_forward, short_digest, target_queue, text};
 use crate::api::CtlError;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+use ureq::http::StatusCode;
 
 const PREFIX: &str = "mqtt-subscription-";
-/// Only the broker can create the bindings of this exchange, which are the memberships in shared subscriptions.
+const GROUP_PREFIX: &str = "mqtt-share/";
+/// Only the broker can create this exchange, whose bindings are the memberships in shared subscriptions.
 const MEMBERS: &str = "amq.mqtt.members";
 const OPTIONS: &str = "x-mqtt-subscription-opts";
 const EXPIRES: &str = "x-expires";
-/// With this argument, the first CONNACK reports no session, so that the client subscribes again.
+/// With this argument, the first CONNACK reports no session, so that the client subscribes again and forgets its packet
+/// ids. The queue of a shared subscription with this argument stays when its last known member leaves.
 const IS_INCOMPLETE: &str = "x-mqtt-incomplete";
+const AWAITS_CLIENT: &str = "x-mqtt-reserved";
+const HAS_LEDGER: &str = "x-mqtt-ledger";
+/// The arguments that a copy has in addition to those of its original.
+pub(super) const ADDED_ARGUMENTS: [&str; 2] = [IS_INCOMPLETE, AWAITS_CLIENT];
+
+const DOTS: &str = "MQTT filters with a dot, such as spBv1.0/#, miss messages, because RabbitMQ stores a dot like a \
+    slash: stop the publishers of such topics until all their subscribers have subscribed on this broker, and then \
+    start them here";
+const ENDED: &str = "if an MQTT session or shared subscription ends on the old broker, its copy misses the old \
+    broker's messages for a few seconds: connect each subscriber here before its old subscription ends";
+const STALE: &str = "an MQTT subscriber that moves gets the retained values of the last copy, even if the old broker \
+    has newer ones: let it subscribe again after --finish";
+const REORDERED: &str = "the user properties of MQTT messages can arrive in another order";
+const UNFINISHED: &str = "unfinished MQTT exchanges of QoS 2 do not move, which can repeat a message, or lose one \
+    with the same packet id: let each client complete them before it changes brokers, in either direction";
 
 pub(super) fn is_session(queue: &str) -> bool {
     queue.starts_with(PREFIX)
+}
+
+/// Whether a queue belongs to a session or to a shared subscription.
+pub(super) fn is_subscription(queue: &str) -> bool {
+    is_session(queue) || queue.starts_with(GROUP_PREFIX)
 }
 
 /// The queue of Fairlead that takes the place of this one. RabbitMQ has a second queue per session for QoS 0.
@@ -39,6 +62,16 @@ fn bindings_by_queue(host: &Host) -> Result<BTreeMap<String, Vec<Value>>, CtlErr
         all.entry(merged).or_default().push(binding);
     }
     Ok(all)
+}
+
+fn has_qos_2(binding: &Value) -> bool {
+    binding["arguments"][OPTIONS]["qos"] == 2
+}
+
+/// The queues of the shared subscriptions that have a stored session among `queues` as a member.
+fn stored_groups<'a>(queues: &Objects, bindings: impl Iterator<Item = &'a Value>) -> BTreeSet<&'a str> {
+    let is_stored = |it: &Value| queues.get(text(it, "destination")).is_some_and(is_shared);
+    bindings.filter(|it| it["source"] == MEMBERS && is_stored(it)).map(|it| text(it, "routing_key")).collect()
 }
 
 /// The key and the QoS of each subscription, and whether it is shared.
@@ -75,6 +108,7 @@ pub(super) fn copy(source: &Host, target: &Host) -> Result<BTreeMap<String, Stri
     }
     let (existing, wanted, bound) =
         (target.queues()?, bindings_by_queue(source)?, bindings_by_queue(target)?);
+    let groups = stored_groups(&sessions, wanted.values().flatten());
     for (name, queue) in sessions {
         let merged = merged_name(&name);
         if !copied.contains_key(&merged)
@@ -82,7 +116,12 @@ pub(super) fn copy(source: &Host, target: &Host) -> Result<BTreeMap<String, Stri
         {
             let (memberships, bindings): (Vec<&Value>, Vec<&Value>) =
                 wanted.get(&merged).into_iter().flatten().partition(|it| it["source"] == MEMBERS);
-            declare(target, &merged, &queue, existing.get(&merged), !memberships.is_empty())?;
+            // A client that still holds the packet id of a QoS 2 delivery would drop the next message with that id. The
+            // subscription decides, because the first such delivery can follow this copy.
+            let is_incomplete = !memberships.is_empty()
+                || groups.contains(name.as_str())
+                || bindings.iter().copied().any(has_qos_2);
+            declare(target, &merged, &queue, existing.get(&merged), is_incomplete)?;
             let current: Vec<_> =
                 bound.get(&merged).into_iter().flatten().filter(|it| it["destination"] == merged).collect();
             replace_bindings(target, &merged, &current, &bindings)?;
@@ -109,9 +148,9 @@ fn declare(
         Some(_) => host.api.patch(&path, &json!({ "arguments": { EXPIRES: expires } })).map(drop),
         None => {
             let mut arguments = original["arguments"].as_object().cloned().unwrap_or_default();
-            arguments.remove("x-mqtt-ledger");
+            arguments.remove(HAS_LEDGER);
             // Topic permissions would not protect the messages in an ordinary queue.
-            arguments.insert("x-mqtt-reserved".to_owned(), json!(true));
+            arguments.insert(AWAITS_CLIENT.to_owned(), json!(true));
             arguments.extend(is_incomplete.then(|| (IS_INCOMPLETE.to_owned(), json!(true))));
             host.api.put(&path, &json!({ "durable": true, "arguments": arguments })).map(drop)
         }
@@ -131,6 +170,60 @@ fn replace_bindings(host: &Host, queue: &str, current: &[&Value], wanted: &[&Val
         host.bind(text(binding, "source"), queue, text(binding, "routing_key"), &binding["arguments"])?;
     }
     current.iter().filter(|it| !is_among(it, wanted)).try_for_each(|binding| host.unbind(binding))
+}
+
+/// Deletes the old QoS 2 ledgers of the clients that have connected to the new broker. Such a client has released its
+/// packet ids there, so the old broker would mistake its next message with one of them for a repeat.
+pub(super) fn reset_ledgers(new: &Host, old: &Host) -> Result<(), CtlError> {
+    let moved = new.queues()?;
+    for (name, _) in old.queues()?.iter().filter(|(_, it)| is_state(it)) {
+        let session = name.strip_suffix("qos2").and_then(|stem| moved.get(&format!("{stem}qos1")));
+        if session.is_some_and(|it| !it["reserved_for"].is_null()) {
+            match old.api.delete(&format!("{}?if-unused=true", old.path("queues", name))) {
+                // A client that has already returned is using its ledger.
+                Err(CtlError::Refused {
+                    status: StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND, ..
+                }) => {}
+                result => result.map(drop)?,
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Names what MQTT clients can miss although all counts agree.
+pub(super) fn warnings(old: &Host, new: &Host) -> Result<Vec<String>, CtlError> {
+    let (queues, copies, mut bindings) = (old.queues()?, new.queues()?, old.bindings()?);
+    bindings.retain(|it| is_subscription(text(it, "destination")));
+    let is_fairlead_with_mqtt = queues.values().any(|it| !it["reserved_for"].is_null());
+    let has_ledger = queues.values().any(|it| it["arguments"][HAS_LEDGER] == true);
+    let general = [
+        (DOTS, old.is_rabbitmq() && (old.listens_for("mqtt") || !bindings.is_empty())),
+        (ENDED, queues.iter().any(|(name, it)| is_subscription(name) && is_shared(it))),
+        (STALE, is_fairlead_with_mqtt),
+        (REORDERED, is_fairlead_with_mqtt),
+        (UNFINISHED, has_ledger || bindings.iter().any(has_qos_2)),
+    ];
+    let mut warnings: Vec<_> =
+        general.iter().filter(|(_, applies)| *applies).map(|(it, _)| (*it).to_owned()).collect();
+    // No API shows the setting itself.
+    let exchanges: BTreeSet<_> = bindings.iter().map(|it| text(it, "source")).collect();
+    warnings.extend(exchanges.iter().filter(|it| ![MEMBERS, "amq.topic"].contains(it)).map(|name| {
+        format!(
+            "MQTT subscriptions of the old broker use exchange {name:?}: check that both brokers have the same \
+             mqtt.exchange, or subscribers miss messages"
+        )
+    }));
+    // The argument cannot be added to an existing queue.
+    let is_unprotected =
+        |name: &&str| copies.get(*name).is_some_and(|it| it["arguments"][IS_INCOMPLETE].is_null());
+    warnings.extend(stored_groups(&queues, bindings.iter()).into_iter().filter(is_unprotected).map(|name| {
+        format!(
+            "queue {name:?} is deleted with its messages when its last member on this broker leaves: move a member \
+             with a stored session first"
+        )
+    }));
+    Ok(warnings)
 }
 
 /// Compares the sessions that both brokers have. A client that has moved manages its own subscriptions, so they

@@ -134,8 +134,8 @@ fn changed<'a>(ours: &'a Value, theirs: &Value, fields: &[&'a str]) -> Vec<&'a s
     let mut names: Vec<_> = fields.iter().copied().filter(|field| ours[field] != theirs[field]).collect();
     for table in ["arguments", "definition"] {
         // RabbitMQ adds the default type to the arguments.
-        let entries =
-            ours[table].as_object().into_iter().flatten().filter(|(name, _)| *name != "x-queue-type");
+        let is_added = |name: &str| name == "x-queue-type" || sessions::ADDED_ARGUMENTS.contains(&name);
+        let entries = ours[table].as_object().into_iter().flatten().filter(|(name, _)| !is_added(name));
         names.extend(
             entries.filter(|(name, value)| theirs[table][name] != **value).map(|(name, _)| name.as_str()),
         );

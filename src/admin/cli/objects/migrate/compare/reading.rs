@@ -234,7 +234,9 @@ impl Reading {
         now.target.is_busy |=
             is_remote && now.target.published > record.since.target.published + now.bridge.forwarded;
         // A temporary queue begins to count again whenever its consumer restarts. Its discards are kept by name.
-        now.target.is_opaque |= bridge["definition"]["delete_with_source"] == true && !record.is_final;
+        let is_temporary = bridge["definition"]["delete_with_source"] == true
+            && !source_queue(bridge).is_some_and(sessions::is_subscription);
+        now.target.is_opaque |= is_temporary && !record.is_final;
         if !is_copy(bridge) {
             return record.tally(&now).with_missing(record.reported_missing);
         }
