@@ -79,7 +79,7 @@ pub struct PreviewedQueue {
     pub would_lose: u64,
     /// The most messages that would go to another queue instead.
     pub would_dead_letter: u64,
-    /// The remaining ready messages, if they would get a new or shorter time to live.
+    /// The remaining messages that would get a new or shorter time to live.
     pub would_expire: u64,
     /// Whether the queue would be deleted, at once or because it is unused.
     pub would_delete: bool,

@@ -163,6 +163,7 @@ def test_a_deletion_behind_a_bridge_counts_its_buffer_and_delayed_messages(node,
     assert Previewed(api, "DELETE", f"queues/{host}/unrelated")["would_lose"] == 0
     deletion = Previewed(api, "DELETE", f"queues/{host}/target")
     assert deletion["would_lose"] == 15
+    assert ("later" in str(deletion["queues"])) == (vhost == "/"), "only the caller's virtual host shows its names"
     deletion.confirm()
     api.post("bridges/%2F/b/resume")
     until(lambda: api.get("bridges/%2F/b")["dropped"] == 5)

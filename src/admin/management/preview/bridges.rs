@@ -4,7 +4,7 @@ use super::Forecast;
 use super::routing::{Reach, Routing};
 use crate::AppState;
 use crate::answers::Fault;
-use fairlead_api::preview::{Preview, PreviewedBridge};
+use fairlead_api::preview::{Preview, PreviewedBridge, PreviewedQueue};
 use fairlead_bridge::pump::{Job, RouteFilter};
 use fairlead_bridge::route::{Place, Source, Target};
 use fairlead_bridge::service::Observed;
@@ -78,6 +78,18 @@ pub(crate) async fn preview_deletion(state: &AppState, observed: Observed) -> Re
         Ok(forecast.finish(&[format!("{:?}", observed.bridge.key).as_bytes()], None))
     };
     Forecast::run(state, work).await
+}
+
+/// Only the losses of a queue that a bridge connects to `vhost`, for a caller who may not know the queue.
+pub(super) fn without_identity(queue: &PreviewedQueue, vhost: &Arc<str>) -> PreviewedQueue {
+    PreviewedQueue {
+        vhost: Arc::clone(vhost),
+        name: "(in another virtual host)".into(),
+        would_lose: queue.would_lose,
+        would_dead_letter: queue.would_dead_letter,
+        uncounted: queue.uncounted,
+        ..PreviewedQueue::default()
+    }
 }
 
 /// The messages in a bridge's buffer. `None` while the bridge is not connected.

@@ -59,6 +59,8 @@ struct Host {
     queues: BTreeMap<Arc<str>, Tally>,
     /// The buffer queues whose bridges lose a route at their target.
     cut_buffers: BTreeSet<String>,
+    /// The virtual host of the request, if only a bridge leads from there to this one.
+    reached_from: Option<Arc<str>>,
 }
 
 impl Forecast {
@@ -98,10 +100,21 @@ impl Forecast {
                     after: None,
                     queues: BTreeMap::new(),
                     cut_buffers: BTreeSet::new(),
+                    reached_from: None,
                 },
             );
         }
         self.hosts.get_mut(vhost)
+    }
+
+    /// The virtual host of a bridge's source. The caller may have access only to `from`.
+    fn source_host(&mut self, vhost: &str, from: &Arc<str>) -> Option<&mut Host> {
+        let is_foreign = vhost != &**from && !self.hosts.contains_key(vhost);
+        let host = self.host(vhost)?;
+        if is_foreign {
+            host.reached_from = Some(Arc::clone(from));
+        }
+        Some(host)
     }
 
     /// Tries a single command, and adds its effects.
@@ -154,7 +167,7 @@ impl Forecast {
         self.ended_bridges.push(bridges::describe(&self.state, observed));
         let Some((Place::Local(vhost), name)) = bridges::source_queue(&self.state, observed) else { return };
         let deletes_buffer = self.state.options.bridges.deletes_buffer(&observed.bridge);
-        let Some(host) = self.host(vhost) else { return };
+        let Some(host) = self.source_host(vhost, &observed.bridge.key.0) else { return };
         let Some(queue) = host.before.topology().queue(&name).cloned() else { return };
         let Tally { shown, is_stale, .. } = host.tally(&queue);
         if shown.would_delete {
@@ -192,7 +205,7 @@ impl Forecast {
                     });
                     continue;
                 };
-                if let Some(host) = self.host(vhost) {
+                if let Some(host) = self.source_host(vhost, before.vhost()) {
                     host.cut_buffers.insert(name);
                     host.after.get_or_insert_with(|| Arc::new(Topology::clone(host.before.topology())));
                 }
@@ -227,9 +240,13 @@ impl Forecast {
                     .exchanges()
                     .map(|it| it.name())
                     .filter(|name| has_alternate(host.before.topology(), name) == Some(true));
+                let had = had.filter(|_| host.reached_from.is_none());
                 exchanges.extend(had.filter(|name| has_alternate(&after, name) == Some(false)).cloned());
             }
             for Tally { mut shown, .. } in host.queues.into_values() {
+                if let Some(vhost) = &host.reached_from {
+                    shown = bridges::without_identity(&shown, vhost);
+                }
                 shown.notes.extend(shown.uncounted.then_some(UNCOUNTED.into()));
                 let has_policy = shown.policy_before.is_some() || shown.policy_after.is_some();
                 if has_policy || is_at_risk(&shown) || !shown.changes.is_empty() {
