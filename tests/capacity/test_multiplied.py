@@ -1,7 +1,9 @@
 """Small loads that the broker multiplies: by queues, by dead letters, by connections and by HTTP requests."""
 
 import resource
+import signal
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
@@ -11,6 +13,7 @@ from capacity.connection import Connection, method_frame
 from capacity.full_size import BOTH_TOPOLOGIES, LONG, SMALL_LIMIT
 from capacity.steps import declare, drain, fill, uniform
 from support.client import Client
+from support.waiting import until
 
 pytestmark = LONG
 
@@ -54,6 +57,23 @@ def test_a_transaction_reaches_100_queues_and_a_wider_one_is_refused(deploy, nod
         with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="transaction"):
             broadcast(deployment.pod(0), 20_000, 10, is_persistent, True)
         await_depth(deployment, queues, messages * 100)
+
+
+@BOTH_TOPOLOGIES
+@pytest.mark.parametrize("is_complete", [False, True], ids=["during the commit", "after the commit"])
+def test_a_wide_transaction_is_recovered_after_a_crash(deploy, nodes, is_complete):
+    """Each queue has its own record of a message of this size, so 2 MB become 430 MB."""
+    with deploy(SMALL_LIMIT, nodes) as deployment, ThreadPoolExecutor(1) as pool:
+        queues, pod = bind_to_fanout(deployment, 190), deployment.pod(0)
+        commit = pool.submit(broadcast, pod, 600, 3800, True, True)
+        if is_complete:
+            commit.result()
+        until(lambda: commit.done() or pod.metrics()["fairlead_journal_written_bytes_total"] > 300_000_000, "most of the records", pause=0.005)
+        pod.restart(signal.SIGKILL)
+        outcomes = [600 * 190, 0] if commit.exception() else [600 * 190]
+        deployment.until(pod.is_ready, "the restart")
+        with Connection(pod) as connection:
+            deployment.until(lambda: connection.depth(queues) in outcomes, "all messages or none")
 
 
 @pytest.mark.parametrize(("count", "messages", "size"), [(500, 30, 60_000), (20, 2, 20_000_000)])

@@ -10,9 +10,10 @@ use crate::store::records::fields::Fields;
 use crate::store::records::message::StoredMessage;
 use crate::store::records::transaction_parts::SavedPart;
 use crate::store::records::{entries, ids, transaction_parts};
+use crate::store::recovered_parts::PartReader;
 use crate::store::{Store, kind, message_records};
 use bytes::Bytes;
-use fairlead_journal::{Error, Journal, LiveCounts, Position, ReadError, Rejected, Stored};
+use fairlead_journal::{Error, LiveCounts, Position, Rejected, Stored};
 use fairlead_kernel::command::{Activation, Attempt, Command, DropReason, SequenceRange, push_sequence};
 use fairlead_kernel::queue::{Backlog, Queue, SavedEntry, SavedMessage, StoredPage};
 use fairlead_kernel::{Sequence, Time};
@@ -45,10 +46,8 @@ struct PartEntry {
     /// The entry's place in the part.
     place: u64,
     position: u64,
-    /// The entry as a checkpoint has it.
-    saved: Option<SavedEntry>,
-    /// The message's record and the rest of its body, once they are read.
-    message: Option<(Bytes, Vec<Bytes>)>,
+    /// The entry as a checkpoint has it. Its message stays on disk, because every queue has a copy there.
+    saved: SavedEntry,
 }
 
 impl RecoveredQueue {
@@ -99,16 +98,12 @@ impl RecoveredQueue {
     ///
     /// # Errors
     /// A message cannot be read or understood.
-    pub(crate) fn hand_over_parts(&mut self, journal: &Journal) -> Result<(), Error> {
-        for (transaction, part) in &mut self.open {
+    pub(crate) fn hand_over_parts(&mut self, reader: &mut PartReader<'_>) -> Result<(), Error> {
+        for (transaction, part) in &self.open {
             let transaction = *transaction;
-            load(&mut part.entries, journal)?;
+            let read = reader.read(part.entries.iter().map(|entry| entry.position).collect())?;
             for entry in &part.entries {
-                let (stored, segments) = entry.decode().ok_or_else(|| Error::Rejected {
-                    position: Position(entry.position),
-                    reason: "a message of a transaction".to_owned(),
-                })?;
-                let entries = &[stored.entry(segments)];
+                let entries = &[read[&entry.position].view()];
                 let command = Command::TxPart { transaction, entries, accepted: &[] };
                 self.queue.apply(&command, &[entry.position]);
             }
@@ -152,7 +147,7 @@ impl RecoveredQueue {
         for (saved, bodies) in entries {
             let (place, position) = (saved.sequence.0, saved.position);
             self.journaled.add(position, bodies);
-            open.entries.push(PartEntry { place, position, saved: Some(saved), message: None });
+            open.entries.push(PartEntry { place, position, saved });
         }
         Some(())
     }
@@ -196,7 +191,7 @@ impl RecoveredQueue {
                 for (entry, position) in entries.iter().zip(positions.iter().copied()) {
                     let place = part.entries.len() as u64;
                     let saved = self.queue.contents().saved_form(Sequence(place), entry, position);
-                    part.entries.push(PartEntry { place, position, saved: Some(saved), message: None });
+                    part.entries.push(PartEntry { place, position, saved });
                 }
             }
             Command::TxCommit { transaction, first } => {
@@ -451,52 +446,38 @@ impl RecoveredQueue {
         let stored = StoredMessage::decode(record.payload)?;
         let position = record.position.0;
         let segments = self.take_body(&stored, position, live)?;
-        if let Some(length) = stored.shared {
-            let (transaction, saved) = (stored.transaction, self.saved(&stored, length, position));
-            if transaction == 0 {
-                self.queue.restore_entry(&saved);
-                self.queue.state_mut().restore_next(Sequence(saved.sequence.0 + 1));
-            } else {
-                let place = saved.sequence.0;
-                let entry = PartEntry { place, position, saved: Some(saved), message: None };
-                self.open.entry(transaction).or_default().entries.push(entry);
+        let (transaction, entry) = (stored.transaction, stored.entry(&segments));
+        let saved = match stored.shared {
+            Some(length) => self.saved(&stored, length, position),
+            None if transaction != 0 => self.queue.contents().saved_form(stored.sequence, &entry, position),
+            None => {
+                self.queue
+                    .apply(&Command::Enqueue { first: stored.sequence, entries: &[entry] }, &[position]);
+                return Some(0);
             }
-            return Some(transaction);
+        };
+        if transaction == 0 {
+            self.append_stored(&saved);
+        } else {
+            let entry = PartEntry { place: saved.sequence.0, position, saved };
+            self.open.entry(transaction).or_default().entries.push(entry);
         }
-        let entries = &[stored.entry(&segments)];
-        if stored.transaction == 0 {
-            self.queue.apply(&Command::Enqueue { first: stored.sequence, entries }, &[position]);
-            return Some(0);
-        }
-        let transaction = stored.transaction;
-        let payload = Bytes::copy_from_slice(record.payload);
-        let (place, message) = (stored.sequence.0, Some((payload, segments)));
-        self.open.entry(transaction).or_default().entries.push(PartEntry {
-            place,
-            position,
-            saved: None,
-            message,
-        });
         Some(transaction)
+    }
+
+    fn append_stored(&mut self, saved: &SavedEntry) {
+        self.queue.restore_entry(saved);
+        self.queue.state_mut().restore_next(Sequence(saved.sequence.0 + 1));
     }
 
     /// Commit a part. `first` is the sequence of its first entry. With `gaps`, entries that are not
     /// persistent have sequences too.
     fn commit(&mut self, part: &Part, first: Sequence, gaps: bool) {
         for (entry, number) in part.entries.iter().zip(0..) {
-            let first = Sequence(first.0 + if gaps { entry.place } else { number });
-            let Some((stored, segments)) = entry.decode() else {
-                // The message may be gone by now, with its segment; a later record then says so. If it is
-                // there, it stays on disk until somebody needs it.
-                if let Some(saved) = &entry.saved {
-                    let position = entry.position;
-                    self.queue.restore_entry(&SavedEntry { sequence: first, position, ..saved.clone() });
-                    self.queue.state_mut().restore_next(Sequence(first.0 + 1));
-                }
-                continue;
-            };
-            let command = Command::Enqueue { first, entries: &[stored.entry(segments)] };
-            self.queue.apply(&command, &[entry.position]);
+            let sequence = Sequence(first.0 + if gaps { entry.place } else { number });
+            // The message may be gone by now, with its segment; a later record then says so. If it is
+            // there, it stays on disk until somebody needs it.
+            self.append_stored(&SavedEntry { sequence, position: entry.position, ..entry.saved.clone() });
         }
         if !part.accepted.is_empty() {
             self.queue.apply(&Command::Drop { ids: &part.accepted, reason: DropReason::Purged }, &[]);
@@ -516,37 +497,6 @@ impl RecoveredQueue {
             self.journaled.remove(position).for_each(|record| release(live, record));
         }
     }
-}
-
-impl PartEntry {
-    /// The message, or `None` if it is not loaded. It was decoded before.
-    fn decode(&self) -> Option<(StoredMessage<'_>, &[Bytes])> {
-        let (payload, segments) = self.message.as_ref()?;
-        Some((StoredMessage::decode(payload)?, segments))
-    }
-}
-
-/// Load the messages of entries, in the order of their positions, because most lie close together.
-fn load(entries: &mut [PartEntry], journal: &Journal) -> Result<(), ReadError> {
-    let mut missing: Vec<_> = entries.iter_mut().filter(|entry| entry.message.is_none()).collect();
-    missing.sort_unstable_by_key(|entry| entry.position);
-    let positions: Vec<Position> = missing.iter().map(|entry| Position(entry.position)).collect();
-    let mut missing = missing.iter_mut();
-    let mut result = Ok(());
-    journal.read_each(positions, |position, payload| {
-        let message = payload.and_then(|payload| {
-            let message = StoredMessage::decode(&payload).ok_or(ReadError::NotFound(position))?;
-            let segments = message.read_body(|position| journal.read(position))?;
-            Ok((payload, segments))
-        });
-        match (message, missing.next()) {
-            (Ok(message), Some(entry)) => entry.message = Some(message),
-            (Ok(_), None) => {}
-            (Err(error), _) if result.is_ok() => result = Err(error),
-            (Err(_), _) => {}
-        }
-    });
-    result
 }
 
 fn read_page(

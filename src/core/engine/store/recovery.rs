@@ -14,6 +14,7 @@ use crate::store::records::entries::SavedItem;
 use crate::store::records::fields::Fields;
 use crate::store::records::prepared_branches::{BranchesByNumber, PreparedBranches};
 use crate::store::records::{entries, transaction_parts};
+use crate::store::recovered_parts::PartReader;
 use crate::store::waiting_for_disk::DurabilityWaits;
 use crate::store::{ADMINISTERED, CATALOGUE, Fatal, JournalEvents, SPILLED, Store, kind};
 use bytes::Bytes;
@@ -504,8 +505,9 @@ impl Recovery {
     /// Give queues their parts of open transactions. Committed transactions and prepared branches hold what
     /// they settle, before anybody else can get it and before it can expire.
     fn hand_over_parts(&mut self, store: &Store) -> Result<(), fairlead_journal::Error> {
+        let mut reader = PartReader::new(&store.journal);
         for queue in self.queues.values_mut().filter(|queue| !queue.queue.is_gone()) {
-            let (stream, handed_over) = (StreamId(queue.queue.id().0), queue.hand_over_parts(&store.journal));
+            let (stream, handed_over) = (StreamId(queue.queue.id().0), queue.hand_over_parts(&mut reader));
             match &mut self.skipped {
                 Some(skipped) => {
                     handed_over.err().iter().for_each(|error| skipped.add_record(Some(stream), error));

@@ -8,6 +8,7 @@ use super::{group_of_stream, kind};
 use crate::model::{decode, decode_next, group_of};
 use crate::store::kind as queue_kind;
 use crate::store::records::message::{BodyAt, StoredMessage, lost_message};
+use crate::store::recovered_parts::PartReader;
 use crate::store::recovered_queue::{RecoveredQueue, release, unknown};
 use crate::store::{Log, Store};
 use bytes::Bytes;
@@ -244,13 +245,15 @@ impl RecoveredGroups {
         if let Some(Err(Rejected(reason))) = self.whole_logs {
             return Err(fairlead_journal::Error::Rejected { position: journal.durable(), reason });
         }
+        let mut reader = PartReader::new(journal);
         for group in self.groups.values_mut() {
             // A leader would send such an entry to the other replicas.
             let mut waiting = group.unapplied.iter().flat_map(|it| it.stored.records(&it.stored.positions));
             if let Some(position) = waiting.find(|record| group.unreadable.contains(record)) {
                 journal.read(Position(position))?;
             }
-            let handed_over = group.queues.values_mut().try_for_each(|queue| queue.hand_over_parts(journal));
+            let handed_over =
+                group.queues.values_mut().try_for_each(|queue| queue.hand_over_parts(&mut reader));
             group.is_damaged |=
                 handed_over.is_err() || group.queues.values().any(|it| it.skipped_page.is_some());
             handed_over.or_else(|error| if journal.options().salvages { Ok(()) } else { Err(error) })?;
