@@ -9,6 +9,7 @@ import pytest
 from cluster.members import Members
 from support.client import Client
 from support.metrics import samples
+from support.steps import depth
 from support.waiting import TIMEOUT, until
 
 LIMIT = "vhost-limits/%2F/max-stored-bytes"
@@ -40,6 +41,32 @@ def test_headers_count_and_still_do_after_a_restart(node, api, ending):
     assert is_refused(node) and node.queue("orders")["message_bytes"] == stored
     node.channel().queue_purge("orders")
     assert not is_refused(node)
+
+
+def check_fan_out(node, declaring, is_durable):
+    Client(node).put(LIMIT, value=25_000)
+    for number in range(5):
+        declaring.queue_declare(f"q{number}", durable=is_durable)
+        declaring.queue_bind(f"q{number}", "amq.fanout")
+    channel = node.channel(confirms=False)
+    channel.tx_select()
+    channel.basic_publish("amq.fanout", "", bytes(1000))
+    channel.tx_commit()
+    channel.basic_publish("amq.fanout", "", b"", HEADERS)
+    with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="byte limit"):
+        channel.tx_commit()
+    assert depth(declaring, "q0") == 1
+
+
+def test_the_copies_of_a_transaction_must_fit(node):
+    check_fan_out(node, node.channel(), True)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_durable", [True, False], ids=["replicated", "on another node"])
+def test_the_copies_of_a_transaction_must_fit_in_a_cluster(members, is_durable):
+    nodes = members.started(3)
+    check_fan_out(nodes[0], nodes[1].channel(), is_durable)
 
 
 def test_imported_queues_count_headers(node, api):

@@ -338,8 +338,19 @@ impl Caller {
     /// Checks that the virtual host is below its limit on bytes.
     #[inline]
     pub(super) fn check_room(&self, quota: &Quota, now: Time) -> Result<(), Refusal> {
+        self.check_room_for(quota, || 0, now)
+    }
+
+    /// Checks that the virtual host stays below its limit with further `bytes`.
+    #[inline]
+    pub(super) fn check_room_for(
+        &self,
+        quota: &Quota,
+        bytes: impl Fn() -> u64,
+        now: Time,
+    ) -> Result<(), Refusal> {
         match (quota.byte_limit(), &self.host) {
-            (Some(limit), Some(host)) if self.services.queues().bytes_in(host, now) >= limit => {
+            (Some(limit), Some(host)) if self.services.queues().bytes_in(host, now) + bytes() >= limit => {
                 host.usage().note_full(now);
                 Err(self.refused(Refusal::TooMany { bound: Bound::HostBytes, limit }))
             }

@@ -464,7 +464,7 @@ impl Connection {
     }
 
     /// Checks that the virtual host has capacity for more messages.
-    pub(crate) fn check_room(&self, now: Time) -> Result<(), Refusal> {
-        self.caller.check_room(&self.quota, now)
+    pub(crate) fn check_room(&self, bytes: u64, now: Time) -> Result<(), Refusal> {
+        self.caller.check_room_for(&self.quota, || bytes, now)
     }
 }

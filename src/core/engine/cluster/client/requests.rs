@@ -434,7 +434,7 @@ impl Client {
         if outcome == session::Outcome::Accepted
             && let Err(refusal) = self.place_branch(&mut connection.requester(), session, |caller| {
                 self.check_not_moving(caller, deliveries)?;
-                Ok(Reach { places: by_node.keys().copied().collect(), needs: Needs::Guest })
+                Ok(Reach { places: by_node.keys().copied().collect(), needs: Needs::Guest, copied_bytes: 0 })
             })
         {
             outcome = session::Outcome::Returned;

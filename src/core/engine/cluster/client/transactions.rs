@@ -28,6 +28,8 @@ pub(super) struct Reach {
     /// `None` is this node.
     pub(super) places: BTreeSet<Option<Place>>,
     pub(super) needs: Needs,
+    /// The bytes of the publishes in all but their first queues.
+    pub(super) copied_bytes: u64,
 }
 
 /// What restricts the node that can take some work.
@@ -61,20 +63,22 @@ impl Client {
     /// The nodes whose queues these publishes reach, or that route for their exchanges.
     pub(super) fn reached_by(&self, caller: &Caller, publishes: &[Publish<'_>]) -> Result<Reach, Refusal> {
         let (mut events, mut touched, nodes) = (Vec::new(), BTreeSet::new(), self.cluster.nodes());
-        let mut needs = Needs::Nothing;
+        let (mut needs, mut copied_bytes) = (Needs::Nothing, 0);
         if let Some(mut batch) = Batch::new(caller, publishes, caller.services().clock().now(), &mut events) {
             for publish in publishes {
                 let found = Scratch::with(|scratch| {
                     self.publishing.find_existing_queues(publish, &mut batch, scratch)
                 })?;
                 touched.extend(found.cells.iter().map(|cell| owner_of(cell).map(|owner| owner.place)));
+                let size = publish.message.head.len() + publish.message.body.len();
+                copied_bytes += (size * found.cells.len().saturating_sub(1)) as u64;
                 if found.remembers {
                     touched.insert(nodes.exchange_home());
                     needs = nodes.exchange_home().map_or(Needs::Nothing, Needs::Sequencer);
                 }
             }
         }
-        Ok(Reach { places: touched, needs })
+        Ok(Reach { places: touched, needs, copied_bytes })
     }
 
     pub(super) fn send_transacted(
@@ -98,16 +102,22 @@ impl Client {
         Ok(())
     }
 
-    /// Where a session's transaction ends.
+    /// Where a session's transaction ends, unless it is refused.
     fn site_of(
         &self,
-        caller: &Caller,
+        connection: &Connection,
         publishes: &[Publish<'_>],
         deliveries: &[Unsettled],
+        now: Time,
     ) -> Result<Site, Refusal> {
+        let caller = connection.caller();
         self.check_not_moving(caller, deliveries)?;
-        let (Reach { mut places, needs }, settled) =
+        let (Reach { mut places, needs, copied_bytes }, settled) =
             (self.reached_by(caller, publishes)?, self.by_node(deliveries));
+        // Only the client's own node has its quota.
+        if !publishes.is_empty() {
+            connection.check_room(copied_bytes, now)?;
+        }
         places.extend(settled.keys());
         let (has_groups, may_forward) = (self.cluster.groups.exist(), !caller.role().is_forwarded());
         match (&Vec::from_iter(places)[..], needs) {
@@ -136,10 +146,7 @@ impl Client {
         let buffered = std::mem::take(connection.requester().sessions.open(session).transaction());
         let publishes: Vec<_> =
             buffered.publishes().iter().map(|publish| publish.as_publish(session)).collect();
-        let site = self.site_of(connection.caller(), &publishes, &deliveries).and_then(|site| {
-            if !publishes.is_empty() {
-                connection.check_room(now)?;
-            }
+        let site = self.site_of(connection, &publishes, &deliveries, now).and_then(|site| {
             if let Site::Node(node) = site {
                 self.send_transacted(&connection.requester(), node, session, &publishes)?;
             }
@@ -191,7 +198,8 @@ impl Client {
         {
             return Ok(None);
         }
-        let (Reach { places, needs }, has_groups) = (reach(requester.caller)?, self.cluster.groups.exist());
+        let (Reach { places, needs, .. }, has_groups) =
+            (reach(requester.caller)?, self.cluster.groups.exist());
         let node = match (&Vec::from_iter(places)[..], needs, present) {
             ([], ..) => return Ok(present),
             ([node], ..) if *node == present => return Ok(present),

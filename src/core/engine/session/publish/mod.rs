@@ -256,6 +256,22 @@ impl Publishing<'_> {
         taken
     }
 
+    /// Refuses a placed transaction whose fan-out would fill the virtual host. Like any publish, it may exceed the limit
+    /// by its own size.
+    pub(super) fn check_fan_out(&self, batch: &mut Batch<'_, '_>, lists: &BatchScratch) {
+        let size = |it: &Publish<'_>| (it.message.head.len() + it.message.body.len()) as u64;
+        let copies = || {
+            let all: u64 =
+                lists.assignments.iter().map(|it| size(&batch.publishes[it.publish as usize])).sum();
+            all.saturating_sub(batch.publishes.iter().map(size).sum())
+        };
+        if lists.groups.len() > 1
+            && let Err(refusal) = self.caller.check_room_for(self.quota, copies, batch.now)
+        {
+            batch.refuse_all(&refusal);
+        }
+    }
+
     /// Places the run of publishes that begins at `index`, and returns its end. Returns `None` if its route is not cached.
     #[inline]
     fn place_by_cache(
