@@ -164,6 +164,7 @@ impl Fixture {
     async fn reconcile(&self) -> Vec<String> {
         let (context, serving) = self.context().await;
         let controller_context = ControllerContext::<Bridge> {
+            deferrals: Arc::default(),
             context: Arc::new(context),
             objects: reflector::store().0,
             turns: Turns::default(),
