@@ -10,7 +10,7 @@
 //! - `checkpoints`, `compaction`: limiting recovery time and disk usage, for the broker's `live_state`
 //! - `damage`: finding damage, and repairing or salvaging what it has hit
 //! - `records`: the encoding of records
-//! - `recovery`, `recovered_queue`, `recovered_parts`: replaying the journal at startup
+//! - `recovery`, `recovered_queue`: replaying the journal at startup
 //! - `group`: the replicas of queue groups
 //! - `snapshot`: copies of a running broker's data
 //! - `figures`: journal statistics for operators
@@ -27,7 +27,6 @@ mod queue_log;
 mod reading;
 mod recorded_position;
 mod records;
-mod recovered_parts;
 mod recovered_queue;
 mod recovery;
 mod shared_bodies;

@@ -6,7 +6,7 @@
 
 use super::damage::salvage::SkippedRecords;
 use super::group::{RecoveredGroup, RecoveredGroups};
-use super::recovered_queue::{RecoveredQueue, release, release_stored_page, unknown};
+use super::recovered_queue::{PartReader, RecoveredQueue, release, release_stored_page, unknown};
 use crate::model::{AdministeredChange, AdministeredState, decode};
 use crate::store::checkpoints::EVERY;
 use crate::store::records::catalogue::{CatalogueItem, HostCatalogue};
@@ -14,7 +14,6 @@ use crate::store::records::entries::SavedItem;
 use crate::store::records::fields::Fields;
 use crate::store::records::prepared_branches::{BranchesByNumber, PreparedBranches};
 use crate::store::records::{entries, transaction_parts};
-use crate::store::recovered_parts::PartReader;
 use crate::store::waiting_for_disk::DurabilityWaits;
 use crate::store::{ADMINISTERED, CATALOGUE, Fatal, JournalEvents, SPILLED, Store, kind};
 use bytes::Bytes;

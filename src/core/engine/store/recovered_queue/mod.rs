@@ -2,6 +2,10 @@
 //!
 //! Messages stay on disk. Obsolete records are subtracted from the live counts immediately.
 
+mod parts;
+
+pub(crate) use parts::PartReader;
+
 use crate::model::{decode, group_of};
 use crate::store::damage::stand_ins::load_stand_ins;
 use crate::store::queue_log::{JournaledRecords, Log, QueueLog};
@@ -10,7 +14,6 @@ use crate::store::records::fields::Fields;
 use crate::store::records::message::StoredMessage;
 use crate::store::records::transaction_parts::SavedPart;
 use crate::store::records::{entries, ids, transaction_parts};
-use crate::store::recovered_parts::PartReader;
 use crate::store::{Store, kind, message_records};
 use bytes::Bytes;
 use fairlead_journal::{Error, LiveCounts, Position, Rejected, Stored};

@@ -18,7 +18,7 @@ pub(crate) struct PartReader<'a> {
 }
 
 impl<'a> PartReader<'a> {
-    pub(super) fn new(journal: &'a Journal) -> Self {
+    pub(crate) fn new(journal: &'a Journal) -> Self {
         PartReader { journal, messages: HashMap::new() }
     }
 
