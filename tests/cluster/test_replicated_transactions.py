@@ -240,3 +240,24 @@ def test_an_open_branch_gives_its_deliveries_back_when_its_node_is_lost(members,
     nodes[0].kill()
     until(lambda: all(count(nodes[1], queue) for queue in queues), "the rollback")
     assert [drain(nodes[1], queue) for queue in queues] == [[b"old"]] * len(queues)
+
+
+@pytest.mark.extended
+def test_a_prepared_branch_counts_towards_the_byte_limit_on_every_node(members, qpid):
+    nodes = members.started(3)
+    nodes[0].api.put("vhost-limits/%2F/max-bytes", value=1000)
+    queue, client = declare(nodes[0], "q"), qpid(nodes[0])
+
+    def is_refused(node):
+        try:
+            declare(node, queue, [b""])
+        except pika.exceptions.ChannelClosedByBroker as error:
+            assert "byte limit" in error.reply_text
+            return True
+        return False
+
+    client.start("worker", "x"), client.put("worker", queue, "x" * 1000), client.end("worker", "x")
+    assert client.prepare("worker", "x") == OK
+    until(lambda: all(map(is_refused, nodes)), "a refusal by each node")
+    assert client.rollback("worker", "x") == OK
+    until(lambda: not any(map(is_refused, nodes)), "the end of the refusals")

@@ -511,13 +511,17 @@ impl Queues {
         self.runtime.janitor().remove(cell.id(), &cell.deadline);
     }
 
-    /// The approximate bytes of the messages in a virtual host's queues, including delayed messages.
+    /// The approximate bytes of the messages in a virtual host's queues, including delayed and prepared messages.
     pub(crate) fn bytes_in(&self, host: &VirtualHost, now: Time) -> u64 {
         let topology = host.topology();
         host.usage().bytes(topology.queue_count(), now, || {
             let queues = self.load();
             let figures = topology.queues().filter_map(|queue| Some(&queues.get(&queue.id())?.figures));
-            figures.map(|it| it.depth.bytes.load(Ordering::Relaxed)).sum()
+            figures
+                .map(|it| {
+                    it.depth.bytes.load(Ordering::Relaxed) + it.rare().prepared_bytes.load(Ordering::Relaxed)
+                })
+                .sum()
         })
     }
 

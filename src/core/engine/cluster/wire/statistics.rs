@@ -81,8 +81,8 @@ fn are_zero(rare: &RareCounters) -> bool {
 }
 
 /// The statistics that follow the [`LISTS`]. Cluster format 16.
-fn last_fields(rare: &RareCounters) -> [&AtomicU64; 1] {
-    [&rare.expiring]
+fn last_fields(rare: &RareCounters) -> [&AtomicU64; 2] {
+    [&rare.expiring, &rare.prepared_bytes]
 }
 
 fn later_fields(rare: &RareCounters) -> [&AtomicU64; 11] {
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn statistics_keep_their_positions_on_a_link() {
         let all = Figures::default();
-        Statistics(Vec::from_iter((1..=46).chain([3, 70, 80, 2, 90, 91, 99]))).store_in(&all);
+        Statistics(Vec::from_iter((1..=46).chain([3, 70, 80, 2, 90, 91, 92, 99]))).store_in(&all);
         let (left, rare) = (&all.rare().unconsumed, all.rare());
         let format_1 = [
             &[&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers][..],
@@ -157,7 +157,7 @@ mod tests {
         assert_eq!(all.unstored_bytes.load(Ordering::Relaxed), 34, "added by format 2");
         assert_eq!(
             Statistics::of(&all).0[34..],
-            Vec::from_iter((35..=46).chain([3, 70, 80, 2, 90, 91])),
+            Vec::from_iter((35..=46).chain([3, 70, 80, 2, 90, 91, 92])),
             "added by formats 8, 9, 13, 14 and 16"
         );
     }

@@ -91,6 +91,7 @@ pub(crate) struct RareCounters {
     pub(crate) acquired: AtomicU64,
     pub(crate) transacted_in: Depth,
     pub(crate) transacted_out: Depth,
+    pub(crate) prepared_bytes: AtomicU64,
     pub(crate) expiring: AtomicU64,
     pub(crate) delayed: AtomicU64,
     /// The earliest due time in milliseconds since 1970, or 0.
@@ -231,9 +232,11 @@ impl Figures {
         self.depth.set(queue.depth());
         set(&self.entered_bytes, queue.contents().entered_bytes());
         let (delayed, expiring) = (queue.delayed().messages, queue.contents().expiring());
-        if UnconsumedCounters::any_in(counters) || self.has_rare() || delayed > 0 || expiring > 0 {
+        let prepared = queue.state().prepared_bytes();
+        if UnconsumedCounters::any_in(counters) || self.has_rare() || delayed + expiring + prepared > 0 {
             let rare = self.rare_for_update();
             rare.unconsumed.publish(counters);
+            set(&rare.prepared_bytes, prepared);
             set(&rare.expiring, expiring);
             set(&rare.delayed, delayed);
             set(&rare.next_due, queue.contents().next_due().map_or(0, |due| due.0 / 1_000_000));

@@ -307,6 +307,13 @@ impl State {
         self.parts.iter().map(|(transaction, part)| (*transaction, part))
     }
 
+    /// The bytes of the messages that open transactions have prepared.
+    #[inline]
+    #[must_use]
+    pub fn prepared_bytes(&self) -> u64 {
+        self.parts.size()
+    }
+
     /// Note that the store has copied a message of an open transaction. False if the copy is not needed.
     pub fn part_relocated(&mut self, transaction: u64, from: u64, to: u64) -> bool {
         let Some(place) = self.parts.position_mut(transaction, from) else { return false };

@@ -19,6 +19,11 @@ impl Part {
     fn delayed(&self) -> u64 {
         self.entries.iter().filter(|entry| entry.due.0 != 0).count() as u64
     }
+
+    /// The bytes of all heads and bodies.
+    fn size(&self) -> u64 {
+        self.entries.iter().map(|it| (it.message.head.len() + it.view().message.body.len()) as u64).sum()
+    }
 }
 
 /// The parts of all open transactions. Most queues have none.
@@ -32,6 +37,8 @@ struct TransactionParts {
     reserved: Volume,
     /// The number of delayed messages, which `reserved` does not include.
     delayed: u64,
+    /// The bytes of all heads and bodies, including those of delayed messages.
+    size: u64,
 }
 
 impl OpenTransactions {
@@ -43,6 +50,11 @@ impl OpenTransactions {
     /// How many delayed messages all open transactions will add.
     pub(crate) fn delayed(&self) -> u64 {
         self.0.as_ref().map_or(0, |open| open.delayed)
+    }
+
+    #[inline]
+    pub(super) fn size(&self) -> u64 {
+        self.0.as_ref().map_or(0, |open| open.size)
     }
 
     pub(crate) fn get(&self, transaction: u64) -> Option<&Part> {
@@ -64,6 +76,7 @@ impl OpenTransactions {
         let open = self.0.get_or_insert_default();
         let delayed = share.delayed();
         open.delayed += delayed;
+        open.size += share.size();
         open.reserved += Volume { messages: share.entries.len() as u64 - delayed, bytes };
         let part = open.parts.entry(transaction).or_default();
         part.entries.extend(share.entries);
@@ -76,6 +89,7 @@ impl OpenTransactions {
         let part = open.parts.remove(&transaction)?;
         let delayed = part.delayed();
         open.delayed -= delayed;
+        open.size -= part.size();
         open.reserved -= Volume { messages: part.entries.len() as u64 - delayed, bytes: bytes(&part) };
         if open.parts.is_empty() {
             self.0 = None;
