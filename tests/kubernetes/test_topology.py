@@ -64,18 +64,19 @@ def test_arguments_change_in_place_unless_messages_would_be_lost(broker, namespa
     def limit():
         return broker.http("GET", "queues", "/", "jobs")[1]["arguments"]["x-max-length"]
 
-    declare_queue(broker, "jobs", updatePolicy="InPlace", arguments={"x-max-length": 3})
+    declare_queue(broker, "jobs", updatePolicy="InPlace", arguments={"x-max-length": 4})
     with broker.connect("app") as connection:
         channel = connection.channel()
         channel.basic_qos(prefetch_count=1)
         inbox = Inbox(channel, "jobs")
         publish(broker, "jobs", 4)
         # The second value is the previous one, which the broker still accepts in a declaration.
-        for wanted in (9, 3):
+        for wanted in (9, 4):
             set_limit(wanted)
             pump_until(connection, lambda wanted=wanted: limit() == wanted, "the new limit")
         set_limit(1)
-        assert "would lose up to 2 messages" in namespace.until_condition("queue.fairlead.dev", "jobs", "Degraded")["message"]
+        # The unacknowledged message counts too, because it may return.
+        assert "would lose up to 3 messages" in namespace.until_condition("queue.fairlead.dev", "jobs", "Degraded")["message"]
         for count in range(1, 5):
             inbox.wait(count)
             channel.basic_ack(count)
