@@ -27,6 +27,18 @@ def finish_edit(console, node):
     expect(console.rows("Messages")).to_have_count(4)
 
 
+def test_a_critical_finding_does_not_hide_the_result_of_an_action(node, new_tab):
+    console = new_tab(node.http).open()
+    console.settle()
+    # A real finding cannot be timed to follow an action at once.
+    console.page.evaluate("""async () => {
+        const notices = await import(new URL('ui/notices.js', document.querySelector('script[type=module]').src));
+        notices.announce('Saved.');
+        notices.announceFinding('Critical.');
+    }""")
+    expect(console.page.locator(".notices p")).to_have_text(["Critical.", "Saved."])
+
+
 def test_a_login_that_ends_during_an_edit_keeps_the_input(node, api, new_tab):
     shop.set_up(node)
     api.add_user("operator")

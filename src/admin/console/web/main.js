@@ -8,7 +8,7 @@ import { loginDialog } from './shell/login.js';
 import { openSearch } from './shell/search.js';
 import { dialogs } from './ui/dialog.js';
 import { findingKey } from './ui/findings.js';
-import { announce, notices } from './ui/notices.js';
+import { announceFinding, notices } from './ui/notices.js';
 import { inVhost } from './ui/objects.js';
 import { loaded } from './ui/parts.js';
 
@@ -29,7 +29,7 @@ function announceCriticalFindings() {
   const critical = findings.data?.items.filter(({ severity }) => severity === 'critical');
   const added = critical?.find((finding) => knownCritical && !knownCritical.includes(findingKey(finding)));
   knownCritical = critical?.map(findingKey);
-  if (added) announce(`Critical: ${added.object.kind} ${added.object.name}. ${added.summary}`);
+  if (added) announceFinding(`Critical: ${added.object.kind} ${added.object.name}. ${added.summary}`);
 }
 
 mount(document.body, () => {
