@@ -72,7 +72,7 @@ spec:
     spec:
       containers:
         - name: consumer
-          image: ADDRESS/fairlead:0.1.0
+          image: ADDRESS/fairlead:1.0.0-rc.1
           # A small prefetch count leaves the backlog in the queue, where new pods can take it.
           args: [receive, --forever, --capacity, "10", --ack-frequency, "1", orders]
           envFrom:

@@ -12,7 +12,7 @@ metadata:
 spec:
   containers:
     - name: client
-      image: ADDRESS/fairlead:0.1.0
+      image: ADDRESS/fairlead:1.0.0-rc.1
       args: [receive, --forever, --ack-frequency, "1", all-stocks]
       # Any application can connect this way: the User's Secret contains all connection details.
       envFrom:

@@ -21,7 +21,7 @@ class Example:
 
     def __init__(self, cluster):
         self.cluster, self.namespace = cluster, cluster.namespace
-        text = EXAMPLE.read_text().replace("ADDRESS/fairlead:0.1.0", "localhost/fairlead:dev").replace("NAMESPACE", self.namespace.name)
+        text = EXAMPLE.read_text().replace("ADDRESS/fairlead:1.0.0-rc.1", "localhost/fairlead:dev").replace("NAMESPACE", self.namespace.name)
         self.namespace.apply(text)
         self.namespace.until_condition("user", "keda", "Ready")
         self.spec = self.namespace.get("scaledobject", "consumers")["spec"]
