@@ -128,11 +128,8 @@ pub fn render(yaml: &str) -> Result<String, Error> {
     }
     let mut page = Page::new("Configuration reference", "config/broker.yaml");
     for paragraph in introduction.split(|line| line.is_empty()) {
-        page.paragraph(&paragraph.concat().replace(RELOAD_MARK, "\"applied by a reload\""));
+        page.paragraph(&paragraph.concat().replace(RELOAD_MARK, "\"reloadable\""));
     }
-    let top_level = parser.keys.iter().filter(|key| !key.path.contains('.'));
-    let links: Vec<_> = top_level.map(|key| format!("[`{0}`](#{0})", key.path)).collect();
-    page.paragraph(&format!("Top-level keys: {}.", links.join(", ")));
     for key in &parser.keys {
         render_key(&mut page, key);
     }
@@ -145,11 +142,12 @@ fn render_key(page: &mut Page, key: &Key) {
     if key.is_section() {
         return;
     }
-    let change = if key.reloads { "Applied by a reload." } else { "Requires a restart." };
+    // The introduction says that unmarked keys need a restart.
+    let mark = if key.reloads { "Reloadable." } else { "" };
     if key.block.is_empty() {
-        page.paragraph(&format!("{change} Default: `{}`", key.value));
+        page.paragraph(&format!("{mark} Default: `{}`", key.value));
     } else {
-        page.paragraph(&format!("{change} Default:"));
+        page.paragraph(&format!("{mark} Default:"));
         page.yaml(&unindent(&key.block));
     }
     if !key.fields.is_empty() {
@@ -183,10 +181,16 @@ mod tests {
         let yaml = "# A. [reload]\na:\n  # B.\n  b: 1 s\n\n# C.\nc:\n  # D\n  # and more. [reload]\n  d: \"x:1\"\n  # E.\n  e: {}\n";
         assert_eq!(
             keys(yaml),
-            "## `a`\nA.\n### `a.b`\nB.\nApplied by a reload. Default: `1 s`\n\
-             ## `c`\nC.\n### `c.d`\nD and more.\nApplied by a reload. Default: `\"x:1\"`\n\
-             ### `c.e`\nE.\nRequires a restart. Default: `{}`\n"
+            "## `a`\nA.\n### `a.b`\nB.\nReloadable. Default: `1 s`\n\
+             ## `c`\nC.\n### `c.d`\nD and more.\nReloadable. Default: `\"x:1\"`\n\
+             ### `c.e`\nE.\nDefault: `{}`\n"
         );
+    }
+
+    #[test]
+    fn the_introduction_names_the_mark_and_directly_precedes_the_keys() {
+        let page = render("# Keys marked [reload] apply at once.\n\n# A.\na: 1\n").unwrap();
+        assert!(page.contains("Keys marked \"reloadable\" apply at once.\n\n## `a`"), "{page}");
     }
 
     #[test]
@@ -195,10 +199,10 @@ mod tests {
                     #  - b: 3\n#    e: 4\n# F.\nf: 0\n";
         assert_eq!(
             keys(yaml),
-            "## `a`\nA.\nRequires a restart. Default:\n```yaml\n- b: 1\n  e: 2\n```\n\
+            "## `a`\nA.\nDefault:\n```yaml\n- b: 1\n  e: 2\n```\n\
              Fields of each entry:\n- `b`: B continued.\n- `b.c`: C.\n- `b.d`: D.\n\
              Example:\n```yaml\n- b: 3\n  e: 4\n```\n\
-             ## `f`\nF.\nRequires a restart. Default: `0`\n"
+             ## `f`\nF.\nDefault: `0`\n"
         );
     }
 
