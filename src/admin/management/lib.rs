@@ -16,6 +16,7 @@
 //! - `events`: the latest lines of the audit trail.
 //! - `exports`: offers a consistent copy of the data to a backup client.
 //! - `findings`: what is wrong with the broker.
+//! - `hints`: files that keep estimates across restarts.
 //! - `lists`: columns, sorting, rates and samples.
 //! - `memory`: the memory of the process and its holders.
 //! - `messages`: publishes, reads and moves messages.
@@ -40,6 +41,7 @@ mod events;
 mod exports;
 mod findings;
 mod health;
+mod hints;
 mod life;
 mod lists;
 mod memory;
@@ -95,7 +97,7 @@ pub struct Options {
     pub node: Arc<str>,
     /// The address where AMQP clients connect.
     pub amqp: Option<SocketAddr>,
-    /// The directory in which the ages of messages are kept across restarts.
+    /// The directory in which hints, such as the ages of messages, are kept across restarts.
     pub data_dir: Option<PathBuf>,
     /// At most this many queues have metrics of their own. The rest are only in the sums.
     pub queue_metrics: usize,
@@ -208,7 +210,8 @@ fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router
         request_memory: request_memory.clone(),
     };
     if let Some(data_dir) = &state.options.data_dir {
-        lists::saved_ages::start(Arc::clone(&state.broker), data_dir);
+        hints::keep(Arc::clone(&state.source), Arc::clone(&state.broker), data_dir);
+        hints::keep(Arc::clone(&state.findings.workers), Arc::clone(&state.broker), data_dir);
     }
     findings::start(state.clone(), listeners);
     peers::start_responding(&state);

@@ -1,6 +1,7 @@
 //! Follows the dead-letter routes of a virtual host, to tell the purpose of its queues and to find routes that lead nowhere.
 
 use super::queues::Purpose;
+use super::queues::workers::HostWorkers;
 use fairlead_arguments::{DISCARDS, DISCARDS_EXPECTED};
 use fairlead_engine::report::QueueReport;
 use fairlead_kernel::message::HeadReaders;
@@ -20,8 +21,8 @@ pub(super) struct DeadLetterRoutes<'a> {
     topology: &'a Topology,
     /// The queues whose messages wait until they expire, and are then dead-lettered.
     waiting: HashSet<&'a str>,
-    /// The routes of waiting queues whose targets nobody reads either. After a restart, only this reveals a work queue
-    /// that has lost its consumers.
+    /// The routes of waiting queues whose targets nobody reads either. This reveals a work queue whose workers have
+    /// never connected.
     dead_ends: HashSet<Route<'a>>,
     /// The queues that receive the dead letters of failures, from a queue that is in use.
     graves: HashSet<&'a str>,
@@ -70,7 +71,7 @@ fn is_read(queue: &QueueReport) -> bool {
     queue.consumers > 0 || (queue.delivered > 0 && queue.acknowledged > queue.traffic.moved)
 }
 
-/// Whether messages are meant to leave before they expire. Unlike the counters, this evidence survives a restart.
+/// Whether messages are meant to leave before they expire. This reveals a work queue whose workers have never connected.
 ///
 /// Other settings for consumers prove nothing, because policies and shared arguments put them on delay queues too.
 fn warns_before_expiry(limits: &Limits) -> bool {
@@ -131,6 +132,7 @@ impl<'a> Sources<'a> {
     fn classify(
         topology: &'a Topology,
         graph: &Graph<'a>,
+        workers: &HostWorkers,
         report: &impl Fn(&str) -> Option<QueueReport>,
     ) -> Sources<'a> {
         // Expired messages reveal a time to live that the publishers set.
@@ -150,12 +152,13 @@ impl<'a> Sources<'a> {
                     })
             };
             // A work queue may have a time to live too, but it has had consumers.
-            if expires(&counts) && (!is_read(&counts) || is_retry_queue()) {
+            let has_had_workers = is_read(&counts) || workers.contains(name);
+            if expires(&counts) && (!has_had_workers || is_retry_queue()) {
                 sources.waiting.insert(name);
                 sources.expiry_routes.insert(route);
             } else {
                 *sources.failure_routes.entry(route).or_default() |=
-                    is_read(&counts) || counts.dead_lettered > 0;
+                    has_had_workers || counts.dead_lettered > 0;
                 sources.exits.extend((!graph.leads_to(name, name)).then_some(route));
                 if expires(&counts) && counts.consumers == 0 && counts.to_acknowledge > 0 {
                     let targets = graph.targets[&route].iter().copied();
@@ -175,6 +178,7 @@ impl<'a> DeadLetterRoutes<'a> {
     pub(super) fn new(
         topology: &'a Topology,
         readers: &HeadReaders,
+        workers: &HostWorkers,
         report: impl Fn(&str) -> Option<QueueReport>,
     ) -> DeadLetterRoutes<'a> {
         let graph = Graph::new(topology, readers);
@@ -185,7 +189,7 @@ impl<'a> DeadLetterRoutes<'a> {
             exits,
             backed_up: mut to_full_queues,
             retried,
-        } = Sources::classify(topology, &graph, &report);
+        } = Sources::classify(topology, &graph, workers, &report);
         let targets_of = |route: Route<'a>| graph.targets[&route].iter().copied().collect::<Vec<&'a str>>();
         let (mut graves, mut possible_graves) = (HashSet::new(), HashSet::new());
         let (mut is_retry, mut unmatched) = (HashMap::new(), HashSet::new());

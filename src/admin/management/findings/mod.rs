@@ -62,13 +62,17 @@ const PAUSE_FACTOR: u32 = 100;
 /// the reused scan must have found no changes.
 const QUIET_SCANS: u8 = 2;
 
-/// The findings of the last round.
+/// What the rounds share with other tasks.
 #[derive(Clone, Default)]
-pub(crate) struct Findings(watch::Sender<Arc<Published>>);
+pub(crate) struct Findings {
+    published: watch::Sender<Arc<Published>>,
+    pub(crate) workers: Arc<queues::workers::Workers>,
+}
 
 impl Findings {
+    /// The findings of the last round.
     pub(crate) fn current(&self) -> Arc<Published> {
-        Arc::clone(&self.0.borrow())
+        Arc::clone(&self.published.borrow())
     }
 }
 
@@ -127,18 +131,20 @@ impl Rounds {
         let pending_seconds =
             if needs_history { published::NEEDED_HISTORY.saturating_sub(observed) } else { 0 };
         let blocked_keys = self.scan.blocked_keys.clone();
-        state.findings.0.send_replace(Arc::new(Published { tracker, blocked_keys, pending_seconds }));
+        state.findings.published.send_replace(Arc::new(Published { tracker, blocked_keys, pending_seconds }));
     }
 
     /// The symptoms of queues and exchanges. An idle broker is not scanned again.
     fn scanned(&mut self, state: &AppState, now: u64) -> Vec<Symptom> {
-        let is_quiet = std::mem::replace(&mut self.fingerprint, scan::fingerprint(state)) == self.fingerprint;
+        let is_quiet =
+            std::mem::replace(&mut self.fingerprint, scan::fingerprint(state, now)) == self.fingerprint;
         self.quiet_scans = if is_quiet { self.quiet_scans.saturating_add(1) } else { 0 };
         if let Some(symptoms) = self.reusable.as_ref().filter(|_| is_quiet) {
             return symptoms.clone();
         }
         let symptoms = self.scan.run(state, now);
-        self.reusable = (self.quiet_scans >= QUIET_SCANS && self.scan.is_settled()).then(|| symptoms.clone());
+        let is_settled = || self.scan.is_settled() && state.findings.workers.is_settled();
+        self.reusable = (self.quiet_scans >= QUIET_SCANS && is_settled()).then(|| symptoms.clone());
         symptoms
     }
 }
@@ -163,7 +169,10 @@ pub(crate) fn start(state: AppState, listeners: Listeners) {
             if timeout(INTERVAL, state.broker.joined()).await.is_err() {
                 let tracker =
                     state.findings.current().tracker.next(now(&state), vec![nodes::not_joined(&state)]);
-                state.findings.0.send_replace(Arc::new(Published { tracker, ..Published::default() }));
+                state
+                    .findings
+                    .published
+                    .send_replace(Arc::new(Published { tracker, ..Published::default() }));
                 state.broker.joined().await;
             }
             if rounds.first.is_none() {

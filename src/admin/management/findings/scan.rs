@@ -5,6 +5,7 @@ use super::dead_letters::DeadLetterRoutes;
 use super::fair_keys::{BlockedKeys, Suspect};
 use super::kinds::Code;
 use super::queues::holders::{MIN_HELD, Thresholds};
+use super::queues::workers::{DAY, HostWorkers};
 use super::queues::{Figures, History, Purpose, too_old, unlimited};
 use super::streams::Streams;
 use super::tracker::{Object, Symptom};
@@ -105,13 +106,13 @@ impl Outages {
 }
 
 /// A digest of everything that a scan depends on. It is cheap, so that an idle broker need not be scanned.
-pub(super) fn fingerprint(state: &AppState) -> u64 {
+pub(super) fn fingerprint(state: &AppState, time: u64) -> u64 {
     let mut hasher = DefaultHasher::new();
     let samples = state.samples.broker();
     let mut counters = samples.counters.newest();
     // The heartbeats of idle clients change these.
     (counters[Counter::BytesIn as usize], counters[Counter::BytesOut as usize]) = (0, 0);
-    (counters, samples.consumers_checksum, Outages::of(state)).hash(&mut hasher);
+    (counters, samples.consumers_checksum, Outages::of(state), time / DAY).hash(&mut hasher);
     for vhost in state.source.vhosts() {
         let version = state.broker.bridging().topology(&vhost).map(|topology| topology.version());
         (version, state.samples.host(&vhost).messages.newest()).hash(&mut hasher);
@@ -127,8 +128,12 @@ impl Scan {
             Default::default();
         self.thresholds.clear();
         self.expiring[1] = std::mem::take(&mut self.expiring[0]);
-        for vhost in state.source.vhosts() {
-            self.add_queues(state, &vhost, &outages, time, &mut symptoms);
+        let (vhosts, mut workers) = (state.source.vhosts(), state.findings.workers.lock());
+        let mut earlier = std::mem::take(&mut *workers);
+        for vhost in vhosts {
+            let mut of_host = earlier.remove(&vhost).unwrap_or_default();
+            self.add_queues(state, (&vhost, &mut of_host), &outages, time, &mut symptoms);
+            workers.insert(vhost, of_host);
         }
         self.queues.retain(|_, (seen, _)| *seen == self.count);
         self.streams.end_scan(self.count);
@@ -212,20 +217,24 @@ impl Scan {
     fn add_queues(
         &mut self,
         state: &AppState,
-        vhost: &Arc<str>,
+        (vhost, workers): (&Arc<str>, &mut HostWorkers),
         outages: &Outages,
         time: u64,
         symptoms: &mut Vec<Symptom>,
     ) {
         let Some(topology) = state.broker.bridging().topology(vhost) else { return };
-        let routes =
-            DeadLetterRoutes::new(&topology, state.broker.readers(), |name| state.source.queue(vhost, name));
+        let report = |name: &str| state.source.queue(vhost, name);
+        let routes = DeadLetterRoutes::new(&topology, state.broker.readers(), workers, report);
+        let mut with_routes = Vec::new();
         // Other nodes may have counted for long. This node's counts are news, such as what has expired at startup.
         let is_old = self.count == 0 && !outages.nodes.is_empty();
         for record in topology.queues() {
-            let Some(report) = state.source.queue(vhost, record.name()) else { continue };
+            let Some(report) = report(record.name()) else { continue };
             let object = || Object::new("queue", vhost, record.name());
             let (now, defect) = (Figures::of(&report), routes.defect(record));
+            if record.effective_limits().dead_letter_exchange.is_some() {
+                with_routes.push((record.name(), now.consumers > 0));
+            }
             let is_down = match (report.group, &report.node) {
                 (Some(group), _) => outages.leaderless_groups.contains(&group),
                 (None, node) => {
@@ -261,11 +270,17 @@ impl Scan {
             symptoms.extend(defect.map(|text| Symptom::new(Code::DeadLetterExchange, object(), text, &[])));
             symptoms.extend(bridges::parked(&report));
             symptoms.extend(unlimited(&report, record.effective_limits(), &object));
-            if report.runs_here && report.bytes > 0 {
-                for (largest, size) in self.largest.iter_mut().zip([report.memory, report.bytes]) {
-                    largest.insert(largest.partition_point(|(other, _)| *other >= size), (size, object()));
-                    largest.truncate(LARGEST);
-                }
+            self.note_size(&report);
+        }
+        workers.observe(time, with_routes.into_iter());
+    }
+
+    fn note_size(&mut self, report: &QueueReport) {
+        if report.runs_here && report.bytes > 0 {
+            for (largest, size) in self.largest.iter_mut().zip([report.memory, report.bytes]) {
+                let queue = Object::new("queue", &report.vhost, &report.name);
+                largest.insert(largest.partition_point(|(other, _)| *other >= size), (size, queue));
+                largest.truncate(LARGEST);
             }
         }
     }

@@ -11,4 +11,3 @@ pub(crate) mod order;
 pub(crate) mod queue;
 pub(crate) mod queue_selection;
 pub(crate) mod rates;
-pub(crate) mod saved_ages;

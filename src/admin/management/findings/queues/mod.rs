@@ -4,6 +4,7 @@ mod failures;
 pub(super) mod holders;
 pub(super) mod takeovers;
 mod window;
+pub(super) mod workers;
 
 use super::kinds::Code;
 use super::tracker::{Object, Symptom};
