@@ -85,7 +85,8 @@ catalogue! {
         "Start the missing nodes, or repair the network between them.";
     NodeAway: "node_away", Critical, Lasting(0), "FairleadClusterNodeAway",
         "Start the node. If it is gone for good, remove it with `fairlead ctl cluster forget`.";
-    QueueDown: "queue_down", Critical, Lasting(0), "FairleadQueuesDown",
+    // A second round rules out the planned handover of a group.
+    QueueDown: "queue_down", Critical, Lasting(1), "FairleadQueuesDown",
         "Start the queue's node, or a majority of its replicas. `fairlead ctl cluster status` names them.";
     MessagesUnreadable: "messages_unreadable", Critical, Event(HOUR), "FairleadMessagesUnreadable",
         "Read the log for the damaged file, and check the disk.";
