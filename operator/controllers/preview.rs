@@ -81,6 +81,11 @@ pub async fn delete(client: &BrokerClient, path: &str, guard: Option<Preconditio
     }
 }
 
+/// Describes the messages that the deletion of the object at `path` would remove, if there are any.
+pub async fn harm_of_deletion(client: &BrokerClient, path: &str) -> Result<Option<String>, Error> {
+    Ok(client.dry_run(Method::DELETE, path, None).await?.and_then(|preview| harm(&preview, 0)))
+}
+
 /// What a change that needs no approval may do to messages.
 pub enum Risk {
     None,

@@ -131,6 +131,29 @@ def test_a_local_bridge_needs_no_allowed_hosts(namespace, broker):
     namespace.kubectl("delete", BRIDGE, "copies", "--timeout=60s")
 
 
+@pytest.mark.parametrize("change", [{"paused": True}, {"prefetch": 7}], ids=["pause", "edit"])
+def test_a_change_that_would_delete_an_auto_delete_source_waits_for_consent(namespace, broker, change):
+    def source():
+        status, found = broker.http("GET", "queues", "/", "fleeting")
+        return found["messages"] if status == 200 else None
+
+    with broker.connect("app") as connection:
+        channel = connection.channel()
+        channel.queue_declare("fleeting", durable=True, auto_delete=True)
+        channel.queue_declare("full", durable=True, arguments={"x-max-length": 0, "x-overflow": "reject-publish"})
+    namespace.apply(bridge("held", {"queue": "fleeting"}, {"queue": "full"}))
+    until_state(namespace, "held", "running", "idle")
+    publish(broker, "app", "fleeting", b"1", b"2", b"3")
+    until(lambda: source() == 3, "the backlog", pause=0.5)
+
+    namespace.patch(BRIDGE, "held", {"spec": change})
+    assert "would lose up to 3 messages" in namespace.until_degraded(BRIDGE, "held", "WouldRemoveMessages")
+    assert source() == 3
+    namespace.patch(BRIDGE, "held", {"spec": {"deletionPolicy": "Delete"}})
+    until(lambda: source() is None, "the deletion of the source", pause=0.5)
+    namespace.kubectl("delete", BRIDGE, "held", "--timeout=60s")
+
+
 @pytest.mark.parametrize(
     ("source", "spec", "expected"),
     [

@@ -144,6 +144,9 @@ impl Declared for Bridge {
         };
         let pauses = must_pause && found.as_ref().is_some_and(|found| !found.paused);
         if pauses {
+            if remotes != Remotes::Forbidden {
+                protect_source(client, self, found.as_ref()).await?;
+            }
             client.trigger(&format!("{}/pause", api_path(self))).await?;
         }
         if remotes == Remotes::Forbidden {
@@ -222,6 +225,25 @@ fn refuse_foreign(bridge: &Bridge, found: &FoundBridge, status: &DeclaredStatus)
     Err(Error::AlreadyExists(format!("{} already exists in the broker, and {cause}", describe(bridge))))
 }
 
+/// Refuses to interrupt a bridge whose source would be deleted with messages, because the bridge is the last consumer of
+/// an auto-delete queue. For a local source queue, the preview of the bridge's deletion counts only those messages.
+async fn protect_source(
+    client: &BrokerClient,
+    bridge: &Bridge,
+    found: Option<&FoundBridge>,
+) -> Result<(), Error> {
+    let from = found.and_then(|it| it.definition.parse::<Value>()).map(|mut it| it["from"].take());
+    let has_local_queue = from.is_some_and(|it| it["queue"].is_string() && it["remote"].is_null());
+    if !has_local_queue || bridge.spec.deletion_policy == DataDeletionPolicy::Delete {
+        return Ok(());
+    }
+    let Some(harm) = preview::harm_of_deletion(client, &api_path(bridge)).await? else { return Ok(()) };
+    Err(Error::WouldRemoveMessages(format!(
+        "the bridge is the last consumer of an auto-delete queue, so a pause or a change {harm}; add another consumer, \
+         or set spec.deletionPolicy to Delete"
+    )))
+}
+
 /// Creates, replaces or resumes the bridge as needed. Returns whether it had to, although the Secrets are unchanged.
 async fn write(
     client: &BrokerClient,
@@ -241,6 +263,9 @@ async fn write(
         let cluster = &bridge.spec.cluster_ref.name;
         let message = format!("waiting for BrokerCluster '{cluster}' to load spec.bridges.allowedHosts");
         return Err(Error::BridgePending(message));
+    }
+    if differs || (has_new_secrets && status.bridge.is_some()) {
+        protect_source(client, bridge, found).await?;
     }
     match found {
         None => create(client, bridge, body, status).await?,
