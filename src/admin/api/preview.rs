@@ -81,6 +81,9 @@ pub struct PreviewedQueue {
     pub would_dead_letter: u64,
     /// The remaining messages that would get a new or shorter time to live.
     pub would_expire: u64,
+    /// The unacknowledged messages among `would_expire`. Only the broker uses this, to make the token.
+    #[serde(skip)]
+    pub held_would_expire: u64,
     /// Whether the queue would be deleted, at once or because it is unused.
     pub would_delete: bool,
     /// Whether dead letters that reach a queue now may no longer do so.

@@ -13,14 +13,10 @@ use std::sync::Arc;
 /// The most objects of one kind that a preview lists.
 pub(crate) const MAX_LISTED: usize = 100;
 
-pub(super) const HELD_MAY_EXPIRE: &str =
-    "The count includes unacknowledged messages, which can expire if they return.";
-
 /// The part of `would_expire` that a token limits. The number of unacknowledged messages fluctuates under traffic, so
 /// it would outdate most tokens.
 fn limited_expiry(queue: &PreviewedQueue) -> u64 {
-    let held = if queue.notes.contains(HELD_MAY_EXPIRE) { queue.unacknowledged } else { 0 };
-    queue.would_expire.saturating_sub(held)
+    queue.would_expire - queue.held_would_expire
 }
 
 /// The kinds of harm that a token limits, the worst first.

@@ -1,6 +1,5 @@
 //! Applies new limits to the statistics of one queue. The forecast then routes the messages that leave it.
 
-use super::report::HELD_MAY_EXPIRE;
 use super::routing::Route;
 use fairlead_api::preview::PreviewedQueue;
 use fairlead_kernel::queue::Volume;
@@ -13,6 +12,7 @@ pub(super) const SIZES: &str =
 const AGES: &str = "The number depends on the ages of the messages, so all of them are counted.";
 const WHEN_DUE: &str =
     "The count includes what may not fit when unacknowledged messages return or delayed ones are due.";
+const HELD_MAY_EXPIRE: &str = "The count includes unacknowledged messages, which can expire if they return.";
 const DISPLACED: &str = "The dead letters of another queue may push its messages out.";
 /// A time to live of at least this many milliseconds leaves consumers time to settle the messages that they hold. It
 /// counts from the change, whatever their ages are. Without this threshold, a busy queue would always be at risk.
@@ -81,6 +81,7 @@ impl Tally {
             self.shown.would_expire = self.ready.messages + self.delayed;
         }
         if is_shorter && is_lower(new.message_ttl, Some(LONG_TTL)) && self.unacknowledged.messages > 0 {
+            self.shown.held_would_expire = self.unacknowledged.messages;
             self.shown.would_expire += self.unacknowledged.messages;
             self.shown.notes.insert(HELD_MAY_EXPIRE.into());
         }
