@@ -91,6 +91,13 @@ impl MessageView<'_> {
         shared: None,
     };
 
+    /// The bytes of the head and the body.
+    #[inline]
+    #[must_use]
+    pub fn content_bytes(&self) -> usize {
+        self.head.len() + self.body.len()
+    }
+
     /// This message as a shared one. If it is shared already, nothing is copied.
     #[must_use]
     pub fn to_shared(&self) -> Arc<Message> {
@@ -404,7 +411,7 @@ pub trait HeadReader: Send + Sync {
     }
     /// Bytes that a message takes of byte credit. Its protocol defines this; the head counts too.
     fn size(&self, message: &MessageView<'_>) -> u64 {
-        (message.head.len() + message.body.len()) as u64
+        message.content_bytes() as u64
     }
 }
 

@@ -70,8 +70,8 @@ impl Client {
                     self.publishing.find_existing_queues(publish, &mut batch, scratch)
                 })?;
                 touched.extend(found.cells.iter().map(|cell| owner_of(cell).map(|owner| owner.place)));
-                let size = publish.message.head.len() + publish.message.body.len();
-                copied_bytes += (size * found.cells.len().saturating_sub(1)) as u64;
+                copied_bytes +=
+                    (publish.message.content_bytes() * found.cells.len().saturating_sub(1)) as u64;
                 if found.remembers {
                     touched.insert(nodes.exchange_home());
                     needs = nodes.exchange_home().map_or(Needs::Nothing, Needs::Sequencer);

@@ -305,10 +305,7 @@ impl Shipment {
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        self.entries
-            .iter()
-            .map(|entry| (entry.message.head.len() + entry.view().message.body.len()) as u64)
-            .sum()
+        self.entries.iter().map(|entry| entry.view().message.content_bytes() as u64).sum()
     }
 
     /// Sends the step now, unless it is empty. The future ends when the group has committed it.

@@ -259,7 +259,7 @@ impl Publishing<'_> {
     /// Refuses a placed transaction whose fan-out would fill the virtual host. Like any publish, it may exceed the limit
     /// by its own size.
     pub(super) fn check_fan_out(&self, batch: &mut Batch<'_, '_>, lists: &BatchScratch) {
-        let size = |it: &Publish<'_>| (it.message.head.len() + it.message.body.len()) as u64;
+        let size = |it: &Publish<'_>| it.message.content_bytes() as u64;
         let copies = || {
             let all: u64 =
                 lists.assignments.iter().map(|it| size(&batch.publishes[it.publish as usize])).sum();

@@ -232,6 +232,6 @@ pub(super) fn counted_size(readers: &HeadReaders, message: &MessageView<'_>) -> 
     if message.origin.traits().has_own_size {
         readers.of(message.origin).size(message)
     } else {
-        (message.head.len() + message.body.len()) as u64
+        message.content_bytes() as u64
     }
 }

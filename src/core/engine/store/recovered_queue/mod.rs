@@ -41,16 +41,10 @@ pub(crate) struct RecoveredQueue {
 /// that are not persistent also had some, but are not listed here.
 #[derive(Default)]
 struct Part {
-    entries: Vec<PartEntry>,
+    /// The entries as a checkpoint has them, with their places in the part as sequences. Their messages stay on disk,
+    /// because every queue has a copy there.
+    entries: Vec<SavedEntry>,
     accepted: Vec<SequenceRange>,
-}
-
-struct PartEntry {
-    /// The entry's place in the part.
-    place: u64,
-    position: u64,
-    /// The entry as a checkpoint has it. Its message stays on disk, because every queue has a copy there.
-    saved: SavedEntry,
 }
 
 impl RecoveredQueue {
@@ -148,9 +142,8 @@ impl RecoveredQueue {
         let open = self.open.entry(transaction).or_default();
         open.accepted = accepted;
         for (saved, bodies) in entries {
-            let (place, position) = (saved.sequence.0, saved.position);
-            self.journaled.add(position, bodies);
-            open.entries.push(PartEntry { place, position, saved });
+            self.journaled.add(saved.position, bodies);
+            open.entries.push(saved);
         }
         Some(())
     }
@@ -192,9 +185,8 @@ impl RecoveredQueue {
                 let part = self.open.entry(transaction).or_default();
                 part.accepted.extend_from_slice(accepted);
                 for (entry, position) in entries.iter().zip(positions.iter().copied()) {
-                    let place = part.entries.len() as u64;
-                    let saved = self.queue.contents().saved_form(Sequence(place), entry, position);
-                    part.entries.push(PartEntry { place, position, saved });
+                    let place = Sequence(part.entries.len() as u64);
+                    part.entries.push(self.queue.contents().saved_form(place, entry, position));
                 }
             }
             Command::TxCommit { transaction, first } => {
@@ -462,8 +454,7 @@ impl RecoveredQueue {
         if transaction == 0 {
             self.append_stored(&saved);
         } else {
-            let entry = PartEntry { place: saved.sequence.0, position, saved };
-            self.open.entry(transaction).or_default().entries.push(entry);
+            self.open.entry(transaction).or_default().entries.push(saved);
         }
         Some(transaction)
     }
@@ -477,10 +468,10 @@ impl RecoveredQueue {
     /// persistent have sequences too.
     fn commit(&mut self, part: &Part, first: Sequence, gaps: bool) {
         for (entry, number) in part.entries.iter().zip(0..) {
-            let sequence = Sequence(first.0 + if gaps { entry.place } else { number });
+            let sequence = Sequence(first.0 + if gaps { entry.sequence.0 } else { number });
             // The message may be gone by now, with its segment; a later record then says so. If it is
             // there, it stays on disk until somebody needs it.
-            self.append_stored(&SavedEntry { sequence, position: entry.position, ..entry.saved.clone() });
+            self.append_stored(&SavedEntry { sequence, ..entry.clone() });
         }
         if !part.accepted.is_empty() {
             self.queue.apply(&Command::Drop { ids: &part.accepted, reason: DropReason::Purged }, &[]);

@@ -22,7 +22,7 @@ impl Part {
 
     /// The bytes of all heads and bodies.
     fn size(&self) -> u64 {
-        self.entries.iter().map(|it| (it.message.head.len() + it.view().message.body.len()) as u64).sum()
+        self.entries.iter().map(|it| it.view().message.content_bytes() as u64).sum()
     }
 }
 
