@@ -156,7 +156,7 @@ timeouts:
   # The maximum time from the first byte of a connection until it is open, including authentication; 1 s to 10 min.
   handshake: 10 s
   # How long a consumer may leave a delivery unacknowledged; up to 365 d. 0 means no limit.
-  # This applies only to AMQP 0-9-1. For the other protocols, set consumer-timeout on the queue.
+  # This applies only to AMQP 0-9-1 and STOMP. For the other protocols, set consumer-timeout on the queue.
   acknowledgement: 30 min
   # What happens after an acknowledgement timeout, unless the queue sets consumer-timeout-action: close (the channel),
   # cancel (the consumer) or requeue (the message).

@@ -2,7 +2,7 @@
 #   helm install fairlead charts/fairlead -f charts/fairlead/values-ec2.yaml ...
 # NOT YET TESTED ON EC2. These values require the EBS CSI driver for volumes, and the AWS Load Balancer Controller for
 # clients outside the Kubernetes cluster.
-# For a new installation, prefer values-ec2-cluster.yaml. docs/operating/ec2.md compares the two files.
+# For a new installation, prefer values-ec2-cluster.yaml. docs/operating/ec2-operations.md compares the two files.
 
 storageClass:
   name: fairlead-gp3

@@ -14,7 +14,7 @@ fn advice(data_dir: &Path) -> String {
         "a majority of the nodes has run on old copies of their data directories; unless this node was restored from a \
          copy too, it has the newest data, with confirmed messages that the other nodes lack; keep {0} and do not \
          replace this disk; copy the messages out with `fairlead journal salvage --replicated --data-dir {0} \
-         NEW_DIRECTORY`, as described under 'Recover after a start from old copies' in docs/operating/cluster-operations.md",
+         NEW_DIRECTORY`, as described under 'Recover after a start from old copies' in docs/operating/cluster-recovery.md",
         data_dir.display()
     )
 }
