@@ -96,7 +96,11 @@ jobs:
           echo "$GH_TOKEN" | cosign login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
           cargo xtask publish --tag "$GITHUB_REF_NAME" --registry "ghcr.io/$GITHUB_REPOSITORY" --from target/artifacts
       - name: Create the release
-        run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --notes-file target/notes.md target/publish/*
+        run: |
+          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --prerelease="$IS_PRERELEASE" \
+            --notes-file target/notes.md target/publish/*
+        env:
+          IS_PRERELEASE: ${{ contains(github.ref_name, '-') }}
 
   publish-site:
     needs: [site, publish]

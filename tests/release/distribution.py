@@ -19,7 +19,7 @@ def archive() -> Path:
 
 
 def debian_package() -> Path:
-    (package,) = directory().glob("fairlead_*.deb")
+    (package,) = directory().glob(f"fairlead_{VERSION}_*.deb")
     return package
 
 

@@ -40,23 +40,23 @@ pub fn build(release: &Release) -> Result<(), MachineError> {
         fs::set_permissions(&script, fs::Permissions::from_mode(0o755))
             .map_err(|source| io(&script, source))?;
     }
-    machine::write(&tree.join("DEBIAN/control"), &control(root, &tree)?)?;
+    let architecture = output(Command::new("dpkg").arg("--print-architecture"))?;
+    let architecture = architecture.trim();
+    machine::write(&tree.join("DEBIAN/control"), &control(root, &tree, architecture)?)?;
     make_readable(&tree)?;
+    // dpkg would put the version's tilde into the name, and GitHub replaces that, so the checksum would not be found.
+    let package = release.output.join(format!("fairlead_{VERSION}_{architecture}.deb"));
     // Every version of dpkg can read gzip.
     let mut pack = Command::new("dpkg-deb");
-    output(pack.args(["--root-owner-group", "-Zgzip", "--build"]).arg(tree).arg(&release.output)).map(drop)
+    output(pack.args(["--root-owner-group", "-Zgzip", "--build"]).arg(tree).arg(package)).map(drop)
 }
 
 /// Completes the control file with the fields that depend on the build.
-fn control(root: &Path, tree: &Path) -> Result<String, MachineError> {
+fn control(root: &Path, tree: &Path, architecture: &str) -> Result<String, MachineError> {
     let fixed = machine::read(&root.join("config/debian/control"))?;
     // With a tilde, a pre-release such as 1.0.0-rc.1 sorts before 1.0.0.
     let version = VERSION.replace('-', "~");
-    let architecture = output(Command::new("dpkg").arg("--print-architecture"))?;
     let usage = output(Command::new("du").args(["--summarize", "--apparent-size", "-k"]).arg(tree))?;
     let kibibytes = usage.split_whitespace().next().unwrap_or_default();
-    Ok(format!(
-        "{fixed}Version: {version}\nArchitecture: {}\nInstalled-Size: {kibibytes}\n",
-        architecture.trim()
-    ))
+    Ok(format!("{fixed}Version: {version}\nArchitecture: {architecture}\nInstalled-Size: {kibibytes}\n"))
 }
