@@ -12,9 +12,9 @@ TIME_LIMIT = 280
 OFFLINE = ["unshare", "--map-root-user", "--net"]
 
 
-def run(*words: Any, **options: Any) -> str:
+def run(*words: Any, timeout: float = TIME_LIMIT, **options: Any) -> str:
     """Runs a command that must succeed, and returns its standard output."""
-    done = subprocess.run([str(word) for word in words], capture_output=True, text=True, timeout=TIME_LIMIT, **options)
+    done = subprocess.run([str(word) for word in words], capture_output=True, text=True, timeout=timeout, **options)
     assert done.returncode == 0, f"{words} exited with {done.returncode}:\n{done.stdout}{done.stderr}"
     return done.stdout
 

@@ -37,7 +37,7 @@ const MINUTES: &[(&str, usize)] = &[
     ("drop_in-long", 20),
     ("libraries-long", 10),
     ("monitoring", 10),
-    ("release", 10),
+    ("release", 20),
     ("release_charts", 10),
     ("security-long", 10),
     ("python_near_leader", 8),
