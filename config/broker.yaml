@@ -61,6 +61,8 @@ tls:
   certificate: ""
   # The path of a PEM file with the certificate's private key.
   key: ""
+  # A PEM file with CA certificates that complete the certificate's chain.
+  intermediates: ""
   # The address for AMQP over TLS.
   amqp: "[::]:5671"
   # The address for HTTPS.

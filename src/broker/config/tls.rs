@@ -35,7 +35,8 @@ impl Tls {
     /// `None` if there is no certificate.
     pub(super) fn read(section: &Section) -> Option<Tls> {
         let file = |key| section.optional(key, text).filter(|path| !path.is_empty()).map(PathBuf::from);
-        let [certificate, key, client_authorities] = ["certificate", "key", "client_authorities"].map(file);
+        let [certificate, key, intermediates, client_authorities] =
+            ["certificate", "key", "intermediates", "client_authorities"].map(file);
         let [amqp, http] = ["amqp", "http"].map(|key| section.optional(key, address));
         let [mqtt, stomp] = ["mqtt", "stomp"].map(|key| super::listeners::optional_address(section, key));
         let on_plain_port = section.required("on_plain_port", boolean);
@@ -45,6 +46,7 @@ impl Tls {
         for (name, is_given, needed, file) in [
             ("certificate", certificate.is_some(), "key", &key),
             ("key", key.is_some(), "certificate", &certificate),
+            ("intermediates", intermediates.is_some(), "certificate", &certificate),
             ("on_plain_port", on_plain_port, "certificate", &certificate),
             ("mqtt", mqtt.is_some(), "certificate", &certificate),
             ("stomp", stomp.is_some(), "certificate", &certificate),
@@ -63,6 +65,7 @@ impl Tls {
         let settings = Settings {
             certificate: certificate?,
             key: key?,
+            intermediates,
             client_authorities,
             require_client_certificate,
             max_intermediates,

@@ -3,7 +3,7 @@
 use crate::encrypted::Encrypted;
 use crate::pem::PemFile;
 use crate::verifier::Verifier;
-use crate::{Stream, TlsError, UserFrom, names, provider};
+use crate::{Stream, TlsError, UserFrom, chain, names, provider};
 use parking_lot::Mutex;
 use rustls::server::{NoServerSessionStorage, ServerConnection};
 use rustls::{NamedGroup, ServerConfig};
@@ -26,6 +26,8 @@ pub struct Settings {
     pub certificate: PathBuf,
     /// Its private key.
     pub key: PathBuf,
+    /// CA certificates. Those between `certificate` and its root are sent with it.
+    pub intermediates: Option<PathBuf>,
     /// The authorities that sign certificates of clients. `None`: clients are not asked for one.
     pub client_authorities: Option<PathBuf>,
     /// Whether AMQP clients without a certificate are turned away.
@@ -141,6 +143,7 @@ async fn handshake(socket: TcpStream, config: Arc<ServerConfig>) -> io::Result<B
 struct Files {
     certificate: PemFile,
     key: PemFile,
+    intermediates: Option<PemFile>,
     authorities: Option<PemFile>,
 }
 
@@ -149,6 +152,7 @@ impl Files {
         Ok(Files {
             certificate: PemFile::read(&settings.certificate)?,
             key: PemFile::read(&settings.key)?,
+            intermediates: settings.intermediates.as_deref().map(PemFile::read).transpose()?,
             authorities: settings.client_authorities.as_deref().map(PemFile::read).transpose()?,
         })
     }
@@ -163,8 +167,12 @@ struct Configs {
 
 impl Configs {
     fn new(files: &Files, settings: &Settings) -> Result<Configs, TlsError> {
-        let expiry = files.certificate.certificates()?.iter().filter_map(|der| names::expiry(der)).min();
-        let pair = files.certificate.with_key(&files.key)?;
+        let mut chain = files.certificate.certificates()?;
+        if let Some(file) = &files.intermediates {
+            chain::complete(&mut chain, &file.certificates()?);
+        }
+        let expiry = chain.iter().filter_map(|der| names::expiry(der)).min();
+        let pair = files.certificate.chain_with_key(chain, &files.key)?;
         let verifier = |authorities: &PemFile| Verifier::new(authorities, settings).map(Arc::new);
         let verifier = files.authorities.as_ref().map(verifier).transpose()?;
         let config = |has_p384: bool, verifier: Option<&Arc<Verifier>>| {

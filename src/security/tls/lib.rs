@@ -7,6 +7,7 @@
 //! ```
 
 mod acceptor;
+mod chain;
 mod connector;
 mod encrypted;
 mod error;

@@ -25,6 +25,7 @@ impl Mutual {
         let acceptor = Acceptor::new(Settings {
             certificate: identity.certificate.clone(),
             key: identity.key.clone(),
+            intermediates: None,
             client_authorities: Some(authorities.clone()),
             require_client_certificate: true,
             max_intermediates: crate::MAX_INTERMEDIATES,

@@ -68,7 +68,15 @@ impl PemFile {
 
     /// The file's certificates, as a chain whose first one belongs to `key`.
     pub(crate) fn with_key(&self, key: &PemFile) -> Result<Arc<SingleCertAndKey>, TlsError> {
-        let chain = self.certificates()?;
+        self.chain_with_key(self.certificates()?, key)
+    }
+
+    /// As [`PemFile::with_key`], for a chain that begins with the file's certificates.
+    pub(crate) fn chain_with_key(
+        &self,
+        chain: Vec<CertificateDer<'static>>,
+        key: &PemFile,
+    ) -> Result<Arc<SingleCertAndKey>, TlsError> {
         let (private, load) = (key.key()?, |key| provider().key_provider.load_private_key(key));
         let completed = with_public_point(&private, &chain[0]);
         let is_completed = completed.is_some();

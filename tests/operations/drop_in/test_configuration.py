@@ -52,6 +52,15 @@ def is_refused(server, **options):
     return False
 
 
+def tls_keys(pair, authorities, verify="verify_peer"):
+    options = {"cacertfile": authorities, "certfile": pair.certificate, "keyfile": pair.key, "verify": verify}
+    return "listeners.ssl.default = 127.0.0.1:0\n" + "".join(f"ssl_options.{key} = {value}\n" for key, value in options.items())
+
+
+def tls_port(server):
+    return int(re.search(r"TLS on TCP/TCP6 port (\d+)", server.log())[1])
+
+
 def admits_guest_from_afar(server):
     """The broker needs `proxy_protocol`, with which a client names its own address."""
     start_ok = pika.frame.Method(0, pika.spec.Connection.StartOk({}, "PLAIN", "\0guest\0guest"))
@@ -276,9 +285,24 @@ def test_the_port_for_metrics_serves_nothing_else(make_node):
 
 def test_verify_peer_requires_a_certificate(make_node, tmp_path):
     pair = (authority := Authority(tmp_path)).server()
-    options = {"cacertfile": authority.file, "certfile": pair.certificate, "keyfile": pair.key, "verify": "verify_peer"}
-    conf = "listeners.ssl.default = 127.0.0.1:0\n" + "".join(f"ssl_options.{key} = {value}\n" for key, value in options.items())
-    server = make_node(conf, kind=Server).start()
-    server.port = int(re.search(r"TLS on TCP/TCP6 port (\d+)", server.log())[1])
+    server = make_node(tls_keys(pair, authority.file), kind=Server).start()
+    server.port = tls_port(server)
     assert is_refused(server, ssl_options=pika.SSLOptions(authority.context(), "localhost"))
     assert not is_refused(server, ssl_options=pika.SSLOptions(authority.context(authority.issue("CN=ann")), "localhost"))
+
+
+@pytest.mark.parametrize("verify", ["verify_peer", "verify_none"])
+def test_the_chain_is_completed_from_cacertfile(make_node, tmp_path, verify):
+    root = Authority(tmp_path)
+    upper = Authority(tmp_path, "upper", root)
+    namesake, lower = Authority(tmp_path, "lower", root), Authority(tmp_path, "lower", upper)
+    lower.chain = b""
+    (bundle := tmp_path / "ca.pem").write_bytes(b"".join(it.file.read_bytes() for it in (root, namesake, upper, lower)))
+    server = make_node(tls_keys(lower.server(), bundle, verify), kind=Server).start()
+    server.port = tls_port(server)
+    server.connect(ssl_options=pika.SSLOptions(root.context(root.issue("CN=ann")), "localhost"))
+
+
+def test_a_missing_cacertfile_is_harmless_without_verify_peer(make_node, tmp_path):
+    server = make_node(tls_keys(Authority(tmp_path).server(), tmp_path / "missing", "verify_none"), kind=Server).start()
+    assert "ssl_options.cacertfile: no client certificate is asked for" in server.log()

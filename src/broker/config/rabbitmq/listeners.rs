@@ -4,6 +4,7 @@ use super::conf::Setting;
 use super::draft::{Draft, flag};
 use fairlead_tls::MAX_INTERMEDIATES;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::path::Path;
 
 /// Fairlead always opens its ports. One that RabbitMQ would not open is hidden on a random port of the loopback interface.
 const HIDDEN: &str = "127.0.0.1:0";
@@ -198,7 +199,24 @@ fn tls(draft: &mut Draft, amqps: Option<&Listener>, https: Option<&Listener>, ot
             versions.iter().for_each(|it| draft.ignore(it, "TLS 1.2 and 1.3 are always offered"));
         }
     }
+    let authorities = intermediates(draft);
     client_certificates(draft);
+    if let Some(setting) = authorities.and_then(|key| draft.take(key)) {
+        draft.mark_used(&setting);
+    }
+}
+
+/// RabbitMQ completes its own chain from `cacertfile`. Returns the key that gives the file, without taking it.
+fn intermediates(draft: &mut Draft) -> Option<&'static str> {
+    let verifies = draft.peek("ssl_options.verify").any(|it| it.value == "verify_peer");
+    // A file that serves no other purpose must not prevent the startup.
+    let is_usable =
+        |file: &&Setting| verifies || fairlead_tls::authorities(Some(Path::new(&file.value))).is_ok();
+    let (key, file) = ["ssl_options.cacertfile", "management.ssl.cacertfile"]
+        .into_iter()
+        .find_map(|key| Some((key, draft.peek(key).filter(|it| it.key == key).find(is_usable)?.clone())))?;
+    draft.set("tls.intermediates", file.value.as_str(), &file);
+    Some(key)
 }
 
 fn client_certificates(draft: &mut Draft) {

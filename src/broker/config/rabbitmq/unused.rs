@@ -42,8 +42,12 @@ const HARMLESS: &Table = &[
          management.ssl.secure_renegotiate management.ssl.client_renegotiation",
     ),
     (
-        "no client certificate is asked for; the certificate file must contain the server's own chain",
-        "ssl_options.cacertfile management.ssl.cacertfile ssl_cert_login_from ssl_cert_login_san_type ssl_options.depth management.ssl.depth
+        "no client certificate is asked for, and only the first readable cacertfile completes the server's chain",
+        "ssl_options.cacertfile management.ssl.cacertfile",
+    ),
+    (
+        "no client certificate is asked for",
+        "ssl_cert_login_from ssl_cert_login_san_type ssl_options.depth management.ssl.depth
          management.ssl.verify=verify_none management.ssl.fail_if_no_peer_cert=false",
     ),
     (

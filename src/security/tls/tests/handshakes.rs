@@ -58,6 +58,7 @@ impl Authority {
         Settings {
             certificate,
             key,
+            intermediates: None,
             client_authorities,
             require_client_certificate: false,
             max_intermediates: fairlead_tls::MAX_INTERMEDIATES,
