@@ -82,7 +82,8 @@ tls:
   # The most certificates that a client may send between its own and one of client_authorities, from 0 to 6.
   max_intermediates: 6
   # The part of a client certificate that gives the user name for the EXTERNAL mechanism: common_name, subject (such as
-  # "CN=ann,O=Shop"), dns, email or uri. The last three select the first subject alternative name of that type.
+  # "CN=ann,O=Shop"), rabbitmq_subject, dns, email or uri. The last three select the first subject alternative name of
+  # that type.
   user_from: common_name
 
 # The data directory, which contains the journal. It is created if it does not exist. A relative path is resolved from

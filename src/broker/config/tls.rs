@@ -6,9 +6,10 @@ use fairlead_tls::{MAX_INTERMEDIATES, Settings, UserFrom};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-const USER_FROM: [(&str, UserFrom); 5] = [
+const USER_FROM: [(&str, UserFrom); 6] = [
     ("common_name", UserFrom::CommonName),
     ("subject", UserFrom::Subject),
+    ("rabbitmq_subject", UserFrom::RabbitmqSubject),
     ("dns", UserFrom::Dns),
     ("email", UserFrom::Email),
     ("uri", UserFrom::Uri),

@@ -11,6 +11,8 @@ pub enum UserFrom {
     CommonName,
     /// The whole subject as RFC 4514 writes it: `CN=ann,O=Shop`.
     Subject,
+    /// The whole subject as RabbitMQ writes it: `EMAILADDRESS=j@shop.example,CN=j\C3\B6rg`.
+    RabbitmqSubject,
     /// The first alternative name that is a DNS name.
     Dns,
     /// The first alternative name that is an email address.
@@ -38,12 +40,33 @@ const ATTRIBUTES: [(&str, &str); 15] = [
     ("1.2.840.113549.1.9.1", "emailAddress"),
 ];
 
+/// The names of attributes, as RabbitMQ prints them.
+const RABBITMQ_ATTRIBUTES: [(&str, &str); 16] = [
+    ("2.5.4.3", "CN"),
+    ("2.5.4.4", "SN"),
+    ("2.5.4.5", "SERIALNUMBER"),
+    ("2.5.4.6", "C"),
+    ("2.5.4.7", "L"),
+    ("2.5.4.8", "ST"),
+    ("2.5.4.10", "O"),
+    ("2.5.4.11", "OU"),
+    ("2.5.4.12", "TITLE"),
+    ("2.5.4.42", "GIVENNAME"),
+    ("2.5.4.43", "INITIALS"),
+    ("2.5.4.44", "GENERATIONQUALIFIER"),
+    ("2.5.4.65", "PSEUDONYM"),
+    ("0.9.2342.19200300.100.1.1", "UID"),
+    ("0.9.2342.19200300.100.1.25", "DC"),
+    ("1.2.840.113549.1.9.1", "EMAILADDRESS"),
+];
+
 /// The user in a certificate in DER. `None` if it has no usable name of this kind.
 pub fn user(certificate: &[u8], from: UserFrom) -> Option<String> {
     let (_, certificate) = parse_x509_certificate(certificate).ok()?;
     let name = match from {
         UserFrom::CommonName => text(certificate.subject().iter_common_name().last()?.attr_value()),
-        UserFrom::Subject => distinguished_name(&certificate),
+        UserFrom::Subject => distinguished_name(&certificate, false),
+        UserFrom::RabbitmqSubject => distinguished_name(&certificate, true),
         UserFrom::Dns | UserFrom::Email | UserFrom::Uri => alternative_name(&certificate, from),
     };
     name.filter(|name| !name.is_empty() && !name.contains(char::is_control))
@@ -55,28 +78,36 @@ pub fn expiry(certificate: &[u8]) -> Option<i64> {
 }
 
 /// The subject in the form of RFC 4514. The library's own form has no escapes, so two subjects could look the same.
-fn distinguished_name(certificate: &X509Certificate<'_>) -> Option<String> {
+fn distinguished_name(certificate: &X509Certificate<'_>, as_rabbitmq: bool) -> Option<String> {
     let mut sets = Vec::new();
     for set in certificate.subject().iter() {
-        let mut attributes = set.iter().map(attribute).collect::<Option<Vec<_>>>()?;
-        attributes.reverse();
+        let mut attributes = set.iter().map(|it| attribute(it, as_rabbitmq)).collect::<Option<Vec<_>>>()?;
+        if !as_rabbitmq {
+            attributes.reverse();
+        }
         sets.push(attributes.join("+"));
     }
     sets.reverse();
     Some(sets.join(","))
 }
 
-/// Spec: RFC 4514, clauses 2.3 and 2.4.
-fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+/// Spec: RFC 4514, clauses 2.3 and 2.4. RabbitMQ also writes the value of an attribute without a name as text, and
+/// escapes every byte outside ASCII 32 to 125.
+fn attribute(attribute: &AttributeTypeAndValue<'_>, as_rabbitmq: bool) -> Option<String> {
     let (id, value) = (attribute.attr_type().to_id_string(), attribute.attr_value());
-    let name = ATTRIBUTES.iter().find(|(known, _)| *known == id).map(|(_, name)| *name);
+    let names: &[_] = if as_rabbitmq { &RABBITMQ_ATTRIBUTES } else { &ATTRIBUTES };
+    let name = names.iter().find(|(known, _)| *known == id).map(|(_, name)| *name);
     let mut written = format!("{}=", name.unwrap_or(&id));
-    let Some(text) = name.and(text(value)) else {
+    let Some(text) = text(value).filter(|_| as_rabbitmq || name.is_some()) else {
         written.push('#');
         written.extend(value.to_der_vec().ok()?.iter().map(|byte| format!("{byte:02X}")));
         return Some(written);
     };
     for (at, character) in text.char_indices() {
+        if as_rabbitmq && !(' '..'~').contains(&character) {
+            written.extend(character.encode_utf8(&mut [0; 4]).bytes().map(|byte| format!("\\{byte:02X}")));
+            continue;
+        }
         let at_edge = at == 0 && "# ".contains(character) || at + 1 == text.len() && character == ' ';
         if at_edge || "\"+,;<>\\".contains(character) {
             written.push('\\');

@@ -2,11 +2,14 @@
 
 import json
 
+import pika
 import pytest
 
 from operations.backends.services import is_refused
 from operations.drop_in.server import Server
+from operations.drop_in.test_configuration import tls_keys, tls_port
 from operations.drop_in.test_protocols import LOOPBACK, PLUGINS, mqtt_reason, ports
+from support.certificates import Authority
 
 ANONYMOUS = "authentication: {mechanisms: [PLAIN, ANONYMOUS]}"
 NO_LOGIN = {"user": None, "password": None}
@@ -96,3 +99,29 @@ def test_the_last_of_two_permissions_counts_at_every_start(make_node):
 
 def test_default_permissions_that_rabbitmq_would_swap_are_refused(make_node):
     assert "default_permissions.write: RabbitMQ swaps" in make_node("default_permissions.write = ^$", kind=Server).refusal()
+
+
+# Subjects as RFC 4514 writes them, with the names that `subject` and RabbitMQ 4.2.5 give them.
+SUBJECTS = {
+    "1.2.840.113549.1.9.1=a@b,CN=ann": ("emailAddress=a@b,CN=ann", "EMAILADDRESS=a@b,CN=ann"),
+    "2.5.4.5=1,2.5.4.12=t,2.5.4.42=g": ("serialNumber=1,title=t,GN=g", "SERIALNUMBER=1,TITLE=t,GIVENNAME=g"),
+    "2.5.4.9=s,2.5.4.17=1,2.5.4.43=i": ("street=s,postalCode=1,2.5.4.43=#0C0169", "2.5.4.9=s,2.5.4.17=1,INITIALS=i"),
+    "CN=a+OU=b": ("OU=b+CN=a", "CN=a+OU=b"),
+    "CN=jörg~": ("CN=jörg~", r"CN=j\C3\B6rg\7E"),
+    r"CN=j\\C3\\B6rg\\7E": (r"CN=j\\C3\\B6rg\\7E", r"CN=j\\C3\\B6rg\\7E"),
+}
+
+
+@pytest.mark.parametrize("as_rabbitmq", [False, True])
+def test_a_subject_names_its_user_in_either_spelling(make_node, tmp_path, as_rabbitmq):
+    authority, names = Authority(tmp_path), [name for both in SUBJECTS.values() for name in both]
+    server = make_node(tls_keys(authority.server(), authority.file) + "auth_mechanisms.1 = EXTERNAL", kind=Server)
+    add_definitions(server, users=[{"name": name, "password_hash": ""} for name in names], permissions=[permission(name, ".*") for name in names])
+    with_own_file(server, "tls: {user_from: rabbitmq_subject}" * as_rabbitmq).start()
+    server.port = tls_port(server)
+    for subject, both in SUBJECTS.items():
+        tls = pika.SSLOptions(authority.context(authority.issue(subject)), "localhost")
+        channel = server.connect(ssl_options=tls, credentials=pika.credentials.ExternalCredentials()).channel()
+        channel.confirm_delivery()
+        # The broker refuses a user_id that is not the connection's user.
+        channel.basic_publish("", "nowhere", b"", pika.BasicProperties(user_id=both[as_rabbitmq]))
