@@ -1,11 +1,11 @@
 //! Settings of a valid configuration that have no effect, such as a misspelt argument or tag.
 
-use super::Config;
+use super::{Config, Mechanism};
 use fairlead_arguments::compatibility::Place;
 use std::collections::BTreeSet;
 
 impl Config {
-    /// One line for each setting that is accepted and ignored.
+    /// One line for each setting that is accepted, but is ignored or has another effect than in RabbitMQ.
     pub fn warnings(&self) -> BTreeSet<String> {
         let mut warnings = BTreeSet::new();
         let mut check = |what: &str, object: &str, place: Place, name: &str| {
@@ -34,6 +34,21 @@ impl Config {
                 .iter()
                 .for_each(|(key, _)| check("policy", &policy.name, Place::PolicyKey, key));
         }
+        if self.is_drop_in && self.refuses_passwords_of_mqtt_or_stomp() {
+            warnings.insert(
+                "auth_mechanisms: unlike in RabbitMQ, MQTT and STOMP refuse all passwords, because PLAIN is not among \
+                 authentication.mechanisms; add PLAIN to accept passwords in all protocols"
+                    .to_owned(),
+            );
+        }
         warnings
+    }
+
+    fn refuses_passwords_of_mqtt_or_stomp(&self) -> bool {
+        let (plain, authentication) = (&self.listeners, &self.authentication);
+        let has_port =
+            plain.mqtt.or(plain.stomp).or(plain.mqtt_websocket).or(plain.stomp_websocket).is_some()
+                || self.tls.as_ref().is_some_and(|tls| tls.mqtt.or(tls.stomp).is_some());
+        has_port && authentication.required && !authentication.mechanisms.contains(&Mechanism::Plain)
     }
 }

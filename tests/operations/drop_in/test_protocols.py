@@ -63,6 +63,13 @@ def test_a_client_without_credentials_is_refused(make_node, conf):
         assert Stomp(stream).greet(headers={"login": None, "passcode": None}).read().command == "ERROR"
 
 
+@pytest.mark.parametrize(("mechanism", "reason"), [("PLAIN", 0), ("EXTERNAL", 0x86)])
+def test_mechanisms_that_exclude_passwords_cause_a_warning(make_node, mechanism, reason):
+    server = make_node(f"{LOOPBACK}auth_mechanisms.1 = {mechanism}", PLUGINS, kind=Server).start()
+    assert mqtt_reason(ports(server)["mqtt"]) == reason
+    assert ("auth_mechanisms: unlike in RabbitMQ, MQTT and STOMP refuse all passwords" in server.log()) == bool(reason)
+
+
 def test_fairleads_own_file_allows_anonymous_clients_and_websockets(make_node, tmp_path):
     server = make_node(LOOPBACK, PLUGINS, kind=Server)
     settings = "authentication: {mechanisms: [PLAIN, AMQPLAIN, ANONYMOUS]}\nlisteners: {websocket: all, protocols: [amqp, mqtt, stomp]}"
