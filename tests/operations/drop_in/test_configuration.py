@@ -14,7 +14,7 @@ import pika
 import pytest
 
 from operations.drop_in.server import Server
-from support.certificates import Authority
+from support.certificates import Authority, Pair
 from support.client import Client
 from support.jobs import count_attempts, declare
 from support.node import binary
@@ -260,6 +260,13 @@ def test_the_keys_of_ldap_take_effect_or_are_refused(tmp_path, lines, code, expe
     conf = "auth_backends.1 = ldap\n" + "".join(f"auth_ldap.{line}\n" for line in ["servers.1 = localhost", *lines.splitlines()])
     result = convert(tmp_path, conf)
     assert result[0] == code and expected in result[1], result
+
+
+@pytest.mark.parametrize(("line", "is_valid"), [("", False), ("auth_backends.2 = internal", True), ("ssl_options.verify = verify_none", True)])
+def test_certificate_logins_are_refused_without_the_internal_backend(tmp_path, line, is_valid):
+    conf = "auth_mechanisms.1 = EXTERNAL\nauth_backends.1 = ldap\nauth_ldap.servers.1 = localhost\n"
+    code, _, error = convert(tmp_path, conf + tls_keys(Pair("c.pem", "k.pem", 0), "ca.pem") + line)
+    assert (code, "auth_mechanisms.1: EXTERNAL logs in only" in error) == ((0, False) if is_valid else (3, True)), error
 
 
 def test_what_usual_services_configure(make_node, tmp_path):

@@ -35,6 +35,9 @@ pub(super) fn translate(draft: &mut Draft) {
         }
     }
     if !order.is_empty() {
+        if !order.contains(&"internal") {
+            refuse_certificate_logins(draft);
+        }
         draft.set_from_all("auth_backends.order", list(order.iter().copied()), &all);
         draft.preset("auth_backends.recheck", false);
         draft.preset("auth_backends.cache", if has_cache { "15 s" } else { "0 s" });
@@ -54,6 +57,18 @@ pub(super) fn translate(draft: &mut Draft) {
                 .iter()
                 .for_each(|it| draft.ignore(it, "auth_backends does not name this backend"));
         }
+    }
+}
+
+/// RabbitMQ asks its backends about the user of a certificate. Fairlead looks only among its own users.
+fn refuse_certificate_logins(draft: &mut Draft) {
+    let verifies = draft.peek("ssl_options.verify").any(|it| it.value == "verify_peer");
+    let external = draft.peek("auth_mechanisms.").find(|it| verifies && it.value == "EXTERNAL").cloned();
+    if let Some(setting) = external {
+        draft.refuse(
+            &setting,
+            "EXTERNAL logs in only the broker's own users, expected internal among auth_backends, or no EXTERNAL",
+        );
     }
 }
 

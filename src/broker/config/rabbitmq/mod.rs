@@ -131,11 +131,11 @@ fn entry<'a>(map: &'a Node, key: &str) -> Option<&'a Node> {
 }
 
 fn translate(mut draft: Draft, ports: listeners::Ports) -> Translation {
-    // This comes first, because it compares its keys with others that have not been taken yet.
+    // These two come first, because they compare their keys with others that have not been taken yet.
+    backends::translate(&mut draft);
     let other_tls = protocols::translate(&mut draft, ports);
     listeners::translate(&mut draft, ports, other_tls.as_ref());
     logins::translate(&mut draft);
-    backends::translate(&mut draft);
     broker::translate(&mut draft);
     draft.finish()
 }
