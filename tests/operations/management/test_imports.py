@@ -112,6 +112,33 @@ def test_a_start_applies_what_the_file_has_changed_and_nothing_else(restart_with
     assert api.get("policies/%2F/p")["definition"] == {"max-length": 2}
 
 
+def lifted(is_lifted):
+    """Definitions whose tags are empty and whose limits are -1, or which only limit channels."""
+    user = {"tags": [], "limits": {"max-connections": -1, "max-channels": -1, "unknown": -1}} if is_lifted else {"limits": {"max-channels": 5}}
+    of_host = {"vhost": "/", "component": "vhost-limits", "name": "limits", "value": {"max-queues": -1}}
+    return {"users": [{"name": "ann", "password": "secret", **user}], "parameters": [of_host] * is_lifted}
+
+
+def set_tags_and_limits(node):
+    api = Client(node)
+    api.put("users/ann", password="secret", tags="administrator")
+    for limit in ("user-limits/ann/max-connections", "user-limits/ann/max-channels", "vhost-limits/%2F/max-queues"):
+        api.put(limit, value=7)
+
+
+def tags_and_limits(node):
+    api = Client(node)
+    return api.get("users/ann")["tags"], sum(len(it["value"]) for it in api.get("user-limits") + api.get("vhost-limits"))
+
+
+def test_empty_tags_and_limits_of_minus_one_apply_once(restart_with):
+    set_tags_and_limits(restart_with(**lifted(False)))
+    node = restart_with(**lifted(True))
+    assert tags_and_limits(node) == ([], 0)
+    set_tags_and_limits(node)
+    assert tags_and_limits(restart_with(**lifted(True))) == (["administrator"], 3)
+
+
 def test_the_first_start_with_a_file_only_records_it(node, api, tmp_path):
     api.add_user("ann")
     file = tmp_path / "definitions.json"

@@ -182,11 +182,11 @@ impl Existing {
             Command::PutTopicPermission(topic) => {
                 compared(self.topics.get(&topic_key(topic)), |before| before == topic, Difference::Changed)
             }
-            Command::SetLimit { holder, limit, value } => compared(
-                self.limits.get(&(holder.clone(), *limit)),
-                |before| Some(*before) == *value,
-                Difference::Changed,
-            ),
+            Command::SetLimit { holder, limit, value } => match self.limits.get(&(holder.clone(), *limit)) {
+                before if before == value.as_ref() => Difference::None,
+                Some(_) => Difference::Changed,
+                None => Difference::New,
+            },
             // Definitions neither delete nor pause anything.
             Command::DeleteTopicPermission { .. }
             | Command::DeleteVirtualHost { .. }

@@ -241,8 +241,13 @@ impl Reader {
 
     fn limits(&mut self, holder: &Holder, limits: &Fields) -> Result<(), Fault> {
         for name in limits.names() {
-            if let Some(value) = limits.integer(name, -1, i64::MAX)?.and_then(|value| value.try_into().ok()) {
-                self.commands.push(restrictions::limit(holder.clone(), name, Some(value))?);
+            match limits.integer(name, -1, i64::MAX)?.map(u64::try_from) {
+                Some(Ok(value)) => {
+                    self.commands.push(restrictions::limit(holder.clone(), name, Some(value))?)
+                }
+                // -1 removes a limit. There is nothing to remove if the limit is unknown.
+                Some(Err(_)) => self.commands.extend(restrictions::limit(holder.clone(), name, None).ok()),
+                None => {}
             }
         }
         Ok(())

@@ -24,6 +24,8 @@ use std::sync::Arc;
 const TOPICS: &str = "definitions/";
 /// The name of the digest of the whole file.
 const WHOLE_FILE: &str = "file";
+/// Marks a history that has digests for limits of -1. Earlier releases recorded none.
+const HAS_REMOVED_LIMITS: &str = "removed limits";
 /// Stands for the node in the imports of a single broker.
 const SINGLE_BROKER: &str = "";
 /// Stands for the node in the import of the first user. No node has a name with a space.
@@ -80,10 +82,12 @@ impl Rules for AtStartup<'_> {
                     Some(Secret::Hash(hash)) => digest(hash.to_string()),
                     None => String::new(),
                 };
-                let tags = digest(tags.iter().flatten().map(|tag| format!("{tag},")).collect());
+                // An entry without tags has no digest for them, so that adding an empty list is a change.
+                let tags =
+                    tags.as_ref().map(|tags| digest(tags.iter().map(|tag| format!("{tag},")).collect()));
                 return match (
                     self.note(format!("password of {name}"), secret),
-                    self.note(format!("tags of {name}"), tags),
+                    tags.is_some_and(|tags| self.note(format!("tags of {name}"), tags)),
                 ) {
                     (true, true) => Step::Apply,
                     (true, false) => Step::OnlySecret,
@@ -95,7 +99,12 @@ impl Rules for AtStartup<'_> {
             Command::PutTopicPermission(topic) => (topic.exchange.as_str(), digest(object.canonical())),
             _ => ("", digest(object.canonical())),
         };
-        if self.note(format!("{} {detail}", subject(command)), digest) { Step::Apply } else { Step::Skip }
+        let name = format!("{} {detail}", subject(command));
+        let may_be_unrecorded = matches!(command, Command::SetLimit { value: None, .. })
+            && !self.before.is_empty()
+            && !self.before.contains_key(HAS_REMOVED_LIMITS)
+            && !self.before.contains_key(name.as_str());
+        if self.note(name, digest) && !may_be_unrecorded { Step::Apply } else { Step::Skip }
     }
 
     fn failed(&mut self, place: Place, fault: String) -> Result<(), Fault> {
@@ -197,6 +206,7 @@ pub(super) fn import(
     import.run(&definitions, &mut rules, &mut plan.report)?;
     plan.report.failed = rules.failures.iter().map(|(place, fault)| place.fault(fault).to_string()).collect();
     rules.now.insert(WHOLE_FILE.into(), whole);
+    rules.now.insert(HAS_REMOVED_LIMITS.into(), "true".into());
     record(administration, &topic, &recorded, &rules.now)?;
     Ok(plan.report)
 }
