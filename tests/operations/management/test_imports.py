@@ -96,6 +96,21 @@ def test_our_own_exports_keep_the_passwords_that_they_lack(node, api):
     assert logs_in(node, "ann:secret")
 
 
+def test_a_user_who_has_left_the_configuration_is_neither_listed_nor_exported(make_node):
+    guest = "{name: guest, password: guest, tags: [administrator]}"
+    api = Client(node := make_node(f"users: [{guest}, {{name: ann, password: secret}}]\n").start())
+    api.put("permissions/%2F/ann", configure="^ann", write="^ann", read="^ann")
+    api.put("topic-permissions/%2F/ann", exchange="amq.topic", write="^ann", read="^ann")
+    api.put("user-limits/ann/max-connections", value=1)
+    for users in (guest, f"{guest}, {{name: ann, password: secret}}"):
+        node.configure(f"users: [{users}]\n")
+        node.restart(signal.SIGTERM)
+        api = Client(node)
+        for path in ("permissions", "topic-permissions", "user-limits"):
+            assert any(it["user"] == "ann" for it in api.get(path)) == ("ann" in users), path
+        api.post("definitions", **api.get("definitions"))
+
+
 def test_a_start_applies_what_the_file_has_changed_and_nothing_else(restart_with):
     def file(password, tags, read, length):
         users = [{"name": "ann", "password": password, "tags": "management"}, {"name": "bob", "password": "file", "tags": tags}]

@@ -80,9 +80,7 @@ impl Existing {
     pub(super) fn of(administration: &Administration) -> Existing {
         let users: HashMap<_, _> =
             administration.users().into_iter().map(|it| (Arc::clone(&it.name), it)).collect();
-        // A new user does not get the permissions that an earlier one has left.
-        let permissions =
-            administration.permissions().into_iter().filter(|it| users.contains_key(it.user.as_str()));
+        let permissions = administration.permissions().into_iter();
         let by_name = |policies: Vec<PolicyReport>| {
             policies.into_iter().map(|it| (key(&it.vhost, &it.definition.name), it)).collect()
         };

@@ -1,4 +1,6 @@
 //! Lists of virtual hosts, users, permissions and policies, from the metadata and the configuration file.
+//!
+//! The stored permissions and limits of a user who has left that file are kept for its return, but are not listed.
 
 use crate::administration::decide::users::password_hash;
 use crate::metadata::Metadata;
@@ -116,7 +118,11 @@ pub(super) fn permissions(services: &Services) -> Vec<Permission> {
     };
     let settings = services.settings();
     let of_file = &settings.access.permissions;
-    let made = administered.permissions.iter().map(report).filter(|it| !of_file.contains_key(&it.user));
+    let made = administered
+        .permissions
+        .iter()
+        .map(report)
+        .filter(|it| !of_file.contains_key(&it.user) && services.logins().has_user(&it.user));
     let mut reports: Vec<Permission> = made.chain(of_file.values().flatten().cloned()).collect();
     reports.sort_by(|left, right| (&left.vhost, &left.user).cmp(&(&right.vhost, &right.user)));
     reports
@@ -124,7 +130,8 @@ pub(super) fn permissions(services: &Services) -> Vec<Permission> {
 
 pub(super) fn topic_permissions(services: &Services) -> Vec<TopicPermission> {
     let (settings, administered) = (services.settings(), services.metadata().load());
-    settings.access.topics.iter().chain(administered.topics.values().flatten()).cloned().collect()
+    let made = administered.topics.values().flatten().filter(|it| services.logins().has_user(&it.user));
+    settings.access.topics.iter().chain(made).cloned().collect()
 }
 
 pub(super) fn limits(services: &Services) -> BTreeMap<(Holder, Limit), u64> {
@@ -132,6 +139,7 @@ pub(super) fn limits(services: &Services) -> BTreeMap<(Holder, Limit), u64> {
     administered
         .limits
         .iter()
+        .filter(|((holder, _), _)| !matches!(holder, Holder::User(name) if !services.logins().has_user(name)))
         .chain(&settings.access.limits)
         .map(|(key, value)| (key.clone(), *value))
         .collect()
