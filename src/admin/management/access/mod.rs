@@ -9,12 +9,14 @@
 //! - `logins`: verifies passwords and tokens.
 //! - `permissions`: restricts users to their virtual hosts and their permissions.
 //! - `rights`: describes what a caller may do.
+//! - `staleness`: delays changes while the users of a cluster node may be outdated.
 
 pub(crate) mod browser;
 pub(crate) mod explain;
 mod logins;
 mod permissions;
 pub(crate) mod rights;
+mod staleness;
 
 pub(crate) use logins::Logins;
 pub(crate) use permissions::{Manager, Monitor, Party, Visible, check_virtual_host};
@@ -282,6 +284,7 @@ async fn authenticate(
     if is_public && !reads {
         return Ok(None);
     }
+    staleness::await_current_users(state, parts).await?;
     // A session takes precedence, because the header `Authorization` may be meant for a proxy.
     let (identity, principal) = if let Some(login) = sessions::verify(state, &parts.headers).await? {
         let resumed = state.administration.resume_login(login.user(), (client.peer.ip(), &client.transport));
