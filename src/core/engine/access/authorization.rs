@@ -21,6 +21,8 @@ use std::sync::Arc;
 pub(crate) struct Authorization {
     /// `None` before the login, for the broker itself, and if authentication is disabled.
     principal: Option<Principal>,
+    /// The generation of the stored user at the last renewal. It reveals a deletion that no renewal has seen.
+    user_generation: Option<u64>,
     rights: Arc<Rights>,
     /// Whether the user may publish with the `user-id` of another user.
     impersonates: bool,
@@ -38,6 +40,7 @@ impl Default for Authorization {
     fn default() -> Authorization {
         Authorization {
             principal: None,
+            user_generation: None,
             rights: Arc::clone(&EVERYTHING),
             impersonates: false,
             version: 0,
@@ -55,13 +58,13 @@ impl Authorization {
 
     /// Sets the user. The rights follow at the next [`Authorization::renew`].
     pub(crate) fn set_principal(&mut self, principal: Option<Principal>) {
-        self.principal = principal;
+        (self.principal, self.user_generation) = (principal, None);
     }
 
     /// Takes over the login of another connection, even after a revocation.
     pub(crate) fn take_login_of(&mut self, other: &Authorization) {
         self.principal.clone_from(&other.principal);
-        self.is_revoked = false;
+        (self.user_generation, self.is_revoked) = (other.user_generation, false);
     }
 
     #[inline]
@@ -162,6 +165,11 @@ impl Authorization {
         if account.is_some_and(|account| account.grant().is_none()) {
             return Err("the login backend no longer accepts the login".to_owned());
         }
+        let stored = self.principal.as_ref().filter(|it| it.has_internal_permissions());
+        let generation = stored.and_then(|it| access.metadata.load().user_generation(&it.name));
+        if std::mem::replace(&mut self.user_generation, generation).is_some_and(|it| generation > Some(it)) {
+            return Err("the user was deleted and created again".to_owned());
+        }
         self.impersonates =
             self.principal.as_ref().is_some_and(|principal| access.has_tag(principal, "impersonator"));
         // The virtual host and the consumers stay permitted, and the next publish asks the backend again.
@@ -188,7 +196,7 @@ impl Authorization {
         access: &AccessControl,
         host: Option<&VirtualHost>,
     ) {
-        self.principal = principal;
+        self.set_principal(principal);
         self.rights =
             host.and_then(|host| self.rights_in(access, host).ok()).unwrap_or_else(|| Arc::clone(&NOTHING));
     }

@@ -145,6 +145,10 @@ pub(crate) struct AdministeredState {
     operator_policies: RedBlackTreeMapSync<HostAndName, Arc<PolicyDefinition>>,
     pub(crate) global_parameters: RedBlackTreeMapSync<Arc<str>, Arc<str>>,
     pub(crate) annotations: RedBlackTreeMapSync<AnnotationKey, Arc<str>>,
+    /// The users that were deleted since this state was built from its records. It is not stored.
+    deleted_users: u64,
+    /// The value of `deleted_users` when each user was created, unless that was 0.
+    user_generations: RedBlackTreeMapSync<Arc<str>, u64>,
 }
 
 impl AdministeredState {
@@ -160,6 +164,9 @@ impl AdministeredState {
                 if user.built_in {
                     self.basis = Some(Basis { guest_made: true, ..self.basis.unwrap_or_default() });
                 }
+                if self.deleted_users > 0 && !self.users.contains_key(name) {
+                    self.user_generations.insert_mut(Arc::clone(name), self.deleted_users);
+                }
                 // Records of earlier releases do not say it.
                 let was_restricted = self.users.get(name).is_some_and(|before| before.restricted);
                 self.users.insert_mut(Arc::clone(name), Arc::clone(user));
@@ -169,6 +176,8 @@ impl AdministeredState {
             }
             AdministeredChange::NoUser(name) => {
                 self.users.remove_mut(name);
+                self.user_generations.remove_mut(name);
+                self.deleted_users += 1;
                 remove_where(&mut self.permissions, |(_, user)| user == name);
                 remove_where(&mut self.topics, |(_, user)| user == name);
                 remove_where(
@@ -301,6 +310,11 @@ impl AdministeredState {
     /// The user with this name. The built-in guest does not exist if the configuration file defines users.
     pub(crate) fn user(&self, settings: &Settings, name: &str) -> Option<&Arc<User>> {
         self.users.get(name).filter(|user| user.exists(settings))
+    }
+
+    /// A number that rises if a user is deleted and created again. `None` if there is no such user.
+    pub(crate) fn user_generation(&self, name: &str) -> Option<u64> {
+        self.users.contains_key(name).then(|| self.user_generations.get(name).copied().unwrap_or(0))
     }
 
     /// The value of a limit, or [`NO_LIMIT`]. The configuration file takes precedence.

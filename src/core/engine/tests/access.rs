@@ -1,7 +1,7 @@
 //! Access control tests that depend on timing or order. tests/operations/security has the table of
 //! permissions.
 
-use super::administration::permission;
+use super::administration::{permission, put_user};
 use super::*;
 use crate::administration::{Command, Permission};
 use fairlead_auth::needs::Right;
@@ -131,6 +131,32 @@ fn a_connection_ends_with_its_token_unless_it_is_renewed() {
             Some(Event::Close { reason: CloseReason::NotAllowed(_) })
         ));
     }
+}
+
+#[test]
+fn a_connection_ends_with_its_user_although_the_name_is_used_again_before_the_next_check() {
+    let broker = with_guest();
+    let now = broker.clock().now();
+    let create = |name: &str| {
+        broker.administer_now(put_user(name, "secret", &[])).unwrap();
+        broker.administer_now(Command::PutPermission(permission("/", name))).unwrap();
+    };
+    let connect = |name: &str| {
+        let (mut connection, _) = log_in(&broker, "127.0.0.1:1", (name, "secret"), now);
+        assert!(is_accepted(&connection.execute(ONE, Request::OpenVirtualHost { name: "/".into() }, now)));
+        connection
+    };
+    ["ann", "bob"].into_iter().for_each(create);
+    let (earlier_ann, bob) = (connect("ann"), connect("bob"));
+    broker.administer_now(Command::DeleteUser { name: "ann".into() }).unwrap();
+    create("ann");
+    let later_ann = connect("ann");
+    broker.administer_now(put_user("bob", "changed", &[])).unwrap();
+    let is_closed = |mut connection: Connection| {
+        connection.check_access(now);
+        matches!(connection.next_urgent(), Some(Event::Close { reason: CloseReason::NotAllowed(_) }))
+    };
+    assert_eq!([earlier_ann, later_ann, bob].map(is_closed), [true, false, false]);
 }
 
 #[test]
