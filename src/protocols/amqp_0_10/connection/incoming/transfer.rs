@@ -5,6 +5,7 @@ use crate::codec::frame::split_command;
 use crate::connection::Connection;
 use crate::connection::closing::code_of;
 use crate::error::{Fault, ProtocolError};
+use crate::handshake::Opened;
 use crate::session::{AssembledCommand, State};
 use crate::spec::message::{AcceptMode, Transfer};
 use crate::translate::HEAD_READER;
@@ -163,7 +164,7 @@ impl Connection {
         Ok(Some(ReceivedTransfer {
             publisher: session.publisher,
             exchange: transfer.destination.unwrap_or_default(),
-            user_id: facts.user_id.filter(|_| check_user_id).map(user_of),
+            user_id: facts.user_id.filter(|_| check_user_id).map(|id| user_of(id, self.opened.as_deref())),
             facts,
             due,
             confirm: (!transacted).then_some(number),
@@ -172,8 +173,10 @@ impl Connection {
     }
 }
 
-/// The user in a message's user id, without the realm. An id that is not text belongs to nobody.
-pub(crate) fn user_of(user_id: &[u8]) -> &str {
+/// The user whom a message's user id names. An id that is not text belongs to nobody.
+///
+/// As with qpidd, the connection's own user may add qpidd's default realm. Any other `@` is part of a name.
+pub(crate) fn user_of<'a>(user_id: &'a [u8], opened: Option<&Opened>) -> &'a str {
     let text = std::str::from_utf8(user_id).unwrap_or_default();
-    text.split_once('@').map_or(text, |(user, _)| user)
+    text.strip_suffix("@QPID").filter(|user| opened.is_some_and(|it| *it.user == **user)).unwrap_or(text)
 }

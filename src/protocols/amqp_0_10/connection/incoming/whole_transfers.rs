@@ -41,7 +41,7 @@ impl Connection {
         if !matches!(self.phase, Phase::Open) || elsewhere {
             return 0;
         }
-        let check_user_id = self.config.check_user_id;
+        let (check_user_id, opened) = (self.config.check_user_id, self.opened.as_deref());
         let mut rest = bytes;
         // Most publishers repeat everything before the body. The same bytes are decoded only once.
         let mut known = PublishPrefix::default();
@@ -70,7 +70,7 @@ impl Connection {
             batch.complete.push(Publish {
                 transacted,
                 confirm: (!transacted).then_some(number),
-                user_id: known.facts.user_id.filter(|_| check_user_id).map(user_of),
+                user_id: known.facts.user_id.filter(|_| check_user_id).map(|id| user_of(id, opened)),
                 ..known.publish(body, session.publisher)
             });
             rest = behind;
