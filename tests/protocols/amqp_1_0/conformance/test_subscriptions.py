@@ -201,6 +201,19 @@ def test_a_selector_is_recognised_by_its_descriptor(peer, queue, descriptor):
     assert (receiver.take(), peer.take(queue)) == (["red"], ["blue"])
 
 
+@pytest.mark.parametrize(("terms", "length"), [(20, 600), (1, 12_000)])
+def test_a_costly_selector_works_on_a_topic(peer, topic, terms, length):
+    receiver = peer.receiver(topic, filter=selector(" OR ".join(f"text LIKE '%kw{n:02}%'" for n in reversed(range(terms)))))
+    peer.publish(topic, *(Message(body=word, properties={"text": "a" * length + word}) for word in ["other", "kw00"]))
+    assert receiver.take() == ["kw00"]
+
+
+def test_a_subscription_keeps_a_message_that_exhausts_the_budget_of_its_selector(peer, topic):
+    receiver = peer.receiver(topic, filter=selector(f"text LIKE '%{'a' * 100}b'"))
+    peer.publish(topic, Message(body="undecided", properties={"text": "a" * 20_000 + "b"}))
+    assert receiver.take() == ["undecided"]
+
+
 @pytest.mark.parametrize("form", ["topic://{}", "queue://{}"])
 def test_an_invalid_selector_is_refused(peer, name, form):
     with refused("amqp:invalid-field"):

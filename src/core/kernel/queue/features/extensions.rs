@@ -14,7 +14,7 @@ use crate::queue::consumers::Consumers;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::features::thresholds::Fullness;
 use crate::queue::{Contents, Queue, QueueGone, SharedWindows, Turn};
-use crate::selector::{MessageProperties, Selector};
+use crate::selector::{COMPARISONS_MOST, MessageProperties, Selector};
 use crate::settings::QueueSettings;
 use std::sync::Arc;
 
@@ -43,10 +43,6 @@ pub(crate) struct ExtensionState {
     /// The queue is deleted as soon as it is empty, unless it is used again.
     delete_when_empty: bool,
 }
-
-/// The most comparisons that a queue's filter may make for one message, because publishers wait for it. The
-/// queue does not want a message that needs more.
-const FILTER_COMPARISONS: usize = 10_000;
 
 impl ExtensionState {
     fn with(settings: &QueueSettings) -> Box<ExtensionState> {
@@ -255,12 +251,13 @@ fn is_in_trace(trace: &str, name: &str) -> bool {
     trace.split([',', ' ']).any(|other| other == name)
 }
 
-/// Whether the queue's filter selects the message.
+/// Whether the queue's filter lets the message in. A message that exhausts the budget passes, because it may
+/// match, and dropping it cannot be undone.
 fn passes(readers: &HeadReaders, filter: &Selector, entry: &NewEntry<'_>) -> bool {
     let (message, expires) = (entry.message, entry.expires);
     let properties = MessageProperties { message, readers, redelivered: false, expires };
-    let mut budget = FILTER_COMPARISONS;
-    filter.selects_within(&properties, &mut budget)
+    let mut budget = COMPARISONS_MOST;
+    filter.selects_within(&properties, &mut budget) || budget == 0
 }
 
 /// Whether the trace of the message has one of these names.
