@@ -10,7 +10,8 @@ use crate::spec::message::{DeliveryMode, DeliveryPriority, DeliveryProperties, M
 use fairlead_adapter::jms::{JAVA_OBJECT_0_10, JAVA_OBJECT_1_0, JMS_TYPE_0_10};
 use fairlead_kernel::message::MessageView;
 use fairlead_kernel::properties::{
-    BodyKind, CommonProperties, JMS_INTERFACE, SECTIONS_KIND, SUBJECT, UUID_PREFIX, hyphenated, parse_uuid,
+    BodyKind, CommonProperties, JMS_INTERFACE, LONG_CORRELATION_ID, SECTIONS_KIND, SUBJECT, UUID_PREFIX,
+    hyphenated, parse_uuid,
 };
 use fairlead_kernel::{HeadReader, Origin, Value};
 
@@ -82,6 +83,20 @@ fn follow_jms_conventions(common: &mut CommonProperties) {
     }
 }
 
+/// Removes the properties that are too long for their types, because the encoder would truncate them. A
+/// correlation id becomes a header, as it does for AMQP 0-9-1.
+fn remove_oversized(common: &mut CommonProperties) {
+    let (str8_max, vbin16_max) = (usize::from(u8::MAX), usize::from(u16::MAX));
+    common.content_type.take_if(|text| text.len() > str8_max);
+    common.content_encoding.take_if(|text| text.len() > str8_max);
+    common.reply_to.take_if(|(exchange, key)| exchange.len().max(key.len()) > str8_max);
+    common.user_id.take_if(|id| id.len() > vbin16_max);
+    common.app_id.take_if(|id| id.len() > vbin16_max);
+    if let Some(id) = common.correlation_id.take_if(|id| id.len() > vbin16_max) {
+        put_added(&mut common.headers, vec![(LONG_CORRELATION_ID.to_owned(), Value::text_or_bytes(id))]);
+    }
+}
+
 /// Writes the header segment of a message that came by another protocol.
 pub(super) fn foreign_header(
     out: &mut Vec<u8>,
@@ -94,6 +109,7 @@ pub(super) fn foreign_header(
     if message.origin == Origin::Amqp100 && common.headers.iter().any(|(name, _)| name == JMS_INTERFACE) {
         follow_jms_conventions(&mut common);
     }
+    remove_oversized(&mut common);
     if let Some(body) = told.converted {
         common.content_type = Some(body.content_type.to_owned());
     } else if reader.body_kind(message) == BodyKind::Sections {
@@ -102,7 +118,8 @@ pub(super) fn foreign_header(
     let mode = if message.persistent { DeliveryMode::PERSISTENT } else { DeliveryMode::NON_PERSISTENT };
     let delivery = DeliveryProperties {
         redelivered: told.redelivered,
-        priority: common.priority.map(DeliveryPriority),
+        // The JMS client closes its connection when it receives a priority that the specification does not define.
+        priority: common.priority.map(|priority| DeliveryPriority(priority.min(DeliveryPriority::HIGHEST.0))),
         delivery_mode: Some(mode),
         ttl: told.time_to_live,
         timestamp: common.timestamp,
@@ -123,8 +140,6 @@ pub(super) fn foreign_header(
     let reply_to = common
         .reply_to
         .as_ref()
-        // A truncated address would name another queue.
-        .filter(|(exchange, key)| exchange.len().max(key.len()) <= usize::from(u8::MAX))
         .map(|(exchange, key)| ReplyTo { exchange: Some(exchange), routing_key: Some(key) });
     let properties = MessageProperties {
         content_length: Some(told.converted.map_or(message.body.len(), |body| body.bytes.len()) as u64),
