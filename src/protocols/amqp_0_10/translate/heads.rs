@@ -243,6 +243,10 @@ pub(crate) fn put_delivered_header(
     // The publisher may have set the flag itself, for a message that it sent before in another session.
     properties.redelivered |= details.redelivered;
     properties.ttl = details.time_to_live;
+    if message.overlay.is_some_and(|overlay| overlay.expiry_removed) {
+        // This is a dead letter, which may have a new key.
+        (properties.routing_key, properties.expiration) = (Some(message.routing_key), None);
+    }
     properties.put(out);
     for other in structs(message.head).map_while(Result::ok) {
         if !added.is_empty() && other.code == MessageProperties::CODE {
