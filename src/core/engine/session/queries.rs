@@ -6,8 +6,8 @@ use fairlead_kernel::queue::Volume;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::router::Routable;
 use fairlead_kernel::session::{BindingFound, Publish, QueueDescribed, QueueLocation, Reply, Request};
-use fairlead_kernel::settings::{Destination, ExchangeKind};
-use fairlead_kernel::topology::{BindingRecord, RouteStep, Targets, Topology};
+use fairlead_kernel::settings::{Destination, ExchangeKind, QueueSettings};
+use fairlead_kernel::topology::{BindingRecord, RouteStep, Targets};
 use fairlead_kernel::{Refusal, Value};
 use std::sync::atomic::Ordering;
 
@@ -25,10 +25,21 @@ impl Queries<'_> {
         self.caller.opened_host().map(drop)
     }
 
+    /// Whether a name is the direct reply-to address of a connected requester. It counts as a queue, because
+    /// clients of AMQP 0-10 look an address up before they send to it.
+    fn is_reply_address(&self, name: &str) -> bool {
+        self.caller.services.queues().replies().find(name).is_some()
+    }
+
     /// Describe the queue of that name, if there is one.
     pub(crate) fn describe_queue(&self, name: &str) -> Answer {
         let topology = self.caller.opened_host()?.topology();
-        let Some(record) = topology.queue(name) else { return Ok(Reply::QueueDescribed(None)) };
+        let Some(record) = topology.queue(name) else {
+            return Ok(Reply::QueueDescribed(self.is_reply_address(name).then(|| {
+                let settings = QueueSettings { auto_delete: true, ..QueueSettings::default() };
+                Box::new(QueueDescribed { settings, exclusive: true, messages: 0, consumers: 1 })
+            })));
+        };
         let cell = self.caller.services.queues().serving(record.id());
         let figures = cell.as_ref().map(|cell| {
             let figures = &cell.figures;
@@ -74,8 +85,9 @@ impl Queries<'_> {
         arguments: Option<&[(String, Value)]>,
     ) -> Answer {
         let topology = self.caller.opened_host()?.topology();
+        let exists = |queue: &str| topology.queue(queue).is_some() || self.is_reply_address(queue);
         if exchange.is_empty() {
-            return Ok(Reply::BindingFound(find_default_binding(&topology, queue, key)));
+            return Ok(Reply::BindingFound(find_default_binding(exists, queue, key)));
         }
         let source = topology.exchange(exchange);
         let kind = source.map(|exchange| exchange.settings().kind);
@@ -96,7 +108,7 @@ impl Queries<'_> {
         };
         Ok(Reply::BindingFound(BindingFound {
             exchange: source.is_some(),
-            queue: queue.is_none_or(|queue| topology.queue(queue).is_some()),
+            queue: queue.is_none_or(exists),
             queue_matched: narrow(queue.is_some(), &to_queue),
             key_matched: narrow(key.is_some(), &|binding| Some(binding.key()) == key),
             arguments_matched: narrow(arguments.is_some(), &|binding| {
@@ -259,14 +271,17 @@ impl Queries<'_> {
 }
 
 /// Find a binding of the default exchange, which binds each queue by its name. No such binding is stored.
-fn find_default_binding(topology: &Topology, queue: Option<&str>, key: Option<&str>) -> BindingFound {
-    let there = |queue: &str| topology.queue(queue).is_some();
-    let found = queue.is_none_or(there);
+fn find_default_binding(
+    exists: impl Fn(&str) -> bool,
+    queue: Option<&str>,
+    key: Option<&str>,
+) -> BindingFound {
+    let found = queue.is_none_or(&exists);
     BindingFound {
         exchange: true,
         queue: found,
         queue_matched: found,
-        key_matched: key.is_none_or(|key| queue.map_or_else(|| there(key), |queue| queue == key)),
+        key_matched: key.is_none_or(|key| queue.map_or_else(|| exists(key), |queue| queue == key)),
         arguments_matched: true,
     }
 }
