@@ -4,11 +4,15 @@ use crate::command::{Command, CommandLog, DropReason, push_sequence};
 use crate::ids::{Sequence, Time};
 use crate::message::Message;
 use crate::queue::allowance::STEP_LIMIT;
-use crate::queue::delivery_batch::BROWSED;
+use crate::queue::delivery_batch::{BROWSED, Slot};
+use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::LEAVING;
 use crate::queue::entries::key_index::hash_of_name;
 use crate::queue::{DiscardReason, Queue, QueueGone, SharedWindows, Turn};
 use std::sync::Arc;
+
+/// The owner of a group while a browser holds one of its messages. No consumer has this slot.
+const ACQUIRER: Slot = Slot { index: u32::MAX, generation: 0 };
 
 /// A message on its way to another queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,15 +114,20 @@ impl Queue {
     /// Take messages that a session has browsed, as if they were delivered to it. Returns those that were
     /// still ready. The session settles them like deliveries.
     ///
+    /// A browser takes nothing from a browse-only queue, and nothing of a group that has an owner. These rules do
+    /// not apply to the results of an operator's search, whose sequences are not marked as browsed.
+    ///
     /// # Errors
     /// [`QueueGone`] if the queue is deleted.
     pub fn acquire(&mut self, deliveries: &[Sequence]) -> Result<Vec<Sequence>, QueueGone> {
         self.check_usable()?;
         let mut acquired = Vec::new();
-        for delivery in deliveries.iter().filter(|_| self.discipline.stream().is_none()) {
+        let is_stream = self.discipline.stream().is_some();
+        for delivery in deliveries.iter().filter(|_| !is_stream) {
             let sequence = Sequence(delivery.0 & !BROWSED);
             if let Some(entry_index) = self.state.contents.find(sequence)
                 && self.state.contents.at(entry_index).is_ready()
+                && (delivery.0 & BROWSED == 0 || self.claim_for_browser(entry_index))
             {
                 self.state.contents.acquire(entry_index);
                 acquired.push(sequence);
@@ -126,6 +135,25 @@ impl Queue {
         }
         self.seldom_counters.get_or_insert_default().acquired += acquired.len() as u64;
         Ok(acquired)
+    }
+
+    /// Returns whether a browser may acquire this ready entry. If so, the entry's group is held until it is settled.
+    fn claim_for_browser(&mut self, entry_index: EntryIndex) -> bool {
+        if self.settings.browse_only {
+            return false;
+        }
+        if !self.discipline.has_groups() {
+            return true;
+        }
+        // The group of a message that only the store has is unknown, and may have an owner.
+        let Some(message) = self.state.contents.message(entry_index) else { return false };
+        let group = self.discipline.group_of(&self.settings.readers, &message);
+        let Some((group, groups)) = group.zip(self.discipline.groups_mut()) else { return true };
+        let is_free = groups.owner(&group).is_none();
+        if is_free {
+            groups.claim(group.into(), ACQUIRER, self.state.contents.at(entry_index).sequence);
+        }
+        is_free
     }
 
     /// Drops up to `most` ready messages of a key whose sequences are in this range, in a step of limited size. Returns
