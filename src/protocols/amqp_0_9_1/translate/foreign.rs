@@ -20,7 +20,7 @@ pub(super) fn common(head: &[u8]) -> CommonProperties {
         content_encoding: text(properties.content_encoding),
         correlation_id: bytes(properties.correlation_id),
         // In 0-9-1 a reply address is the name of a queue.
-        reply_to: text(properties.reply_to).map(|name| (String::new(), name)),
+        reply_to: text(properties.reply_to).filter(|name| !name.is_empty()).map(|name| (String::new(), name)),
         message_id: bytes(properties.message_id),
         user_id: bytes(properties.user_id),
         app_id: bytes(properties.app_id),
