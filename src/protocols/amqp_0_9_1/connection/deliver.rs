@@ -27,6 +27,8 @@ use std::sync::Arc;
 const FRAMES: usize = 64;
 /// The bytes that translated properties leave free in their frame for headers such as the delivery count.
 const ADDED_HEADER_BYTES: usize = 256;
+/// The frame size of clients that do not ask for a smaller one.
+const USUAL_FRAME_MAX: u32 = 131_072;
 
 impl Connection {
     /// See [`Adapter::deliver`].
@@ -51,15 +53,32 @@ impl Connection {
         } else {
             translated_head(&delivery.message, &self.config.readers).into()
         };
-        let max_bytes = payload_max(self.frame_max) - CONTENT_HEAD_SIZE - ADDED_HEADER_BYTES;
-        if head.len() > max_bytes && delivery.message.origin == Origin::Amqp100 {
-            head = without_largest_headers(&head, max_bytes).into();
-        }
         if let Some(offset) = delivery.sequence.stream_offset() {
             head = with_stream_offset(&head, offset).into();
         }
+        if let Some(max_bytes) = self.shrinking_target(&head, delivery) {
+            head = without_largest_headers(&head, max_bytes).into();
+        }
         let message = MessageView { origin: Origin::Amqp091, head: &head, ..delivery.message };
         self.deliver_native(&Delivery { message, ..*delivery }, now, output);
+    }
+
+    /// The size in bytes to which translated properties must shrink. `None` if they are delivered whole.
+    fn shrinking_target(&self, head: &[u8], delivery: &Delivery<'_>) -> Option<usize> {
+        let may_shrink = match delivery.message.origin {
+            Origin::Amqp091 => false,
+            // Some clients, such as pika, accept a longer frame than agreed, and their applications may need the
+            // header. Only a client that has a small frame size is assumed to enforce it.
+            Origin::Amqp010 => self.frame_max < USUAL_FRAME_MAX,
+            Origin::Amqp100 => true,
+        };
+        let available = payload_max(self.frame_max) - CONTENT_HEAD_SIZE;
+        let max_bytes = available - ADDED_HEADER_BYTES;
+        let (overlay, count) = (delivery.message.overlay, visible_delivery_count(delivery));
+        (may_shrink
+            && head.len() > max_bytes
+            && fitting_head(head, overlay, count, available).len() > available)
+            .then_some(max_bytes)
     }
 
     fn deliver_native(&mut self, delivery: &Delivery<'_>, now: Time, output: &mut Output) {

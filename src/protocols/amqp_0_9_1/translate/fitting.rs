@@ -7,6 +7,10 @@ use super::overlay::delivered_head;
 use crate::codec::TableWriter;
 use crate::spec::BasicProperties;
 use fairlead_kernel::message::Overlay;
+use fairlead_kernel::stream::OFFSET;
+
+/// The header with the number of headers that were omitted.
+const OMITTED_HEADERS: &str = "x-omitted-headers";
 
 /// Returns the properties to deliver instead of `head`. If they are longer than `most` bytes, the records of
 /// dead-lettering are left out: first all but the latest, then that one too. If even this is not enough, they
@@ -29,23 +33,26 @@ pub(crate) fn fitting_head(
     [1, 0].into_iter().map(shortened).find(|head| head.len() <= most).unwrap_or(whole)
 }
 
-/// Omits headers, the largest first, until the properties have at most `max_bytes`.
+/// Omits headers, the largest first, until the properties have at most `max_bytes`, and reports their number in
+/// a header. A stream's offset is omitted last.
 pub(crate) fn without_largest_headers(head: &[u8], max_bytes: usize) -> Vec<u8> {
     let properties = BasicProperties::decode(head).unwrap_or_default();
     let sized =
         |(name, value)| (TableWriter::new().put(name, value).as_table().as_bytes().len(), name, value);
     let mut fields: Vec<_> = properties.headers.unwrap_or_default().iter().map(sized).collect();
-    fields.sort_by_key(|(size, ..)| *size);
-    let mut length = head.len();
+    fields.sort_by_key(|(size, name, _)| (*name != OFFSET, *size));
+    let (mut headers, mut shortened, mut omitted) = (TableWriter::new(), Vec::new(), 0);
+    let mut length = head.len() + TableWriter::new().put_i32(OMITTED_HEADERS, 0).as_table().as_bytes().len();
     while length > max_bytes
         && let Some((size, ..)) = fields.pop()
     {
         length = length.saturating_sub(size);
+        omitted += 1;
     }
-    let (mut headers, mut shortened) = (TableWriter::new(), Vec::new());
-    for (_, name, value) in fields {
+    for (_, name, value) in fields.into_iter().filter(|(_, name, _)| *name != OMITTED_HEADERS) {
         headers.put(name, value);
     }
+    headers.put_i32(OMITTED_HEADERS, omitted);
     BasicProperties { headers: Some(headers.as_table()), ..properties }.encode(&mut shortened);
     shortened
 }
