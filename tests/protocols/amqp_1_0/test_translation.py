@@ -71,6 +71,7 @@ ROWS = {
     ),
     "fields of 1.0 only": row({"address": "a", "reply_to_group_id": "g", "expiry_time": 4e9}, {}, {}, senders=["1.0"]),
     "reply to a queue": row({"reply_to": "/queues/a%24b"}, {"reply_to": "a$b"}, {"reply_to": "a$b"}),
+    "empty reply address": row({"reply_to": None}, {"reply_to": ""}, {"reply_to": None}, senders=["0-9-1"]),
     "reply to a name": row(*[{"reply_to": "answers"}] * 3, senders=["1.0"]),
     "reply to an exchange": row({"reply_to": "/exchanges/e/k"}, {"reply_to": "e/k"}, {"reply_to": f"e/k{TOPIC}"}, senders=["1.0", "0-10"]),
     "reply to a topic": row({"reply_to": "topic://t"}, {"reply_to": "amq.topic/t"}, {"reply_to": f"amq.topic/t{TOPIC}"}, senders=["1.0"]),
@@ -241,7 +242,17 @@ def test_headers_that_0_9_1_cannot_carry_are_omitted(peer, pika, name):
         deep = [deep]
     annotations = {"x-deep": deep, "x-fits": deep[0], "x-keys": {1: 2}}
     peer.publish(name, Message(properties={"huge": "h" * 200_000, LONG: 1, "kept": 1}, annotations=annotations))
-    assert pika.receive(name)[1].headers == {"kept": 1, "x-fits": deep[0]}
+    assert pika.receive(name)[1].headers == {"kept": 1, "x-fits": deep[0], "x-omitted-headers": 1}
+
+
+def test_properties_that_0_10_cannot_carry_are_not_truncated(peer, messaging, name):
+    huge = "h" * 70_000
+    fields = {"content_type": LONG, "content_encoding": LONG, "correlation_id": huge, "annotations": {"x-basic-app-id": huge}}
+    peer.publish(name, Message(body=b"x", **fields))
+    received = messaging.receive(name)
+    assert (received["content_type"], received["correlation_id"]) == (None, None)
+    assert received["properties"]["x-correlation-id"] == raw(huge.encode())
+    assert not {"x-amqp-0-10.content-encoding", "x-amqp-0-10.app-id"} & set(received["properties"])
 
 
 def test_hidden_routing_keys_stay_hidden(peer, pika, name):

@@ -34,8 +34,8 @@ class Program:
 class Messaging(Program):
     """qpid.messaging. Its messages are maps: see messaging.py."""
 
-    def __init__(self, port):
-        super().__init__(qpid_clients.command(Path(__file__).with_name("messaging.py")), port)
+    def __init__(self, port, *user_and_password):
+        super().__init__(qpid_clients.command(Path(__file__).with_name("messaging.py"), *user_and_password), port)
 
     def ask(self, *words):
         self.tell(json.dumps(words))

@@ -1,6 +1,6 @@
 """Sends and receives by qpid.messaging, which only Python 2.7 runs: a program that does what its standard input says.
 
-Each line is a JSON list: "send", a queue and a message; or "receive" and a queue. The answer is a line, too: the message,
+Each line is a JSON list: a method of `Client` and its arguments, such as "send", a queue and a message. The answer is a line, too: the message,
 null, or {"error": TEXT}. A message is a map of its fields. What JSON has no type for is a map of one item: {"bytes": HEX}, {"uuid": TEXT},
 {"timestamp": SECONDS}.
 """
@@ -10,8 +10,10 @@ import os
 import sys
 import uuid
 
-from qpid.datatypes import timestamp
+import qpid.connection
+from qpid.datatypes import RangedSet, timestamp
 from qpid.messaging import Connection, Message
+from qpid.util import connect
 
 FIELDS = ["content", "content_type", "id", "subject", "user_id", "reply_to", "correlation_id", "durable", "priority", "ttl"]
 TIMEOUT = 60
@@ -47,7 +49,8 @@ def unpacked(value):
 
 class Client(object):
     def __init__(self):
-        self.connection = Connection.establish(os.environ["BROKER"])
+        login = dict(zip(["username", "password"], sys.argv[1:]))
+        self.connection = Connection.establish(os.environ["BROKER"], **login)
         self.session = self.connection.session()
 
     def send(self, queue, fields):
@@ -67,6 +70,26 @@ class Client(object):
         fields = dict((name, packed(getattr(message, name))) for name in FIELDS)
         fields["properties"] = packed(message.properties)
         return fields
+
+    def browse(self, queue, count):
+        """Browses so many messages in a new session of the low-level client. Returns the first one's delivery properties."""
+        host, port = os.environ["BROKER"].split(":")
+        connection = qpid.connection.Connection(connect(host, int(port)), username="guest", password="guest")
+        connection.start()
+        self.browser = connection.session(str(uuid.uuid4()))
+        self.browser.message_subscribe(destination="d", queue=str(queue), acquire_mode=self.browser.acquire_mode.not_acquired)
+        self.browser.message_flow("d", self.browser.credit_unit.message, count)
+        self.browser.message_flow("d", self.browser.credit_unit.byte, 0xFFFFFFFF)
+        self.browsed = [self.browser.incoming("d").get(timeout=TIMEOUT) for _ in range(count)]
+        return {"routing_key": self.browsed[0].get("delivery_properties").routing_key}
+
+    def acquire(self, index):
+        transfer = self.browsed[index].id
+        return {"acquired": transfer in self.browser.message_acquire(RangedSet(transfer)).transfers}
+
+    def accept(self, index):
+        self.browser.message_accept(RangedSet(self.browsed[index].id))
+        self.browser.sync()
 
 
 def main():

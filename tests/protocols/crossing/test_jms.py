@@ -2,6 +2,8 @@
 
 import pytest
 
+from support.waiting import until
+
 UNICODE = "Grüße, 世界 \U0001f6a2"
 # The properties that Crossing.java sets, as pika reads them and as JMS does.
 PROPERTIES = {
@@ -107,3 +109,19 @@ def test_from_pika(today, jms, queue):
 def test_without_a_content_type_it_is_bytes(today, jms, queue):
     today.send(queue, b"\x00\xff")
     assert jms.receive(queue)["body"] == ("String", "[0, -1]")
+
+
+def test_a_priority_above_9_becomes_9(today, jms, queue):
+    today.send(queue, priority=10)
+    assert jms.receive(queue)["JMSPriority"] == ("Integer", "9")
+
+
+def test_clients_of_0_10_answer_to_a_direct_reply_to_address(today, jms, messaging, queue):
+    replies = []
+    today.channel.basic_consume("amq.rabbitmq.reply-to", lambda *delivery: replies.append(delivery[3]), auto_ack=True)
+    today.send(queue, reply_to="amq.rabbitmq.reply-to")
+    address = messaging.receive(queue)["reply_to"]
+    messaging.send(address, content=UNICODE)
+    jms.send(f"ADDR:'{address}'", "text")
+    until(lambda: today.channel.connection.process_data_events(0.01) or len(replies) == 2, "both replies")
+    assert replies == [UNICODE.encode()] * 2

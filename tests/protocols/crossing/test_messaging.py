@@ -2,8 +2,12 @@
 
 import datetime
 import decimal
+from contextlib import closing
 
 import pytest
+
+from protocols.crossing.clients import Messaging, Pika
+from support.waiting import until
 
 ID = "00112233-4455-6677-8899-aabbccddeeff"
 MOMENT = 1_700_000_000
@@ -178,3 +182,66 @@ def test_a_message_that_came_back_says_so(today, messaging, queue):
     method = today.channel.basic_get(queue)[0]
     today.channel.basic_nack(method.delivery_tag)
     assert today.receive(queue)[0].redelivered
+
+
+def test_a_user_id_is_the_whole_name_of_its_user(make_node):
+    node = make_node().start()
+    reader = Pika(node.channel())
+    reader.channel.queue_declare("q")
+    ids = {"ann": ["ann", "ann@QPID"], "ann@example.com": ["ann@example.com", "ann@example.com@QPID"]}
+    for user, own in ids.items():
+        node.put(f"/api/users/{user}", {"password": "secret", "tags": ""})
+        node.put(f"/api/permissions/%2F/{user}", {"configure": "", "read": "", "write": ".*"})
+        with closing(Messaging(node.port, user, "secret")) as client:
+            for user_id in sum(ids.values(), []):
+                if user_id in own:
+                    client.send("q", content=raw("x"), user_id=raw(user_id))
+                    assert reader.receive("q")[1].user_id == user_id
+                else:
+                    with pytest.raises(AssertionError, match="403"):
+                        client.send("q", content=raw("x"), user_id=raw(user_id))
+
+
+@pytest.mark.parametrize(("frame_max", "size", "is_omitted"), [(4096, 6000, True), (4096, 3950, False), (131_072, 200_000, False)])
+def test_a_header_is_omitted_only_if_it_exceeds_a_small_frame(node, messaging, queue, frame_max, size, is_omitted):
+    trace = ["v" * (size // 4)] * 4
+    messaging.send(queue, content=raw("x"), properties={"trace": trace, "kept": 1})
+    with node.connect(frame_max=frame_max) as connection:
+        headers = Pika(connection.channel()).receive(queue)[1].headers
+    assert headers == {"kept": 1, **({"x-omitted-headers": 1} if is_omitted else {"trace": trace})}
+
+
+def test_a_dead_letter_has_its_new_routing_key(today, messaging, queue):
+    source = today.channel.queue_declare("", arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}).method.queue
+    messaging.send(source, content=raw("x"), ttl=0.001)
+    assert messaging.ask("browse", queue, 1) == {"routing_key": queue}
+
+
+def test_a_browser_acquires_nothing_from_a_browse_only_queue(today, messaging):
+    queue = today.channel.queue_declare("", arguments={"x-browse-only": True}).method.queue
+    today.send(queue)
+    messaging.ask("browse", queue, 1)
+    assert messaging.ask("acquire", 0) == {"acquired": False}
+
+
+def test_a_browser_and_a_consumer_never_hold_the_same_group(today, messaging):
+    channel, got = today.channel, []
+    queue = channel.queue_declare("", arguments={"x-group-key": "group"}).method.queue
+    for body in ["a1", "a2", "b1", "b2"]:
+        today.send(queue, body, headers={"group": body[0]})
+
+    def next_delivery():
+        until(lambda: channel.connection.process_data_events(0.01) or got, "a delivery")
+        return got.pop()
+
+    messaging.ask("browse", queue, 4)
+    assert messaging.ask("acquire", 0) == {"acquired": True}
+    channel.basic_qos(prefetch_count=1)
+    channel.basic_consume(queue, lambda _, method, __, body: got.append((method.delivery_tag, body)))
+    assert next_delivery() == (1, b"b1")
+    assert messaging.ask("acquire", 3) == {"acquired": False}
+    channel.basic_ack(1)
+    assert next_delivery() == (2, b"b2")
+    channel.basic_ack(2)
+    messaging.ask("accept", 0)
+    assert next_delivery() == (3, b"a2")
