@@ -17,14 +17,17 @@ pub(crate) const SESSION: SessionId = SessionId(1);
 pub(crate) struct State {
     pub(crate) requests: Requests,
     pub(crate) subscriptions: Subscriptions,
+    pub(crate) transactions: BTreeMap<String, Transaction>,
     pub(crate) user: Option<String>,
     pub(crate) vhost: String,
     /// The declarations of the queues that SEND has named.
-    pub(crate) declared: BTreeMap<String, Request>,
+    pub(crate) declared: BTreeMap<String, Arc<Request>>,
     /// The queues behind `/temp-queue/` addresses.
     pub(crate) reply_queues: BTreeMap<String, String>,
-    /// Messages whose queue was deleted after this connection had declared it.
+    /// Messages outside transactions whose queue was deleted after this connection had declared it.
     pub(crate) returned: Vec<Arc<Message>>,
+    /// A queue that was deleted between the last check of a transaction's queues and its commit.
+    pub(crate) deleted_during_commit: Option<String>,
 }
 
 impl AsMut<Requests> for State {
@@ -73,12 +76,34 @@ pub(crate) async fn unsubscribe(
     Ok(())
 }
 
-pub(crate) async fn end_transaction(
-    engine: Engine,
-    transaction: Transaction,
-    commits: bool,
-) -> Result<(), Fault> {
-    let Transaction { session, settlements } = transaction;
+pub(crate) fn unknown_transaction(name: &str) -> Fault {
+    format!("no open transaction has the name '{name:.100}'").into()
+}
+
+/// Declares the queues of a transaction again that have expired or were deleted. The check restarts the expiry of the others.
+async fn restore_queues(engine: &Engine, transaction: &str) -> Result<(), Fault> {
+    let declared = engine
+        .with(|state| state.transactions.get_mut(transaction).map(|it| std::mem::take(&mut it.declared)));
+    for (name, declaration) in declared.unwrap_or_default() {
+        match engine.ask(SESSION, Request::DeclareQueue { name, settings: None }).await {
+            // A queue that is exclusive to another connection still accepts messages.
+            Ok(_) | Err(Refusal::Locked(_)) => {}
+            Err(Refusal::NotFound(..)) => drop(engine.ask(SESSION, Request::clone(&declaration)).await?),
+            Err(refusal) => return Err(refusal.into()),
+        }
+    }
+    Ok(())
+}
+
+pub(crate) async fn end_transaction(engine: Engine, name: String, commits: bool) -> Result<(), Fault> {
+    if commits {
+        // The transaction is still open, so that the end of the connection would requeue its deliveries.
+        restore_queues(&engine, &name).await?;
+        // The reply to any request follows the refusal of an earlier SEND, which ends the connection and this procedure.
+        engine.ask(SESSION, Request::DescribeQueue { name: String::new() }).await?;
+    }
+    let Transaction { session, settlements, .. } =
+        engine.with(|state| state.transactions.remove(&name)).ok_or_else(|| unknown_transaction(&name))?;
     if commits {
         let settlements = settlements
             .into_iter()
@@ -94,7 +119,11 @@ pub(crate) async fn end_transaction(
         });
     }
     engine.ask(session, Request::CloseSession { end: SessionEnd::InOrder, unsettled: Vec::new() }).await?;
-    Ok(())
+    // Sending these messages again could store only some of them, so they count as deleted with their queue.
+    engine.with(|state| state.deleted_during_commit.take()).map_or(Ok(()), |queue| {
+        Err(format!("the transaction was committed, but queue '{queue}' was deleted with its messages")
+            .into())
+    })
 }
 
 /// Declares the queues of the returned messages again, and sends the messages once more.
@@ -103,7 +132,7 @@ pub(crate) async fn resend(engine: Engine, now: Time) -> Result<(), Fault> {
     let mut publishes = Vec::new();
     for of_queue in messages.chunk_by(|left, right| left.routing_key == right.routing_key) {
         let name = &*of_queue[0].routing_key;
-        let declaration = engine.with(|state| state.declared.get(name).cloned());
+        let declaration = engine.with(|state| state.declared.get(name).map(|it| Request::clone(it)));
         engine.ask(SESSION, declaration.ok_or_else(|| format!("queue '{name}' was deleted"))?).await?;
         for message in of_queue {
             publishes.push(OwnedPublish::of(&checked_publish(SESSION, Message::view(message), now)?));

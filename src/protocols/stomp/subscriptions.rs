@@ -3,10 +3,13 @@
 use crate::Fault;
 use crate::frame::{Head, flag, invalid_header, number};
 use fairlead_kernel::selector::{self, Selector};
-use fairlead_kernel::session::{CONSUMER_TIMEOUT, Outcome, Unsettled, UnsettledDeliveries, consumer_timeout};
+use fairlead_kernel::session::{
+    CONSUMER_TIMEOUT, Outcome, Request, Unsettled, UnsettledDeliveries, consumer_timeout,
+};
 use fairlead_kernel::settings::ConsumerSettings;
 use fairlead_kernel::{ConsumerId, SessionId, Time, Value, stream};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum AckMode {
@@ -106,6 +109,8 @@ pub(crate) struct Taken {
 pub(crate) struct Transaction {
     pub(crate) session: SessionId,
     pub(crate) settlements: Vec<(Outcome, Vec<Taken>)>,
+    /// The declarations of the queues that its SEND frames have named.
+    pub(crate) declared: BTreeMap<String, Arc<Request>>,
 }
 
 #[derive(Debug, Default)]

@@ -2,7 +2,8 @@
 
 import pytest
 
-from protocols.stomp.wire import VERSIONS
+from protocols.stomp.wire import VERSIONS, encode
+from support.client import Client
 from support.steps import depth, get_bodies, get_one, is_empty, wait_depth
 from support.waiting import until
 
@@ -115,6 +116,41 @@ def test_a_transaction_covers_acknowledgements_and_sends(client, channel, name, 
     client.disconnect()
     assert_remaining(channel, name, remaining)
     assert_remaining(channel, f"{name}-out", sent)
+
+
+@pytest.mark.fairlead_only
+@pytest.mark.parametrize("count", [2, 3], ids=["fits", "overflows"])
+def test_a_transaction_is_atomic_although_its_queue_was_deleted(client, channel, name, queue, count):
+    limits = {"x-max-length": 2, "x-overflow": "reject-publish"}
+    job = client.send(queue, b"job").subscribe(queue, INDIVIDUAL).message()
+    client.request("BEGIN", T).settle("ACK", job, T).send(f"{queue}-out", *BODIES[:count], headers=limits | T)
+    channel.queue_delete(f"{name}-out")
+    if count == 2:
+        client.request("COMMIT", T).disconnect()
+    else:
+        assert client.post("COMMIT", {"receipt": "r", **T}).error(f"{name}-out").headers["receipt-id"] == "r"
+    assert_remaining(channel, name, [] if count == 2 else [b"job"])
+    assert_remaining(channel, f"{name}-out", BODIES[:2] if count == 2 else [])
+
+
+@pytest.mark.fairlead_only
+def test_a_commit_fails_if_its_deleted_queue_cannot_be_declared_again(start, dial):
+    node = start()
+    client, channel = dial(node.port).log_in(), node.channel()
+    job = client.send("/queue/in", b"job").subscribe("/queue/in", INDIVIDUAL).message()
+    client.request("BEGIN", T).settle("ACK", job, T).send("/queue/out", b"result", headers=T)
+    channel.queue_delete("out")
+    Client(node).put("vhost-limits/%2F/max-queues", value=1)
+    client.post("COMMIT", T).error("limit")
+    assert_remaining(channel, "in", [b"job"])
+
+
+@pytest.mark.fairlead_only
+def test_a_refused_send_prevents_the_commit_that_arrives_with_it(client, channel, name, queue):
+    job = client.send(queue, b"job").subscribe(queue, INDIVIDUAL).message()
+    sends = [encode("SEND", {"destination": it, **T}, b"result") for it in (f"/amq/queue/{name}", "/exchange/missing")]
+    client.request("BEGIN", T).settle("ACK", job, T).write(b"".join(sends) + encode("COMMIT", T)).error("missing")
+    assert_remaining(channel, name, [b"job"])
 
 
 def test_a_message_can_be_acknowledged_again_after_an_abort(client, channel, name, queue):

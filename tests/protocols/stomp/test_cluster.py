@@ -31,3 +31,16 @@ def test_messages_cross_the_nodes_and_outlast_one(members, dial):
     message = dial(third.port).log_in().subscribe("/topic/news.*", DURABLE).message()
     assert (message.body, message.headers["destination"]) == (b"news", "/topic/news.a")
     assert sender.send("/queue/work", b"next", headers=PERSISTENT).subscribe("/queue/work").bodies(1) == [b"next"]
+
+
+def test_a_commit_declares_a_deleted_queue_again_even_if_its_client_has_left(members, dial):
+    first, second, third = members.started(3)
+    dial(first.port).log_in().send("/queue/kept", b"earlier")
+    client, channel, transaction = dial(second.port).log_in(), third.channel(), {"transaction": "t"}
+    client.request("BEGIN", transaction)
+    for queue in ("/queue/kept", "/queue/deleted"):
+        client.send(queue, b"result", headers=transaction)
+    channel.queue_delete("deleted")
+    client.post("COMMIT", transaction).socket.close()
+    assert dial(third.port).log_in().subscribe("/queue/kept").bodies(2) == [b"earlier", b"result"]
+    assert get_one(channel, "deleted").body == b"result"

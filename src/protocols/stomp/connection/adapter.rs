@@ -136,7 +136,10 @@ impl Adapter for Connection {
         self.timers.set_now(now);
         match self.state.requests.take_answer(event) {
             Some(event @ Event::Confirmed { .. }) => self.receipts.note(&event),
-            Some(Event::Returned { message, .. }) => self.state.returned.push(message),
+            Some(Event::Returned { session: SESSION, message }) => self.state.returned.push(message),
+            Some(Event::Returned { message, .. }) => {
+                self.state.deleted_during_commit = Some(message.routing_key.to_string())
+            }
             Some(Event::PublishRefused { refusal, .. }) => {
                 self.end = SessionEnd::after::<()>(&Err(refusal.clone()));
                 self.fail(refusal.into(), None);
@@ -348,7 +351,7 @@ impl Adapter for Connection {
         self.state.requests.drop_batches();
         let subscriptions =
             self.state.subscriptions.by_consumer.values_mut().flat_map(|it| it.unsettled.take_all());
-        let transacted = std::mem::take(&mut self.transactions)
+        let transacted = std::mem::take(&mut self.state.transactions)
             .into_values()
             .flat_map(|it| it.settlements)
             .flat_map(|(_, taken)| taken);

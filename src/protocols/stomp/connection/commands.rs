@@ -5,7 +5,7 @@ use crate::destination::{
     Destination, QueueHeaders, SUBSCRIPTION_PREFIX, TEMPORARY_PREFIX, durable_queue_name,
 };
 use crate::frame::{Head, Version, invalid_header, number};
-use crate::procedures::{self, SESSION};
+use crate::procedures::{self, SESSION, unknown_transaction};
 use crate::subscriptions::{Subscription, Transaction, name_of};
 use crate::{Fault, properties};
 use fairlead_adapter::{Composed, ComposedBatch};
@@ -13,6 +13,7 @@ use fairlead_amqp_0_9_1::translate::{checked_publish, declared_binding};
 use fairlead_kernel::session::{Outcome, OwnedPublish, Publish, Request, SessionEnd};
 use fairlead_kernel::settings::{self, ConsumerSettings, QueueSettings};
 use fairlead_kernel::{Body, ConnectionId, MessageView, Origin, SessionId};
+use std::sync::Arc;
 
 /// The most queue declarations that a connection remembers.
 const MAX_DECLARED: usize = 1024;
@@ -57,7 +58,7 @@ impl Connection {
                 self.state.declared.clear();
             }
             requests.push(QueueHeaders::of(head)?.declaration(&name, &self.state.vhost, false)?);
-            self.state.declared.insert(name.into_owned(), requests[0].clone());
+            self.state.declared.insert(name.into_owned(), Arc::new(requests[0].clone()));
         }
         if let Some(address) = head.get("reply-to").filter(|address| address.starts_with(TEMPORARY_PREFIX))
             && !self.state.reply_queues.contains_key(address)
@@ -108,10 +109,9 @@ impl Connection {
             ("SUBSCRIBE", _) => return self.subscribe(head, receipt),
             ("UNSUBSCRIBE", _) => return self.unsubscribe(head, receipt),
             ("COMMIT" | "ABORT", _) => {
-                let (name, commits) = (head.require("transaction")?, head.command == "COMMIT");
-                let transaction = self.transactions.remove(name).ok_or_else(|| unknown_transaction(name))?;
+                let (name, commits) = (head.require("transaction")?.to_owned(), head.command == "COMMIT");
                 self.run(Then::Receipt(receipt), move |engine| {
-                    procedures::end_transaction(engine, transaction, commits)
+                    procedures::end_transaction(engine, name, commits)
                 });
                 return Ok(());
             }
@@ -163,8 +163,14 @@ impl Connection {
         batch: &mut Batch<'a>,
     ) -> Result<(), Fault> {
         let destination = Destination::parse(head.require("destination")?)?;
-        let session =
-            transaction_of(head, &mut self.transactions)?.map_or(SESSION, |transaction| transaction.session);
+        let transaction = transaction_of(head, &mut self.state.transactions)?;
+        let session = transaction.as_ref().map_or(SESSION, |transaction| transaction.session);
+        if let (Some(transaction), Destination::Queue(name)) = (transaction, &destination)
+            && !transaction.declared.contains_key(&**name)
+            && let Some(declaration) = self.state.declared.get(&**name)
+        {
+            transaction.declared.insert(name.to_string(), Arc::clone(declaration));
+        }
         let reply_to = head.get("reply-to").and_then(|address| self.state.reply_queues.get(address));
         batch.head.clear();
         properties::encode(head, reply_to.map(String::as_str), &mut batch.head)?;
@@ -241,8 +247,8 @@ impl Connection {
         let (usual, other) =
             if self.version == Version::V1_2 { ("id", "message-id") } else { ("message-id", "id") };
         let id = head.require(usual).or_else(|fault| head.get(other).ok_or(fault))?;
-        let procedures::State { requests, subscriptions, .. } = &mut self.state;
-        let Some(transaction) = transaction_of(head, &mut self.transactions)? else {
+        let procedures::State { requests, subscriptions, transactions, .. } = &mut self.state;
+        let Some(transaction) = transaction_of(head, transactions)? else {
             return subscriptions.take(id, |taken| requests.settle(SESSION, outcome, taken.delivery));
         };
         subscriptions.take(id, |taken| match transaction.settlements.last_mut() {
@@ -252,7 +258,7 @@ impl Connection {
     }
 
     fn begin(&mut self, name: &str) -> Result<(), Fault> {
-        if name.len() > 1024 || self.transactions.contains_key(name) {
+        if name.len() > 1024 || self.state.transactions.contains_key(name) {
             return Err(invalid_header(
                 "transaction",
                 name,
@@ -261,13 +267,14 @@ impl Connection {
         }
         let limit = self.settings.max_transactions.min(u16::MAX - SESSION.0);
         let used: std::collections::BTreeSet<_> =
-            self.transactions.values().map(|transaction| transaction.session).collect();
+            self.state.transactions.values().map(|transaction| transaction.session).collect();
         let session =
             (1..=limit).map(|number| SessionId(SESSION.0 + number)).find(|session| !used.contains(session));
         let session = session
             .ok_or_else(|| format!("the limit of {limit} open transactions per connection is reached"))?;
         self.state.requests.push(session, Request::OpenTransaction);
-        self.transactions.insert(name.to_owned(), Transaction { session, settlements: Vec::new() });
+        let transaction = Transaction { session, settlements: Vec::new(), declared: Default::default() };
+        self.state.transactions.insert(name.to_owned(), transaction);
         Ok(())
     }
 }
@@ -288,8 +295,4 @@ fn transaction_of<'t>(
     head.get("transaction")
         .map(|name| open.get_mut(name).ok_or_else(|| unknown_transaction(name)))
         .transpose()
-}
-
-fn unknown_transaction(name: &str) -> Fault {
-    format!("no open transaction has the name '{name:.100}'").into()
 }

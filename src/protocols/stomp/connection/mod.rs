@@ -13,13 +13,11 @@ mod tests;
 use crate::Fault;
 use crate::frame::{Version, Writer};
 use crate::procedures::{self, Engine, NOT_STORED, State};
-use crate::subscriptions::Transaction;
 use fairlead_adapter::{CommonSettings, Confirms, Procedure, Timers};
 use fairlead_amqp_0_9_1::translate::names::Names;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::{SessionEnd, Transport};
 use fairlead_kernel::{ConnectionId, Time};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -89,7 +87,6 @@ pub struct Connection {
     reader: reader::Reader,
     state: State,
     procedure: Option<(Running, Then)>,
-    transactions: BTreeMap<String, Transaction>,
     /// Every SEND and every other frame with a receipt, in order.
     receipts: Confirms<Option<Box<str>>>,
     /// The receipt of the frame that has caused an error.
@@ -117,7 +114,6 @@ impl Connection {
             reader: reader::Reader::default(),
             state: State::default(),
             procedure: None,
-            transactions: BTreeMap::new(),
             receipts: Confirms::default(),
             failed_receipt: None,
             replies: Output::default(),
