@@ -1,11 +1,12 @@
 //! Translates between the headers of SEND and MESSAGE, and the properties of AMQP 0-9-1.
 
 use crate::Fault;
-use crate::destination::{REPLY_PREFIX, is_destination, put_encoded};
+use crate::destination::{REPLY_PREFIX, is_destination, put_destination, put_encoded};
 use crate::frame::{Head, Writer, invalid_header, number};
 use fairlead_amqp_0_9_1::codec::TableWriter;
 use fairlead_amqp_0_9_1::spec::BasicProperties;
 use fairlead_amqp_0_9_1::translate::{delivered_properties, header_text};
+use fairlead_kernel::Origin;
 use fairlead_kernel::delay::{DELIVERY_DELAY, DELIVERY_TIME, EXCHANGE_DELAY};
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::session::Delivery;
@@ -79,6 +80,15 @@ pub(crate) fn encode(head: &Head<'_>, reply_to: Option<&str>, out: &mut Vec<u8>)
     Ok(())
 }
 
+/// The exchange and key of a reply address, unless it names a queue. AMQP 0-9-1 has only the ambiguous form `EXCHANGE/KEY`.
+fn reply_exchange(address: &str, delivery: &Delivery<'_>, readers: &HeadReaders) -> Option<(String, String)> {
+    let message = &delivery.message;
+    if message.origin == Origin::Amqp091 || !address.contains('/') {
+        return None;
+    }
+    readers.of(message.origin).common(message.head).reply_to.filter(|(exchange, _)| !exchange.is_empty())
+}
+
 /// Writes the properties of a delivery as headers. Values that are not text or numbers are left out.
 pub(crate) fn write(frame: &mut Writer<'_>, delivery: &Delivery<'_>, readers: &HeadReaders) {
     let count = Some(delivery.delivery_count).filter(|count| delivery.tell_delivery_count && *count > 0);
@@ -113,6 +123,8 @@ pub(crate) fn write(frame: &mut Writer<'_>, delivery: &Delivery<'_>, readers: &H
     if let Some(address) = properties.reply_to.and_then(text) {
         if is_destination(address) {
             frame.header("reply-to", address);
+        } else if let Some((exchange, key)) = reply_exchange(address, delivery, readers) {
+            frame.plain("reply-to", |out| put_destination(out, &exchange, &key));
         } else {
             frame.plain("reply-to", |out| put_encoded(out, REPLY_PREFIX, address));
         }

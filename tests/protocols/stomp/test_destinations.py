@@ -216,6 +216,20 @@ def test_a_stomp_server_replies_to_an_amqp_client(client, channel, queue, name):
     assert get_one(channel, replies).body == b"answer"
 
 
+@pytest.mark.extended
+@pytest.mark.fairlead_only
+def test_a_reply_address_of_amqp_1_0_becomes_a_destination(broker, client, queue, name):
+    from proton import Message
+
+    from protocols.amqp_1_0.peer import Peer
+
+    client.subscribe(queue)
+    with Peer(broker.port) as peer:
+        addresses = ("/exchanges/amq.topic/a.b", "/exchanges/e/a%2Fb", "/queues/a%2Fb")
+        peer.publish(f"/queues/{name}", *(Message("question", reply_to=it) for it in addresses))
+    assert [client.message().headers["reply-to"] for _ in range(3)] == ["/topic/a.b", "/exchange/e/a%2Fb", "/reply-queue/a%2Fb"]
+
+
 def test_names_are_percent_encoded(client, channel, name):
     client.send(f"/queue/{name}%2Fa", b"one")
     assert depth(channel, f"{name}/a") == 1
