@@ -15,6 +15,7 @@ use fairlead_kernel::delay::{DELIVERY_DELAY, DELIVERY_TIME, EXCHANGE_DELAY};
 use fairlead_kernel::extensions::TRACE_HEADER;
 use fairlead_kernel::properties::{LONG_CORRELATION_ID, MQTT_RETAIN as RETAIN, REPLY_TO_TOPIC};
 use fairlead_kernel::settings::deduplication::MOVED_FROM;
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 const OWN_PREFIX: &str = "x-mqtt-";
@@ -191,6 +192,26 @@ impl<'a> Head<'a> {
     }
 }
 
+/// The routing key of a reply address that names a topic, in the form of another AMQP version or of STOMP.
+fn reply_key(address: &str) -> Option<Cow<'_, str>> {
+    if let Some(key) = address.strip_prefix("amq.topic/") {
+        return Some(key.into());
+    }
+    // STOMP's names are percent-encoded.
+    let mut rest =
+        address.strip_prefix("/topic/").or(address.strip_prefix("/exchange/amq.topic/"))?.as_bytes();
+    let (mut key, digit) = (Vec::new(), |byte: &u8| char::from(*byte).to_digit(16));
+    while let [first, tail @ ..] = rest {
+        let (byte, length) = match (first, tail.first().and_then(digit), tail.get(1).and_then(digit)) {
+            (b'%', Some(high), Some(low)) => ((high * 16 + low) as u8, 3),
+            _ => (*first, 1),
+        };
+        key.push(byte);
+        rest = &rest[length..];
+    }
+    String::from_utf8(key).ok().map(Cow::Owned)
+}
+
 fn put_properties(head: &BasicProperties<'_>, out: &mut Vec<u8>) {
     let headers = head.headers.unwrap_or_default();
     let bytes_of = |name| match headers.get(name)? {
@@ -205,15 +226,9 @@ fn put_properties(head: &BasicProperties<'_>, out: &mut Vec<u8>) {
         }
     }
     let mut response_topic = Vec::new();
-    // The reply addresses of the other AMQP versions and of STOMP have these forms in AMQP 0-9-1.
-    let address = || {
-        let address = str::from_utf8(head.reply_to?).ok()?;
-        ["amq.topic/", "/topic/", "/exchange/amq.topic/"]
-            .iter()
-            .find_map(|prefix| address.strip_prefix(prefix))
-    };
-    if let Some(key) = headers.get(REPLY_TO_TOPIC).and_then(|value| value.as_str()).or_else(address) {
-        put_topic(&mut response_topic, key);
+    let key = headers.get(REPLY_TO_TOPIC).and_then(|value| value.as_str()).map(Cow::Borrowed);
+    if let Some(key) = key.or_else(|| reply_key(str::from_utf8(head.reply_to?).ok()?)) {
+        put_topic(&mut response_topic, &key);
     }
     let texts: Vec<_> = headers
         .iter()

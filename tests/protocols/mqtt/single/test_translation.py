@@ -196,8 +196,9 @@ def test_a_further_routing_key_is_the_topic_for_its_subscribers(connect, broker,
     assert client.receive().topic == f"{name}/2"
 
 
-def test_a_topic_of_stomp_is_a_response_topic(connect, broker, name):
+@pytest.mark.parametrize(("address", "topic"), [("/topic/c.d", "c/d"), ("/exchange/amq.topic/r%40x.%c3%BC%4", "r@x/ü%4"), ("amq.topic/r%40x", "r%40x")])
+def test_a_topic_of_stomp_is_a_response_topic(connect, broker, name, address, topic):
     client = connect.subscriber(name)
     with broker.connect() as connection:
-        connection.channel().basic_publish("amq.topic", name, b"", pika.BasicProperties(reply_to="/topic/c.d"))
-    assert client.receive().properties == {"response_topic": "c/d"}
+        connection.channel().basic_publish("amq.topic", name, b"", pika.BasicProperties(reply_to=address))
+    assert client.receive().properties == {"response_topic": topic}
