@@ -111,6 +111,12 @@ impl Link for Submissions {
             })
     }
 
+    fn room_for_delayed(&self, vhost: &str) -> u64 {
+        let bridging = self.broker.bridging();
+        let limit = bridging.limits_and_depth(vhost, RETAINED).map_or(u64::MAX, |(limit, _)| limit.bytes);
+        limit.saturating_sub(bridging.limits_and_depth(vhost, INBOX).map_or(0, |(_, depth)| depth.bytes))
+    }
+
     fn submit(&self, vhost: &str, command: Command) {
         let submitted = (vhost.to_owned(), Command { at: self.broker.clock().now(), ..command });
         let mut waiting = self.waiting.lock();

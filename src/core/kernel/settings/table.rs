@@ -84,7 +84,7 @@ pub static SETTINGS: &[Setting] = &[
         ..derived("x-max-unacked-per-key", Number(1, i64::MAX, Messages), field!(delivery.max_unacked_per_key), 13).upper_limit() },
 
     // Delays
-    Setting { summary: "Limits the delayed messages.", roles: &[Classic, Quorum, Holding],
+    Setting { summary: "Limits the delayed messages.", roles: &[Classic, Quorum, Holding, Subscription],
         ..derived("x-max-delayed", Number(0, i64::MAX, Messages), field!(delays.max_delayed), 9).upper_limit() },
     Setting { summary: "Delays the next attempt after a failed delivery.", is_in_rabbitmq: true,
         ..derived("x-delayed-retry-min", TIME, field!(delays.retry_min), 9) },

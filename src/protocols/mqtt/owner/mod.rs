@@ -34,6 +34,9 @@ pub trait Link: std::fmt::Debug + Send + Sync {
     /// Whether the retained messages are available, and stay well below their limits with this many more bytes.
     fn has_ample_room(&self, vhost: &str, bytes: u64) -> bool;
 
+    /// The bytes of delayed messages that the inbox may still take. It holds at most as many as the retained messages may have.
+    fn room_for_delayed(&self, vhost: &str) -> u64;
+
     /// Sets the time of a command, and passes it on. The connection gets its [`Answer`] in a list, as the body of an
     /// `Event::Returned`. An [`Action::Close`] is repeated until it is stored, even after its connection has ended.
     fn submit(&self, vhost: &str, command: Command);

@@ -19,10 +19,15 @@ pub(crate) async fn publish_staged(engine: Engine) -> Result<(), Fault> {
     if !owner::is_enabled(&engine) {
         staged = store_without_owner(&engine, staged).await?;
     }
-    let kind = |message: &Staged| (message.retain, message.recorded_id.is_some());
+    let now = engine.with(|state| state.now);
+    let waits_in_inbox =
+        |message: &Staged| message.retain && message.publish.due.is_some_and(|due| due > now);
+    let kind = |message: &Staged| (message.retain, waits_in_inbox(message), message.recorded_id.is_some());
     let batches: Vec<_> = staged.chunk_by_mut(|left, right| kind(left) == kind(right)).collect();
     for batch in batches {
-        if batch[0].retain {
+        if waits_in_inbox(&batch[0]) {
+            retain_later(&engine, batch).await?;
+        } else if batch[0].retain {
             retain(&engine, batch).await?;
         } else if batch[0].recorded_id.is_none() {
             engine.with(|state| {
@@ -87,14 +92,37 @@ fn to_command(engine: &Engine, publish: &OwnedPublish, is_atomic: bool) -> (u64,
     (number, envelope)
 }
 
+/// The bytes of a message's head and body.
+fn size(staged: &Staged) -> u64 {
+    let message = &staged.publish.message;
+    message.body.iter().chain([&message.head]).map(|part| part.len() as u64).sum()
+}
+
+/// Passes delayed messages to the inbox as far as it has room for them, and refuses the rest.
+async fn retain_later(engine: &Engine, messages: &mut [Staged]) -> Result<(), Fault> {
+    retained::ensure_queue(engine).await?;
+    let room =
+        engine.with(|state| state.owner.link.as_ref().map_or(0, |link| link.room_for_delayed(&state.vhost)));
+    let mut bytes = 0;
+    let exceeds = |message: &Staged| {
+        bytes += size(message);
+        bytes > room
+    };
+    let count = messages.iter().position(exceeds).unwrap_or(messages.len());
+    let (admitted, refused) = messages.split_at_mut(count);
+    if !admitted.is_empty() {
+        retain(engine, admitted).await?;
+    }
+    let full = Fate::Refused(Box::new(Refusal::QueueFull(INBOX.to_owned())));
+    refused.iter().try_for_each(|message| decide(engine, message, full.clone()))
+}
+
 /// Whether retained messages are committed together with their packet ids. If the owner may refuse them, the ids follow its
 /// answer instead. A crash then repeats a message, rather than turning its refusal into a success.
 fn are_atomic(engine: &Engine, messages: &[Staged]) -> bool {
-    let parts =
-        messages.iter().flat_map(|it| it.publish.message.body.iter().chain([&it.publish.message.head]));
     messages[0].recorded_id.is_some()
         && engine.with(|state| {
-            let bytes = parts.map(|it| it.len() as u64).sum();
+            let bytes = messages.iter().map(size).sum();
             state.owner.link.as_ref().is_some_and(|link| link.has_ample_room(&state.vhost, bytes))
         })
 }
@@ -116,8 +144,10 @@ async fn retain(engine: &Engine, messages: &mut [Staged]) -> Result<(), Fault> {
     } else {
         engine.state.publish(OwnedBatch { target: Some(INBOX.to_owned()), publishes }).await
     };
-    // Such a command may still be executed, so the connection could not keep its order.
-    if fates.iter().any(|fate| matches!(fate, Fate::Nacked | Fate::Unroutable)) {
+    // Such a command may still be executed, so the connection could not keep its order. A delayed one has no order.
+    let breaks_order =
+        |(fate, number): (&Fate, &u64)| *fate == Fate::Unroutable || (*fate == Fate::Nacked && *number != 0);
+    if fates.iter().zip(&numbers).any(breaks_order) {
         return Err(owner::fault_of(&Outcome::Unavailable));
     }
     let (indexes, numbers): (Vec<usize>, Vec<u64>) = numbers

@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from cluster.members import Members
+from cluster.members import Members, start, together
 from protocols.mqtt.brokers import ClusterNode
 from protocols.mqtt.conformance.statements import each_kind_of_session
 from protocols.mqtt.steps import collect, numbered, publish_all, survivors_of_fight, unique
@@ -132,3 +132,14 @@ def test_subscribers_that_race_with_retained_publishes_end_with_the_newest_value
         assert [it.expect(SUBACK).reasons for it in subscribers] == [[1]] * 3
     for subscriber in subscribers:
         assert {it.topic: it.payload for it in subscriber.drain()} == dict.fromkeys(topics, b"5")
+
+
+@pytest.mark.extended
+def test_each_node_refuses_delayed_retained_messages_beyond_the_limit(members, connect):
+    nodes, delay = members.planned(3, kind=ClusterNode), [("x-opt-delivery-delay", "86400000")]
+    for node in nodes:
+        node.settings["mqtt"] = {"retained_bytes": "64 KiB"}
+    clients = [connect(to=node) for node in together(*start(*nodes))]
+    assert [clients[0].publish("a", bytes(20_000), retain=True, user_properties=delay) for _ in range(3)] == [0] * 3
+    for client in clients:
+        until(lambda client=client: client.publish("a", bytes(20_000), retain=True, user_properties=delay) == 0x97, "the refusal", pause=0.2)

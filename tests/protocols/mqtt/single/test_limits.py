@@ -11,6 +11,7 @@ from support.node import Nodes
 from support.waiting import until
 
 LIMITS = {"queue_messages": 10, "queue_bytes": "64 KiB", "retained_bytes": "1 MiB", "packet_size": "512 KiB", "in_flight": 4, "session_expiry": "1 h"}
+TOMORROW = [("x-opt-delivery-delay", "86400000")]
 
 
 @pytest.fixture(scope="module")
@@ -130,6 +131,21 @@ def test_a_policy_changes_the_limit_and_refuses_publishes_instead(connect, serve
     assert server.discards(queue_of(name), "length_limit") == 0
 
 
+@pytest.mark.parametrize(("qos", "stored"), [(1, False), (2, True)])
+def test_a_policy_limits_the_delayed_messages(start, connect, qos, stored):
+    node = start()
+    node.api.put("operator-policies/%2F/cap", pattern="", definition={"max-delayed": 2})
+    connect.subscriber("session", "$share/group/shared", to=node, stored=True).disconnect()
+    client = connect(to=node, stored=stored)
+    for topic in ("session", "shared"):
+        assert [client.publish(topic, "later", qos=qos, user_properties=TOMORROW) for _ in range(3)] == [0, 0, 0x97]
+        assert client.publish(topic, "now", qos=qos) == 0
+    assert client.publish("retained", "later", retain=True, user_properties=TOMORROW) == 0
+    node.api.accepted("PATCH", "queues/%2F/amq.mqtt.inbox", {"arguments": {"x-max-delayed": 1}})
+    assert client.publish("retained", "later", qos=qos, retain=True, user_properties=TOMORROW) == 0x97
+    assert client.publish("retained", "now", qos=qos, retain=True) < 0x80
+
+
 def test_a_policy_can_dead_letter_the_drops(connect, server, name):
     server.api.put(f"queues/%2F/{name}", durable=True)
     definition = {"dead-letter-exchange": "", "dead-letter-routing-key": name}
@@ -153,6 +169,13 @@ def test_the_limit_of_retained_bytes_refuses_only_further_topics(connect, name):
     assert connect.subscriber(f"{name}/d").payloads() == []
     assert client.publish(f"{name}/b", retain=True) == 0x10
     assert client.publish(f"{name}/d", value, retain=True) < 0x80
+
+
+@pytest.mark.parametrize(("qos", "stored"), [(1, False), (2, True)])
+def test_the_limit_of_retained_bytes_also_bounds_the_delayed_ones(start, connect, qos, stored):
+    client = connect(to=start(mqtt={"retained_bytes": "64 KiB"}), stored=stored)
+    assert [client.publish("a", bytes(20_000), qos=qos, retain=True, user_properties=TOMORROW) for _ in range(4)] == [0, 0, 0, 0x97]
+    assert client.publish("a", bytes(20_000), qos=qos, retain=True) < 0x80
 
 
 @pytest.mark.parametrize("restarts", [False, True])
