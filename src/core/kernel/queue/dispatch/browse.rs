@@ -25,9 +25,9 @@ pub(crate) enum NextToBrowse {
 impl Queue {
     pub(crate) fn dispatch_browsers<L: CommandLog, W: SharedWindows>(&mut self, turn: &mut Turn<'_, L, W>) {
         turn.effects.scratch.search_budget.begin();
-        let mut held_up = None;
+        let (mut held_up, mut first_without_memory) = (None, None);
         for at in 0..self.consumers.browsers.len() {
-            let index = self.consumers.browsers[at];
+            let (index, mut is_served) = (self.consumers.browsers[at], false);
             loop {
                 let entry_index =
                     match self.next_to_browse(index, turn.now, &mut turn.effects.scratch.search_budget) {
@@ -52,6 +52,7 @@ impl Queue {
                 }
                 self.consumers
                     .spend(index, || size_of(&self.state.contents, &self.settings.readers, entry_index));
+                is_served = true;
                 let acknowledge = self.add_to_batch(index, entry_index, BROWSED, turn.effects);
                 let (level, sequence) = (
                     self.state.contents.levels[entry_index.level_index].number,
@@ -71,11 +72,17 @@ impl Queue {
                     self.seldom_counters.get_or_insert_default().browsed_no_ack += 1;
                 }
             }
+            if turn.effects.allowance.lacks_bytes {
+                first_without_memory.get_or_insert(at + usize::from(is_served));
+            }
         }
         if let Some(at) = held_up {
             // The next step starts with the browser behind this one.
             self.consumers.browsers.rotate_left(at + 1);
             turn.effects.more = true;
+        } else if let Some(at) = first_without_memory {
+            // Browsers take turns, or the last one would get no large message until all others had finished.
+            self.consumers.browsers.rotate_left(at);
         }
     }
 

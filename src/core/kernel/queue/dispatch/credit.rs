@@ -91,7 +91,8 @@ impl Queue {
         }
         let Some(consumer) = self.consumers.get(slot).filter(|_| has_credit) else { return true };
         let (browse, has_room) = (consumer.browse, consumer.outbox_room > 0);
-        if !has_room || turn.effects.allowance.lacks_bytes {
+        // Any consumer of the step may have set `lacks_bytes`. A browser's own position shows whether it waits for memory.
+        if !has_room || (!browse && turn.effects.allowance.lacks_bytes) {
             return false;
         }
         if !browse

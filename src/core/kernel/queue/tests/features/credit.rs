@@ -2,6 +2,7 @@
 
 use crate::ids::Sequence;
 use crate::message::DeathReason;
+use crate::queue::Allowance;
 use crate::queue::tests::model::harness::*;
 use crate::session::Outcome;
 use crate::settings::{ConsumerSettings, Limits, Overflow, QueueSettings};
@@ -162,6 +163,37 @@ fn a_flush_waits_for_the_store_and_for_room_and_then_takes_the_credit() {
         grant(&mut bench, 1, Some(1), None);
         assert_eq!(bench.bodies(), ["e"]);
         assert!(flush(&mut bench) && bench.effects.flushed.is_empty(), "there is nothing to wait for");
+    }
+}
+
+#[test]
+fn a_flush_waits_only_for_the_memory_that_its_own_browser_needs() {
+    let mut bench = Bench::plain();
+    bench.publish_bodies(&["sixteen bytes ok"]);
+    bench.attach(1, &granted(true)).expect("nobody is alone");
+    grant(&mut bench, 1, None, None);
+    assert_eq!(bench.bodies().len(), 1);
+    bench.effects.allowance = Allowance { large_above: 8, large_bytes: 0, ..Allowance::default() };
+    let waiting = bench.attach(2, &granted(true)).expect("nobody is alone");
+    grant(&mut bench, 2, None, None);
+    assert!(!bench.step(|queue, turn| queue.flush(waiting, turn)).expect("the queue exists"));
+    assert!(flush(&mut bench));
+}
+
+#[test]
+fn browsers_take_turns_while_memory_is_short() {
+    let mut bench = Bench::plain();
+    let allow = |large_bytes| Allowance { large_above: 8, large_bytes, ..Allowance::default() };
+    bench.publish_bodies(&["the first of three", "the second of three", "the third of three"]);
+    bench.effects.allowance = allow(0);
+    for consumer in [1, 2] {
+        bench.attach(consumer, &granted(true)).expect("nobody is alone");
+        grant(&mut bench, consumer, None, None);
+    }
+    for expected in ["the first of three", "the first of three", "the second of three"] {
+        bench.effects.allowance = allow(1);
+        bench.tick();
+        assert_eq!(bench.bodies(), [expected]);
     }
 }
 
