@@ -164,7 +164,7 @@ timeouts:
   # What happens after an acknowledgement timeout, unless the queue sets consumer-timeout-action: close (the channel),
   # cancel (the consumer) or requeue (the message).
   acknowledgement_action: close
-  # How long an AMQP 0-9-1 or 1.0 client may leave the data from the broker unread. The broker then closes the
+  # How long a client of any protocol but AMQP 0-10 may leave the broker's data unread. The broker then closes the
   # connection and requeues its deliveries. Up to 24 h; 0 means no limit.
   unread: 30 s
   # The maximum time that the broker keeps a detached AMQP 0-10 session that requested a timeout; up to 24 h. With 0,
