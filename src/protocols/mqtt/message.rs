@@ -198,18 +198,8 @@ fn reply_key(address: &str) -> Option<Cow<'_, str>> {
         return Some(key.into());
     }
     // STOMP's names are percent-encoded.
-    let mut rest =
-        address.strip_prefix("/topic/").or(address.strip_prefix("/exchange/amq.topic/"))?.as_bytes();
-    let (mut key, digit) = (Vec::new(), |byte: &u8| char::from(*byte).to_digit(16));
-    while let [first, tail @ ..] = rest {
-        let (byte, length) = match (first, tail.first().and_then(digit), tail.get(1).and_then(digit)) {
-            (b'%', Some(high), Some(low)) => ((high * 16 + low) as u8, 3),
-            _ => (*first, 1),
-        };
-        key.push(byte);
-        rest = &rest[length..];
-    }
-    String::from_utf8(key).ok().map(Cow::Owned)
+    let encoded = address.strip_prefix("/topic/").or(address.strip_prefix("/exchange/amq.topic/"))?;
+    percent_encoding::percent_decode_str(encoded).decode_utf8().ok()
 }
 
 fn put_properties(head: &BasicProperties<'_>, out: &mut Vec<u8>) {
