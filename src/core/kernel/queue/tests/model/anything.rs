@@ -306,14 +306,13 @@ impl World {
         self.step(|queue, turn| queue.reconfigure(&limits, turn));
     }
 
-    /// Checks a step that has delivered `taken` messages, not counting those that were browsed.
-    fn check_delivery_limits(&self, taken: u64, op: &Op) {
+    /// Checks a step that has delivered `taken` messages, not counting those that were browsed. `max-unacked` applies
+    /// only if some of them need an acknowledgement.
+    fn check_delivery_limits(&self, taken: u64, needs_acknowledgement: bool, op: &Op) {
         let Some(limits) = self.bench.queue.state.delivery_limits().filter(|_| taken > 0) else { return };
         assert!(!limits.is_paused, "a paused queue delivers after {op:?}");
-        assert!(
-            limits.max_unacked.is_none_or(|most| self.bench.queue.unsettled().messages <= most),
-            "after {op:?}"
-        );
+        let max_unacked = limits.max_unacked.filter(|_| needs_acknowledgement);
+        assert!(max_unacked.is_none_or(|most| self.bench.queue.unsettled().messages <= most), "after {op:?}");
         assert!(limits.effective_burst().is_none_or(|burst| taken <= burst), "after {op:?}");
     }
 
@@ -444,7 +443,8 @@ impl World {
         };
         self.bench.effects.drain_deliveries(|_, batch| look(batch));
         look(&self.bench.effects.got);
-        self.check_delivery_limits(seen.iter().filter(|it| it.0.0 & BROWSED == 0).count() as u64, op);
+        let taken = || seen.iter().filter(|it| it.0.0 & BROWSED == 0);
+        self.check_delivery_limits(taken().count() as u64, taken().any(|it| it.2), op);
         for (sequence, consumer, acknowledge, text) in &seen {
             if let Some((_, body, _)) = self.texts.get(&Sequence(sequence.0 & !BROWSED)) {
                 assert_eq!(text, body, "the wrong message under {sequence:?}");
