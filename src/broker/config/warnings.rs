@@ -2,6 +2,7 @@
 
 use super::{Config, Mechanism};
 use fairlead_arguments::compatibility::Place;
+use fairlead_backends::Step;
 use std::collections::BTreeSet;
 
 impl Config {
@@ -41,7 +42,20 @@ impl Config {
                     .to_owned(),
             );
         }
+        if self.has_unusable_certificate_logins() {
+            warnings.insert(
+                "no client can log in with a certificate, because EXTERNAL admits only the broker's own users; add \
+                 internal to the login backends"
+                    .to_owned(),
+            );
+        }
         warnings
+    }
+
+    fn has_unusable_certificate_logins(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.settings.client_authorities.is_some())
+            && self.authentication.mechanisms.contains(&Mechanism::External)
+            && !self.auth_backends.order.contains(&Step::Internal)
     }
 
     fn refuses_passwords_of_mqtt_or_stomp(&self) -> bool {

@@ -262,11 +262,18 @@ def test_the_keys_of_ldap_take_effect_or_are_refused(tmp_path, lines, code, expe
     assert result[0] == code and expected in result[1], result
 
 
-@pytest.mark.parametrize(("line", "is_valid"), [("", False), ("auth_backends.2 = internal", True), ("ssl_options.verify = verify_none", True)])
-def test_certificate_logins_are_refused_without_the_internal_backend(tmp_path, line, is_valid):
+@pytest.mark.parametrize("line", ["", "auth_backends.2 = internal", "ssl_options.verify = verify_none", "auth_mechanisms.2 = PLAIN"])
+def test_certificate_logins_are_refused_without_the_internal_backend(tmp_path, line):
     conf = "auth_mechanisms.1 = EXTERNAL\nauth_backends.1 = ldap\nauth_ldap.servers.1 = localhost\n"
     code, _, error = convert(tmp_path, conf + tls_keys(Pair("c.pem", "k.pem", 0), "ca.pem") + line)
-    assert (code, "auth_mechanisms.1: EXTERNAL logs in only" in error) == ((0, False) if is_valid else (3, True)), error
+    assert (code, "auth_mechanisms.1: EXTERNAL logs in only" in error) == ((0, False) if line else (3, True)), error
+
+
+def test_certificate_logins_beside_passwords_cause_a_warning_without_the_internal_backend(make_node, tmp_path):
+    authority = Authority(tmp_path)
+    conf = "auth_mechanisms.1 = EXTERNAL\nauth_mechanisms.2 = PLAIN\nauth_backends.1 = ldap\nauth_ldap.servers.1 = localhost\n"
+    server = make_node(conf + tls_keys(authority.server(), authority.file), kind=Server).start()
+    assert "no client can log in with a certificate" in server.log()
 
 
 def test_what_usual_services_configure(make_node, tmp_path):

@@ -60,11 +60,12 @@ pub(super) fn translate(draft: &mut Draft) {
     }
 }
 
-/// RabbitMQ asks its backends about the user of a certificate. Fairlead looks only among its own users.
+/// RabbitMQ asks its backends about the user of a certificate. Fairlead looks only among its own users. If there is another
+/// mechanism, the broker is still of use, and only warns.
 fn refuse_certificate_logins(draft: &mut Draft) {
     let verifies = draft.peek("ssl_options.verify").any(|it| it.value == "verify_peer");
     let external = draft.peek("auth_mechanisms.").find(|it| verifies && it.value == "EXTERNAL").cloned();
-    if let Some(setting) = external {
+    if let Some(setting) = external.filter(|_| draft.peek("auth_mechanisms.").count() == 1) {
         draft.refuse(
             &setting,
             "EXTERNAL logs in only the broker's own users, expected internal among auth_backends, or no EXTERNAL",
