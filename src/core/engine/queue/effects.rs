@@ -12,6 +12,16 @@ use std::sync::Arc;
 
 /// Milliseconds after which a queue that was held back by the bound for entries tries again.
 const ENTRIES_RETRY: u64 = 100;
+/// Milliseconds between the ticks of a queue whose deadline stays in the past.
+const STALE_RETRY: u64 = 100;
+
+/// Call this after a tick. A tick does what is due, or sets [`Effects::more`]. A deadline that is still in the past
+/// therefore waits for something else, and another tick at once would only spin.
+pub(super) fn postpone_stale_deadline(effects: &mut Effects, now: Time) {
+    if effects.deadline.is_some_and(|deadline| deadline < now) {
+        effects.deadline = Some(now.after_milliseconds(STALE_RETRY));
+    }
+}
 
 fn log_flow(cell: &QueueCell, flow: Flow) {
     let (queue, vhost) = (&*cell.name, &**cell.host.name());
@@ -47,12 +57,13 @@ pub(super) fn note_effects(cell: &Arc<QueueCell>, queues: &Queues, scratch: &mut
     if effects.allowance.lacks_entries {
         queues.runtime.janitor().schedule(cell.id(), &cell.deadline, now.after_milliseconds(ENTRIES_RETRY));
     }
+    // No deadline is earlier than `now`, so that a queue with endless work cannot stay ahead of the others that are due.
     if effects.more {
-        queues.runtime.janitor().schedule(cell.id(), &cell.deadline, Time(0));
+        queues.runtime.janitor().schedule(cell.id(), &cell.deadline, now);
     } else if let Some(deadline) = effects.deadline {
         // An expired message that waits for memory would make the queue due again at once.
         let is_held = effects.allowance.lacks_bytes && deadline <= now;
-        let deadline = if is_held { now.after_milliseconds(ENTRIES_RETRY) } else { deadline };
+        let deadline = if is_held { now.after_milliseconds(ENTRIES_RETRY) } else { deadline.max(now) };
         queues.runtime.janitor().schedule(cell.id(), &cell.deadline, deadline);
     }
     if !effects.discarded.is_empty() {

@@ -558,8 +558,11 @@ impl Queues {
             let Some(id) = self.runtime.janitor().due(now) else { return has_dead_letters };
             let Some(cell) = self.serving(id).or_else(|| self.replies.get_by_id(id)) else { continue };
             Janitor::clear(&cell.deadline);
-            // A deleted queue has nothing to do.
-            let _ = self.step(&cell, now, |q| q.queue.tick(&mut q.turn));
+            self.step(&cell, now, |q| {
+                // A deleted queue has nothing to do.
+                let _ = q.queue.tick(&mut q.turn);
+                effects::postpone_stale_deadline(q.turn.effects, now);
+            });
         }
         true
     }

@@ -87,8 +87,10 @@ impl Queue {
     /// When the queue expires because nobody uses it.
     pub(crate) fn idle_end(&self) -> Option<Time> {
         let expires = self.state.limits.expires?;
-        // Dead letters that are set aside would be deleted with the queue.
-        (self.consumers.len() == 0 && !self.state.emptying && self.state.contents.set_aside.messages == 0)
+        // Dead letters that wait for their target would be deleted with the queue.
+        let contents = &self.state.contents;
+        let waiting = if self.keeps_dead_letters() { contents.leaving } else { contents.set_aside };
+        (self.consumers.len() == 0 && !self.state.emptying && waiting.messages == 0)
             .then(|| self.last_used.after_milliseconds(expires))
     }
 
@@ -101,11 +103,12 @@ impl Queue {
         if self.state.limits.dead_letter_exchange.is_none() {
             self.drop_expired_pages(expiry.expired_below, turn);
         }
-        for _ in 0..STEP_LIMIT {
+        for left in (0..STEP_LIMIT).rev() {
             let Some(due) = self.discipline.keys_mut().and_then(|keys| keys.expiries.pop_due(turn.now))
             else {
                 break;
             };
+            turn.effects.more |= left == 0 && self.state.may_expire(1);
             let contents = &mut self.state.contents;
             if let Some(entry_index) = contents.find(due).filter(|it| contents.at(*it).is_ready()) {
                 self.expire(entry_index, turn);
