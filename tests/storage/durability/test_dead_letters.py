@@ -12,7 +12,7 @@ from storage.durability.bodies import PERSISTENT
 from support.client import Client
 from support.node import after
 from support.publishing import publish_numbers
-from support.steps import channel_refused, depth, get_bodies, get_one, wait_depth
+from support.steps import Inbox, channel_refused, depth, get_bodies, get_one, wait_depth
 from support.waiting import until
 
 TO_DUE = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "due"}
@@ -50,6 +50,34 @@ def test_at_least_once_dead_letters_wait_for_a_missing_target_and_count_for_the_
     channel = node.channel()
     channel.queue_declare("due", durable=True)
     assert sorted(get_bodies(channel, "due", 20)) == sorted(bodies)
+
+
+def test_an_unused_queue_with_a_waiting_dead_letter_stops_no_timer(node):
+    channel = node.channel()
+    channel.queue_declare("wait", durable=True, arguments=AT_LEAST_ONCE | {"x-message-ttl": 0})
+    bodies = publish_numbers(channel, "wait", range(1))
+    kept(node, 1)
+    node.put("/api/policies/%2F/unused", {"pattern": "wait", "definition": {"expires": 1}})
+    channel.queue_declare("ticks")
+    channel.queue_declare("clock", arguments=TO_DUE | {"x-message-ttl": 200, "x-dead-letter-routing-key": "ticks"})
+    channel.basic_publish("", "clock", b"tick")
+    assert get_one(channel, "ticks").body == b"tick"
+    channel.queue_declare("due", durable=True)
+    assert get_bodies(channel, "due", 1) == bodies
+    until(lambda: "wait" not in [queue["name"] for queue in Client(node).get("queues")], "the deletion")
+
+
+@pytest.mark.parametrize(("count", "size"), [(2500, 0), (12, 1_000_000)])
+def test_waiting_dead_letters_do_not_hold_up_fresh_messages(node, count, size):
+    channel = node.channel(confirms=False)
+    channel.queue_declare("wait", durable=True, arguments=AT_LEAST_ONCE)
+    bodies = publish_numbers(channel, "wait", range(count), size, pika.BasicProperties(delivery_mode=2, expiration="1"))
+    kept(node, count)
+    channel.basic_publish("", "wait", b"fresh")
+    assert Inbox(channel, "wait", auto_ack=True).wait(1) == [b"fresh"]
+    channel.queue_declare("due", durable=True)
+    kept(node, 0)
+    assert sorted(Inbox(channel, "due", auto_ack=True).wait(count)) == sorted(bodies)
 
 
 def test_waiting_dead_letters_outlast_the_replacement_of_their_policy(node):

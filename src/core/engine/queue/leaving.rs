@@ -3,6 +3,7 @@
 use super::Queues;
 use crate::queue::cell::QueueCell;
 use crate::queue::scratch::Scratch;
+use crate::runtime::Memory;
 use crate::runtime::counters::Counter;
 use fairlead_kernel::command::DropReason;
 use fairlead_kernel::message::DeathReason;
@@ -10,6 +11,9 @@ use fairlead_kernel::queue::KeptLetter;
 use fairlead_kernel::{QueueId, Sequence, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// The bytes of the memory limit per waiting dead letter of one queue. A letter takes about a twentieth of this.
+const LIMIT_PER_LETTER: u64 = 2048;
 
 /// An entry on its way to other queues.
 #[derive(Debug)]
@@ -48,6 +52,13 @@ impl Leaving {
     pub(crate) fn must_arrive(&self) -> bool {
         self.cause == Cause::Move || self.progress.taken_by.is_some()
     }
+}
+
+/// How many refused dead letters a queue may set aside. Their entries cannot leave memory, so the letters of all queues
+/// stop well below the memory alarm, which would also block the attempts that free them.
+fn max_set_aside(memory: &Memory) -> u64 {
+    let has_room = memory.used() < memory.evict_above().midpoint(memory.stop_above());
+    if has_room { memory.limit() / LIMIT_PER_LETTER } else { 0 }
 }
 
 /// Removes entries from their source, except those that must arrive and have not.
@@ -92,7 +103,7 @@ pub(crate) fn conclude(
     if !kept.is_empty() {
         let count = kept.len() as u64;
         let is_gone = source.enter(queues, scratch, now, |q| {
-            q.queue.keep_dead_letters(kept, &mut q.turn);
+            q.queue.keep_dead_letters(kept, max_set_aside(queues.runtime.memory()), &mut q.turn);
             q.queue.is_gone()
         });
         if is_gone {

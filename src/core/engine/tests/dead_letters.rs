@@ -232,6 +232,63 @@ fn dead_letters_of_a_queue_keep_their_order_between_tasks() {
     assert_eq!(client.counts("source"), (0, 0));
 }
 
+fn at_least_once(limits: Limits) -> QueueSettings {
+    dying_to("morgue", Limits { dead_letters_at_least_once: Some(true), message_ttl: Some(10), ..limits })
+}
+
+/// Lets time pass, and fails if the timer task would not go to sleep.
+fn wait(broker: &Broker, client: &mut Client, milliseconds: u64) {
+    client.now = client.now.after_milliseconds(milliseconds);
+    assert!((0..100).any(|_| broker.run_due(client.now).is_none_or(|next| next > client.now)));
+}
+
+#[test]
+fn an_unused_queue_expires_after_its_waiting_letter_and_stops_no_timer() {
+    let broker = broker();
+    let mut client = Client::new(&broker);
+    client.declare("source", at_least_once(Limits { expires: Some(100), ..Limits::default() })).unwrap();
+    client
+        .declare("other", dying_to("none", Limits { message_ttl: Some(500), ..Limits::default() }))
+        .unwrap();
+    client.publish(&[publish("", "source", "x"), publish("", "other", "x")]);
+    (0..3).for_each(|_| wait(&broker, &mut client, 200));
+    assert_eq!(client.counts("other"), (0, 0));
+    client.declare("morgue", QueueSettings::default()).unwrap();
+    (0..2).for_each(|_| wait(&broker, &mut client, 1000));
+    assert_eq!(client.counts("morgue"), (1, 0));
+    assert!(broker.reports().queues().iter().all(|report| &*report.name != "source"));
+}
+
+#[test]
+fn a_deadline_that_stays_in_the_past_stops_no_timer() {
+    let broker = broker();
+    let mut client = Client::new(&broker);
+    client.declare("owned", dying_to("none", Limits { expires: Some(100), ..Limits::default() })).unwrap();
+    client
+        .declare("other", dying_to("none", Limits { message_ttl: Some(500), ..Limits::default() }))
+        .unwrap();
+    client.publish(&[publish("", "other", "x")]);
+    // A queue that a session owns asks for its deletion without success.
+    let id = client.connection.caller().host().unwrap().topology().queue("owned").unwrap().id();
+    assert!(broker.services().queues().serving(id).unwrap().own((fairlead_kernel::ConnectionId(1), ONE)));
+    (0..3).for_each(|_| wait(&broker, &mut client, 200));
+    assert_eq!(client.counts("other"), (0, 0));
+}
+
+#[test]
+fn waiting_letters_stop_the_expiry_only_at_their_share_of_memory() {
+    let authentication = Authentication { disabled: true, ..Authentication::default() };
+    let broker = broker_with(Settings { authentication, memory_limit: 4096 * 2048, ..Settings::default() });
+    let mut client = Client::new(&broker);
+    client.declare("source", at_least_once(Limits::default())).unwrap();
+    client.publish(&vec![publish("", "source", "x"); 6000]);
+    wait(&broker, &mut client, 11);
+    assert_eq!(client.counts("source"), (6000 - 4096 - 1024, 0));
+    client.declare("morgue", QueueSettings::default()).unwrap();
+    (0..10).for_each(|_| wait(&broker, &mut client, 1000));
+    assert_eq!((client.counts("source"), client.counts("morgue")), ((0, 0), (6000, 0)));
+}
+
 #[test]
 fn reports_count_how_unconsumed_messages_left() {
     let broker = broker();

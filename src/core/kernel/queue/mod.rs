@@ -366,6 +366,7 @@ impl Queue {
             + self.extended.memory()
             + self.ids.memory()
             + self.origins.memory()
+            + self.kept_letters.memory()
     }
 
     /// Fails once the queue is deleted, even while it still hands on its messages. For steps that clients ask

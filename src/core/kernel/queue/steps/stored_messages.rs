@@ -29,6 +29,7 @@ impl Queue {
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
         self.restore_messages(messages);
+        self.send_loaded_letters(turn);
         self.dispatch_offered(turn);
         self.dispatch(turn);
         self.finish(turn);
