@@ -45,6 +45,8 @@ def test_at_least_once_dead_letters_wait_for_a_missing_target_and_count_for_the_
         publish_numbers(channel, "wait", range(1))
     for condition in ("if-drained", "if_drained"):
         assert "has 20 messages" in Client(node).refused(400, "DELETE", f"queues/%2F/wait?{condition}=true")
+    with channel_refused(406):
+        node.channel().queue_delete("wait", if_empty=True)
     until(lambda: "a dead letter stays in its queue" in node.log())
     node.restart(how)
     channel = node.channel()

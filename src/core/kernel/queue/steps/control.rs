@@ -175,7 +175,7 @@ impl Queue {
                 if sequence >= before {
                     break;
                 }
-                if purged == STEP_LIMIT as u64 {
+                if purged >= STEP_LIMIT as u64 {
                     turn.effects.more = true;
                     break;
                 }
@@ -213,7 +213,10 @@ impl Queue {
             return Err(Refusal::InUse(Resource::Queue, self.settings.name.to_string()).into());
         }
         let messages = self.state.contents.ready.messages + (self.state.proposed.0 - self.state.next.0);
-        if if_empty && messages + self.delayed().messages + self.state.proposed_delayed() > 0 {
+        let has_letters = !self.kept_letters.is_empty()
+            || (self.keeps_dead_letters() && self.state.contents.set_aside.messages > 0);
+        if if_empty && (has_letters || messages + self.delayed().messages + self.state.proposed_delayed() > 0)
+        {
             return Err(Refusal::NotEmpty(self.settings.name.to_string()).into());
         }
         self.consumers.cancel_all(turn);
