@@ -5,8 +5,7 @@ use crate::findings::kinds::{Code, MINUTE};
 use crate::findings::tracker::Symptom;
 
 const FIX_CONSUMERS: &str = "Read the consumers' log, and fix the reason for which they reject the messages.";
-const FIX_ROUTE: &str =
-    "Compare the routing keys of the dead letters with the bindings of the dead-letter exchange.";
+const FIX_ROUTE: &str = "Check whether a target queue is full, and whether the dead-letter exchange has bindings for the routing keys.";
 
 /// What is remembered between rounds. Times are in milliseconds.
 #[derive(Default)]
