@@ -47,6 +47,9 @@ pub struct Cluster {
     /// The members that do not support `format` yet.
     #[serde(skip_deserializing)]
     pub format_waits_for: Vec<String>,
+    /// The members that this node's `cluster.peers` lacks. A difference that may be temporary is left out.
+    #[serde(skip_deserializing)]
+    pub missing_peers: Vec<String>,
     /// Whether this node is partitioned from the cluster.
     pub cut_off: bool,
     /// The members that this node does not hear, although another node does.

@@ -38,6 +38,10 @@ pub async fn tick(shared: Arc<Shared>) {
                 "the disk has no space for the Raft log, so this node cannot follow its cluster; free some space"
             );
         }
+        let warning = net::missing_peers::check(&shared, &mut shared.lock());
+        if let Some(warning) = warning {
+            tracing::warn!("{warning}");
+        }
         match (std::mem::replace(&mut was_cut_off, cut_off), cut_off) {
             (false, true) => tracing::warn!("this node is partitioned from the cluster"),
             (true, false) => tracing::info!("this node is no longer partitioned from the cluster"),

@@ -22,6 +22,7 @@ use crate::log::roster::{Command, Contact, Member, Roster};
 use crate::net::conversation::Outgoing;
 use crate::net::lanes::Caller;
 use crate::net::messages::{Heartbeat, Report};
+use crate::net::missing_peers::MissingPeers;
 use crate::rollback::OwnLog;
 use crate::{Application, CommitTimes, NodeId, Options, RunId, Secrets, Transport};
 
@@ -73,6 +74,7 @@ pub struct State {
     pub now: Duration,
     pub charter: Option<Charter>,
     pub founding: Founding,
+    pub missing_peers: MissingPeers,
     pub roster: Roster,
     /// The last journal position that each member has attested. Like the roster, this is committed state.
     pub attested_positions: BTreeMap<NodeId, u64>,

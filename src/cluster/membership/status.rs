@@ -49,6 +49,8 @@ pub struct Status {
     pub cluster_format: u32,
     /// The members that have not offered this node's newest format, while the cluster uses an older one.
     pub format_waits_for: Vec<String>,
+    /// The members that this node's configured peers lack. A difference that may be temporary is left out.
+    pub missing_peers: Vec<String>,
     /// Whether others may have agreed on changes that this node does not know.
     pub cut_off: bool,
     /// The members that this node does not hear, although another node does.
@@ -182,6 +184,7 @@ pub(crate) fn of(shared: &Shared) -> Status {
         format: *shared.options.formats.end(),
         cluster_format: state.roster.format(),
         format_waits_for: crate::format::waits_for(shared, state),
+        missing_peers: state.missing_peers.reported.clone(),
         cut_off: state.run.is_some() && lease::end(state) <= lease::micros(state.now),
         cut_links: crate::reach::cut_links(state),
         has_majority: state.has_majority(),

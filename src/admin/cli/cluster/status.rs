@@ -2,6 +2,7 @@
 
 use crate::table;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 const SUMMARY: [&str; 7] = ["name", "cluster", "phase", "leader", "has_majority", "cut_off", "waiting_for"];
 const NODES: [&str; 8] = ["name", "state", "address", "voter", "run", "applied", "format", "problem"];
@@ -27,7 +28,23 @@ pub(super) fn tables(status: &Value) -> Option<String> {
     let shares = status["nodes"].as_array().filter(|nodes| nodes.iter().any(|node| node["duty"].is_string()));
     let shares = shares.map(|nodes| format!("\n{}", table::render(&SHARES, nodes))).unwrap_or_default();
     let differences: String = status["nodes"].as_array()?.iter().filter_map(difference).collect();
-    Some(format!("{summary}\n{nodes}{shares}{differences}{groups}{upgrade}"))
+    let peers = missing_peers(status).unwrap_or_default();
+    Some(format!("{summary}\n{nodes}{shares}{differences}{groups}{upgrade}{peers}"))
+}
+
+/// A warning about the members that the asked node's configuration lacks, if there are any.
+fn missing_peers(status: &Value) -> Option<String> {
+    let missing: Vec<_> = status["missing_peers"].as_array()?.iter().filter_map(Value::as_str).collect();
+    let nodes = status["nodes"].as_array()?.iter();
+    let peers: BTreeMap<_, _> =
+        nodes.filter_map(|it| it["name"].as_str().zip(it["address"].as_str())).collect();
+    (!missing.is_empty()).then(|| {
+        format!(
+            "\nWarning: this node's cluster.peers lacks {}. With an empty data directory, it could bootstrap a second \
+             cluster or fail to join.\nSet cluster.peers on all nodes to {peers:?}\n",
+            missing.join(", ")
+        )
+    })
 }
 
 /// A paragraph about a node whose configuration differs from that of the asked node.

@@ -11,6 +11,7 @@ pub mod handshake;
 pub mod input;
 pub mod lanes;
 pub mod messages;
+pub mod missing_peers;
 
 use std::io;
 use std::time::Duration;

@@ -47,6 +47,27 @@ async fn nodes_join_by_one_member_and_outlive_the_founder() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn members_that_the_peers_lack_are_reported_unless_the_cluster_may_be_scaling() {
+    for (founders, grace_millis) in [(1, 0), (2, 0), (3, 600_000)] {
+        let mut world = World::founded(founders).await;
+        world.size += 1;
+        world.start(founders);
+        world.until(1000, World::is_whole).await;
+        if grace_millis > 0 {
+            world.pass(grace_millis - 2000).await;
+            assert!(world.status(0).missing_peers.is_empty());
+        }
+        world.until(3000, |world| world.status(0).missing_peers == [format!("c{founders}")]).await;
+        assert!(world.status(founders).missing_peers.is_empty());
+        world
+            .node(0)
+            .set_peers((0..=founders).map(|at| (format!("c{at}"), at.to_string())).collect())
+            .unwrap();
+        world.until(1000, |world| world.status(0).missing_peers.is_empty()).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_empty_disk_under_a_known_name_waits_until_the_old_node_is_forgotten() {
     for (size, lost, other) in [(2, 0, 1), (2, 1, 0), (3, 0, 1), (3, 2, 1)] {
         let (mut world, name) = (World::founded(size).await, format!("c{lost}"));

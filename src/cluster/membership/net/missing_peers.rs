@@ -1,0 +1,54 @@
+//! Reports the members that this node's configured peers lack.
+//!
+//! A node with an empty data directory knows only its configuration, and cannot tell a replacement from a first start.
+//! If all its peers are empty too, they bootstrap a second cluster. If all were removed, it never joins. The list
+//! therefore has to be corrected while the node is still a member.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::state::{Shared, State};
+
+/// The Kubernetes operator's lists differ from the members while it scales a cluster, until the kubelet has updated
+/// the file or a removed pod has stopped.
+const GRACE_PERIOD: Duration = Duration::from_secs(600);
+/// A shorter list gets no grace period. The operator writes none.
+const MIN_PEERS: usize = 3;
+
+#[derive(Default)]
+pub struct MissingPeers {
+    /// Since when a member that is not listed has been running.
+    since: Option<Duration>,
+    /// The names that the status shows.
+    pub reported: Vec<String>,
+}
+
+/// Compares the peers with the members. Returns a warning if the result is new.
+pub fn check(shared: &Shared, state: &mut State) -> Option<String> {
+    let configured = shared.configured_peers();
+    // Until its incarnation begins, a node may know only the members of the past.
+    let others = state.roster.members.iter().filter(|(node, _)| **node != state.id && state.run.is_some());
+    let (listed, missing): (Vec<_>, Vec<_>) =
+        others.partition(|(_, member)| configured.contains_key(&member.contact.name));
+    let is_any_running = missing.iter().any(|(node, _)| state.sees(**node));
+    let since = is_any_running.then(|| state.missing_peers.since.unwrap_or(state.now));
+    let is_due = configured.len() < MIN_PEERS
+        || listed.is_empty()
+        || since.is_some_and(|since| state.now >= since + GRACE_PERIOD);
+    let mut names: Vec<_> =
+        missing.iter().filter(|_| is_due).map(|(_, it)| it.contact.name.clone()).collect();
+    names.sort();
+    let is_new = !names.is_empty() && names != state.missing_peers.reported;
+    state.missing_peers = MissingPeers { since, reported: names };
+    is_new.then(|| warning(shared, state))
+}
+
+fn warning(shared: &Shared, state: &State) -> String {
+    let contacts = state.roster.members.values().map(|member| shared.route(&member.contact));
+    let peers: BTreeMap<_, _> = contacts.map(|contact| (contact.name, contact.address)).collect();
+    format!(
+        "cluster.peers lacks the members {}, so with an empty data directory this node could bootstrap a second \
+         cluster or fail to join; set cluster.peers to {peers:?}",
+        state.missing_peers.reported.join(", ")
+    )
+}
