@@ -84,8 +84,8 @@ pub enum CtlError {
         /// The reason.
         source: std::io::Error,
     },
-    /// A node was removed, but declaring its queues again has failed. The text lists the queues.
-    #[error("some queues or bindings were not declared again\n{0}")]
+    /// A node was removed, but declaring its queues again has failed. The text is for standard output.
+    #[error("some queues or bindings were not declared again")]
     NotRedeclared(String),
     /// A file that was named cannot be used.
     #[error("{}: {reason}", file.display())]

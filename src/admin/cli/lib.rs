@@ -77,6 +77,7 @@ fn report(result: Result<String, CtlError>) -> ExitCode {
     let (output, code) = match result {
         Ok(output) => (output, ExitCode::SUCCESS),
         Err(CtlError::Unmet { output, .. }) => (output, ExitCode::from(UNMET)),
+        Err(CtlError::NotRedeclared(output)) => (output, ExitCode::FAILURE),
         Err(_) => return ExitCode::FAILURE,
     };
     let output = escaped(&output, |it| it.is_control() && it != '\n' || is_invisible(it));
