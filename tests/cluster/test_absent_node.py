@@ -7,6 +7,7 @@ import pytest
 
 from cluster.members import PERSISTENT, together
 from support.client import Client
+from support.delays import DELAY, HOUR, send
 from support.steps import Inbox, channel_refused, connection_refused, consumers, depth, get_one, is_empty
 from support.waiting import pump_until, until
 
@@ -214,15 +215,65 @@ def test_an_administrator_deletes_the_queue_of_a_node_that_is_down(nodes):
     assert is_empty(nodes[2].channel(), "far")
 
 
+def rows(output):
+    """The fields of the queues that `forget` lists."""
+    return [line.split() for line in output.splitlines() if line.startswith("/")]
+
+
 def test_forget_names_the_queues_that_it_deletes(nodes):
     nodes[1].channel().queue_declare("kept", durable=True)
     nodes[2].channel().queue_bind("far", "amq.topic", "orders")
     publish(nodes[2], "one", "two")
     until(lambda: nodes[0].api.get("queues/%2F/far")["messages"] == 2, "c1 has the count")
     take_down(nodes)
-    assert [line.split() for line in nodes[0].ctl("forget", "c3", "--discard-messages").splitlines()[2:]] == [["/", "far", "2", "1", "false", "-"]]
+    assert rows(nodes[0].ctl("forget", "c3", "--discard-messages")) == [["/", "far", "2", "1", "false", "-"]]
     nodes[0].logs("a queue was deleted with its node", "far")
     assert [queue["name"] for queue in nodes[0].api.get("queues")] == ["kept"]
+
+
+def test_forget_counts_delayed_messages_and_waiting_retries(nodes):
+    c1, _, c3 = nodes
+    channel = c3.channel()
+    channel.queue_declare("retry", durable=True, arguments={"x-delayed-retry-min": HOUR})
+    send(channel, "far", "delayed", {DELAY: HOUR})
+    send(channel, "retry", "retried")
+    channel.basic_nack(get_one(channel, "retry", auto_ack=False).method.delivery_tag)
+    until(lambda: [c1.queue(name).get("messages_delayed") for name in ("far", "retry")] == [1, 1], "c1 has the counts")
+    take_down(nodes)
+    refusal = c1.ctl("forget", "c3", code=1)
+    assert '"far" in "/" (1 messages)' in refusal and '"retry" in "/" (1 messages)' in refusal
+    assert [row[2] for row in rows(c1.ctl("forget", "c3", "--discard-messages"))] == ["1", "1"]
+
+
+@pytest.mark.extended
+def test_forget_protects_the_messages_of_a_prepared_branch(nodes, qpid):
+    c1, _, c3 = nodes
+    worker = qpid(c3)
+    assert worker.start("worker", "branch") == 0
+    worker.put("worker", "far", "prepared")
+    assert (worker.end("worker", "branch"), worker.prepare("worker", "branch")) == (0, 0)
+    # The statistics of a queue travel together.
+    Inbox(c3.channel(), "far")
+    until(lambda: c1.queue("far")["consumers"] == 1, "c1 has newer statistics")
+    take_down(nodes)
+    assert "prepared transactions" in c1.ctl("forget", "c3", code=1)
+
+
+def test_a_holding_queue_is_declared_again_and_a_failure_is_listed(nodes):
+    c1, _, c3 = nodes
+    c3.channel().exchange_declare("later", "x-delayed-message", durable=True, arguments={"x-delayed-type": "fanout"})
+    c3.api.put("vhosts/full")
+    c3.api.put("queues/full/refused", durable=True)
+    c3.api.put("vhost-limits/full/max-queues", value=0)
+    channel = c1.channel()
+    channel.queue_declare("near", durable=True)
+    channel.queue_bind("near", "later")
+    take_down(nodes)
+    output = c1.ctl("forget", "c3", "--redeclare", code=1)
+    assert sorted((row[1], row[4]) for row in rows(output)) == [("amq.delayed.later", "true"), ("far", "true")]
+    assert "\nfull " in output and "were not declared again" in output
+    channel.basic_publish("later", "", "delayed", pika.BasicProperties(headers={"x-delay": 1}))
+    assert Inbox(channel, "near").wait(1) == [b"delayed"]
 
 
 def test_the_queues_of_a_lost_disk_are_declared_again_with_their_bindings(members, nodes):
@@ -234,7 +285,7 @@ def test_the_queues_of_a_lost_disk_are_declared_again_with_their_bindings(member
     channel.queue_bind("orders", "events")
     channel.basic_publish("", "orders", "lost", PERSISTENT)
     take_down(nodes)
-    listed = [line.split() for line in c1.ctl("forget", "c3", "--redeclare").splitlines()[2:]]
+    listed = rows(c1.ctl("forget", "c3", "--redeclare"))
     assert sorted((row[1], *row[3:]) for row in listed) == [("far", "0", "true", "-"), ("orders", "2", "true", "-")]
     *_, replacement = together(c1, c2, members.one("c3", c3.section["peers"], replicate="none").start())
     channel = replacement.channel()

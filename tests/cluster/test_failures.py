@@ -1,5 +1,6 @@
 """Nodes that stop, die, hang, come back, join and leave."""
 
+import json
 import signal
 
 import pika
@@ -119,6 +120,24 @@ def test_a_node_joins_and_is_forgotten(members):
     assert "node c3 was removed from the cluster" in c3.log()
     # `members` fails a test in whose logs a node ends by itself.
     c3.log_path.unlink()
+
+
+def test_the_founders_of_a_grown_cluster_are_replaced_with_the_peers_that_it_names(members):
+    c1, c2 = members.started(2, replicate="none")
+    peers = {**c1.section["peers"], "c3": free_address()}
+    c3 = members.one("c3", peers, replicate="none")
+    together(c1, c2, c3.start())
+    c1.logs("cluster.peers lacks the members c3", json.dumps(peers))
+    assert json.dumps(peers) in c1.ctl("status") and "cluster.peers" not in c3.ctl("status")
+    c1.channel().queue_declare("kept", durable=True)
+    c1.kill()
+    c2.kill()
+    until(lambda: list(c3.states().values()).count("up") == 1, "it misses the others")
+    assert "such as --redeclare" in c3.ctl("forget", "c1", "--lost", "--redeclare", code=1)
+    output = c3.ctl("forget", "c2", "--lost", "--redeclare")
+    assert 'removed nodes ["c1", "c2"]' in output and "are undone" in output and json.dumps(peers) in output
+    c1, c2, _ = together(*(members.one(name, peers, replicate="none").start() for name in ("c1", "c2")), c3)
+    assert c1.status()["cluster"] == c3.status()["cluster"] and depth(c2.channel(), "kept") == 0
 
 
 def test_the_last_of_two_goes_on_when_told_that_the_other_is_lost(members):

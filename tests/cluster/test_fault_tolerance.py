@@ -61,7 +61,7 @@ def test_a_lost_disk_is_replaced(members, size):
     first.kill()
     shutil.rmtree(first.folder / "data")
     wait_down(second, first)
-    assert second.ctl("forget", first.name, "--redeclare") == 'removed node "c1"\n'
+    assert second.ctl("forget", first.name, "--redeclare").startswith('removed node "c1"\n')
     first.start()
     together(*nodes)
     until(lambda: are_current(nodes), "every group has three replicas again", pause=0.1)

@@ -187,11 +187,12 @@ impl Node {
         self.0.change(|state| founding::leave_out(&self.0, state, names))
     }
 
-    /// Remove a node for good. With `lost`, this needs neither the end of its run nor a majority.
+    /// Remove a node for good. With `lost`, this needs neither the end of its run nor a majority. Returns
+    /// whether it was removed without a majority.
     ///
     /// # Errors
     /// The name is unknown, it would not be safe, or the others do not agree within 10 s.
-    pub async fn forget(&self, name: &str, lost: bool) -> Result<(), Error> {
+    pub async fn forget(&self, name: &str, lost: bool) -> Result<bool, Error> {
         forget::forget(&self.0, name, lost).await
     }
 

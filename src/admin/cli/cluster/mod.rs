@@ -14,6 +14,7 @@ use clap::Subcommand;
 use fairlead_engine::cluster::member_name;
 use operations::Wait;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 const QUEUES: [&str; 6] = ["vhost", "name", "messages", "bindings", "redeclared", "error"];
@@ -165,13 +166,40 @@ fn forget(
     let path = if redeclare { "cluster/forget/redeclare" } else { "cluster/forget" };
     let answer = api.post(path, &request)?;
     let queues = answer["queues"].as_array().map_or(&[][..], Vec::as_slice);
+    // Older versions do not list the removed nodes.
+    let nodes: Vec<_> = answer["nodes"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let (removed, their) = match nodes[..] {
+        [] | [_] => (format!("node {node:?}"), "its"),
+        _ => (format!("nodes {nodes:?}"), "their"),
+    };
     let text = match queues {
         _ if as_json => format!("{answer:#}\n"),
-        [] => format!("removed node {node:?}\n"),
-        _ => format!("removed node {node:?} and deleted its queues:\n{}", table::render(&QUEUES, queues)),
+        [] => format!("removed {removed}\n"),
+        _ => format!("removed {removed} and deleted {their} queues:\n{}", table::render(&QUEUES, queues)),
     };
+    print_advice(&answer, &nodes);
     if queues.iter().any(|queue| queue["error"].is_string()) {
         return Err(CtlError::NotRedeclared(text));
     }
     Ok(text)
+}
+
+/// Prints what is left to do after a removal. It goes to standard error, because scripts read the table.
+fn print_advice(answer: &Value, removed: &[&str]) {
+    if answer["without_majority"] == true {
+        eprintln!(
+            "warning: the cluster had no majority, so changes that only the removed nodes had are undone; check the \
+             users, permissions, policies and queues, because deleted ones may be back and new ones may be gone"
+        );
+        eprintln!("warning: replicated queues have fewer replicas until you add nodes");
+    }
+    let Some(peers) = answer["peers"].as_object() else { return };
+    let mut peers: BTreeMap<_, _> =
+        peers.iter().filter_map(|(name, it)| Some((name, it.as_str()?))).collect();
+    eprintln!(
+        "note: before you start a replacement, set cluster.peers on all nodes to {peers:?}; with fewer peers, it could \
+         bootstrap a second cluster or fail to join"
+    );
+    peers.retain(|name, _| !removed.contains(&name.as_str()));
+    eprintln!("note: without a replacement, set cluster.peers to {peers:?}");
 }

@@ -217,6 +217,7 @@ export interface Cluster {
   local_durable_queues: number;
   log_entries: number;
   map: MetadataHash | null;
+  missing_peers: string[];
   moves: QueueMove[];
   moving_queues: number;
   name: string;
@@ -620,7 +621,10 @@ export interface Forget {
 }
 
 export interface Forgotten {
+  nodes: string[];
+  peers: Record<string, string>;
   queues: ForgottenQueue[];
+  without_majority: boolean;
 }
 
 export interface ForgottenQueue {

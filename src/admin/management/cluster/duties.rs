@@ -118,7 +118,8 @@ pub(super) fn local_durable_queues(state: &AppState, own: &str) -> Vec<(String, 
 pub(super) fn describe<'a>(queues: impl ExactSizeIterator<Item = &'a QueueReport>) -> String {
     let more = queues.len().saturating_sub(NAMED_QUEUES);
     let one = |queue: &QueueReport| {
-        format!("{:?} in {:?} ({} messages)", queue.name, queue.vhost, queue.ready + queue.unacknowledged)
+        let prepared = if queue.prepared_bytes > 0 { ", and those of prepared transactions" } else { "" };
+        format!("{:?} in {:?} ({} messages{prepared})", queue.name, queue.vhost, queue.total_messages())
     };
     let mut names: Vec<_> = queues.take(NAMED_QUEUES).map(one).collect();
     names.extend((more > 0).then(|| format!("and {more} more")));

@@ -1,7 +1,7 @@
 //! `POST /api/cluster/forget`: removes a node, reports the queues that are deleted with it, and can declare them again.
 
 use super::duties::{describe, local_durable_queues};
-use super::{full_name, of, other_nodes};
+use super::{full_name, is_member, of, other_nodes};
 use crate::AppState;
 use crate::access::Administrator;
 use crate::answers::{Answer, Fault};
@@ -16,7 +16,7 @@ use fairlead_kernel::settings::NODE_ARGUMENT;
 use fairlead_kernel::settings::{Binding, Destination};
 use schemars::JsonSchema;
 use serde::Serialize;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::warn;
@@ -48,6 +48,12 @@ impl FromFields for Forget {
 pub(crate) struct Forgotten {
     /// The queues that were deleted with the node.
     queues: Vec<ForgottenQueue>,
+    /// The names of the removed nodes. Without a majority, one request removes all lost nodes.
+    nodes: Vec<String>,
+    /// Whether the nodes were removed without a majority, which may have undone changes of the cluster metadata.
+    without_majority: bool,
+    /// The `cluster.peers` that a replacement needs: the addresses of the members before the removal, by name.
+    peers: BTreeMap<String, String>,
 }
 
 /// A queue that was deleted with its node.
@@ -55,7 +61,7 @@ pub(crate) struct Forgotten {
 pub(crate) struct ForgottenQueue {
     vhost: Arc<str>,
     name: Arc<str>,
-    /// The last known number of messages.
+    /// The last known number of messages, including delayed ones and dead letters that wait for their target.
     messages: u64,
     /// The number of bindings that led to the queue.
     bindings: usize,
@@ -75,8 +81,8 @@ struct Definitions {
     queues: Vec<QueueReport>,
     /// The bindings of each queue.
     bindings: HashMap<Key, Vec<Binding>>,
-    /// These exchanges are deleted with their last binding.
-    auto_delete_exchanges: HashMap<Key, ExchangeReport>,
+    /// The exchanges that are deleted with their last binding, and those that have a holding queue.
+    exchanges: HashMap<Key, ExchangeReport>,
 }
 
 impl Definitions {
@@ -87,7 +93,8 @@ impl Definitions {
                 bindings.entry((vhost, queue.clone())).or_default().push(binding);
             }
         }
-        let exchanges = state.source.exchanges().into_iter().filter(|exchange| exchange.settings.auto_delete);
+        let mut exchanges = state.source.exchanges();
+        exchanges.retain(|it| it.settings.auto_delete || it.settings.extensions.is_delayed);
         Definitions {
             queues: state
                 .source
@@ -96,7 +103,8 @@ impl Definitions {
                 .filter(|it| it.node.is_some() || it.group.is_some())
                 .collect(),
             bindings,
-            auto_delete_exchanges: exchanges
+            exchanges: exchanges
+                .into_iter()
                 .map(|it| ((Arc::clone(&it.vhost), it.name.to_string()), it))
                 .collect(),
         }
@@ -109,21 +117,22 @@ impl Definitions {
     /// The commands that declare a queue again.
     fn commands_for(&self, queue: &QueueReport) -> Vec<Command> {
         let vhost = || queue.vhost.to_string();
+        let declare_exchange = |name: &str| {
+            let exchange = self.exchanges.get(&(Arc::clone(&queue.vhost), name.to_owned()))?;
+            let settings = (*exchange.settings).clone();
+            Some(Command::DeclareExchange { vhost: vhost(), name: name.to_owned(), settings })
+        };
+        // Only the declaration of its exchange creates a holding queue.
+        if let Some(command) = queue.settings.delayed_exchange().and_then(declare_exchange) {
+            return vec![command];
+        }
         let mut settings = Box::new((*queue.settings).clone());
         // The argument names the node that is gone.
         settings.arguments.retain(|it| it.name != NODE_ARGUMENT);
         let mut commands =
             vec![Command::DeclareQueue { vhost: vhost(), name: queue.name.to_string(), settings }];
         for binding in self.bindings_of(queue) {
-            let name = binding.source.clone();
-            if let Some(exchange) = self.auto_delete_exchanges.get(&(Arc::clone(&queue.vhost), name.clone()))
-            {
-                commands.push(Command::DeclareExchange {
-                    vhost: vhost(),
-                    name,
-                    settings: (*exchange.settings).clone(),
-                });
-            }
+            commands.extend(declare_exchange(&binding.source));
             commands.push(Command::Bind { vhost: vhost(), binding: binding.clone() });
         }
         commands
@@ -170,14 +179,17 @@ async fn remove_node(
     if !(lost || redeclare || discard_messages || is_running) {
         check_no_messages(&state, &name)?;
     }
-    node.forget(&name, lost).await?;
+    let members: Vec<_> = node.status().nodes.into_iter().filter(is_member).collect();
+    let without_majority = node.forget(&name, lost).await?;
     warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, node = name, lost, "node removed from the cluster");
     wait_until_applied(node).await;
-    let members = other_nodes(&state);
+    // A replacement that was waiting may have joined already, with the same name and another id.
+    let remaining = node.status().nodes;
+    let removed = members.iter().filter(|member| remaining.iter().all(|it| it.id != member.id));
+    let nodes: Vec<String> = removed.map(|member| member.name.clone()).collect();
     let is_deleted = |queue: &&QueueReport| {
         // A replicated queue is deleted with its last replica.
-        (queue.group.is_some()
-            || queue.node.as_deref().is_some_and(|owner| !members.contains_key(&full_name(owner))))
+        (queue.group.is_some() || nodes.iter().any(|name| queue.node.as_deref() == Some(name.as_str())))
             && state.source.queue(&queue.vhost, &queue.name).is_none()
     };
     let deleted: Vec<&QueueReport> = before.queues.iter().filter(is_deleted).collect();
@@ -185,7 +197,7 @@ async fn remove_node(
     for queue in deleted {
         let is_wanted = redeclare && queue.settings.durable && queue.settings.exclusive.is_none();
         let error = if is_wanted { execute_all(&state, before.commands_for(queue), &by).await } else { None };
-        let (messages, redeclared) = (queue.ready + queue.unacknowledged, is_wanted && error.is_none());
+        let (messages, redeclared) = (queue.total_messages(), is_wanted && error.is_none());
         let bindings = before.bindings_of(queue).len();
         warn!(
             vhost = &*queue.vhost,
@@ -199,13 +211,14 @@ async fn remove_node(
         let (vhost, name) = (Arc::clone(&queue.vhost), Arc::clone(&queue.name));
         queues.push(ForgottenQueue { vhost, name, messages, bindings, redeclared, error });
     }
-    Ok(Forgotten { queues })
+    let peers = members.into_iter().map(|member| (member.name, member.address)).collect();
+    Ok(Forgotten { queues, nodes, without_majority, peers })
 }
 
 /// Refuses if the last statistics of a stopped node show messages that no other node has.
 fn check_no_messages(state: &AppState, name: &str) -> Result<(), Fault> {
     let mut queues = local_durable_queues(state, "");
-    queues.retain(|(owner, queue)| owner == name && queue.ready + queue.unacknowledged > 0);
+    queues.retain(|(owner, queue)| owner == name && (queue.total_messages() > 0 || queue.prepared_bytes > 0));
     if queues.is_empty() {
         return Ok(());
     }

@@ -383,6 +383,7 @@ mod tests {
             unacknowledged: 1,
             bytes: 0,
             unstored_bytes: 0,
+            prepared_bytes: 0,
             leaving: 0,
             delayed: 0,
             next_due: None,

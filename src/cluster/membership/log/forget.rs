@@ -12,7 +12,8 @@ use crate::{Error, NodeId};
 
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
-pub async fn forget(shared: &Shared, name: &str, lost: bool) -> Result<(), Error> {
+/// Returns whether the node was removed without a majority.
+pub async fn forget(shared: &Shared, name: &str, lost: bool) -> Result<bool, Error> {
     shared.runtime.within(TIME_LIMIT, remove(shared, name, lost)).await.unwrap_or_else(|| {
         Err(Error::TimedOut(format!(
             "the removal of {name} was not committed within {TIME_LIMIT:?}; it may still complete"
@@ -20,7 +21,7 @@ pub async fn forget(shared: &Shared, name: &str, lost: bool) -> Result<(), Error
     })
 }
 
-async fn remove(shared: &Shared, name: &str, lost: bool) -> Result<(), Error> {
+async fn remove(shared: &Shared, name: &str, lost: bool) -> Result<bool, Error> {
     let no_cluster =
         || Error::Refused("this node has not joined a cluster yet; send the request to a member".into());
     let group = shared.group.get().ok_or_else(no_cluster)?;
@@ -33,10 +34,12 @@ async fn remove(shared: &Shared, name: &str, lost: bool) -> Result<(), Error> {
     if !lost {
         shared.turn.lock().check_removal(node).map_err(Error::Refused)?;
     }
+    let is_forced = forced.is_some();
     if let Some((term, nodes)) = forced {
         let entry = nodes.iter().map(|node| Command::Forget { node: *node }).collect::<Vec<_>>().encode();
         let nodes = nodes.iter().map(|node| node.0).collect();
         group.remove_lost(term, nodes, entry).await.map_err(|error| Error::Refused(error.to_string()))?;
+        tracing::warn!("removing nodes without a majority; metadata changes that only they had are lost");
     }
     while shared.lock().roster.members.contains_key(&node) {
         shared.change(|state| state.requests.insert(node, Command::Forget { node }));
@@ -45,7 +48,7 @@ async fn remove(shared: &Shared, name: &str, lost: bool) -> Result<(), Error> {
     }
     shared.until(|state| !state.applied_members.nodes.contains(&node.0)).await;
     tracing::warn!("removed node {name} from the cluster");
-    Ok(())
+    Ok(is_forced)
 }
 
 /// Check that the node may be forgotten. Without a majority, this gives a new term and all nodes that have to go.
@@ -81,8 +84,8 @@ fn decide(
         // A silent node may have agreed on entries that this one would replace.
         if !state.sees(*id) && !peer.lost {
             return refuse(format!(
-                "{other} is also unreachable; restart it, or remove both nodes by running \
-                 `fairlead ctl cluster forget {other} --lost` against this node"
+                "{other} is also unreachable; restart it, or remove both nodes by sending this node the same \
+                 command for {other}, with --lost and all other options, such as --redeclare"
             ));
         }
         if state.sees(*id) && (heartbeat.last_entry > shared.store.last()) {

@@ -95,6 +95,7 @@ impl Reports {
             bytes: read(&figures.ready_bytes) + read(&figures.unsettled_bytes),
             ready_bytes: read(&figures.ready_bytes),
             unstored_bytes: read(&figures.unstored_bytes),
+            prepared_bytes: read(&figures.rare().prepared_bytes),
             leaving: read(&figures.depth.messages).saturating_sub(
                 read(&figures.ready) + read(&figures.unsettled) + read(&figures.rare().delayed),
             ),

@@ -119,6 +119,8 @@ pub struct QueueReport {
     pub ready_bytes: u64,
     /// Bytes of the bodies that a restart would lose.
     pub unstored_bytes: u64,
+    /// Bytes of the messages that prepared transactions would add. Other nodes report them from cluster format 16 on.
+    pub prepared_bytes: u64,
     /// Messages on their way to other queues, such as dead letters that wait for a target.
     pub leaving: u64,
     /// Messages that wait for their due time or for a retry.
@@ -171,6 +173,15 @@ pub struct QueueReport {
     pub traffic: Traffic,
     /// Whether the queue belongs to its connection or session alone.
     pub exclusive: bool,
+}
+
+impl QueueReport {
+    /// The messages that would be lost with the queue: ready, unacknowledged, delayed and leaving ones. Of the
+    /// publishes of prepared transactions, only the size is known: `prepared_bytes`.
+    #[must_use]
+    pub fn total_messages(&self) -> u64 {
+        self.ready + self.unacknowledged + self.delayed + self.leaving
+    }
 }
 
 /// An exchange with its settings.
