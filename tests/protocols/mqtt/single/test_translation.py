@@ -196,7 +196,9 @@ def test_a_further_routing_key_is_the_topic_for_its_subscribers(connect, broker,
     assert client.receive().topic == f"{name}/2"
 
 
-@pytest.mark.parametrize(("address", "topic"), [("/topic/c.d", "c/d"), ("/exchange/amq.topic/r%40x.%c3%BC%4", "r@x/ü%4"), ("amq.topic/r%40x", "r%40x")])
+@pytest.mark.parametrize(
+    ("address", "topic"), [("/topic/c.d", "c/d"), ("/exchange/amq.topic/r%40x.%c3%BC%4", "r@x/ü%4"), ("amq.topic/r%40x", "r%40x")]
+)
 def test_a_topic_of_stomp_is_a_response_topic(connect, broker, name, address, topic):
     client = connect.subscriber(name)
     with broker.connect() as connection:
