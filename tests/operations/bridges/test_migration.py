@@ -290,3 +290,61 @@ def test_the_loss_of_bcc_keys_is_named_where_dead_letters_need_them(here, there)
     here.send("own", "x")
     with here.open():
         expect_refusal(here, ["--abandon", "--from", there.url(), *api_of(there)], warning)
+
+
+def warnings_of(output):
+    return [line.removeprefix("warning: ") for line in output.splitlines() if line.startswith("warning: ")]
+
+
+@pytest.mark.parametrize("has_api", [True, False])
+def test_each_exchange_whose_subscribers_get_no_copies_is_named(here, there, has_api):
+    there.api.put("exchanges/%2F/dead", type="fanout", durable=True, internal=True)
+    there.api.put("exchanges/%2F/hashed", type="x-consistent-hash", durable=True)
+    there.api.put("exchanges/%2F/plain", type="topic", durable=True)
+    here.api.post("definitions", **there.api.get("definitions"))
+    there.api.put("exchanges/%2F/transient", type="topic", durable=False)
+    warnings = warnings_of(migrate(here, "--from", there.url(), *(api_of(there) if has_api else [])))
+    assert [it.split(":")[0] for it in warnings if it.startswith("exchange")] == [
+        'exchange "dead" is internal, so it is not bridged',
+        'exchange "hashed" has the type "x-consistent-hash", so it is not bridged',
+        *['exchange "transient" of the old broker is not bridged'] * has_api,
+    ]
+
+
+def test_the_changed_effects_of_bindings_between_exchanges_are_announced(here, there):
+    for name in ["front", "back", "inner"]:
+        there.api.put(f"exchanges/%2F/{name}", type="topic", durable=True, internal=name == "inner")
+    for name in ["back", "inner"]:
+        there.api.post(f"bindings/%2F/e/front/e/{name}", routing_key="#")
+    renamed, unreturned = sorted(it for it in warnings_of(begin(here, there)) if 'is bound to "front"' in it)
+    assert 'sees "back" as the exchange' in renamed and "twice" in renamed
+    assert '"inner"' in unreturned and "no longer returns a mandatory message" in unreturned
+    with there.open() as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.basic_publish("front", "unroutable", "x", mandatory=True)
+    here.wait("migrate.exchange.front", dropped=1)
+    for name in ["front", "back"]:
+        here.declare("subscriber", name, "k")
+    until(lambda: there.keys("back") == ["k"] and "k" in there.keys("front"), "the bindings of the buffers")
+    there.send("k", "x", exchange="front")
+    assert sorted(method.exchange for method, _, _ in here.receive("subscriber", 2)) == ["back", "front"]
+
+
+def test_a_paused_bridge_fails_the_start_of_a_migration(here, there):
+    there.declare("q")
+    begin(here, there)
+    here.ctl("bridges", "pause", "migrate.queue.q")
+    output = migrate(here, "--from", there.url(), code=3)
+    assert 'paused, such as "migrate.queue.q"' in output and "bridges resume" in output and "Now move" not in output
+    here.ctl("bridges", "resume", "migrate.queue.q")
+    assert "Now move the consumers" in migrate(here, "--from", there.url())
+
+
+def test_the_queue_of_a_delayed_exchange_is_named_only_while_it_has_messages(here, there):
+    there.api.put("exchanges/%2F/later", type="x-delayed-message", durable=True, arguments={"x-delayed-type": "direct"})
+    there.declare("q", "later", "k")
+    assert "amq.delayed." not in begin(here, there, *api_of(there))
+    there.send("k", "x", exchange="later", properties=pika.BasicProperties(headers={"x-delay": 600_000}))
+    warning = '"amq.delayed.later" of the old broker has delayed messages: do not purge it'
+    until(lambda: warning in migrate(here, "--from", there.url(), *api_of(there)), "the warning")

@@ -3,13 +3,13 @@
 use super::compare::{Comparison, Direction};
 use super::host::{
     Host, NO_RECORDS, Objects, hidden_keys_warning, is_buffer, is_own_exchange, is_private, is_shared,
-    is_stream, keeps_last_values,
+    is_stream, keeps_last_values, total,
 };
 use super::protocols::Protocols;
 use super::sessions::{self, merged_name};
 use super::{
     EXCHANGE_PREFIX, QUEUE_PREFIX, bridge_name, count, has_ended, imported, is_forward, is_return, report,
-    retained, unmet,
+    retained, text, unmet,
 };
 use crate::api::CtlError;
 use crate::objects::Call;
@@ -19,6 +19,8 @@ use std::collections::BTreeMap;
 
 /// A binding to an exchange of another type would take messages away from the old queues instead of copying them.
 const COPYING_TYPES: [&str; 4] = ["direct", "topic", "fanout", "headers"];
+/// The prefix of the queue in which Fairlead keeps the messages of a delayed exchange.
+const DELAYED_PREFIX: &str = "amq.delayed.";
 const WITHOUT_API: &str = "--old-api is missing: messages that were published over another protocol than the bridges' \
                            can change, and MQTT sessions and retained messages can be left behind";
 
@@ -50,9 +52,11 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
     }
     warnings.extend(set_bridges(direction, remote, &queues, &exchanges, &filters)?);
     let has_target = |it: &Value| super::source_queue(it).is_none_or(|it| queues.contains_key(it));
-    let started = wait_until_started("set", || new.bridges(|it| is_forward(it) && has_target(it)));
+    let needed = || new.bridges(|it| is_forward(it) && has_target(it));
+    let started = wait_until_started("set", needed);
     direction.record_starts()?;
     started?;
+    refuse_paused(&needed()?)?;
     let mut found = direction.compare_objects()?;
     retained::copy(direction, &mut found)?;
     let open = found.differences.iter().filter(|(name, _)| !direction.options.accept.contains(name));
@@ -74,6 +78,13 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
         format!("queue {:?} keeps last values: empty the old queue before its publishers move", name_of(it))
     }));
     warnings.extend(queues.values().filter_map(hidden_keys_warning));
+    warnings.extend(unbridged_warnings(
+        &old.unwrap_or(new).exchanges()?,
+        &new.exchanges()?,
+        &exchanges,
+        remote,
+    ));
+    warnings.extend(new.bindings()?.iter().filter_map(|it| binding_warning(it, &exchanges)));
     warnings.extend(imported::warnings_at_start(&new.bridges(|_| true)?));
     let (queues, exchanges) = (queues.len(), exchanges.len());
     let summary = format!(
@@ -81,6 +92,19 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
          Now move the consumers, move the publishers, and run this command with --finish."
     );
     Ok(report(call, json!({ "queues": queues, "exchanges": exchanges }), summary, &warnings))
+}
+
+/// Setting a bridge does not end its pause, which may keep a restored broker from competing with its original.
+fn refuse_paused(bridges: &[Value]) -> Result<(), CtlError> {
+    let paused: Vec<_> = bridges.iter().filter(|it| it["paused"] == true && !has_ended(it)).collect();
+    let Some(first) = paused.first() else { return Ok(()) };
+    let cause = first["error"].as_str().map(|error| format!(" ({error})")).unwrap_or_default();
+    Err(unmet(format!(
+        "the bridges were set, but {} of them are paused, such as {:?}{cause}: start each with `bridges resume`, \
+         and repeat this command before you move consumers",
+        paused.len(),
+        name_of(first)
+    )))
 }
 
 /// Returns the warnings about messages that may change. An existing bridge keeps its records.
@@ -104,7 +128,7 @@ fn set_bridges(
         } else if let Some(records) = current(bridge).get("migration") {
             definition["migration"] = records.clone();
         }
-        if let Some(digest) = filters.get(super::text(&definition["to"], "queue")) {
+        if let Some(digest) = filters.get(text(&definition["to"], "queue")) {
             definition["migration"]["filters"] = json!(digest);
         }
         has_records &= new.set_bridge(bridge, definition)?;
@@ -176,15 +200,73 @@ fn stream_warnings(queues: &Objects, bridges: &[Value]) -> Vec<String> {
     queues.iter().filter(|(_, queue)| is_stream(queue)).map(warning).collect()
 }
 
-fn is_copied(exchange: &Value, remote: &Value) -> bool {
+/// Whether applications can have sent messages through this exchange on the old broker.
+fn is_for_applications(exchange: &Value, remote: &Value) -> bool {
     let is_missing_in_qpidd = remote["protocol"] == "0-10" && name_of(exchange) == "amq.headers";
-    let is_own = is_own_exchange(exchange) || is_missing_in_qpidd;
+    !is_own_exchange(exchange) && !is_missing_in_qpidd
+}
+
+/// A bridge cannot publish its copies to an internal exchange.
+fn is_copied(exchange: &Value, remote: &Value) -> bool {
     let routes_by = if exchange["type"] == "x-delayed-message" {
         &exchange["arguments"]["x-delayed-type"]
     } else {
         &exchange["type"]
     };
-    COPYING_TYPES.iter().any(|kind| routes_by == kind) && exchange["internal"] != true && !is_own
+    COPYING_TYPES.iter().any(|kind| routes_by == kind)
+        && exchange["internal"] != true
+        && is_for_applications(exchange, remote)
+}
+
+/// Names each exchange among the `sources` whose subscribers get no copies. No count shows what they miss.
+fn unbridged_warnings(
+    sources: &Objects,
+    targets: &Objects,
+    bridged: &Objects,
+    remote: &Value,
+) -> Vec<String> {
+    let warning = |(name, source): (&String, &Value)| {
+        let exchange = targets.get(name).unwrap_or(source);
+        let cause = if is_copied(exchange, remote) {
+            return format!(
+                "exchange {name:?} of the old broker is not bridged: declare it here, and repeat this command"
+            );
+        } else if exchange["internal"] == true {
+            "is internal".to_owned()
+        } else {
+            format!("has the type {}", exchange["type"])
+        };
+        format!(
+            "exchange {name:?} {cause}, so it is not bridged: a moved subscriber with a temporary queue can miss the old \
+             broker's messages; run it on both brokers until you finish the migration"
+        )
+    };
+    let is_left_out =
+        |(name, it): &(&String, &Value)| !bridged.contains_key(*name) && is_for_applications(it, remote);
+    sources.iter().filter(is_left_out).map(warning).collect()
+}
+
+/// Describes how the bridges change the effect of a binding between two exchanges.
+fn binding_warning(binding: &Value, bridged: &Objects) -> Option<String> {
+    let [from, to] = ["source", "destination"].map(|field| text(binding, field));
+    if binding["destination_type"] != "exchange" {
+        None
+    } else if bridged.contains_key(to) {
+        // Each exchange has its own buffer, and a copy is published to the exchange of its bridge.
+        Some(format!(
+            "exchange {to:?} is bound to {from:?}: a moved subscriber with a temporary queue sees {to:?} as the exchange \
+             of the old broker's messages, and can get them twice if it is bound to both; if that matters, move it \
+             together with its publishers"
+        ))
+    } else {
+        // The buffer has this binding too, because a subscriber can appear behind it at any time.
+        bridged.contains_key(from).then(|| {
+            format!(
+                "exchange {to:?} is bound to {from:?} and is not bridged: the old broker no longer returns a mandatory \
+                 message that matches this binding and reaches no queue; publishers get such returns again once they move"
+            )
+        })
+    }
 }
 
 /// Keeps the objects that both brokers have, and returns a warning for each other queue of the old broker. Each of
@@ -201,6 +283,12 @@ fn keep_common(
         .filter_map(|(name, _)| Some((name.clone(), queues.get(&merged_name(name))?.clone())))
         .collect();
     let warning = |(name, queue): (&String, &Value)| {
+        if name.starts_with(DELAYED_PREFIX) {
+            // The old broker routes these messages when they are due, and the other bridges then move them.
+            return (total(queue) != Some(0)).then(|| {
+                format!("queue {name:?} of the old broker has delayed messages: do not purge it; --finish waits until they are due")
+            });
+        }
         let advice = if is_shared(queue) { "import it, and repeat this command" } else { "empty it there" };
         // RabbitMQ declares the queue of a clean session as durable, although it ends with its connection.
         let is_clean_session = sessions::is_session(name) && queue["exclusive"] == true;
