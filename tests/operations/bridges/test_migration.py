@@ -348,3 +348,11 @@ def test_the_queue_of_a_delayed_exchange_is_named_only_while_it_has_messages(her
     there.send("k", "x", exchange="later", properties=pika.BasicProperties(headers={"x-delay": 600_000}))
     warning = '"amq.delayed.later" of the old broker has delayed messages: do not purge it'
     until(lambda: warning in migrate(here, "--from", there.url(), *api_of(there)), "the warning")
+
+
+def test_a_finish_names_a_paused_queue_of_the_old_broker(here, there):
+    there.declare("q")
+    there.send("q", "x")
+    begin(here, there)
+    there.ctl("queues", "pause", "q")
+    expect_refusal(here, ["--finish", *api_of(there)], '"q" of the old broker is paused')

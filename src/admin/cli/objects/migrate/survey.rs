@@ -248,6 +248,7 @@ fn old_queue_obstacle(queue: &Value, is_bridged: bool) -> Option<String> {
     let problem = match total(queue) {
         None => "does not report its length",
         Some(_) if withheld(queue) > 0 => "has delayed messages or dead letters that cannot be moved yet",
+        Some(1..) if queue["state"] == "paused" => "is paused and has messages: run `queues resume` there",
         Some(_) if is_bridged || is_buffer(queue) => return None,
         Some(_) if count(queue, "consumers") > 0 => "has consumers",
         Some(0) => return None,
