@@ -160,7 +160,8 @@ mod tests {
 <!-- Generated from src/core/kernel/settings/table.rs and src/core/arguments/compatibility/table.rs
 by `FAIRLEAD_SNAPSHOTS=write cargo test -p fairlead-arguments`. -->
 
-This page lists what Fairlead does with each setting that RabbitMQ 3.13 or 4.2 knows.
+This page lists what Fairlead does with each setting that RabbitMQ 3.13 or 4.2 knows. An asterisk marks a queue argument
+that is not built into RabbitMQ.
 
 | Treatment | Meaning |
 |---|---|
@@ -177,14 +178,20 @@ An unknown `x-` argument or user tag is accepted, and logged with the nearest kn
         for (place, rows) in TABLE {
             let title = place.to_string();
             let (first, rest) = title.split_at(1);
-            page += &format!(
-                "\n## {}{rest}s\n\n| Name | Treatment | Note |\n|---|---|---|\n",
-                first.to_uppercase()
-            );
-            for setting in SETTINGS {
-                let Some((treatment, name, note)) = place.row_of(setting) else { continue };
-                let origin = if setting.is_in_rabbitmq { "" } else { " Not built into RabbitMQ." };
-                page += &format!("| `{name}` | {treatment:?} | {note}{origin} |\n");
+            page += &format!("\n## {}{rest}s\n\n", first.to_uppercase());
+            page += "| Name | Treatment | Note |\n|---|---|---|\n";
+            let own = SETTINGS.iter().filter_map(|it| Some((it, place.row_of(it)?)));
+            let (like_arguments, others): (Vec<_>, Vec<_>) = own.partition(|(_, (treatment, ..))| {
+                (*place, *treatment) == (Place::PolicyKey, Treatment::Works)
+            });
+            if !like_arguments.is_empty() {
+                let names: Vec<_> = like_arguments.iter().map(|(_, (_, name, _))| *name).collect();
+                page +=
+                    &format!("| `{}` | Works | Like the queue argument with `x-`. |\n", names.join("`, `"));
+            }
+            for (setting, (treatment, name, note)) in others {
+                let mark = if setting.is_in_rabbitmq { "" } else { "*" };
+                page += &format!("| `{name}`{mark} | {treatment:?} | {note} |\n");
             }
             for (treatment, names, note) in *rows {
                 page += &format!("| `{}` | {treatment:?} | {note} |\n", names.replace(' ', "`, `"));
