@@ -151,3 +151,24 @@ def test_the_disk_alarm_ends_although_checkpoints_are_large(members):
 
     until(is_drained, "the alarm ends", pause=0.5)
     channel.basic_publish("", "jobs", b"later", PERSISTENT)
+
+
+def test_dead_letters_leave_the_reserve_to_the_consumers(members):
+    """The two queues share their segments, so a dead letter needs new space and frees none."""
+    start(node := on_small_volume(members.make(kind=SingleNode), 512))
+    channel, count = node.channel(), 3800
+    channel.queue_declare("expiring", durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+    for queue in "other", "dead":
+        channel.queue_declare(queue, durable=True)
+    for number in range(count):
+        channel.basic_publish("", "expiring" if number % 5 < 2 else "other", bytes(100_000), PERSISTENT)
+    node.api.put("policies/%2F/expire", pattern="^expiring$", definition={"message-ttl": 1})
+    until(lambda: "the disk is full" in node.log(), "the full disk", pause=0.2)
+
+    received, channel = [], node.channel()
+    channel.basic_qos(prefetch_count=100)
+    for queue in "other", "dead":
+        channel.basic_consume(queue, lambda own, it, *_: (own.basic_ack(it.delivery_tag), received.append(it)))
+    until(lambda: len(received) == count, "all messages", deadline=120, idle=channel.connection.sleep)
+    until(node.is_ready, "the end of the alarm", deadline=60, idle=channel.connection.sleep)
+    node.channel().basic_publish("", "other", b"confirmed", PERSISTENT)

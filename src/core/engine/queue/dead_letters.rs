@@ -7,7 +7,8 @@
 //! messages that a target did not accept.
 //!
 //! Dead-lettering pauses if it appends records faster than the disk writes them. A million messages that
-//! expire at once must neither exhaust memory nor delay other records.
+//! expire at once must neither exhaust memory nor delay other records. It continues during a disk alarm, because
+//! the backlog may be in a retry queue that no consumer reads, but it leaves the journal's reserve to settlements.
 
 use super::{Passage, Queues};
 use crate::queue::cell::QueueCell;
@@ -16,6 +17,7 @@ use crate::queue::scratch::Scratch;
 use crate::runtime::DiscardSite;
 use crate::runtime::counters::Counter;
 use crate::store::with_shared_bodies;
+use fairlead_journal::Space;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::effect::DeadLetter;
 use fairlead_kernel::message::Message;
@@ -50,14 +52,17 @@ impl Queues {
     /// Whether dead letters have to wait for the disk, or are blocked.
     pub(super) fn dead_letters_wait(&self) -> bool {
         let most = self.runtime.pressure().pending_most().saturating_mul(BEHIND);
-        self.store.as_ref().is_some_and(|store| store.is_behind(most))
+        self.store.as_ref().is_some_and(|store| store.is_behind(most.min(store.bytes_above_reserve())))
             || self.blocks_dead_letters(&self.closing.enter())
     }
 
-    /// Whether dead letters have to wait even during a shutdown: for memory, for the end of a move, or because this node
-    /// may not know all bindings.
+    /// Whether dead letters have to wait even during a shutdown: for memory, for disk space, for the end of a move, or
+    /// because this node may not know all bindings.
     fn blocks_dead_letters(&self, closing: &Passage) -> bool {
-        self.runtime.memory().holds_back_letters() || self.remote.is_cut_off() || !closing.is_empty()
+        self.runtime.memory().holds_back_letters()
+            || self.store.as_ref().is_some_and(|store| store.space() == Space::Full)
+            || self.remote.is_cut_off()
+            || !closing.is_empty()
     }
 
     /// When to go on with dead letters that earlier turns have left, if there are any.

@@ -427,6 +427,12 @@ impl Store {
         (self.journal.free_bytes(), self.journal.low_mark())
     }
 
+    /// The bytes that can be appended before the journal needs its reserve, as of the last new segment.
+    pub(crate) fn bytes_above_reserve(&self) -> u64 {
+        let options = self.journal.options();
+        self.journal.free_bytes().saturating_sub(options.keep_free.saturating_add(options.segment_size))
+    }
+
     /// Notified when room on the disk has changed.
     pub(crate) fn space_changed(&self) -> Arc<Notify> {
         Arc::clone(&self.durability_waits.changed)
