@@ -16,13 +16,17 @@ use std::sync::Arc;
 /// The bit that tells a browser's delivery from one that is held.
 const BROWSED: u64 = 1 << 63;
 
+/// Runs the work that is due. What has expired may have to be read before it goes.
+pub fn run_due(broker: &Broker, now: Time) {
+    while broker.run_due(now).is_some_and(|next| next <= now) || broker.fetch_next(now) {}
+}
+
 /// Look at everything.
 ///
 /// # Errors
 /// A message is none of those that were published, or it cannot be seen.
 pub fn look(broker: &Arc<Broker>, model: &Model, now: Time) -> Checked<Found> {
-    // What has expired may have to be read before it goes.
-    while broker.run_due(now).is_some_and(|next| next <= now) || broker.fetch_next(now) {}
+    run_due(broker, now);
     let mut found = Found::default();
     let ours = |name: &str| name.starts_with('x');
     for exchange in broker.reports().exchanges().into_iter().filter(|exchange| ours(&exchange.name)) {

@@ -13,6 +13,7 @@ use crate::trace::Trace;
 use crate::{Seed, Summary, inspect, policy};
 use fairlead_engine::auth::Authentication;
 use fairlead_engine::{Broker, Clock, ClockHand, OpenError, Opened, Settings, Storage};
+use fairlead_journal::backend::Backend;
 use fairlead_journal::backend::simulated::{Disk, Faults, Random};
 use fairlead_journal::{Error, Step, Stopped};
 use fairlead_kernel::Time;
@@ -29,6 +30,8 @@ const FAILING_STARTS: u64 = 4;
 const DOWN_MOST: u64 = 500;
 /// How often room is added for one batch.
 const ROOM_MOST: usize = 1000;
+/// A disk with fewer free segments is one that the plan has made small.
+const SMALL_DISK: u64 = 8;
 /// Steps of the writer that are too many to empty its intake.
 const STEPS_MOST: usize = 100_000;
 
@@ -110,7 +113,9 @@ impl World {
         }
         self.hire()?;
         for _ in 0..self.plan.actions {
+            let first_op = self.model.op + 1;
             self.act()?;
+            self.model.note_dead_letters(first_op, self.may_hold_back_dead_letters());
             if let Some(life) = &self.life {
                 accounted::check(&life.broker, self.bug)?;
             }
@@ -322,6 +327,7 @@ impl World {
             self.hand.advance(milliseconds);
         }
         self.start_after_crash()?;
+        self.release_dead_letters();
         // What clients held is ready again, and counts.
         let durable = self.model.durable;
         self.model.queues.values_mut().for_each(|queue| queue.check_limit_after_crash(durable));
@@ -332,6 +338,7 @@ impl World {
         self.with_teller(Teller::after_restart)?;
         while self.random.one_in(3) {
             self.start_after_crash()?;
+            self.release_dead_letters();
             let Some(life) = &self.life else { return Ok(()) };
             let second = inspect::look(&life.broker, &self.model, self.hand.now())?;
             again::found(&found, &second)?;
@@ -344,6 +351,28 @@ impl World {
         self.keep_what_was_due();
         go_on(&mut self.model, &found, durable, self.hand.now());
         self.connect_all()
+    }
+
+    /// Whether the disk is small, and some dead letters have not left their queue.
+    fn may_hold_back_dead_letters(&self) -> bool {
+        let is_small =
+            self.disk.free_bytes().is_ok_and(|free| free < SMALL_DISK * self.plan.options.segment_size);
+        is_small
+            && self.life.iter().flat_map(|life| life.broker.reports().queues()).any(|queue| queue.leaving > 0)
+    }
+
+    /// Dead letters that wait for disk space are in no queue that a browser sees, so the disk gets room for a moment.
+    fn release_dead_letters(&mut self) {
+        self.model.unordered = None;
+        let Some(broker) = self.life.as_ref().map(|life| Arc::clone(&life.broker)) else { return };
+        inspect::run_due(&broker, self.hand.now());
+        if self.may_hold_back_dead_letters() {
+            self.disk.set_faults(self.plan.faults());
+            self.disk.set_capacity(u64::MAX);
+            self.step_keeper();
+            inspect::run_due(&broker, self.hand.now());
+            self.add_room();
+        }
     }
 
     /// What was found is what is on disk, but for messages that died as soon as the broker was there.

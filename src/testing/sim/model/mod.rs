@@ -17,6 +17,7 @@ use crate::message::Message;
 use fairlead_kernel::settings::{QueueKind, QueueSettings};
 use fairlead_kernel::{Sequence, Time};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// A queue's number in the model: another one for every declaration that makes one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,6 +64,9 @@ pub struct Model {
     pub op: u64,
     /// Operations up to this one are on disk.
     pub durable: u64,
+    /// The operations during which dead letters waited for disk space. A rejection is appended only when its dead
+    /// letter has left, so the record of one of these operations does not prove that the earlier ones are on disk.
+    pub unordered: Option<Range<u64>>,
     /// All messages, ever, by number.
     pub messages: BTreeMap<u64, Message>,
     /// Where each was put, ever.
@@ -92,7 +96,17 @@ impl Model {
 
     /// Everything up to that operation is on disk.
     pub fn is_durable_up_to(&mut self, op: u64) {
-        self.durable = self.durable.max(op);
+        self.unordered.take_if(|range| range.end <= op);
+        self.durable = self.durable.max(self.unordered.as_ref().map_or(op, |range| op.min(range.start - 1)));
+    }
+
+    /// Notes whether dead letters wait for disk space after the operations from `first_op` on.
+    pub fn note_dead_letters(&mut self, first_op: u64, are_waiting: bool) {
+        if are_waiting {
+            self.unordered.get_or_insert(first_op..first_op).end = u64::MAX;
+        } else if let Some(range) = &mut self.unordered {
+            range.end = range.end.min(self.op + 1);
+        }
     }
 
     /// A message with a number of its own.
