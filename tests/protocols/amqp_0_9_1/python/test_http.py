@@ -144,7 +144,8 @@ def test_overview_sums_up(channel, queue):
     assert overview["queue_totals"]["messages"] >= 1 and overview["object_totals"]["queues"] >= 1
     assert overview["message_stats"]["publish"] >= 1 and overview["mem_alarm"] is False
     assert overview["disk_free"] > 0 and overview["disk_free_limit"] > 0 and overview["disk_free_alarm"] in (True, False)
-    for name in ("product_version", "rabbitmq_version", "management_version", "node"):
+    assert re.fullmatch(r"\d+\.\d+\.\d+(-rc\.\d+)?", overview["product_version"])
+    for name in ("rabbitmq_version", "management_version", "node"):
         assert re.match(r"\d+\.\d+\.\d+$|fairlead@.", overview[name]), name
 
 
