@@ -155,17 +155,15 @@ def test_several_clients_at_once(node, tell):
             client.send(publish(f"queue.{number}", b"%d" % number + marker(tag)))
         for client in clients:
             client.expect(1, spec.Basic.Ack)
-    ports = [client.sock.getsockname()[1] for client in clients]
-    assert len(set(ports)) == len(clients)
     trace = node.traced()
     by_socket = {}
     for method, call in trace.methods(spec.Basic.Ack):
         by_socket.setdefault(call.file, []).append((method, call))
-    # Sockets in the order in which they were accepted are clients in theirs.
-    streams = [by_socket[file] for file in sorted(by_socket, key=lambda file: int(file.split(":")[0]))]
-    assert len(streams) == len(clients)
-    for number, methods in enumerate(streams):
-        told = list(acknowledged(methods))
+    # File descriptors are reused, so their order is not that of the clients.
+    sockets = {method.queue: call.file for method, call in trace.methods(spec.Queue.DeclareOk)}
+    assert len(by_socket) == len(clients)
+    for number in range(len(clients)):
+        told = list(acknowledged(by_socket[sockets[f"queue.{number}"]]))
         assert len(told) == count
         for tag, call in told:
             trace.check(b"%d" % number + marker(tag), call)
