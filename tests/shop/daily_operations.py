@@ -352,11 +352,30 @@ def move_a_till(shop):
         assert display.subscribe(topic, qos=0) == [0] and display.receive().payload == b"closed"
 
 
+def file_returns_late(shop):
+    """An unused queue cannot expire while its dead letters wait for a binding. The other queues' timers keep running."""
+    api = shop.deployment.api
+    kept = {"x-message-ttl": 0, "x-dead-letter-exchange": "returns.dead", "x-dead-letter-strategy": "at-least-once"}
+    api.put("exchanges/%2F/returns.dead", type="fanout", durable=True)
+    api.put("queues/%2F/returns", durable=True, arguments=kept)
+    shop.send("returns.filed", "returns", 3, exchange="")
+    until(lambda: api.get("queues/%2F/returns")["messages_dlx"] == 3, "the waiting dead letters", pause=0.1)
+    api.put("policies/%2F/returns", pattern="^returns$", priority=100, definition={"expires": 1})
+    retry_mail(shop)
+    api.put("queues/%2F/returns.filed", durable=True)
+    api.post("bindings/%2F/e/returns.dead/q/returns.filed")
+    shop.drain("returns.filed")
+    until(lambda: api.request("GET", "queues/%2F/returns")[0] == 404, "the expiry of the queue", pause=0.1)
+    for path in ("policies/%2F/returns", "exchanges/%2F/returns.dead"):
+        api.delete(path)
+
+
 ALL = [
     overfill_prices,
     expire_offers,
     request_quotes,
     retry_mail,
+    file_returns_late,
     pick_items,
     shadow_the_news_topic,
     repair_payments,
