@@ -4,7 +4,7 @@ use crate::queue::{Scratch, recycle};
 use crate::runtime::counters::Counter;
 use crate::session::publish::batch::Batch;
 use crate::session::publish::routing::route_again;
-use fairlead_kernel::queue::DiscardReason;
+use fairlead_kernel::queue::{DiscardReason, Source};
 use std::sync::Arc;
 
 /// Passes each local queue its group. Returns whether the consumers of some queue cannot keep up. A closing
@@ -20,8 +20,9 @@ pub(super) fn enqueue_groups(batch: &mut Batch<'_, '_>, scratch: &mut Scratch, r
         }
         let (cell, to, mut entries) = batch.group_entries(&mut scratch.batch, at, from);
         let queues = batch.caller.services.queues();
-        let taken = cell
-            .enter(queues, scratch, batch.now, |q| queues.admit(q, &mut entries, batch.publishes[0].source));
+        // A batch from another node is empty if all its messages were too large for a replicated queue.
+        let source = batch.publishes.first().map_or(Source::Client, |it| it.source);
+        let taken = cell.enter(queues, scratch, batch.now, |q| queues.admit(q, &mut entries, source));
         outpaces |= cell.is_behind();
         let Scratch { batch: lists, effects, .. } = scratch;
         match taken {
