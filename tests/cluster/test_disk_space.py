@@ -1,6 +1,8 @@
 """The data directory keeps to the size that docs/operating/sizing.md promises, whatever the sizes of the messages."""
 
+import contextlib
 import random
+import threading
 import time
 from collections import deque
 from pathlib import Path
@@ -172,3 +174,95 @@ def test_dead_letters_leave_the_reserve_to_the_consumers(members):
     until(lambda: len(received) == count, "all messages", deadline=120, idle=channel.connection.sleep)
     until(node.is_ready, "the end of the alarm", deadline=60, idle=channel.connection.sleep)
     node.channel().basic_publish("", "other", b"confirmed", PERSISTENT)
+
+
+def purge_and_resume(node, queues):
+    """A purge is answered only if the journal can still write."""
+    channel = node.channel()
+    purged = sum(channel.queue_purge(queue).method.message_count for queue in queues)
+    until(node.is_ready, "the end of the alarm", deadline=120, pause=0.2)
+    channel.basic_publish("", queues[0], b"confirmed", PERSISTENT)
+    return purged
+
+
+def publish_until_stopped(node, key, body, exchange=""):
+    """Publishes with confirms until the alarm or a nack. Returns the number of confirmed messages."""
+    channel, confirmed = node.channel(), 0
+    with contextlib.suppress(pika.exceptions.NackError):
+        while node.metrics()["fairlead_disk_alarm"] == 0:
+            channel.basic_publish(exchange, key, body, PERSISTENT)
+            confirmed += 1
+    return confirmed
+
+
+def test_a_message_that_the_disk_has_no_room_for_is_refused(members):
+    start(node := on_small_volume(members.make(kind=SingleNode), 256))
+    channel, body = node.channel(), bytes(90 * MIB)
+    channel.queue_declare("large", durable=True)
+    assert publish_until_stopped(node, "large", body) == 2
+    assert "the disk has no room for them" in node.log()
+
+    silent, transacted = channel.connection.channel(), channel.connection.channel()
+    with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="the disk has room for only"):
+        silent.basic_publish("", "large", body, PERSISTENT)
+        silent.queue_declare("large", passive=True)
+    transacted.tx_select()
+    for _ in range(4):
+        transacted.basic_publish("", "large", bytes(20 * MIB), PERSISTENT)
+    with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="the disk has room for only"):
+        transacted.tx_commit()
+    channel.basic_publish("", "large", b"small", PERSISTENT)
+    assert purge_and_resume(node, ["large"]) == 3
+
+
+def test_a_wide_fan_out_is_blocked_before_it_fills_the_disk(members):
+    start(node := on_small_volume(members.make(kind=SingleNode), 256))
+    channel, queues = node.channel(), [f"subscriber-{number}" for number in range(300)]
+    for queue in queues:
+        channel.queue_declare(queue, durable=True)
+        channel.queue_bind(queue, "amq.fanout")
+    silent = node.channel().connection.channel()
+    stop = threading.Event()
+
+    def publish():
+        with contextlib.suppress(pika.exceptions.AMQPError):
+            while not stop.is_set():
+                silent.basic_publish("amq.fanout", "", bytes(3000), PERSISTENT)
+
+    (publisher := threading.Thread(target=publish, daemon=True)).start()
+    until(lambda: node.metrics()["fairlead_disk_alarm"] == 1, "the alarm", deadline=120, pause=0.1)
+    stop.set()
+    assert silent.is_open
+    for queue in queues:
+        channel.queue_unbind(queue, "amq.fanout")
+    assert purge_and_resume(node, queues) > 0
+    publisher.join()
+
+
+def test_a_large_dead_letter_waits_for_room(members):
+    start(node := on_small_volume(members.make(kind=SingleNode), 256))
+    channel = node.channel()
+    channel.queue_declare("expiring", durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+    for queue in "other", "dead":
+        channel.queue_declare(queue, durable=True)
+    channel.basic_publish("", "expiring", bytes(65 * MIB), PERSISTENT)
+    confirmed = publish_until_stopped(node, "other", bytes(65 * MIB))
+    node.api.put("policies/%2F/expire", pattern="^expiring$", definition={"message-ttl": 1})
+    until(lambda: node.queue("expiring")["messages_ready"] == 0, "the expiry", pause=0.2)
+    assert node.queue("dead")["messages"] == 0
+
+    assert purge_and_resume(node, ["other"]) == confirmed
+    until(lambda: node.queue("dead")["messages"] == 1, "the dead letter", deadline=60, pause=0.2)
+
+
+def test_a_cluster_refuses_a_message_whose_copies_in_several_groups_do_not_fit(members):
+    nodes = start(*(on_small_volume(node, 256) for node in members.planned(3)))
+    until(lambda: are_current(together(*nodes)), "the groups are founded")
+    channel, queues = nodes[0].channel(), [f"subscriber-{number}" for number in range(6)]
+    for queue in queues:
+        channel.queue_declare(queue, durable=True, arguments={"x-queue-type": "quorum"})
+        channel.queue_bind(queue, "amq.fanout")
+    assert len({nodes[0].queue(queue)["group"] for queue in queues}) >= 3
+    confirmed = publish_until_stopped(nodes[0], "", bytes(30 * MIB), "amq.fanout")
+    assert confirmed > 0 and "the disk has no room for them" in nodes[0].log()
+    assert purge_and_resume(nodes[0], queues) == confirmed * len(queues)

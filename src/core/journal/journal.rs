@@ -19,6 +19,7 @@ use crate::ids::{Kind, Position, StreamId};
 use crate::options::Options;
 use crate::recovery::scan::Reader;
 use crate::segments::keeper::FilePool;
+use crate::segments::room::Room;
 use crate::segments::scrub::with_retries;
 use crate::segments::{LiveCounts, SegmentTable, State};
 use crate::statistics::{Statistics, WriterStatistics};
@@ -119,6 +120,7 @@ pub(crate) struct Shared {
     pub space: AtomicU8,
     /// Bytes that were free on the disk when the keeper last checked.
     pub free_bytes: AtomicU64,
+    pub room: Room,
     /// See [`Journal::keep_room_for_checkpoint`].
     pub checkpoint_room: AtomicU64,
     /// The number of reads that failed.

@@ -87,6 +87,9 @@ pub enum Bound {
     /// The memory of the process, which is nearly used up. Other nodes get the nearest bound that all formats have.
     #[serde(rename = "HostBytes", skip_deserializing)]
     Memory,
+    /// The bytes that the disk still has room for.
+    #[serde(rename = "HostBytes", skip_deserializing)]
+    Disk,
     /// The memory of all open transactions.
     #[serde(rename = "Transaction", skip_deserializing)]
     TransactionMemory,

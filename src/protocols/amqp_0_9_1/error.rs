@@ -225,6 +225,10 @@ fn too_many(bound: Bound, limit: u64, vhost: &str, user: &str) -> (ReplyCode, St
             Code::ResourceError,
             format!("the broker has nearly reached its memory limit ({limit} bytes); try again later"),
         ),
+        Bound::Disk => (
+            Code::PreconditionFailed,
+            format!("cannot publish: the disk has room for only {limit} more bytes"),
+        ),
         Bound::TransactionMemory => (
             Code::PreconditionFailed,
             format!("all open transactions together exceed their share of the memory limit ({limit} bytes)"),

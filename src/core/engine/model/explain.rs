@@ -72,6 +72,7 @@ fn describe_bound(bound: Bound) -> &'static str {
         Bound::HostConnections => "connections in this virtual host",
         Bound::HostBytes => "bytes of messages in this virtual host",
         Bound::Memory => "bytes of memory for the broker",
+        Bound::Disk => "bytes of room on the disk",
         Bound::TransactionMemory => "bytes of memory for all open transactions",
         Bound::RoutingSteps => "routing steps per message",
         Bound::Transaction => "bytes per transaction",

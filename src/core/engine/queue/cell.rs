@@ -376,10 +376,9 @@ impl QueueCell {
         holds(&self.figures.ready) && holds(&self.figures.consumers)
     }
 
-    /// Take at most `most` waiting dead letters, for the task that sends them. If there are none, that task's
-    /// turn to send is over.
-    pub(crate) fn take_dead_letters(&self, most: usize) -> Vec<DeadLetter> {
-        self.inner.lock().departing.take(most)
+    /// See [`DepartingLetters::take`].
+    pub(crate) fn take_dead_letters(&self, most: usize, room: &mut u64) -> Option<Vec<DeadLetter>> {
+        self.inner.lock().departing.take(most, room)
     }
 
     pub(super) fn unsent_dead_letters(&self) -> u64 {

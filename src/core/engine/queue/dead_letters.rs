@@ -28,6 +28,7 @@ use fairlead_kernel::topology::Topology;
 use fairlead_kernel::{QueueId, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// Most dead letters of one queue in one round.
 pub(super) const ROUND: usize = 1024;
@@ -52,7 +53,7 @@ impl Queues {
     /// Whether dead letters have to wait for the disk, or are blocked.
     pub(super) fn dead_letters_wait(&self) -> bool {
         let most = self.runtime.pressure().pending_most().saturating_mul(BEHIND);
-        self.store.as_ref().is_some_and(|store| store.is_behind(most.min(store.bytes_above_reserve())))
+        self.store.as_ref().is_some_and(|store| store.is_behind_or_filling(most))
             || self.blocks_dead_letters(&self.closing.enter())
     }
 
@@ -68,7 +69,8 @@ impl Queues {
     /// When to go on with dead letters that earlier turns have left, if there are any.
     pub(crate) fn left_dead_letters_due(&self, now: Time) -> Option<Time> {
         let wait = if self.dead_letters_wait() { LOOK_AGAIN } else { 0 };
-        (!self.dead_letter_queues.lock().is_empty()).then(|| now.after_milliseconds(wait))
+        let due = now.after_milliseconds(wait).max(Time(self.dead_letters_fit_at.load(Ordering::Relaxed)));
+        (!self.dead_letter_queues.lock().is_empty()).then_some(due)
     }
 
     /// Send dead letters that earlier turns have left. Returns true if there are more.
@@ -85,14 +87,38 @@ impl Queues {
         if sources.is_empty() {
             return false;
         }
-        Scratch::with(|scratch| {
+        let lacks_room = Scratch::with(|scratch| {
             // Each queue sends some, and together they do not send too many.
             let share = (super::TURN / sources.len()).max(1);
-            let dead_letters = take_dead_letters(sources, scratch, share);
+            let dead_letters = self.take_dead_letters(sources, scratch, share);
+            let lacks_room = dead_letters.is_empty() && !scratch.dead_letter_queues.is_empty();
             self.send_dead_letters(&dead_letters, scratch, now);
             self.follow_up(scratch, now);
+            lacks_room
         });
-        !self.dead_letter_queues.lock().is_empty()
+        if lacks_room {
+            self.dead_letters_fit_at.store(now.after_milliseconds(LOOK_AGAIN).0, Ordering::Relaxed);
+        }
+        !lacks_room && !self.dead_letter_queues.lock().is_empty()
+    }
+
+    /// Takes at most `most` dead letters of each source, as far as the disk has room for them. Sources that may have more
+    /// are asked again in the next round.
+    pub(super) fn take_dead_letters(
+        &self,
+        sources: Vec<Arc<QueueCell>>,
+        scratch: &mut Scratch,
+        most: usize,
+    ) -> Vec<QueuedDeadLetter> {
+        let (mut dead_letters, mut room) =
+            (Vec::new(), self.store.as_ref().map_or(u64::MAX, |store| store.room()));
+        for source in sources {
+            if let Some(some) = source.take_dead_letters(most, &mut room) {
+                dead_letters.extend(some.into_iter().map(|dead_letter| (Arc::clone(&source), dead_letter)));
+                scratch.dead_letter_queues.push(source);
+            }
+        }
+        dead_letters
     }
 
     pub(super) fn send_dead_letters(
@@ -347,21 +373,4 @@ impl Queues {
         let priority = self.runtime.readers().of(message.origin).priority(&message.head);
         NewEntry { message: Message::view(message), expires: dead_letter.expires, due: Time(0), priority }
     }
-}
-
-/// Take at most `most` dead letters of each source. Sources that gave some are asked again in the next round.
-pub(super) fn take_dead_letters(
-    sources: Vec<Arc<QueueCell>>,
-    scratch: &mut Scratch,
-    most: usize,
-) -> Vec<QueuedDeadLetter> {
-    let mut dead_letters = Vec::new();
-    for source in sources {
-        let some = source.take_dead_letters(most);
-        if !some.is_empty() {
-            dead_letters.extend(some.into_iter().map(|dead_letter| (Arc::clone(&source), dead_letter)));
-            scratch.dead_letter_queues.push(source);
-        }
-    }
-    dead_letters
 }

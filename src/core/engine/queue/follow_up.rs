@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::Queues;
-use crate::queue::dead_letters::{ROUND, take_dead_letters};
+use crate::queue::dead_letters::ROUND;
 use crate::queue::scratch::Scratch;
 use crate::runtime::events::{BrokerEvent, Crossing};
 use fairlead_kernel::Time;
@@ -41,7 +41,7 @@ impl Queues {
                 break;
             }
             let sources = std::mem::take(&mut scratch.dead_letter_queues);
-            let dead_letters = take_dead_letters(sources, scratch, ROUND);
+            let dead_letters = self.take_dead_letters(sources, scratch, ROUND);
             self.send_dead_letters(&dead_letters, scratch, now);
         }
         self.emit_crossings(scratch);

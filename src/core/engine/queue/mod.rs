@@ -105,6 +105,8 @@ pub(crate) struct Queues {
     emptying_queues: EmptyingQueues,
     /// Queues with dead letters that earlier iterations have not sent. Rank: leaf.
     dead_letter_queues: Mutex<VecDeque<Arc<QueueCell>>>,
+    /// When to try those again if the disk had no room for any, in nanoseconds.
+    dead_letters_fit_at: AtomicU64,
     /// Limits the log lines about dead letters that no queue has taken.
     refused_dead_letters: LogLimit,
     deleted_queue_traffic: DeletedQueueTraffic,
@@ -143,6 +145,7 @@ impl Queues {
             acknowledgement_timeouts: AcknowledgementTimeouts::default(),
             emptying_queues: EmptyingQueues::default(),
             dead_letter_queues: Mutex::default(),
+            dead_letters_fit_at: AtomicU64::new(0),
             refused_dead_letters: LogLimit::default(),
             deleted_queue_traffic: DeletedQueueTraffic::default(),
             transactions: AtomicU64::new(1),

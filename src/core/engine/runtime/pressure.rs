@@ -66,7 +66,7 @@ pub(crate) struct Pressure {
     process_alarm_at: AtomicU64,
     /// When the paused publishers check again, in nanoseconds.
     retry_at: AtomicU64,
-    /// Limits log lines about memory, because any publisher can cause them.
+    /// Limits log lines about memory and disk space, because any publisher can cause them.
     lines: LogLimit,
     /// Rank: leaf.
     node_alarms: Mutex<Vec<NodeAlarm>>,
@@ -123,6 +123,10 @@ impl Pressure {
         };
         self.flags
             .store((u8::from(memory) * MEMORY) | disk | (u8::from(is_stalled) * STALLED), Ordering::Relaxed);
+    }
+
+    pub(crate) fn log_limit(&self) -> &LogLimit {
+        &self.lines
     }
 
     pub(crate) fn node_alarms(&self) -> Vec<NodeAlarm> {

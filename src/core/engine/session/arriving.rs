@@ -72,8 +72,9 @@ impl Arriving {
 
     /// See [`Connection::read_limit`](crate::Connection::read_limit).
     #[inline]
-    pub(super) fn read_limit(&self, caller: &Caller) -> Option<usize> {
-        (is_scarce(caller.services.runtime()) && self.bytes < MEDIUM_BYTES).then_some(SCARCE_BYTES)
+    pub(super) fn read_limit(&self, caller: &Caller, is_disk_scarce: bool) -> Option<usize> {
+        ((is_disk_scarce || is_scarce(caller.services.runtime())) && self.bytes < MEDIUM_BYTES)
+            .then_some(SCARCE_BYTES)
     }
 
     /// Ready when the connection may send more of its message.

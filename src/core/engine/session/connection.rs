@@ -180,11 +180,11 @@ impl Connection {
         self.arriving.set(&self.caller, bytes);
     }
 
-    /// The most bytes to read from the socket at a time, if memory is so scarce that this is limited.
+    /// The most bytes to read from the socket at a time, if memory or disk space is so scarce that this is limited.
     #[inline]
     #[must_use]
     pub fn read_limit(&self) -> Option<usize> {
-        self.arriving.read_limit(&self.caller)
+        self.arriving.read_limit(&self.caller, self.publisher.disk_room().is_scarce(&self.caller))
     }
 
     /// Records how many bytes of output wait for the socket. They count against the share of deliveries.

@@ -49,7 +49,7 @@ impl RoutedTransacting<'_> {
         let targets = Scratch::with(|scratch| {
             self.publishing.place_batch(&mut batch, true, scratch);
             drop(self.publishing.place_postponed(&mut batch, scratch));
-            self.publishing.check_fan_out(&mut batch, &scratch.batch);
+            let _claim = self.publishing.check_fan_out(&mut batch, &scratch.batch);
             scratch.batch.order();
             let mut ordered = scratch.batch.ordered.iter().copied();
             let targets = scratch

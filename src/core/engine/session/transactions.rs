@@ -97,7 +97,7 @@ impl Transacting<'_> {
             let bytes = publishes.iter().map(|publish| publish.message.body.len() as u64).sum();
             let mut parts = PreparedParts::new(&work, Volume { messages, bytes });
             let histories = self.publishing.place_postponed(&mut batch, scratch);
-            self.publishing.check_fan_out(&mut batch, &scratch.batch);
+            let _claim = self.publishing.check_fan_out(&mut batch, &scratch.batch);
             let (result, recorded) =
                 with_recorded_position(|| self.prepare(&mut parts, &mut batch, work.settlements, scratch));
             match (&result, work.prepared) {

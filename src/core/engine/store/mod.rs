@@ -47,7 +47,7 @@ pub(crate) use records::prepared_branches::BranchesByNumber;
 pub(crate) use recovered_queue::RecoveredQueue;
 pub(crate) use recovery::{Recovered, RecoveredQueues, TransactionOutcome, recover, recover_copy};
 pub use recovery::{has_belonged_to_node, holds_data, missing};
-pub(crate) use shared_bodies::with_shared_bodies;
+pub(crate) use shared_bodies::{SHARE_FROM, with_shared_bodies};
 pub use snapshot::{
     COPY_MARKER, Snapshot, SnapshotError, UNFINISHED_JOURNAL, mark_as_copy, mark_if_unopened,
 };
@@ -427,10 +427,19 @@ impl Store {
         (self.journal.free_bytes(), self.journal.low_mark())
     }
 
-    /// The bytes that can be appended before the journal needs its reserve, as of the last new segment.
-    pub(crate) fn bytes_above_reserve(&self) -> u64 {
-        let options = self.journal.options();
-        self.journal.free_bytes().saturating_sub(options.keep_free.saturating_add(options.segment_size))
+    /// See [`Journal::room`].
+    #[inline]
+    pub(crate) fn room(&self) -> u64 {
+        self.journal.room()
+    }
+
+    pub(crate) fn claim(&self) -> fairlead_journal::Claim {
+        self.journal.claim()
+    }
+
+    /// Whether more than `bytes` wait for the disk, or so many that they could fill it before the alarm is raised.
+    pub(crate) fn is_behind_or_filling(&self, bytes: u64) -> bool {
+        self.is_behind(bytes.min(self.room() / 2))
     }
 
     /// Notified when room on the disk has changed.

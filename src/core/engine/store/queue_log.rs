@@ -188,13 +188,19 @@ impl Log {
         let Some(log) = self.journal_mut().filter(|_| group_of(queue.id()).is_none()) else { return false };
         let mut has_failed = false;
         let has_more = queue.paging().spill(max_bytes, |sequence, entry| {
-            let position = log.writer(SPILLED).entry(sequence, 0, entry);
+            let fits = entry.message.content_bytes() as u64 <= store.room();
+            let position = if fits { log.writer(SPILLED).entry(sequence, 0, entry) } else { 0 };
             log.journaled.messages += u64::from(position != 0);
             has_failed |= position == 0;
             position
         });
         log.buffer = Vec::new();
         has_more && !has_failed
+    }
+
+    /// Whether such a message is written to the journal when it is enqueued.
+    pub(crate) fn records_message(&self, is_persistent: bool) -> bool {
+        matches!(self, Log::Journal(log) if is_persistent || log.records_all)
     }
 
     /// Writes as many of the queue's entries as possible to the journal, and frees their memory.

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 
 /// The shortest body that is recorded once for all queues of a message. For a shorter one, reading a second
 /// record costs more than it saves.
-pub(super) const SHARE_FROM: usize = 4096;
+pub(crate) const SHARE_FROM: usize = 4096;
 
 /// Positions of bodies by the message's address, which no other message has while this one is listed. The
 /// message is not held, because one operation may bring more messages than fit into memory.

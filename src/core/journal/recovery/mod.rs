@@ -35,6 +35,7 @@ use crate::options::Options;
 use crate::recovery::chain::Chain;
 use crate::recovery::replaying::replay_all;
 use crate::segments::keeper::{FilePool, Keeper, UNFINISHED};
+use crate::segments::room::Room;
 use crate::segments::{LiveCounts, Segment, SegmentTable, State, UsageCounts, file_name};
 use crate::statistics::WriterStatistics;
 use crate::writer::append_buffer::{AppendBuffer, Cursor};
@@ -189,8 +190,9 @@ impl Journal {
             spare_files: AtomicU64::new(0),
             blocked: AtomicBool::new(false),
             space: AtomicU8::new(0),
-            // Ask now, so that nobody sees zero before the keeper has checked.
+            room: Room::new(),
             checkpoint_room: AtomicU64::new(0),
+            // Ask now, so that nobody sees zero before the keeper has checked.
             free_bytes: AtomicU64::new(backend.free_bytes().unwrap_or(0)),
             read_errors: AtomicU64::new(0),
             scrubbed: AtomicU64::new(0),

@@ -13,7 +13,8 @@ use crate::backend::{Backend, File, write_full};
 use crate::error::Error;
 use crate::journal::{Shared, Space, is_full};
 use crate::options::Options;
-use crate::segments::file_name;
+use crate::segments::room::Room;
+use crate::segments::{SegmentTable, file_name};
 use crate::writer::aligned::{Aligned, Memory};
 
 /// The name of a new segment file until it is filled with zeros.
@@ -83,6 +84,15 @@ impl FilePool {
     /// The number of files, including the next segment.
     fn files(&self) -> usize {
         self.spares.len() + usize::from(self.prepared.is_some())
+    }
+
+    /// The position up to which the log can grow in the files that exist, if new segments have this size.
+    fn allocated(&self, table: &SegmentTable, size: u64) -> u64 {
+        let taken = table.iter().rfind(|segment| segment.id.0 < self.next_sequence);
+        let spares = self.spares.iter().filter(|spare| spare.size == size).count() as u64;
+        taken.map_or(0, |it| it.first + it.size)
+            + self.prepared.as_ref().map_or(0, |it| it.size)
+            + spares * size
     }
 
     /// Prepare the file for a segment, and give it the segment's name.
@@ -200,9 +210,11 @@ impl Keeper {
             file_pool.prepare(&*shared.backend, shared.options.keep_free, sequence, size)
         };
         shared.spare_files.store(file_pool.files() as u64, Ordering::Relaxed);
-        drop(file_pool);
+        // The pool stays locked, so that the writer creates no file between these two readings.
         let free =
             shared.backend.free_bytes().map_err(Error::io("reading the disk space of", "the directory"))?;
+        Room::measure(shared, file_pool.allocated(&shared.table.read(), size), free);
+        drop(file_pool);
         shared.free_bytes.store(free, Ordering::Relaxed);
         let space = match prepared {
             Ok(()) if shared.blocked.load(Ordering::Acquire) => Space::Full,

@@ -5,6 +5,7 @@
 //! Counters are atomic, so that releasing a record needs only the read lock.
 //!
 //! - `keeper.rs`: recycles unreferenced segments, and prepares new ones.
+//! - `room.rs`: says how many more bytes fit on the disk.
 //! - `compaction.rs`: finds segments with few live records.
 //! - `measurement.rs`: finds out how many bytes of a segment are live.
 //! - `scrub.rs`: finds damage before a record is needed, and lists the damaged segments.
@@ -16,6 +17,7 @@ pub(crate) mod copy;
 pub(crate) mod export;
 pub(crate) mod keeper;
 pub(crate) mod measurement;
+pub(crate) mod room;
 pub(crate) mod scrub;
 
 use std::collections::BTreeMap;

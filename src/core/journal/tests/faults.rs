@@ -431,3 +431,24 @@ fn records_are_refused_when_too_many_bytes_wait_for_the_disk() {
     while matches!(opened.writer.step(), Step::Durable(_)) {}
     opened.journal.append(item(1), &[]).expect("there is room again");
 }
+
+#[test]
+fn the_room_counts_pending_records_and_claims_and_all_of_it_can_be_written() {
+    let disk = Disk::new(1, 1 << 20);
+    let (mut opened, ..) = journal_with(&disk, 0);
+    opened.keeper.step().expect("the disk works");
+    let room = opened.journal.room();
+    assert!(room > 1 << 19 && room < 1 << 20, "{room}");
+
+    let mut claim = opened.journal.claim();
+    assert!(claim.add(room - 100) && !opened.journal.claim().add(101) && !claim.add(101));
+    assert_eq!(opened.journal.room(), 100);
+    drop(claim);
+
+    let essential = Record { need: Need::Essential, ..item(1) };
+    while opened.journal.claim().add(1000) {
+        opened.journal.append(essential, &[Part::Slice(&[0; 400])]).expect("taken");
+    }
+    while matches!(opened.writer.step(), Step::Durable(_)) {}
+    assert_eq!(opened.journal.pending(), 0);
+}

@@ -47,13 +47,17 @@ impl DepartingLetters {
         is_first
     }
 
-    /// Takes at most `most` letters. If there are none, the task's turn to send is over.
-    pub(crate) fn take(&mut self, most: usize) -> Vec<DeadLetter> {
+    /// Takes at most `most` letters, as far as they fit into `room`, and deducts their bytes from it. Returns `None` if no
+    /// letter is left, which ends the task's turn to send.
+    pub(crate) fn take(&mut self, most: usize, room: &mut u64) -> Option<Vec<DeadLetter>> {
         self.0.take_if(|sending| sending.letters.is_empty());
-        let Some(sending) = &mut self.0 else { return Vec::new() };
-        let letters: Vec<_> = sending.letters.drain(..sending.letters.len().min(most)).collect();
+        let sending = self.0.as_mut()?;
+        let fits =
+            |letter: &&DeadLetter| room.checked_sub(memory_of(letter)).map(|left| *room = left).is_some();
+        let count = sending.letters.iter().take(most).take_while(fits).count();
+        let letters: Vec<_> = sending.letters.drain(..count).collect();
         sending.bytes -= letters.iter().map(memory_of).sum::<u64>();
         sending.charge.set(&sending.account, sending.bytes);
-        letters
+        Some(letters)
     }
 }

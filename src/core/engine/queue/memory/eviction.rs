@@ -113,7 +113,7 @@ impl Evictor {
         while memory.used() > memory.evict_above() / 8 * 7 {
             // Twice the bound for publishers, so that those with persistent messages do not starve the spilling.
             let obstacle = match store.space() {
-                Space::Enough if store.is_behind(2 * runtime.pressure().pending_most()) => {
+                Space::Enough if store.is_behind_or_filling(2 * runtime.pressure().pending_most()) => {
                     Some(Eviction::Pending)
                 }
                 Space::Enough => None,

@@ -53,7 +53,7 @@ impl WriteBacklog {
             return Poll::Ready(());
         };
         let limit = caller.services.runtime().pressure().pending_most();
-        let is_ready = || store.is_durable(recorded) || !store.is_behind(limit);
+        let is_ready = || store.is_durable(recorded) || !store.is_behind_or_filling(limit);
         if !is_ready() {
             store.wake_on_progress(caller.id, context.waker());
             // A sync may have completed between the first check and the registration.

@@ -4,7 +4,7 @@ use crate::queue::{Scratch, recycle};
 use crate::runtime::counters::Counter;
 use crate::session::publish::batch::Batch;
 use crate::session::publish::routing::route_again;
-use fairlead_kernel::queue::{DiscardReason, Source};
+use fairlead_kernel::queue::DiscardReason;
 use std::sync::Arc;
 
 /// Passes each local queue its group. Returns whether the consumers of some queue cannot keep up. A closing
@@ -14,14 +14,14 @@ pub(super) fn enqueue_groups(batch: &mut Batch<'_, '_>, scratch: &mut Scratch, r
     let (mut from, mut outpaces) = (0, false);
     for at in 0..scratch.batch.groups.len() {
         let cell = &scratch.batch.groups[at].cell;
-        if !cell.is_local() || (!routed_by_peer && batch.closing.contains(&cell.id())) {
+        let is_empty = scratch.batch.groups[at].count == 0;
+        if is_empty || !cell.is_local() || (!routed_by_peer && batch.closing.contains(&cell.id())) {
             from += scratch.batch.groups[at].count as usize;
             continue;
         }
         let (cell, to, mut entries) = batch.group_entries(&mut scratch.batch, at, from);
         let queues = batch.caller.services.queues();
-        // A batch from another node is empty if all its messages were too large for a replicated queue.
-        let source = batch.publishes.first().map_or(Source::Client, |it| it.source);
+        let source = batch.publishes[0].source;
         let taken = cell.enter(queues, scratch, batch.now, |q| queues.admit(q, &mut entries, source));
         outpaces |= cell.is_behind();
         let Scratch { batch: lists, effects, .. } = scratch;

@@ -10,6 +10,7 @@ pub(crate) mod backlog;
 pub(crate) mod batch;
 mod checked_exchanges;
 pub(crate) mod confirms;
+mod disk_room;
 pub(crate) mod enqueue;
 mod notes;
 pub(crate) mod route_cache;
@@ -26,6 +27,7 @@ use crate::session::publish::backlog::WriteBacklog;
 use crate::session::publish::batch::Batch;
 use crate::session::publish::checked_exchanges::CheckedExchanges;
 use crate::session::publish::confirms::{HeldConfirms, confirm_batch};
+use crate::session::publish::disk_room::DiskRoom;
 use crate::session::publish::enqueue::{enqueue_groups, route_missed};
 use crate::session::publish::route_cache::RouteCache;
 use crate::session::publish::routing::{
@@ -34,6 +36,7 @@ use crate::session::publish::routing::{
 use crate::session::table::SessionTable;
 use crate::store::with_recorded_position;
 use crate::topology::LockedHistories;
+use fairlead_journal::Claim;
 use fairlead_kernel::queue::{DiscardReason, Volume};
 use fairlead_kernel::refusal::{Bound, Unavailable};
 use fairlead_kernel::session::{Event, Publish};
@@ -55,6 +58,7 @@ pub(super) struct Publisher {
     outpaces: bool,
     held_confirms: HeldConfirms,
     backlog: WriteBacklog,
+    disk_room: DiskRoom,
 }
 
 impl Publisher {
@@ -75,6 +79,11 @@ impl Publisher {
     #[inline]
     pub(super) fn backlog(&mut self) -> &mut WriteBacklog {
         &mut self.backlog
+    }
+
+    #[inline]
+    pub(super) fn disk_room(&self) -> &DiskRoom {
+        &self.disk_room
     }
 
     #[inline]
@@ -159,6 +168,7 @@ impl Publishing<'_> {
         let caller = self.caller;
         let ((), recorded) = with_recorded_position(|| {
             let _histories = self.place_postponed(batch, scratch);
+            let _claim = self.publisher.disk_room.admit(batch, &mut scratch.batch);
             self.publisher.outpaces |= enqueue_groups(batch, scratch, routed_by_peer);
             let BatchScratch { missed, refused, .. } = &mut scratch.batch;
             if routed_by_peer {
@@ -256,9 +266,9 @@ impl Publishing<'_> {
         taken
     }
 
-    /// Refuses a placed transaction whose fan-out would fill the virtual host. Like any publish, it may exceed the limit
-    /// by its own size.
-    pub(super) fn check_fan_out(&self, batch: &mut Batch<'_, '_>, lists: &BatchScratch) {
+    /// Refuses a placed transaction whose fan-out would fill the virtual host or the disk. Like any publish, it may exceed
+    /// the host's limit by its own size.
+    pub(super) fn check_fan_out(&mut self, batch: &mut Batch<'_, '_>, lists: &BatchScratch) -> Option<Claim> {
         let size = |it: &Publish<'_>| it.message.content_bytes() as u64;
         let copies = || {
             let all: u64 =
@@ -270,6 +280,7 @@ impl Publishing<'_> {
         {
             batch.refuse_all(&refusal);
         }
+        self.publisher.disk_room.admit_whole(batch, lists)
     }
 
     /// Places the run of publishes that begins at `index`, and returns its end. Returns `None` if its route is not cached.
