@@ -92,26 +92,26 @@ impl Output {
         *other = Output::default();
     }
 
+    /// The pieces that are not written yet. None of them is empty.
+    pub fn pieces(&self) -> impl Iterator<Item = &[u8]> + Clone {
+        let mut skip = self.written - self.written_prefix.total;
+        let mut inline_from = self.written_prefix.inline;
+        let ends = self.shared[self.written_prefix.shared..].iter().map(|(at, bytes)| (*at, &bytes[..]));
+        ends.chain([(self.inline.len(), &[][..])])
+            .flat_map(move |(at, shared)| [&self.inline[std::mem::replace(&mut inline_from, at)..at], shared])
+            .filter_map(move |piece| {
+                let dropped = skip.min(piece.len());
+                skip -= dropped;
+                (dropped < piece.len()).then(|| &piece[dropped..])
+            })
+    }
+
     /// Fill `slices` with the next pieces. Returns how many were filled.
     pub fn slices<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
-        let mut skip = self.written - self.written_prefix.total;
         let mut filled = 0;
-        let mut inline_from = self.written_prefix.inline;
-        let ends = self.shared[self.written_prefix.shared..].iter().map(|(at, bytes)| (*at, Some(bytes)));
-        for (at, bytes) in ends.chain(std::iter::once((self.inline.len(), None))) {
-            let inline = &self.inline[inline_from..at];
-            inline_from = at;
-            for part in [inline, bytes.map_or(&[][..], |b| &b[..])] {
-                let dropped = skip.min(part.len());
-                skip -= dropped;
-                if dropped < part.len() {
-                    if filled == slices.len() {
-                        return filled;
-                    }
-                    slices[filled] = IoSlice::new(&part[dropped..]);
-                    filled += 1;
-                }
-            }
+        for (slice, piece) in slices.iter_mut().zip(self.pieces()) {
+            *slice = IoSlice::new(piece);
+            filled += 1;
         }
         filled
     }

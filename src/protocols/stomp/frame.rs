@@ -142,7 +142,7 @@ fn unescape(text: &str, version: Version) -> Result<Cow<'_, str>, Fault> {
     Ok(Cow::Owned(plain))
 }
 
-/// The length of the first frame or heartbeat in the broker's own output, if it is complete.
+/// The length of the first frame or heartbeat in the broker's own output, if its head is complete.
 #[must_use]
 pub fn frame_length(bytes: &[u8]) -> Option<usize> {
     const LENGTH: &[u8] = b"\ncontent-length:";
@@ -154,7 +154,7 @@ pub fn frame_length(bytes: &[u8]) -> Option<usize> {
         let digits = &head[start + LENGTH.len()..];
         str::from_utf8(&digits[..memchr(b'\n', digits)?]).ok()?.parse().ok()
     });
-    Some(head.len() + given.unwrap_or(0) + 1).filter(|length| *length <= bytes.len())
+    Some(head.len() + given.unwrap_or(0) + 1)
 }
 
 /// Writes the head of a frame.

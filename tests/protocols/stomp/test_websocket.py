@@ -1,8 +1,14 @@
 """STOMP over WebSocket on the HTTP port."""
 
+import mmap
+import socket
+from pathlib import Path
+
 import pytest
 
 from protocols.stomp.wire import BINARY, CLOSE, TEXT, WebSocket, encode
+
+PING, PONG = 0x89, 0x8A
 
 
 @pytest.fixture
@@ -40,6 +46,28 @@ def test_each_frame_is_one_message_which_is_text_if_it_is_valid_utf_8(upgrade, q
         (kind, body + b"\0") for body, kind in kinds.items()
     ]
     assert {(kind, rest.rstrip(b"\n")) for kind, head, rest in messages if not head.startswith(b"MESSAGE\n")} == {(TEXT, b"\0")}
+
+
+def resident_bytes(node):
+    return int(Path(f"/proc/{node.process.pid}/statm").read_text().split()[1]) * mmap.PAGESIZE
+
+
+@pytest.mark.extended
+def test_stalled_subscribers_share_a_large_message(make_node, dial):
+    node, body = make_node().start(), bytes(8 << 20)
+    port = int(node.http.rsplit(":", 1)[1])
+    subscribers = [dial(port, lambda plain: WebSocket(plain, "v12.stomp")).log_in().subscribe("/topic/large") for _ in range(8)]
+    before = resident_bytes(node)
+    dial(node.port).log_in().send("/topic/large", body)
+    for subscriber in subscribers:
+        assert subscriber.socket.socket.recv(1, socket.MSG_PEEK) == bytes([TEXT])
+    assert resident_bytes(node) - before < len(subscribers) * len(body) // 2
+    # The pong must not interrupt the frame that has begun.
+    reader = subscribers[0]
+    reader.socket.sendall(b"ping", first_byte=PING)
+    assert reader.bodies(1) == [body]
+    reader.fill()
+    assert reader.socket.received[-1] == (PONG, b"ping")
 
 
 def test_the_frames_of_a_client_need_not_align_with_its_messages(upgrade, queue):

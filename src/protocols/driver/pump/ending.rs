@@ -1,11 +1,11 @@
 //! Ends a connection's task: returns the connection's resources to the engine, and flushes the remaining
 //! output to the peer.
 
-use super::{Pump, SLICES};
+use super::Pump;
 use crate::sessions::Sessions;
 use fairlead_adapter::Adapter;
 use std::future::poll_fn;
-use std::io::{self, IoSlice};
+use std::io;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -104,9 +104,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         self.input.rest();
         self.broker.deletions_known().await;
         while self.output.pending() > 0 {
-            let mut slices = [IoSlice::new(&[]); SLICES];
-            let filled = self.output.slices(&mut slices);
-            let count = self.stream.write_vectored(&slices[..filled]).await?;
+            let count = poll_fn(|context| self.stream.poll_write_output(context, &self.output)).await?;
             self.output.advance(count, 0);
         }
         self.stream.flush().await?;

@@ -30,7 +30,7 @@ use fairlead_kernel::Time;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::Event;
 use std::future::poll_fn;
-use std::io::{self, IoSlice};
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -44,8 +44,6 @@ const OUTPUT_BOUND: usize = 256 * 1024;
 const ANSWERS_BOUND: usize = 1024 * 1024;
 /// The largest output buffer that is used again, in bytes.
 const OUTPUT_KEEP: usize = OUTPUT_BOUND + 64 * 1024;
-/// The most slices in one vectored write.
-const SLICES: usize = 64;
 /// After this time without any traffic, a connection frees the memory that only a busy one needs.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 
@@ -434,11 +432,8 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
             let _ = Pin::new(&mut self.stream).poll_flush(context)?;
             return Ok(false);
         }
-        let mut slices = [IoSlice::new(&[]); SLICES];
-        let filled = self.output.slices(&mut slices);
         let unsent = self.stream.unsent();
-        let stream = Pin::new(&mut self.stream);
-        let Poll::Ready(written) = stream.poll_write_vectored(context, &slices[..filled]) else {
+        let Poll::Ready(written) = self.stream.poll_write_output(context, &self.output) else {
             if self.stream.unsent() < unsent {
                 // The peer has read a part of what TLS holds of the last write.
                 (self.last_written, self.unread_since) = (now, None);

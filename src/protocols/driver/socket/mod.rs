@@ -5,6 +5,7 @@
 mod decoder;
 mod websocket;
 
+use fairlead_kernel::output::Output;
 use fairlead_tls::Stream;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -14,6 +15,9 @@ use tokio::net::TcpStream;
 use websocket::WebSocket;
 
 pub use websocket::Framing;
+
+/// The most slices in one vectored write.
+const SLICES: usize = 64;
 
 /// A TCP or TLS stream that carries a protocol, either directly or in a WebSocket.
 #[derive(Debug)]
@@ -61,6 +65,24 @@ impl Socket {
     #[inline]
     pub(crate) fn unsent(&mut self) -> usize {
         self.stream.unsent() + self.websocket.as_deref().map_or(0, WebSocket::unsent)
+    }
+
+    /// Writes the beginning of `output`, and returns the number of bytes. With [`Framing::Frames`], only this method finds
+    /// the boundaries of frames.
+    #[inline]
+    pub(crate) fn poll_write_output(
+        &mut self,
+        context: &mut Context<'_>,
+        output: &Output,
+    ) -> Poll<io::Result<usize>> {
+        if let Some(websocket) = &mut self.websocket
+            && let Framing::Frames(frame_length) = websocket.framing()
+        {
+            return websocket.poll_write_frames(&mut self.stream, context, output, frame_length);
+        }
+        let mut slices = [IoSlice::new(&[]); SLICES];
+        let filled = output.slices(&mut slices);
+        Pin::new(self).poll_write_vectored(context, &slices[..filled])
     }
 
     /// Ready when a read may have a result.

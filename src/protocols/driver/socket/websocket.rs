@@ -1,6 +1,7 @@
 //! A WebSocket after its handshake, as a stream of bytes.
 
 use super::decoder::{Decoder, InputEnd};
+use fairlead_kernel::output::Output;
 use fairlead_tls::Stream;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -22,16 +23,16 @@ pub enum Framing {
     /// Binary messages with any boundaries.
     #[default]
     Binary,
-    /// One message for each frame, which is text if it is valid UTF-8. The function returns the length of the first frame
-    /// if that is complete. The client may send text too.
+    /// One message for each frame, which is text if it is valid UTF-8. The function reads the length of a frame
+    /// from its head, which must be in one piece of the output. The client may send text too.
     Frames(fn(&[u8]) -> Option<usize>),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct WebSocket {
     framing: Framing,
-    /// With [`Framing::Frames`], the beginning of a frame.
-    unfinished: Vec<u8>,
+    /// The payload bytes that the last frame still lacks. No other frame can be encoded before them.
+    missing: usize,
     decoder: Decoder,
     /// Encoded frames, of which the stream has taken the first `written` bytes.
     output: Vec<u8>,
@@ -45,6 +46,11 @@ impl WebSocket {
         let mut websocket = WebSocket { framing, ..WebSocket::default() };
         websocket.decoder.accepts_text = matches!(framing, Framing::Frames(_));
         websocket
+    }
+
+    #[inline]
+    pub(super) fn framing(&self) -> Framing {
+        self.framing
     }
 
     #[inline]
@@ -101,30 +107,45 @@ impl WebSocket {
         if let Framing::Amqp = self.framing {
             length = length.min(self.next_handshake_unit(slices));
         }
-        match self.framing {
-            Framing::Frames(frame_length) => self.push_whole_frames(slices, length, frame_length)?,
-            Framing::Amqp | Framing::Binary => self.push_frame(OpCode::Data(Data::Binary), slices, length)?,
-        }
+        self.push_frame(OpCode::Data(Data::Binary), slices, length)?;
         let _ = self.poll_flush(stream, context)?;
         Poll::Ready(Ok(length))
     }
 
-    /// Takes the first `length` bytes of `slices`, and encodes the protocol frames that they complete.
-    fn push_whole_frames(
+    /// Like [`WebSocket::poll_write`], with one message for each protocol frame. A large frame takes several calls. Its
+    /// rest stays in `output` meanwhile, where subscribers share a body and the broker counts its memory.
+    pub(super) fn poll_write_frames(
         &mut self,
-        slices: &[IoSlice<'_>],
-        length: usize,
+        stream: &mut Stream,
+        context: &mut Context<'_>,
+        output: &Output,
         frame_length: fn(&[u8]) -> Option<usize>,
-    ) -> io::Result<()> {
-        let mut bytes = std::mem::take(&mut self.unfinished);
-        append(&mut bytes, slices, length);
-        let mut rest = bytes.as_slice();
-        while let Some(frame) = frame_length(rest).and_then(|length| rest.split_off(..length)) {
-            let kind = if str::from_utf8(frame).is_ok() { Data::Text } else { Data::Binary };
-            self.push_frame(OpCode::Data(kind), &[IoSlice::new(frame)], frame.len())?;
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_flush(stream, context))?;
+        if self.has_sent_close {
+            return Poll::Ready(Ok(output.pending()));
         }
-        self.unfinished = if rest.len() == bytes.len() { bytes } else { rest.to_vec() };
-        Ok(())
+        let (mut rest, mut taken) = (Cursor { piece: &[], later: output.pieces() }, 0);
+        while taken < output.pending() {
+            if self.missing == 0 {
+                let length = frame_length(rest.peek()).ok_or(io::ErrorKind::InvalidData)?;
+                // Ending a call between two frames lets a pong pass.
+                if taken > 0 && taken + length > MAX_PAYLOAD {
+                    break;
+                }
+                let kind = if is_utf_8(rest.clone().take(length)) { Data::Text } else { Data::Binary };
+                self.push_header(OpCode::Data(kind), length)?;
+                self.missing = length;
+            }
+            let length = self.missing.min(MAX_PAYLOAD);
+            rest.take(length).for_each(|piece| self.output.extend_from_slice(piece));
+            (self.missing, taken) = (self.missing - length, taken + length);
+            if self.missing > 0 {
+                break;
+            }
+        }
+        let _ = self.poll_flush(stream, context)?;
+        Poll::Ready(Ok(taken))
     }
 
     /// The size of the protocol header or SASL frame with which `slices` start. Each gets its own message, for clients that
@@ -155,12 +176,14 @@ impl WebSocket {
             }
             // An idle connection keeps no buffer.
             (self.output, self.written) = (Vec::new(), 0);
-            let Some(ping) = self.decoder.ping.take() else { return Pin::new(stream).poll_flush(context) };
+            let Some(ping) = self.decoder.ping.take_if(|_| self.missing == 0) else {
+                return Pin::new(stream).poll_flush(context);
+            };
             self.push_frame(OpCode::Control(Control::Pong), &[IoSlice::new(&ping)], ping.len())?;
         }
     }
 
-    /// Sends the close frame, once.
+    /// Sends the close frame, once. It is omitted if the last frame is incomplete.
     pub(super) fn poll_close(
         &mut self,
         stream: &mut Stream,
@@ -178,15 +201,69 @@ impl WebSocket {
 
     /// Encodes a frame with the first `length` bytes of `slices`. No frame may follow the close frame.
     fn push_frame(&mut self, opcode: OpCode, slices: &[IoSlice<'_>], length: usize) -> io::Result<()> {
-        if self.has_sent_close {
+        if self.has_sent_close || self.missing > 0 {
             return Ok(());
         }
-        let header = FrameHeader { opcode, ..FrameHeader::default() };
-        self.output.reserve(header.len(length as u64) + length);
-        header.format(length as u64, &mut self.output).map_err(io::Error::other)?;
+        self.push_header(opcode, length)?;
         append(&mut self.output, slices, length);
         Ok(())
     }
+
+    /// Encodes the header of a frame with `length` bytes of payload.
+    fn push_header(&mut self, opcode: OpCode, length: usize) -> io::Result<()> {
+        let header = FrameHeader { opcode, ..FrameHeader::default() };
+        self.output.reserve(header.len(length as u64) + length.min(MAX_PAYLOAD));
+        header.format(length as u64, &mut self.output).map_err(io::Error::other)
+    }
+}
+
+/// A position in the pieces of an [`Output`].
+#[derive(Clone)]
+struct Cursor<'a, I> {
+    piece: &'a [u8],
+    later: I,
+}
+
+impl<'a, I: Iterator<Item = &'a [u8]>> Cursor<'a, I> {
+    /// The next contiguous bytes, which are empty only at the end.
+    fn peek(&mut self) -> &'a [u8] {
+        if self.piece.is_empty() {
+            self.piece = self.later.next().unwrap_or_default();
+        }
+        self.piece
+    }
+
+    /// Moves past the next `length` bytes, and returns their pieces.
+    fn take(&mut self, mut length: usize) -> impl Iterator<Item = &'a [u8]> {
+        std::iter::from_fn(move || {
+            let count = self.peek().len().min(length);
+            length -= count;
+            self.piece.split_off(..count).filter(|piece| !piece.is_empty())
+        })
+    }
+}
+
+/// Whether the pieces together are valid UTF-8. A character may span several of them.
+fn is_utf_8<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> bool {
+    let mut divided = Vec::new();
+    for mut piece in pieces {
+        while !divided.is_empty()
+            && let Some(byte) = piece.split_off_first()
+        {
+            divided.push(*byte);
+            match str::from_utf8(&divided) {
+                Ok(_) => divided.clear(),
+                Err(error) if error.error_len().is_some() => return false,
+                Err(_) => {}
+            }
+        }
+        match str::from_utf8(piece) {
+            Ok(_) => {}
+            Err(error) if error.error_len().is_some() => return false,
+            Err(error) => divided.extend_from_slice(&piece[error.valid_up_to()..]),
+        }
+    }
+    divided.is_empty()
 }
 
 /// Appends the first `length` bytes of `slices`.
