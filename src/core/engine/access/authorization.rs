@@ -201,6 +201,10 @@ impl Authorization {
             host.and_then(|host| self.rights_in(access, host).ok()).unwrap_or_else(|| Arc::clone(&NOTHING));
     }
 
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.is_revoked
+    }
+
     /// Removes all rights permanently.
     pub(crate) fn revoke(&mut self) {
         (self.rights, self.is_revoked, self.expires) = (Arc::clone(&NOTHING), true, NEVER);

@@ -280,7 +280,10 @@ impl Caller {
             Request::Bind(it) if followed_exchange(&it.source, &it.key, &it.arguments).is_some() => {
                 self.check(&needs::to_bind(it))
             }
-            // A refusal removes a stored subscription, which an outage of a backend must not do.
+            // `Forbidden` removes a stored subscription, which a revoked login or an outage of a backend must not do.
+            Request::CheckSubscribe { .. } if self.authorization.is_revoked() => {
+                Err(Refusal::ForbiddenHost(self.opened_host()?.name().to_string()))
+            }
             Request::CheckSubscribe { .. } => {
                 let needs = needs::of_request(request);
                 self.check(&needs).map_err(|refusal| match self.authorization.are_undecided(&needs) {
