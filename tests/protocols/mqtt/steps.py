@@ -3,7 +3,7 @@
 import uuid
 from contextlib import ExitStack, suppress
 
-from support.mqtt import CONNACK, PING, PINGRESP, PUBACK, V5, Closed, Mqtt
+from support.mqtt import CONNACK, PING, PINGRESP, PUBACK, PUBREC, V5, Closed, Mqtt
 from support.waiting import until
 
 
@@ -106,3 +106,23 @@ def survivors_of_fight(connect, servers, client_id, stored):
 
     until(is_decided, "the end of all connections but one")
     return clients
+
+
+def drain_full_virtual_host(connect, servers):
+    """A stored session receives with QoS 2 on each server, while its backlog keeps the virtual host above `max-bytes`."""
+    api, vhost, payloads = servers[0].api, unique(), numbered(len(servers) + 2, 2000)
+    api.put(f"vhosts/{vhost}")
+    api.put(f"permissions/{vhost}/guest", configure=".*", write=".*", read=".*")
+    login = {"user": f"{vhost}:guest", "stored": True}
+    connect.subscriber("backlog", client_id="device", qos=2, to=servers[0], **login).disconnect()
+    publisher = connect(to=servers[0], **login)
+    assert not any(publisher.publish("backlog", payload, qos=2) for payload in payloads)
+    api.put(f"vhost-limits/{vhost}/max-bytes", value=1000)
+    for server, payload in zip(servers, payloads):
+        publisher = connect(to=server, **login)
+        until(lambda publisher=publisher: publisher.publish("other") == 0x97, "the limit", pause=0.1)
+        # This message is committed together with the publisher's own state.
+        assert is_closed_by(publisher, publisher.encode.publish("other", qos=2, retain=True)) or publisher.expect(PUBREC).reason == 0x97
+        device = connect("device", to=server, receive_maximum=1, **login)
+        assert device.receive().payload == payload
+        device.disconnect()

@@ -338,27 +338,42 @@ impl Caller {
         }
     }
 
-    /// Checks that the virtual host is below its limit on bytes.
+    /// Checks that the virtual host is below its limit on bytes, unless it cannot be drained without `publishes`.
     #[inline]
-    pub(super) fn check_room(&self, quota: &Quota, now: Time) -> Result<(), Refusal> {
-        self.check_room_for(quota, || 0, now)
+    pub(super) fn check_room(
+        &self,
+        quota: &Quota,
+        publishes: &[Publish<'_>],
+        now: Time,
+    ) -> Result<(), Refusal> {
+        self.check_room_for(quota, publishes, || 0, now)
     }
 
-    /// Checks that the virtual host stays below its limit with further `bytes`.
+    /// Like [`Caller::check_room`], with further `bytes`.
     #[inline]
     pub(super) fn check_room_for(
         &self,
         quota: &Quota,
+        publishes: &[Publish<'_>],
         bytes: impl Fn() -> u64,
         now: Time,
     ) -> Result<(), Refusal> {
         match (quota.byte_limit(), &self.host) {
-            (Some(limit), Some(host)) if self.services.queues().bytes_in(host, now) + bytes() >= limit => {
+            (Some(limit), Some(host))
+                if !self.stores_only_state(publishes)
+                    && self.services.queues().bytes_in(host, now) + bytes() >= limit =>
+            {
                 host.usage().note_full(now);
                 Err(self.refused(Refusal::TooMany { bound: Bound::HostBytes, limit }))
             }
             _ => Ok(()),
         }
+    }
+
+    /// Whether an adapter only replaces the state of its session, as MQTT does for each delivery with QoS 2. A client's
+    /// message either names an exchange, or is committed together with that state.
+    fn stores_only_state(&self, publishes: &[Publish<'_>]) -> bool {
+        matches!(publishes, [only] if self.trusted_session() == Some(only.session) && only.message.exchange.is_empty())
     }
 
     /// Writes a change that raises no event to the audit log.

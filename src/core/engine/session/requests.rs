@@ -21,7 +21,7 @@ use crate::store::with_recorded_position;
 use crate::topology::declaration;
 use fairlead_journal::Position;
 use fairlead_kernel::queue::Modification;
-use fairlead_kernel::session::{Event, Outcome, Reply, Request, SessionEnd, Unsettled};
+use fairlead_kernel::session::{Event, Outcome, Publish, Reply, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{ConsumerId, Refusal, SessionId, Time};
 use std::sync::Arc;
 
@@ -464,7 +464,7 @@ impl Connection {
     }
 
     /// Checks that the virtual host has capacity for more messages.
-    pub(crate) fn check_room(&self, bytes: u64, now: Time) -> Result<(), Refusal> {
-        self.caller.check_room_for(&self.quota, || bytes, now)
+    pub(crate) fn check_room(&self, publishes: &[Publish<'_>], bytes: u64, now: Time) -> Result<(), Refusal> {
+        self.caller.check_room_for(&self.quota, publishes, || bytes, now)
     }
 }

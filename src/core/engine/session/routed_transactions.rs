@@ -45,7 +45,7 @@ impl RoutedTransacting<'_> {
         else {
             return Ok(RoutedPublishes::default());
         };
-        caller.check_room(self.publishing.quota, now)?;
+        caller.check_room(self.publishing.quota, &publishes, now)?;
         let targets = Scratch::with(|scratch| {
             self.publishing.place_batch(&mut batch, true, scratch);
             drop(self.publishing.place_postponed(&mut batch, scratch));

@@ -88,7 +88,7 @@ impl Transacting<'_> {
             return Ok(PreparedParts::default());
         };
         if !publishes.is_empty()
-            && let Err(refusal) = caller.check_room(self.publishing.quota, now)
+            && let Err(refusal) = caller.check_room(self.publishing.quota, &publishes, now)
         {
             batch.refuse_all(&refusal);
         }

@@ -8,8 +8,9 @@ import pytest
 from cluster.members import Members, start, together
 from protocols.mqtt.brokers import ClusterNode
 from protocols.mqtt.conformance.statements import each_kind_of_session
-from protocols.mqtt.steps import collect, numbered, publish_all, survivors_of_fight, unique
+from protocols.mqtt.steps import collect, drain_full_virtual_host, numbered, publish_all, queue_of, survivors_of_fight, unique
 from support.mqtt import PUBACK, PUBLISH, PUBREC, SUBACK
+from support.steps import consumers
 from support.waiting import until
 
 
@@ -143,3 +144,26 @@ def test_each_node_refuses_delayed_retained_messages_beyond_the_limit(members, c
     assert [clients[0].publish("a", bytes(20_000), retain=True, user_properties=delay) for _ in range(3)] == [0] * 3
     for client in clients:
         until(lambda client=client: client.publish("a", bytes(20_000), retain=True, user_properties=delay) == 0x97, "the refusal", pause=0.2)
+
+
+@pytest.mark.long
+def test_a_login_that_is_revoked_during_connect_keeps_the_stored_filters(connect, nodes, name):
+    """Each shared filter waits for other nodes while it is resumed, so some revocations arrive between two filters."""
+    api, permission, login = nodes[0].api, f"permissions/%2F/{name}", {"user": name, "password": name, "stored": True}
+    filters, channel = [f"$share/group/{name}/{number}" for number in range(30)], nodes[1].channel()
+    api.put(f"users/{name}", password=name, tags="")
+    api.put(permission, configure=".*", write=".*", read=".*")
+    connect.subscriber(*filters, client_id=name, **login).disconnect()
+    for node in nodes * 4:
+        until(lambda: not consumers(channel, queue_of(name)), "the end of the previous connection")
+        client = connect.dial(node)
+        client.send(client.encode.connect(name, **login))
+        until(lambda: consumers(channel, queue_of(name)), "the consumer of the session", pause=0.001)
+        api.delete(permission)
+        client.ending()
+        api.put(permission, configure=".*", write=".*", read=".*")
+    assert connect(name, **login).unsubscribe(*filters) == [0] * len(filters)
+
+
+def test_a_session_with_qos_2_drains_a_full_virtual_host_through_any_node(connect, nodes):
+    drain_full_virtual_host(connect, nodes)

@@ -116,7 +116,7 @@ impl Client {
             (self.reached_by(caller, publishes)?, self.by_node(deliveries));
         // Only the client's own node has its quota.
         if !publishes.is_empty() {
-            connection.check_room(copied_bytes, now)?;
+            connection.check_room(publishes, copied_bytes, now)?;
         }
         places.extend(settled.keys());
         let (has_groups, may_forward) = (self.cluster.groups.exist(), !caller.role().is_forwarded());

@@ -107,7 +107,7 @@ impl Publishing<'_> {
     pub(super) fn publish(&mut self, publishes: &[Publish<'_>], now: Time, events: &mut Vec<Event>) -> usize {
         let caller = self.caller;
         let Some(mut batch) = Batch::new(caller, publishes, now, events) else { return 0 };
-        if let Err(refusal) = caller.check_room(self.quota, now) {
+        if let Err(refusal) = caller.check_room(self.quota, publishes, now) {
             batch.refuse_all(&refusal);
             return 0;
         }
@@ -276,7 +276,7 @@ impl Publishing<'_> {
             all.saturating_sub(batch.publishes.iter().map(size).sum())
         };
         if lists.groups.len() > 1
-            && let Err(refusal) = self.caller.check_room_for(self.quota, copies, batch.now)
+            && let Err(refusal) = self.caller.check_room_for(self.quota, batch.publishes, copies, batch.now)
         {
             batch.refuse_all(&refusal);
         }
