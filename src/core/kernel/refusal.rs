@@ -95,6 +95,28 @@ pub enum Bound {
     TransactionMemory,
 }
 
+impl fmt::Display for Bound {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Bound::Queues => "queues per virtual host",
+            Bound::Exchanges => "exchanges per virtual host",
+            Bound::Bindings => "bindings per virtual host",
+            Bound::Consumers => "consumers per session",
+            Bound::Connections => "connections",
+            Bound::UserConnections => "connections per user",
+            Bound::HostConnections => "connections in this virtual host",
+            Bound::HostBytes => "bytes of messages in this virtual host",
+            Bound::Memory => "bytes of memory for the broker",
+            Bound::Disk => "bytes of room on the disk",
+            Bound::TransactionMemory => "bytes of memory for all open transactions",
+            Bound::RoutingSteps => "routing steps per message",
+            Bound::Transaction => "bytes per transaction",
+            Bound::Branches => "distributed transaction branches per virtual host",
+            Bound::BranchBytes => "bytes in distributed transaction branches per virtual host",
+        })
+    }
+}
+
 /// Why a request was refused. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Refusal {
@@ -159,7 +181,7 @@ pub enum Refusal {
     #[error("queue '{0}' does not support a session-wide prefetch limit")]
     SessionWindow(String),
     /// A limit was reached.
-    #[error("the limit for {bound:?} ({limit}) is reached")]
+    #[error("the limit of {limit} {bound} is reached")]
     TooMany {
         /// The limit that was reached.
         bound: Bound,

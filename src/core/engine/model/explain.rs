@@ -1,6 +1,6 @@
 //! Formats refusals for operators, for example how a declaration differs from the existing object.
 
-use fairlead_kernel::refusal::{Bound, Difference, Refusal};
+use fairlead_kernel::refusal::{Difference, Refusal};
 use fairlead_kernel::value::Value;
 
 /// Say why something cannot be declared, without its name.
@@ -8,9 +8,6 @@ use fairlead_kernel::value::Value;
 pub fn explain(refusal: &Refusal) -> String {
     match refusal {
         Refusal::Inequivalent { difference, .. } => explain_difference(difference),
-        Refusal::TooMany { bound, limit } => {
-            format!("the limit of {limit} {} is reached", describe_bound(*bound))
-        }
         Refusal::NotFound(..)
         | Refusal::Locked(_)
         | Refusal::InExclusiveUse(_)
@@ -23,6 +20,7 @@ pub fn explain(refusal: &Refusal) -> String {
         | Refusal::BadBinding(_)
         | Refusal::NoVirtualHost(_)
         | Refusal::LoginRefused
+        | Refusal::TooMany { .. }
         | Refusal::Forbidden(_)
         | Refusal::ForbiddenHost(_)
         | Refusal::UserId { .. }
@@ -58,26 +56,6 @@ fn explain_difference(difference: &Difference) -> String {
             format!("it exists with {name} {}, but is declared without it", describe_value(current))
         }
         Difference::Argument { name, received: None, current: None } => format!("{name} differs"),
-    }
-}
-
-fn describe_bound(bound: Bound) -> &'static str {
-    match bound {
-        Bound::Queues => "queues per virtual host",
-        Bound::Exchanges => "exchanges per virtual host",
-        Bound::Bindings => "bindings per virtual host",
-        Bound::Consumers => "consumers per session",
-        Bound::Connections => "connections",
-        Bound::UserConnections => "connections per user",
-        Bound::HostConnections => "connections in this virtual host",
-        Bound::HostBytes => "bytes of messages in this virtual host",
-        Bound::Memory => "bytes of memory for the broker",
-        Bound::Disk => "bytes of room on the disk",
-        Bound::TransactionMemory => "bytes of memory for all open transactions",
-        Bound::RoutingSteps => "routing steps per message",
-        Bound::Transaction => "bytes per transaction",
-        Bound::Branches => "distributed transaction branches per virtual host",
-        Bound::BranchBytes => "bytes in distributed transaction branches per virtual host",
     }
 }
 
