@@ -6,7 +6,7 @@ use base64::Engine;
 use fairlead_arguments::declare::{Declared, RESERVED_PREFIX, queue_settings};
 use fairlead_kernel::Value;
 use fairlead_kernel::session::Request;
-use fairlead_kernel::settings::{Setting, Values};
+use fairlead_kernel::settings::{Setting, Values, deduplication};
 use md5::{Digest, Md5};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use std::borrow::Cow;
@@ -110,8 +110,12 @@ pub(crate) struct QueueHeaders {
 
 impl QueueHeaders {
     pub(crate) fn of(head: &Head<'_>) -> Result<QueueHeaders, Fault> {
+        // On SEND, `persistent` and the header with the deduplication id describe the message.
+        let is_send = head.command == "SEND";
         let mut arguments: Vec<(String, Value)> = Vec::new();
-        for (name, text) in &head.headers {
+        for (name, text) in
+            head.headers.iter().filter(|(name, _)| !is_send || name != deduplication::DEFAULT_HEADER)
+        {
             let Some(argument) =
                 Setting::of_argument(name).filter(|_| arguments.iter().all(|(known, _)| known != name))
             else {
@@ -124,8 +128,7 @@ impl QueueHeaders {
             };
             arguments.push((name.to_string(), value));
         }
-        // On SEND, `persistent` is a property of the message.
-        let alias = if head.command == "SEND" { None } else { head.flag("persistent")? };
+        let alias = if is_send { None } else { head.flag("persistent")? };
         Ok(QueueHeaders {
             durable: head.flag("durable")?.or(alias),
             auto_delete: head.flag("auto-delete")?,

@@ -78,6 +78,14 @@ def test_send_tells_queue_headers_from_message_headers(client, shown, name, queu
     assert (flags(shown(name)), shown(name)["arguments"]["x-overflow"]) == ({"durable"}, "reject-publish")
 
 
+@pytest.mark.fairlead_only("RabbitMQ has no deduplication")
+def test_the_deduplication_id_of_a_send_is_not_a_queue_argument(client, channel, name, queue):
+    channel.queue_declare(name, durable=True, arguments={"x-deduplication-window": 600_000})
+    for id in "aab":
+        client.send(queue, id.encode(), headers={"x-deduplication-header": id})
+    assert client.subscribe(queue).bodies(2) == [b"a", b"b"]
+
+
 def test_a_header_selects_a_quorum_queue(client, shown, name, queue):
     quorum = {"x-queue-type": "quorum"}
     assert client.send(queue, b"one", headers=quorum).subscribe(queue, quorum).bodies(1) == [b"one"]
