@@ -203,6 +203,16 @@ def test_a_request_gets_its_reply_through_a_temporary_queue(connect, client, que
         assert (reply.headers["subscription"], reply.body) == (subscription, b"answer")
 
 
+@pytest.mark.fairlead_only("This is Fairlead's own rule")
+def test_a_temporary_queue_can_be_used_again_after_unsubscribe(connect, client, queue):
+    server = connect().subscribe(queue)
+    for answer in (b"first", b"second"):
+        client.send(queue, b"question", headers={"reply-to": "/temp-queue/a"})
+        server.send(server.message().headers["reply-to"], answer)
+        assert client.bodies(1) == [answer]
+        client.request("UNSUBSCRIBE", {"id": "/temp-queue/a"})
+
+
 def test_an_amqp_server_replies_to_a_temporary_queue(client, channel, shown, name, queue):
     client.send(queue, b"question", headers={"reply-to": "/temp-queue/a"})
     reply_to = get_one(channel, name).properties.reply_to

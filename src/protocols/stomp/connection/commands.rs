@@ -239,6 +239,8 @@ impl Connection {
             .ok_or_else(|| format!("no subscription has the id '{name:.100}'"))?;
         let queue = self.state.subscriptions.by_consumer.get(&consumer).and_then(|it| it.own_queue.clone());
         let queue = queue.filter(|_| headers.durable == Some(true));
+        // The queue of a `/temp-queue/` address is deleted with its consumer.
+        self.state.reply_queues.remove(name);
         self.run(Then::Receipt(receipt), move |engine| procedures::unsubscribe(engine, consumer, queue));
         Ok(())
     }
