@@ -120,7 +120,7 @@ pub(crate) fn write(frame: &mut Writer<'_>, delivery: &Delivery<'_>, readers: &H
             frame.number(name, value);
         }
     }
-    if let Some(address) = properties.reply_to.and_then(text) {
+    if let Some(address) = properties.reply_to.and_then(text).filter(|address| !address.is_empty()) {
         if is_destination(address) {
             frame.header("reply-to", address);
         } else if let Some((exchange, key)) = reply_exchange(address, delivery, readers) {
