@@ -2,9 +2,10 @@
 
 use crate::Fault;
 use crate::frame::{Head, flag, invalid_header, number};
-use fairlead_kernel::selector::{self, Selector};
+use fairlead_kernel::message::HeadReaders;
+use fairlead_kernel::selector::{self, MessageProperties, Selector};
 use fairlead_kernel::session::{
-    CONSUMER_TIMEOUT, Outcome, Request, Unsettled, UnsettledDeliveries, consumer_timeout,
+    CONSUMER_TIMEOUT, Delivery, Outcome, Request, Unsettled, UnsettledDeliveries, consumer_timeout,
 };
 use fairlead_kernel::settings::ConsumerSettings;
 use fairlead_kernel::{ConsumerId, SessionId, Time, Value, stream};
@@ -27,6 +28,9 @@ pub(crate) struct Subscription {
     pub(crate) name: String,
     /// The queue that was declared for a subscription to an exchange.
     pub(crate) own_queue: Option<String>,
+    /// The selector, if the queue serves only this subscription. A consumer's selector would leave the other messages in it
+    /// forever, and a queue's filter could not change when a durable subscription is resumed.
+    pub(crate) filter: Option<Selector>,
     pub(crate) mode: AckMode,
     pub(crate) timeout: Option<u64>,
     pub(crate) unsettled: UnsettledDeliveries,
@@ -63,6 +67,15 @@ impl Subscription {
         };
         let id = head.get("id").map(str::to_owned);
         Ok((Subscription { id, name, mode, timeout, ..Subscription::default() }, settings))
+    }
+
+    /// Whether the filter drops a message. As with a queue's filter, one that exhausts the budget passes.
+    pub(crate) fn drops(&self, delivery: &Delivery<'_>, readers: &HeadReaders) -> bool {
+        let Some(filter) = &self.filter else { return false };
+        let Delivery { message, redelivered, expires, .. } = *delivery;
+        let mut budget = selector::COMPARISONS_MOST;
+        !filter.selects_within(&MessageProperties { message, readers, redelivered, expires }, &mut budget)
+            && budget > 0
     }
 }
 

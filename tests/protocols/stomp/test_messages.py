@@ -5,8 +5,9 @@ import time
 import pika
 import pytest
 
+from protocols.stomp.test_destinations import subscription_queue
 from support.node import after
-from support.steps import get_one
+from support.steps import depth, get_one
 
 # The name of a header, with the name and the value of its property.
 PROPERTIES = {
@@ -105,6 +106,23 @@ def test_a_selector_applies_to_a_topic(client, name):
     topic = f"/topic/{name}"
     client.subscribe(topic, {"selector": "colour = 'red'"}).send(topic, b"blue", headers={"colour": "blue"})
     assert client.send(topic, b"red", headers={"colour": "red"}).bodies(1) == [b"red"]
+
+
+@pytest.mark.fairlead_only("RabbitMQ's STOMP plugin has no selectors")
+@pytest.mark.parametrize("mode", [{}, {"ack": "client-individual", "prefetch-count": 1}], ids=["auto", "client"])
+@pytest.mark.parametrize(("is_named", "left"), [(False, 0), (True, 2)])
+def test_a_topic_subscription_drops_other_messages_unless_its_queue_is_named(client, channel, name, mode, is_named, left):
+    headers = {"durable": "true", "auto-delete": "false", "x-queue-name": name if is_named else None, **mode}
+    topic = f"/topic/{name}"
+    client.subscribe(topic, {"selector": "colour = 'blue'", **headers}).request("UNSUBSCRIBE", {"id": "0"})
+    client.send(topic, b"one", b"two", headers={"colour": "blue"}).send(topic, b"red", headers={"colour": "red"})
+    assert client.subscribe(topic, {"selector": "colour = 'red'", **headers}).bodies(1) == [b"red"]
+    assert depth(channel, name if is_named else subscription_queue(name, "0")) == left
+
+
+@pytest.mark.fairlead_only("This is Fairlead's own rule")
+def test_an_empty_reply_address_is_omitted(client, queue):
+    assert "reply-to" not in client.send(queue, b"one", headers={"reply-to": ""}).subscribe(queue).message().headers
 
 
 @pytest.mark.fairlead_only("RabbitMQ's STOMP plugin has no selectors")

@@ -225,6 +225,13 @@ impl Adapter for Connection {
             }
             return;
         };
+        if subscription.drops(delivery, &self.settings.common.readers) {
+            if delivery.acknowledge {
+                self.state.requests.settle(SESSION, Outcome::Accepted, unsettled);
+                self.state.requests.hurry();
+            }
+            return;
+        }
         let tag = if delivery.acknowledge {
             subscription.unsettled.push(unsettled, now)
         } else {

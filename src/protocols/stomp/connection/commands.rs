@@ -204,7 +204,7 @@ impl Connection {
 
     fn subscribe(&mut self, head: &Head<'_>, receipt: Option<Box<str>>) -> Result<(), Fault> {
         let destination = Destination::parse(head.require("destination")?)?;
-        let (mut subscription, settings) = Subscription::of(head, self.settings.max_unsettled)?;
+        let (mut subscription, mut settings) = Subscription::of(head, self.settings.max_unsettled)?;
         let (mut headers, vhost) = (QueueHeaders::of(head)?, &self.state.vhost);
         let (queue, mut requests) = match destination {
             Destination::Queue(name) => (name.to_string(), vec![headers.declaration(&name, vhost, false)?]),
@@ -216,6 +216,8 @@ impl Connection {
                     self.peer.names.next(SUBSCRIPTION_PREFIX)
                 });
                 subscription.own_queue = Some(name.clone());
+                // Other consumers may want the remaining messages of a named queue.
+                subscription.filter = settings.selector.take_if(|_| head.get("x-queue-name").is_none());
                 let binding =
                     declared_binding(&exchange, &settings::Destination::Queue(name.clone()), &key, &[])?;
                 let check = Request::DeclareExchange { name: exchange.into_owned(), settings: None };
