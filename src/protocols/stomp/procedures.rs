@@ -95,12 +95,19 @@ async fn restore_queues(engine: &Engine, transaction: &str) -> Result<(), Fault>
     Ok(())
 }
 
+/// Waits for the refusal of any earlier SEND, which ends the connection and its procedure.
+///
+/// Every reply follows such a refusal, and the client's own node answers this request. [`Request::AwaitPublishes`] would
+/// also wait for each node that the connection has published to.
+async fn await_refusals(engine: &Engine) {
+    drop(engine.ask(SESSION, Request::LocateQueue { name: String::new() }).await);
+}
+
 pub(crate) async fn end_transaction(engine: Engine, name: String, commits: bool) -> Result<(), Fault> {
     if commits {
         // The transaction is still open, so that the end of the connection would requeue its deliveries.
         restore_queues(&engine, &name).await?;
-        // The reply to any request follows the refusal of an earlier SEND, which ends the connection and this procedure.
-        engine.ask(SESSION, Request::DescribeQueue { name: String::new() }).await?;
+        await_refusals(&engine).await;
     }
     let Transaction { session, settlements, .. } =
         engine.with(|state| state.transactions.remove(&name)).ok_or_else(|| unknown_transaction(&name))?;
