@@ -8,9 +8,9 @@ use crate::session::OWN;
 use crate::session::inbound::Staged;
 use crate::session::ledger::Record;
 use fairlead_adapter::{Fate, OwnedBatch};
-use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::OwnedPublish;
+use fairlead_kernel::{Message, Refusal};
 use std::sync::Arc;
 
 pub(crate) async fn publish_staged(engine: Engine) -> Result<(), Fault> {
@@ -92,10 +92,8 @@ fn to_command(engine: &Engine, publish: &OwnedPublish, is_atomic: bool) -> (u64,
     (number, envelope)
 }
 
-/// The bytes of a message's head and body.
 fn size(staged: &Staged) -> u64 {
-    let message = &staged.publish.message;
-    message.body.iter().chain([&message.head]).map(|part| part.len() as u64).sum()
+    Message::view(&staged.publish.message).content_bytes() as u64
 }
 
 /// Passes delayed messages to the inbox as far as it has room for them, and refuses the rest.
