@@ -18,7 +18,7 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt};
 use serde::de::{DeserializeOwned, IgnoredAny};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::Hash;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::AtomicBool;
@@ -32,6 +32,10 @@ const SHARED_FOR: Duration = Duration::from_secs(5);
 
 /// The least time between two searches for the same broker, however many objects need it.
 const SEARCH_EVERY: Duration = Duration::from_secs(1);
+
+/// How long a password that the operator has written is assumed to be in effect. Each write costs the broker a key
+/// derivation, so it is not repeated in every check.
+const REWRITE_PASSWORDS_EVERY: Duration = Duration::from_mins(5);
 
 /// Namespace and name of a BrokerCluster.
 type ClusterKey = (String, String);
@@ -70,8 +74,30 @@ pub struct Broker {
     pub protocols: BTreeSet<Protocol>,
     /// Whether the last check has found no tenant, and nothing that a former one has left.
     pub has_no_tenants: AtomicBool,
+    /// The users whose passwords it has received recently.
+    pub written_passwords: WrittenPasswords,
     /// The UID of its pod.
     pod: Option<String>,
+}
+
+/// The users whose passwords were written recently. The API shows no passwords, so only another write undoes a change by
+/// a restore, an import or an administrator. A new pod starts with an empty set.
+#[derive(Default)]
+pub struct WrittenPasswords(Mutex<Option<(Instant, HashSet<String>)>>);
+
+impl WrittenPasswords {
+    /// Whether the user's password need not be written again yet.
+    pub async fn contains(&self, user: &str) -> bool {
+        let mut written = self.0.lock().await;
+        written.take_if(|(since, _)| since.elapsed() >= REWRITE_PASSWORDS_EVERY);
+        written.as_ref().is_some_and(|(_, users)| users.contains(user))
+    }
+
+    /// Records that the broker has the user's current password.
+    pub async fn insert(&self, user: &str) {
+        let mut written = self.0.lock().await;
+        written.get_or_insert_with(|| (Instant::now(), HashSet::new())).1.insert(user.to_owned());
+    }
 }
 
 /// The lists of a broker's objects, each cached for some seconds.
@@ -176,7 +202,15 @@ impl Broker {
             user_limits: SharedList::new("/api/user-limits"),
             marks: SharedList::new("/api/owners"),
         };
-        Self { client, lists, tls: None, protocols: BTreeSet::new(), has_no_tenants: false.into(), pod: None }
+        Self {
+            client,
+            lists,
+            tls: None,
+            protocols: BTreeSet::new(),
+            has_no_tenants: false.into(),
+            written_passwords: WrittenPasswords::default(),
+            pod: None,
+        }
     }
 }
 
@@ -346,6 +380,18 @@ fn address(pod: &Pod) -> Option<SocketAddr> {
 mod tests {
     use super::*;
     use futures::FutureExt;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_password_is_written_again_after_five_minutes() {
+        let written = WrittenPasswords::default();
+        for _ in 0..2 {
+            assert!(!written.contains("app").await);
+            written.insert("app").await;
+            tokio::time::advance(Duration::from_secs(299)).await;
+            assert!(written.contains("app").await && !written.contains("other").await);
+            tokio::time::advance(Duration::from_secs(1)).await;
+        }
+    }
 
     #[tokio::test]
     async fn an_unresponsive_broker_is_asked_once_for_all_callers() {

@@ -7,7 +7,7 @@ use super::differences::Differences;
 use super::limits::Limits;
 use super::permissions;
 use super::tenants::confinement;
-use crate::broker_client::{FoundUser, path};
+use crate::broker_client::{FoundUser, WriteResult, path};
 use crate::brokers::Broker;
 use crate::context::Guarded;
 use crate::crd::{ClusterRef, DataDeletionPolicy, DeclaredStatus, EffectiveAccess, SecretName, Tenant, User};
@@ -80,6 +80,7 @@ impl Declared for User {
         if authority != authority_sha256(access.broker)
             || status.binding.as_ref().is_some_and(|binding| binding.protocols != access.broker.protocols)
             || status.access != Some(permissions::access(self, status))
+            || !access.broker.written_passwords.contains(name(self)).await
         {
             return Ok(false);
         }
@@ -117,7 +118,12 @@ impl Declared for User {
                 .property("the previous password", has_unwanted_password(self, there), false)
                 .property("the Secret's version", json!(known), json!(password.version))
         };
-        let changed = declared_object(self, &password.text).apply(client, status, compare).await?;
+        let object = declared_object(self, &password.text, known != password.version);
+        let changed = object.apply(client, status, compare).await?;
+        if !changed && !access.broker.written_passwords.contains(name(self)).await {
+            rewrite_password(access.broker, &object).await?;
+        }
+        access.broker.written_passwords.insert(name(self)).await;
         status.binding = Some(SecretName {
             name: name_of_secret,
             resource_version: password.version,
@@ -155,7 +161,7 @@ impl Declared for User {
     async fn remove(&self, broker: &Broker, status: &mut DeclaredStatus, _: bool) -> Result<(), Error> {
         permissions::withdraw(&broker.client, self).await?;
         if status.created {
-            broker.client.delete(&declared_object(self, "").path).await?;
+            broker.client.delete(&path(&["api", "users", name(self)])).await?;
         }
         Ok(())
     }
@@ -177,12 +183,24 @@ fn authority_sha256(broker: &Broker) -> Option<String> {
     Some(config_map::sha256(broker.tls.as_ref()?.authority.as_deref().unwrap_or_default()))
 }
 
-fn declared_object(user: &User, password: &str) -> DeclaredObject {
+/// Writes the password of an existing user again. The broker ignores the request if it already has that password.
+async fn rewrite_password(broker: &Broker, user: &DeclaredObject) -> Result<(), Error> {
+    if broker.client.put(&user.path, &user.body).await? == WriteResult::Updated {
+        return Ok(());
+    }
+    // The grant of a tenant may have been withdrawn since the user was read, and the new user would have no mark.
+    broker.client.delete(&user.path).await?;
+    Err(Error::Waiting(format!("{} was deleted in the broker", user.what)))
+}
+
+fn declared_object(user: &User, password: &str, has_secret_changed: bool) -> DeclaredObject {
     let name = name(user);
+    // Only a change of the Secret starts an overlap. Null keeps a running one, unless the broker has another password.
+    let overlap = Some(user.spec.password_overlap_seconds).filter(|it| has_secret_changed || *it == 0);
     DeclaredObject {
         what: format!("user '{name}'"),
         path: path(&["api", "users", name]),
-        body: json!({ "password": password, "tags": user.spec.tags, "previous_password_seconds": user.spec.password_overlap_seconds }),
+        body: json!({ "password": password, "tags": user.spec.tags, "previous_password_seconds": overlap }),
         mark: Declared::mark(user),
         adoption: user.spec.adoption_policy,
         update: Update::InPlace,

@@ -2,6 +2,7 @@
 
 import urllib.request
 
+import pika
 import pytest
 
 from kubernetes.broker import Broker, declared
@@ -121,6 +122,30 @@ def test_a_schedule_writes_to_a_volume_and_keeps_the_newest_backups(broker, name
     assert eventually(lambda: (found := copy.http("GET", "queues", "/", "kept"))[0] == 200 and found[1], "the queue")["messages"] == 0
     assert "spec.restore was not applied" in copy.resource()["status"]["warnings"][0]
     namespace.kubectl("delete", "brokercluster/copy", "backup/often")
+
+
+def test_a_restore_under_the_same_name_does_not_bring_a_replaced_password_back(server, place):
+    def logs_in(password):
+        try:
+            broker.connect("app", password=password).close()
+        except pika.exceptions.AMQPConnectionError:
+            return False
+        return True
+
+    broker, storage = Broker(place).make(), s3(server, "passwords")
+    store_keys(place)
+    broker.declare("User", "app", access="All", passwordOverlapSeconds=3600)
+    old = place.secret("app-binding")["password"]
+    back_up(broker, "once", storage=storage)
+    until_complete(place, "once")
+    place.patch("secret", "app-binding", {"stringData": {"password": "new one"}})
+    eventually(lambda: logs_in("new one"), "the new password")
+
+    place.kubectl("delete", "brokercluster", "broker", "--cascade=foreground")
+    place.kubectl("delete", "pvc", "data-broker-0")
+    broker.make(restore={"storage": storage})
+    eventually(lambda: logs_in("new one"), "the new password in the restored broker")
+    assert not logs_in(old)
 
 
 def test_the_loss_of_all_volumes_is_reported_and_the_good_backup_survives(server, place):
