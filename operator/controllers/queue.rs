@@ -63,8 +63,10 @@ impl Declared for Queue {
         let mut found = None;
         let compare_found = |there: &FoundQueue| compare(self, found.insert(there.clone()));
         let mut declared = declared_object(self).apply(client, status, compare_found).await;
-        // The broker also accepts a declaration with the queue's previous arguments, so its success proves nothing.
-        if let (UpdatePolicy::InPlace, Ok(false) | Err(Error::Differs(_)), Some(there)) =
+        if let (Ok(false), Some(there)) = (&declared, &found) {
+            declared = refuse_ignored_arguments(self, there).map(|()| false);
+        }
+        if let (UpdatePolicy::InPlace, Err(Error::Differs(_)), Some(there)) =
             (self.spec.update_policy, &declared, &found)
             && update_in_place(self, there, client, status.created).await?
         {
@@ -154,6 +156,38 @@ fn without_age_warning(arguments: &Arguments) -> Arguments {
     let mut arguments = arguments.clone();
     arguments.remove(AGE_WARNING);
     arguments
+}
+
+/// Returns an error if an argument with an effect differs, although the broker has accepted the declaration. For the sake
+/// of applications, it ignores some arguments of a redeclaration, and accepts the values from before a change in place.
+///
+/// Such a queue is never recreated, because a change in place by an administrator would then delete its messages.
+fn refuse_ignored_arguments(queue: &Queue, there: &FoundQueue) -> Result<(), Error> {
+    let effective = |arguments: &Arguments| {
+        let mut arguments = without_age_warning(arguments);
+        // The broker compares the type itself, and may have added the default of the virtual host.
+        arguments.retain(|name, _| {
+            name != "x-queue-type"
+                && Setting::of_argument(name).is_some()
+                && !Place::QueueArgument.is_inert(name)
+        });
+        arguments
+    };
+    let (there, wanted) = (effective(&there.arguments.arguments()), effective(&queue.spec.arguments));
+    let differences = Differences::default().arguments(&there, &wanted).list();
+    if differences.is_empty() {
+        return Ok(());
+    }
+    let remedy = if changes_in_place(&there, &wanted).is_empty() {
+        "change spec.arguments to match, or delete this resource and apply it again"
+    } else {
+        "set spec.updatePolicy to InPlace, or change spec.arguments to match"
+    };
+    Err(Error::Differs(format!(
+        "{} keeps its arguments: {}; {remedy}",
+        declared_object(queue).what,
+        differences.join("; ")
+    )))
 }
 
 /// Changes the differing arguments that the broker can change in place. Returns whether there were any.

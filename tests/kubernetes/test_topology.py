@@ -83,6 +83,34 @@ def test_arguments_change_in_place_unless_messages_would_be_lost(broker, namespa
         assert not inbox.cancelled
 
 
+@pytest.mark.parametrize(
+    ("name", "policy", "before", "after"),
+    [
+        ("ignored", "Fail", {}, {"x-delayed-retry-min": 1000}),
+        ("omitted", "Recreate", {"x-max-delivery-rate": 5}, {}),
+        ("reverted", "Fail", {"x-max-length": 3}, {"x-max-length": 1000}),
+    ],
+)
+def test_a_difference_that_a_redeclaration_tolerates_is_reported(broker, namespace, name, policy, before, after):
+    def change(arguments, policy):
+        removed = dict.fromkeys(before | after)
+        namespace.patch("queue.fairlead.dev", name, {"spec": {"arguments": removed | arguments, "updatePolicy": policy}})
+
+    def until_applied(arguments):
+        change(arguments, "InPlace")
+        namespace.until_condition("queue.fairlead.dev", name, "Ready")
+        assert broker.http("GET", "queues", "/", name)[1]["arguments"] == arguments
+
+    declare_queue(broker, name, arguments=after if name == "reverted" else before)
+    until_applied(before)
+    publish(broker, name)
+    change(after, policy)
+    message = namespace.until_degraded("queue.fairlead.dev", name, "Differs", 30)
+    assert next(iter(before | after)) in message and "InPlace" in message
+    until_applied(after)
+    assert ready_messages(broker, name) == 1
+
+
 def test_a_queue_with_messages_is_not_deleted_until_it_is_empty(broker, namespace):
     declare_queue(broker, "full")
     publish(broker, "full", 2)
