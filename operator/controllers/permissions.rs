@@ -93,17 +93,24 @@ pub async fn apply(client: &BrokerClient, user: &User, status: &mut DeclaredStat
     }
     // Topic permissions restrict the others, so they must be in effect first.
     changed |= topic_permissions::apply(client, user, status).await?;
+    let mut failure = None::<Error>;
     for wanted in &wanted {
         if !status.created {
             mark(user, &wanted.vhost).merge(client, &mut true).await?;
         }
         if !there.iter().any(|there| is(there, wanted)) {
             let body = json!({ "configure": wanted.configure, "write": wanted.write, "read": wanted.read });
-            client.put(&path(&["api", "permissions", &wanted.vhost, name(user)]), &body).await?;
-            changed = true;
+            match client.put(&path(&["api", "permissions", &wanted.vhost, name(user)]), &body).await {
+                Ok(_) => changed = true,
+                // A later entry may reduce the user's rights, so it must not wait for this one.
+                Err(error @ (Error::Missing(_) | Error::Refused(_))) => {
+                    failure = failure.into_iter().chain([error]).reduce(Error::and);
+                }
+                Err(error) => return Err(error),
+            }
         }
     }
-    Ok(changed)
+    failure.map_or(Ok(changed), Err)
 }
 
 /// Removes a permission if it has a mark, or in any case with `always`. Returns whether it did.

@@ -111,6 +111,14 @@ def test_a_difference_that_a_redeclaration_tolerates_is_reported(broker, namespa
     assert ready_messages(broker, name) == 1
 
 
+def test_a_missing_virtual_host_does_not_delay_the_reduction_of_another_permission(broker, namespace):
+    broker.declare("User", "reduced", permissions=[{"vhost": "/", "read": ".*"}])
+    permissions = [{"vhost": "absent", "read": ".*"}, {"vhost": "/", "read": "^one$"}]
+    namespace.patch("user.fairlead.dev", "reduced", {"spec": {"permissions": permissions}})
+    namespace.until_reason("user.fairlead.dev", "reduced", "Missing")
+    assert broker.http("GET", "permissions", "/", "reduced")[1]["read"] == "^one$"
+
+
 def test_a_queue_with_messages_is_not_deleted_until_it_is_empty(broker, namespace):
     declare_queue(broker, "full")
     publish(broker, "full", 2)
