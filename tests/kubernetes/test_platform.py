@@ -126,7 +126,7 @@ def test_a_failing_binding_or_declaration_does_not_block_other_bindings(broker, 
     change = {"arguments": {"x-max-length": 1}, "bindings": [{"source": "stocks", "routingKey": "b"}]}
     namespace.patch("flq", "bound", {"spec": change})
     namespace.until_degraded("flq", "bound", "Differs")
-    assert keys() == {"b"}
+    eventually(lambda: keys() == {"b"}, "the deferred removal of the old binding", 60)
 
 
 def test_a_configuration_of_300_kilobytes_can_be_changed(place):
