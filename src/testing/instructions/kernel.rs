@@ -33,6 +33,7 @@ pub fn run(rounds: u32) -> Result<u64, String> {
         settings: &consumer,
         transfer_window: TRANSFER_WINDOW,
         shared_window: false,
+        owns_queue: false,
     };
     let slot = queue.attach(&attachment, &mut turn(&mut effects)).map_err(|denial| denial.to_string())?;
     let mut outbox = DeliveryBatch::default();

@@ -68,12 +68,23 @@ pub struct Attachment<'a> {
     pub transfer_window: u32,
     /// The session has a window of its own: see [`SharedWindows`].
     pub shared_window: bool,
+    /// Whether the queue is exclusive to the consumer's session.
+    pub owns_queue: bool,
 }
 
 impl Attachment<'_> {
     /// Only a browser can be an observer.
     pub(crate) fn is_observer(&self) -> bool {
         self.settings.observer && self.settings.browse
+    }
+
+    /// Whether this is a JMS topic subscriber of AMQP 0-10 with a selector. That client consumes from a queue that is
+    /// exclusive to its session. Its consumer is exclusive too, unlike that of a temporary queue.
+    pub(crate) fn is_topic_subscriber(&self) -> bool {
+        let [jms_selector, _] = crate::selector::ARGUMENTS;
+        self.owns_queue
+            && self.settings.exclusive
+            && self.settings.arguments.iter().any(|(name, _)| name == jms_selector)
     }
 }
 

@@ -52,6 +52,8 @@ final class Destinations {
         cases.add("no messages of one's own", Destinations::noLocal);
         cases.add("selector", client -> selector(client, client.queue()));
         cases.add("selector of a topic", client -> selector(client, newTopic(client)));
+        cases.add("selector of a topic leaves no other messages behind", Destinations::selectorOfSubscription);
+        cases.add("selector of a temporary queue", client -> selector(client, client.session.createTemporaryQueue()));
         cases.add("selector of a browser", Destinations::selectorOfBrowser);
         cases.add("selector that cannot be read", client -> refused(() ->
                 client.session.createConsumer(client.queue(), "colour = = 'red'")));
@@ -271,6 +273,17 @@ final class Destinations {
             consumer.close();
             Client.comes(client.session.createConsumer(destination), "blue 5", "blue 50", "red 5");
         }
+    }
+
+    private static void selectorOfSubscription(Client client) throws Exception {
+        String name = Client.name();
+        Topic topic = newTopic(client);
+        MessageConsumer consumer = client.session.createDurableSubscriber(topic, name, RED, false);
+        sendColours(client, topic);
+        Client.comes(consumer, "red 50");
+        consumer.close();
+        Queue subscription = client.session.createQueue("ADDR:'clientid:" + name + "'");
+        Cases.equal(List.of(), Client.browse(client.session.createBrowser(subscription)));
     }
 
     private static void selectorOfBrowser(Client client) throws Exception {

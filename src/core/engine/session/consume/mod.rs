@@ -105,6 +105,7 @@ impl Consuming<'_> {
             settings: &settings,
             transfer_window,
             shared_window: window.is_some(),
+            owns_queue: cell.is_owned(),
         };
         let attached = caller.services.queues().step(&cell, now, |q| {
             // A shutdown has stopped the queue's consumers, or is waiting for this lock to do so.

@@ -54,6 +54,8 @@ pub(crate) struct Consumer {
     pub(crate) observer: bool,
     /// The consumer wants only messages that this selects.
     pub(crate) selector: Option<Selector>,
+    /// The queue holds only this consumer's copies of a topic, so no other consumer takes what its selector refuses.
+    pub(crate) is_topic_subscriber: bool,
     /// The browser reads only these keys of a last-value queue.
     pub(crate) key_range: Option<Box<KeyRange>>,
     /// The entries that the consumer has returned as undeliverable.
@@ -266,6 +268,7 @@ impl Consumers {
             browse,
             observer,
             selector: new.selector.clone(),
+            is_topic_subscriber: attachment.is_topic_subscriber(),
             key_range: None,
             declined: BTreeSet::new(),
             shared_window: attachment.shared_window && new.acknowledge,

@@ -9,14 +9,17 @@
 //!   no owner any more. One entry is woken at a time.
 //! - Consumers with selectors search through parked entries themselves: see `consumers/searching.rs`.
 //! - Otherwise, all parked entries are woken whenever something changes.
+//!
+//! A topic subscriber is the only consumer that its queue will have, so the entries that it refuses are removed instead.
 
-use crate::command::CommandLog;
+use crate::command::{CommandLog, push_sequence};
 use crate::effect::Effects;
 use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::discipline::groups::ParkedEntry;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::gate::Passage;
 use crate::queue::{Queue, SharedWindows, Turn};
+use crate::selector::COMPARISONS_MOST;
 
 impl Queue {
     /// Whether a consumer may not simply take the next entry.
@@ -62,7 +65,7 @@ impl Queue {
                 TryResult::Parked => {}
                 TryResult::Delivered => self.gate.take_token(&self.state, turn.now),
                 // The entry may have been woken for a consumer that can still take another.
-                TryResult::Expired => self.discipline.wake(
+                TryResult::Removed => self.discipline.wake(
                     &mut self.state.contents,
                     &mut self.consumers,
                     &self.settings.readers,
@@ -81,7 +84,7 @@ impl Queue {
     ) -> TryResult {
         let entry = self.state.contents.at(entry_index);
         if entry.expired_before(self.state.expiry_check(turn.now)) {
-            return if self.expire(entry_index, turn) { TryResult::Expired } else { TryResult::Wait };
+            return if self.expire(entry_index, turn) { TryResult::Removed } else { TryResult::Wait };
         }
         let sequence = entry.sequence;
         let Some(message) = self.state.contents.message(entry_index) else {
@@ -92,7 +95,7 @@ impl Queue {
         if allowance.deliveries(self.unsettled().messages) == 0 || !allowance.admits(entry.size) {
             return TryResult::Wait;
         }
-        let publisher = message.publisher;
+        let (publisher, is_from_exchange) = (message.publisher, !message.exchange.is_empty());
         let size = self.settings.readers.of(message.origin).size(&message);
         let group = self.discipline.group_of(&self.settings.readers, &message).map(Vec::into_boxed_slice);
         let owner =
@@ -104,6 +107,7 @@ impl Queue {
             let Some(consumer) = self.consumers.at(index) else { break };
             let local = consumer.no_local && consumer.connection == publisher;
             let (acknowledge, selects) = (consumer.acknowledge, consumer.is_selecting());
+            let is_own_copy = consumer.is_topic_subscriber && is_from_exchange;
             if !passage.admits(acknowledge)
                 || (searches && self.consumers.is_searching(contents, index, entry_index, turn.effects))
             {
@@ -111,10 +115,15 @@ impl Queue {
                 continue;
             }
             let search_budget = &mut turn.effects.scratch.search_budget;
+            let exhausted_at = search_budget.comparisons + COMPARISONS_MOST;
             if local
                 || owner.is_some_and(|owner| owner != slot)
                 || (selects && !self.consumers.wants(contents, readers, index, entry_index, search_budget))
             {
+                // A message that has exhausted the selector's budget may match, so it is kept.
+                if is_own_copy && selects && search_budget.comparisons < exhausted_at {
+                    return self.skip_copy(entry_index, turn.effects);
+                }
                 (at, asked) = (at + 1, asked + 1);
                 continue;
             }
@@ -142,6 +151,15 @@ impl Queue {
         }
         self.park(entry_index, group.filter(|_| owner.is_some()).as_deref(), turn.effects);
         TryResult::Parked
+    }
+
+    /// Removes a copy that a topic subscriber does not want. It counts as delivered, as it does with qpidd, where the
+    /// client applies the selector and acknowledges the other messages.
+    fn skip_copy(&mut self, entry_index: EntryIndex, effects: &mut Effects) -> TryResult {
+        push_sequence(&mut effects.scratch.accepted, self.state.contents.at(entry_index).sequence);
+        self.state.contents.acquire(entry_index);
+        self.counters.delivered_no_ack += 1;
+        TryResult::Removed
     }
 
     /// Parks an entry that no consumer may have now. `group` is given if the entry waits for that group's owner.
@@ -177,8 +195,8 @@ impl Queue {
 enum TryResult {
     /// A consumer got it.
     Delivered,
-    /// The entry had expired.
-    Expired,
+    /// The entry had expired, or its topic subscriber does not want it.
+    Removed,
     /// No consumer may have it now.
     Parked,
     /// Dispatch has to wait.

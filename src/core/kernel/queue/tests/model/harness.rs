@@ -245,6 +245,7 @@ impl<L: CommandLog> Bench<L> {
             settings,
             transfer_window,
             shared_window,
+            owns_queue: false,
         };
         let slot = self.step(|queue, turn| queue.attach(&attachment, turn))?;
         self.slots.insert(consumer, slot);
