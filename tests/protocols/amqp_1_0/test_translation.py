@@ -245,6 +245,13 @@ def test_headers_that_0_9_1_cannot_carry_are_omitted(peer, pika, name):
     assert pika.receive(name)[1].headers == {"kept": 1, "x-fits": deep[0], "x-omitted-headers": 1}
 
 
+def test_a_header_that_grows_beyond_the_largest_table_is_omitted(peer, pika, name):
+    """Each string takes 17 bytes in AMQP 1.0, and 20 in AMQP 0-9-1."""
+    peer.publish(name, Message(properties={"huge": "h" * 140_000, "kept": 1}, annotations={"x-list": ["s" * 15] * 53_000}))
+    headers = pika.receive(name)[1].headers
+    assert (sorted(headers), headers.get("x-omitted-headers")) == (["kept", "x-omitted-headers"], 2)
+
+
 def test_properties_that_0_10_cannot_carry_are_not_truncated(peer, messaging, name):
     huge = "h" * 70_000
     fields = {"content_type": LONG, "content_encoding": LONG, "correlation_id": huge, "annotations": {"x-basic-app-id": huge}}

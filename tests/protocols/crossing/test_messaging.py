@@ -211,6 +211,16 @@ def test_a_header_is_omitted_only_if_it_exceeds_a_small_frame(node, messaging, q
     assert headers == {"kept": 1, **({"x-omitted-headers": 1} if is_omitted else {"trace": trace})}
 
 
+def test_a_header_that_is_nested_too_deeply_costs_no_other_properties(today, messaging, queue):
+    source = today.channel.queue_declare("", arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}).method.queue
+    deep = []
+    for _ in range(15):
+        deep = [deep]
+    messaging.send(source, content=raw("x"), correlation_id=raw("c"), ttl=0.001, properties={"deep": deep, "fits": deep[0]})
+    properties = today.receive(queue)[1]
+    assert (properties.correlation_id, properties.headers["fits"], properties.headers["x-omitted-headers"]) == ("c", deep[0], 1)
+
+
 def test_a_dead_letter_has_its_new_routing_key(today, messaging, queue):
     source = today.channel.queue_declare("", arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}).method.queue
     messaging.send(source, content=raw("x"), ttl=0.001)

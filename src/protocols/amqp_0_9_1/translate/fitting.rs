@@ -4,13 +4,41 @@
 //! connection; then the message would return to its queue, and disconnect the next client.
 
 use super::overlay::delivered_head;
-use crate::codec::TableWriter;
+use super::values::{put_value, table_of};
+use crate::codec::table::BYTES_MAX;
+use crate::codec::{Table, TableWriter};
 use crate::spec::BasicProperties;
+use fairlead_kernel::Value;
 use fairlead_kernel::message::Overlay;
 use fairlead_kernel::stream::OFFSET;
 
 /// The header with the number of headers that were omitted.
 const OMITTED_HEADERS: &str = "x-omitted-headers";
+/// The most bytes in translated headers. The rest of a table is left for the headers that the broker adds.
+const TRANSLATED_BYTES_MAX: usize = BYTES_MAX - (16 << 10);
+
+/// Encodes the headers of another protocol. Properties whose table exceeds the codec's limits could not be decoded
+/// again, so this omits the headers that are nested too deeply, and then the largest. A header reports their number.
+pub(super) fn table_within_limits(headers: &[(String, Value)]) -> TableWriter {
+    let size_of =
+        |table: &TableWriter| Some(Table::validate(table.as_table().as_bytes()).ok()?.as_bytes().len());
+    let whole = table_of(headers);
+    if size_of(&whole).is_some_and(|size| size <= TRANSLATED_BYTES_MAX) {
+        return whole;
+    }
+    let sized = |header| Some((size_of(&table_of(std::slice::from_ref(header)))?, header));
+    let mut valid: Vec<_> = headers.iter().filter_map(sized).collect();
+    valid.sort_by_key(|(size, _)| *size);
+    let (mut table, mut omitted) = (TableWriter::new(), headers.len());
+    for (size, (name, value)) in valid {
+        if name != OMITTED_HEADERS && table.as_table().as_bytes().len() + size <= TRANSLATED_BYTES_MAX {
+            put_value(&mut table, name, value);
+            omitted -= 1;
+        }
+    }
+    table.put_i32(OMITTED_HEADERS, omitted.try_into().unwrap_or(i32::MAX));
+    table
+}
 
 /// Returns the properties to deliver instead of `head`. If they are longer than `most` bytes, the records of
 /// dead-lettering are left out: first all but the latest, then that one too. If even this is not enough, they
@@ -33,7 +61,7 @@ pub(crate) fn fitting_head(
     [1, 0].into_iter().map(shortened).find(|head| head.len() <= most).unwrap_or(whole)
 }
 
-/// Omits headers, the largest first, until the properties have at most `max_bytes`, and reports their number in
+/// Omits headers, the largest first, until the properties have at most `max_bytes`, and adds their number to
 /// a header. A stream's offset is omitted last.
 pub(crate) fn without_largest_headers(head: &[u8], max_bytes: usize) -> Vec<u8> {
     let properties = BasicProperties::decode(head).unwrap_or_default();
@@ -41,7 +69,9 @@ pub(crate) fn without_largest_headers(head: &[u8], max_bytes: usize) -> Vec<u8> 
         |(name, value)| (TableWriter::new().put(name, value).as_table().as_bytes().len(), name, value);
     let mut fields: Vec<_> = properties.headers.unwrap_or_default().iter().map(sized).collect();
     fields.sort_by_key(|(size, name, _)| (*name != OFFSET, *size));
-    let (mut headers, mut shortened, mut omitted) = (TableWriter::new(), Vec::new(), 0);
+    let earlier = properties.headers.and_then(|headers| headers.get(OMITTED_HEADERS)?.as_integer());
+    let mut omitted = earlier.and_then(|count| u16::try_from(count).ok()).map_or(0, i32::from);
+    let (mut headers, mut shortened) = (TableWriter::new(), Vec::new());
     let mut length = head.len() + TableWriter::new().put_i32(OMITTED_HEADERS, 0).as_table().as_bytes().len();
     while length > max_bytes
         && let Some((size, ..)) = fields.pop()

@@ -2,7 +2,8 @@
 //!
 //! The mapping is described in docs/clients/translation.md.
 
-use super::values::{table_of, to_map};
+use super::fitting::table_within_limits;
+use super::values::to_map;
 use crate::spec::BasicProperties;
 use fairlead_kernel::message::{HeadEdit, HeadReaders};
 use fairlead_kernel::properties::{
@@ -72,7 +73,7 @@ fn foreign_head(message: &MessageView<'_>, reader: &dyn HeadReader) -> Vec<u8> {
     if reader.body_kind(message) == BodyKind::Sections {
         common.kind = Some(SECTIONS_KIND.to_owned());
     }
-    let headers = table_of(&common.headers);
+    let headers = table_within_limits(&common.headers);
     let expiration = common.time_to_live.map(|milliseconds| milliseconds.to_string());
     let reply_to = common.reply_to.map(|(exchange, key)| match exchange.as_str() {
         "" => key,
@@ -107,6 +108,7 @@ fn short(bytes: Option<&[u8]>) -> Option<&[u8]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::translate::table_of;
 
     #[test]
     fn properties_come_back_from_common_words() {
