@@ -221,6 +221,21 @@ def test_a_header_that_is_nested_too_deeply_costs_no_other_properties(today, mes
     assert (properties.correlation_id, properties.headers["fits"], properties.headers["x-omitted-headers"]) == ("c", deep[0], 1)
 
 
+@pytest.mark.parametrize("way", ["qpid.queue_msg_sequence", "qpid.trace.id", "bridge"])
+def test_headers_keep_their_types_when_the_broker_adds_one(node, messaging, queue, way):
+    headers = {"an_id": {"uuid": ID}, "ids": [{"uuid": ID}]}
+    if way == "bridge":
+        source = "bridged; {create: always}"
+    else:
+        source, queue = f"{way}; {{create: always, node: {{x-declare: {{arguments: {{'{way}': added}}}}}}}}", way
+    messaging.send(source, content=raw("x"), properties=headers)
+    if way == "bridge":
+        node.put("/api/bridges/%2F/types", {"from": {"queue": "bridged"}, "to": {"queue": queue}, "when": "once"})
+    received = messaging.receive(queue)["properties"]
+    assert received.keys() & {"added", "x-qpid.trace"}
+    assert {name: received[name] for name in headers} == headers
+
+
 def test_a_dead_letter_has_its_new_routing_key(today, messaging, queue):
     source = today.channel.queue_declare("", arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}).method.queue
     messaging.send(source, content=raw("x"), ttl=0.001)

@@ -4,13 +4,13 @@ use super::bodies::converted_body;
 use super::heads::{
     DeliveryDetails, delivery_properties, inspect, message_properties, put_delivered_header, structs,
 };
-use super::values::{map_content, to_properties};
+use super::text_headers::edited_headers;
 use crate::codec::writer::put_struct32;
 use crate::codec::{DecodeError, Map};
 use crate::spec::message::{DeliveryProperties, MessageProperties};
 use bytes::Bytes;
-use fairlead_kernel::message::{HeadReaders, Message, MessageView};
-use fairlead_kernel::{ConnectionId, Origin, Value};
+use fairlead_kernel::message::{HeadEdit, HeadReaders, Message, MessageView};
+use fairlead_kernel::{ConnectionId, Origin};
 
 /// Creates a message from the header segment and the body that another broker has delivered.
 ///
@@ -45,20 +45,14 @@ pub fn shown_message(message: &MessageView<'_>, readers: &HeadReaders) -> (Vec<u
 
 /// A copy of a header segment for publishing with this routing key, and with the headers that `edit` leaves.
 #[must_use]
-pub fn republished_head(
-    head: &[u8],
-    routing_key: &str,
-    keeps_user_id: bool,
-    edit: impl FnOnce(&mut Vec<(String, Value)>),
-) -> Vec<u8> {
+pub fn republished_head(head: &[u8], routing_key: &str, keeps_user_id: bool, edit: &HeadEdit) -> Vec<u8> {
     let mut out = Vec::with_capacity(head.len() + 128);
     let delivery = delivery_properties(head);
     DeliveryProperties { routing_key: Some(routing_key), exchange: None, redelivered: false, ..delivery }
         .put(&mut out);
     let properties = message_properties(head);
-    let mut headers = to_properties(properties.application_headers.unwrap_or_default());
-    edit(&mut headers);
-    let (headers, user_id) = (map_content(&headers), properties.user_id.filter(|_| keeps_user_id));
+    let headers = edited_headers(properties.application_headers.unwrap_or_default(), edit);
+    let user_id = properties.user_id.filter(|_| keeps_user_id);
     MessageProperties { application_headers: Some(Map::from_content(&headers)), user_id, ..properties }
         .put(&mut out);
     let is_other = |code| ![DeliveryProperties::CODE, MessageProperties::CODE, 0].contains(&code);

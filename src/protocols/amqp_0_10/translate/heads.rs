@@ -3,7 +3,8 @@
 
 use super::bodies::{ConvertedBody, structured_body};
 use super::foreign::{common, foreign_header};
-use super::values::{map_content, to_properties, to_value};
+use super::text_headers::{edited, edited_headers};
+use super::values::{to_properties, to_value};
 use crate::codec::writer::put_struct32;
 use crate::codec::{Composite, DecodeError, Map, Reader, Struct32};
 use crate::spec::message::{DeliveryMode, DeliveryProperties, MessageProperties};
@@ -112,7 +113,7 @@ impl HeadReader for Heads {
     }
 
     fn edited(&self, head: &[u8], edit: &HeadEdit) -> Option<Vec<u8>> {
-        super::text_headers::edited(head, edit)
+        edited(head, edit)
     }
 
     fn with_text_header(&self, head: &[u8], name: &str, text: &str) -> Option<Vec<u8>> {
@@ -187,20 +188,9 @@ pub(crate) fn stamped(head: &[u8], time: u64) -> Vec<u8> {
 /// way anew. `None` if there is no trace.
 #[must_use]
 pub fn without_trace(head: &[u8]) -> Option<Vec<u8>> {
-    let mut properties = message_properties(head);
-    let mut headers = to_properties(properties.application_headers?);
-    let (_, trace) = headers.iter_mut().find(|(name, _)| name == TRACE_HEADER)?;
-    *trace = Value::Text(String::new());
-    let content = map_content(&headers);
-    properties.application_headers = Some(Map::from_content(&content));
-    let mut out = Vec::with_capacity(head.len());
-    for found in structs(head).map_while(Result::ok) {
-        match found.code {
-            <MessageProperties<'_> as Composite>::CODE => properties.put(&mut out),
-            _ => put_struct32(&mut out, found),
-        }
-    }
-    Some(out)
+    headers_of(head).get(TRACE_HEADER)?;
+    let set = vec![(TRACE_HEADER.to_owned(), Value::Text(String::new()))];
+    edited(head, &HeadEdit { set, ..HeadEdit::default() })
 }
 
 /// Added to the header segment of a message without a body, not even an empty one. No peer can send such a
@@ -258,9 +248,9 @@ pub(crate) fn put_delivered_header(
     }
     if !added.is_empty() {
         let mut properties = message_properties(message.head);
-        let mut headers = to_properties(properties.application_headers.unwrap_or_default());
-        put_added(&mut headers, added);
-        let headers = map_content(&headers);
+        let mut edit = HeadEdit::default();
+        put_added(&mut edit.set, added);
+        let headers = edited_headers(properties.application_headers.unwrap_or_default(), &edit);
         properties.application_headers = Some(Map::from_content(&headers));
         properties.put(out);
     }
@@ -287,6 +277,7 @@ pub(super) fn put_added(headers: &mut Vec<(String, Value)>, added: Vec<(String, 
 mod tests {
     use super::*;
     use crate::spec::message::ReplyTo;
+    use crate::translate::map_content;
 
     /// A message as Qpid's C++ client sends it: always with a user id, and with fields that its program may
     /// have left empty.

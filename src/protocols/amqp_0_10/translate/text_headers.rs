@@ -37,23 +37,9 @@ pub fn with_text_header(head: &[u8], name: &str, text: &str) -> Option<Vec<u8>> 
 /// See [`fairlead_kernel::HeadReader::edited`].
 pub(super) fn edited(head: &[u8], edit: &HeadEdit) -> Option<Vec<u8>> {
     let mut properties = message_properties(head);
-    let mut reader = Reader::new(properties.application_headers.unwrap_or_default().content());
-    let mut kept = Vec::new();
-    for _ in 0..reader.uint32().unwrap_or(0) {
-        // Entries are copied as bytes, because kernel values lack some of this protocol's types.
-        let (entry, name, code) = (reader.rest(), reader.str8().ok()?, reader.uint8().ok()?);
-        Field::read(code, &mut reader).ok()?;
-        if !edit.changes(name) {
-            kept.push(&entry[..entry.len() - reader.rest().len()]);
-        }
-    }
-    let headers = map_of(kept.len() + edit.set.len(), |out| {
-        kept.iter().for_each(|entry| out.extend_from_slice(entry));
-        for (name, value) in &edit.set {
-            put_str8(out, name);
-            put_value(out, value);
-        }
-    });
+    let given = properties.application_headers.unwrap_or_default();
+    given.entries().try_for_each(|entry| entry.map(drop)).ok()?;
+    let headers = edited_headers(given, edit);
     properties.application_headers = Some(Map::from_content(&headers));
     properties.content_length =
         properties.content_length.map(|old| edit.body.as_ref().map_or(old, |body| body.len() as u64));
@@ -63,6 +49,27 @@ pub(super) fn edited(head: &[u8], edit: &HeadEdit) -> Option<Vec<u8>> {
         out.truncate(out.len() - NO_BODY.len());
     }
     Some(out)
+}
+
+/// The content of the edited map. It omits names that do not fit into a `str8`, and the given entries from the first
+/// that cannot be read.
+pub(super) fn edited_headers(given: Map<'_>, edit: &HeadEdit) -> Vec<u8> {
+    let mut reader = Reader::new(given.content());
+    // Entries are copied as bytes, because kernel values lack some of this protocol's types.
+    let entries = (0..reader.uint32().unwrap_or(0)).map_while(|_| {
+        let (entry, name, code) = (reader.rest(), reader.str8().ok()?, reader.uint8().ok()?);
+        Field::read(code, &mut reader).ok()?;
+        Some((name, &entry[..entry.len() - reader.rest().len()]))
+    });
+    let kept: Vec<_> = entries.filter(|(name, _)| !edit.changes(name)).collect();
+    let added = edit.set.iter().filter(|(name, _)| name.len() <= usize::from(u8::MAX));
+    map_of(kept.len() + added.clone().count(), |out| {
+        kept.iter().for_each(|(_, entry)| out.extend_from_slice(entry));
+        for (name, value) in added {
+            put_str8(out, name);
+            put_value(out, value);
+        }
+    })
 }
 
 fn with_properties(head: &[u8], properties: &MessageProperties<'_>) -> Vec<u8> {

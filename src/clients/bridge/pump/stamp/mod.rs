@@ -257,32 +257,23 @@ impl Stamper {
 
     fn edited(&self, message: &Message, head: &[u8], body: Vec<Bytes>, edit: Edit<'_>) -> Message {
         let trusts = self.job.route.trust_user_id;
-        let is_kept = |name: &str| {
-            !edit.removed_headers.contains(&name) && edit.headers.iter().all(|(it, _)| it != name)
-        };
+        let remove = edit.removed_headers.iter().map(|name| (*name).to_owned()).collect();
+        let changes = HeadEdit { set: edit.headers, remove, body: None };
         let (head, persistent) = match edit.origin {
             Origin::Amqp010 => {
-                let head = amqp_0_10::republished_head(head, edit.key, trusts, |headers| {
-                    headers.retain(|(name, _)| is_kept(name));
-                    headers.extend(edit.headers.iter().cloned());
-                });
-                (head, message.persistent)
+                (amqp_0_10::republished_head(head, edit.key, trusts, &changes), message.persistent)
             }
-            Origin::Amqp100 => {
-                let remove = edit.removed_headers.iter().map(|name| (*name).to_owned()).collect();
-                let changes = HeadEdit { set: edit.headers, remove, body: None };
-                (amqp_1_0::republished_head(head, &changes, trusts), message.persistent)
-            }
+            Origin::Amqp100 => (amqp_1_0::republished_head(head, &changes, trusts), message.persistent),
             Origin::Amqp091 => {
                 let (mut properties, mut headers) =
                     (BasicProperties::decode(head).unwrap_or_default(), TableWriter::new());
                 for (name, value) in properties.headers.unwrap_or_default() {
                     // A publisher's hidden routing keys have had their effect at the source.
-                    if is_kept(name) && name != "BCC" {
+                    if !changes.changes(name) && name != "BCC" {
                         headers.put(name, value);
                     }
                 }
-                edit.headers.iter().for_each(|(name, value)| put_value(&mut headers, name, value));
+                changes.set.iter().for_each(|(name, value)| put_value(&mut headers, name, value));
                 properties.headers = Some(headers.as_table());
                 properties.user_id = properties.user_id.filter(|_| trusts);
                 if let Some(Ok(given)) = edit.properties.map(BasicProperties::decode) {
