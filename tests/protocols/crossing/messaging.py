@@ -83,6 +83,15 @@ class Client(object):
         self.browsed = [self.browser.incoming("d").get(timeout=TIMEOUT) for _ in range(count)]
         return {"routing_key": self.browsed[0].get("delivery_properties").routing_key}
 
+    def subscribe(self, queue, capacity):
+        """Creates a receiver in a new session, and returns when the broker has used its credit."""
+        self.receiver = self.connection.session().receiver(queue, capacity=capacity)
+        self.receiver.session.sync()
+
+    def fetch(self):
+        self.receiver.fetch(timeout=0)
+        self.receiver.session.acknowledge()
+
     def acquire(self, index):
         transfer = self.browsed[index].id
         return {"acquired": transfer in self.browser.message_acquire(RangedSet(transfer)).transfers}

@@ -236,6 +236,17 @@ def test_headers_keep_their_types_when_the_broker_adds_one(node, messaging, queu
     assert {name: received[name] for name in headers} == headers
 
 
+@pytest.mark.parametrize("capacity", [0, 1])
+def test_a_receiver_without_credit_learns_that_its_queue_was_deleted(today, messaging, queue, capacity):
+    today.send(queue)
+    messaging.ask("subscribe", queue, capacity)
+    until(lambda: today.channel.queue_declare(queue, passive=True).method.message_count == 1 - capacity, "the prefetch")
+    today.channel.queue_delete(queue)
+    with pytest.raises(AssertionError, match="has been deleted"):
+        for _ in range(2):
+            messaging.ask("fetch")
+
+
 def test_a_dead_letter_has_its_new_routing_key(today, messaging, queue):
     source = today.channel.queue_declare("", arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}).method.queue
     messaging.send(source, content=raw("x"), ttl=0.001)

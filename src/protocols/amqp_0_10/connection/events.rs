@@ -25,9 +25,7 @@ impl Connection {
                 let error = ProtocolError::session(session.0, of_refusal(&refusal), None, TRANSFER);
                 self.handle_error_with(error, SessionEnd::after::<()>(&Err(refusal)), now);
             }
-            Event::ConsumerCancelled { session, consumer } => {
-                self.subscription_lost(session, consumer, now);
-            }
+            Event::ConsumerCancelled { session, consumer } => self.subscription_lost(session, consumer),
             Event::Blocked { .. } => self.flow.blocked = true,
             Event::Unblocked => {
                 self.flow.blocked = false;
@@ -70,17 +68,27 @@ impl Connection {
         self.handle_error(error, now);
     }
 
-    /// Handles the end of a subscription whose queue was deleted. The session ends if the subscription still
-    /// waited for messages.
-    fn subscription_lost(&mut self, session: SessionId, consumer: ConsumerId, now: Time) {
-        let Some(session) = self.sessions.get_mut(&session.0) else { return };
-        let channel = session.channel;
-        // The subscription stays known, so that the client can cancel it.
-        let Some(lost) = session.subscriptions.of(consumer).filter(|lost| lost.has_credit()) else { return };
+    /// Handles the end of a subscription whose queue was deleted. The session ends as soon as the subscription has
+    /// credit, so a client that only cancels it gets no error.
+    fn subscription_lost(&mut self, SessionId(channel): SessionId, consumer: ConsumerId) {
+        let Some(session) = self.sessions.get_mut(&channel) else { return };
+        let Some(lost) = session.subscriptions.of(consumer) else { return };
+        lost.is_lost = true;
+        if lost.awaits_deleted_queue() {
+            self.report_deleted_queue(channel, consumer);
+        }
+    }
+
+    /// Ends the session of a subscription that waits for messages of a deleted queue.
+    #[cold]
+    pub(super) fn report_deleted_queue(&mut self, channel: u16, consumer: ConsumerId) {
+        let Some(session) = self.sessions.get_mut(&channel) else { return };
+        let Some(lost) = session.subscriptions.of(consumer) else { return };
         let text = format!("queue '{}' has been deleted", lost.queue);
         let fault = Fault::new(ErrorCode::RESOURCE_DELETED, text);
+        let error = ProtocolError::session(channel, fault, None, 0);
         // Deliveries from the session's other queues have not failed.
-        self.handle_error_with(ProtocolError::session(channel, fault, None, 0), SessionEnd::InOrder, now);
+        self.handle_error_with(error, SessionEnd::InOrder, self.timers.now());
     }
 
     fn close_for(&mut self, reason: &CloseReason, now: Time) {

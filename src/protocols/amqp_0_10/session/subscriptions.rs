@@ -27,6 +27,8 @@ pub(crate) struct Subscription {
     pub(crate) explicit: bool,
     /// Whether transfers are acquired when they are delivered.
     pub(crate) acquires: bool,
+    /// Whether the queue has been deleted. The subscription stays known, so that the client can cancel it.
+    pub(crate) is_lost: bool,
     pub(crate) flow: FlowMode,
     /// Counts how often the credit was taken away.
     pub(crate) window: u32,
@@ -37,9 +39,9 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    /// Whether the subscription waits for messages.
-    pub(crate) fn has_credit(&self) -> bool {
-        self.messages != Some(0) && self.bytes != Some(0)
+    /// Whether the subscription waits for messages of a deleted queue.
+    pub(crate) fn awaits_deleted_queue(&self) -> bool {
+        self.is_lost && self.messages != Some(0) && self.bytes != Some(0)
     }
 
     /// Adds credit. `None` makes it unlimited.

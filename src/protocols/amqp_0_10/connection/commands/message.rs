@@ -78,6 +78,7 @@ impl Connection {
             timeout,
             explicit,
             acquires,
+            is_lost: false,
             flow: FlowMode::default(),
             window: 0,
             messages: Some(0),
@@ -130,6 +131,10 @@ impl Connection {
             CreditUnit(other) => return Err(Fault::invalid(format!("unknown credit-unit {other}"))),
         };
         subscription.granted(messages, bytes);
+        if subscription.awaits_deleted_queue() {
+            self.report_deleted_queue(context.channel, consumer);
+            return Ok(Progress::Pending);
+        }
         self.request(context.session(), Request::Grant { consumer, messages, bytes });
         Ok(Progress::Complete)
     }

@@ -44,6 +44,9 @@ impl Connection {
                 self.sessions.get_mut(&channel).and_then(|it| it.subscriptions.of(consumer))
             {
                 subscription.granted(Some(messages), Some(bytes));
+                if subscription.awaits_deleted_queue() {
+                    return self.report_deleted_queue(channel, consumer);
+                }
             }
             let request = Request::Grant { consumer, messages: Some(messages), bytes: Some(bytes) };
             self.request(SessionId(channel), request);
