@@ -63,7 +63,7 @@ impl Share<'_> {
     }
 }
 
-/// The `oversized` publishes are left out for groups.
+/// The `oversized` publishes are left out for groups, and so is a queue that has no other publishes.
 fn shares<'a>(
     lists: &'a BatchScratch,
     batch: &Batch<'_, '_>,
@@ -78,13 +78,16 @@ fn shares<'a>(
             Some(home) if !nodes.has_gone(&group.cell) => (Way::Place(home.place), home.durable),
             Some(_) | None => continue,
         };
-        let share = shares
-            .entry(way)
-            .or_insert_with(|| Share { queues: Vec::new(), durable: vec![None; batch.publishes.len()] });
         let mut indexes = Cow::Borrowed(indexes);
         if !oversized.is_empty() && matches!(way, Way::Place(Place::Group(_))) {
             indexes.to_mut().retain(|index| !oversized.contains(index));
+            if indexes.is_empty() {
+                continue;
+            }
         }
+        let share = shares
+            .entry(way)
+            .or_insert_with(|| Share { queues: Vec::new(), durable: vec![None; batch.publishes.len()] });
         indexes.iter().for_each(|index| *share.durable[*index as usize].get_or_insert(false) |= is_durable);
         share.queues.push((group.cell.id(), indexes));
     }
