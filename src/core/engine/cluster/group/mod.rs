@@ -217,7 +217,7 @@ impl Groups {
             return Ok(());
         }
         Err(format!(
-            "{count} replicated queues would lose the majority of their replicas, among them {}; start the other nodes or add a node first, or use --lost to continue with the remaining replicas",
+            "{count} replicated queues would lose the majority of their replicas, among them {}; start the other nodes first, or use --lost to continue with the remaining replicas",
             names[..shown].join(", ")
         ))
     }
