@@ -1,14 +1,17 @@
 """Clients and administrators of the other nodes while the owner node of a queue is unavailable."""
 
 import signal
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pika
 import pytest
 
-from cluster.members import PERSISTENT, together
+from cluster.members import PERSISTENT, start, together
+from cluster.replicas import are_current
 from support.client import Client
 from support.delays import DELAY, HOUR, send
-from support.steps import Inbox, channel_refused, connection_refused, consumers, depth, get_one, is_empty
+from support.steps import Inbox, channel_refused, connection_refused, consumers, depth, get_one, is_empty, wait_depth
 from support.waiting import pump_until, until
 
 
@@ -259,19 +262,19 @@ def test_forget_protects_the_messages_of_a_prepared_branch(nodes, qpid):
     assert "prepared transactions" in c1.ctl("forget", "c3", code=1)
 
 
-def test_a_holding_queue_is_declared_again_and_a_failure_is_listed(nodes):
+def test_a_holding_queue_and_a_queue_of_a_full_virtual_host_are_declared_again(nodes):
     c1, _, c3 = nodes
     c3.channel().exchange_declare("later", "x-delayed-message", durable=True, arguments={"x-delayed-type": "fanout"})
     c3.api.put("vhosts/full")
-    c3.api.put("queues/full/refused", durable=True)
+    c3.api.put("queues/full/limited", durable=True)
     c3.api.put("vhost-limits/full/max-queues", value=0)
     channel = c1.channel()
     channel.queue_declare("near", durable=True)
     channel.queue_bind("near", "later")
     take_down(nodes)
-    output = c1.ctl("forget", "c3", "--redeclare", code=1)
+    output = c1.ctl("forget", "c3", "--redeclare")
     assert sorted((row[1], row[4]) for row in rows(output)) == [("amq.delayed.later", "true"), ("far", "true")]
-    assert "\nfull " in output and "were not declared again" in output
+    assert "\nfull " in output and c1.api.get("queues/full/limited")["messages"] == 0
     channel.basic_publish("later", "", "delayed", pika.BasicProperties(headers={"x-delay": 1}))
     assert Inbox(channel, "near").wait(1) == [b"delayed"]
 
@@ -283,6 +286,7 @@ def test_the_queues_of_a_lost_disk_are_declared_again_with_their_bindings(member
     channel.queue_declare("orders", durable=True, arguments={"x-max-length": 7})
     channel.queue_bind("orders", "amq.topic", "orders.*")
     channel.queue_bind("orders", "events")
+    channel.exchange_bind("events", "amq.fanout")
     channel.basic_publish("", "orders", "lost", PERSISTENT)
     take_down(nodes)
     listed = rows(c1.ctl("forget", "c3", "--redeclare"))
@@ -290,5 +294,48 @@ def test_the_queues_of_a_lost_disk_are_declared_again_with_their_bindings(member
     *_, replacement = together(c1, c2, members.one("c3", c3.section["peers"], replicate="none").start())
     channel = replacement.channel()
     channel.basic_publish("amq.topic", "orders.new", "by topic", mandatory=True)
-    channel.basic_publish("events", "", "by fanout", mandatory=True)
+    channel.basic_publish("amq.fanout", "", "by fanout", mandatory=True)
     assert channel.queue_declare("orders", durable=True, arguments={"x-max-length": 7}).method.message_count == 2
+
+
+@pytest.mark.parametrize(("size", "arguments"), [(2, {}), (3, {}), (3, {"x-quorum-initial-group-size": 1})], ids=["pair", "replicated", "local"])
+def test_messages_for_a_queue_are_not_lost_while_it_is_declared_again(members, size, arguments):
+    first, *others = members.planned(size)
+    # Before a third node joins, every queue is local.
+    for node in (first, others[0]):
+        node.section["peers"] = {it.name: it.section["listen"] for it in (first, others[0])}
+    _, lost = together(*start(first, others[0]))
+    for queue in ("dead", "due", "work"):
+        lost.channel().queue_declare(queue, durable=True, arguments=arguments)
+    together(first, lost, *start(*others[1:]))
+    until(lambda: size == 2 or are_current([first, *others]), "the groups are founded", pause=0.1)
+    channel = first.channel()
+    channel.exchange_declare("later", "x-delayed-message", durable=True, arguments={"x-delayed-type": "fanout"})
+    channel.queue_bind("due", "later")
+    channel.queue_declare("source", durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead", "x-message-ttl": 0})
+    lost.kill()
+    until(lambda: first.states()[lost.name] == "down", "the node is declared down")
+    for _ in range(5):
+        channel.basic_publish("", "source", "expired", PERSISTENT)
+        channel.basic_publish("later", "", "delayed", pika.BasicProperties(delivery_mode=2, headers={"x-delay": 1}))
+    until(lambda: first.queue("source")["messages_dlx"] == first.queue("amq.delayed.later")["messages_dlx"] == 5, "the messages wait")
+    confirmed = 0
+    with ThreadPoolExecutor(1) as pool:
+        command = pool.submit(first.ctl, "forget", lost.name, "--redeclare", *["--lost"] * (size == 2))
+        while not command.done():
+            with suppress(pika.exceptions.NackError):
+                channel.basic_publish("", "work", "retried", PERSISTENT)
+                confirmed += 1
+    assert [row[4] for row in rows(command.result())] == ["true"] * 3
+    for queue, count in (("dead", 5), ("due", 5), ("work", confirmed)):
+        wait_depth(channel, queue, count)
+
+
+def test_a_survivor_that_could_not_join_declares_the_queues_again(members):
+    c1, c2 = members.started(2)
+    c2.channel().queue_declare("far", durable=True)
+    c2.kill()
+    c1.restart(signal.SIGKILL)
+    assert [(row[1], row[4]) for row in rows(c1.ctl("forget", "c2", "--lost", "--redeclare"))] == [("far", "true")]
+    until(c1.is_ready, "c1 is ready")
+    assert depth(c1.channel(), "far") == 0

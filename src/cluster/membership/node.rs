@@ -18,7 +18,8 @@ use crate::log::{forget, leader, proposer};
 use crate::net::messages::Request;
 use crate::state::{Shared, State, Stopping};
 use crate::{
-    Error, LinkEnd, NodeId, Options, Parts, RunId, Secrets, Status, driver, link, net, rollback, status,
+    Error, LinkEnd, NodeId, Options, Parts, Removal, RunId, Secrets, Status, driver, link, net, rollback,
+    status,
 };
 
 const FLUSH_WITHIN: Duration = Duration::from_millis(1500);
@@ -194,6 +195,23 @@ impl Node {
     /// The name is unknown, it would not be safe, or the others do not agree within 10 s.
     pub async fn forget(&self, name: &str, lost: bool) -> Result<bool, Error> {
         forget::forget(&self.0, name, lost).await
+    }
+
+    /// The first half of [`Node::forget`]. Afterwards the cluster has a majority, so the application can change its
+    /// metadata before [`Node::finish_removal`].
+    ///
+    /// # Errors
+    /// See [`Node::forget`].
+    pub async fn begin_removal(&self, name: &str, lost: bool) -> Result<Removal, Error> {
+        forget::begin(&self.0, name, lost).await
+    }
+
+    /// The second half of [`Node::forget`].
+    ///
+    /// # Errors
+    /// The others do not agree within 10 s.
+    pub async fn finish_removal(&self, removal: &Removal) -> Result<(), Error> {
+        forget::finish(&self.0, removal).await
     }
 
     /// Flush the links, end the run, say goodbye, end all tasks and close the journal. This takes 3 s at most.

@@ -16,7 +16,7 @@ use fairlead_kernel::settings::NODE_ARGUMENT;
 use fairlead_kernel::settings::{Binding, Destination};
 use schemars::JsonSchema;
 use serde::Serialize;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::warn;
@@ -114,7 +114,7 @@ impl Definitions {
         self.bindings.get(&(Arc::clone(&queue.vhost), queue.name.to_string())).map_or(&[], Vec::as_slice)
     }
 
-    /// The commands that declare a queue again.
+    /// The commands that declare a queue again, after its group has lost all replicas.
     fn commands_for(&self, queue: &QueueReport) -> Vec<Command> {
         let vhost = || queue.vhost.to_string();
         let declare_exchange = |name: &str| {
@@ -174,29 +174,42 @@ async fn remove_node(
     redeclare: bool,
     by: Actor,
 ) -> Answer<Forgotten> {
-    let (node, before) = (&of(&state)?.node, Definitions::read(&state));
+    let node = &of(&state)?.node;
     let is_running = other_nodes(&state).get(&full_name(&name)) != Some(&false);
     if !(lost || redeclare || discard_messages || is_running) {
         check_no_messages(&state, &name)?;
     }
     let members: Vec<_> = node.status().nodes.into_iter().filter(is_member).collect();
-    let without_majority = node.forget(&name, lost).await?;
+    let (before, replaced, without_majority) = if redeclare {
+        let removal = node.begin_removal(&name, lost).await?;
+        wait_until_serving(&state).await;
+        let before = Definitions::read(&state);
+        let replaced = of(&state)?.engine.replace_queues(&removal.nodes).await;
+        let replaced = replaced.map_err(|reason| Fault::Refused(reason.into()))?;
+        node.finish_removal(&removal).await?;
+        (before, replaced, removal.without_majority)
+    } else {
+        let before = Definitions::read(&state);
+        (before, BTreeSet::new(), node.forget(&name, lost).await?)
+    };
     warn!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, node = name, lost, "node removed from the cluster");
     wait_until_applied(node).await;
     // A replacement that was waiting may have joined already, with the same name and another id.
     let remaining = node.status().nodes;
     let removed = members.iter().filter(|member| remaining.iter().all(|it| it.id != member.id));
     let nodes: Vec<String> = removed.map(|member| member.name.clone()).collect();
+    let exists = |queue: &QueueReport| state.source.queue(&queue.vhost, &queue.name).is_some();
     let is_deleted = |queue: &&QueueReport| {
         // A replicated queue is deleted with its last replica.
         (queue.group.is_some() || nodes.iter().any(|name| queue.node.as_deref() == Some(name.as_str())))
-            && state.source.queue(&queue.vhost, &queue.name).is_none()
+            && (replaced.contains(&(Arc::clone(&queue.vhost), Arc::clone(&queue.name))) || !exists(queue))
     };
-    let deleted: Vec<&QueueReport> = before.queues.iter().filter(is_deleted).collect();
+    let deleted: Vec<_> = before.queues.iter().filter(is_deleted).map(|it| (it, exists(it))).collect();
     let mut queues = Vec::new();
-    for queue in deleted {
+    for (queue, is_replaced) in deleted {
         let is_wanted = redeclare && queue.settings.durable && queue.settings.exclusive.is_none();
-        let error = if is_wanted { execute_all(&state, before.commands_for(queue), &by).await } else { None };
+        let commands = if is_wanted && !is_replaced { before.commands_for(queue) } else { Vec::new() };
+        let error = execute_all(&state, commands, &by).await;
         let (messages, redeclared) = (queue.total_messages(), is_wanted && error.is_none());
         let bindings = before.bindings_of(queue).len();
         warn!(
@@ -226,6 +239,16 @@ fn check_no_messages(state: &AppState, name: &str) -> Result<(), Fault> {
         "{name} has the only copy of the messages in {}; start it and let consumers empty these queues, or give the messages up with --redeclare (keeps the queues) or --discard-messages",
         describe(queues.iter().map(|(_, queue)| queue))
     )))
+}
+
+/// Waits for at most 10 s until this node can propose changes. It may have had no majority until now.
+async fn wait_until_serving(state: &AppState) {
+    for _ in 0..1000 {
+        if state.broker.has_joined() && !state.broker.hosting().is_cut_off() {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 }
 
 /// Waits for at most 10 s until this node's topology shows everything that is committed.

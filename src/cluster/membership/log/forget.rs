@@ -8,20 +8,64 @@ use fairlead_consensus::codec::Codec;
 use super::roster::Command;
 use crate::lease::LEASE;
 use crate::state::{Shared, State};
-use crate::{Error, NodeId};
+use crate::{Error, NodeId, RunId};
 
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
+/// A removal that has passed its checks.
+#[derive(Debug)]
+pub struct Removal {
+    name: String,
+    /// The nodes to remove. Without a majority, these are all lost nodes.
+    pub nodes: BTreeSet<NodeId>,
+    /// Whether the cluster had no majority.
+    pub without_majority: bool,
+}
+
 /// Returns whether the node was removed without a majority.
 pub async fn forget(shared: &Shared, name: &str, lost: bool) -> Result<bool, Error> {
-    shared.runtime.within(TIME_LIMIT, remove(shared, name, lost)).await.unwrap_or_else(|| {
-        Err(Error::TimedOut(format!(
+    let both_steps = async {
+        let removal = check(shared, name, lost, |_, node| Command::Forget { node }).await?;
+        remove(shared, &removal).await;
+        Ok(removal.without_majority)
+    };
+    in_time(shared, name, both_steps).await?
+}
+
+/// Checks a removal, and returns when the other nodes can commit changes. The nodes are still members.
+pub async fn begin(shared: &Shared, name: &str, lost: bool) -> Result<Removal, Error> {
+    let end_run = |state: &State, node: NodeId| Command::End {
+        run: state.roster.members.get(&node).map_or(RunId::NONE, |member| member.run),
+    };
+    let first_step = async {
+        let removal = check(shared, name, lost, end_run).await?;
+        if removal.without_majority {
+            shared.until(|state| removal.nodes.iter().all(|it| !state.applied_members.is_voter(it.0))).await;
+        }
+        Ok(removal)
+    };
+    in_time(shared, name, first_step).await?
+}
+
+pub async fn finish(shared: &Shared, removal: &Removal) -> Result<(), Error> {
+    in_time(shared, &removal.name, remove(shared, removal)).await
+}
+
+async fn in_time<T>(shared: &Shared, name: &str, step: impl Future<Output = T>) -> Result<T, Error> {
+    shared.runtime.within(TIME_LIMIT, step).await.ok_or_else(|| {
+        Error::TimedOut(format!(
             "the removal of {name} was not committed within {TIME_LIMIT:?}; it may still complete"
-        )))
+        ))
     })
 }
 
-async fn remove(shared: &Shared, name: &str, lost: bool) -> Result<bool, Error> {
+/// Without a majority, this takes the votes of the lost nodes away, and forces one command for each into the log.
+async fn check(
+    shared: &Shared,
+    name: &str,
+    lost: bool,
+    command: fn(&State, NodeId) -> Command,
+) -> Result<Removal, Error> {
     let no_cluster =
         || Error::Refused("this node has not joined a cluster yet; send the request to a member".into());
     let group = shared.group.get().ok_or_else(no_cluster)?;
@@ -34,21 +78,25 @@ async fn remove(shared: &Shared, name: &str, lost: bool) -> Result<bool, Error> 
     if !lost {
         shared.turn.lock().check_removal(node).map_err(Error::Refused)?;
     }
-    let is_forced = forced.is_some();
-    if let Some((term, nodes)) = forced {
-        let entry = nodes.iter().map(|node| Command::Forget { node: *node }).collect::<Vec<_>>().encode();
-        let nodes = nodes.iter().map(|node| node.0).collect();
-        group.remove_lost(term, nodes, entry).await.map_err(|error| Error::Refused(error.to_string()))?;
-        tracing::warn!("removing nodes without a majority; metadata changes that only they had are lost");
+    let Some((term, nodes)) = forced else {
+        return Ok(Removal { name: name.into(), nodes: [node].into(), without_majority: false });
+    };
+    let entry = nodes.iter().map(|node| command(&shared.lock(), *node)).collect::<Vec<_>>().encode();
+    let voters = nodes.iter().map(|node| node.0).collect();
+    group.remove_lost(term, voters, entry).await.map_err(|error| Error::Refused(error.to_string()))?;
+    tracing::warn!("removing nodes without a majority; metadata changes that only they had are lost");
+    Ok(Removal { name: name.into(), nodes, without_majority: true })
+}
+
+async fn remove(shared: &Shared, Removal { name, nodes, .. }: &Removal) {
+    let is_done = |state: &State| nodes.iter().all(|node| !state.roster.members.contains_key(node));
+    while !is_done(&shared.lock()) {
+        let requests = nodes.iter().map(|node| (*node, Command::Forget { node: *node }));
+        shared.change(|state| state.requests.extend(requests));
+        shared.runtime.within(Duration::from_secs(1), shared.until(is_done)).await;
     }
-    while shared.lock().roster.members.contains_key(&node) {
-        shared.change(|state| state.requests.insert(node, Command::Forget { node }));
-        let done = shared.until(|state| state.roster.forgotten.contains(&node));
-        shared.runtime.within(Duration::from_secs(1), done).await;
-    }
-    shared.until(|state| !state.applied_members.nodes.contains(&node.0)).await;
+    shared.until(|state| nodes.iter().all(|node| !state.applied_members.nodes.contains(&node.0))).await;
     tracing::warn!("removed node {name} from the cluster");
-    Ok(is_forced)
 }
 
 /// Check that the node may be forgotten. Without a majority, this gives a new term and all nodes that have to go.

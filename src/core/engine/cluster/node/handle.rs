@@ -3,6 +3,7 @@
 use super::Parts;
 use super::application::Callbacks;
 use super::duties::{DutyError, MemberReport, change_layout, change_of_duty};
+use super::replacement::replace_queues;
 use crate::cluster::backup::coordinator::{BackupError, back_up, cut_export};
 use crate::cluster::backup::participant::Participant;
 use crate::cluster::client::Client;
@@ -21,7 +22,9 @@ use crate::services::Services;
 use crate::session::Dispatcher;
 use crate::store::Distribution;
 use fairlead_cluster_api::{Application, NodeId};
+use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{QueueId, Time};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -122,6 +125,18 @@ impl NodeHandle {
     /// See [`MoveError`].
     pub async fn replicate_queues(&self, vhost: Option<&str>, names: &[String]) -> Result<usize, MoveError> {
         request_moves(&self.node, vhost, names).await
+    }
+
+    /// Replaces the durable local queues of nodes that are down with empty queues that have the same settings and
+    /// bindings. Returns the virtual host and the name of each.
+    ///
+    /// # Errors
+    /// This node has not joined, or the cluster has no majority. Some queues may have been replaced.
+    pub async fn replace_queues(
+        &self,
+        owners: &BTreeSet<NodeId>,
+    ) -> Result<BTreeSet<(Arc<str>, Arc<str>)>, Unavailable> {
+        replace_queues(&self.node, owners).await
     }
 
     /// Checks that queues can move into groups.

@@ -3,7 +3,7 @@
 //! - `handle`, `operations`, `remote_queues`: the interfaces for the broker
 //! - `application`, `open_link`: the interfaces for the cluster layer
 //! - `follow`: applies changes of the metadata to the running broker
-//! - `adoption`, `declared`, `duties`, `planning`: the proposals that no client causes
+//! - `adoption`, `declared`, `duties`, `planning`, `replacement`: the proposals that no client causes
 
 mod adoption;
 mod application;
@@ -15,6 +15,7 @@ mod open_link;
 mod operations;
 mod planning;
 mod remote_queues;
+mod replacement;
 
 use crate::cluster::client::context::ClientContext;
 use crate::cluster::context::{Cluster, Node};

@@ -80,6 +80,27 @@ impl Departure {
         Some((Arc::clone(queue), leaving.sequence, leaving.cause))
     }
 
+    /// Has the source route a dead letter again if a durable target was replaced by a queue of the same name.
+    fn retry_if_replaced(&mut self) {
+        let is_replaced = |target: &Arc<QueueCell>| {
+            owner_of(target).is_some_and(|owner| owner.durable)
+                && target.host.topology().queue(&target.name).is_some_and(|it| it.id() != target.id())
+        };
+        let Some(source) = self.source.as_ref().filter(|_| self.targets.iter().any(is_replaced)) else {
+            return;
+        };
+        let (queue, leaving) = &mut *source.lock();
+        let topology = queue.host.topology();
+        // A queue without a dead-letter exchange would never make another attempt.
+        let record = topology.queue(&queue.name).filter(|it| it.id() == queue.id());
+        if leaving.cause != Cause::Move
+            && record.is_some_and(|it| it.effective_limits().dead_letter_exchange.is_some())
+        {
+            leaving.progress.taken_by.get_or_insert_default();
+            self.must_arrive = true;
+        }
+    }
+
     /// Counts a message that its targets have not taken, unless its source keeps it.
     fn count_refused(&self, runtime: &Runtime) {
         match (self.source_entry(), self.targets.first()) {
@@ -192,7 +213,7 @@ impl Departures {
         count > 0
     }
 
-    /// Sends the transfers that still wait for a moved queue to its successor. Only a node that has missed the move has any.
+    /// Sends the transfers that still wait for a moved or replaced queue to its replicated successor.
     pub(crate) fn redirect(&self, services: &Services, old: &QueueCell, new: &Arc<QueueCell>) {
         let (Some(from), Some(to)) = (owner_of(old), owner_of(new)) else { return };
         let (mut all, mut redirected) = (self.0.lock(), Vec::new());
@@ -233,7 +254,7 @@ impl Departures {
         let nodes = links.nodes();
         let is_gone =
             |cell: &Arc<QueueCell>| nodes.has_gone(cell) || services.queues().get(cell.id()).is_none();
-        let (mut done, mut oversized, mut has_more) = (Vec::new(), Vec::new(), false);
+        let (mut done, mut oversized, mut has_more) = (Vec::<Departure>::new(), Vec::new(), false);
         let mut all = self.0.lock();
         // Expiry is not stopped by the memory alarm, so the records of its letters need a limit of their own.
         let stored_bytes = (all.values().map(Backlog::stored).sum::<usize>() * RECORD_BYTES) as u64;
@@ -261,7 +282,10 @@ impl Departures {
             links.note_oversized(&Message::view(message), now);
         }
         self.conclude(services, oversized, Fate::Refused, now);
-        done.iter().for_each(|departure| departure.count_refused(services.runtime()));
+        for departure in &mut done {
+            departure.retry_if_replaced();
+            departure.count_refused(services.runtime());
+        }
         let (staying, others) = done.into_iter().partition(|departure| departure.must_arrive);
         self.conclude(services, staying, Fate::Refused, now);
         self.conclude(services, others, Fate::Taken, now);
