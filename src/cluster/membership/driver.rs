@@ -38,8 +38,9 @@ pub async fn tick(shared: Arc<Shared>) {
                 "the disk has no space for the Raft log, so this node cannot follow its cluster; free some space"
             );
         }
-        let warning = net::missing_peers::check(&shared, &mut shared.lock());
-        if let Some(warning) = warning {
+        let lacks_peers = net::missing_peers::check(&shared, &mut shared.lock());
+        if lacks_peers {
+            let warning = net::missing_peers::warning(&status::of(&shared));
             tracing::warn!("{warning}");
         }
         match (std::mem::replace(&mut was_cut_off, cut_off), cut_off) {

@@ -67,6 +67,15 @@ pub struct Status {
     pub nodes: Vec<NodeStatus>,
 }
 
+impl Status {
+    /// The `cluster.peers` that lists all members: their addresses by name.
+    #[must_use]
+    pub fn member_addresses(&self) -> BTreeMap<String, String> {
+        let members = self.nodes.iter().filter(|node| node.id.is_some());
+        members.map(|node| (node.name.clone(), node.address.clone())).collect()
+    }
+}
+
 /// How far a node has come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

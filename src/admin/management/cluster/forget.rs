@@ -179,7 +179,9 @@ async fn remove_node(
     if !(lost || redeclare || discard_messages || is_running) {
         check_no_messages(&state, &name)?;
     }
-    let members: Vec<_> = node.status().nodes.into_iter().filter(is_member).collect();
+    let status = node.status();
+    let peers = status.member_addresses();
+    let members: Vec<_> = status.nodes.into_iter().filter(is_member).collect();
     let (before, replaced, without_majority) = if redeclare {
         let removal = node.begin_removal(&name, lost).await?;
         wait_until_serving(&state).await;
@@ -224,7 +226,6 @@ async fn remove_node(
         let (vhost, name) = (Arc::clone(&queue.vhost), Arc::clone(&queue.name));
         queues.push(ForgottenQueue { vhost, name, messages, bindings, redeclared, error });
     }
-    let peers = members.into_iter().map(|member| (member.name, member.address)).collect();
     Ok(Forgotten { queues, nodes, without_majority, peers })
 }
 

@@ -1,12 +1,12 @@
 //! Reports the members that this node's configured peers lack.
 //!
 //! A node with an empty data directory knows only its configuration, and cannot tell a replacement from a first start.
-//! If all its peers are empty too, they bootstrap a second cluster. If all were removed, it never joins. The list
-//! therefore has to be corrected while the node is still a member.
+//! If all its peers are empty too, they bootstrap a second cluster. If all were
+//! removed, it never joins. The list therefore has to be corrected while the node is still a member.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::Status;
 use crate::state::{Shared, State};
 
 /// The Kubernetes operator's lists differ from the members while it scales a cluster, until the kubelet has updated
@@ -23,8 +23,8 @@ pub struct MissingPeers {
     pub reported: Vec<String>,
 }
 
-/// Compares the peers with the members. Returns a warning if the result is new.
-pub fn check(shared: &Shared, state: &mut State) -> Option<String> {
+/// Compares the peers with the members. Returns whether the result is new and needs a warning.
+pub fn check(shared: &Shared, state: &mut State) -> bool {
     let configured = shared.configured_peers();
     // Until its incarnation begins, a node may know only the members of the past.
     let others = state.roster.members.iter().filter(|(node, _)| **node != state.id && state.run.is_some());
@@ -40,15 +40,14 @@ pub fn check(shared: &Shared, state: &mut State) -> Option<String> {
     names.sort();
     let is_new = !names.is_empty() && names != state.missing_peers.reported;
     state.missing_peers = MissingPeers { since, reported: names };
-    is_new.then(|| warning(shared, state))
+    is_new
 }
 
-fn warning(shared: &Shared, state: &State) -> String {
-    let contacts = state.roster.members.values().map(|member| shared.route(&member.contact));
-    let peers: BTreeMap<_, _> = contacts.map(|contact| (contact.name, contact.address)).collect();
+pub fn warning(status: &Status) -> String {
     format!(
         "cluster.peers lacks the members {}, so with an empty data directory this node could bootstrap a second \
-         cluster or fail to join; set cluster.peers to {peers:?}",
-        state.missing_peers.reported.join(", ")
+         cluster or fail to join; set cluster.peers to {:?}",
+        status.missing_peers.join(", "),
+        status.member_addresses()
     )
 }
