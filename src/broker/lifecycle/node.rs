@@ -90,6 +90,7 @@ pub fn start(
     let options = Options {
         secrets,
         node_timeout: cluster.node_timeout,
+        bootstrap_delay: fairlead_cluster::BOOTSTRAP_DELAY,
         ..Options::new(cluster.name.clone(), cluster.peers.clone())
     };
     let Started { node, writer, keeper } = fairlead_cluster::start(options, parts)?;

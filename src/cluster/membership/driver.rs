@@ -43,6 +43,7 @@ pub async fn tick(shared: Arc<Shared>) {
             let warning = net::missing_peers::warning(&status::of(&shared));
             tracing::warn!("{warning}");
         }
+        net::other_cluster::announce_to_absent_peers(&shared, &mut shared.lock());
         match (std::mem::replace(&mut was_cut_off, cut_off), cut_off) {
             (false, true) => tracing::warn!("this node is partitioned from the cluster"),
             (true, false) => tracing::info!("this node is no longer partitioned from the cluster"),

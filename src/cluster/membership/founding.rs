@@ -2,7 +2,7 @@
 //!
 //! A node without a cluster repeatedly introduces itself to all its peers. If a peer belongs to a cluster,
 //! that peer proposes to admit the node. If no peer does, the node whose name sorts first bootstraps a
-//! cluster with all of them.
+//! cluster with all of them, unless a member of an existing cluster has connected (see `net::other_cluster`).
 //!
 //! A node that adopts the data of a single broker agrees to no other node's bootstrap. It bootstraps a cluster
 //! alone when all peers have agreed, and admits them when its data is in the log.
@@ -19,7 +19,7 @@ use crate::log::roster::{Command, Contact};
 use crate::net::dial::{MAX_PAUSE, MIN_PAUSE, pause};
 use crate::net::handshake::{self, Hello, Purpose};
 use crate::net::messages::{Reply, Request};
-use crate::net::{Failure, conversation, printable};
+use crate::net::{Failure, conversation, other_cluster, printable};
 use crate::state::{Shared, State};
 use crate::{Error, MAX_NODES, NodeId};
 use fairlead_consensus::codec;
@@ -69,6 +69,13 @@ pub struct Founding {
     chosen: Option<Charter>,
 }
 
+impl Founding {
+    /// Whether a configured peer belongs to a cluster.
+    pub fn knows_member(&self) -> bool {
+        self.peers.values().any(|peer| peer.has_cluster)
+    }
+}
+
 #[derive(Default)]
 pub struct Candidate {
     /// Who answers at its address.
@@ -83,15 +90,16 @@ pub struct Candidate {
 
 /// Bootstraps a cluster, or is admitted to one.
 pub async fn find_cluster(shared: &Arc<Shared>) -> Charter {
+    let not_before = shared.runtime.now() + shared.options.bootstrap_delay;
     loop {
-        if let Some(charter) = find_with_configured_peers(shared).await {
+        if let Some(charter) = find_with_configured_peers(shared, not_before).await {
             return charter;
         }
     }
 }
 
 /// Returns `None` if the configured peers change first.
-async fn find_with_configured_peers(shared: &Arc<Shared>) -> Option<Charter> {
+async fn find_with_configured_peers(shared: &Arc<Shared>, not_before: Duration) -> Option<Charter> {
     let configured = shared.configured_peers();
     let others = configured.iter().filter(|(name, _)| **name != shared.options.name);
     let contacts: Vec<_> = shared.change(|state| {
@@ -115,7 +123,9 @@ async fn find_with_configured_peers(shared: &Arc<Shared>) -> Option<Charter> {
             if shared.configured_peers() != configured {
                 return Some(None);
             }
-            state.founding.chosen = found(shared, state);
+            if state.now >= not_before && other_cluster::caller(state).is_none() {
+                state.founding.chosen = found(shared, state);
+            }
         }
         state.founding.chosen.clone().map(Some)
     });
@@ -124,7 +134,7 @@ async fn find_with_configured_peers(shared: &Arc<Shared>) -> Option<Charter> {
 
 fn found(shared: &Shared, state: &State) -> Option<Charter> {
     let Founding { peers, without, .. } = &state.founding;
-    if without.contains(&shared.options.name) || peers.values().any(|peer| peer.has_cluster) {
+    if without.contains(&shared.options.name) || state.founding.knows_member() {
         return None;
     }
     let mut founders = BTreeMap::from([(shared.id, shared.contact())]);
@@ -246,8 +256,11 @@ pub fn answer(shared: &Shared, state: &mut State, from: &Hello, names: &BTreeSet
         ));
     }
     let founding = &state.founding;
-    if founding.chosen.is_some() || founding.peers.values().any(|peer| peer.has_cluster) {
+    if founding.chosen.is_some() || founding.knows_member() {
         return Reply::NotYet("it is about to join a cluster".into());
+    }
+    if let Some(obstacle) = other_cluster::bootstrap_obstacle(state) {
+        return Reply::NotYet(obstacle);
     }
     match founding.peers.get(name).and_then(|peer| peer.found.as_ref()) {
         Some((id, _)) if *id == from.id => Reply::NoCluster { without: founding.without.clone() },
@@ -258,10 +271,13 @@ pub fn answer(shared: &Shared, state: &mut State, from: &Hello, names: &BTreeSet
 
 /// Stop waiting for these nodes.
 pub fn leave_out(shared: &Shared, state: &mut State, names: &[String]) -> Result<(), Error> {
-    let founding = &mut state.founding;
-    if state.charter.is_some() || founding.chosen.is_some() {
+    if state.charter.is_some() || state.founding.chosen.is_some() {
         return Err(Error::Refused("this node already belongs to a cluster".into()));
     }
+    if let Some(obstacle) = other_cluster::bootstrap_obstacle(state) {
+        return Err(Error::Refused(obstacle));
+    }
+    let founding = &mut state.founding;
     if let Some((name, _)) = founding.peers.iter().find(|(_, peer)| peer.has_cluster) {
         return Err(Error::Refused(format!("{name} already belongs to a cluster")));
     }

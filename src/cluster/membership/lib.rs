@@ -37,6 +37,7 @@ mod transport;
 pub use fairlead_cluster_api::*;
 pub use fairlead_consensus::{Boxed, Fatal, Runtime, TokioRuntime};
 pub use log::forget::Removal;
+pub use net::other_cluster::{BOOTSTRAP_DELAY, OtherCluster};
 pub use node::{Node, Started, start};
 pub use options::{FORMAT, MAX_NAME, MAX_NODES, Options, Parts, Secrets};
 pub use problem::ProblemCode;

@@ -18,8 +18,8 @@ use crate::log::{forget, leader, proposer};
 use crate::net::messages::Request;
 use crate::state::{Shared, State, Stopping};
 use crate::{
-    Error, LinkEnd, NodeId, Options, Parts, Removal, RunId, Secrets, Status, driver, link, net, rollback,
-    status,
+    Error, LinkEnd, NodeId, Options, OtherCluster, Parts, Removal, RunId, Secrets, Status, driver, link, net,
+    rollback, status,
 };
 
 const FLUSH_WITHIN: Duration = Duration::from_millis(1500);
@@ -146,6 +146,13 @@ impl Node {
     #[must_use]
     pub fn status(&self) -> Status {
         status::of(&self.0)
+    }
+
+    /// The other cluster whose members keep connecting to this node, if there is one.
+    #[must_use]
+    pub fn other_cluster(&self) -> Option<OtherCluster> {
+        let state = self.0.lock();
+        state.charter.as_ref().and(net::other_cluster::caller(&state)).cloned()
     }
 
     /// Checks the Raft log on disk, and repairs it from memory. The call blocks while it reads, and the future waits for

@@ -37,6 +37,9 @@ pub struct Options {
     pub secrets: Secrets,
     /// A run ends, and a link is lost, after so long a silence.
     pub node_timeout: Duration,
+    /// How long an empty node waits for a member of an existing cluster before it bootstraps a new one. See
+    /// [`BOOTSTRAP_DELAY`](crate::BOOTSTRAP_DELAY).
+    pub bootstrap_delay: Duration,
     /// A peer whose wall clock differs by more is refused.
     pub max_clock_difference: Duration,
     /// The cluster formats that this node offers.
@@ -52,7 +55,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// The defaults, without a secret.
+    /// The defaults, without a secret and without a delay of the bootstrap.
     #[must_use]
     pub fn new(name: String, peers: BTreeMap<String, String>) -> Self {
         Self {
@@ -60,6 +63,7 @@ impl Options {
             peers,
             secrets: Secrets::default(),
             node_timeout: Duration::from_secs(15),
+            bootstrap_delay: Duration::ZERO,
             max_clock_difference: Duration::from_secs(300),
             formats: 1..=FORMAT,
             max_frame: u32::MAX as usize,

@@ -23,6 +23,7 @@ use crate::net::conversation::Outgoing;
 use crate::net::lanes::Caller;
 use crate::net::messages::{Heartbeat, Report};
 use crate::net::missing_peers::MissingPeers;
+use crate::net::other_cluster::Outsiders;
 use crate::rollback::OwnLog;
 use crate::{Application, CommitTimes, NodeId, Options, RunId, Secrets, Transport};
 
@@ -75,6 +76,7 @@ pub struct State {
     pub charter: Option<Charter>,
     pub founding: Founding,
     pub missing_peers: MissingPeers,
+    pub outsiders: Outsiders,
     pub roster: Roster,
     /// The last journal position that each member has attested. Like the roster, this is committed state.
     pub attested_positions: BTreeMap<NodeId, u64>,

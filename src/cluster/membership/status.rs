@@ -277,10 +277,14 @@ pub(crate) fn waiting_for(shared: &Shared, state: &State) -> Option<String> {
         _ if state.roster.last_run == MAX_RUN => {
             format!("an incarnation number, but the cluster has used all {}", MAX_RUN.0)
         }
-        None if missing.is_empty() => {
-            "the cluster to be bootstrapped by the node whose name sorts first".into()
-        }
+        None => match crate::net::other_cluster::bootstrap_obstacle(state) {
+            Some(obstacle) if !state.founding.knows_member() => format!("an existing cluster ({obstacle})"),
+            _ if missing.is_empty() => {
+                "the cluster to be bootstrapped by the node whose name sorts first".into()
+            }
+            _ => missing.join(", "),
+        },
         Some(_) if missing.is_empty() => "the cluster to commit this node's new incarnation".into(),
-        None | Some(_) => missing.join(", "),
+        Some(_) => missing.join(", "),
     })
 }

@@ -87,6 +87,13 @@ impl Cluster {
                 "nothing can be declared or deleted until a majority of the nodes is available",
             );
         }
+        if let Some(other) = self.node.other_cluster() {
+            add(
+                other.has_member_here,
+                "other_cluster",
+                "another cluster expects one of its nodes at this node's address",
+            );
+        }
         if !status.cut_links.is_empty() {
             match fairlead_cluster::unreachable_leaders(
                 &status,
@@ -156,6 +163,11 @@ pub(crate) fn other_nodes(state: &AppState) -> BTreeMap<String, bool> {
     let status = cluster.node.status();
     let others = status.nodes.iter().filter(|node| node.name != status.name && is_member(node));
     others.map(|node| (full_name(&node.name), node.state == NodeState::Up)).collect()
+}
+
+/// The name of a node of another cluster that keeps connecting to this node.
+pub(crate) fn foreign_caller(state: &AppState) -> Option<String> {
+    Some(state.options.cluster.as_ref()?.node.other_cluster()?.node)
 }
 
 /// The resource alarm of the other node with this full name, if it has one.

@@ -41,6 +41,16 @@ pub(super) fn not_joined(state: &AppState) -> Symptom {
     Symptom::new(Code::NoMajority, Object::node(&state.options.node), summary, &[])
 }
 
+fn other_cluster(state: &AppState) -> Option<Symptom> {
+    let caller = cluster::foreign_caller(state)?;
+    let summary =
+        format!("There are two clusters: {caller} belongs to another one, which has this node's address.");
+    let action = "Compare `fairlead ctl cluster status` on both nodes. Move the messages out of the cluster that was \
+        created by mistake, and start its nodes with empty data directories and complete `cluster.peers`.";
+    let symptom = Symptom::new(Code::NoMajority, Object::node(&state.options.node), summary, &[]);
+    Some(symptom.with_action(Some(action)))
+}
+
 pub(super) fn of_this_node(state: &AppState, scan: &Scan) -> Vec<Symptom> {
     let node = || Object::node(&state.options.node);
     let largest = |index: usize| scan.largest[index].iter().map(|(_, queue)| queue.clone()).collect();
@@ -73,6 +83,7 @@ pub(super) fn of_this_node(state: &AppState, scan: &Scan) -> Vec<Symptom> {
             "The node cannot reach a majority of its cluster.",
             &[],
         )),
+        "other_cluster" => other_cluster(state),
         _ => None,
     };
     let mut symptoms: Vec<_> = reasons.iter().filter_map(|it| of_reason(it.reason)).collect();

@@ -13,7 +13,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{Failure, printable};
+use super::{Failure, other_cluster, printable};
 use crate::log::roster::Contact;
 use crate::options::is_name;
 use crate::state::{Process, Shared, State};
@@ -28,7 +28,7 @@ pub const TIME_LIMIT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// The dialler has no cluster.
+    /// The dialler has no cluster, or announces its cluster to a peer that is not a member.
     Introduction,
     Control,
     /// One long request.
@@ -304,6 +304,7 @@ pub async fn accept(
         return Err(other_secret());
     };
     let verdict = shared.change(|state| {
+        other_cluster::note_caller(shared, state, &hello);
         let verdict = judge(shared, state, &hello, position);
         if matches!(verdict, Verdict::Accepted | Verdict::NotYet) {
             shared.transport.note_origin(&shared.route(&hello.contact).address, origin);

@@ -1,7 +1,7 @@
 //! Reports the members that this node's configured peers lack.
 //!
 //! A node with an empty data directory knows only its configuration, and cannot tell a replacement from a first start.
-//! If all its peers are empty too, they bootstrap a second cluster. If all were
+//! If all its peers are empty too, and no member reaches them in time, they bootstrap a second cluster. If all were
 //! removed, it never joins. The list therefore has to be corrected while the node is still a member.
 
 use std::time::Duration;

@@ -12,6 +12,7 @@ pub mod input;
 pub mod lanes;
 pub mod messages;
 pub mod missing_peers;
+pub mod other_cluster;
 
 use std::io;
 use std::time::Duration;

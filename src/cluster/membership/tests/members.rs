@@ -68,6 +68,27 @@ async fn members_that_the_peers_lack_are_reported_unless_the_cluster_may_be_scal
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_empty_node_that_lists_only_itself_hears_of_its_cluster_before_it_would_bootstrap() {
+    for (is_removed, pause_millis) in [(false, 5000), (false, 5250), (true, 5000), (true, 5250)] {
+        let mut world = World::founded(3).await;
+        world.kill(0);
+        world.disks.remove(&0);
+        world.pass(pause_millis).await;
+        if is_removed {
+            world.node(1).forget("c0", false).await.unwrap();
+            world.pass(pause_millis).await;
+        }
+        world.start_with(0, |options| {
+            options.peers.retain(|name, _| name == "c0");
+            options.bootstrap_delay = crate::BOOTSTRAP_DELAY;
+        });
+        world.pass(20_000).await;
+        assert_eq!(world.status(0).phase, Phase::Founding);
+        assert!(world.status(0).waiting_for.unwrap().contains("add the members of that cluster"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_empty_disk_under_a_known_name_waits_until_the_old_node_is_forgotten() {
     for (size, lost, other) in [(2, 0, 1), (2, 1, 0), (3, 0, 1), (3, 2, 1)] {
         let (mut world, name) = (World::founded(size).await, format!("c{lost}"));
