@@ -3,6 +3,7 @@
 import signal
 from collections import Counter
 
+import pika
 import pytest
 
 from operations.bridges.parts import numbers
@@ -70,6 +71,21 @@ def test_a_subscriber_behind_an_exchange_binding_gets_one_copy(here, there):
     for exchange in ("amq.direct", "amq.topic"):
         here.wait(exchange, forwarded=5)
     assert [here.depth("of.amq.direct"), here.depth("of.amq.topic")] == [5, 5]
+
+
+@pytest.mark.parametrize("protocol", ["0-9-1", "0-10", "1.0"])
+def test_bindings_that_differ_only_in_their_headers_each_get_copies(here, there, protocol):
+    modes = {"a": {"x-match": "all"}, "b": {"x-match": "all"}, "c": {}}
+    for queue, mode in modes.items():
+        here.declare(queue)
+        here.api.post(f"bindings/%2F/e/amq.match/q/{queue}", routing_key="same", arguments={**mode, "for": queue})
+    here.bridge("b", {"remote": there.remote(protocol=protocol), "exchange": "amq.match", "keys": "follow"}, {"exchange": "amq.match"})
+    until(lambda: len(there.keys("amq.match")) == 3, "the buffer's bindings")
+    here.api.delete("queues/%2F/a")
+    until(lambda: len(there.keys("amq.match")) == 2, "the removal of one binding")
+    for queue in "bc":
+        there.send("other", queue, exchange="amq.match", properties=pika.BasicProperties(headers={"for": queue}))
+        assert here.bodies(queue, 1) == [queue]
 
 
 def test_copies_for_queues_that_other_bridges_fill_are_not_reported_as_lost(here, there):

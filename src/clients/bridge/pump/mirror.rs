@@ -9,6 +9,7 @@ use crate::route::SourceExchange;
 use crate::service::store;
 use fairlead_engine::Broker;
 use fairlead_kernel::refusal::Resource;
+use fairlead_kernel::settings::ExchangeKind;
 use fairlead_kernel::topology::BindingRecord;
 use fairlead_kernel::{Origin, Time, Value, hops};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -19,6 +20,8 @@ use std::task::{Context, Poll};
 /// The argument that lists the brokers which a binding has been mirrored from, newest first. It has RabbitMQ's name and
 /// form, so that bindings also stop at the right place in a ring with its federation.
 const PATH: &str = "x-bound-from";
+/// The argument that says how a headers exchange compares the other arguments.
+const MODE: &str = "x-match";
 /// The bindings are created again from time to time, because deleting their exchange removes them silently. The interval
 /// grows with their number, within these limits. All times are in milliseconds.
 const REFRESH_PER_BINDING: u64 = 100;
@@ -124,8 +127,9 @@ impl Mirror {
         }
         let fixed = exchange.keys.iter().flatten().map(|key| (key.clone(), Vec::new()));
         let followed = target.as_ref().and_then(|(topology, name)| topology.exchange(name));
-        let followed =
-            followed.iter().flat_map(|it| it.routes()).filter_map(|it| self.mirrored(it, &exchange.name));
+        let by_headers = followed.as_ref().is_some_and(|it| it.settings().kind == ExchangeKind::Headers);
+        let routes = followed.iter().flat_map(|it| it.routes());
+        let followed = routes.filter_map(|it| self.mirrored(it, &exchange.name, by_headers));
         let binding = |(key, arguments)| Binding { exchange: exchange.name.clone(), key, arguments };
         let wanted: BTreeMap<_, _> =
             fixed.chain(followed).map(binding).map(|it| (self.id_of(&it), it)).collect();
@@ -155,6 +159,7 @@ impl Mirror {
         &self,
         binding: &BindingRecord,
         source_exchange: &str,
+        by_headers: bool,
     ) -> Option<(String, Vec<(String, Value)>)> {
         let (job, source) = (&self.job, &self.source);
         let is_skipped = match binding.destination() {
@@ -175,7 +180,17 @@ impl Mirror {
         }
         let is_portable = |(name, _): &&(String, Value)| name != PATH && !name.starts_with("qpid.");
         let mut arguments: Vec<_> = binding.arguments().iter().filter(is_portable).cloned().collect();
-        let mode = arguments.iter().find(|(name, _)| name == "x-match").and_then(|(_, mode)| mode.as_text());
+        let mut key = binding.key().to_owned();
+        // AMQP 0-10 requires the mode, and has one binding per queue and key. A headers exchange does not route by the
+        // key, so the key can keep the buffer's bindings apart.
+        if by_headers && source.protocol == Origin::Amqp010 {
+            if arguments.iter().all(|(name, _)| name != MODE) {
+                arguments.push((MODE.to_owned(), Value::Text("all".to_owned())));
+            }
+            arguments.sort_by(|left, right| left.0.cmp(&right.0));
+            key = crate::digest(&serde_json::to_vec(&arguments).unwrap_or_default());
+        }
+        let mode = arguments.iter().find(|(name, _)| name == MODE).and_then(|(_, mode)| mode.as_text());
         // These headers exchanges would compare the path with the headers of each message.
         if !mode.is_some_and(|mode| mode.ends_with("with-x") || source.product == Product::Qpid) {
             let (vhost, exchange) = job.route.local_target_exchange()?;
@@ -185,6 +200,6 @@ impl Mirror {
             entry.push(("hops".to_owned(), Value::Int16(hops_left as i16)));
             arguments.push((PATH.to_owned(), Value::List([&[Value::Map(entry)], path].concat())));
         }
-        Some((binding.key().to_owned(), arguments))
+        Some((key, arguments))
     }
 }
