@@ -25,9 +25,9 @@ def migrate(here, *arguments, code=0):
     return Fairlead.ctl(here, "bridges", "migrate", *arguments, code=code)
 
 
-def begin(here, there, *arguments):
+def begin(here, there, *arguments, code=0):
     here.api.post("definitions", **there.api.get("definitions"))
-    return migrate(here, "--from", there.url(), *arguments)
+    return migrate(here, "--from", there.url(), *arguments, code=code)
 
 
 def accepting(*names):
@@ -303,12 +303,39 @@ def test_each_exchange_whose_subscribers_get_no_copies_is_named(here, there, has
     there.api.put("exchanges/%2F/plain", type="topic", durable=True)
     here.api.post("definitions", **there.api.get("definitions"))
     there.api.put("exchanges/%2F/transient", type="topic", durable=False)
-    warnings = warnings_of(migrate(here, "--from", there.url(), *(api_of(there) if has_api else [])))
-    assert [it.split(":")[0] for it in warnings if it.startswith("exchange")] == [
+    start = ["--from", there.url(), *(api_of(there) if has_api else []), *accepting("subscribers:dead")]
+    output = migrate(here, *start, code=3)
+    assert '--accept "subscribers:hashed"' in output and "subscribers:dead" not in output and "Now move" not in output
+    assert "Now move" in migrate(here, *start, *accepting("subscribers:hashed", "subscribers:transient"))
+    assert [it.split(":")[0] for it in warnings_of(output) if it.startswith("exchange")] == [
         'exchange "dead" is internal, so it is not bridged',
         'exchange "hashed" has the type "x-consistent-hash", so it is not bridged',
         *['exchange "transient" of the old broker is not bridged'] * has_api,
     ]
+
+
+def check_temporary_queues_need_acceptance(here, old):
+    old.declare("work", "amq.direct", "k")
+    with old.open() as connection:
+        channel = connection.channel()
+        for queue in ["everything", "hidden", "inbox"]:
+            channel.queue_declare(queue, exclusive=True)
+        channel.queue_bind("everything", "amq.fanout")
+        channel.queue_bind("hidden", "amq.topic", "k")
+        output = begin(here, old, *api_of(old), code=3)
+        assert 'with --accept "subscribers:amq.default" --accept "subscribers:amq.topic" before' in output
+        assert "only a BCC key selects" in output and '"inbox" have no other binding' in output and "Now move" not in output
+        assert "Now move" in begin(here, old, *api_of(old), *accepting("subscribers:amq.default", "subscribers:amq.topic"))
+
+
+def test_subscribers_by_bcc_keys_or_by_the_default_exchange_stop_the_start(here, there):
+    check_temporary_queues_need_acceptance(here, there)
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("empty_rabbit")
+def test_such_subscribers_of_rabbitmq_stop_the_start(here, rabbit):
+    check_temporary_queues_need_acceptance(here, rabbit)
 
 
 def test_the_changed_effects_of_bindings_between_exchanges_are_announced(here, there):
@@ -316,7 +343,7 @@ def test_the_changed_effects_of_bindings_between_exchanges_are_announced(here, t
         there.api.put(f"exchanges/%2F/{name}", type="topic", durable=True, internal=name == "inner")
     for name in ["back", "inner"]:
         there.api.post(f"bindings/%2F/e/front/e/{name}", routing_key="#")
-    renamed, unreturned = sorted(it for it in warnings_of(begin(here, there)) if 'is bound to "front"' in it)
+    renamed, unreturned = sorted(it for it in warnings_of(begin(here, there, *accepting("subscribers:inner"))) if 'is bound to "front"' in it)
     assert 'sees "back" as the exchange' in renamed and "twice" in renamed
     assert '"inner"' in unreturned and "no longer returns a mandatory message" in unreturned
     with there.open() as connection:

@@ -53,11 +53,11 @@ def test_each_queue_moves_over_the_protocol_of_its_consumers(here, rabbit):
     with connect(rabbit) as modern, rabbit.open() as classic:
         receiver = modern.create_receiver("/queues/new")
         classic.channel().basic_consume("old", print)
-        output = begin(here, rabbit, *api_of(rabbit), "--queue-protocol", "chosen=1.0")
+        output = begin(here, rabbit, *api_of(rabbit), "--queue-protocol", "chosen=1.0", "--accept=subscribers:shards")
         receiver.close()
     assert [queue for queue in ["old", "new", "unknown"] if f'queue "{queue}" moves over' in output] == ["unknown"]
     assert '"shards" gives most keys another queue' in output
-    migrate(here, "--from", rabbit.url(), *api_of(rabbit))
+    migrate(here, "--from", rabbit.url(), *api_of(rabbit), "--accept=subscribers:shards")
     sources = [it["definition"]["from"] for it in here.api.get("bridges")]
     assert sorted(it["queue"] for it in sources if it["remote"].get("protocol") == "1.0") == ["chosen", "new"]
 

@@ -2,11 +2,12 @@
 
 use super::compare::{Comparison, Direction};
 use super::host::{
-    Host, NO_RECORDS, Objects, hidden_keys_warning, is_buffer, is_own_exchange, is_private, is_shared,
-    is_stream, keeps_last_values, total,
+    Host, NO_RECORDS, Objects, hidden_keys_warning, is_buffer, is_private, is_shared, is_stream,
+    keeps_last_values, total,
 };
 use super::protocols::Protocols;
 use super::sessions::{self, merged_name};
+use super::subscribers::{self, is_copied};
 use super::{
     EXCHANGE_PREFIX, QUEUE_PREFIX, bridge_name, count, has_ended, imported, is_forward, is_return, report,
     retained, text, unmet,
@@ -17,12 +18,12 @@ use crate::objects::bridges::{name_of, wait_until_started};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// A binding to an exchange of another type would take messages away from the old queues instead of copying them.
-const COPYING_TYPES: [&str; 4] = ["direct", "topic", "fanout", "headers"];
 /// The prefix of the queue in which Fairlead keeps the messages of a delayed exchange.
 const DELAYED_PREFIX: &str = "amq.delayed.";
+const NEXT_STEPS: &str = "\nNow move the consumers, move the publishers, and run this command with --finish.";
 const WITHOUT_API: &str = "--old-api is missing: messages that were published over another protocol than the bridges' \
-                           can change, and MQTT sessions and retained messages can be left behind";
+                           can change, MQTT sessions and retained messages can be left behind, and subscribers \
+                           that can miss messages are not all found";
 
 pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> Result<String, CtlError> {
     let Direction { new, old, .. } = direction;
@@ -78,20 +79,17 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
         format!("queue {:?} keeps last values: empty the old queue before its publishers move", name_of(it))
     }));
     warnings.extend(queues.values().filter_map(hidden_keys_warning));
-    warnings.extend(unbridged_warnings(
-        &old.unwrap_or(new).exchanges()?,
-        &new.exchanges()?,
-        &exchanges,
-        remote,
-    ));
+    let gaps = subscribers::find_gaps(direction, remote, &queues, &exchanges)?;
+    warnings.extend(gaps.values().cloned());
     warnings.extend(new.bindings()?.iter().filter_map(|it| binding_warning(it, &exchanges)));
     warnings.extend(imported::warnings_at_start(&new.bridges(|_| true)?));
     let (queues, exchanges) = (queues.len(), exchanges.len());
-    let summary = format!(
-        "bridged queues: {queues}; bridged exchanges: {exchanges}\n\
-         Now move the consumers, move the publishers, and run this command with --finish."
-    );
-    Ok(report(call, json!({ "queues": queues, "exchanges": exchanges }), summary, &warnings))
+    let result = json!({ "queues": queues, "exchanges": exchanges });
+    let summary = format!("bridged queues: {queues}; bridged exchanges: {exchanges}");
+    match subscribers::refusal(&gaps, direction.options) {
+        Some(reason) => Err(CtlError::Unmet { output: report(call, result, summary, &warnings), reason }),
+        None => Ok(report(call, result, summary + NEXT_STEPS, &warnings)),
+    }
 }
 
 /// Setting a bridge does not end its pause, which may keep a restored broker from competing with its original.
@@ -198,52 +196,6 @@ fn stream_warnings(queues: &Objects, bridges: &[Value]) -> Vec<String> {
         }
     };
     queues.iter().filter(|(_, queue)| is_stream(queue)).map(warning).collect()
-}
-
-/// Whether applications can have sent messages through this exchange on the old broker.
-fn is_for_applications(exchange: &Value, remote: &Value) -> bool {
-    let is_missing_in_qpidd = remote["protocol"] == "0-10" && name_of(exchange) == "amq.headers";
-    !is_own_exchange(exchange) && !is_missing_in_qpidd
-}
-
-/// A bridge cannot publish its copies to an internal exchange.
-fn is_copied(exchange: &Value, remote: &Value) -> bool {
-    let routes_by = if exchange["type"] == "x-delayed-message" {
-        &exchange["arguments"]["x-delayed-type"]
-    } else {
-        &exchange["type"]
-    };
-    COPYING_TYPES.iter().any(|kind| routes_by == kind)
-        && exchange["internal"] != true
-        && is_for_applications(exchange, remote)
-}
-
-/// Names each exchange among the `sources` whose subscribers get no copies. No count shows what they miss.
-fn unbridged_warnings(
-    sources: &Objects,
-    targets: &Objects,
-    bridged: &Objects,
-    remote: &Value,
-) -> Vec<String> {
-    let warning = |(name, source): (&String, &Value)| {
-        let exchange = targets.get(name).unwrap_or(source);
-        let cause = if is_copied(exchange, remote) {
-            return format!(
-                "exchange {name:?} of the old broker is not bridged: declare it here, and repeat this command"
-            );
-        } else if exchange["internal"] == true {
-            "is internal".to_owned()
-        } else {
-            format!("has the type {}", exchange["type"])
-        };
-        format!(
-            "exchange {name:?} {cause}, so it is not bridged: a moved subscriber with a temporary queue can miss the old \
-             broker's messages; run it on both brokers until you finish the migration"
-        )
-    };
-    let is_left_out =
-        |(name, it): &(&String, &Value)| !bridged.contains_key(*name) && is_for_applications(it, remote);
-    sources.iter().filter(is_left_out).map(warning).collect()
 }
 
 /// Describes how the bridges change the effect of a binding between two exchanges.

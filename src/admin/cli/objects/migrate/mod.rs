@@ -6,6 +6,7 @@
 //! - `survey`: decides whether a migration can be finished. `imported`: the old broker's shovels and federation links.
 //! - `compare`: proves that everything has arrived.
 //! - `protocols`: the protocol of each bridge. `sessions`, `retained`: the state of MQTT clients.
+//! - `subscribers`: the exchanges whose moved subscribers can miss messages.
 //! - `waiting`: progress messages, timeouts and signals.
 
 mod abandon;
@@ -17,6 +18,7 @@ mod imported;
 mod protocols;
 mod retained;
 mod sessions;
+mod subscribers;
 mod survey;
 mod waiting;
 
@@ -70,7 +72,7 @@ pub struct Migrate {
     /// Only compare the objects and the counts of both brokers; the exit code is 3 if they differ
     #[arg(long, conflicts_with_all = ["finish", "abandon"])]
     check: bool,
-    /// Accept the difference with this name from the comparison, such as messages:orders; can be repeated
+    /// Accept the difference or risk with this name, such as messages:orders; can be repeated
     #[arg(long, value_name = "NAME", value_parser = not_empty)]
     accept: Vec<String>,
     /// With --finish or --abandon, leave this queue's messages where they are; can be repeated
