@@ -323,12 +323,12 @@ def check_temporary_queues_need_acceptance(here, old):
         channel.queue_bind("everything", "amq.fanout")
         channel.queue_bind("hidden", "amq.topic", "k")
         output = begin(here, old, *api_of(old), code=3)
-        assert 'with --accept "subscribers:amq.default" --accept "subscribers:amq.topic" before' in output
+        assert 'with --accept "subscribers:amq.default" before' in output
         assert "only a BCC key selects" in output and '"inbox" have no other binding' in output and "Now move" not in output
-        assert "Now move" in begin(here, old, *api_of(old), *accepting("subscribers:amq.default", "subscribers:amq.topic"))
+        assert "Now move" in begin(here, old, *api_of(old), *accepting("subscribers:amq.default"))
 
 
-def test_subscribers_by_bcc_keys_or_by_the_default_exchange_stop_the_start(here, there):
+def test_subscribers_of_the_default_exchange_stop_the_start_and_bcc_keys_cause_a_warning(here, there):
     check_temporary_queues_need_acceptance(here, there)
 
 

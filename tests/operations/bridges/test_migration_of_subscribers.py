@@ -137,5 +137,5 @@ def test_a_clean_session_of_rabbitmq_is_warned_of_dots_and_needs_no_bridge(here,
     with device(rabbit) as client:
         client.subscribe("spBv1.0/#")
         client.subscribe("t", qos=0)
-        output = begin(here, rabbit, *api_of(rabbit), "--accept=subscribers:amq.topic")
+        output = begin(here, rabbit, *api_of(rabbit))
     assert "filters with a dot" in output and "is not bridged" not in output

@@ -80,7 +80,7 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
     }));
     warnings.extend(queues.values().filter_map(hidden_keys_warning));
     let gaps = subscribers::find_gaps(direction, remote, &queues, &exchanges)?;
-    warnings.extend(gaps.values().cloned());
+    warnings.extend(gaps.warnings());
     warnings.extend(new.bindings()?.iter().filter_map(|it| binding_warning(it, &exchanges)));
     warnings.extend(imported::warnings_at_start(&new.bridges(|_| true)?));
     let (queues, exchanges) = (queues.len(), exchanges.len());

@@ -1,7 +1,7 @@
 //! Finds the exchanges whose moved subscribers can miss the old broker's messages.
 //!
 //! A subscriber with a temporary queue depends on the copies of the exchange bridges. No count shows a copy that was
-//! never created, so the first step fails until the operator has accepted each such exchange by name.
+//! never created, so the first step fails until the operator has accepted each unbridged exchange by name.
 
 use super::compare::Direction;
 use super::host::{Host, Objects, is_own_exchange, is_private, is_state};
@@ -19,7 +19,18 @@ const DEFAULT_EXCHANGE: &str = "amq.default";
 const REMEDY: &str = "run it on both brokers until you finish the migration";
 
 /// The warning about each exchange, by the name of the exchange.
-pub(super) type Gaps = BTreeMap<String, String>;
+#[derive(Default)]
+pub(super) struct Gaps {
+    unbridged: BTreeMap<String, String>,
+    /// These fail nothing, because they apply to nearly every migration and few publishers set BCC keys.
+    with_bcc: BTreeMap<String, String>,
+}
+
+impl Gaps {
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        self.unbridged.values().chain(self.with_bcc.values()).cloned()
+    }
+}
 
 /// Whether applications can have sent messages through this exchange on the old broker.
 fn is_for_applications(exchange: &Value, remote: &Value) -> bool {
@@ -62,7 +73,7 @@ pub(super) fn find_gaps(
     for (name, source) in old.unwrap_or(new).exchanges()? {
         if !exchanges.contains_key(&name) && is_for_applications(&source, remote) {
             let warning = unbridged_warning(targets.get(&name).unwrap_or(&source), remote);
-            gaps.insert(name, warning);
+            gaps.unbridged.insert(name, warning);
         }
     }
     Ok(gaps)
@@ -90,7 +101,7 @@ fn unbridged_warning(exchange: &Value, remote: &Value) -> String {
 fn of_temporary_queues(old: &Host, queues: &Objects, exchanges: &Objects) -> Result<Gaps, CtlError> {
     let (mut temporary, bindings) = (old.queues()?, old.bindings()?);
     temporary.retain(|_, queue| is_temporary(queue));
-    let (mut gaps, mut bound) = (Gaps::new(), BTreeSet::new());
+    let (mut gaps, mut bound) = (Gaps::default(), BTreeSet::new());
     for binding in bindings.iter().filter(|it| it["destination_type"] == "queue") {
         let [exchange, queue] = ["source", "destination"].map(|field| text(binding, field));
         let routes_by_key =
@@ -100,7 +111,7 @@ fn of_temporary_queues(old: &Host, queues: &Objects, exchanges: &Objects) -> Res
                 "exchange {exchange:?} has temporary queues, such as {queue:?}: a moved subscriber misses the old \
                  broker's messages that only a BCC key selects; if publishers set BCC, {REMEDY}"
             );
-            gaps.insert(exchange.to_owned(), warning);
+            gaps.with_bcc.insert(exchange.to_owned(), warning);
         }
         bound.insert(queue);
     }
@@ -111,14 +122,14 @@ fn of_temporary_queues(old: &Host, queues: &Objects, exchanges: &Objects) -> Res
              binding: a moved consumer misses the old broker's messages; move an RPC client together with its \
              server, and for any other consumer, {REMEDY}"
         );
-        gaps.insert(DEFAULT_EXCHANGE.to_owned(), warning);
+        gaps.unbridged.insert(DEFAULT_EXCHANGE.to_owned(), warning);
     }
     Ok(gaps)
 }
 
 /// The reason to stop the operator, or `None` if all gaps are accepted.
 pub(super) fn refusal(gaps: &Gaps, options: &Migrate) -> Option<String> {
-    let names = gaps.keys().map(|exchange| format!("subscribers:{exchange}"));
+    let names = gaps.unbridged.keys().map(|exchange| format!("subscribers:{exchange}"));
     let open: Vec<_> = names
         .filter(|name| !options.accept.contains(name))
         .map(|name| format!("--accept {name:?}"))
