@@ -3,6 +3,8 @@
 All clients are on loopback. A PROXY header makes the broker take them for clients at addresses that are reserved for documentation.
 """
 
+import base64
+import hashlib
 import select
 import time
 
@@ -121,6 +123,27 @@ def test_a_replaced_user_does_not_return_without_the_list(start):
     del broker.settings["users"]
     broker.reload()
     until(lambda: [it["name"] for it in broker.request("GET", "/api/users", headers=basic("root"))[1]] == ["root"], "only the stored user")
+
+
+def hash_of(password):
+    return base64.b64encode(b"salt" + hashlib.sha256(b"salt" + password.encode()).digest()).decode()
+
+
+@pytest.mark.parametrize(
+    ("change", "password"),
+    [({"tags": "administrator,impersonator"}, "guest"), ({"password_hash": hash_of("guest")}, "guest"), ({"password": "own"}, "own")],
+)
+def test_a_list_of_users_removes_a_changed_guest_unless_it_has_another_password(start, change, password):
+    broker = start()
+    users = broker.settings.pop("users")
+    broker.reload()
+    until(lambda: broker.request("GET", "/api/whoami", headers=basic("guest", "guest"))[0] == 200, "the built-in guest")
+    assert broker.request("PUT", "/api/users/guest", change, basic("guest", "guest"))[0] == 204
+    assert broker.request("GET", "/api/whoami", headers=basic("guest", password))[0] == 200
+    broker.settings["users"] = users
+    broker.reload()
+    until(lambda: broker.request("GET", "/api/whoami", headers=basic("admin"))[0] == 200, "the list of users")
+    assert [it["name"] for it in broker.admin("GET", "users")] == (["admin"] if password == "guest" else ["admin", "guest"])
 
 
 @pytest.mark.parametrize("withdrawn", ["users/guest", "permissions/%2F/guest"])

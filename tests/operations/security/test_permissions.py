@@ -331,3 +331,16 @@ def test_permissions_and_their_absence_last_over_restarts(start, connect, how):
         ann.publish("amq.topic", "ann.news")
         freed.publish("amq.topic", "bob.news")
         assert outcome(ann.publish, "amq.topic", "bob.news") == outcome(freed.declare_queue, "other") == face.FORBIDDEN
+
+
+@pytest.mark.parametrize("login", [("admin", PASSWORD), ("guest", "guest")], ids=["of the file", "built in"])
+def test_the_entry_that_restricts_a_user_with_full_access_cannot_be_deleted(start, login):
+    broker, headers, path = start(), basic(*login), api("permissions", "/", login[0])
+    if login[0] == "guest":
+        del broker.settings["users"]
+        broker.reload()
+        until(lambda: broker.request("GET", "/api/whoami", headers=headers)[0] == 200, "the built-in guest")
+    assert broker.request("PUT", path, ALL | {"read": "^own"}, headers)[0] == 201
+    status, answer = broker.request("DELETE", path, headers=headers)
+    assert status == 400 and "empty patterns" in answer["reason"]
+    assert broker.request("GET", path, headers=headers)[1]["read"] == "^own"

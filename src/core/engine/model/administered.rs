@@ -5,7 +5,7 @@
 //! the next state from it, both at run time and during recovery. Replaying records twice, in order, gives the
 //! same state.
 
-use crate::model::access::{Holder, Limit, NO_LIMIT, TopicPermission};
+use crate::model::access::{ADMINISTRATOR, Holder, Limit, NO_LIMIT, TopicPermission};
 use crate::model::settings::Settings;
 use fairlead_auth::scram::Verifiers;
 use fairlead_auth::{GUEST, PasswordHash};
@@ -88,7 +88,8 @@ pub(crate) struct User {
     pub(crate) hash: Option<PasswordHash>,
     /// Data for SCRAM. Users who were created with a hash have none before their first login.
     pub(crate) verifiers: Option<Arc<Verifiers>>,
-    /// Whether this is the built-in guest, or a user whom a file's user has replaced. See [`User::exists`].
+    /// Whether this is the built-in guest with its default password, or a user whom a file's user has replaced. See
+    /// [`User::exists`].
     pub(crate) built_in: bool,
     /// Whether the user may do only what permissions allow. That is false for the built-in guest, and for users of
     /// releases that did not enforce permissions, as long as they never had any.
@@ -103,6 +104,11 @@ impl User {
     /// A replaced user has no password, and never exists again.
     pub(crate) fn exists(&self, settings: &Settings) -> bool {
         !self.built_in || (settings.authentication.built_in_guest && self.verifiers.is_some())
+    }
+
+    /// Whether this is the built-in guest as it was created, or only the mark of a replaced user.
+    pub(crate) fn is_default(&self) -> bool {
+        self.built_in && (self.verifiers.is_none() || *self.tags == [ADMINISTRATOR])
     }
 
     /// The previous password, if it is still valid.

@@ -204,7 +204,7 @@ pub fn holds_data(stopped: &Stopped, readers: HeadReaders) -> bool {
     !stopped.missing(&mut recovery).is_empty()
         || recovery.node.is_some()
         || recovery.hosts.values().any(|host| !host.is_empty())
-        || recovery.administered.users.values().any(|user| !user.built_in)
+        || recovery.administered.users.values().any(|user| !user.is_default())
 }
 
 /// Whether a stopped journal has ever belonged to a cluster node. The ids of its queues may then name the

@@ -8,7 +8,7 @@ use crate::administration::command::Command;
 use crate::administration::fault::{Fault, Thing};
 use crate::model::{AdministeredChange, Grants, Permission, PreviousPassword, User};
 use fairlead_auth::scram::Verifiers;
-use fairlead_auth::{PasswordHash, Secret};
+use fairlead_auth::{GUEST, PasswordHash, Secret};
 use fairlead_kernel::Time;
 use std::mem::replace;
 use std::sync::Arc;
@@ -83,8 +83,10 @@ pub(super) fn put(
     }
     let mut user = before.cloned().unwrap_or_else(|| User { restricted: true, ..User::default() });
     if let Some(new) = credentials.filter(|new| (new.hash, &new.verifiers) != (user.hash, &user.verifiers)) {
-        let (hash, verifiers) =
-            (replace(&mut user.hash, new.hash), replace(&mut user.verifiers, new.verifiers.clone()));
+        // An import may only give the default password in another form. A list of users must still remove that guest.
+        user.built_in &= new.hash.is_some_and(|hash| hash.is_of(GUEST.as_bytes()));
+        let verifiers = if user.built_in { user.verifiers.clone() } else { new.verifiers.clone() };
+        let (hash, verifiers) = (replace(&mut user.hash, new.hash), replace(&mut user.verifiers, verifiers));
         let overlap = overlap_seconds.filter(|_| hash.is_some() || verifiers.is_some());
         user.previous = overlap.map(|seconds| PreviousPassword {
             hash,
@@ -95,10 +97,7 @@ pub(super) fn put(
     user.previous.take_if(|_| overlap_seconds == Some(0));
     user.tags = tags.map_or(user.tags, Into::into);
     let outcome = outcome(before, Some(&user));
-    let (outcome, mut changes) = with_change(
-        outcome,
-        AdministeredChange::User(name.into(), Arc::new(User { built_in: false, ..user })),
-    );
+    let (outcome, mut changes) = with_change(outcome, AdministeredChange::User(name.into(), Arc::new(user)));
     if before.is_none() {
         // A user of this name who has left the configuration file must not pass its permissions on.
         let hosts = view
@@ -154,6 +153,16 @@ pub(super) fn delete_permission(view: View<'_>, vhost: &str, user: &str) -> Deci
     let key = (vhost.into(), user.into());
     if !view.state.permissions.contains_key(&key) {
         return Err(Subject(Thing::Permission, user).not_found());
+    }
+    // The deletion would not revoke anything, and could grant everything.
+    if view.settings.authentication.users.contains_key(user)
+        || view.state.user(view.settings, user).is_some_and(|user| !user.restricted)
+    {
+        return Err(Subject(Thing::Permission, user).invalid(
+            "the user's access without this entry",
+            "unrestricted".to_owned(),
+            "empty patterns instead of a deletion".to_owned(),
+        ));
     }
     Ok((DELETED, vec![AdministeredChange::NoPermission(key.0, key.1)]))
 }

@@ -38,7 +38,7 @@ impl Adoption {
         let is_default = |record: &AdministeredChange| match record {
             // The deletion of the built-in guest must outlast the adoption.
             AdministeredChange::Basis(basis) => !basis.guest_made || !administered.users.is_empty(),
-            AdministeredChange::User(_, user) => user.built_in,
+            AdministeredChange::User(_, user) => user.is_default(),
             _ => false,
         };
         (!adoption.administered.iter().all(is_default) || adoption.commands().next().is_some())
