@@ -24,6 +24,8 @@ pub struct FileVersion {
     pub name: Arc<str>,
     /// The SHA-256 hash of its bytes, in hexadecimal.
     pub sha256: String,
+    /// Whether it contains only whitespace.
+    pub is_empty: bool,
 }
 
 /// The files of a configuration, which are read once.
@@ -52,7 +54,8 @@ impl Sources {
         let name: Arc<str> = path.to_string_lossy().into();
         let tree = match fs::read(path) {
             Ok(bytes) => {
-                self.files.push(FileVersion { name: Arc::clone(&name), sha256: hash(&bytes) });
+                let is_empty = bytes.trim_ascii().is_empty();
+                self.files.push(FileVersion { name: Arc::clone(&name), sha256: hash(&bytes), is_empty });
                 parse(&name, &bytes)
             }
             Err(error) => Err(whole(&name, format!("cannot be read: {error}"))),

@@ -38,6 +38,9 @@ enum ReloadError {
     /// The peers do not fit the running node.
     #[error("cluster.peers: {0}")]
     Peers(String),
+    /// A file has lost its content, as after a failed write. The defaults would replace its users by `guest`.
+    #[error("{0} has become empty, expected settings, or {{}} for the defaults")]
+    Emptied(Arc<str>),
 }
 
 /// The configuration in force, and what is needed to replace it.
@@ -137,6 +140,11 @@ impl<'a> CurrentConfig<'a> {
 
     fn try_apply(&mut self, sources: Sources, service: &Service) -> Result<Vec<String>, ReloadError> {
         let new = sources.config(self.overrides)?;
+        let had_content =
+            |file: &FileVersion| self.config.files.iter().any(|old| old.name == file.name && !old.is_empty);
+        if let Some(file) = new.files.iter().find(|file| file.is_empty && had_content(file)) {
+            return Err(ReloadError::Emptied(Arc::clone(&file.name)));
+        }
         let tokens = keys::verifier(self.keys.tokens.load_full(), &new.token_issuers)?;
         let bridges = translate::bridges(&new)?;
         if let (Some(started), Some(cluster)) = (&self.started.cluster, &new.cluster) {

@@ -344,3 +344,13 @@ def test_the_entry_that_restricts_a_user_with_full_access_cannot_be_deleted(star
     status, answer = broker.request("DELETE", path, headers=headers)
     assert status == 400 and "empty patterns" in answer["reason"]
     assert broker.request("GET", path, headers=headers)[1]["read"] == "^own"
+
+
+@pytest.mark.parametrize("content", ["", "\n"])
+def test_an_emptied_file_does_not_replace_the_users_by_guest(start, content):
+    broker = start()
+    broker.configuration.write_text(content)
+    until(lambda: "configuration reloaded" in broker.log() or "has become empty" in broker.log(), "the reload")
+    assert [it["name"] for it in broker.admin("GET", "users")] == ["admin"]
+    broker.configuration.write_text("{}")
+    until(lambda: broker.request("GET", "/api/whoami", headers=basic("guest", "guest"))[0] == 200, "the defaults")
