@@ -19,12 +19,16 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Whether operators need a request during an outage, and it works without a majority.
 fn works_without_majority(request: &Parts) -> bool {
     let segments: Vec<_> = request.uri.path().split('/').skip(2).collect();
-    request.method.is_safe()
-        || matches!(
-            segments[..],
-            ["session" | "cluster" | "connections" | "journal" | "branches", ..]
-                | ["queues" | "exchanges", _, _, _, ..]
-        )
+    let changes_metadata = matches!(
+        segments[..],
+        ["cluster", "drain" | "remove" | "resume" | "replicate"] | ["queues", _, _, "pause" | "resume"]
+    );
+    let is_exempt = matches!(
+        segments[..],
+        ["session" | "cluster" | "connections" | "journal" | "branches", ..]
+            | ["queues" | "exchanges", _, _, _, ..]
+    );
+    request.method.is_safe() || (is_exempt && !changes_metadata)
 }
 
 /// Waits until this node knows every answered change, if the request needs a majority.
