@@ -88,7 +88,7 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
         (Works, "name description tags metadata", "Stored and shown."),
         (Works, "default_queue_type", "`quorum` makes new durable queues quorum queues. `stream` is refused."),
         (Works, "protected_from_deletion", "A deletion is refused with 412."),
-        (Works, "limits", "`max-connections` and `max-queues`."),
+        (Harmless, "limits", "RabbitMQ ignores it too."),
         (Harmless, "tracing", "There is no firehose; use OpenTelemetry traces."),
     ]),
     (Place::DefinitionsSection, &[
