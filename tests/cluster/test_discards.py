@@ -147,6 +147,20 @@ def test_a_message_that_reaches_another_queue_is_not_discarded(host):
     host.has_discarded(purged=3)
 
 
+def test_a_full_target_does_not_pass_on_a_dead_letter_that_waits_in_its_source(host):
+    host.declare("dead")
+    host.declare("full", {"x-max-length": 1, "x-overflow": "reject-publish-dlx"} | dead_letters("dead"))
+    host.declare("q", AT_LEAST_ONCE | {"x-message-ttl": 0} | dead_letters("full"))
+    host.send()
+    host.holds(full=1)
+    until(lambda: host.api.get(f"queues/{host.name}/q")["messages_dlx"] == 2)
+    for _ in range(3):
+        get_one(host.channel, "full")
+    until(lambda: host.api.get(f"queues/{host.name}/q")["messages_dlx"] == 0)
+    host.holds(q=0, full=0, dead=0)
+    host.has_discarded()
+
+
 def test_only_a_publish_whose_publisher_is_not_notified_is_discarded(host):
     host.declare("q", FULL)
     with pytest.raises(pika.exceptions.NackError):

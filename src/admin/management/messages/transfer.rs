@@ -407,7 +407,7 @@ fn as_publish<'a>(session: &Session, received: &'a Received) -> Publish<'a> {
         extra_keys: false,
         due: None,
         independent: false,
-        source: Source::Transfer,
+        source: Source::KeptTransfer,
         user_id: None,
         confirm: None,
     }

@@ -252,7 +252,7 @@ impl LocalEnd {
             source: match self.skips_deduplication
                 || self.queues.is_returning(&self.broker, &view, self.target_queue.as_deref())
             {
-                true => Source::Transfer,
+                true => Source::KeptTransfer,
                 false => Source::Client,
             },
             user_id: None,

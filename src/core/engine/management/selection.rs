@@ -261,7 +261,7 @@ impl LocalOperations<'_> {
         }
         let taken = cells.iter().all(|cell| {
             let entered = cell.enter(self.0.queues(), scratch, now, |q| {
-                q.queue.admit(&mut [entry], Source::Transfer, &mut q.turn)
+                q.queue.admit(&mut [entry], Source::KeptTransfer, &mut q.turn)
             });
             entered.is_err() || scratch.effects.refused.is_empty()
         });

@@ -43,6 +43,17 @@ const LOOK_AGAIN: u64 = 5;
 /// A dead letter, with the queue that it leaves.
 type QueuedDeadLetter = (Arc<QueueCell>, DeadLetter);
 
+/// The source as which a target queue admits a dead letter.
+fn source_of((queue, letter): &QueuedDeadLetter) -> Source {
+    if queue.is_holding() {
+        Source::ReleasedDelay
+    } else if letter.taken_by.is_some() {
+        Source::KeptTransfer
+    } else {
+        Source::Transfer
+    }
+}
+
 /// One attempt to send a dead letter.
 struct Attempt {
     targets: Vec<Arc<QueueCell>>,
@@ -139,8 +150,8 @@ impl Queues {
         }
         with_shared_bodies(|| {
             for (cell, indexes) in targets.values() {
-                let is_released = |index: &usize| dead_letters[*index].0.is_holding();
-                for batch in indexes.chunk_by(|left, right| is_released(left) == is_released(right)) {
+                let source = |index: &usize| source_of(&dead_letters[*index]);
+                for batch in indexes.chunk_by(|left, right| source(left) == source(right)) {
                     self.enqueue_dead_letters(cell, batch, (dead_letters, &mut attempts), scratch, now);
                 }
             }
@@ -235,7 +246,7 @@ impl Queues {
         Attempt { targets: Vec::new(), progress: Progress { incomplete: false, taken_by: Some(Vec::new()) } }
     }
 
-    /// Gives a queue of this node the dead letters with these indexes. Either all or none come from delayed exchanges.
+    /// Gives a queue of this node the dead letters with these indexes. They all have the same [`Source`].
     fn enqueue_dead_letters(
         &self,
         target: &Arc<QueueCell>,
@@ -246,8 +257,7 @@ impl Queues {
     ) {
         let mut entries: Vec<NewEntry<'_>> =
             indexes.iter().map(|index| self.dead_letter_entry(&dead_letters[*index].1)).collect();
-        let source =
-            if dead_letters[indexes[0]].0.is_holding() { Source::ReleasedDelay } else { Source::Transfer };
+        let source = source_of(&dead_letters[indexes[0]]);
         let refused = target.enter(self, scratch, now, |q| {
             self.admit(q, &mut entries, source).ok()?;
             // With `reject-publish-dlx`, refused messages go on as dead letters of the target.

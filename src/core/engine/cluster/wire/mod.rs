@@ -223,7 +223,7 @@ impl<'m> Writer<'_, 'm> {
             | publish.due.map_or(0, |_| DELAYED)
             | match publish.source {
                 Source::Client | Source::StreamCopy => 0,
-                Source::Transfer => TRANSFER,
+                Source::Transfer | Source::KeptTransfer => TRANSFER,
                 Source::ReleasedDelay => TRANSFER | RELEASED,
             };
         self.out.put_slice(&[publish.priority, publish.mandatory.into(), flags]);
@@ -350,6 +350,8 @@ impl<'a> Reader<'a> {
                 independent: false,
                 source: match flags & (TRANSFER | RELEASED) {
                     0 => Source::Client,
+                    // A transfer is mandatory if its sender handles a refusal.
+                    TRANSFER if mandatory => Source::KeptTransfer,
                     TRANSFER => Source::Transfer,
                     _ => Source::ReleasedDelay,
                 },

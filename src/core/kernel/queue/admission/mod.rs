@@ -28,6 +28,9 @@ pub enum Source {
     ReleasedDelay,
     /// They come from another queue, as dead letters or by an operator's move, or the broker has created them.
     Transfer,
+    /// A transfer that stays in its source if the queue refuses it. A refusal creates no dead letter, because each
+    /// attempt would create another one.
+    KeptTransfer,
     /// A bridge copies them from another stream. A stream recognises such entries by their origin ids.
     StreamCopy,
 }
@@ -37,14 +40,14 @@ impl Source {
     fn checks_ids(self) -> bool {
         match self {
             Source::Client | Source::ReleasedDelay => true,
-            Source::Transfer | Source::StreamCopy => false,
+            Source::Transfer | Source::KeptTransfer | Source::StreamCopy => false,
         }
     }
 
     /// A due message was confirmed long ago, and would have to be routed a second time if one of its queues refused it.
     fn needs_room(self) -> bool {
         match self {
-            Source::Client | Source::Transfer => true,
+            Source::Client | Source::Transfer | Source::KeptTransfer => true,
             Source::ReleasedDelay | Source::StreamCopy => false,
         }
     }
@@ -332,7 +335,10 @@ impl Queue {
             return;
         }
         let (limits, reason) = (&self.state.limits, DeathReason::Displaced);
-        if limits.overflow == Some(Overflow::RejectDeadLetter) && limits.dead_letter_exchange.is_some() {
+        if limits.overflow == Some(Overflow::RejectDeadLetter)
+            && limits.dead_letter_exchange.is_some()
+            && admission.source != Source::KeptTransfer
+        {
             for entry in effects.refused.iter().map(|at| &entries[*at as usize]).filter(|it| !it.is_delayed())
             {
                 let message = self.settings.dead_message(limits, &entry.message, reason, turn.now);
