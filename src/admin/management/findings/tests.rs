@@ -364,6 +364,14 @@ fn dead_letters_that_stay_in_their_queue_are_reported_unless_the_cause_is() {
 }
 
 #[test]
+fn dead_letters_that_outlive_the_policy_with_their_exchange_are_reported() {
+    let mut queue = Watched::default();
+    assert_eq!(queue.run(120, |it| it.leaving = 9), [Code::DeadLetterExchange]);
+    queue.purpose.is_part_of_retry = true;
+    assert_eq!(queue.run(STEP, |_| {}), [], "the holding queue of a delayed exchange");
+}
+
+#[test]
 fn losses_are_reported_although_their_counter_has_restarted() {
     let mut queue = Watched::default();
     assert_eq!(queue.run(120, |it| it.counts.failed = 10), []);

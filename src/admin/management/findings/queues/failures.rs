@@ -1,11 +1,13 @@
 //! The failures of a queue that its dead-letter route hides: retries that never succeed, and dead letters that stay.
 
-use super::{ATTEMPT_INTERVAL, Counts, FAILED_ATTEMPTS, Figures, Round, messages};
+use super::{ATTEMPT_INTERVAL, Counts, FAILED_ATTEMPTS, Figures, Purpose, Round, messages};
 use crate::findings::kinds::{Code, MINUTE};
 use crate::findings::tracker::Symptom;
 
 const FIX_CONSUMERS: &str = "Read the consumers' log, and fix the reason for which they reject the messages.";
 const FIX_ROUTE: &str = "Check whether a target queue is full, and whether the dead-letter exchange has bindings for the routing keys.";
+const RESTORE_ROUTE: &str =
+    "The queue no longer has a dead-letter exchange. Give it one again, or purge the queue.";
 
 /// What is remembered between rounds. Times are in milliseconds.
 #[derive(Default)]
@@ -48,13 +50,15 @@ impl Failures {
 
     pub(super) fn stuck_letters(&self, time: u64, round: &Round<'_>) -> Option<Symptom> {
         let is_stuck = self.leaving > 0 && time >= self.leaving_since + MINUTE * 1000;
-        (is_stuck && round.purpose.has_dead_letter_exchange && !round.purpose.has_reported_obstacle).then(
-            || {
-                let summary =
-                    format!("No queue takes the dead letters, with {} waiting.", messages(self.leaving));
-                let evidence = [("messages_dlx", self.leaving)];
-                round.symptom(Code::DeadLetterExchange, summary, &evidence).with_action(Some(FIX_ROUTE))
-            },
-        )
+        let Purpose { has_dead_letter_exchange, is_part_of_retry, has_reported_obstacle, .. } = round.purpose;
+        // The holding queue of a delayed exchange is part of a retry, and needs no dead-letter exchange.
+        let needs_route = has_dead_letter_exchange || !is_part_of_retry;
+        (is_stuck && needs_route && !has_reported_obstacle).then(|| {
+            let summary =
+                format!("No queue takes the dead letters, with {} waiting.", messages(self.leaving));
+            let evidence = [("messages_dlx", self.leaving)];
+            let action = if has_dead_letter_exchange { FIX_ROUTE } else { RESTORE_ROUTE };
+            round.symptom(Code::DeadLetterExchange, summary, &evidence).with_action(Some(action))
+        })
     }
 }
