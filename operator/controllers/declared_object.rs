@@ -47,6 +47,8 @@ pub enum Update {
         precondition: Precondition,
         /// The object's virtual host, and the paths that list its bindings.
         bindings: (String, Vec<String>),
+        /// An argument that the spec omits, with the value that an earlier default may have given to the object.
+        earlier_default: Option<(&'static str, &'static str)>,
     },
 }
 
@@ -117,20 +119,37 @@ impl DeclaredObject {
         }
         let approved = self.approve(client, Some(&self.body)).await?;
         // The broker decides, because it may treat two different values as equal.
-        let written = client.put(&approved.path, &self.body).await;
+        let written = self.redeclare(client, &approved.path).await;
         drop(approved);
         match (written, &self.update) {
             (Ok(_), Update::InPlace | Update::Previewed(_)) => Ok(true),
             (Ok(written), Update::Recreated { .. }) => Ok(written == WriteResult::Created),
             (
                 Err(Error::Refused(reason)),
-                Update::Recreated { policy, precondition, bindings: (_, lists) },
+                Update::Recreated { policy, precondition, bindings: (_, lists), .. },
             ) if reason.contains(IS_OTHERWISE) => self
                 .recreate(client, status, (*policy, *precondition), lists, &differences.join("; "))
                 .await
                 .map(|()| true),
             (Err(error), _) => Err(error),
         }
+    }
+
+    /// Declares an existing object again. A value from an earlier default is accepted too, because a change of the
+    /// default must not recreate the object.
+    async fn redeclare(&self, client: &BrokerClient, path: &str) -> Result<WriteResult, Error> {
+        let written = client.put(path, &self.body).await;
+        if let Update::Recreated { earlier_default: Some((name, value)), .. } = &self.update
+            && matches!(&written, Err(Error::Refused(reason)) if reason.contains(name))
+        {
+            let mut body = self.body.clone();
+            body["arguments"][*name] = Value::from(*value);
+            let repeated = client.put(path, &body).await;
+            if !matches!(repeated, Err(Error::Refused(_))) {
+                return repeated;
+            }
+        }
+        written
     }
 
     /// Approves a `PUT` of `body`, or else a deletion, with a preview if the object needs one.
@@ -267,6 +286,7 @@ return (StatusCode::OK, json!({ "owner": crate::names::MANAGER }).to_string());
             adoption: AdoptionPolicy::Adopt,
             update: Update::Recreated {
                 bindings: Default::default(),
+                earlier_default: None,
                 policy,
                 precondition: Precondition::Drained,
             },

@@ -108,6 +108,7 @@ fn declared_object(exchange: &Exchange) -> DeclaredObject {
                     .map(|end| path(&["api", "exchanges", &spec.vhost, name, "bindings", end]))
                     .into(),
             ),
+            earlier_default: None,
         },
     }
 }

@@ -21,6 +21,9 @@ use serde_json::{Value, json};
 
 /// This argument affects only monitoring, so it is always changed in place, and never causes a recreation.
 const AGE_WARNING: &str = "x-message-age-warning";
+const TYPE: &str = "x-queue-type";
+/// The only type that the broker adds to the arguments of a queue as a default.
+const QUORUM: &str = "quorum";
 
 impl Declared for Queue {
     fn cluster_ref(&self) -> &ClusterRef {
@@ -135,7 +138,7 @@ impl Declared for Queue {
             let written = status.statistics.as_ref().filter(|it| Some(it.messages) == found.messages);
             status.statistics = new_statistics(&found, written).or(status.statistics.take());
         }
-        let is_stream = self.spec.arguments.get("x-queue-type").is_some_and(|it| it == "stream");
+        let is_stream = self.spec.arguments.get(TYPE).is_some_and(|it| it == "stream");
         Err(Error::NotEmpty(if is_stream {
             format!("{reason}; consumers never empty a stream")
         } else {
@@ -155,6 +158,17 @@ fn new_age_warning(queue: &Queue, there: Option<&FoundQueue>, is_owned: bool) ->
 fn without_age_warning(arguments: &Arguments) -> Arguments {
     let mut arguments = arguments.clone();
     arguments.remove(AGE_WARNING);
+    arguments
+}
+
+fn names_type(queue: &Queue) -> bool {
+    queue.spec.arguments.get(TYPE).is_some_and(|it| !it.is_null())
+}
+
+/// The arguments to compare with the spec. A queue keeps the default type from the time of its creation.
+fn found_arguments(queue: &Queue, there: &FoundQueue) -> Arguments {
+    let mut arguments = without_age_warning(&there.arguments.arguments());
+    arguments.retain(|name, value| names_type(queue) || name != TYPE || *value != QUORUM);
     arguments
 }
 
@@ -267,6 +281,7 @@ fn declared_object(queue: &Queue) -> DeclaredObject {
             policy: spec.update_policy,
             precondition: Precondition::Drained,
             bindings: (spec.vhost.clone(), vec![path(&["api", "queues", &spec.vhost, name, "bindings"])]),
+            earlier_default: (!names_type(queue)).then_some((TYPE, QUORUM)),
         },
     }
 }
@@ -275,8 +290,5 @@ fn compare(queue: &Queue, there: &FoundQueue) -> Differences {
     Differences::default()
         .property("durable", there.durable, queue.spec.durable)
         .property("autoDelete", there.auto_delete, queue.spec.auto_delete)
-        .arguments(
-            &without_age_warning(&there.arguments.arguments()),
-            &without_age_warning(&queue.spec.arguments),
-        )
+        .arguments(&found_arguments(queue, there), &without_age_warning(&queue.spec.arguments))
 }

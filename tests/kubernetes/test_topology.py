@@ -111,6 +111,30 @@ def test_a_difference_that_a_redeclaration_tolerates_is_reported(broker, namespa
     assert ready_messages(broker, name) == 1
 
 
+def test_a_queue_without_a_type_outlives_a_change_of_the_default_type(broker, namespace):
+    def state():
+        queue = broker.http("GET", "queues", "typed", "untyped")[1]
+        return queue["type"], queue["messages"]
+
+    def declare(**arguments):
+        broker.declare("Queue", "untyped", vhost="typed", updatePolicy="Recreate", arguments=arguments)
+
+    broker.declare("Vhost", "typed", defaultQueueType="quorum")
+    broker.declare("User", "typed", permissions=[{"vhost": "typed", "write": ".*"}])
+    declare()
+    with broker.connect("typed") as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.basic_publish("", "untyped", b"kept", pika.BasicProperties(delivery_mode=2), mandatory=True)
+    until(lambda: state() == ("quorum", 1), "the message")
+    broker.declare("Vhost", "typed", defaultQueueType="classic")
+    # The label is a difference without an effect, so the operator declares the queue again.
+    declare(team="shop")
+    assert state() == ("quorum", 1)
+    declare(**{"x-max-priority": 3})
+    assert state() == ("classic", 0)
+
+
 def test_a_missing_virtual_host_does_not_delay_the_reduction_of_another_permission(broker, namespace):
     broker.declare("User", "reduced", permissions=[{"vhost": "/", "read": ".*"}])
     permissions = [{"vhost": "absent", "read": ".*"}, {"vhost": "/", "read": "^one$"}]
