@@ -13,7 +13,7 @@ use crate::crd::{
 };
 use crate::error::Error;
 use fairlead_arguments::Setting;
-use fairlead_arguments::compatibility::Place;
+use fairlead_arguments::compatibility::{Place, Treatment};
 use http::Method;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -24,6 +24,8 @@ const AGE_WARNING: &str = "x-message-age-warning";
 const TYPE: &str = "x-queue-type";
 /// The only type that the broker adds to the arguments of a queue as a default.
 const QUORUM: &str = "quorum";
+/// With the value 1, these arguments keep a queue or a stream on one pod. Other values have no effect.
+const GROUP_SIZES: [&str; 2] = ["x-quorum-initial-group-size", "x-initial-cluster-size"];
 
 impl Declared for Queue {
     fn cluster_ref(&self) -> &ClusterRef {
@@ -177,22 +179,28 @@ fn found_arguments(queue: &Queue, there: &FoundQueue) -> Arguments {
 ///
 /// Such a queue is never recreated, because a change in place by an administrator would then delete its messages.
 fn refuse_ignored_arguments(queue: &Queue, there: &FoundQueue) -> Result<(), Error> {
-    let effective = |arguments: &Arguments| {
-        let mut arguments = without_age_warning(arguments);
-        // The broker compares the type itself, and may have added the default of the virtual host.
-        arguments.retain(|name, _| {
-            name != "x-queue-type"
-                && Setting::of_argument(name).is_some()
-                && !Place::QueueArgument.is_inert(name)
-        });
-        arguments
+    let is_replicated = there.members.as_ref().is_some_and(|members| members.len() > 1);
+    let (mut there, mut wanted) = (found_arguments(queue, there), without_age_warning(&queue.spec.arguments));
+    let is_quorum = there.get(TYPE).is_some_and(|it| it == QUORUM);
+    let has_effect = |name: &String, value: &mut Value| match name.as_str() {
+        // Only the relaxed checks of a quorum queue accept another type.
+        TYPE => is_quorum,
+        name if GROUP_SIZES.contains(&name) => is_equal(value, &json!(1)),
+        name => Place::QueueArgument.treatment(name) == Some(Treatment::Works),
     };
-    let (there, wanted) = (effective(&there.arguments.arguments()), effective(&queue.spec.arguments));
+    there.retain(has_effect);
+    wanted.retain(has_effect);
+    // A local queue keeps its argument when it becomes replicated.
+    let is_outdated = |name: &String| GROUP_SIZES.contains(&name.as_str()) && !wanted.contains_key(name);
+    there.retain(|name, _| !(is_replicated && is_outdated(name)));
+    let is_local = there.keys().any(is_outdated);
     let differences = Differences::default().arguments(&there, &wanted).list();
     if differences.is_empty() {
         return Ok(());
     }
-    let remedy = if changes_in_place(&there, &wanted).is_empty() {
+    let remedy = if is_local {
+        "the queue is not replicated, so run `fairlead ctl cluster replicate NAME` in a cluster, or change spec.arguments to match"
+    } else if changes_in_place(&there, &wanted).is_empty() {
         "change spec.arguments to match, or delete this resource and apply it again"
     } else {
         "set spec.updatePolicy to InPlace, or change spec.arguments to match"

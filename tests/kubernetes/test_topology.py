@@ -3,6 +3,7 @@
 import pika
 import pytest
 
+from kubernetes.broker import Broker
 from support.steps import Inbox
 from support.waiting import pump_until, seconds_until, until
 
@@ -109,6 +110,24 @@ def test_a_difference_that_a_redeclaration_tolerates_is_reported(broker, namespa
     assert next(iter(before | after)) in message and "InPlace" in message
     until_applied(after)
     assert ready_messages(broker, name) == 1
+
+
+def test_a_tolerated_difference_in_replicas_placement_or_type_is_reported(place):
+    size, stream_size = "x-quorum-initial-group-size", "x-initial-cluster-size"
+    changes = {
+        "local": ({size: 1}, {size: 3}),
+        "stream": ({"x-queue-type": "stream", stream_size: 1}, {stream_size: None}),
+        "placed": ({"x-queue-node": "broker-0"}, {"x-queue-node": "broker-1"}),
+        "relaxed": ({"x-queue-type": "quorum"}, {"x-queue-type": "classic"}),
+    }
+    broker = Broker(place).make(config={"declarations": {"relaxed_quorum_checks": True}})
+    for name, (before, after) in changes.items():
+        broker.declare("Queue", name, arguments=before)
+        place.patch("queue.fairlead.dev", name, {"spec": {"arguments": after}})
+        assert next(iter(after)) in place.until_degraded("queue.fairlead.dev", name, "Differs", 30)
+    # A replicated queue has three replicas with any size other than 1.
+    for value in (3, 5):
+        broker.declare("Queue", "replicated", arguments={size: value})
 
 
 def test_a_queue_without_a_type_outlives_a_change_of_the_default_type(broker, namespace):
