@@ -245,6 +245,18 @@ impl Api {
         Err(CtlError::Unexpected { url, reason: "a list was expected".to_owned() })
     }
 
+    /// Reads a list from all nodes of a Fairlead cluster. Also returns the names of the nodes that did not respond.
+    pub(crate) fn list_on_all_nodes(&self, path: &str) -> Result<(Vec<Value>, Option<String>), CtlError> {
+        let url = format!("{}{path}?scope=cluster", self.base);
+        let response = accepted(&url, self.logged_in(self.agent.get(&url)).call())?;
+        let missing = response.headers().get("x-fairlead-missing-nodes");
+        let missing = missing.map(|names| String::from_utf8_lossy(names.as_bytes()).into_owned());
+        match read(&url, response)? {
+            Value::Array(rows) => Ok((rows, missing)),
+            _ => Err(CtlError::Unexpected { url, reason: "a list was expected".to_owned() }),
+        }
+    }
+
     /// Deletes something. Returns the broker's answer; null if it is empty.
     ///
     /// # Errors

@@ -255,6 +255,21 @@ def test_a_backlog_moves_into_a_cluster_and_out_of_it(members, there):
     assert [addresses(there.receive(queue, 20)) for queue in queues] == [[("amq.topic", "k", "guest")] * 20] * 3
 
 
+@pytest.mark.extended
+def test_a_client_on_any_node_of_a_cluster_keeps_it_from_being_retired(members, here):
+    asked, source, other = together(*start(*members.planned(3, kind=ClusterNode)))
+    asked.declare("work")
+    here.declare("work")
+    migrate(here, "--from", source.url(), *api_of(asked))
+    finish, abandon = ["--finish", *api_of(asked)], ["--abandon", "--from", here.url(), *api_of(here)]
+    with other.open():
+        expect_refusal(here, finish, 'user "guest" is connected to the old broker')
+        expect_refusal(asked, abandon, 'user "guest" is connected to this broker')
+    assert "the migration is finished" in migrate(here, *finish)
+    other.kill()
+    expect_refusal(asked, abandon, "do not report their clients")
+
+
 def test_a_backlog_is_not_moved_into_a_queue_that_would_lose_messages(here, there):
     there.declare("prices", arguments={"x-last-value-key": "item"})
     there.declare("offers")

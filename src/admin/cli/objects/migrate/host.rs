@@ -200,6 +200,11 @@ impl Host {
 
     /// The connections that do not belong to a bridge of the migration.
     pub(super) fn connections(&self) -> Result<Vec<Value>, CtlError> {
+        Ok(self.connections_and_missing_nodes()?.0)
+    }
+
+    /// RabbitMQ ignores the query, because its list always covers all nodes.
+    fn connections_and_missing_nodes(&self) -> Result<(Vec<Value>, Option<String>), CtlError> {
         // Each protocol has another property for the name of a connection.
         let is_own = |connection: &Value| {
             let properties =
@@ -207,11 +212,12 @@ impl Host {
             let mut names = properties.chain([&connection["container_id"]]).filter_map(Value::as_str);
             names.any(|name| name.starts_with("bridge migrate."))
         };
-        let all = self.list(&format!("vhosts/{}/connections", segment(&self.vhost)))?;
-        Ok(all.into_iter().filter(|it| !is_own(it)).collect())
+        let (all, missing) =
+            self.api.list_on_all_nodes(&format!("vhosts/{}/connections", segment(&self.vhost)))?;
+        Ok((all.into_iter().filter(|it| !is_own(it)).collect(), missing))
     }
 
-    /// Describes each of those connections.
+    /// Describes each of those connections, and the nodes that may have further ones.
     pub(super) fn clients(&self, broker: &str) -> Result<Vec<String>, CtlError> {
         let describe = |it: &Value| {
             format!(
@@ -220,7 +226,13 @@ impl Host {
                 it["user_provided_name"].as_str().unwrap_or(name_of(it))
             )
         };
-        Ok(self.connections()?.iter().map(describe).collect())
+        let (connections, missing) = self.connections_and_missing_nodes()?;
+        let unknown = missing.map(|nodes| {
+            format!(
+                "nodes of {broker} do not report their clients ({nodes}): restore them, or add --ignore-connections"
+            )
+        });
+        Ok(connections.iter().map(describe).chain(unknown).collect())
     }
 
     /// Describes each prepared branch of a distributed transaction. It outlives its connection, and its commit would add
