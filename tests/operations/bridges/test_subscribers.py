@@ -88,6 +88,15 @@ def test_bindings_that_differ_only_in_their_headers_each_get_copies(here, there,
         assert here.bodies(queue, 1) == [queue]
 
 
+def test_a_mode_that_amqp_0_10_lacks_does_not_stop_the_copies(here, there):
+    here.declare("q")
+    here.api.post("bindings/%2F/e/amq.match/q/q", arguments={"x-match": "any-with-x", "x-for": "q"})
+    here.bridge("b", {"remote": there.remote(protocol="0-10"), "exchange": "amq.match", "keys": "follow"}, {"exchange": "amq.match"})
+    for name in ["other", "q"]:
+        there.send("k", name, exchange="amq.match", properties=pika.BasicProperties(headers={"x-for": name}))
+    assert here.bodies("q", 1) == ["q"]
+
+
 def test_copies_for_queues_that_other_bridges_fill_are_not_reported_as_lost(here, there):
     for broker in (here, there):
         broker.api.put("exchanges/%2F/shards", type="x-consistent-hash", durable=True)

@@ -184,6 +184,13 @@ impl Mirror {
         // AMQP 0-10 requires the mode, and has one binding per queue and key. A headers exchange does not route by the
         // key, so the key can keep the buffer's bindings apart.
         if by_headers && source.protocol == Origin::Amqp010 {
+            // AMQP 0-10 has no mode for headers that begin with `x-`. The buffer takes every message, and the target selects.
+            if arguments
+                .iter()
+                .any(|(name, mode)| name == MODE && mode.as_text().is_some_and(|it| it.ends_with("with-x")))
+            {
+                arguments.clear();
+            }
             if arguments.iter().all(|(name, _)| name != MODE) {
                 arguments.push((MODE.to_owned(), Value::Text("all".to_owned())));
             }
