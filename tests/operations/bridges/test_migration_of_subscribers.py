@@ -139,3 +139,12 @@ def test_a_clean_session_of_rabbitmq_is_warned_of_dots_and_needs_no_bridge(here,
         client.subscribe("t", qos=0)
         output = begin(here, rabbit, *api_of(rabbit))
     assert "filters with a dot" in output and "is not bridged" not in output
+
+
+def test_over_amqp_0_10_a_subscriber_of_amq_headers_gets_the_messages_of_a_fairlead(here, there):
+    there.declare("work")
+    assert "is not bridged" not in begin(here, there, *api_of(there), "--protocol", "0-10")
+    here.declare("moved", "amq.headers")
+    until(lambda: there.keys("amq.headers"), "the buffer's binding")
+    there.send("k", "copy", exchange="amq.headers")
+    assert here.bodies("moved", 1) == ["copy"]

@@ -33,7 +33,9 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
     let filters = old.map(|old| sessions::copy(old, new)).transpose()?.unwrap_or_default();
     let (mut queues, mut exchanges) = (new.queues()?, new.exchanges()?);
     queues.retain(|_, queue| is_shared(queue));
-    exchanges.retain(|_, exchange| is_copied(exchange, remote));
+    // Fairlead has this protocol too, but qpidd has no HTTP API.
+    let is_qpidd = old.is_none() && remote["protocol"] == "0-10";
+    exchanges.retain(|_, exchange| is_copied(exchange, is_qpidd));
     let has_retained = old.map(Host::queues).transpose()?.is_some_and(|it| it.contains_key(retained::QUEUE));
     if queues.is_empty() && !has_retained && exchanges.keys().all(|name| name.starts_with("amq.")) {
         return Err(unmet(format!(
@@ -65,7 +67,7 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
     warnings.extend(match old {
         Some(old) if old.is_rabbitmq() => rabbitmq_warnings(old, &queues)?,
         Some(old) => offset_warnings(old, &queues)?,
-        None => Vec::from_iter((remote["protocol"] != "0-10").then(|| WITHOUT_API.to_owned())),
+        None => Vec::from_iter((!is_qpidd).then(|| WITHOUT_API.to_owned())),
     });
     warnings.extend(old.map(|old| sessions::warnings(old, new)).transpose()?.unwrap_or_default());
     warnings.extend(queues.values().filter(|it| it["auto_delete"] == true).map(|it| {
@@ -79,7 +81,7 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
         format!("queue {:?} keeps last values: empty the old queue before its publishers move", name_of(it))
     }));
     warnings.extend(queues.values().filter_map(hidden_keys_warning));
-    let gaps = subscribers::find_gaps(direction, remote, &queues, &exchanges)?;
+    let gaps = subscribers::find_gaps(direction, is_qpidd, &queues, &exchanges)?;
     warnings.extend(gaps.warnings());
     warnings.extend(new.bindings()?.iter().filter_map(|it| binding_warning(it, &exchanges)));
     warnings.extend(imported::warnings_at_start(&new.bridges(|_| true)?));

@@ -4,7 +4,7 @@
 //! never created, so the first step fails until the operator has accepted each unbridged exchange by name.
 
 use super::compare::Direction;
-use super::host::{Host, Objects, is_own_exchange, is_private, is_state};
+use super::host::{Host, Objects, is_buffer, is_own_exchange, is_private, is_state};
 use super::sessions::is_session;
 use super::{Migrate, text};
 use crate::api::CtlError;
@@ -33,8 +33,8 @@ impl Gaps {
 }
 
 /// Whether applications can have sent messages through this exchange on the old broker.
-fn is_for_applications(exchange: &Value, remote: &Value) -> bool {
-    let is_missing_in_qpidd = remote["protocol"] == "0-10" && name_of(exchange) == "amq.headers";
+fn is_for_applications(exchange: &Value, is_qpidd: bool) -> bool {
+    let is_missing_in_qpidd = is_qpidd && name_of(exchange) == "amq.headers";
     !is_own_exchange(exchange) && !is_missing_in_qpidd
 }
 
@@ -47,22 +47,24 @@ fn routing_type(exchange: &Value) -> &str {
 }
 
 /// Whether an exchange can have a bridge. A bridge cannot publish its copies to an internal exchange.
-pub(super) fn is_copied(exchange: &Value, remote: &Value) -> bool {
+pub(super) fn is_copied(exchange: &Value, is_qpidd: bool) -> bool {
     COPYING_TYPES.contains(&routing_type(exchange))
         && exchange["internal"] != true
-        && is_for_applications(exchange, remote)
+        && is_for_applications(exchange, is_qpidd)
 }
 
 /// Whether a queue ends with its subscriber, which may declare it under another name after its move.
 fn is_temporary(queue: &Value) -> bool {
     let ends_with_consumer = queue["auto_delete"] == true && queue["consumers"] != 0;
-    !is_state(queue) && (is_private(queue) || queue["exclusive"] == true || ends_with_consumer)
+    !is_state(queue)
+        && !is_buffer(queue)
+        && (is_private(queue) || queue["exclusive"] == true || ends_with_consumer)
 }
 
 /// Finds the gaps that the bridges of these `queues` and `exchanges` leave.
 pub(super) fn find_gaps(
     direction: Direction<'_>,
-    remote: &Value,
+    is_qpidd: bool,
     queues: &Objects,
     exchanges: &Objects,
 ) -> Result<Gaps, CtlError> {
@@ -71,17 +73,17 @@ pub(super) fn find_gaps(
         old.map(|old| of_temporary_queues(old, queues, exchanges)).transpose()?.unwrap_or_default();
     let targets = new.exchanges()?;
     for (name, source) in old.unwrap_or(new).exchanges()? {
-        if !exchanges.contains_key(&name) && is_for_applications(&source, remote) {
-            let warning = unbridged_warning(targets.get(&name).unwrap_or(&source), remote);
+        if !exchanges.contains_key(&name) && is_for_applications(&source, is_qpidd) {
+            let warning = unbridged_warning(targets.get(&name).unwrap_or(&source), is_qpidd);
             gaps.unbridged.insert(name, warning);
         }
     }
     Ok(gaps)
 }
 
-fn unbridged_warning(exchange: &Value, remote: &Value) -> String {
+fn unbridged_warning(exchange: &Value, is_qpidd: bool) -> String {
     let name = name_of(exchange);
-    let cause = if is_copied(exchange, remote) {
+    let cause = if is_copied(exchange, is_qpidd) {
         return format!(
             "exchange {name:?} of the old broker is not bridged: declare it here, and repeat this command"
         );
