@@ -354,3 +354,13 @@ def test_a_migration_works_with_the_previous_release_and_keeps_all_properties(ma
     [(_, received, _)] = new.receive("q", 1)
     assert 0 < int(received.expiration) <= 600_000
     assert vars(received) | {"expiration": "600000", "headers": {name: received.headers.get(name) for name in headers}} == vars(sent)
+
+
+def test_a_named_remote_of_another_virtual_host_is_not_compared_with_the_wrong_one(broker, there):
+    there.api.put("vhosts/shop")
+    there.api.put("permissions/shop/guest", configure=".*", write=".*", read=".*")
+    there.api.put("queues/shop/work", durable=True)
+    here = broker(bridges={"remotes": {"old": {"urls": [f"amqp://127.0.0.1:{there.port}/shop"], "user": "guest", "password": "guest"}}})
+    here.declare("work")
+    assert 'has the virtual host "shop"' in migrate(here, "--from", "old", *api_of(there), code=3)
+    assert "bridged queues: 1;" in migrate(here, "--from", "old", *api_of(there))

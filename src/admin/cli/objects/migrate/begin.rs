@@ -54,6 +54,7 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
         return Err(unmet(format!("--queue-protocol names {name:?}, expected a queue of both brokers")));
     }
     warnings.extend(set_bridges(direction, remote, &queues, &exchanges, &filters)?);
+    refuse_other_vhost(direction, remote)?;
     let has_target = |it: &Value| super::source_queue(it).is_none_or(|it| queues.contains_key(it));
     let needed = || new.bridges(|it| is_forward(it) && has_target(it));
     let started = wait_until_started("set", needed);
@@ -91,6 +92,19 @@ pub(super) fn run(call: &Call<'_>, direction: Direction<'_>, remote: &Value) -> 
     match subscribers::refusal(&gaps, direction.options) {
         Some(reason) => Err(CtlError::Unmet { output: report(call, result, summary, &warnings), reason }),
         None => Ok(report(call, result, summary + NEXT_STEPS, &warnings)),
+    }
+}
+
+/// Only a bridge shows the virtual host of a named remote, so the first command has had to guess it.
+fn refuse_other_vhost(direction: Direction<'_>, remote: &Value) -> Result<(), CtlError> {
+    let Some(old) = direction.old.filter(|_| remote.is_string()) else { return Ok(()) };
+    match direction.new.bridges(is_forward)?.iter().find_map(super::source_vhost) {
+        Some(vhost) if vhost != old.vhost => Err(unmet(format!(
+            "remote {remote} has the virtual host {vhost:?}, but the bridges were set for the objects of {:?}: repeat \
+             this command before you move consumers",
+            old.vhost
+        ))),
+        _ => Ok(()),
     }
 }
 
