@@ -204,6 +204,9 @@ impl Sessions<Adapter> for ResumableSessions {
     }
 
     fn handle_attachments(driver: &mut Amqp010, shared: &mut Connection, now: Time) -> bool {
+        if driver.adapter.is_closing() {
+            shared.begin_leaving();
+        }
         let mut any = false;
         while let Some(event) = driver.adapter.poll_session() {
             any = true;

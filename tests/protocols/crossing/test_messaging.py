@@ -2,11 +2,15 @@
 
 import datetime
 import decimal
+import os
+import signal
 from contextlib import closing
+from urllib.parse import quote
 
 import pytest
 
 from protocols.crossing.clients import Messaging, Pika
+from support.client import Client
 from support.waiting import until
 
 ID = "00112233-4455-6677-8899-aabbccddeeff"
@@ -245,6 +249,19 @@ def test_a_receiver_without_credit_learns_that_its_queue_was_deleted(today, mess
     with pytest.raises(AssertionError, match="has been deleted"):
         for _ in range(2):
             messaging.ask("fetch")
+
+
+def test_a_closed_connection_gets_no_messages_while_its_client_does_not_answer(node, today, queue):
+    with closing(Messaging(node.port)) as slow:
+        slow.ask("subscribe", queue + "; {link: {reliability: unreliable}}", 10)
+        slow.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, slow.process.pid, os.WSTOPPED)
+        (consumer,) = until(lambda: node.queue(queue)["consumer_details"], "the consumer")
+        name = consumer["channel_details"]["connection_name"]
+        Client(node).delete("connections/" + quote(name, safe=""))
+        until(lambda: all(it["state"] != "running" for it in node.ask("/api/connections") if it["name"] == name), "the close")
+        today.send(queue)
+        assert today.channel.queue_declare(queue, passive=True).method.message_count == 1
 
 
 def test_a_dead_letter_has_its_new_routing_key(today, messaging, queue):

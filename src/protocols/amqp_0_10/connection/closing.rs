@@ -40,6 +40,18 @@ impl Connection {
         self.send_control(0, &Close { reply_code, reply_text: Some(text) });
         self.phase = Phase::AwaitCloseOk;
         self.timers.set_deadline(now.after(self.config.close_timeout));
+        // Resumable sessions keep their further deliveries for the next connection.
+        for replay in self.sessions.values_mut().filter_map(|session| session.replay.as_mut()) {
+            replay.held = true;
+        }
+    }
+
+    /// Whether the broker has sent connection.close and waits for the answer. No delivery is sent then, so the caller
+    /// must stop the consumers that end with the connection.
+    #[inline]
+    #[must_use]
+    pub fn is_closing(&self) -> bool {
+        matches!(self.phase, Phase::AwaitCloseOk)
     }
 
     fn fail_session(&mut self, channel: u16, error: ProtocolError, end: SessionEnd) {

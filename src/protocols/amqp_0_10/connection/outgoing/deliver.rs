@@ -41,7 +41,11 @@ impl Connection {
         self.timers.set_now(now);
         self.transmit(output);
         let SessionId(channel) = delivery.session;
-        let session = self.sessions.get_mut(&channel).filter(|session| session.state == State::Attached);
+        let is_closing = self.is_closing();
+        let session = self
+            .sessions
+            .get_mut(&channel)
+            .filter(|session| session.state == State::Attached && (!is_closing || session.replay.is_some()));
         let Some((session, consumer)) = session.zip(delivery.consumer) else {
             return self.return_to_queue(delivery);
         };
