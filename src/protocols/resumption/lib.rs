@@ -463,6 +463,9 @@ fn deliver_one(
         own.holds_incomplete(driver.adapter.replay_bytes(channel));
         if driver.adapter.may_deliver(channel) {
             own.delivered(now);
+        } else {
+            // The credit is returned later, when an idle handle may have freed its record of the deliveries.
+            own.count_encoded();
         }
     }
     moved

@@ -247,6 +247,34 @@ fn a_session_is_taken_from_a_connection_that_is_alive_with_all_it_has() {
 }
 
 #[test]
+fn deliveries_continue_after_a_session_was_detached_with_a_full_replay_buffer() {
+    let configuration = format!("{CONFIGURATION}limits: {{session_replay_bytes: 64 KiB}}\n");
+    with_broker(&configuration, async |_, address| {
+        let mut second = open(address).await;
+        let publisher = second.attach_anew().await.unwrap();
+        second.declare_queue(publisher, &queue("q")).await.unwrap();
+        for number in 0..2 {
+            second.transfer(publisher, "", &message(number, 1 << 20), true).await.unwrap();
+        }
+        second.sync(publisher).await.unwrap();
+        let mut first = open(address).await;
+        let (held, _) = first.attach_resumable(b"s", 60).await.unwrap();
+        let subscription =
+            Subscription { queue: "q".to_owned(), destination: "d".to_owned(), ..Subscription::default() };
+        first.subscribe(held, &subscription).await.unwrap();
+        first.grant(held, "d", Credit { messages: UNLIMITED, bytes: UNLIMITED }).await.unwrap();
+        while second.query_queue(publisher, "q").await.unwrap().unwrap().messages == 2 {}
+        let mut detached = first.take(held);
+        let session = second.resume(&mut detached).await.unwrap();
+        for number in 0..2 {
+            let delivery = second.receive(session).await.unwrap();
+            assert_eq!(number_of(&delivery.message), number);
+            second.complete(session, &[delivery.number]).await.unwrap();
+        }
+    });
+}
+
+#[test]
 fn sessions_that_have_nothing_for_a_while_are_served_when_something_comes() {
     with_broker(CONFIGURATION, async |_, address| {
         let mut many = open(address).await;
