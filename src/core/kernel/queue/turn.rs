@@ -78,13 +78,12 @@ impl Attachment<'_> {
         self.settings.observer && self.settings.browse
     }
 
-    /// Whether this is a JMS topic subscriber of AMQP 0-10 with a selector. That client consumes from a queue that is
-    /// exclusive to its session. Its consumer is exclusive too, unlike that of a temporary queue.
+    /// Whether this is a JMS topic subscriber of AMQP 0-10 with a selector, and its queue can have no other
+    /// consumer.
     pub(crate) fn is_topic_subscriber(&self) -> bool {
-        let [jms_selector, _] = crate::selector::ARGUMENTS;
         self.owns_queue
             && self.settings.exclusive
-            && self.settings.arguments.iter().any(|(name, _)| name == jms_selector)
+            && self.settings.arguments.iter().any(|(name, _)| name == crate::selector::TOPIC_SUBSCRIBER)
     }
 }
 

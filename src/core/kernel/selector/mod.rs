@@ -43,6 +43,9 @@ pub const COMPARISONS_MOST: usize = 1 << 20;
 /// The consumer arguments that can have a selector, in all protocols.
 pub const ARGUMENTS: [&str; 2] = ["x-filter-jms-selector", "x-apache-selector"];
 
+/// The consumer argument with which the AMQP 0-10 adapter marks a JMS topic subscriber that has a selector.
+pub const TOPIC_SUBSCRIBER: &str = "fairlead.topic-subscriber";
+
 /// Why a text is not a selector.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("selector, character {at}: {fault}")]

@@ -64,6 +64,8 @@ pub(crate) struct Session {
     pub(crate) subscriptions: Subscriptions,
     /// Bindings that end with the session.
     pub(crate) scoped: ScopedBindings,
+    /// The queue of the last binding that had a JMS selector.
+    pub(crate) bound_with_selector: Option<Box<str>>,
     /// Bindings to `amq.failover`, by queue. They also end with the session.
     pub(crate) failover_bindings: BTreeMap<String, Box<dyn FailoverBinding>>,
     /// The peer's transfers that it wants accepted.
@@ -93,6 +95,7 @@ impl Session {
             outgoing: Outgoing::default(),
             subscriptions: Subscriptions::default(),
             scoped: ScopedBindings::default(),
+            bound_with_selector: None,
             failover_bindings: BTreeMap::new(),
             to_accept: ToAccept::default(),
             timeout: Duration::ZERO,

@@ -54,6 +54,7 @@ final class Destinations {
         cases.add("selector of a topic", client -> selector(client, newTopic(client)));
         cases.add("selector of a topic leaves no other messages behind", Destinations::selectorOfSubscription);
         cases.add("selector of a temporary queue", client -> selector(client, client.session.createTemporaryQueue()));
+        cases.add("selector of an exclusive queue", Destinations::selectorOfExclusiveQueue);
         cases.add("selector of a browser", Destinations::selectorOfBrowser);
         cases.add("selector that cannot be read", client -> refused(() ->
                 client.session.createConsumer(client.queue(), "colour = = 'red'")));
@@ -284,6 +285,17 @@ final class Destinations {
         consumer.close();
         Queue subscription = client.session.createQueue("ADDR:'clientid:" + name + "'");
         Cases.equal(List.of(), Client.browse(client.session.createBrowser(subscription)));
+    }
+
+    private static void selectorOfExclusiveQueue(Client client) throws Exception {
+        String name = Client.name();
+        Queue queue = client.session.createQueue(name + "; {create: always, link: {x-subscribe: {exclusive: true}}, node: {"
+                + "x-declare: {exclusive: true}, x-bindings: [{exchange: 'amq.direct', key: '" + name + "'}]}}");
+        MessageConsumer consumer = client.session.createConsumer(queue, RED);
+        sendColours(client, client.session.createTopic("amq.direct/" + name));
+        Client.comes(consumer, "red 50");
+        consumer.close();
+        Client.comes(client.session.createConsumer(queue), "blue 5", "blue 50", "red 5");
     }
 
     private static void selectorOfBrowser(Client client) throws Exception {

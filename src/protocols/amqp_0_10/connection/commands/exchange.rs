@@ -1,5 +1,6 @@
 //! Exchanges and bindings: declare, delete, query, bind, unbind, bound.
 
+use super::message::has_jms_selector;
 use super::{CommandContext, CommandResult, Connection, FailoverStep, Progress, queue_name};
 use crate::connection::replies::OnReply;
 use crate::error::of_refusal;
@@ -75,6 +76,11 @@ impl Connection {
         }
         if let (Some(_), Some(session)) = (scoped(&binding), self.sessions.get(&context.channel)) {
             session.scoped.check_room()?;
+        }
+        if has_jms_selector(&binding.arguments)
+            && let Some(session) = self.sessions.get_mut(&context.channel)
+        {
+            session.bound_with_selector = Some(queue.into());
         }
         let on_reply = OnReply::BoundTo { binding: Box::new(binding) };
         // Whether x-match is required depends on the type of the exchange.

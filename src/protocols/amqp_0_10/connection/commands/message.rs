@@ -3,7 +3,7 @@
 use super::{CommandContext, CommandResult, Connection, Progress, queue_name};
 use crate::connection::replies::OnReply;
 use crate::error::Fault;
-use crate::session::{FlowMode, Subscription};
+use crate::session::{FlowMode, Session, Subscription};
 use crate::spec::execution::ErrorCode;
 use crate::spec::message::{
     self, AcceptMode, AcquireMode, Cancel, CreditUnit, Flow, Flush, Resume, SetFlowMode, Stop, Subscribe,
@@ -35,6 +35,24 @@ fn selector(arguments: &[(String, Value)]) -> Result<Option<Selector>, Fault> {
     Selector::only_of(texts, Fault::invalid)
 }
 
+/// Whether these arguments include the one in which the JMS client passes its selector.
+pub(super) fn has_jms_selector(arguments: &[(String, Value)]) -> bool {
+    let [jms_selector, _] = selector::ARGUMENTS;
+    arguments.iter().any(|(name, _)| name == jms_selector)
+}
+
+/// Whether the JMS client has created this queue for a subscription to a topic.
+///
+/// Newer clients repeat the selector in the queue's binding. Version 0.18 does not, so its subscriptions are recognised
+/// by their generated names. A temporary queue has such a name too, but its consumers are not exclusive.
+fn is_topic_subscription(queue: &str, session: &Session, client: &[(String, Value)]) -> bool {
+    let client_id = client.iter().find(|(name, _)| name == "clientName").and_then(|(_, id)| id.as_bytes());
+    let after_client_id = client_id.and_then(|id| queue.as_bytes().strip_prefix(id));
+    session.bound_with_selector.as_deref() == Some(queue)
+        || queue.starts_with("TempQueue")
+        || after_client_id.is_some_and(|rest| rest.starts_with(b":"))
+}
+
 impl Connection {
     pub(super) fn subscribe(&mut self, context: CommandContext, command: &Subscribe<'_>) -> CommandResult {
         let queue = queue_name(command.queue)?;
@@ -49,8 +67,18 @@ impl Connection {
             let text = format!("a session may have at most {most} subscriptions");
             return Err(Fault::new(ErrorCode::RESOURCE_LIMIT_EXCEEDED, text));
         }
-        let arguments = to_map(command.arguments.unwrap_or_default())?;
+        let mut arguments = to_map(command.arguments.unwrap_or_default())?;
         let selector = selector(&arguments)?;
+        if command.exclusive
+            && selector.is_some()
+            && has_jms_selector(&arguments)
+            && self
+                .opened
+                .as_ref()
+                .is_some_and(|opened| is_topic_subscription(queue, session, &opened.client))
+        {
+            arguments.push((selector::TOPIC_SUBSCRIBER.to_owned(), Value::Boolean(true)));
+        }
         let timeout = arguments.iter().find(|(name, _)| name == CONSUMER_TIMEOUT);
         let timeout = timeout.map(|(_, value)| consumer_timeout(value)).transpose();
         let timeout = timeout
