@@ -14,8 +14,10 @@ use std::borrow::Cow;
 const FIELD: &str = "amqp.";
 /// The prefix of identifiers in JMS.
 const ID: &str = "ID:";
+/// The header for `JMSType` in AMQP 0-10. On a topic, that JMS client also sends the topic's name as the subject.
+const JMS_TYPE: &str = "x-jms-type";
 /// Headers where clients of Qpid put a message's subject or its type.
-const SUBJECTS: [&str; 2] = [SUBJECT, "x-jms-type"];
+const SUBJECTS: [&str; 2] = [SUBJECT, JMS_TYPE];
 /// The priority of a message that has none. See JMS 1.1, 3.4.10.
 const USUAL_PRIORITY: i64 = 4;
 const MILLISECOND: u64 = 1_000_000;
@@ -84,7 +86,8 @@ impl Properties for MessageProperties<'_> {
             }
             "amqp.message_id" => self.message_id().and_then(text),
             "JMSCorrelationID" | "amqp.correlation_id" => bytes(self.common().correlation_id),
-            "JMSType" | "amqp.subject" | "amqp.jms_type" => self.subject(),
+            "JMSType" | "amqp.jms_type" => self.header(JMS_TYPE).or_else(|| self.subject()),
+            "amqp.subject" => self.subject(),
             "JMSTimestamp" | "amqp.creation_time" => {
                 let common = self.common();
                 common

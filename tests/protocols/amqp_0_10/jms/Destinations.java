@@ -55,6 +55,7 @@ final class Destinations {
         cases.add("selector of a topic leaves no other messages behind", Destinations::selectorOfSubscription);
         cases.add("selector of a temporary queue", client -> selector(client, client.session.createTemporaryQueue()));
         cases.add("selector of an exclusive queue", Destinations::selectorOfExclusiveQueue);
+        cases.add("selector of a topic by type", Destinations::selectorByType);
         cases.add("selector of a browser", Destinations::selectorOfBrowser);
         cases.add("selector that cannot be read", client -> refused(() ->
                 client.session.createConsumer(client.queue(), "colour = = 'red'")));
@@ -296,6 +297,16 @@ final class Destinations {
         Client.comes(consumer, "red 50");
         consumer.close();
         Client.comes(client.session.createConsumer(queue), "blue 5", "blue 50", "red 5");
+    }
+
+    private static void selectorByType(Client client) throws Exception {
+        Topic topic = newTopic(client);
+        MessageConsumer consumer = client.session.createConsumer(topic, "JMSType = 'quote'");
+        client.send(topic, "untyped");
+        TextMessage message = client.session.createTextMessage("typed");
+        message.setJMSType("quote");
+        client.session.createProducer(topic).send(message);
+        Client.comes(consumer, "typed");
     }
 
     private static void selectorOfBrowser(Client client) throws Exception {
