@@ -213,7 +213,8 @@ impl Sessions<Adapter> for ResumableSessions {
             match event {
                 SessionEvent::Attach { channel, name, force } => {
                     let user = driver.adapter.user_name().unwrap_or_default().into();
-                    let name = Arc::new(SessionName { user, name });
+                    let virtual_host = driver.adapter.virtual_host().unwrap_or_default().into();
+                    let name = Arc::new(SessionName { user, virtual_host, name });
                     let ResumableSessions { registry, mailbox, .. } = &driver.sessions;
                     let result = registry.attach(&name, force, mailbox);
                     driver.sessions.attaching = Some((channel, name));

@@ -31,11 +31,15 @@ pub const ONLY_SESSION: SessionId = SessionId(0);
 /// How often a detached session is checked for withdrawn access.
 const ACCESS_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The name of a session, unique for its user. Spec: AMQP 0-10, class `session`, field `name` of `attach`.
+/// The name of a session, unique for its user and virtual host.
+///
+/// Spec: AMQP 0-10, class `session`, field `name` of `attach`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SessionName {
     /// The user.
     pub user: Box<str>,
+    /// The virtual host.
+    pub virtual_host: Box<str>,
     /// The name that the client chose.
     pub name: Box<[u8]>,
 }
@@ -475,7 +479,11 @@ mod tests {
 
     #[test]
     fn a_log_line_shows_the_beginning_of_a_long_name() {
-        let name = |length| SessionName { user: "guest".into(), name: vec![b'n'; length].into() };
+        let name = |length| SessionName {
+            user: "guest".into(),
+            virtual_host: "/".into(),
+            name: vec![b'n'; length].into(),
+        };
         assert_eq!(name(LOGGED_NAME_BYTES).for_log(), "n".repeat(LOGGED_NAME_BYTES));
         assert_eq!(name(65_000).for_log(), format!("{}...", "n".repeat(LOGGED_NAME_BYTES)));
     }

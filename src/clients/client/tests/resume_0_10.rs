@@ -231,6 +231,18 @@ fn a_name_is_of_one_connection_of_its_user_at_a_time() {
 }
 
 #[test]
+fn each_virtual_host_has_its_own_names() {
+    let configuration = format!("{CONFIGURATION}topology: {{vhosts: [{{name: other}}]}}\n");
+    with_broker(&configuration, async |_, address| {
+        let mut first = open(address).await;
+        first.attach(b"s").await.unwrap();
+        let options = Options { virtual_host: Some("other".to_owned()), ..Options::default() };
+        let mut second = Connection::open(address, &options).await.unwrap();
+        second.attach(b"s").await.unwrap();
+    });
+}
+
+#[test]
 fn a_session_is_taken_from_a_connection_that_is_alive_with_all_it_has() {
     with_broker(CONFIGURATION, async |_, address| {
         let mut first = open(address).await;

@@ -40,4 +40,10 @@ impl Connection {
     pub fn user_name(&self) -> Option<&str> {
         self.opened.as_deref().map(|opened| &*opened.user)
     }
+
+    /// The name of the virtual host, once the connection is open.
+    #[must_use]
+    pub fn virtual_host(&self) -> Option<&str> {
+        self.opened.as_deref().map(|opened| &*opened.virtual_host)
+    }
 }
