@@ -156,6 +156,7 @@ impl Connection {
             replay.asked = true;
         }
         session.completed.report_anyway();
+        self.timers.note_consumer_timeout(session.subscriptions.shortest_timeout());
         self.send_control(channel, &Attached { name: Some(&session.name) });
         self.send_control(channel, &Flush { expected: true, confirmed: true, completed: true });
         self.last_consumer = self.last_consumer.max(last_consumer);

@@ -117,6 +117,11 @@ impl Subscriptions {
         self.by_consumer.get(&consumer)?.timeout
     }
 
+    /// The shortest of the subscriptions' own acknowledgement timeouts, in milliseconds.
+    pub(crate) fn shortest_timeout(&self) -> Option<u64> {
+        self.by_consumer.values().filter_map(|it| it.timeout).filter(|timeout| *timeout > 0).min()
+    }
+
     pub(crate) fn remove(&mut self, consumer: ConsumerId) -> Option<Subscription> {
         let removed = self.by_consumer.remove(&consumer)?;
         self.by_destination.remove(&removed.destination);
