@@ -50,6 +50,7 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
         (Works, "x-fairlead-observe", "The binding gets copies, and does not count as a route. Fairlead only."),
         (Works, "x-follows-exchange", "The exchange to which a subscription to a topic is also bound. Fairlead only."),
         (Works, "x-bound-from", "The path of a federated binding. It is not mirrored back along that path."),
+        (Works, "x-scope", "AMQP 0-10 only."),
         (Works, "rjms_erlang_selector", "The selector at an `x-jms-topic` exchange."),
         (Harmless, "rjms_version", "The version of RabbitMQ's JMS client."),
         (Harmless, "x-filter-jms-selector", "Qpid's JMS client also gives the selector to its consumer."),
