@@ -21,6 +21,8 @@ use std::sync::Arc;
 pub(crate) struct Authorization {
     /// `None` before the login, for the broker itself, and if authentication is disabled.
     principal: Option<Principal>,
+    /// Whether the client was admitted because authentication was disabled.
+    is_unauthenticated: bool,
     /// The generation of the stored user at the last renewal. It reveals a deletion that no renewal has seen.
     user_generation: Option<u64>,
     rights: Arc<Rights>,
@@ -40,6 +42,7 @@ impl Default for Authorization {
     fn default() -> Authorization {
         Authorization {
             principal: None,
+            is_unauthenticated: false,
             user_generation: None,
             rights: Arc::clone(&EVERYTHING),
             impersonates: false,
@@ -58,12 +61,18 @@ impl Authorization {
 
     /// Sets the user. The rights follow at the next [`Authorization::renew`].
     pub(crate) fn set_principal(&mut self, principal: Option<Principal>) {
-        (self.principal, self.user_generation) = (principal, None);
+        (self.principal, self.user_generation, self.is_unauthenticated) = (principal, None, false);
+    }
+
+    /// Admits a client without a user, for as long as authentication is disabled.
+    pub(crate) fn set_unauthenticated(&mut self) {
+        (self.principal, self.user_generation, self.is_unauthenticated) = (None, None, true);
     }
 
     /// Takes over the login of another connection, even after a revocation.
     pub(crate) fn take_login_of(&mut self, other: &Authorization) {
         self.principal.clone_from(&other.principal);
+        self.is_unauthenticated = other.is_unauthenticated;
         (self.user_generation, self.is_revoked) = (other.user_generation, false);
     }
 
@@ -153,6 +162,9 @@ impl Authorization {
         consumed: impl Iterator<Item = &'q str>,
         now: Time,
     ) -> Result<bool, String> {
+        if self.is_unauthenticated && !access.runtime.settings().authentication.disabled {
+            return Err("authentication is now required".to_owned());
+        }
         let token = self.principal.as_ref().and_then(|principal| principal.token.as_ref());
         self.expires = token.map_or(NEVER, |token| token.expires);
         if now >= self.expires {

@@ -235,9 +235,11 @@ impl Authenticator<'_> {
             let issuer = principal.token.as_ref().map(|token| token.issuer.as_str());
             tracing::info!(target: "audit", audit = "login", %peer, user = &*user, mechanism, tls, token, issuer, "logged in");
             self.caller.user = Some(Arc::clone(&user));
-            self.caller
-                .authorization
-                .set_principal(Some(principal).filter(|_| !settings.authentication.disabled));
+            if settings.authentication.disabled {
+                self.caller.authorization.set_unauthenticated();
+            } else {
+                self.caller.authorization.set_principal(Some(principal));
+            }
             self.caller.entry.mechanism.get_or_init(|| mechanism);
         }
         Ok(Reply::Authenticated { user: user.to_string() })
