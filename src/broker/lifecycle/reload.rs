@@ -38,9 +38,12 @@ enum ReloadError {
     /// The peers do not fit the running node.
     #[error("cluster.peers: {0}")]
     Peers(String),
-    /// A file has lost its content, as after a failed write. The defaults would replace its users by `guest`.
+    /// A file has lost its content, as after a failed write.
     #[error("{0} has become empty, expected settings, or {{}} for the defaults")]
     Emptied(Arc<str>),
+    /// The list of users is gone, as in a partly written file.
+    #[error("no file sets users any more, expected a list, or a restart to return to the default user guest")]
+    UsersGone,
 }
 
 /// The configuration in force, and what is needed to replace it.
@@ -145,12 +148,19 @@ impl<'a> CurrentConfig<'a> {
         if let Some(file) = new.files.iter().find(|file| file.is_empty && had_content(file)) {
             return Err(ReloadError::Emptied(Arc::clone(&file.name)));
         }
+        let mut settings = translate::settings(&new);
+        if self.config.users_given && settings.authentication.built_in_guest {
+            return Err(ReloadError::UsersGone);
+        }
+        // The other keys that replace guest, `definitions` and `first_user`, wait for a restart.
+        settings.authentication.built_in_guest =
+            service.broker.settings().authentication.built_in_guest && !new.users_given;
         let tokens = keys::verifier(self.keys.tokens.load_full(), &new.token_issuers)?;
         let bridges = translate::bridges(&new)?;
         if let (Some(started), Some(cluster)) = (&self.started.cluster, &new.cluster) {
             started.check_reloaded_peers(&cluster.peers).map_err(ReloadError::Peers)?;
         }
-        service.broker.reload(translate::settings(&new))?;
+        service.broker.reload(settings)?;
         if let (Some(node), Some(cluster)) = (&self.node, &new.cluster) {
             node.set_peers(cluster.peers.clone()).map_err(|error| ReloadError::Peers(error.to_string()))?;
         }

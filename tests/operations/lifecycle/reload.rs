@@ -94,7 +94,7 @@ fn a_file_that_has_changed_is_read_without_a_signal() {
     }
     Socket::new(&broker).log_in("ann", "s3cret");
 
-    broker.write_configuration("management: {trust_loopback: false}\n").unwrap();
+    broker.write_configuration("management: {trust_loopback: false}\nusers: []\n").unwrap();
     broker.await_log(|log| log.contains("trust_loopback: true -> false\n")).unwrap();
     assert_eq!(get(&broker, "/api/configuration").status, 401, "at once");
 }

@@ -76,6 +76,14 @@ class Broker(Node):
         new.replace(self.configuration)
         self.process.send_signal(signal.SIGHUP)
 
+    def restart_without_users(self):
+        """Returns to the built-in guest, which a reload refuses to do. Returns the removed list."""
+        self.end(signal.SIGTERM)
+        users = self.settings.pop("users")
+        self.configure(self.as_yaml())
+        self.start()
+        return users
+
     def request(self, method, path, body=None, headers=None, tls=False):
         """The status and the JSON of the answer."""
         if tls:

@@ -120,9 +120,8 @@ def test_a_replaced_user_does_not_return_without_the_list(start):
     broker.reload()
     broker.logged("stored user replaced by the configuration")
     broker.add_user("root", tags="administrator")
-    del broker.settings["users"]
-    broker.reload()
-    until(lambda: [it["name"] for it in broker.request("GET", "/api/users", headers=basic("root"))[1]] == ["root"], "only the stored user")
+    broker.restart_without_users()
+    assert [it["name"] for it in broker.request("GET", "/api/users", headers=basic("root"))[1]] == ["root"]
 
 
 def hash_of(password):
@@ -135,15 +134,33 @@ def hash_of(password):
 )
 def test_a_list_of_users_removes_a_changed_guest_unless_it_has_another_password(start, change, password):
     broker = start()
-    users = broker.settings.pop("users")
-    broker.reload()
-    until(lambda: broker.request("GET", "/api/whoami", headers=basic("guest", "guest"))[0] == 200, "the built-in guest")
+    users = broker.restart_without_users()
     assert broker.request("PUT", "/api/users/guest", change, basic("guest", "guest"))[0] == 204
     assert broker.request("GET", "/api/whoami", headers=basic("guest", password))[0] == 200
     broker.settings["users"] = users
     broker.reload()
     until(lambda: broker.request("GET", "/api/whoami", headers=basic("admin"))[0] == 200, "the list of users")
     assert [it["name"] for it in broker.admin("GET", "users")] == (["admin"] if password == "guest" else ["admin", "guest"])
+
+
+def test_guest_stays_until_the_restart_that_imports_the_definitions(start, tmp_path):
+    broker = start()
+    broker.restart_without_users()
+    (file := tmp_path / "definitions.json").write_text("{}")
+    broker.settings["definitions"] = file
+    broker.reload()
+    broker.logged("configuration reloaded")
+    assert broker.request("GET", "/api/whoami", headers=basic("guest", "guest"))[0] == 200
+
+
+@pytest.mark.parametrize("face", [Amqp091, Amqp010])
+def test_enabling_authentication_closes_the_connections_that_had_none(start, connect, face):
+    broker = start(authentication={"required": False})
+    clients = [connect(face, broker, name, "unchecked") for name in ("anybody", "admin")]
+    broker.settings["authentication"] = {"required": True}
+    broker.reload()
+    assert [client.await_close() for client in clients] == [face.CLOSED] * 2
+    round_trip(connect(face, broker, "admin"), "orders")
 
 
 @pytest.mark.parametrize("withdrawn", ["users/guest", "permissions/%2F/guest"])

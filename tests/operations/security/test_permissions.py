@@ -337,20 +337,18 @@ def test_permissions_and_their_absence_last_over_restarts(start, connect, how):
 def test_the_entry_that_restricts_a_user_with_full_access_cannot_be_deleted(start, login):
     broker, headers, path = start(), basic(*login), api("permissions", "/", login[0])
     if login[0] == "guest":
-        del broker.settings["users"]
-        broker.reload()
-        until(lambda: broker.request("GET", "/api/whoami", headers=headers)[0] == 200, "the built-in guest")
+        broker.restart_without_users()
     assert broker.request("PUT", path, ALL | {"read": "^own"}, headers)[0] == 201
     status, answer = broker.request("DELETE", path, headers=headers)
     assert status == 400 and "empty patterns" in answer["reason"]
     assert broker.request("GET", path, headers=headers)[1]["read"] == "^own"
 
 
-@pytest.mark.parametrize("content", ["", "\n"])
-def test_an_emptied_file_does_not_replace_the_users_by_guest(start, content):
+@pytest.mark.parametrize("content", ["", "\n", "# generated\n", "limits: {connections: 99}\nusers:\n"])
+def test_a_partly_written_file_does_not_replace_the_users_by_guest(start, content):
     broker = start()
     broker.configuration.write_text(content)
-    until(lambda: "configuration reloaded" in broker.log() or "has become empty" in broker.log(), "the reload")
+    until(lambda: "configuration reloaded" in broker.log() or "configuration not reloaded" in broker.log(), "the reload")
     assert [it["name"] for it in broker.admin("GET", "users")] == ["admin"]
-    broker.configuration.write_text("{}")
-    until(lambda: broker.request("GET", "/api/whoami", headers=basic("guest", "guest"))[0] == 200, "the defaults")
+    broker.configuration.write_text("users: [{name: guest, password: guest, tags: [management]}]")
+    until(lambda: broker.request("GET", "/api/whoami", headers=basic("guest", "guest"))[0] == 200, "the complete file")
