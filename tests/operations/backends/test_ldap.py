@@ -102,9 +102,17 @@ def test_an_open_connection_does_not_keep_an_expired_password_valid(start, direc
         until(lambda: is_refused(node, "ann"), "the refusal of a new login")
 
 
-def test_a_lock_by_an_administrator_closes_the_connection(start, directory):
-    connection = start(SEARCH).connect(**login("ann"))
-    directory.modify(f"uid=ann,{PEOPLE}", "pwdAccountLockedTime", time.strftime("%Y%m%d%H%M%SZ", time.gmtime()))
+@pytest.mark.parametrize(
+    ("attribute", "seconds", "has_failure"), [("pwdAccountLockedTime", 0, False), ("pwdAccountLockedTime", 0, True), ("pwdStartTime", 9999, True)]
+)
+def test_a_lock_by_an_administrator_closes_the_connection(start, directory, attribute, seconds, has_failure):
+    node = start(SEARCH)
+    connection = node.connect(**login("ann"))
+    if has_failure:
+        assert is_refused(node, "ann", "mistyped")
+        failed_at = int(time.time())
+        until(lambda: time.time() > failed_at + 1, "a time that differs from that of the failure")
+    directory.modify(f"uid=ann,{PEOPLE}", attribute, time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + seconds)))
     with pytest.raises(pika.exceptions.ConnectionClosedByBroker, match="no longer accepts"):
         pump_until(connection, lambda: False, "the end of the connection")
 

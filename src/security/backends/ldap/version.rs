@@ -3,21 +3,22 @@
 //! A bind cannot tell that from a lockout, which anybody can cause with a few wrong passwords.
 
 use ldap3::SearchEntry;
+use std::ops::RangeTo;
 
 /// These attributes change with the password, or when the account is disabled.
 const CREDENTIALS: [&str; 4] = ["pwdChangedTime", "pwdLastSet", "userAccountControl", "nsAccountLock"];
 /// These change with every modification, including a lockout.
 const MODIFICATION: [&str; 3] = ["modifyTimestamp", "entryCSN", "uSNChanged"];
-/// These end an account without a modification.
-const EXPIRY: [&str; 2] = ["accountExpires", "pwdEndTime"];
+/// These limit the time in which an account is valid.
+const EXPIRY: [&str; 3] = ["accountExpires", "pwdStartTime", "pwdEndTime"];
 /// These record wrong passwords. A bind would fail during a lockout, and before it would reset the count of guesses.
 const FAILURES: [&str; 2] = ["pwdFailureTime", "lockoutTime"];
-/// Without failures, this shows that an administrator has locked the account.
+/// A lockout has the time of the failure that caused it. Any other time shows that an administrator has locked the account.
 const LOCK: [&str; 1] = ["pwdAccountLockedTime"];
 /// The values of Active Directory's times that mean never.
 const NEVER: [&str; 2] = ["0", "9223372036854775807"];
-/// The value of `pwdAccountLockedTime` with which an administrator disables an account.
-const DISABLED: &str = "000001010000Z";
+/// The part of a time without its fraction of a second, which only the time of a failure has.
+const WHOLE_SECONDS: RangeTo<usize> = .."YYYYMMDDhhmmss".len();
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct EntryVersion {
@@ -38,8 +39,12 @@ impl EntryVersion {
             let all = names.iter().filter_map(of_name).flat_map(|(_, values)| values);
             all.filter(|value| !NEVER.contains(&value.as_str())).cloned().collect()
         };
-        let (modification, has_failures) = (values(&MODIFICATION), !values(&FAILURES).is_empty());
-        let is_disabled = values(&LOCK).iter().any(|time| time == DISABLED || !has_failures);
+        let (modification, failures) = (values(&MODIFICATION), values(&FAILURES));
+        let has_failures = !failures.is_empty();
+        let is_lockout = |time: &String| {
+            time.get(WHOLE_SECONDS).is_some_and(|second| failures.iter().any(|it| it.starts_with(second)))
+        };
+        let is_disabled = !values(&LOCK).iter().all(is_lockout);
         let is_telling = !modification.is_empty() && values(&EXPIRY).is_empty() && !is_disabled;
         is_telling.then(|| EntryVersion { credentials: values(&CREDENTIALS), modification, has_failures })
     }
