@@ -156,7 +156,7 @@ catalogue! {
     CertificateExpires: "certificate_expires", Warning, Lasting(0), "FairleadCertificateExpiring",
         "Replace the certificate's files. The broker reloads them.";
     LoginBackend: "login_backend", Critical, Lasting(0), "FairleadLoginBackendDown",
-        "Start the directory or the service, or correct its address and CA under auth_backends.";
+        "Start the directory or the service, or correct its address, CA and password under auth_backends.";
     ClockAhead: "clock_ahead", Warning, Lasting(0), "FairleadClockAhead",
         "Check that the system clock is right, and restart the broker.";
     JournalDamaged: "journal_damaged", Warning, Lasting(MINUTE), "FairleadJournalDamaged",
