@@ -437,6 +437,13 @@ impl Store {
         self.journal.claim()
     }
 
+    /// Claims room for records of this size, also in the reserve. Returns `None` if they would stop the journal.
+    pub(crate) fn claim_with_reserve(&self, bytes: u64) -> Option<fairlead_journal::Claim> {
+        let mut claim = self.journal.claim_with_reserve();
+        // The end of a segment stays unused if the next record does not fit there.
+        claim.add(bytes.saturating_add(bytes / 8)).then_some(claim)
+    }
+
     /// Whether more than `bytes` wait for the disk, or so many that they could fill it before the alarm is raised.
     pub(crate) fn is_behind_or_filling(&self, bytes: u64) -> bool {
         self.is_behind(bytes.min(self.room() / 2))

@@ -80,6 +80,12 @@ impl Journal {
         table.by_id(segment).map_or(0, |segment| segment.counts.live.load(Ordering::Acquire))
     }
 
+    /// The estimated bytes of the live records in a segment.
+    #[must_use]
+    pub fn live_bytes_of(&self, segment: SegmentId) -> u64 {
+        self.shared.table.read().by_id(segment).map_or(0, |segment| segment.counts.live_bytes())
+    }
+
     /// The positions that a segment has room for. `None` if it was recycled.
     #[must_use]
     pub fn range_of(&self, segment: SegmentId) -> Option<Range<u64>> {

@@ -2,6 +2,7 @@
 //!
 //! Records are written in order, so one that does not fit holds up every later one, including those that would free
 //! space. An owner therefore claims room before it appends much. The room ends where half of the reserve is left.
+//! Compaction and replicas may claim most of the other half, because they cannot free space without writing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,6 +12,8 @@ use crate::journal::{Journal, Shared};
 pub(crate) struct Room {
     /// The position at which the room ends.
     end: AtomicU64,
+    /// The same for claims on the reserve.
+    reserve_end: AtomicU64,
     /// The bytes of all claims.
     claimed: AtomicU64,
 }
@@ -18,15 +21,22 @@ pub(crate) struct Room {
 impl Room {
     /// The room is unlimited until the keeper has measured it.
     pub fn new() -> Self {
-        Self { end: AtomicU64::new(u64::MAX), claimed: AtomicU64::new(0) }
+        Self {
+            end: AtomicU64::new(u64::MAX),
+            reserve_end: AtomicU64::new(u64::MAX),
+            claimed: AtomicU64::new(0),
+        }
     }
 
     /// `allocated` is the position up to which files exist, and `free` the free bytes of the disk.
     pub fn measure(shared: &Shared, allocated: u64, free: u64) {
         let options = &shared.options;
-        let kept = (options.keep_free / 2).saturating_add(shared.checkpoint_room.load(Ordering::Relaxed));
-        let in_new_files = free.saturating_sub(kept) / options.segment_size * options.segment_size;
-        shared.room.end.store(allocated.saturating_add(in_new_files), Ordering::Relaxed);
+        let free = free.saturating_sub(shared.checkpoint_room.load(Ordering::Relaxed));
+        let end = |free: u64| allocated.saturating_add(free / options.segment_size * options.segment_size);
+        let room_end = end(free.saturating_sub(options.keep_free / 2));
+        shared.room.end.store(room_end, Ordering::Relaxed);
+        let reserve_end = end(free).saturating_sub(options.keep_free / 8).max(room_end);
+        shared.room.reserve_end.store(reserve_end, Ordering::Relaxed);
     }
 }
 
@@ -34,41 +44,57 @@ impl Room {
 pub struct Claim {
     shared: Arc<Shared>,
     bytes: u64,
+    uses_reserve: bool,
 }
 
 impl Claim {
     /// Adds bytes to the claim. Returns false if they do not fit beside all claims.
     #[must_use]
     pub fn add(&mut self, bytes: u64) -> bool {
-        let room = unwritten(&self.shared);
+        let room = unwritten(&self.shared, self.uses_reserve);
         let fitting = |claimed: u64| claimed.checked_add(bytes).filter(|claimed| *claimed <= room);
         let fits =
             self.shared.room.claimed.fetch_update(Ordering::AcqRel, Ordering::Acquire, fitting).is_ok();
         self.bytes += if fits { bytes } else { 0 };
         fits
     }
+
+    /// Claims exactly these bytes, even if they do not fit. This is for records that can no longer be refused.
+    pub fn set(&mut self, bytes: u64) {
+        let difference = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
+        if difference != 0 {
+            self.shared.room.claimed.fetch_add(difference, Ordering::AcqRel);
+        }
+    }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        self.shared.room.claimed.fetch_sub(self.bytes, Ordering::AcqRel);
+        self.set(0);
     }
 }
 
-fn unwritten(shared: &Shared) -> u64 {
-    shared.room.end.load(Ordering::Relaxed).saturating_sub(shared.next.load(Ordering::Acquire))
+fn unwritten(shared: &Shared, uses_reserve: bool) -> u64 {
+    let end = if uses_reserve { &shared.room.reserve_end } else { &shared.room.end };
+    end.load(Ordering::Relaxed).saturating_sub(shared.next.load(Ordering::Acquire))
 }
 
 impl Journal {
     /// The bytes that can be appended beside the pending records and all claims.
     #[must_use]
     pub fn room(&self) -> u64 {
-        unwritten(&self.shared).saturating_sub(self.shared.room.claimed.load(Ordering::Acquire))
+        unwritten(&self.shared, false).saturating_sub(self.shared.room.claimed.load(Ordering::Acquire))
     }
 
     /// An empty claim.
     #[must_use]
     pub fn claim(&self) -> Claim {
-        Claim { shared: Arc::clone(&self.shared), bytes: 0 }
+        Claim { shared: Arc::clone(&self.shared), bytes: 0, uses_reserve: false }
+    }
+
+    /// An empty claim that may use the reserve, except for a part that is left for settlements and checkpoints.
+    #[must_use]
+    pub fn claim_with_reserve(&self) -> Claim {
+        Claim { shared: Arc::clone(&self.shared), bytes: 0, uses_reserve: true }
     }
 }

@@ -127,8 +127,9 @@ impl<'a, L: LiveState> Compactor<'a, L> {
             }
             let stream = if entry.is_spilled { SPILLED } else { stream };
             match store.copy_message_of_page(stream, entry, bodies) {
-                // The journal takes no more records.
-                Ok((0, _)) => return Ok(()),
+                // The journal has no room, or takes no more records.
+                Ok((0, _)) if new.is_empty() && failed.is_none() => return Ok(()),
+                Ok((0, _)) => break,
                 Ok((position, at)) => {
                     parts.remove(&entry.position);
                     if !at.is_empty() {
@@ -161,7 +162,7 @@ impl<'a, L: LiveState> Compactor<'a, L> {
 
 impl Store {
     /// The next segment to copy from. While a backlog is consumed, its segments become empty by themselves, so
-    /// they are left alone unless space is low.
+    /// they are left alone unless space is low. A segment waits until the disk has room for its copies.
     pub(super) fn segment_to_copy(&self, now: Time) -> Option<SegmentId> {
         let victims = self.journal.victims();
         let Schedule { emptying, copied } = &mut self.schedules.lock().compaction;
@@ -174,7 +175,8 @@ impl Store {
             }
             now.since(*since) >= EMPTYING_FOR || self.journal.space() != Space::Enough
         };
-        victims.into_iter().find(|segment| stays(segment) && copied.insert(*segment))
+        let fits = |segment| self.claim_with_reserve(self.journal.live_bytes_of(segment)).is_some();
+        victims.into_iter().find(|segment| stays(segment) && fits(*segment) && copied.insert(*segment))
     }
 
     /// Copy a message of a page. The copy has the entry's sequence, by which a salvage finds it without the page.
@@ -194,8 +196,8 @@ impl Store {
         result
     }
 
-    /// Append a copy of a message. Returns its position, or 0 if the journal takes no more records, and the
-    /// positions of its body if that is not in the same record.
+    /// Append a copy of a message. Returns its position, or 0 if the journal has no room or takes no more
+    /// records, and the positions of its body if that is not in the same record.
     fn append_copy(
         &self,
         (stream, kind): (StreamId, Kind),
@@ -213,6 +215,8 @@ impl Store {
             let payload = message.moved(sequence, transaction, place);
             return (self.append_live(stream, kind, &[Part::Slice(&payload)]), at);
         }
+        // A body in parts is copied as a whole, so it can be much larger than the segment.
+        let Some(_claim) = self.claim_with_reserve(length as u64) else { return (0, Box::default()) };
         let parts: Box<[u64]> = if length > WHOLE_BODY {
             body.iter().map(|part| self.append_live(stream, kind::BODY, &[Part::Shared(part)])).collect()
         } else {
@@ -283,7 +287,7 @@ impl QueueLog {
         }
     }
 
-    /// Append the copy. Returns its position, or 0 if the journal takes no more records.
+    /// Append the copy. Returns its position, or 0 if the journal has no room or takes no more records.
     fn append_copy(
         &mut self,
         record: (StreamId, Kind),
