@@ -115,6 +115,11 @@ pub trait ReplicaHost: Send + Sync {
     fn stored(&self) -> StoredLog;
     /// Stores a vote.
     fn save_vote(&self, vote: Vote, on_disk: OnDisk);
+    /// Reserves disk space for a leader's entries of this size, until the result is dropped. `None` means that they do not
+    /// fit now, and must be refused.
+    fn reserve(&self, _bytes: usize) -> Option<Box<dyn Send>> {
+        Some(Box::new(()))
+    }
     /// Adds entries after the last one. They can be read as soon as this returns.
     ///
     /// # Errors

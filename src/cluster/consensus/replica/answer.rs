@@ -134,6 +134,7 @@ pub fn submit(instance: &Arc<Instance>, request: AppendEntriesRequest<Types>) ->
         return None;
     }
     let bytes: usize = request.entries.iter().map(data_length).sum();
+    let reserved = instance.local.host.reserve(bytes)?;
     let mut intake = instance.intake.lock();
     let is_full = intake.requests >= MAX_WAITING_REQUESTS || (bytes > 0 && intake.bytes >= MAX_WAITING_BYTES);
     if intake.is_installing || is_full {
@@ -148,6 +149,7 @@ pub fn submit(instance: &Arc<Instance>, request: AppendEntriesRequest<Types>) ->
     (intake.requests, intake.bytes) = (intake.requests + 1, intake.bytes + bytes);
     let instance = Arc::clone(instance);
     Some(Box::pin(reply.inspect(move |_| {
+        drop(reserved);
         let mut intake = instance.intake.lock();
         (intake.requests, intake.bytes) = (intake.requests - 1, intake.bytes - bytes);
     })))

@@ -12,17 +12,24 @@ use fairlead_cluster_api::replication::{
     StoredLog, Vote,
 };
 use fairlead_cluster_api::{DIVERGED, NodeId};
+use fairlead_journal::Claim;
 use fairlead_kernel::Time;
 use parking_lot::Mutex;
+use std::collections::VecDeque;
 use std::future::ready;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 const REMOVED: &str = "the replica was removed";
 /// Milliseconds between two log lines about the progress of a snapshot.
 const REPORT_EVERY: u64 = 10_000;
 /// The longest pause after a failed snapshot, in seconds.
 const LONGEST_PAUSE: u64 = 60;
+
+/// Appends of at most this many bytes are never refused, because they may be the settlements that free space.
+const SMALL_APPEND: usize = 16 << 10;
+/// An append that needs at most one part in this many of the disk's room needs no claim, even if each group has one.
+const NEGLIGIBLE: u64 = 32;
 
 /// Calls have no effect once the replica is removed.
 #[derive(Clone)]
@@ -32,7 +39,12 @@ pub(super) struct Host {
     pub(super) replica: ReplicaId,
     /// Rank: leaf.
     pub(super) failures: Arc<Mutex<FailedSnapshots>>,
+    /// Rank: above a claim.
+    pub(super) reserved: Arc<Mutex<Reservations>>,
 }
+
+/// The claims of the appends that Raft has received and not yet passed on, oldest first.
+pub(super) type Reservations = VecDeque<Weak<Mutex<Claim>>>;
 
 /// The snapshots that a replica could not store since its last complete one. Each attempt may fill the disk, which
 /// blocks publishers, so the attempts become rarer.
@@ -61,8 +73,27 @@ impl ReplicaHost for Host {
         self.with(|replica, _| replica.log.save_vote(vote, on_disk));
     }
 
+    fn reserve(&self, bytes: usize) -> Option<Box<dyn Send>> {
+        match self.node.services.store() {
+            Some(store) if bytes > SMALL_APPEND && bytes as u64 > store.room() / NEGLIGIBLE => {
+                let claim = Arc::new(Mutex::new(store.claim_with_reserve(bytes as u64)?));
+                let mut reserved = self.reserved.lock();
+                reserved.retain(|other| other.strong_count() > 0);
+                reserved.push_back(Arc::downgrade(&claim));
+                Some(Box::new(claim))
+            }
+            _ => Some(Box::new(())),
+        }
+    }
+
     fn append(&self, entries: Vec<Entry>, on_disk: OnDisk) -> Result<(), String> {
-        self.with(|replica, scope| replica.append(scope, entries, on_disk)).unwrap_or(Ok(()))
+        let appended = self.with(|replica, scope| replica.append(scope, entries, on_disk));
+        // The journal counts the entries now, but their claim would last until they are synced.
+        let mut reserved = self.reserved.lock();
+        if let Some(claim) = std::iter::from_fn(|| reserved.pop_front()).find_map(|claim| claim.upgrade()) {
+            claim.lock().set(0);
+        }
+        appended.unwrap_or(Ok(()))
     }
 
     fn truncate(&self, from: u64) {

@@ -243,6 +243,7 @@ impl Member {
                 member: Arc::clone(self),
                 replica: id,
                 failures: Arc::default(),
+                reserved: Arc::default(),
             });
             replica.start(
                 replication.start(

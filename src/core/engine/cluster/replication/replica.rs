@@ -13,6 +13,7 @@ use crate::store::group::{
 use crate::store::{Log, ReplicaVisitor};
 use fairlead_cluster_api::replication::{Entry, GroupView, OnDisk, Payload, ReplicaId};
 use fairlead_cluster_api::{RunId, Unreadable, replication};
+use fairlead_journal::Claim;
 use fairlead_kernel::QueueId;
 use fairlead_kernel::command::Command;
 use fairlead_kernel::queue::Queue;
@@ -21,6 +22,8 @@ use std::sync::Arc;
 
 /// Milliseconds for which a replica does not begin to lead again after a proposal has failed.
 const RETRY_AFTER: u64 = 50;
+/// A leader's claim is rounded down to a multiple of this, so that small entries do not make threads contend.
+const CLAIM_GRANULE: u64 = 64 << 10;
 
 pub(super) type Cells = BTreeMap<QueueId, Arc<QueueCell>>;
 
@@ -33,6 +36,10 @@ pub(super) struct Replica {
     /// The value in the entry with which this replica has proposed to begin an epoch.
     beginning: Option<u64>,
     leadership: Option<Leadership>,
+    /// The bytes of the entries that this replica has proposed, and that Raft has not appended yet.
+    proposed_bytes: u64,
+    /// Disk space for the messages that this leader has accepted and not yet written.
+    claim: Option<Claim>,
 }
 
 /// Puts a queue of a replica into a new cell, which is not registered.
@@ -90,6 +97,8 @@ impl Replica {
             cells,
             beginning: None,
             leadership: None,
+            proposed_bytes: 0,
+            claim: services.store().map(|store| store.claim()),
         }
     }
 
@@ -159,8 +168,18 @@ impl Replica {
         let before = self.log.memory();
         let position = self.log.append(entries, on_disk)?;
         self.steering.note_write(position);
-        scope.node.services.runtime().note_intake(self.log.memory().saturating_sub(before));
+        let bytes = self.log.memory().saturating_sub(before);
+        scope.node.services.runtime().note_intake(bytes);
+        self.proposed_bytes = self.proposed_bytes.saturating_sub(bytes);
+        self.update_claim();
         Ok(())
+    }
+
+    fn update_claim(&mut self) {
+        let bytes = self.leadership.as_ref().map_or(0, |it| it.unproposed_bytes() + self.proposed_bytes);
+        if let Some(claim) = &mut self.claim {
+            claim.set(bytes - bytes % CLAIM_GRANULE);
+        }
     }
 
     pub(super) fn apply(&mut self, scope: Scope<'_>, through: u64) -> Result<(), String> {
@@ -212,6 +231,8 @@ impl Replica {
         self.beginning = None;
         if let Some(leadership) = self.leadership.take() {
             leadership.resign(scope, &self.state, &mut self.cells);
+            self.proposed_bytes = 0;
+            self.update_claim();
         }
     }
 
@@ -224,9 +245,12 @@ impl Replica {
         records: &[u8],
     ) -> Result<(), Unreadable> {
         let stored = Stored { state: &self.state, cells: &self.cells };
-        self.leadership
+        let taken = self
+            .leadership
             .as_mut()
-            .map_or(Ok(()), |leadership| leadership.take(scope, stored, from, message, records))
+            .map_or(Ok(()), |leadership| leadership.take(scope, stored, from, message, records));
+        self.update_claim();
+        taken
     }
 
     /// Sends the leader's output. The group's task proposes the next entry, which other clients can join until then.
@@ -248,6 +272,7 @@ impl Replica {
                 leadership.next_proposal(scope, &*raft, &self.state, self.steering.retain_from())
         {
             self.steering.retention.note_proposal(data.len(), scope.now);
+            self.proposed_bytes += data.len() as u64;
             raft.propose(data);
         }
         let successor = leadership.successor();

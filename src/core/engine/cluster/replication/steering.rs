@@ -27,6 +27,8 @@ const PARTITIONED_FOR: Duration = Duration::from_secs(1);
 const OUTRANKED_FOR: Duration = Duration::from_secs(1);
 /// Leadership returns to the preferred node when that has been reachable for this long.
 const BALANCE_AFTER: Duration = Duration::from_secs(30);
+/// A follower that has stored nothing for this long during a disk alarm gets a snapshot.
+const STUCK_FOR: Duration = Duration::from_secs(5);
 /// Milliseconds after which a request to Raft or to the cluster metadata is repeated.
 const REPEAT_AFTER: u64 = 500;
 /// Milliseconds for which a replica waits for its successor before it leads again.
@@ -50,6 +52,8 @@ pub(super) struct Steering {
     view: GroupView,
     /// As the leader: the last index that each replica has, as of the last tick.
     matched: BTreeMap<ReplicaId, u64>,
+    /// As the leader: the first applied entry that some replica lacks, and since when.
+    lacking: Option<(u64, Time)>,
     /// The replica does not begin to lead before this time.
     paused_until: Time,
     next_request: Time,
@@ -74,6 +78,7 @@ impl Steering {
             raft: None,
             view: GroupView::default(),
             matched: BTreeMap::new(),
+            lacking: None,
             paused_until: Time(0),
             next_request: Time(0),
             last_write: None,
@@ -197,12 +202,26 @@ impl Steering {
             .retention
             .filter(|_| !self.retention.serves_snapshot(scope.now))
             .unwrap_or(allowed as usize);
+        let needed = state.retain_from.max(self.first_needed(scope, state));
         // The entries that all replicas have are known to followers only from the leader's next entry.
-        if let (Some(raft), Some(through)) =
-            (&self.raft, log.purge_point(state.retain_from.max(self.retain_from()), most))
-        {
+        if let (Some(raft), Some(through)) = (&self.raft, log.purge_point(needed, most)) {
             raft.purge(through);
         }
+    }
+
+    /// Like [`Steering::retain_from`], but without a follower whose disk has no room for its next entry. The entries that
+    /// would free its space may come after that one, so only a snapshot helps.
+    fn first_needed(&mut self, scope: Scope<'_>, state: &GroupState) -> u64 {
+        let first = self.retain_from();
+        let is_lacked =
+            self.leads() && !self.lacks_a_node && state.applied.last.is_some_and(|last| first <= last.index);
+        self.lacking =
+            is_lacked.then(|| self.lacking.filter(|it| it.0 == first).unwrap_or((first, scope.now)));
+        let is_stuck = self.lacking.is_some_and(|(_, since)| scope.now.since(since) >= STUCK_FOR)
+            && !self.retention.serves_snapshot(scope.now)
+            && scope.node.services.runtime().pressure().node_alarms().iter().any(|alarm| alarm.disk);
+        let others = self.matched.values().map(|index| index + 1).filter(|next| *next > first);
+        if is_stuck { others.min().unwrap_or(first) } else { first }
     }
 
     fn leads(&self) -> bool {

@@ -168,7 +168,7 @@ impl Publishing<'_> {
         let caller = self.caller;
         let ((), recorded) = with_recorded_position(|| {
             let _histories = self.place_postponed(batch, scratch);
-            let _claim = self.publisher.disk_room.admit(batch, &mut scratch.batch);
+            let claim = self.publisher.disk_room.admit(batch, &mut scratch.batch);
             self.publisher.outpaces |= enqueue_groups(batch, scratch, routed_by_peer);
             let BatchScratch { missed, refused, .. } = &mut scratch.batch;
             if routed_by_peer {
@@ -187,6 +187,8 @@ impl Publishing<'_> {
             if !missed.is_empty() && !caller.role.is_forwarded() {
                 route_missed(batch, scratch);
             }
+            // The replicas of groups claim their own space.
+            drop(claim);
             self.dispatcher.forward(self.sessions, batch, &mut scratch.batch);
         });
         let before = batch.events.len();

@@ -293,7 +293,8 @@ impl GroupLog {
         // Entries that wait for a majority would otherwise keep the whole journal since their arrival.
         if self.unapplied.front().is_some_and(|logged| logged.from < self.last_checkpoint) {
             for logged in std::mem::take(&mut self.unapplied) {
-                let copy = self.write(logged.entry.clone());
+                let claim = self.store.claim_with_reserve(memory_of(&logged.entry) as u64);
+                let copy = claim.and_then(|_claim| self.write(logged.entry.clone()));
                 self.unapplied.push_back(match copy {
                     Some((copy, _)) => {
                         self.release(&logged.stored);

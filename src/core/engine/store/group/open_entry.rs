@@ -143,6 +143,12 @@ impl OpenEntry {
         (state.is_awaited() == Some(false)).then_some(state.closed + 1)
     }
 
+    /// The bytes of the messages in the entries that are not proposed yet.
+    pub(crate) fn bytes(&self) -> usize {
+        let state = self.state.lock();
+        state.data.len() + state.waiting.iter().map(Vec::len).sum::<usize>()
+    }
+
     /// Closes the open entry if it is full. Call this only between two records of a source.
     pub(crate) fn close_if_full(&self) {
         let mut state = self.state.lock();

@@ -23,6 +23,8 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 const CHUNK_BYTES: usize = 1 << 20;
+/// A snapshot of at most this size may use the last part of the journal's reserve.
+const TINY_BYTES: usize = 64 << 10;
 /// What an entry counts towards a chunk besides its message.
 const ENTRY_BYTES: usize = 64;
 
@@ -181,6 +183,8 @@ pub(crate) struct SnapshotReader {
     /// The last one is being received.
     queues: Vec<(Queue, Log)>,
     bodies: CopiedBodies,
+    /// Whether the last chunk was refused for lack of disk space.
+    lacks_room: bool,
     has_ended: bool,
 }
 
@@ -198,6 +202,7 @@ impl SnapshotReader {
             state: None,
             queues: Vec::new(),
             bodies: CopiedBodies::default(),
+            lacks_room: false,
             has_ended: false,
         }
     }
@@ -209,12 +214,20 @@ impl SnapshotReader {
 
     /// Whether the disk is full, and the replica's old state takes a part of it.
     pub(crate) fn competes_with_old_state(&self) -> bool {
-        self.store.space() == Space::Full && !self.old.is_empty()
+        self.lacks_room && !self.old.is_empty()
     }
 
     /// Stores a chunk. This blocks. Returns the position of the journal's last record.
     pub(crate) fn receive(&mut self, mut chunk: &[u8], runtime: &Runtime) -> Result<Position, TransferError> {
-        if self.store.space() == Space::Full {
+        // A snapshot that is shorter than a chunk ends at once, and may be what frees the disk.
+        let is_short = self.state.is_none() && chunk.len() < CHUNK_BYTES;
+        let claim = self.store.claim_with_reserve(chunk.len() as u64);
+        self.lacks_room = if is_short {
+            claim.is_none() && chunk.len() > TINY_BYTES
+        } else {
+            claim.is_none() || self.store.space() == Space::Full
+        };
+        if self.lacks_room {
             return Err("the receiver's disk is full".into());
         }
         while !chunk.is_empty() {

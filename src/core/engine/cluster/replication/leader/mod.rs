@@ -314,6 +314,10 @@ impl Leadership {
         }
     }
 
+    pub(super) fn unproposed_bytes(&self) -> u64 {
+        self.entry.bytes() as u64
+    }
+
     pub(super) fn next_proposal(
         &mut self,
         scope: Scope<'_>,
