@@ -13,7 +13,7 @@ use crate::queue::delayed_confirms::{DelayedConfirms, WAITING_MOST, release_conf
 use crate::queue::effects::note_effects;
 use crate::queue::figures::Figures;
 use crate::queue::memory::delivery_budget::{UNSETTLED_GROUP, add_reserve, has_reserve};
-use crate::queue::memory::departing::DepartingLetters;
+use crate::queue::memory::departing::{DepartingLetter, DepartingLetters};
 use crate::queue::memory::eviction::{Evictability, Stage};
 use crate::queue::placement::{Owner, Placement};
 use crate::queue::scratch::{KEEP, Scratch};
@@ -23,7 +23,7 @@ use crate::runtime::{Charge, Deadline, Runtime};
 use crate::store::Log;
 use crate::topology::VirtualHost;
 use fairlead_kernel::command::Command;
-use fairlead_kernel::effect::{Attached, DeadLetter, DeliveryBatch, DeliveryCursor, Effects, Slot};
+use fairlead_kernel::effect::{Attached, DeliveryBatch, DeliveryCursor, Effects, Slot};
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::queue::lists::reserve_sparingly;
 use fairlead_kernel::queue::{Queue, Turn};
@@ -32,6 +32,7 @@ use fairlead_kernel::settings::{QueueKind, QueueSettings};
 use fairlead_kernel::topology::QueueUse;
 use fairlead_kernel::{ConnectionId, QueueId, Refusal, Sequence, SessionId, Time};
 use parking_lot::{Mutex, MutexGuard};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -377,8 +378,14 @@ impl QueueCell {
     }
 
     /// See [`DepartingLetters::take`].
-    pub(crate) fn take_dead_letters(&self, most: usize, room: &mut u64) -> Option<Vec<DeadLetter>> {
-        self.inner.lock().departing.take(most, room)
+    pub(super) fn take_dead_letters(&self, most: usize) -> Option<VecDeque<DepartingLetter>> {
+        self.inner.lock().departing.take(most)
+    }
+
+    /// See [`DepartingLetters::put_back`].
+    pub(super) fn put_dead_letters_back(&self, letters: VecDeque<DepartingLetter>, unloads: bool) -> bool {
+        let Inner { queue, departing, .. } = &mut *self.inner.lock();
+        departing.put_back(letters, unloads.then_some(queue))
     }
 
     pub(super) fn unsent_dead_letters(&self) -> u64 {

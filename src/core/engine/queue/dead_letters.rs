@@ -17,7 +17,6 @@ use crate::queue::scratch::Scratch;
 use crate::runtime::DiscardSite;
 use crate::runtime::counters::Counter;
 use crate::store::with_shared_bodies;
-use fairlead_journal::Space;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::effect::DeadLetter;
 use fairlead_kernel::message::Message;
@@ -41,7 +40,14 @@ const BEHIND: u64 = 2;
 const LOOK_AGAIN: u64 = 5;
 
 /// A dead letter, with the queue that it leaves.
-type QueuedDeadLetter = (Arc<QueueCell>, DeadLetter);
+pub(super) type QueuedDeadLetter = (Arc<QueueCell>, DeadLetter);
+
+/// The queues that a dead letter is routed to.
+#[derive(Default)]
+pub(super) struct Route {
+    pub(super) targets: Vec<Arc<QueueCell>>,
+    pub(super) observers: Vec<QueueId>,
+}
 
 /// The source as which a target queue admits a dead letter.
 fn source_of((queue, letter): &QueuedDeadLetter) -> Source {
@@ -68,13 +74,10 @@ impl Queues {
             || self.blocks_dead_letters(&self.closing.enter())
     }
 
-    /// Whether dead letters have to wait even during a shutdown: for memory, for disk space, for the end of a move, or
+    /// Whether dead letters have to wait even during a shutdown: for memory, for the end of a move, or
     /// because this node may not know all bindings.
     fn blocks_dead_letters(&self, closing: &Passage) -> bool {
-        self.runtime.memory().holds_back_letters()
-            || self.store.as_ref().is_some_and(|store| store.space() == Space::Full)
-            || self.remote.is_cut_off()
-            || !closing.is_empty()
+        self.runtime.memory().holds_back_letters() || self.remote.is_cut_off() || !closing.is_empty()
     }
 
     /// When to go on with dead letters that earlier turns have left, if there are any.
@@ -101,9 +104,7 @@ impl Queues {
         let lacks_room = Scratch::with(|scratch| {
             // Each queue sends some, and together they do not send too many.
             let share = (super::TURN / sources.len()).max(1);
-            let dead_letters = self.take_dead_letters(sources, scratch, share);
-            let lacks_room = dead_letters.is_empty() && !scratch.dead_letter_queues.is_empty();
-            self.send_dead_letters(&dead_letters, scratch, now);
+            let lacks_room = self.send_round(sources, share, scratch, now);
             self.follow_up(scratch, now);
             lacks_room
         });
@@ -113,34 +114,17 @@ impl Queues {
         !lacks_room && !self.dead_letter_queues.lock().is_empty()
     }
 
-    /// Takes at most `most` dead letters of each source, as far as the disk has room for them. Sources that may have more
-    /// are asked again in the next round.
-    pub(super) fn take_dead_letters(
-        &self,
-        sources: Vec<Arc<QueueCell>>,
-        scratch: &mut Scratch,
-        most: usize,
-    ) -> Vec<QueuedDeadLetter> {
-        let (mut dead_letters, mut room) =
-            (Vec::new(), self.store.as_ref().map_or(u64::MAX, |store| store.room()));
-        for source in sources {
-            if let Some(some) = source.take_dead_letters(most, &mut room) {
-                dead_letters.extend(some.into_iter().map(|dead_letter| (Arc::clone(&source), dead_letter)));
-                scratch.dead_letter_queues.push(source);
-            }
-        }
-        dead_letters
-    }
-
     pub(super) fn send_dead_letters(
         &self,
         dead_letters: &[QueuedDeadLetter],
+        routes: Vec<Route>,
         scratch: &mut Scratch,
         now: Time,
     ) {
         let mut attempts: Vec<Attempt> = dead_letters
             .iter()
-            .map(|(source, letter)| self.route_dead_letter(source, letter, scratch, now))
+            .zip(routes)
+            .map(|((source, letter), route)| self.route_dead_letter(source, letter, route, scratch, now))
             .collect();
         let mut targets: BTreeMap<QueueId, (Arc<QueueCell>, Vec<usize>)> = BTreeMap::new();
         for (index, attempt) in attempts.iter().enumerate() {
@@ -191,10 +175,10 @@ impl Queues {
         &self,
         source: &QueueCell,
         letter: &DeadLetter,
+        Route { mut targets, observers }: Route,
         scratch: &mut Scratch,
         now: Time,
     ) -> Attempt {
-        let mut targets = self.dead_letter_targets(source, letter, scratch);
         let is_routed = !targets.is_empty();
         if let Some(overlay) = &letter.message.overlay {
             let published = || self.runtime.readers().of(letter.message.origin).history(&letter.message.head);
@@ -203,7 +187,8 @@ impl Queues {
         let taken_by = letter.taken_by.clone();
         let has_no_target = targets.is_empty() && taken_by.as_ref().is_none_or(Vec::is_empty);
         if has_no_target && source.is_holding() {
-            return self.drop_released(source, letter, is_routed, scratch, now);
+            self.copy_to_observers(&observers, &self.dead_letter_entry(letter), scratch, now);
+            return self.drop_released(source, letter, is_routed);
         }
         if has_no_target {
             self.report_unrouted(source, letter, is_routed, now);
@@ -215,8 +200,7 @@ impl Queues {
         }
         // A letter that waits for a route would otherwise be copied at each attempt.
         let waits = has_no_target && taken_by.is_some();
-        if !waits && !scratch.targets.observers().is_empty() {
-            let observers = scratch.targets.observers().to_vec();
+        if !waits && !observers.is_empty() {
             self.copy_to_observers(&observers, &self.dead_letter_entry(letter), scratch, now);
         }
         // A letter that is tried again is counted when it leaves.
@@ -230,19 +214,10 @@ impl Queues {
     }
 
     /// Ends a message that a delayed exchange routes to no queue when it is due.
-    fn drop_released(
-        &self,
-        source: &QueueCell,
-        letter: &DeadLetter,
-        is_cycle: bool,
-        scratch: &mut Scratch,
-        now: Time,
-    ) -> Attempt {
+    fn drop_released(&self, source: &QueueCell, letter: &DeadLetter, is_cycle: bool) -> Attempt {
         let reason = if is_cycle { DiscardReason::DeadLetterCycle } else { DiscardReason::Unroutable };
         let exchange = (DiscardSite::Exchange, letter.alternate.as_deref().unwrap_or_default());
         source.host.count_discarded(&self.runtime, exchange, reason, 1);
-        let observers = scratch.targets.observers().to_vec();
-        self.copy_to_observers(&observers, &self.dead_letter_entry(letter), scratch, now);
         Attempt { targets: Vec::new(), progress: Progress { incomplete: false, taken_by: Some(Vec::new()) } }
     }
 
@@ -329,13 +304,12 @@ impl Queues {
         }
     }
 
-    /// The queues that a dead letter is routed to.
-    fn dead_letter_targets(
+    pub(super) fn dead_letter_route(
         &self,
         source: &QueueCell,
         dead_letter: &DeadLetter,
         scratch: &mut Scratch,
-    ) -> Vec<Arc<QueueCell>> {
+    ) -> Route {
         let message = &dead_letter.message;
         // It is routed with all the keys of its publish, as RabbitMQ does. Its history shows only keys that
         // are not secret.
@@ -350,10 +324,11 @@ impl Queues {
         let exchange = dead_letter.alternate.as_deref().unwrap_or(&message.exchange);
         // Only the queue of a will leads there, as its alternate. A policy could name the exchange for any queue.
         if dead_letter.alternate.is_none() && exchange.starts_with(RESERVED_EXCHANGES) {
-            scratch.targets.clear();
-            return Vec::new();
+            return Route::default();
         }
-        self.queues_reached_internally(&source.host.topology(), exchange, message, &extra, scratch)
+        let targets =
+            self.queues_reached_internally(&source.host.topology(), exchange, message, &extra, scratch);
+        Route { targets, observers: scratch.targets.observers().to_vec() }
     }
 
     /// The queues that a message reaches when the broker itself publishes it to an exchange, with its own key

@@ -41,8 +41,7 @@ impl Queues {
                 break;
             }
             let sources = std::mem::take(&mut scratch.dead_letter_queues);
-            let dead_letters = self.take_dead_letters(sources, scratch, ROUND);
-            self.send_dead_letters(&dead_letters, scratch, now);
+            self.send_round(sources, ROUND, scratch, now);
         }
         self.emit_crossings(scratch);
         if !scratch.dead_letter_queues.is_empty() {

@@ -48,6 +48,7 @@ pub use figures::traffic::{TotalTraffic, Traffic};
 pub(crate) use figures::{Figures, RareCounters};
 pub(crate) use leaving::{Cause, Leaving, Progress, conclude};
 pub(crate) use memory::eviction::Eviction;
+pub(crate) use memory::letter_round::disk_bytes;
 pub(crate) use paging::{Pager, ReadRequest};
 pub(crate) use placement::{NoRemoteQueues, Owner, Placement, RemoteQueues};
 pub(crate) use registry::{QueueMap, QueueRegistry};
@@ -344,7 +345,7 @@ impl Queues {
         source: Option<(Arc<QueueCell>, Leaving)>,
         now: Time,
     ) -> bool {
-        self.remote.send(&self.runtime, targets, entry, source, now)
+        self.remote.send((&self.runtime, self.store.as_deref()), targets, entry, source, now)
     }
 
     /// The value is moved a second ahead, because all threads would contend for a store at every step.

@@ -4,7 +4,7 @@ use super::cell::QueueCell;
 use super::leaving::Leaving;
 use crate::model::Place;
 use crate::runtime::Runtime;
-use crate::store::ReplicaVisitor;
+use crate::store::{ReplicaVisitor, Store};
 use crate::topology::{Change, VirtualHost};
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::session::Outcome;
@@ -89,7 +89,7 @@ pub(crate) trait RemoteQueues: Send + Sync {
     /// entry in `source` stays until they have answered.
     fn send(
         &self,
-        _runtime: &Runtime,
+        _: (&Runtime, Option<&Store>),
         _targets: &[Arc<QueueCell>],
         _entry: &NewEntry<'_>,
         _source: Option<(Arc<QueueCell>, Leaving)>,

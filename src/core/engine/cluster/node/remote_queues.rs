@@ -10,7 +10,7 @@ use crate::cluster::wire::Record;
 use crate::model::Place;
 use crate::queue::{Owner, Placement, QueueCell, RemoteQueues};
 use crate::runtime::Runtime;
-use crate::store::ReplicaVisitor;
+use crate::store::{ReplicaVisitor, Store};
 use crate::topology::{Change, VirtualHost};
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::session::Outcome;
@@ -82,13 +82,13 @@ impl RemoteQueues for Parts {
 
     fn send(
         &self,
-        runtime: &Runtime,
+        node: (&Runtime, Option<&Store>),
         targets: &[Arc<QueueCell>],
         entry: &NewEntry<'_>,
         source: Option<SourceEntry>,
         now: Time,
     ) -> bool {
-        self.cluster.links.departures.begin(&self.cluster.links, runtime, targets, entry, source, now)
+        self.cluster.links.departures.begin(&self.cluster.links, node, targets, entry, source, now)
     }
 
     fn forward_last_message(&self, targets: &[Arc<QueueCell>], entry: &NewEntry<'_>, now: Time) {

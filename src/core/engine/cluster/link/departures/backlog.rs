@@ -7,9 +7,13 @@
 use super::Departure;
 use crate::cluster::link::peer::{MOST_CREDIT, Peer, Unconfirmed};
 use crate::cluster::settings::TICK;
-use crate::queue::{Cause, QueueCell};
-use crate::runtime::Holder;
+use crate::model::Place;
+use crate::queue::{Cause, QueueCell, disk_bytes};
+use crate::runtime::{Charge, Holder, MemoryAccount};
 use crate::services::Services;
+use crate::store::Store;
+use fairlead_journal::Space;
+use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::RebuiltLetter;
 use fairlead_kernel::{Sequence, Time};
 use std::collections::VecDeque;
@@ -21,6 +25,36 @@ const MAX_READY_BYTES: u64 = 16 << 20;
 const BATCH: usize = 2048;
 /// A place is stalled if its oldest message stays unconfirmed for this many milliseconds.
 const STALLED_AFTER: u64 = 1000;
+
+/// The transfers in flight may need one part in this many of the disk's room, because other nodes send theirs too.
+const DISK_SHARES: u64 = 4;
+/// A charge counts nothing smaller than this.
+const LEAST_CHARGE: u64 = 8 << 10;
+
+/// This node's disk, which is assumed to have a replica of every group. A group cannot refuse a transfer for lack of space.
+#[derive(Clone, Copy)]
+pub(super) struct Disk<'a> {
+    pub(super) store: Option<&'a Store>,
+    pub(super) in_flight: &'a MemoryAccount,
+}
+
+impl Disk<'_> {
+    /// Counts a transfer as in flight. Returns false if it has to wait for space.
+    fn admits(self, departure: &mut Departure) -> bool {
+        let (Some(store), Some(message), Place::Group(_)) = (self.store, &departure.message, departure.node)
+        else {
+            return true;
+        };
+        let bytes = disk_bytes(message, Message::view(message).body.len(), departure.targets.len());
+        // Stopping at a full disk leaves the followers some slack, because their journals are not quite the same.
+        let fits =
+            store.space() != Space::Full && DISK_SHARES * self.in_flight.bytes() + bytes <= store.room();
+        if fits {
+            departure.in_flight.set(self.in_flight, bytes.next_multiple_of(LEAST_CHARGE));
+        }
+        fits
+    }
+}
 
 /// The first three lists are consecutive parts of one sequence.
 #[derive(Default)]
@@ -67,16 +101,19 @@ impl Backlog {
     }
 
     /// Takes back a transfer that was not confirmed.
-    pub(super) fn push_front(&mut self, departure: Departure) {
+    pub(super) fn push_front(&mut self, mut departure: Departure) {
+        departure.in_flight = Charge::default();
         self.ready_bytes += departure.bytes().unsigned_abs();
         self.ready.push_front(departure);
     }
 
     /// Sends as far as the peer's credit goes. Without credit, messages go one by one. Otherwise two nodes whose
     /// memory is full of them would wait for each other.
-    pub(super) fn send(&mut self, peer: &Peer, now: Time) {
-        while let Some(departure) = self.ready.pop_front_if(|_| peer.has_credit() || peer.has_confirmed_all())
-        {
+    pub(super) fn send(&mut self, peer: &Peer, disk: Disk<'_>, now: Time) {
+        let may_go = |it: &mut Departure| {
+            (peer.has_credit() || peer.has_confirmed_all()) && (it.is_oversized() || disk.admits(it))
+        };
+        while let Some(departure) = self.ready.pop_front_if(may_go) {
             self.ready_bytes -= departure.bytes().unsigned_abs();
             if departure.is_oversized() {
                 self.oversized.push(departure);

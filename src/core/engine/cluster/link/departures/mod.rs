@@ -14,10 +14,10 @@ use crate::cluster::settings::MAX_ENTRY_BODIES;
 use crate::cluster::wire::{Record, time_left};
 use crate::model::Place;
 use crate::queue::{Cause, Leaving, QueueCell, Scratch, conclude};
-use crate::runtime::Holder;
-use crate::runtime::Runtime;
+use crate::runtime::{Charge, Holder, MemoryAccount, Runtime};
 use crate::services::Services;
-use backlog::Backlog;
+use crate::store::Store;
+use backlog::{Backlog, Disk};
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::{DiscardReason, Source};
@@ -33,9 +33,9 @@ const WAITING_MOST: usize = 65_536;
 /// The approximate memory of a transfer without its message, including its targets and its source.
 const RECORD_BYTES: usize = size_of::<Departure>() + size_of::<SourceEntry>() + 64;
 
-/// Messages that wait for each node. Rank: above a queue and a peer.
+/// Messages that wait for each node, and the disk space of those in flight to groups. Rank: above a queue and a peer.
 #[derive(Default)]
-pub(crate) struct Departures(Mutex<BTreeMap<Place, Backlog>>);
+pub(crate) struct Departures(Mutex<BTreeMap<Place, Backlog>>, MemoryAccount);
 
 /// A message on its way to queues of one node.
 #[derive(Debug)]
@@ -59,6 +59,8 @@ pub(crate) struct Departure {
     is_released: bool,
     /// Whether the source queue has set the entry aside.
     is_set_aside: bool,
+    /// Its disk space, while it is in flight to a group.
+    in_flight: Charge,
 }
 
 /// The queue that a message leaves, and its entry there.
@@ -152,6 +154,10 @@ pub(crate) fn as_publish<'m>(entry: &NewEntry<'m>, now: Time) -> Publish<'m> {
 }
 
 impl Departures {
+    fn disk<'a>(&'a self, store: Option<&'a Store>) -> Disk<'a> {
+        Disk { store, in_flight: &self.1 }
+    }
+
     /// Whether transfers to a place have yet to be sent.
     pub(crate) fn wait_for(&self, place: Place) -> bool {
         self.0.lock().get(&place).is_some_and(|backlog| backlog.len() > 0)
@@ -162,7 +168,7 @@ impl Departures {
     pub(crate) fn begin(
         &self,
         links: &Links,
-        runtime: &Runtime,
+        (runtime, store): (&Runtime, Option<&Store>),
         targets: &[Arc<QueueCell>],
         entry: &NewEntry<'_>,
         source: Option<SourceEntry>,
@@ -194,6 +200,7 @@ impl Departures {
                 must_arrive,
                 is_released,
                 is_set_aside: false,
+                in_flight: Charge::default(),
             };
             let mut all = self.0.lock();
             let (waiting, peer) = (all.entry(node).or_default(), nodes.peers.get(&node));
@@ -202,7 +209,7 @@ impl Departures {
                 if waiting.push(departure, peer.is_some()) {
                     runtime.janitor().wake();
                 }
-                peer.inspect(|peer| waiting.send(peer, now));
+                peer.inspect(|peer| waiting.send(peer, self.disk(store), now));
             } else {
                 departure
                     .targets
@@ -227,6 +234,7 @@ impl Departures {
                 targets: vec![Arc::clone(new)],
                 message,
                 source,
+                in_flight: Charge::default(),
                 ..*departure
             });
         }
@@ -241,7 +249,7 @@ impl Departures {
         let nodes = links.nodes();
         for (place, backlog) in self.0.lock().iter_mut() {
             let Some(peer) = nodes.peers.get(place) else { continue };
-            backlog.send(peer, now);
+            backlog.send(peer, self.disk(services.store().map(Arc::as_ref)), now);
             if backlog.can_refill() {
                 services.runtime().janitor().wake();
             }
@@ -262,9 +270,9 @@ impl Departures {
         all.retain(|place, backlog| {
             let (peer, had_stored) = (nodes.peers.get(place), backlog.stored() > 0);
             if let Some(peer) = peer {
-                backlog.send(peer, now);
+                backlog.send(peer, self.disk(services.store().map(Arc::as_ref)), now);
                 has_more |= backlog.refill(services, now);
-                backlog.send(peer, now);
+                backlog.send(peer, self.disk(services.store().map(Arc::as_ref)), now);
                 backlog.release_queues_if_stalled(services, peer, now);
             }
             oversized.extend(backlog.take_oversized());

@@ -55,12 +55,18 @@ impl Queue {
     /// its copy, and call [`Queue::rebuild_dead_letter`] when it can send the letter.
     pub fn set_dead_letter_aside<L, W>(&mut self, sequence: Sequence, turn: &mut Turn<'_, L, W>) -> bool {
         let Some(entry_index) = self.state.contents.find_leaving(sequence) else { return false };
-        // The letters of an auto-delete queue have to outlive it.
-        let may_unload = !self.discipline.needs_messages() && !self.settings.auto_delete;
         // Expired entries may have waited for this letter, and consumers for the entries after them.
         turn.effects.more |= !self.state.contents.may_send_more(1);
+        self.state.contents.set_aside(entry_index);
+        self.unload_dead_letter(sequence)
+    }
+
+    /// Like [`Queue::set_dead_letter_aside`], but the letter still counts against the limit of letters in flight.
+    pub fn unload_dead_letter(&mut self, sequence: Sequence) -> bool {
+        let Some(entry_index) = self.state.contents.find_leaving(sequence) else { return false };
+        // The letters of an auto-delete queue have to outlive it.
+        let may_unload = !self.discipline.needs_messages() && !self.settings.auto_delete;
         let contents = &mut self.state.contents;
-        contents.set_aside(entry_index);
         let unloads = may_unload && contents.at(entry_index).position != 0;
         if unloads {
             contents.leave_to_store(entry_index);

@@ -1,0 +1,144 @@
+//! Chooses the dead letters of one round. Each letter is routed first, because its size on disk depends on its targets.
+//! A letter that does not fit waits at the front of its queue's list, with all letters after it.
+
+use super::departing::DepartingLetter;
+use crate::queue::Queues;
+use crate::queue::cell::QueueCell;
+use crate::queue::dead_letters::{QueuedDeadLetter, Route};
+use crate::queue::scratch::Scratch;
+use crate::store::SHARE_FROM;
+use fairlead_journal::{Claim, Space};
+use fairlead_kernel::Time;
+use fairlead_kernel::effect::DeadLetter;
+use fairlead_kernel::message::Message;
+use fairlead_kernel::queue::{READ_AHEAD, RebuiltLetter};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// A round ends after this many copies, except that each source may send one letter.
+const MAX_COPIES: usize = 65_536;
+/// The bytes of a dead letter's record besides its message, including its history.
+const RECORD_BYTES: usize = 256;
+
+#[derive(Default)]
+struct Round {
+    letters: Vec<QueuedDeadLetter>,
+    routes: Vec<Route>,
+    /// `None` without a journal.
+    claim: Option<Claim>,
+}
+
+/// The bytes that a message with a body of this length adds to a journal when it reaches that many queues at once.
+pub(crate) fn disk_bytes(message: &Message, body: usize, queues: usize) -> u64 {
+    let record = RECORD_BYTES + message.exchange.len() + message.routing_key.len() + message.head.len();
+    let bodies = if body < SHARE_FROM { queues } else { queues.min(1) };
+    let bytes = record as u64 * queues as u64 + body as u64 * bodies as u64;
+    // The end of a segment stays unused if the next record does not fit there.
+    bytes + bytes / 8
+}
+
+impl Queues {
+    /// Sends at most `most` dead letters of each source. Sources that may have more are asked again in the next round, or
+    /// by the timer task if they have to wait. Returns true if letters wait and none was sent.
+    pub(in crate::queue) fn send_round(
+        &self,
+        sources: Vec<Arc<QueueCell>>,
+        most: usize,
+        scratch: &mut Scratch,
+        now: Time,
+    ) -> bool {
+        let mut round = Round { claim: self.store.as_ref().map(|store| store.claim()), ..Round::default() };
+        let (max_copies, mut waiting) = (MAX_COPIES / sources.len().max(1), Vec::new());
+        let is_full = self.store.as_ref().is_some_and(|store| store.space() == Space::Full);
+        for source in sources {
+            let Some(mut letters) = source.take_dead_letters(most) else { continue };
+            let waits =
+                is_full || !self.fill_round(&mut round, (&source, &mut letters), max_copies, scratch, now);
+            if !letters.is_empty() && source.put_dead_letters_back(letters, waits) {
+                // This counts the queue's memory again.
+                source.enter(self, scratch, now, |_| ());
+            }
+            if waits { &mut waiting } else { &mut scratch.dead_letter_queues }.push(source);
+        }
+        self.send_dead_letters(&round.letters, round.routes, scratch, now);
+        if waiting.is_empty() {
+            return false;
+        }
+        self.dead_letter_queues.lock().extend(waiting);
+        self.runtime.janitor().wake();
+        round.letters.is_empty()
+    }
+
+    /// Moves the first letters of a source into the round. Returns false if the next one has to wait for disk space or
+    /// for its body.
+    fn fill_round(
+        &self,
+        round: &mut Round,
+        (source, letters): (&Arc<QueueCell>, &mut VecDeque<DepartingLetter>),
+        max_copies: usize,
+        scratch: &mut Scratch,
+        now: Time,
+    ) -> bool {
+        let mut copies = 0;
+        while let Some(mut next) = letters.pop_front_if(|_| copies <= max_copies) {
+            let route = self.dead_letter_route(source, &next.letter, scratch);
+            let body = next.unloaded + Message::view(&next.letter.message).body.len();
+            let bytes = disk_bytes(&next.letter.message, body, local_copies(&next.letter, &route));
+            if round.claim.as_mut().is_some_and(|claim| !claim.add(bytes)) {
+                letters.push_front(next);
+                return false;
+            }
+            match self.read_body(source, &next, scratch, now) {
+                None => {}
+                Some(RebuiltLetter::Ready(read)) => {
+                    Arc::make_mut(&mut next.letter.message).body.clone_from(&read.body);
+                }
+                Some(RebuiltLetter::Loading(_)) => {
+                    let mut bytes = next.unloaded;
+                    for later in letters.iter() {
+                        bytes += later.unloaded;
+                        if bytes > READ_AHEAD {
+                            break;
+                        }
+                        self.read_body(source, later, scratch, now);
+                    }
+                    letters.push_front(next);
+                    return false;
+                }
+                Some(RebuiltLetter::Gone) => {
+                    source.count_if_deleted(&self.runtime, 1);
+                    continue;
+                }
+            }
+            copies += route.targets.len();
+            round.letters.push((Arc::clone(source), next.letter));
+            round.routes.push(route);
+        }
+        true
+    }
+
+    /// Returns `None` if the letter has its body.
+    fn read_body(
+        &self,
+        source: &Arc<QueueCell>,
+        it: &DepartingLetter,
+        scratch: &mut Scratch,
+        now: Time,
+    ) -> Option<RebuiltLetter> {
+        let (sequence, death) = (it.letter.sequence.filter(|_| it.unloaded > 0)?, (it.letter.reason, now));
+        // The letter has waited like a queue that lines up for the share of deliveries, so it gets the same room.
+        let room = self.delivery_budget.room_after_waiting(self.runtime.memory(), now);
+        Some(source.enter(self, scratch, now, |q| {
+            if room.bytes > 0 {
+                q.turn.effects.allowance.extend(room.bytes, room.largest);
+            }
+            q.queue.rebuild_dead_letter(sequence, death, &mut q.turn)
+        }))
+    }
+}
+
+/// The copies that this round writes. Those for replicated queues wait for disk space on their way there.
+fn local_copies(letter: &DeadLetter, route: &Route) -> usize {
+    let has_it = |cell: &QueueCell| letter.taken_by.as_ref().is_some_and(|it| it.contains(&cell.id()));
+    route.targets.iter().filter(|cell| cell.is_local() && !has_it(cell)).count() + route.observers.len()
+}
