@@ -182,18 +182,20 @@ fn refuse_ignored_arguments(queue: &Queue, there: &FoundQueue) -> Result<(), Err
     let is_replicated = there.members.as_ref().is_some_and(|members| members.len() > 1);
     let (mut there, mut wanted) = (found_arguments(queue, there), without_age_warning(&queue.spec.arguments));
     let is_quorum = there.get(TYPE).is_some_and(|it| it == QUORUM);
-    let has_effect = |name: &String, value: &mut Value| match name.as_str() {
+    let is_one = |of: &Arguments, name: &str| of.get(name).is_some_and(|it| is_equal(it, &json!(1)));
+    // A local queue keeps its argument when it becomes replicated.
+    let stays_local = |name: &str| is_one(&there, name) && !is_one(&wanted, name) && !is_replicated;
+    let is_local = GROUP_SIZES.into_iter().any(stays_local);
+    let sizes =
+        Vec::from_iter(GROUP_SIZES.into_iter().filter(|name| stays_local(name) || is_one(&wanted, name)));
+    let has_effect = |name: &String, _: &mut Value| match name.as_str() {
         // Only the relaxed checks of a quorum queue accept another type.
         TYPE => is_quorum,
-        name if GROUP_SIZES.contains(&name) => is_equal(value, &json!(1)),
+        name if GROUP_SIZES.contains(&name) => sizes.contains(&name),
         name => Place::QueueArgument.treatment(name) == Some(Treatment::Works),
     };
     there.retain(has_effect);
     wanted.retain(has_effect);
-    // A local queue keeps its argument when it becomes replicated.
-    let is_outdated = |name: &String| GROUP_SIZES.contains(&name.as_str()) && !wanted.contains_key(name);
-    there.retain(|name, _| !(is_replicated && is_outdated(name)));
-    let is_local = there.keys().any(is_outdated);
     let differences = Differences::default().arguments(&there, &wanted).list();
     if differences.is_empty() {
         return Ok(());

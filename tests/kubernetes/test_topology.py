@@ -125,6 +125,7 @@ def test_a_tolerated_difference_in_replicas_placement_or_type_is_reported(place)
         broker.declare("Queue", name, arguments=before)
         place.patch("queue.fairlead.dev", name, {"spec": {"arguments": after}})
         assert next(iter(after)) in place.until_degraded("queue.fairlead.dev", name, "Differs", 30)
+    assert "is 1 in the broker and 3 in the spec" in place.until_degraded("queue.fairlead.dev", "local", "Differs")
     # A replicated queue has three replicas with any size other than 1.
     for value in (3, 5):
         broker.declare("Queue", "replicated", arguments={size: value})
