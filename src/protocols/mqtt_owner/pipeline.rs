@@ -13,7 +13,7 @@ use crate::port::Port;
 use bytes::Bytes;
 use fairlead_adapter::Fate;
 use fairlead_engine::{Broker, LogLimit, REPLY_PREFIX};
-use fairlead_kernel::queue::OriginId;
+use fairlead_kernel::queue::{OriginId, Source};
 use fairlead_kernel::session::OwnedPublish;
 use fairlead_kernel::{Overlay, Time};
 use fairlead_mqtt::owner::{
@@ -73,6 +73,8 @@ struct Job {
     is_will: bool,
     /// Whether the message is routed even if it cannot be retained, because its publisher may never learn of a refusal.
     is_final: bool,
+    /// Whether the message has had a delay. It was confirmed long ago, so the queues of subscribers must not refuse it.
+    is_delayed: bool,
     /// Whether the message is only stored.
     is_copy: bool,
     /// What has become of the message.
@@ -156,6 +158,7 @@ impl Pipeline {
         let is_copy = matches!(command.action, Action::Copy { .. });
         let is_will = !is_copy && !matches!(command.action, Action::Retain { .. });
         let is_final = !matches!(command.action, Action::Retain { is_fenced: true, .. });
+        let is_delayed = matches!(command.action, Action::Retain { .. }) && command.number == 0;
         let follows = if is_will && command.number != 0 { self.predecessors(&command) } else { 0 };
         match &message {
             Some(content) => drop(self.unrouted.insert(number, content.key.clone())),
@@ -175,6 +178,7 @@ impl Pipeline {
             message,
             is_will,
             is_final,
+            is_delayed,
             is_copy,
             record,
             is_writing,
@@ -245,7 +249,10 @@ impl Pipeline {
             .is_some_and(|job| !job.is_writing && (routes.len() < room || job.message.is_none()))
         {
             let number = self.to_route;
-            routes.extend(self.begin_routing(number, sessions, now).map(|it| (it, Write::Route(number))));
+            let source = if self.job(number).is_delayed { Source::ReleasedDelay } else { Source::Client };
+            routes.extend(
+                self.begin_routing(number, sessions, now).map(|it| (source, it, Write::Route(number))),
+            );
             self.to_route += 1;
         }
         if room > 0 && routes.len() == room {

@@ -3,8 +3,9 @@
 use fairlead_adapter::Fate;
 use fairlead_driver::PublishBudget;
 use fairlead_engine::{Broker, Connection};
+use fairlead_kernel::queue::Source;
 use fairlead_kernel::session::{
-    ClientId, Delivery, Event, Outcome, OwnedPublish, Reply, Request, SessionEnd, Unsettled, Verdict,
+    ClientId, Delivery, Event, Outcome, OwnedPublish, Publish, Reply, Request, SessionEnd, Unsettled, Verdict,
 };
 use fairlead_kernel::{Refusal, SessionId, Time};
 use std::collections::{BTreeMap, VecDeque};
@@ -81,17 +82,33 @@ impl<T> Port<T> {
     }
 
     /// Routes messages, each of which may go to thousands of queues.
-    pub(crate) fn route(&mut self, tagged: Vec<(OwnedPublish, T)>, now: Time) {
-        if !tagged.is_empty() {
-            let (count, enqueued) = (tagged.len(), self.publish(None, tagged, now));
+    pub(crate) fn route(&mut self, tagged: Vec<(Source, OwnedPublish, T)>, now: Time) {
+        let (count, mut rest, mut enqueued) = (tagged.len(), tagged.into_iter().peekable(), 0);
+        // All publishes of a batch must have the same source.
+        while let Some(&(source, ..)) = rest.peek() {
+            let alike = std::iter::from_fn(|| rest.next_if(|(next, ..)| *next == source));
+            enqueued += self.publish_as(source, None, alike.map(|(_, publish, tag)| (publish, tag)), now);
+        }
+        if count > 0 {
             self.budget.begin_turn();
             self.budget.record(count, enqueued);
         }
     }
 
-    /// Routes messages, or adds them to a `target` queue. Returns the number of entries that queues have received.
+    /// Routes messages, or adds them to a `target` queue.
     pub(crate) fn publish(
         &mut self,
+        target: Option<&str>,
+        tagged: impl IntoIterator<Item = (OwnedPublish, T)>,
+        now: Time,
+    ) {
+        self.publish_as(Source::Client, target, tagged, now);
+    }
+
+    /// Returns the number of entries that queues have received.
+    fn publish_as(
+        &mut self,
+        source: Source,
         target: Option<&str>,
         tagged: impl IntoIterator<Item = (OwnedPublish, T)>,
         now: Time,
@@ -112,7 +129,7 @@ impl<T> Port<T> {
             self.connection.set_target_queue(queue);
         }
         for batch in publishes.chunks(BATCH) {
-            let batch: Vec<_> = batch.iter().map(OwnedPublish::as_publish).collect();
+            let batch: Vec<_> = batch.iter().map(|it| Publish { source, ..it.as_publish() }).collect();
             enqueued += self.connection.publish_batch(&batch, now, &mut self.events);
         }
         self.connection.tell_confirms(&mut self.events);

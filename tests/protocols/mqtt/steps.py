@@ -126,3 +126,22 @@ def drain_full_virtual_host(connect, servers):
         device = connect("device", to=server, receive_maximum=1, **login)
         assert device.receive().payload == payload
         device.disconnect()
+
+
+def fill_session_before_delay_ends(connect, servers):
+    """A delayed retained message was confirmed, so it reaches sessions that refuse publishes by the time it is due."""
+    topic, client_ids = unique(), [unique() for _ in servers]
+    limit = {"max-length": 1, "overflow": "reject-publish"}
+    servers[0].api.put(f"policies/%2F/{topic}", pattern="|".join(client_ids), definition=limit)
+    for server, client_id in zip(servers, client_ids):
+        connect.subscriber(topic, client_id=client_id, to=server, stored=True).disconnect()
+    observer, publisher = connect.subscriber(topic, to=servers[0]), connect(to=servers[-1])
+    assert publisher.publish(topic, "first") == 0
+    assert publisher.publish(topic, "due", retain=True, user_properties=[("x-opt-delivery-delay", "500")]) == 0
+    assert [observer.receive().payload for _ in range(2)] == [b"first", b"due"]
+    # The answer follows the routing of the topic's earlier values.
+    assert publisher.subscribe(topic) == [1]
+    for client_id in client_ids:
+        device = connect(client_id, to=servers[0], stored=True)
+        assert [device.receive().payload for _ in range(2)] == [b"first", b"due"]
+    publisher.publish(topic, retain=True)

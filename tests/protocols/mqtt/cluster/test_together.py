@@ -8,7 +8,16 @@ import pytest
 from cluster.members import Members, start, together
 from protocols.mqtt.brokers import ClusterNode
 from protocols.mqtt.conformance.statements import each_kind_of_session
-from protocols.mqtt.steps import collect, drain_full_virtual_host, numbered, publish_all, queue_of, survivors_of_fight, unique
+from protocols.mqtt.steps import (
+    collect,
+    drain_full_virtual_host,
+    fill_session_before_delay_ends,
+    numbered,
+    publish_all,
+    queue_of,
+    survivors_of_fight,
+    unique,
+)
 from support.mqtt import PUBACK, PUBLISH, PUBREC, SUBACK
 from support.steps import consumers
 from support.waiting import until
@@ -163,6 +172,10 @@ def test_a_login_that_is_revoked_during_connect_keeps_the_stored_filters(connect
         client.ending()
         api.put(permission, configure=".*", write=".*", read=".*")
     assert connect(name, **login).unsubscribe(*filters) == [0] * len(filters)
+
+
+def test_a_delayed_retained_message_reaches_full_sessions_on_all_nodes(connect, nodes):
+    fill_session_before_delay_ends(connect, nodes)
 
 
 def test_a_session_with_qos_2_drains_a_full_virtual_host_through_any_node(connect, nodes):

@@ -5,7 +5,7 @@ import signal
 import pytest
 
 from protocols.mqtt.brokers import Broker
-from protocols.mqtt.steps import drain_full_virtual_host, is_closed_by, numbered, publish_all, queue_of
+from protocols.mqtt.steps import drain_full_virtual_host, fill_session_before_delay_ends, is_closed_by, numbered, publish_all, queue_of
 from support.mqtt import CONNACK, PINGRESP, PUBACK, PUBLISH, SUBACK, V311
 from support.node import Nodes
 from support.waiting import until
@@ -144,6 +144,10 @@ def test_a_policy_limits_the_delayed_messages(start, connect, qos, stored):
     node.api.accepted("PATCH", "queues/%2F/amq.mqtt.inbox", {"arguments": {"x-max-delayed": 1}})
     assert client.publish("retained", "later", qos=qos, retain=True, user_properties=TOMORROW) == 0x97
     assert client.publish("retained", "now", qos=qos, retain=True) < 0x80
+
+
+def test_a_delayed_retained_message_reaches_a_full_session(connect, server):
+    fill_session_before_delay_ends(connect, [server])
 
 
 def test_a_session_with_qos_2_drains_a_full_virtual_host(connect, server):

@@ -24,7 +24,7 @@ use room::Room;
 pub enum Source {
     /// A client or a bridge publishes them.
     Client,
-    /// They were published to a delayed exchange, and are now due.
+    /// They have waited in a delayed exchange or in MQTT's inbox, and are now due.
     ReleasedDelay,
     /// They come from another queue, as dead letters or by an operator's move, or the broker has created them.
     Transfer,
