@@ -236,7 +236,9 @@ impl Connection {
     pub fn poll_caught_up(&mut self, context: &mut Context<'_>) -> Poll<()> {
         ready!(self.arriving.poll(&self.caller, context));
         ready!(self.quota.poll_rate(self.caller.services.runtime(), context));
-        ready!(self.dispatcher.poll_room(self.caller.id, context));
+        // MQTT's adapter reads acknowledgements during an alarm. It publishes a session's state for each one with QoS 2.
+        let obeys_alarms = self.caller.client.is_some() && matches!(self.caller.role(), Role::Client);
+        ready!(self.dispatcher.poll_room(self.caller.id, obeys_alarms, context));
         self.publisher.backlog().poll(&self.caller, context)
     }
 

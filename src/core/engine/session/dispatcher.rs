@@ -83,8 +83,14 @@ pub(crate) trait Dispatcher: std::fmt::Debug + Send + Sync {
         false
     }
 
-    /// Ready when the nodes that the connection uses can take more.
-    fn poll_room(&self, _connection: ConnectionId, _context: &mut Context<'_>) -> Poll<()> {
+    /// Ready when the nodes that the connection uses can take more. If the adapter `obeys_alarms` by itself, an alarm is
+    /// only reported to it.
+    fn poll_room(
+        &self,
+        _connection: ConnectionId,
+        _obeys_alarms: bool,
+        _context: &mut Context<'_>,
+    ) -> Poll<()> {
         Poll::Ready(())
     }
 

@@ -154,13 +154,14 @@ impl Dispatcher for Client {
         !self.publishing.used.lock().is_empty()
     }
 
-    fn poll_room(&self, connection: ConnectionId, context: &mut Context<'_>) -> Poll<()> {
+    fn poll_room(&self, connection: ConnectionId, obeys_alarms: bool, context: &mut Context<'_>) -> Poll<()> {
         let mut used = self.publishing.used.lock();
         used.retain(|_, peer| !peer.has_room(connection, true, context.waker()));
         used.values().for_each(|peer| peer.report_alarm_to(connection, self.handle.outbox()));
         // An adapter with absolute credit stops its publishers itself during an alarm, and goes on reading settlements.
-        let may_read =
-            used.values().all(|peer| self.consumers.has_absolute_credit() && peer.alarm().is_some());
+        let may_read = used
+            .values()
+            .all(|peer| (obeys_alarms || self.consumers.has_absolute_credit()) && peer.alarm().is_some());
         if may_read && self.visits.have_room(connection, context.waker()) {
             Poll::Ready(())
         } else {
