@@ -264,5 +264,88 @@ def test_a_cluster_refuses_a_message_whose_copies_in_several_groups_do_not_fit(m
         channel.queue_bind(queue, "amq.fanout")
     assert len({nodes[0].queue(queue)["group"] for queue in queues}) >= 3
     confirmed = publish_until_stopped(nodes[0], "", bytes(30 * MIB), "amq.fanout")
-    assert confirmed > 0 and "the disk has no room for them" in nodes[0].log()
+    assert confirmed > 0
+    nodes[0].logs("the disk has no room for them")
     assert purge_and_resume(nodes[0], queues) == confirmed * len(queues)
+
+
+def declare_subscribers(channel, count, arguments):
+    queues = [f"subscriber-{number}" for number in range(count)]
+    for queue in queues:
+        channel.queue_declare(queue, durable=True, arguments=arguments)
+        channel.queue_bind(queue, "amq.fanout")
+    return queues
+
+
+@pytest.mark.parametrize(("count", "subscribers", "messages", "size"), [(1, 100, 1200, 3000), (3, 12, 120, MIB)])
+def test_dead_letters_that_fan_out_wait_for_room(members, count, subscribers, messages, size):
+    nodes = members.planned(3) if count == 3 else [members.make(kind=SingleNode)]
+    start(*(on_small_volume(node, 256) for node in nodes))
+    if count == 3:
+        until(lambda: are_current(together(*nodes)), "the groups are founded")
+    node, channel, quorum = nodes[0], nodes[0].channel(), {"x-queue-type": "quorum"}
+    queues = declare_subscribers(channel, subscribers, arguments=quorum)
+    channel.queue_declare("expiring", durable=True, arguments=quorum | {"x-dead-letter-exchange": "amq.fanout"})
+    for _ in range(messages):
+        channel.basic_publish("", "expiring", bytes(size), PERSISTENT)
+    node.api.put("policies/%2F/expire", pattern="^expiring$", definition={"message-ttl": 1})
+    until(lambda: "the disk is full" in node.log(), "the full disk", deadline=120, pause=0.2)
+
+    purged, channel = [], node.channel()
+
+    def have_all_arrived():
+        purged.extend(channel.queue_purge(queue).method.message_count for queue in queues)
+        return sum(purged) >= subscribers * messages
+
+    until(have_all_arrived, "all dead letters", deadline=300, pause=3)
+    purge_and_resume(node, queues)
+
+
+@pytest.mark.parametrize("size", [100_000, 4_000_000])
+def test_consumers_drain_a_full_disk_while_rejected_messages_wait(members, size):
+    """The waiting letters exceed the share for deliveries, and compaction competes with them for the reserve."""
+    node = on_small_volume(members.make(kind=SingleNode), 1024)
+    node.settings["memory"] = {"limit": "512MiB"}
+    start(node)
+    channel, bodies = node.channel(), set()
+    channel.queue_declare("failing", durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+    for queue in "other", "dead":
+        channel.queue_declare(queue, durable=True)
+    for number in range(820 * MIB // size):
+        bodies.add(number)
+        channel.basic_publish("", "other" if number % 3 else "failing", number.to_bytes(4).ljust(size, b"."), PERSISTENT)
+    rejected, count = [], len(bodies)
+
+    def accept(own, delivery, _, body):
+        assert len(body) == size
+        bodies.remove(int.from_bytes(body[:4]))
+        own.basic_ack(delivery.delivery_tag)
+
+    channel.basic_qos(prefetch_count=10)
+    channel.basic_consume("failing", lambda own, it, *_: (own.basic_reject(it.delivery_tag, requeue=False), rejected.append(it)))
+    until(lambda: len(rejected) == (count + 2) // 3, "all rejections", deadline=120, idle=channel.connection.sleep)
+    assert "the disk is full" in node.log()
+    for queue in "other", "dead":
+        channel.basic_consume(queue, accept)
+    until(lambda: not bodies, "all messages", deadline=300, idle=channel.connection.sleep)
+    purge_and_resume(node, ["other"])
+
+
+def test_a_follower_refuses_entries_that_its_disk_has_no_room_for(members):
+    nodes = list(map(on_small_volume, members.planned(3), [1024, 1024, 256]))
+    # As a leader, the node would refuse the publish.
+    nodes[2].section["leads"] = False
+    start(*nodes)
+    until(lambda: are_current(together(*nodes)), "the groups are founded")
+    channel, small = nodes[0].channel(), nodes[2]
+    queues = declare_subscribers(channel, 6, arguments={"x-queue-type": "quorum"})
+    for _ in range(150):
+        channel.basic_publish("", queues[0], bytes(MIB), PERSISTENT)
+    channel.basic_publish("amq.fanout", "", bytes(30 * MIB), PERSISTENT)
+    until(lambda: small.metrics()["fairlead_disk_alarm"] == 1, "the alarm", deadline=60, pause=0.2)
+
+    channel = nodes[0].channel()
+    assert sum(channel.queue_purge(queue).method.message_count for queue in queues) == 156
+    until(lambda: small.metrics()["fairlead_disk_alarm"] == 0, "the end of the alarm", deadline=120, pause=0.2)
+    until(lambda: are_current(together(*nodes)), "the follower has caught up", deadline=120, pause=0.2)
+    small.channel().basic_publish("", queues[0], b"confirmed", PERSISTENT)
