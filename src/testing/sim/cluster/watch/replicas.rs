@@ -182,6 +182,10 @@ impl ReplicaHost for WatchedHost {
         self.host.save_vote(previous.unwrap_or(vote), on_disk);
     }
 
+    fn reserve(&self, bytes: usize) -> Option<Box<dyn Send>> {
+        self.host.reserve(bytes)
+    }
+
     fn append(&self, mut entries: Vec<Entry>, on_disk: OnDisk) -> Result<(), String> {
         let watch = self.watch.clone();
         for entry in entries.iter_mut().filter(|_| watch.witness.bug == Bug::ChainIgnored && watch.node == 1)
