@@ -3,12 +3,13 @@
 import json
 import subprocess
 
+import pika
 import pytest
 
 from cluster.members import PERSISTENT
 from cluster.replicas import are_current
 from support.node import Node, binary
-from support.steps import get_bodies
+from support.steps import Inbox, get_bodies
 from support.waiting import TIMEOUT, until
 
 
@@ -71,3 +72,19 @@ def test_the_local_queues_of_a_node_with_a_damaged_log_open_in_a_single_broker(m
     assert sorted((queue["vhost"], queue["name"]) for queue in single.ask("/api/queues")) == [("/", "own"), ("shop", "empty")]
     assert single.queue("own")["arguments"]["x-max-length"] == 70
     assert get_bodies(single.channel(), "own", 50) == bodies
+
+
+def test_the_messages_of_a_delayed_exchange_are_salvaged_into_an_ordinary_queue(members):
+    c1, c2 = members.started(2)
+    channel = c1.channel()
+    channel.exchange_declare("later", "x-delayed-message", durable=True, arguments={"x-delayed-type": "fanout"})
+    c2.channel().queue_declare("far", durable=True)
+    channel.queue_bind("far", "later")
+    c2.kill()
+    for body, delay in ((b"due", 1), (b"waiting", 3_600_000)):
+        channel.basic_publish("later", "", body, pika.BasicProperties(delivery_mode=2, headers={"x-delay": delay}))
+    c1.kill()
+    single = members.make(kind=Node)
+    assert salvage(c1, single.folder / "data")["messages"] == 2
+    assert Inbox(single.start().channel(), "amq.delayed.later").wait(1) == [b"due"]
+    until(lambda: single.queue("amq.delayed.later")["messages_delayed"] == 1, "the other message waits")

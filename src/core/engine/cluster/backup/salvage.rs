@@ -79,6 +79,7 @@ pub fn salvage_queues(
     branches.retain(|number, _| !decided.contains(number));
     if is_node {
         administered = AdministeredState::default();
+        queues.iter_mut().for_each(|it| detach_from_exchange(&mut it.head));
     }
     let needed = queues.iter().map(|it| &it.head.host).chain(branches.values().map(|it| &it.0));
     for host in needed.filter(|_| is_node || skipped.may_lack_declarations()) {
@@ -156,6 +157,16 @@ fn describe(skipped: &SkippedRecords, queues: &[Found], replicated: bool) -> Vec
         }),
     };
     skipped.places.iter().filter_map(describe).collect()
+}
+
+/// Makes a holding queue an ordinary queue, which delivers its messages when they are due. A node's journal has no
+/// exchanges, and a broker deletes a holding queue that has no exchange.
+fn detach_from_exchange(head: &mut QueueHead) {
+    if head.settings.delayed_exchange().is_some()
+        && let Some(extensions) = &mut Arc::make_mut(&mut head.settings).extensions
+    {
+        Arc::make_mut(extensions).delayed_exchange = None;
+    }
 }
 
 /// A queue that was being moved, or was deleted and declared again, can be in two places. Both copies are kept.
