@@ -3,6 +3,7 @@
 import itertools
 import signal
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 
 import pika
@@ -118,6 +119,18 @@ def test_a_queue_keeps_its_messages_and_bindings_and_then_outlives_its_node(node
     first = get_one(channel, "q")
     assert (first.body, first.method.redelivered) == (b"held", True)
     assert get_bodies(channel, "q", 3) == [b"high", b"low", b"later"] and is_empty(channel, "q")
+
+
+def test_a_queue_that_is_lost_with_its_node_is_not_reported_as_replicated(nodes):
+    c1, _, c3 = nodes
+    c3.channel().queue_declare("q", durable=True)
+    c3.kill()
+    wait(lambda: c1.states()["c3"] == "down", "c3 is declared down")
+    with ThreadPoolExecutor(1) as pool:
+        command = pool.submit(c1.ctl, "replicate", "q", code=3)
+        wait(lambda: move_of(c1, "q"), "the move is requested")
+        c1.ctl("forget", "c3", "--redeclare")
+    assert "1 of 1 queues were deleted" in command.result()
 
 
 @pytest.mark.long

@@ -3,8 +3,9 @@
 
 use crate::api::{Api, CtlError};
 use clap::Args;
-use fairlead_api::cluster::{Cluster, ClusterNode, Duty, Group, NodeState, QueueMove};
+use fairlead_api::cluster::{Cluster, ClusterNode, Duty, Group, NodeState};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -109,7 +110,14 @@ fn moves(status: &Cluster) -> String {
     copied.into_iter().chain(problem).collect()
 }
 
-/// Returns the answer to the request when the selected queues have moved.
+/// The virtual host and the name of each queue that is replicated, or of each that is not.
+fn queue_names(api: &Api, replicated: bool) -> Result<BTreeSet<(String, String)>, CtlError> {
+    let list = api.get("queues?columns=vhost,name,group")?;
+    let selected = list.as_array().into_iter().flatten().filter(|it| it["group"].is_u64() == replicated);
+    Ok(selected.filter_map(|it| Some((it["vhost"].as_str()?.into(), it["name"].as_str()?.into()))).collect())
+}
+
+/// Waits until no selected queue is moving. Returns the answer to the request, with the number of queues that have moved.
 pub(super) fn replicate(
     api: &Api,
     vhost: Option<&str>,
@@ -123,18 +131,30 @@ pub(super) fn replicate(
     if !queues.is_empty() {
         request["queues"] = queues.into();
     }
-    let answer = api.post("cluster/replicate", &request)?;
+    let local = queue_names(api, false)?;
+    let mut answer = api.post("cluster/replicate", &request)?;
     let vhost = vhost.or(queues.first().map(|_| "/"));
-    let is_selected = |it: &&QueueMove| {
-        vhost.is_none_or(|vhost| *it.vhost == *vhost)
-            && (queues.is_empty() || queues.iter().any(|name| *it.name == **name))
+    let is_selected = |host: &str, name: &str| {
+        vhost.is_none_or(|vhost| host == vhost) && (queues.is_empty() || queues.iter().any(|it| it == name))
     };
     wait.until(api, Duration::ZERO, |status| {
         // The status lists only some moves, so the others may be selected ones.
-        let others = status.moves.iter().filter(|it| !is_selected(it)).count();
+        let others = status.moves.iter().filter(|it| !is_selected(&it.vhost, &it.name)).count();
         let left = status.moving_queues.saturating_sub(others);
         Ok((left > 0).then(|| format!("{left} queues have yet to move{}", moves(status))))
     })?;
+    // A move also ends when its queue is deleted, for example with its node.
+    let replicated = queue_names(api, true)?;
+    let moved = local.intersection(&replicated).filter(|(host, name)| is_selected(host, name)).count() as u64;
+    if let Some(requested) = answer["queues"].as_u64().filter(|requested| moved < *requested) {
+        let reason =
+            format!("{} of {requested} queues were deleted before they had moved", requested - moved);
+        if !queues.is_empty() {
+            return Err(unmet(reason));
+        }
+        eprintln!("warning: {reason}");
+        answer["queues"] = moved.into();
+    }
     Ok(answer)
 }
 
