@@ -331,6 +331,31 @@ def test_messages_for_a_queue_are_not_lost_while_it_is_declared_again(members, s
         wait_depth(channel, queue, count)
 
 
+@pytest.mark.extended
+def test_messages_for_a_group_that_loses_all_replicas_reach_the_new_queues(members):
+    nodes = members.started(5)
+    until(lambda: are_current(nodes), "the groups are founded", pause=0.1)
+    nodes[0].channel().queue_declare("work", durable=True)
+    names = {it["node"] for it in nodes[0].status()["groups"][nodes[0].queue("work")["group"]]["replicas"]}
+    *lost, last = [node for node in nodes if node.name in names]
+    first, _ = [node for node in nodes if node.name not in names]
+    channel = first.channel()
+    source = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work", "x-quorum-initial-group-size": 1}
+    channel.queue_declare("source", durable=True, arguments=source)
+    channel.basic_publish("", "source", "dead", PERSISTENT)
+    for node in (*lost, last):
+        node.kill()
+    until(lambda: all(first.states()[name] != "up" for name in names), "the nodes are missed")
+    channel.basic_reject(get_one(channel, "source", auto_ack=False).method.delivery_tag, requeue=False)
+    with ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(channel.basic_publish, "", "work", "waiting", PERSISTENT)
+        for node in lost:
+            first.ctl("forget", node.name, "--lost", "--redeclare", code=1)
+        assert [(row[1], row[4]) for row in rows(first.ctl("forget", last.name, "--lost", "--redeclare"))] == [("work", "true")]
+    confirmed = [b"waiting"] * (waiting.exception() is None)
+    assert sorted(Inbox(first.channel(), "work").wait(1 + len(confirmed))) == [b"dead", *confirmed]
+
+
 def test_a_survivor_that_could_not_join_declares_the_queues_again(members):
     c1, c2 = members.started(2)
     c2.channel().queue_declare("far", durable=True)

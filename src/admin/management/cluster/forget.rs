@@ -114,7 +114,7 @@ impl Definitions {
         self.bindings.get(&(Arc::clone(&queue.vhost), queue.name.to_string())).map_or(&[], Vec::as_slice)
     }
 
-    /// The commands that declare a queue again, after its group has lost all replicas.
+    /// The commands that declare a queue again that was deleted because every group has lost all its replicas.
     fn commands_for(&self, queue: &QueueReport) -> Vec<Command> {
         let vhost = || queue.vhost.to_string();
         let declare_exchange = |name: &str| {

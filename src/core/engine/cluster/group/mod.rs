@@ -12,11 +12,11 @@ pub(super) mod route;
 mod signal;
 mod source;
 
-use crate::cluster::link::LinkScope;
 use crate::cluster::link::figures::copy_led_figures;
 use crate::cluster::link::nodes::Nodes;
 use crate::cluster::link::peer::Peer;
-use crate::cluster::map::layout::Layout;
+use crate::cluster::link::{Fate, LinkScope};
+use crate::cluster::map::layout::{GroupPlan, Layout};
 use crate::cluster::settings::TICK;
 use crate::model::group_of;
 use crate::services::Services;
@@ -24,7 +24,7 @@ use crate::store::group::QueueHead;
 use arc_swap::ArcSwap;
 use entry::Group;
 use fairlead_cluster_api::replication::GroupId;
-use fairlead_cluster_api::{NodeId, RunId};
+use fairlead_cluster_api::{LinkEnd, NodeId, RunId};
 use fairlead_kernel::{QueueId, Time};
 use parking_lot::Mutex;
 use placement::Counts;
@@ -70,6 +70,20 @@ impl Known {
     pub(crate) fn has_ended(&self, run: RunId) -> bool {
         run <= self.last_run && !self.living.contains(&run)
     }
+
+    /// Nacks the publishes that wait for the groups whose replicas are all gone in a later layout. Such a group is
+    /// bootstrapped again, and would confirm them although their queues were deleted.
+    fn abandon_lost_groups(&self, node: LinkScope<'_>, later: &Layout) {
+        for (id, group) in self.groups.iter().filter(|(id, _)| !self.layout.is_lost(**id)) {
+            let [before, after] =
+                [&self.layout, later].map(|it| it.groups.get(id).map(|plan| &plan.founders));
+            if later.is_lost(*id) || before != after {
+                let (waiting, now) =
+                    (group.peer().take_unconfirmed(0..=u64::MAX), node.services.clock().now());
+                node.links.conclude(node.services, waiting, Fate::Unknown(LinkEnd::Lost), now);
+            }
+        }
+    }
 }
 
 impl Groups {
@@ -95,6 +109,7 @@ impl Groups {
             });
         }
         let before = self.known.load();
+        before.abandon_lost_groups(node, layout);
         let rebalance_until = if before.layout.has_groups() && before.layout.rebalances != layout.rebalances {
             node.services.clock().now().after_milliseconds(REBALANCE_FOR)
         } else {
@@ -228,16 +243,21 @@ impl Groups {
         known.layout.groups.get(&group).is_some_and(|plan| !plan.has_majority_on(|node| nodes.reaches(node)))
     }
 
-    /// Leaves out the groups without a running majority, unless all are like that. A missing leader is no reason,
-    /// because every handover would then change the placement.
+    /// Counts the groups with a running majority, or else those with a running replica, or else all. A missing leader
+    /// does not exclude a group, because every handover would then change the placement.
     fn queue_counts(&self, nodes: &Nodes, proposed: &BTreeMap<GroupId, usize>) -> Counts {
         let known = self.known.load();
         let count = |id| Some(known.groups.get(id)?.queue_count() + proposed.get(id).unwrap_or(&0));
         let reached: BTreeSet<_> = nodes.names.keys().filter(|node| nodes.reaches(**node)).collect();
         let planned = known.layout.groups.iter().filter(|(_, plan)| !plan.nodes.is_empty());
-        let (up, down): (Vec<_>, Vec<_>) =
-            planned.partition(|(_, plan)| plan.has_majority_on(|node| reached.contains(&node)));
-        let usable = if up.is_empty() { down } else { up }.into_iter();
+        let rank = |plan: &GroupPlan| {
+            (
+                plan.has_majority_on(|node| reached.contains(&node)),
+                plan.nodes.values().any(|node| reached.contains(&node)),
+            )
+        };
+        let best = planned.clone().map(|(_, plan)| rank(plan)).max();
+        let usable = planned.filter(|(_, plan)| Some(rank(plan)) == best);
         usable.filter_map(|(id, plan)| Some((*id, (count(id)?, plan.preferred)))).collect()
     }
 }

@@ -127,7 +127,7 @@ impl NodeHandle {
         request_moves(&self.node, vhost, names).await
     }
 
-    /// Replaces the durable local queues of nodes that are down with empty queues that have the same settings and
+    /// Replaces the durable queues that only these stopped nodes store with empty queues that have the same settings and
     /// bindings. Returns the virtual host and the name of each.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! Replaces the durable local queues of nodes that are about to be removed with empty queues.
+//! Replaces the durable queues that would be lost with the removal of nodes with empty queues.
 //!
 //! One change of the metadata deletes a queue, declares it and binds it again. No node ever routes without the queue,
 //! so publishes are nacked until they reach the new one, and waiting dead letters are passed on to it.
@@ -7,6 +7,7 @@ use crate::cluster::context::Node;
 use crate::cluster::group::placement::Declarer;
 use crate::cluster::map::moves::is_movable;
 use crate::cluster::map::{Change, Proposal};
+use crate::model::group_of;
 use fairlead_cluster_api::NodeId;
 use fairlead_kernel::QueueId;
 use fairlead_kernel::refusal::Unavailable;
@@ -31,21 +32,37 @@ pub(super) async fn replace_queues(
     }
     let mut replaced = BTreeSet::new();
     loop {
-        let some = node.agree(|| Ok::<_, Unavailable>(next_proposal(node, owners).unzip())).await?;
+        let some =
+            node.agree(|| Ok::<_, Unavailable>(next_proposal(node, owners, &replaced).unzip())).await?;
         let Some(some) = some else { return Ok(replaced) };
         replaced.extend(some);
     }
 }
 
 /// The next queues to replace, which are all in one virtual host. `None` if no queue is left.
-fn next_proposal(node: &Node, owners: &BTreeSet<NodeId>) -> Option<(Vec<QueueKey>, Proposal)> {
+///
+/// A queue is replaced only once, because its successor is in a lost group too if no other group exists.
+fn next_proposal(
+    node: &Node,
+    owners: &BTreeSet<NodeId>,
+    replaced: &BTreeSet<QueueKey>,
+) -> Option<(Vec<QueueKey>, Proposal)> {
     let map = node.cluster.map.lock();
-    let is_lost = |queue: &&Arc<QueueRecord>| {
-        is_movable(queue) && map.owner_of(queue.id()).is_some_and(|owner| owners.contains(&owner))
+    let is_lost = |queue: &QueueRecord| match group_of(queue.id()) {
+        Some(group) => map
+            .layout()
+            .groups
+            .get(&group)
+            .is_some_and(|plan| plan.nodes.values().all(|it| owners.contains(it))),
+        None => is_movable(queue) && map.owner_of(queue.id()).is_some_and(|owner| owners.contains(&owner)),
     };
-    let (host, topology) = map.hosts.iter().find(|(_, topology)| topology.queues().any(|it| is_lost(&it)))?;
+    let is_due = |host: &Arc<str>, queue: &QueueRecord| {
+        is_lost(queue) && !replaced.contains(&(Arc::clone(host), Arc::clone(queue.name())))
+    };
+    let (host, topology) =
+        map.hosts.iter().find(|(host, topology)| topology.queues().any(|it| is_due(host, it)))?;
     let (mut keys, mut commands) = (Vec::new(), Vec::new());
-    for queue in topology.queues().filter(is_lost).take(QUEUES_PER_PROPOSAL) {
+    for queue in topology.queues().filter(|it| is_due(host, it)).take(QUEUES_PER_PROPOSAL) {
         keys.push((Arc::clone(host), Arc::clone(queue.name())));
         commands.extend(commands_for(topology, queue, node.services.queues().registry().next_id()));
     }

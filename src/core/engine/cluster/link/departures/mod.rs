@@ -83,24 +83,26 @@ impl Departure {
     }
 
     /// Has the source route a dead letter again if a durable target was replaced by a queue of the same name.
-    fn retry_if_replaced(&mut self) {
+    /// Returns whether it will.
+    fn retry_if_replaced(&mut self) -> bool {
         let is_replaced = |target: &Arc<QueueCell>| {
             owner_of(target).is_some_and(|owner| owner.durable)
                 && target.host.topology().queue(&target.name).is_some_and(|it| it.id() != target.id())
         };
         let Some(source) = self.source.as_ref().filter(|_| self.targets.iter().any(is_replaced)) else {
-            return;
+            return false;
         };
         let (queue, leaving) = &mut *source.lock();
         let topology = queue.host.topology();
         // A queue without a dead-letter exchange would never make another attempt.
         let record = topology.queue(&queue.name).filter(|it| it.id() == queue.id());
-        if leaving.cause != Cause::Move
-            && record.is_some_and(|it| it.effective_limits().dead_letter_exchange.is_some())
-        {
+        let is_retried = leaving.cause != Cause::Move
+            && record.is_some_and(|it| it.effective_limits().dead_letter_exchange.is_some());
+        if is_retried {
             leaving.progress.taken_by.get_or_insert_default();
             self.must_arrive = true;
         }
+        is_retried
     }
 
     /// Counts a message that its targets have not taken, unless its source keeps it.
@@ -308,7 +310,12 @@ impl Departures {
                 .rev()
                 .for_each(|it| all.entry(it.node).or_default().push_front(it));
         }
-        for departure in departures {
+        for mut departure in departures {
+            // A group confirms a message for a queue that it no longer has.
+            let is_retried = fate == Fate::Taken
+                && matches!(departure.node, Place::Group(_))
+                && departure.retry_if_replaced();
+            let fate = if is_retried { Fate::Refused } else { fate };
             services.runtime().holder_changed(Holder::Departures, -departure.bytes());
             if fate == Fate::Refused
                 && (departure.is_oversized()
