@@ -31,9 +31,12 @@ impl Room {
     /// `allocated` is the position up to which files exist, and `free` the free bytes of the disk.
     pub fn measure(shared: &Shared, allocated: u64, free: u64) {
         let options = &shared.options;
+        let kept = options.keep_free / 2;
+        // A segment that was created in the kept half of the reserve adds no room.
+        let in_segments = kept.saturating_sub(free).next_multiple_of(options.segment_size);
         let free = free.saturating_sub(shared.checkpoint_room.load(Ordering::Relaxed));
         let end = |free: u64| allocated.saturating_add(free / options.segment_size * options.segment_size);
-        let room_end = end(free.saturating_sub(options.keep_free / 2));
+        let room_end = end(free.saturating_sub(kept)).saturating_sub(in_segments);
         shared.room.end.store(room_end, Ordering::Relaxed);
         let reserve_end = end(free).saturating_sub(options.keep_free / 8).max(room_end);
         shared.room.reserve_end.store(reserve_end, Ordering::Relaxed);
