@@ -12,6 +12,8 @@ use crate::store::SHARE_FROM;
 use fairlead_journal::Claim;
 use fairlead_kernel::queue::{DiscardReason, Source};
 use fairlead_kernel::refusal::Bound;
+use fairlead_kernel::session::Publish;
+use fairlead_kernel::settings::Reservation;
 use fairlead_kernel::{MessageView, Refusal};
 use std::collections::BTreeSet;
 
@@ -21,6 +23,8 @@ const RECORD_BYTES: u64 = 128;
 const NEGLIGIBLE: u64 = 64;
 /// A connection is read in small pieces while there is room for fewer than this many of its widest batches.
 const WIDE_BATCHES: u64 = 4;
+/// A retained value, such as a will, may use the reserve up to this many bytes.
+const SMALL_VALUE: usize = 64 << 10;
 
 /// What a connection's batches need of the disk.
 #[derive(Debug, Default)]
@@ -69,8 +73,10 @@ impl DiskRoom {
         let at_most = |publish: u32| record_bytes(&batch.publishes[publish as usize].message, true);
         let bytes: u64 = lists.assignments.iter().map(|it| at_most(it.publish)).sum();
         // Dead letters from another node would be lost if they were refused.
-        (bytes > store.room() / NEGLIGIBLE && batch.publishes[0].source == Source::Client)
-            .then(|| self.claim_each(batch, lists, store.claim(), store.room()))
+        (bytes > store.room() / NEGLIGIBLE && batch.publishes[0].source == Source::Client).then(|| {
+            let reserve = is_protocol_state(batch, lists).then(|| store.claim_with_reserve(0)).flatten();
+            self.claim_each(batch, lists, reserve.unwrap_or_else(|| store.claim()), store.room())
+        })
     }
 
     #[cold]
@@ -105,6 +111,29 @@ impl DiskRoom {
         }
         (claim, Some(Excess { publishes, refusal: Refusal::TooMany { bound: Bound::Disk, limit: room } }))
     }
+}
+
+/// Whether a batch only updates the state of a protocol, which may use the reserve. MQTT's subscribers cannot connect, or
+/// receive with QoS 2, without that.
+///
+/// A client's message names an exchange, or is committed together with its session's state. Only the owner of MQTT's state
+/// sends origin ids to these queues. The caller cannot tell any of this, because it may be a forwarded connection.
+#[cold]
+fn is_protocol_state(batch: &Batch<'_, '_>, lists: &BatchScratch) -> bool {
+    let is_update = |Publish { message, transacted, .. }: &Publish<'_>| {
+        if message.exchange.is_empty() {
+            !transacted || batch.publishes.len() == 1
+        } else {
+            message.origin_id().is_some() && message.body.len() <= SMALL_VALUE
+        }
+    };
+    let has_state = |cell: &QueueCell| {
+        cell.host
+            .topology()
+            .queue(&cell.name)
+            .is_some_and(|it| it.settings().reservation == Some(Reservation::State))
+    };
+    lists.groups.iter().all(|group| has_state(&group.cell)) && batch.publishes.iter().all(is_update)
 }
 
 fn record_bytes(message: &MessageView<'_>, has_body: bool) -> u64 {
