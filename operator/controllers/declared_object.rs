@@ -119,7 +119,7 @@ impl DeclaredObject {
         }
         let approved = self.approve(client, Some(&self.body)).await?;
         // The broker decides, because it may treat two different values as equal.
-        let written = self.redeclare(client, &approved.path).await;
+        let written = self.redeclare(client, &approved.path, &differences).await;
         drop(approved);
         match (written, &self.update) {
             (Ok(_), Update::InPlace | Update::Previewed(_)) => Ok(true),
@@ -137,17 +137,25 @@ impl DeclaredObject {
 
     /// Declares an existing object again. A value from an earlier default is accepted too, because a change of the
     /// default must not recreate the object.
-    async fn redeclare(&self, client: &BrokerClient, path: &str) -> Result<WriteResult, Error> {
+    async fn redeclare(
+        &self,
+        client: &BrokerClient,
+        path: &str,
+        differences: &[String],
+    ) -> Result<WriteResult, Error> {
         let written = client.put(path, &self.body).await;
         if let Update::Recreated { earlier_default: Some((name, value)), .. } = &self.update
-            && matches!(&written, Err(Error::Refused(reason)) if reason.contains(name))
+            && matches!(&written, Err(Error::Refused(reason)) if reason.contains(&format!("{IS_OTHERWISE} {name} ")))
+            // The comparison omits only the value of the default, so the object has that value.
+            && !differences.iter().any(|it| it.starts_with(name))
         {
             let mut body = self.body.clone();
             body["arguments"][*name] = Value::from(*value);
-            let repeated = client.put(path, &body).await;
-            if !matches!(repeated, Err(Error::Refused(_))) {
-                return repeated;
-            }
+            return match client.put(path, &body).await {
+                // Some arguments are valid with the default, but invalid if the declaration names its value.
+                Err(Error::Refused(reason)) if !reason.contains(IS_OTHERWISE) => Ok(WriteResult::Updated),
+                repeated => repeated,
+            };
         }
         written
     }

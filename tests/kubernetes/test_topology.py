@@ -131,13 +131,15 @@ def test_a_tolerated_difference_in_replicas_placement_or_type_is_reported(place)
         broker.declare("Queue", "replicated", arguments={size: value})
 
 
-def test_a_queue_without_a_type_outlives_a_change_of_the_default_type(broker, namespace):
+# A quorum queue can have x-max-priority 0 only if its type comes from the default.
+@pytest.mark.parametrize(("name", "constant"), [("untyped", {}), ("unprioritised", {"x-max-priority": 0})])
+def test_a_queue_without_a_type_outlives_a_change_of_the_default_type(broker, namespace, name, constant):
     def state():
-        queue = broker.http("GET", "queues", "typed", "untyped")[1]
+        queue = broker.http("GET", "queues", "typed", name)[1]
         return queue["type"], queue["messages"]
 
     def declare(**arguments):
-        broker.declare("Queue", "untyped", vhost="typed", updatePolicy="Recreate", arguments=arguments)
+        broker.declare("Queue", name, vhost="typed", updatePolicy="Recreate", arguments=constant | arguments)
 
     broker.declare("Vhost", "typed", defaultQueueType="quorum")
     broker.declare("User", "typed", permissions=[{"vhost": "typed", "write": ".*"}])
@@ -145,7 +147,7 @@ def test_a_queue_without_a_type_outlives_a_change_of_the_default_type(broker, na
     with broker.connect("typed") as connection:
         channel = connection.channel()
         channel.confirm_delivery()
-        channel.basic_publish("", "untyped", b"kept", pika.BasicProperties(delivery_mode=2), mandatory=True)
+        channel.basic_publish("", name, b"kept", pika.BasicProperties(delivery_mode=2), mandatory=True)
     until(lambda: state() == ("quorum", 1), "the message")
     broker.declare("Vhost", "typed", defaultQueueType="classic")
     # The label is a difference without an effect, so the operator declares the queue again.
