@@ -78,9 +78,10 @@ impl Declared for Queue {
             declared =
                 declared_object(self).apply(client, status, |there| compare(self, there)).await.map(|_| true);
         }
-        // A new queue is paused before its bindings bring messages.
-        if let (Some(is_paused), Ok(is_new)) = (self.spec.paused, &declared)
-            && (*is_new || !found.as_ref().is_some_and(|found| has_wanted_pause(self, found)))
+        // A new queue is paused before its bindings bring messages. A queue that differs is still in use.
+        if let (Some(is_paused), Ok(_) | Err(Error::Differs(_))) = (self.spec.paused, &declared)
+            && (matches!(declared, Ok(true))
+                || !found.as_ref().is_some_and(|found| has_wanted_pause(self, found)))
         {
             let action = if is_paused { "pause" } else { "resume" };
             client.put(&path(&["api", "queues", &self.spec.vhost, name(self), action]), &json!({})).await?;

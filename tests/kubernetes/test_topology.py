@@ -58,6 +58,13 @@ def test_a_queue_is_paused_by_its_field_and_left_alone_without_it(broker, namesp
     assert state() == "paused"
 
 
+def test_a_queue_that_differs_can_be_paused(broker, namespace):
+    broker.declare("Queue", "different")
+    namespace.patch("queue.fairlead.dev", "different", {"spec": {"arguments": {"x-max-length": 1}, "paused": True}})
+    namespace.until_reason("queue.fairlead.dev", "different", "Differs")
+    until(lambda: broker.http("GET", "queues", "/", "different")[1]["state"] == "paused", "the paused queue")
+
+
 def test_arguments_change_in_place_unless_messages_would_be_lost(broker, namespace):
     def set_limit(limit):
         namespace.patch("queue.fairlead.dev", "jobs", {"spec": {"arguments": {"x-max-length": limit}}})
