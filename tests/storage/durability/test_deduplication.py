@@ -1,6 +1,7 @@
 """Deduplication on a single broker."""
 
 import json
+import socket
 
 import pytest
 
@@ -60,6 +61,36 @@ def test_the_plugins_argument_drops_a_message_only_while_its_twin_is_in_the_queu
 def test_a_settled_job_does_not_suppress_its_successor(node, settlement):
     declare(node, message_deduplication=True)
     assert replace_job_by_successor(node, settlement) == "successor"
+
+
+def publish_together(node, way, jobs):
+    """Publishes words in one packet. The first letter of each is its id, and the second is its key."""
+    channel = node.channel(confirms=False)
+    if way == "transaction":
+        channel.tx_select()
+    channel.connection._impl._transport._sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+    for job in jobs.split():
+        send(channel, "q", job, headers={ID: job[0], "key": job[1]})
+    if way == "transaction":
+        channel.tx_commit()
+    channel.connection.close()
+
+
+@pytest.mark.parametrize("way", ["packet", "transaction"])
+@pytest.mark.parametrize("earlier", ["", "ax0"])
+def test_a_replaced_message_suppresses_nothing(node, way, earlier):
+    channel = declare(node, message_deduplication=True, last_value_key="key")
+    publish_together(node, way, earlier)
+    publish_together(node, way, "ax1 cy2 bx3 ax4 ax5 cy6")
+    assert take_all(channel) == "cy2 ax4"
+
+
+@pytest.mark.parametrize("way", ["packet", "transaction"])
+def test_a_message_that_expires_at_once_suppresses_nothing(node, way):
+    declare(node, "dead")
+    channel = declare(node, message_deduplication=True, message_ttl=0, dead_letter_exchange="", dead_letter_routing_key="dead")
+    publish_together(node, way, "ax1 ax2 bx3")
+    assert [get_one(channel, "dead")[2] for _ in range(2)] == [b"ax1", b"ax2"]
 
 
 def test_lavinmqs_cache_size_is_a_window_by_number(node):

@@ -7,6 +7,7 @@ use crate::ids::{Origin, Sequence, Time};
 use crate::message::MessageView;
 use crate::queue::consumers::Consumers;
 use crate::queue::deduplication::Deduplication;
+use crate::queue::deduplication::replacements::{NewValue, Replacements, leaves_no_id};
 use crate::queue::entries::entry::{ACQUIRED, LEAVING, REDELIVERED};
 use crate::queue::state::State;
 use crate::queue::step_settings::StepSettings;
@@ -140,6 +141,14 @@ pub(crate) struct IdCheck {
     earlier: PendingIds,
     /// The entries that count as gone, because the batch's transaction removes them.
     removed: BTreeSet<Sequence>,
+    /// The indexes of the entries that leave no id, because they expire at once.
+    expiring: Vec<usize>,
+    /// The value of each entry of the batch, if the queue keeps last values.
+    values: Vec<NewValue>,
+    /// The values of the entries in `admitted`.
+    admitted_values: Vec<NewValue>,
+    /// What the admitted, the proposed and the prepared entries replace.
+    replaced: Replacements,
     has_durable_duplicate: bool,
     /// See [`SeldomCounters::duplicates_of_held`](crate::queue::SeldomCounters::duplicates_of_held).
     pub(crate) of_held: u64,
@@ -157,6 +166,13 @@ impl IdCheck {
         let retention = state.id_retention()?;
         let ids: Vec<_> = entries.iter().map(|entry| id_of(&entry.message, state, queue, turn.log)).collect();
         known.0.iter().for_each(|it| it.known.prepare(&ids));
+        let mut replaced = Replacements::default();
+        let leading = known.0.as_ref().and_then(|it| it.leading.as_ref());
+        leading
+            .iter()
+            .flat_map(|it| &it.values)
+            .flat_map(|(_, values)| values)
+            .for_each(|it| replaced.add(it));
         Some(IdCheck {
             retention,
             now: turn.now,
@@ -165,6 +181,10 @@ impl IdCheck {
             admitted: Vec::with_capacity(entries.len()),
             earlier: PendingIds(HashTable::with_capacity(entries.len())),
             removed: BTreeSet::new(),
+            expiring: (0..entries.len()).filter(|at| leaves_no_id(&entries[*at], state, turn.now)).collect(),
+            values: entries.iter().map_while(|entry| NewValue::new(entry, None, state, queue)).collect(),
+            admitted_values: Vec::new(),
+            replaced,
             has_durable_duplicate: false,
             of_held: 0,
         })
@@ -183,6 +203,7 @@ impl IdCheck {
         let leading = known.0.get_or_insert_default().leading.as_ref();
         if let Some(prepared) = leading.and_then(|it| it.prepared.get(&transaction)) {
             prepared.ids.iter().flatten().for_each(|id| self.earlier.insert(*id));
+            prepared.values.iter().for_each(|value| self.replaced.add(value));
             self.removed.extend(&prepared.removed);
         }
     }
@@ -205,11 +226,14 @@ impl IdCheck {
             .filter(|first| {
                 !self.retention.while_queued
                     || (self.is_queued(first, entry, state)
+                        && !self.replaced.has_known(first, state, queue)
                         && !is_acknowledged_late(first.sequence())
                         && !may_be_settled(first.sequence(), &entry.message, consumers, state))
             });
         let is_proposed = ids.and_then(|ids| ids.leading.as_ref()).is_some_and(|it| it.proposed.covers(id));
-        if first.is_none() && !is_proposed && !self.earlier.covers(id) {
+        let is_replaced = self.retention.while_queued && self.replaced.has_new(id);
+        let is_pending = (is_proposed || self.earlier.covers(id)) && !is_replaced;
+        if first.is_none() && !is_pending {
             return false;
         }
         if may_be_last_copy(&entry.message, queue) {
@@ -262,8 +286,14 @@ impl IdCheck {
 
     /// Notes that the queue stores the entry at this index.
     pub(crate) fn admit(&mut self, at: usize) {
-        self.ids[at].into_iter().for_each(|id| self.earlier.insert(id));
-        self.admitted.push(self.ids[at]);
+        let id = self.ids[at].filter(|_| self.expiring.binary_search(&at).is_err());
+        id.into_iter().for_each(|id| self.earlier.insert(id));
+        self.admitted.push(id);
+        if let Some(mut value) = self.values.get(at).cloned() {
+            value.id = id.map(Id::digest);
+            self.replaced.add(&value);
+            self.admitted_values.push(value);
+        }
     }
 
     /// Logs the ids of the admitted entries, which the next command must add.
@@ -274,7 +304,9 @@ impl IdCheck {
         turn: &mut Turn<'_, L, W>,
     ) {
         self.earlier.0.clear();
+        let count = self.admitted.len();
         known.announce(std::mem::take(&mut self.admitted), state, turn);
+        known.note_proposed(std::mem::take(&mut self.admitted_values), count, state);
     }
 
     /// The first copy of a duplicate may not be durable yet, so its confirm waits for a command that follows in the log.

@@ -1,6 +1,7 @@
 //! Logs the ids of the messages that a leader stores.
 
 use super::checking::{PendingIds, id_of, removed_by};
+use super::replacements::{NewValue, leaves_no_id};
 use crate::command::deduplication::{Announcement, Change, Id, IdChange, KnownId};
 use crate::command::{Command, CommandLog, NewEntry};
 use crate::delivery::Outcome;
@@ -10,7 +11,7 @@ use crate::queue::deduplication::Deduplication;
 use crate::queue::state::State;
 use crate::queue::step_settings::StepSettings;
 use crate::queue::turn::{Delivered, Turn};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The ids that a queue may remember however many the other queues have.
 const LEAST_IDS: u64 = 256;
@@ -20,6 +21,8 @@ const LEAST_IDS: u64 = 256;
 pub(in crate::queue) struct Prepared {
     /// The ids of its last entries.
     pub(super) ids: Vec<Option<Id>>,
+    /// The same entries, if the queue keeps last values.
+    pub(super) values: Vec<NewValue>,
     /// The entries that it removes. They do not suppress its own publishes, which may be their successors.
     pub(super) removed: BTreeSet<Sequence>,
 }
@@ -29,12 +32,18 @@ pub(in crate::queue) struct Prepared {
 pub(in crate::queue) struct Leading {
     /// The ids of the entries that are proposed and not applied.
     pub(super) proposed: PendingIds,
+    /// The proposed batches of a last-value queue, each with the sequence after its last entry.
+    pub(super) values: VecDeque<(Sequence, Vec<NewValue>)>,
     pub(super) prepared: BTreeMap<u64, Prepared>,
     /// Whether the last change that this leader has logged forgets all ids.
     has_cleared: bool,
 }
 
 impl Leading {
+    pub(super) fn forget_values_before(&mut self, applied: Sequence) {
+        while self.values.pop_front_if(|(end, _)| *end <= applied).is_some() {}
+    }
+
     pub(super) fn note_applied(&mut self, id: Id) {
         if let Ok(entry) = self.proposed.0.find_entry(id.0, |proposed| *proposed == id) {
             entry.remove();
@@ -82,18 +91,31 @@ impl Deduplication {
         self.log(Change::Announce(announcement), state, turn.log);
     }
 
+    /// Notes the last values among the `count` entries that the next command adds.
+    pub(super) fn note_proposed(&mut self, values: Vec<NewValue>, count: usize, state: &State) {
+        let leading = self.0.as_mut().and_then(|ids| ids.leading.as_mut());
+        if let Some(leading) = leading.filter(|_| !values.is_empty()) {
+            leading.values.push_back((Sequence(state.proposed.0 + count as u64), values));
+        }
+    }
+
     /// Notes the ids of the entries that a transaction has prepared, and the entries that it removes.
-    pub(crate) fn note_prepared(
+    pub(crate) fn note_prepared<L: CommandLog, W>(
         &mut self,
         transaction: u64,
         entries: &[NewEntry<'_>],
         settlements: &[(Outcome, Vec<Delivered>)],
         (state, queue): (&mut State, &StepSettings),
-        log: &mut impl CommandLog,
+        turn: &mut Turn<'_, L, W>,
     ) {
         if self.is_used() {
-            let prepared = self.lead(state, log).prepared.entry(transaction).or_default();
-            prepared.ids.extend(entries.iter().map(|entry| id_of(&entry.message, state, queue, log)));
+            let prepared = self.lead(state, turn.log).prepared.entry(transaction).or_default();
+            for entry in entries {
+                let id = id_of(&entry.message, state, queue, turn.log);
+                let id = id.filter(|_| !leaves_no_id(entry, state, turn.now));
+                prepared.ids.push(id);
+                prepared.values.extend(NewValue::new(entry, id, state, queue));
+            }
             prepared.removed.extend(removed_by(settlements, state));
         }
     }
@@ -114,12 +136,13 @@ impl Deduplication {
             return;
         }
         let entries = state.proposed_part(transaction).0 as usize;
-        let last = self.take_prepared(transaction).unwrap_or_default().ids;
+        let Prepared { ids: last, values, .. } = self.take_prepared(transaction).unwrap_or_default();
         // The first entries were prepared by an earlier process or leader.
         let applied = state.parts.get(transaction).map_or(&[][..], |part| &part.entries);
         let first = (0..entries.saturating_sub(last.len()))
             .map(|at| id_of(&Message::view(&applied.get(at)?.message), state, queue, turn.log));
         self.announce(first.chain(last).take(entries).collect(), state, turn);
+        self.note_proposed(values, entries, state);
     }
 
     /// Gives the id of an entry to the copy that is about to replace it.

@@ -2,6 +2,7 @@
 //!
 //! - `checking`: finds the duplicates of a batch.
 //! - `logging`: the changes that a leader logs.
+//! - `replacements`: the messages that are about to be replaced, or expire at once.
 //! - `known_ids`: the ids that a queue remembers, with their `id_index`.
 //!
 //! This file has the logged state. A queue has it only after it has checked a publish.
@@ -10,6 +11,7 @@ pub(crate) mod checking;
 mod id_index;
 mod known_ids;
 mod logging;
+mod replacements;
 
 use crate::command::deduplication::{Announcement, Change, IdChange, KnownId};
 use crate::command::{Command, sequences_of};
@@ -184,7 +186,9 @@ impl Deduplication {
             }
             _ => return 0,
         };
-        let displaced = ids.remember(first, Sequence(first.0 + count as u64));
+        let end = Sequence(first.0 + count as u64);
+        let displaced = ids.remember(first, end);
+        ids.leading.iter_mut().for_each(|leading| leading.forget_values_before(end));
         let is_early = state.deduplication_settings().is_some_and(|it| !it.is_window_by_number());
         if ids.leading.is_some() && is_early { displaced } else { 0 }
     }

@@ -6,8 +6,8 @@ use crate::message::HeadReaders;
 use crate::queue::discipline::Discipline;
 use crate::queue::entries::contents::Contents;
 use crate::queue::state::State;
+use crate::queue::step_settings::identity;
 use crate::settings::ROUTING_KEY;
-use crate::value::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -170,14 +170,6 @@ impl Keys {
                 contents.mark_leaving(entry_index);
             }
         }
-    }
-}
-
-/// The bytes of a value as a key: equal values have equal bytes. `None` if the value cannot be a key.
-pub(crate) fn identity(value: &Value) -> Option<Vec<u8>> {
-    match value.as_integer() {
-        Some(number) => Some(number.to_be_bytes().to_vec()),
-        None => value.as_bytes().map(<[u8]>::to_vec),
     }
 }
 

@@ -21,13 +21,14 @@ use crate::queue::entries::contents::{Contents, EntryIndex};
 use crate::queue::entries::key_index::Measure;
 use crate::queue::entries::priority_level::{Place, PriorityLevel};
 use crate::queue::state::State;
+use crate::queue::step_settings::identity;
 use crate::queue::stream::{Stream, is_copy};
 use crate::refusal::Refusal;
 use crate::settings::{ConsumerSettings, Order, QueueKind, QueueSettings};
 use crate::stream::ReaderOptions;
 use fairshare::Fairshare;
 use groups::Groups;
-use last_value::{Keys, identity};
+use last_value::Keys;
 use std::ops::Range;
 
 /// The state that selects a queue's next message. A queue that is simply first in, first out has none.

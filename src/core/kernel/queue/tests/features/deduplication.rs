@@ -7,7 +7,7 @@ use crate::queue::tests::model::harness::*;
 use crate::queue::tests::steps::backlog::Store;
 use crate::queue::{Queue, SavedMessage};
 use crate::session::Outcome;
-use crate::settings::{Limits, Overflow, QueueSettings};
+use crate::settings::{Limits, Order, Overflow, QueueSettings};
 use crate::value::Value;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -120,6 +120,28 @@ fn a_transaction_that_fails_a_job_and_publishes_it_again_leaves_one_job() {
             bench.apply_all();
             assert_eq!(bench.queue.depth().messages, 1);
         }
+    }
+}
+
+#[test]
+fn a_replaced_message_suppresses_nothing_wherever_a_batch_ends() {
+    let order = Order::LastValue { key: "key".into() };
+    let settings = QueueSettings { order, limits: while_queued(), ..QueueSettings::default() };
+    let heads = [("a", 1), ("c", 2), ("a", 1), ("b", 1), ("a", 1), ("a", 1), ("c", 2)]
+        .map(|(id, key)| format!("x-deduplication-header={id};key={key}"));
+    let entries: Vec<_> =
+        heads.iter().map(|head| NewEntry { message: message(head, "value"), ..entry("") }).collect();
+    for (split, applies) in (1..entries.len()).flat_map(|split| [(split, false), (split, true)]) {
+        let mut bench = Bench::late(&settings);
+        let mut duplicates = Vec::new();
+        for (first, batch) in [(0, &entries[..split]), (split as u32, &entries[split..])] {
+            bench.publish(batch);
+            duplicates.extend(bench.effects.duplicates.iter().map(|at| first + at));
+            if applies {
+                bench.apply_all();
+            }
+        }
+        assert_eq!(duplicates, [2, 5, 6], "split at {split}, applied: {applies}");
     }
 }
 

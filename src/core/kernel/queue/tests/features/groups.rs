@@ -3,7 +3,7 @@
 //! Between any two steps, no consumer waits for a message that it could have, and no two hold messages of one
 //! group.
 
-use crate::queue::discipline::last_value::identity;
+use crate::queue::step_settings::identity;
 use crate::queue::tests::model::harness::*;
 use crate::queue::tests::random_steps::*;
 use crate::session::Outcome;
