@@ -13,7 +13,6 @@ use crate::trace::Trace;
 use crate::{Seed, Summary, inspect, policy};
 use fairlead_engine::auth::Authentication;
 use fairlead_engine::{Broker, Clock, ClockHand, OpenError, Opened, Settings, Storage};
-use fairlead_journal::backend::Backend;
 use fairlead_journal::backend::simulated::{Disk, Faults, Random};
 use fairlead_journal::{Error, Step, Stopped};
 use fairlead_kernel::Time;
@@ -86,6 +85,8 @@ impl World {
         let plan = Plan::of(&mut random);
         trace.note(format_args!("{plan:?}"));
         let disk = Disk::new(random.below(u64::MAX), plan.capacity);
+        // The broker would otherwise refuse the publishes that make its writer wait, which the model cannot predict.
+        disk.hide_capacity();
         World {
             plan,
             random,
@@ -355,8 +356,7 @@ impl World {
 
     /// Whether the disk is small, and some dead letters have not left their queue.
     fn may_hold_back_dead_letters(&self) -> bool {
-        let is_small =
-            self.disk.free_bytes().is_ok_and(|free| free < SMALL_DISK * self.plan.options.segment_size);
+        let is_small = self.disk.unused() < SMALL_DISK * self.plan.options.segment_size;
         is_small
             && self.life.iter().flat_map(|life| life.broker.reports().queues()).any(|queue| queue.leaving > 0)
     }

@@ -148,9 +148,12 @@ fn little_room_stops_publishers_and_consumers_go_on_until_there_is_more() {
 
 #[test]
 fn a_full_disk_confirms_nothing_loses_nothing_and_goes_on_when_there_is_room() {
-    let disk = Disk::new(1, 512 << 10);
+    let disk = Disk::new(1, 2 << 20);
     let mut opened = open(&disk, options());
     let mut client = opened.client();
+    opened.look();
+    // Something else takes the space, which the keeper has yet to notice.
+    disk.set_capacity(512 << 10);
     let mut published = 0;
     let mut told = 0;
     loop {
@@ -159,7 +162,6 @@ fn a_full_disk_confirms_nothing_loses_nothing_and_goes_on_when_there_is_room() {
         if opened.write() == Step::Blocked {
             break;
         }
-        opened.look();
     }
     opened.look();
     assert_eq!((opened.broker.blocked(), reasons(&opened.broker)), (Some(LOW_ON_DISK), vec!["disk_alarm"]));

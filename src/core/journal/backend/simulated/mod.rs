@@ -45,6 +45,8 @@ struct State {
     unsynced_names: Vec<NameChange>,
     created: u64,
     capacity: u64,
+    /// Whether the capacity is a quota that the free bytes do not show.
+    hides_capacity: bool,
     faults: Faults,
     random: Random,
     operations: Vec<DiskOperation>,
@@ -178,6 +180,7 @@ impl Disk {
             unsynced_names: Vec::new(),
             created: 0,
             capacity,
+            hides_capacity: false,
             faults: Faults::default(),
             random: Random::new(seed),
             operations: Vec::new(),
@@ -194,6 +197,18 @@ impl Disk {
     /// Set how many bytes the disk has.
     pub fn set_capacity(&self, capacity: u64) {
         self.state.lock().capacity = capacity;
+    }
+
+    /// Makes the disk report ample free space, so that only a failed write shows that it is full.
+    pub fn hide_capacity(&self) {
+        self.state.lock().hides_capacity = true;
+    }
+
+    /// Bytes that can still be written.
+    #[must_use]
+    pub fn unused(&self) -> u64 {
+        let state = self.state.lock();
+        state.capacity.saturating_sub(state.used())
     }
 
     /// Bytes that the files take.
@@ -215,7 +230,7 @@ impl Disk {
         let mut random = Random::new(seed);
         let after = Self::new(random.below(u64::MAX), state.capacity);
         let mut found = after.state.lock();
-        found.created = state.created;
+        (found.created, found.hides_capacity) = (state.created, state.hides_capacity);
         let mut names = state.synced_names.clone();
         for change in &state.unsynced_names {
             if random.one_in(2) {
@@ -241,7 +256,7 @@ impl Disk {
         let state = self.state.lock();
         let after = Self::new(state.random.clone().below(u64::MAX), state.capacity);
         let mut found = after.state.lock();
-        found.created = state.created;
+        (found.created, found.hides_capacity) = (state.created, state.hides_capacity);
         found.inodes = state.inodes.clone();
         found.names = state.names.clone();
         found.synced_names = state.synced_names.clone();
@@ -361,8 +376,8 @@ impl Backend for Disk {
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
-        let state = self.state.lock();
-        Ok(state.capacity.saturating_sub(state.used()))
+        let is_hidden = self.state.lock().hides_capacity;
+        Ok(if is_hidden { 1 << 40 } else { self.unused() })
     }
 
     fn lock(&self) -> Result<Box<dyn Send + Sync>, Error> {
