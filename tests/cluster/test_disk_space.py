@@ -10,6 +10,7 @@ from pathlib import Path
 import pika
 import pytest
 
+from capacity.connection import Connection
 from cluster.members import PERSISTENT, start, together
 from cluster.replicas import are_current
 from shop.deployments import SingleNode
@@ -176,6 +177,14 @@ def test_dead_letters_leave_the_reserve_to_the_consumers(members):
     node.channel().basic_publish("", "other", b"confirmed", PERSISTENT)
 
 
+def declare_subscribers(channel, count, arguments):
+    queues = [f"subscriber-{number}" for number in range(count)]
+    for queue in queues:
+        channel.queue_declare(queue, durable=True, arguments=arguments)
+        channel.queue_bind(queue, "amq.fanout")
+    return queues
+
+
 def purge_and_resume(node, queues):
     """A purge is answered only if the journal can still write."""
     channel = node.channel()
@@ -217,10 +226,7 @@ def test_a_message_that_the_disk_has_no_room_for_is_refused(members):
 
 def test_a_wide_fan_out_is_blocked_before_it_fills_the_disk(members):
     start(node := on_small_volume(members.make(kind=SingleNode), 256))
-    channel, queues = node.channel(), [f"subscriber-{number}" for number in range(300)]
-    for queue in queues:
-        channel.queue_declare(queue, durable=True)
-        channel.queue_bind(queue, "amq.fanout")
+    queues = declare_subscribers(channel := node.channel(), 300, arguments={})
     silent = node.channel().connection.channel()
     stop = threading.Event()
 
@@ -258,23 +264,12 @@ def test_a_large_dead_letter_waits_for_room(members):
 def test_a_cluster_refuses_a_message_whose_copies_in_several_groups_do_not_fit(members):
     nodes = start(*(on_small_volume(node, 256) for node in members.planned(3)))
     until(lambda: are_current(together(*nodes)), "the groups are founded")
-    channel, queues = nodes[0].channel(), [f"subscriber-{number}" for number in range(6)]
-    for queue in queues:
-        channel.queue_declare(queue, durable=True, arguments={"x-queue-type": "quorum"})
-        channel.queue_bind(queue, "amq.fanout")
+    queues = declare_subscribers(nodes[0].channel(), 6, arguments={"x-queue-type": "quorum"})
     assert len({nodes[0].queue(queue)["group"] for queue in queues}) >= 3
     confirmed = publish_until_stopped(nodes[0], "", bytes(30 * MIB), "amq.fanout")
     assert confirmed > 0
     nodes[0].logs("the disk has no room for them")
     assert purge_and_resume(nodes[0], queues) == confirmed * len(queues)
-
-
-def declare_subscribers(channel, count, arguments):
-    queues = [f"subscriber-{number}" for number in range(count)]
-    for queue in queues:
-        channel.queue_declare(queue, durable=True, arguments=arguments)
-        channel.queue_bind(queue, "amq.fanout")
-    return queues
 
 
 @pytest.mark.parametrize(("count", "subscribers", "messages", "size"), [(1, 100, 1200, 3000), (3, 12, 120, MIB)])
@@ -349,3 +344,25 @@ def test_a_follower_refuses_entries_that_its_disk_has_no_room_for(members):
     until(lambda: small.metrics()["fairlead_disk_alarm"] == 0, "the end of the alarm", deadline=120, pause=0.2)
     until(lambda: are_current(together(*nodes)), "the follower has caught up", deadline=120, pause=0.2)
     small.channel().basic_publish("", queues[0], b"confirmed", PERSISTENT)
+
+
+def test_leaders_that_receive_large_messages_at_once_leave_room_for_each_other(members):
+    nodes = start(*(on_small_volume(node, 256) for node in members.planned(3)))
+    until(lambda: are_current(together(*nodes)), "the groups are founded")
+    queues = declare_subscribers(channel := nodes[0].channel(), 4, arguments={"x-queue-type": "quorum"})
+    for _ in range(110):
+        channel.basic_publish("", queues[0], bytes(MIB), PERSISTENT)
+    frames = [pika.frame.Method(1, pika.spec.Basic.Publish(exchange="amq.fanout")), pika.frame.Header(1, 20 * MIB, PERSISTENT)]
+    message = b"".join(frame.marshal() for frame in frames) + pika.frame.Body(1, bytes(MIB // 16)).marshal() * (20 * 16)
+    with contextlib.ExitStack() as stack:
+        publishers = [stack.enter_context(Connection(node)) for node in nodes]
+        # The last byte completes the three messages at the same time.
+        for part in message[:-1], message[-1:]:
+            for publisher in publishers:
+                publisher.write(part)
+
+        def has_stopped(node):
+            return node.metrics()["fairlead_disk_alarm"] == 1 or "the disk has no room for them" in node.log()
+
+        until(lambda: any(map(has_stopped, nodes)), "a refusal or the alarm", deadline=60, pause=0.2)
+        assert purge_and_resume(nodes[0], queues) >= 110

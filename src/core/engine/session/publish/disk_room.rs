@@ -25,6 +25,9 @@ const NEGLIGIBLE: u64 = 64;
 const WIDE_BATCHES: u64 = 4;
 /// A retained value, such as a will, may use the reserve up to this many bytes.
 const SMALL_VALUE: usize = 64 << 10;
+/// A group's leader needs this many times the room of a message, because the other leaders fill the same disks at the same
+/// time. An entry that no follower has room for would hold up its group.
+const LEADERS: u64 = 4;
 
 /// What a connection's batches need of the disk.
 #[derive(Debug, Default)]
@@ -153,12 +156,15 @@ fn bytes_of_each(batch: &Batch<'_, '_>, lists: &BatchScratch) -> Vec<u64> {
     for assignment in &lists.assignments {
         let (queue, message) = (assignment.group as usize, batch.entry(assignment.publish).message);
         if by_persistence[queue][usize::from(message.persistent)] {
-            let group = group_of(lists.groups[queue].cell.id());
+            let cell = &lists.groups[queue].cell;
+            let group = group_of(cell.id());
             let is_shared = message.shared.is_some() && (group.is_some() || message.body.len() >= SHARE_FROM);
             let bytes =
                 record_bytes(&message, !is_shared || shared_bodies.insert((assignment.publish, group)));
+            let is_led_here = group.is_some() && cell.is_local();
             // The end of a segment stays unused if the next record does not fit there.
-            needs[assignment.publish as usize] += bytes + bytes / 8;
+            needs[assignment.publish as usize] +=
+                if is_led_here { LEADERS * bytes } else { bytes + bytes / 8 };
         }
     }
     needs
