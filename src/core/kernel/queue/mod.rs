@@ -169,10 +169,6 @@ impl Queue {
                 readers,
                 levels,
                 lowest: if centred { lowest_priority(levels) } else { 0 },
-                last_value_key: match &settings.order {
-                    Order::LastValue { key } => Some(key.as_str().into()),
-                    Order::Fifo | Order::Priority { .. } => None,
-                },
                 kind: settings.kind,
                 tell_delivery_count: settings.kind == QueueKind::Quorum,
                 browse_only: settings.browse_only || settings.kind == QueueKind::Stream,

@@ -14,7 +14,6 @@ pub(crate) struct StepSettings {
     pub(super) levels: u16,
     /// The highest priority that still belongs to the lowest level.
     pub(super) lowest: u8,
-    pub(super) last_value_key: Option<Box<str>>,
     pub(super) kind: QueueKind,
     pub(super) tell_delivery_count: bool,
     pub(super) browse_only: bool,

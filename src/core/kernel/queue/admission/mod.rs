@@ -199,7 +199,15 @@ impl Queue {
         if !is_transacted && self.discipline.takes_as_copies(entries) {
             source = Source::StreamCopy;
         }
-        let check = || IdCheck::new(entries, &self.ids, (&self.state, &self.settings), turn);
+        let check = || {
+            IdCheck::new(
+                entries,
+                &self.ids,
+                (&self.state, &self.settings),
+                self.discipline.key_header(),
+                turn,
+            )
+        };
         let mut ids = source.checks_ids().then(check).flatten();
         if let (Some(check), Some((number, settlements))) = (&mut ids, transaction) {
             check.join_transaction(&mut self.ids, &mut self.state, number, settlements);

@@ -160,13 +160,13 @@ impl IdCheck {
         entries: &[NewEntry<'_>],
         known: &Deduplication,
         (state, queue): (&State, &StepSettings),
-
+        key_header: Option<&str>,
         turn: &Turn<'_, L, W>,
     ) -> Option<IdCheck> {
         let retention = state.id_retention()?;
         let ids: Vec<_> = entries.iter().map(|entry| id_of(&entry.message, state, queue, turn.log)).collect();
         known.0.iter().for_each(|it| it.known.prepare(&ids));
-        let mut replaced = Replacements::default();
+        let mut replaced = Replacements::new(key_header);
         let leading = known.0.as_ref().and_then(|it| it.leading.as_ref());
         leading
             .iter()
@@ -182,7 +182,10 @@ impl IdCheck {
             earlier: PendingIds(HashTable::with_capacity(entries.len())),
             removed: BTreeSet::new(),
             expiring: (0..entries.len()).filter(|at| leaves_no_id(&entries[*at], state, turn.now)).collect(),
-            values: entries.iter().map_while(|entry| NewValue::new(entry, None, state, queue)).collect(),
+            values: entries
+                .iter()
+                .map_while(|entry| NewValue::new(entry, None, state, queue, key_header))
+                .collect(),
             admitted_values: Vec::new(),
             replaced,
             has_durable_duplicate: false,

@@ -106,6 +106,7 @@ impl Deduplication {
         entries: &[NewEntry<'_>],
         settlements: &[(Outcome, Vec<Delivered>)],
         (state, queue): (&mut State, &StepSettings),
+        key_header: Option<&str>,
         turn: &mut Turn<'_, L, W>,
     ) {
         if self.is_used() {
@@ -114,7 +115,7 @@ impl Deduplication {
                 let id = id_of(&entry.message, state, queue, turn.log);
                 let id = id.filter(|_| !leaves_no_id(entry, state, turn.now));
                 prepared.ids.push(id);
-                prepared.values.extend(NewValue::new(entry, id, state, queue));
+                prepared.values.extend(NewValue::new(entry, id, state, queue, key_header));
             }
             prepared.removed.extend(removed_by(settlements, state));
         }

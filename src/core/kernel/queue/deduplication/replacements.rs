@@ -24,10 +24,11 @@ impl NewValue {
         id: Option<Id>,
         state: &State,
         queue: &StepSettings,
+        key_header: Option<&str>,
     ) -> Option<NewValue> {
-        (queue.last_value_key.is_some() && has_no_window(state)).then(|| NewValue {
+        key_header.filter(|_| has_no_window(state)).map(|header| NewValue {
             // A delayed entry replaces nothing until it is due.
-            key: key_of(&entry.message, queue).filter(|_| !entry.is_delayed()),
+            key: key_of(&entry.message, queue, header).filter(|_| !entry.is_delayed()),
             id: id.map(Id::digest),
         })
     }
@@ -37,8 +38,8 @@ fn has_no_window(state: &State) -> bool {
     state.id_retention().is_some_and(|retention| retention.while_queued)
 }
 
-fn key_of(message: &MessageView<'_>, queue: &StepSettings) -> Option<Vec<u8>> {
-    identity(&queue.readers.of(message.origin).header(message.head, queue.last_value_key.as_deref()?)?)
+fn key_of(message: &MessageView<'_>, queue: &StepSettings, header: &str) -> Option<Vec<u8>> {
+    identity(&queue.readers.of(message.origin).header(message.head, header)?)
 }
 
 /// Whether an entry leaves no id, because it expires at once and the queue has no window.
@@ -50,6 +51,8 @@ pub(super) fn leaves_no_id(entry: &NewEntry<'_>, state: &State, now: Time) -> bo
 /// What a series of new values replaces.
 #[derive(Default)]
 pub(super) struct Replacements {
+    /// Empty unless the queue keeps last values.
+    key_header: Box<str>,
     /// The id of the newest value of each key.
     newest: BTreeMap<Vec<u8>, Option<u128>>,
     /// The ids of the new values that later ones replace.
@@ -57,6 +60,10 @@ pub(super) struct Replacements {
 }
 
 impl Replacements {
+    pub(super) fn new(key_header: Option<&str>) -> Self {
+        Self { key_header: key_header.unwrap_or_default().into(), ..Self::default() }
+    }
+
     pub(super) fn add(&mut self, value: &NewValue) {
         self.replaced.extend(value.key.clone().and_then(|key| self.newest.insert(key, value.id)).flatten());
         if let Some(id) = value.id {
@@ -75,7 +82,8 @@ impl Replacements {
             return false;
         }
         let Some(entry_index) = state.contents.find(known.sequence()) else { return false };
-        let key = state.contents.message(entry_index).and_then(|message| key_of(&message, queue));
+        let key =
+            state.contents.message(entry_index).and_then(|message| key_of(&message, queue, &self.key_header));
         key.and_then(|key| self.newest.get(&key)).is_some_and(|id| *id != Some(known.id().digest()))
     }
 }

@@ -174,6 +174,11 @@ impl Keys {
 }
 
 impl Discipline {
+    /// The header whose value is the key, if the queue keeps last values.
+    pub(crate) fn key_header(&self) -> Option<&str> {
+        self.keys().map(|keys| &*keys.header)
+    }
+
     /// Whether a full queue takes an entry because it replaces another. The queue would then hold `bytes`, counting both.
     /// Twice its limit is the bound for values that keep growing.
     pub(crate) fn fits_as_replacement(&self, entry: &NewEntry<'_>, bytes: u64, limit: u64) -> bool {

@@ -40,7 +40,8 @@ impl Queue {
         let Some(entries) = &self.admit_transacted(entries, source, (transaction, &settlements), turn) else {
             return Err(Refusal::QueueFull(self.settings.name.to_string()).into());
         };
-        self.ids.note_prepared(transaction, entries, &settlements, (&mut self.state, &self.settings), turn);
+        let (queue, key_header) = ((&mut self.state, &self.settings), self.discipline.key_header());
+        self.ids.note_prepared(transaction, entries, &settlements, queue, key_header, turn);
         let mut accepted = Vec::new();
         for (sequence, _) in deliveries.filter(|(sequence, _)| sequence.0 & BROWSED == 0) {
             if let Some(entry_index) = self.state.contents.find(*sequence)
