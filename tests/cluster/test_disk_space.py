@@ -262,14 +262,19 @@ def test_a_large_dead_letter_waits_for_room(members):
 
 
 def test_a_cluster_refuses_a_message_whose_copies_in_several_groups_do_not_fit(members):
-    nodes = start(*(on_small_volume(node, 256) for node in members.planned(3)))
+    """The volume has the size that the manual recommends for one such message, so the first one must be accepted."""
+    nodes = start(*(on_small_volume(node, 256 + 2 * 6 * 30) for node in members.planned(3)))
     until(lambda: are_current(together(*nodes)), "the groups are founded")
     queues = declare_subscribers(nodes[0].channel(), 6, arguments={"x-queue-type": "quorum"})
     assert len({nodes[0].queue(queue)["group"] for queue in queues}) >= 3
     confirmed = publish_until_stopped(nodes[0], "", bytes(30 * MIB), "amq.fanout")
     assert confirmed > 0
-    nodes[0].logs("the disk has no room for them")
-    assert purge_and_resume(nodes[0], queues) == confirmed * len(queues)
+    until(lambda: any("the disk has no room for them" in node.log() for node in nodes), "the refusal in a log")
+    # Each leader decides for its own groups, so the nacked message may be in some of the queues.
+    depths = [nodes[0].channel().queue_declare(queue, passive=True).method.message_count for queue in queues]
+    assert min(depths) == confirmed
+    assert max(depths) <= confirmed + 1
+    assert purge_and_resume(nodes[0], queues) == sum(depths)
 
 
 @pytest.mark.parametrize(("count", "subscribers", "messages", "size"), [(1, 100, 1200, 3000), (3, 12, 120, MIB)])
