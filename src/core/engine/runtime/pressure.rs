@@ -14,7 +14,7 @@ use fairlead_kernel::Time;
 use fairlead_kernel::session::Event;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 
 /// The reason given to clients when the disk is low, as RabbitMQ words it.
 pub const LOW_ON_DISK: &str = "low on disk";
@@ -68,6 +68,8 @@ pub(crate) struct Pressure {
     retry_at: AtomicU64,
     /// Limits log lines about memory and disk space, because any publisher can cause them.
     lines: LogLimit,
+    /// Whether the log has reported a full disk during the present disk alarm.
+    was_full: AtomicBool,
     /// Rank: leaf.
     node_alarms: Mutex<Vec<NodeAlarm>>,
 }
@@ -83,6 +85,7 @@ impl Pressure {
             process_alarm_at: AtomicU64::new(0),
             retry_at: AtomicU64::new(0),
             lines: LogLimit::default(),
+            was_full: AtomicBool::new(false),
             node_alarms: Mutex::default(),
         }
     }
@@ -123,6 +126,19 @@ impl Pressure {
         };
         self.flags
             .store((u8::from(memory) * MEMORY) | disk | (u8::from(is_stalled) * STALLED), Ordering::Relaxed);
+    }
+
+    /// Notes a change of the disk's state, and returns whether it deserves a log line. A nearly full disk alternates
+    /// between low and full with every segment that is freed, so each state is logged once per alarm.
+    fn note_disk_change(&self, before: Space, space: Space) -> bool {
+        match space {
+            Space::Enough => {
+                self.was_full.store(false, Ordering::Relaxed);
+                true
+            }
+            Space::Low => before == Space::Enough,
+            Space::Full => !self.was_full.swap(true, Ordering::Relaxed),
+        }
     }
 
     pub(crate) fn log_limit(&self) -> &LogLimit {
@@ -191,7 +207,7 @@ impl<'a> Alarms<'a> {
         if memory != stopped {
             self.log_memory(memory, now);
         }
-        if disk != disk_before {
+        if disk != disk_before && self.runtime.pressure().note_disk_change(disk_before, disk) {
             self.log_disk(disk_before, disk);
         }
         match self.runtime.pressure().reason() {
@@ -294,6 +310,15 @@ impl<'a> Alarms<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_state_of_the_disk_is_logged_once_per_alarm() {
+        use Space::{Enough, Full, Low};
+        let pressure = Pressure::new(1);
+        let states = [Enough, Low, Full, Low, Full, Low, Enough, Full, Low, Full, Enough];
+        let changes = states.windows(2).filter(|pair| pressure.note_disk_change(pair[0], pair[1]));
+        assert_eq!(changes.map(|pair| pair[1]).collect::<Vec<_>>(), [Low, Full, Enough, Full, Enough]);
+    }
 
     #[test]
     fn each_alarm_has_its_reason() {
