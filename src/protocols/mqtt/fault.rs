@@ -68,7 +68,7 @@ impl Fault {
             Fate::Accepted | Fate::Unroutable => None,
             Fate::Nacked => Some(Fault::new(
                 reason::QUOTA_EXCEEDED,
-                "the message was not stored, because a queue is full or unavailable",
+                "the message was not stored, because a queue is full or unavailable, or the disk has no room",
             )),
             Fate::Refused(refusal) => Some((*refusal).into()),
         }

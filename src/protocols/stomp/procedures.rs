@@ -153,4 +153,5 @@ pub(crate) async fn resend(engine: Engine, now: Time) -> Result<(), Fault> {
     }
 }
 
-pub(crate) const NOT_STORED: &str = "the message was not stored, because a queue is full or unavailable";
+pub(crate) const NOT_STORED: &str =
+    "the message was not stored, because a queue is full or unavailable, or the disk has no room";

@@ -142,7 +142,8 @@ impl Lanes {
     /// Why some messages wait.
     pub(super) fn problem(&self) -> Option<String> {
         self.outlets.iter().find_map(|(queue, outlet)| {
-            let refusal = || format!("target: the queue '{queue}' is full or unavailable");
+            let refusal =
+                || format!("target: the queue '{queue}' is full or unavailable, or its disk has no room");
             outlet.link.error.clone().or_else(|| outlet.is_refusing().then(refusal))
         })
     }

@@ -519,9 +519,11 @@ impl Pump {
             State::Running
         };
         let delay = if self.target.is_refusing() {
-            Some("target: the broker refuses messages, because a queue is full or unavailable")
+            Some(
+                "target: the broker refuses messages, because a queue is full or unavailable, or its disk has no room",
+            )
         } else if self.parking.as_ref().is_some_and(Outlet::is_refusing) {
-            Some("parking queue: the queue is full or unavailable")
+            Some("parking queue: the queue is full or unavailable, or its disk has no room")
         } else if self.ledger.lacks_memory() && self.intake.is_consuming() {
             Some("the memory for bridges is used up by others, whose targets may be full")
         } else {

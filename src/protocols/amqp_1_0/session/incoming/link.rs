@@ -29,7 +29,7 @@ pub(in crate::session) enum Sink {
 /// What has become of a message.
 pub(crate) enum PublishResult {
     Taken,
-    /// A queue is full or unavailable.
+    /// A queue is full or unavailable, or the disk has no room.
     NotTaken,
     Refused(Fault),
     /// The coordinator has declared a transaction, with this encoded outcome.
@@ -171,9 +171,11 @@ impl IncomingLink {
                 cx.schedule(transfers.channel, Action::FailLink(self.handle, fault));
             }
             (PublishResult::NotTaken, _) if transfers.is_settled && transfers.transaction.is_none() => {}
-            (PublishResult::NotTaken, _) => {
-                self.refuse(transfers, &Fault::limit("a queue is full or unavailable"), cx)
-            }
+            (PublishResult::NotTaken, _) => self.refuse(
+                transfers,
+                &Fault::limit("a queue is full or unavailable, or the disk has no room"),
+                cx,
+            ),
             (PublishResult::Refused(fault), _) => self.refuse(transfers, fault, cx),
         }
         self.unconfirmed -= transfers.count;
