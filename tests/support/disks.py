@@ -3,7 +3,7 @@
 import re
 import struct
 import subprocess
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from support.waiting import until
@@ -15,11 +15,14 @@ def journal_files(node, journal="journal"):
 
 def damage(node, text, journal="journal"):
     """Overwrites this text wherever the node's journal has it."""
-    places = [(path, found.start()) for path in journal_files(node, journal) for found in re.finditer(re.escape(text), path.read_bytes())]
-    for path, offset in places:
-        with open(path, "r+b") as file:
-            file.seek(offset)
-            file.write(b"#" * len(text))
+    places = 0
+    for path in journal_files(node, journal):
+        # A running broker renames or deletes the files that it no longer needs.
+        with suppress(FileNotFoundError), open(path, "r+b") as file:
+            for found in re.finditer(re.escape(text), file.read()):
+                file.seek(found.start())
+                file.write(b"#" * len(text))
+                places += 1
     assert places
 
 
