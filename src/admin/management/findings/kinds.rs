@@ -78,7 +78,7 @@ catalogue! {
     MemoryAlarm: "memory_alarm", Critical, Lasting(0), "FairleadMemoryAlarm",
         "Start consumers for the largest queues, purge them, or give the broker more memory.";
     DiskAlarm: "disk_alarm", Critical, Lasting(0), "FairleadDiskAlarm",
-        "Start consumers for the largest queues, purge them, or enlarge the disk.";
+        "Start consumers for the largest queues, purge them, or enlarge the disk. A stream needs a lower max-length-bytes.";
     DiskStalled: "disk_stalled", Critical, Lasting(0), "FairleadDiskStalled",
         "Check the volume and its connection to the machine. Restarting the broker does not help.";
     NoMajority: "no_majority", Critical, Lasting(0), "FairleadClusterNodeNotServing",

@@ -103,8 +103,12 @@ impl DiskRoom {
             (first..needs.len()).filter(|at| needs[*at] > 0).map(|at| at as u32).collect();
         if let Some(withheld) = batch.caller.services.runtime().pressure().log_limit().pass(batch.now) {
             let (connection, messages) = (batch.caller.entry.name(), publishes.len());
+            // A forwarded connection has no address.
+            let refused = lists.assignments.iter().find(|it| it.publish as usize == first);
+            let queue = refused.map(|it| &*lists.groups[it.group as usize].cell.name);
             tracing::warn!(
                 connection,
+                queue,
                 messages,
                 bytes,
                 room,
