@@ -42,6 +42,14 @@ pub(super) struct Replica {
     claim: Option<Claim>,
 }
 
+/// Whether a leader's next entries would stop its journal, and with it every replica of this node. That can happen because
+/// dead letters from other nodes are never refused. After a resignation, their sources send them to the next leader.
+fn lacks_room(scope: Scope<'_>, leadership: &Leadership) -> bool {
+    // The leader's own claim already includes the entries.
+    leadership.unproposed_bytes() >= CLAIM_GRANULE
+        && scope.node.services.store().is_some_and(|store| store.claim_with_reserve(0).is_none())
+}
+
 /// Puts a queue of a replica into a new cell, which is not registered.
 pub(super) fn replica_cell(
     services: &Services,
@@ -267,6 +275,10 @@ impl Replica {
             return;
         };
         leadership.advance(scope, Stored { state: &self.state, cells: &self.cells });
+        if self.steering.has_successor() && lacks_room(scope, leadership) {
+            self.steering.note_lack_of_room(scope);
+            return self.resign(scope);
+        }
         while self.steering.retention.may_propose(scope.now)
             && let Some(data) =
                 leadership.next_proposal(scope, &*raft, &self.state, self.steering.retain_from())

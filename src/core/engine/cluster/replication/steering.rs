@@ -60,6 +60,8 @@ pub(super) struct Steering {
     /// The replica's last write. A group that has nothing to sync stays where it is.
     last_write: Option<Position>,
     has_slow_disk: bool,
+    /// Whether the replica has resigned in this term, because its disk had no room for its entries.
+    lacks_room: bool,
     preferred_since: Option<Time>,
     partitioned_since: Option<Time>,
     outranked_since: Option<Time>,
@@ -83,6 +85,7 @@ impl Steering {
             next_request: Time(0),
             last_write: None,
             has_slow_disk: false,
+            lacks_room: false,
             preferred_since: None,
             partitioned_since: None,
             outranked_since: None,
@@ -124,7 +127,7 @@ impl Steering {
         if before.term != self.view.term {
             self.paused_until = Time(0);
             (self.last_target, self.preferred_since, self.partitioned_since) = (None, None, None);
-            self.outranked_since = None;
+            (self.outranked_since, self.lacks_room) = (None, false);
         }
         if before.membership != self.view.membership {
             self.next_request = Time(0);
@@ -151,6 +154,16 @@ impl Steering {
             );
         }
         self.has_slow_disk = is_slow;
+    }
+
+    pub(super) fn note_lack_of_room(&mut self, scope: Scope<'_>) {
+        if !std::mem::replace(&mut self.lacks_room, true) {
+            tracing::warn!(
+                group = scope.group.id().0,
+                "this node's disk has no room for a group's messages; another replica takes over the group"
+            );
+        }
+        scope.group.request_tick();
     }
 
     pub(super) fn note_damage(&mut self, scope: Scope<'_>, reason: &str) {
@@ -327,6 +340,7 @@ impl Steering {
                 if cannot_serve
                     || is_partitioned
                     || self.has_slow_disk
+                    || self.lacks_room
                     || is_leaving
                     || !plan.wanted.contains(&self.id) =>
             {
