@@ -13,6 +13,7 @@ import pytest
 from capacity.connection import Connection
 from cluster.members import PERSISTENT, start, together
 from cluster.replicas import are_current
+from cluster.small_volumes import MIB, declare_subscribers, on_small_volume, publish_until_stopped, purge_and_resume
 from shop.deployments import SingleNode
 from support.steps import get_one
 from support.streams import STREAM
@@ -20,22 +21,11 @@ from support.waiting import until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
-MIB = 1 << 20
 SIZES = [0, 10, 100, 1000, 5000, 100_000, MIB, 16 * MIB]
 WEIGHTS = [20, 20, 20, 20, 10, 10, 4, 0.3]
 STREAM_LIMIT = 40 * MIB
 # The bytes of a message's record besides its body.
 OVERHEAD = 110
-
-
-def on_small_volume(node, mebibytes):
-    """The volume lasts as long as the process, and only the process sees it."""
-    data = node.folder / "data"
-    data.mkdir()
-    node.wrapper = ["unshare", "--mount", "sh", "-c", f'mount -t tmpfs -o size={mebibytes}m none "$0" && exec "$@"', str(data)]
-    # The journal chooses its settings by the size of the volume.
-    del node.settings["journal"]
-    return node
 
 
 def directory_size(node):
@@ -156,54 +146,6 @@ def test_the_disk_alarm_ends_although_checkpoints_are_large(members):
     channel.basic_publish("", "jobs", b"later", PERSISTENT)
 
 
-def test_dead_letters_leave_the_reserve_to_the_consumers(members):
-    """The two queues share their segments, so a dead letter needs new space and frees none."""
-    start(node := on_small_volume(members.make(kind=SingleNode), 512))
-    channel, count = node.channel(), 3800
-    channel.queue_declare("expiring", durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
-    for queue in "other", "dead":
-        channel.queue_declare(queue, durable=True)
-    for number in range(count):
-        channel.basic_publish("", "expiring" if number % 5 < 2 else "other", bytes(100_000), PERSISTENT)
-    node.api.put("policies/%2F/expire", pattern="^expiring$", definition={"message-ttl": 1})
-    until(lambda: "the disk is full" in node.log(), "the full disk", pause=0.2)
-
-    received, channel = [], node.channel()
-    channel.basic_qos(prefetch_count=100)
-    for queue in "other", "dead":
-        channel.basic_consume(queue, lambda own, it, *_: (own.basic_ack(it.delivery_tag), received.append(it)))
-    until(lambda: len(received) == count, "all messages", deadline=120, idle=channel.connection.sleep)
-    until(node.is_ready, "the end of the alarm", deadline=60, idle=channel.connection.sleep)
-    node.channel().basic_publish("", "other", b"confirmed", PERSISTENT)
-
-
-def declare_subscribers(channel, count, arguments):
-    queues = [f"subscriber-{number}" for number in range(count)]
-    for queue in queues:
-        channel.queue_declare(queue, durable=True, arguments=arguments)
-        channel.queue_bind(queue, "amq.fanout")
-    return queues
-
-
-def purge_and_resume(node, queues):
-    """A purge is answered only if the journal can still write."""
-    channel = node.channel()
-    purged = sum(channel.queue_purge(queue).method.message_count for queue in queues)
-    until(node.is_ready, "the end of the alarm", deadline=120, pause=0.2)
-    channel.basic_publish("", queues[0], b"confirmed", PERSISTENT)
-    return purged
-
-
-def publish_until_stopped(node, key, body, exchange=""):
-    """Publishes with confirms until the alarm or a nack. Returns the number of confirmed messages."""
-    channel, confirmed = node.channel(), 0
-    with contextlib.suppress(pika.exceptions.NackError):
-        while node.metrics()["fairlead_disk_alarm"] == 0:
-            channel.basic_publish(exchange, key, body, PERSISTENT)
-            confirmed += 1
-    return confirmed
-
-
 def test_a_message_that_the_disk_has_no_room_for_is_refused(members):
     start(node := on_small_volume(members.make(kind=SingleNode), 256))
     channel, body = node.channel(), bytes(90 * MIB)
@@ -245,22 +187,6 @@ def test_a_wide_fan_out_is_blocked_before_it_fills_the_disk(members):
     publisher.join()
 
 
-def test_a_large_dead_letter_waits_for_room(members):
-    start(node := on_small_volume(members.make(kind=SingleNode), 256))
-    channel = node.channel()
-    channel.queue_declare("expiring", durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
-    for queue in "other", "dead":
-        channel.queue_declare(queue, durable=True)
-    channel.basic_publish("", "expiring", bytes(65 * MIB), PERSISTENT)
-    confirmed = publish_until_stopped(node, "other", bytes(65 * MIB))
-    node.api.put("policies/%2F/expire", pattern="^expiring$", definition={"message-ttl": 1})
-    until(lambda: node.queue("expiring")["messages_ready"] == 0, "the expiry", pause=0.2)
-    assert node.queue("dead")["messages"] == 0
-
-    assert purge_and_resume(node, ["other"]) == confirmed
-    until(lambda: node.queue("dead")["messages"] == 1, "the dead letter", deadline=60, pause=0.2)
-
-
 def test_a_cluster_refuses_a_message_whose_copies_in_several_groups_do_not_fit(members):
     """The volume has the size that the manual recommends for one such message, so the first one must be accepted."""
     nodes = start(*(on_small_volume(node, 256 + 2 * 6 * 30) for node in members.planned(3)))
@@ -275,60 +201,6 @@ def test_a_cluster_refuses_a_message_whose_copies_in_several_groups_do_not_fit(m
     assert min(depths) == confirmed
     assert max(depths) <= confirmed + 1
     assert purge_and_resume(nodes[0], queues) == sum(depths)
-
-
-@pytest.mark.parametrize(("count", "subscribers", "messages", "size"), [(1, 100, 1200, 3000), (3, 12, 120, MIB)])
-def test_dead_letters_that_fan_out_wait_for_room(members, count, subscribers, messages, size):
-    nodes = members.planned(3) if count == 3 else [members.make(kind=SingleNode)]
-    start(*(on_small_volume(node, 256) for node in nodes))
-    if count == 3:
-        until(lambda: are_current(together(*nodes)), "the groups are founded")
-    node, channel, quorum = nodes[0], nodes[0].channel(), {"x-queue-type": "quorum"}
-    queues = declare_subscribers(channel, subscribers, arguments=quorum)
-    channel.queue_declare("expiring", durable=True, arguments=quorum | {"x-dead-letter-exchange": "amq.fanout"})
-    for _ in range(messages):
-        channel.basic_publish("", "expiring", bytes(size), PERSISTENT)
-    node.api.put("policies/%2F/expire", pattern="^expiring$", definition={"message-ttl": 1})
-    until(lambda: "the disk is full" in node.log(), "the full disk", deadline=120, pause=0.2)
-
-    purged, channel = [], node.channel()
-
-    def have_all_arrived():
-        purged.extend(channel.queue_purge(queue).method.message_count for queue in queues)
-        return sum(purged) >= subscribers * messages
-
-    until(have_all_arrived, "all dead letters", deadline=300, pause=3)
-    purge_and_resume(node, queues)
-
-
-@pytest.mark.parametrize("size", [100_000, 4_000_000])
-def test_consumers_drain_a_full_disk_while_rejected_messages_wait(members, size):
-    """The waiting letters exceed the share for deliveries, and compaction competes with them for the reserve."""
-    node = on_small_volume(members.make(kind=SingleNode), 1024)
-    node.settings["memory"] = {"limit": "512MiB"}
-    start(node)
-    channel, bodies = node.channel(), set()
-    channel.queue_declare("failing", durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
-    for queue in "other", "dead":
-        channel.queue_declare(queue, durable=True)
-    for number in range(820 * MIB // size):
-        bodies.add(number)
-        channel.basic_publish("", "other" if number % 3 else "failing", number.to_bytes(4).ljust(size, b"."), PERSISTENT)
-    rejected, count = [], len(bodies)
-
-    def accept(own, delivery, _, body):
-        assert len(body) == size
-        bodies.remove(int.from_bytes(body[:4]))
-        own.basic_ack(delivery.delivery_tag)
-
-    channel.basic_qos(prefetch_count=10)
-    channel.basic_consume("failing", lambda own, it, *_: (own.basic_reject(it.delivery_tag, requeue=False), rejected.append(it)))
-    until(lambda: len(rejected) == (count + 2) // 3, "all rejections", deadline=120, idle=channel.connection.sleep)
-    assert "the disk is full" in node.log()
-    for queue in "other", "dead":
-        channel.basic_consume(queue, accept)
-    until(lambda: not bodies, "all messages", deadline=300, idle=channel.connection.sleep)
-    purge_and_resume(node, ["other"])
 
 
 def test_a_follower_refuses_entries_that_its_disk_has_no_room_for(members):

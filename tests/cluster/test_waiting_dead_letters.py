@@ -87,3 +87,27 @@ def test_a_queue_does_not_expire_before_its_dead_letters_have_left(nodes):
     together(c1, c3.start())
     assert get_one(channel, "far").body == b"job"
     until(lambda: "delay" not in names(), "the queue expires")
+
+
+@pytest.mark.long
+def test_large_letters_stay_on_disk_while_one_of_two_other_nodes_reads_them(members):
+    """The letters for the running node are read again, and their entries stay until the other node is back."""
+    c1, c2, c3 = nodes = members.planned(3, replicate="none", node_timeout="5 min")
+    together(*start(*nodes))
+    for node, queue in (c2, "running"), (c3, "far"):
+        channel = node.channel()
+        channel.queue_declare(queue, durable=True)
+        channel.queue_bind(queue, "amq.fanout")
+    channel, count, size = c1.channel(), 100, 8_000_000
+    channel.queue_declare("work", durable=True, arguments=TO_DEAD)
+    for number in range(count):
+        channel.basic_publish("", "work", bytes([number]) * size, PERSISTENT)
+    take_down(nodes)
+    c1.api.put("policies/%2F/expire", pattern="^work$", definition={"message-ttl": 1})
+    until(lambda: c2.queue("running")["messages"] == count, "the letters for the running node", deadline=120, pause=0.2)
+    assert waiting(c1, "work") == count
+    channel = c3.start().channel()
+    until(lambda: waiting(c1, "work") == 0, "the letters for the other node", deadline=120, pause=0.2)
+    assert c1.metrics()["fairlead_memory_alarms_total"] == 0
+    for number in range(count):
+        assert channel.basic_get("far", auto_ack=True)[2] == bytes([number]) * size

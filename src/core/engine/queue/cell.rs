@@ -388,6 +388,11 @@ impl QueueCell {
         departing.put_back(letters, unloads.then_some(queue))
     }
 
+    /// See [`DepartingLetters::note_round`].
+    pub(super) fn note_letter_round(&self, has_sent: bool, now: Time) -> bool {
+        self.inner.lock().departing.note_round(has_sent, now)
+    }
+
     pub(super) fn unsent_dead_letters(&self) -> u64 {
         self.inner.lock().departing.len() as u64
     }

@@ -4,7 +4,7 @@
 //! - `placement`: where a queue is stored, and the interface to other nodes
 //! - `apply`: applies topology commands to queues
 //! - `effects`, `follow_up`, `scratch`: the work that follows a step on a queue, after its lock is released
-//! - `dead_letters`, `leaving`: messages on their way to other queues
+//! - `dead_letters`, `leaving`, `stalled_retries`: messages on their way to other queues
 //! - `deletion`: deletes queues
 //! - `closing`: the queues in the last phase of a move
 //! - `paging`, `stream_reads`: load messages that are only on disk
@@ -29,6 +29,7 @@ mod paging;
 mod placement;
 mod registry;
 mod scratch;
+mod stalled_retries;
 mod stream_reads;
 
 pub(crate) use apply::{apply_commands, send_last_message, update_limits, update_queues};
@@ -48,11 +49,12 @@ pub use figures::traffic::{TotalTraffic, Traffic};
 pub(crate) use figures::{Figures, RareCounters};
 pub(crate) use leaving::{Cause, Leaving, Progress, conclude};
 pub(crate) use memory::eviction::Eviction;
-pub(crate) use memory::letter_round::disk_bytes;
+pub(crate) use memory::letter_round::{disk_bytes, rebuild_letter};
 pub(crate) use paging::{Pager, ReadRequest};
 pub(crate) use placement::{NoRemoteQueues, Owner, Placement, RemoteQueues};
 pub(crate) use registry::{QueueMap, QueueRegistry};
 pub(crate) use scratch::{BatchScratch, Group, KEEP, Scratch, recycle};
+pub(crate) use stalled_retries::{Stall, is_retry, requeue_retries};
 
 use crate::queue::consumers::acknowledgement_timeouts::AcknowledgementTimeouts;
 use crate::queue::consumers::reply_to::ReplyAddresses;

@@ -4,7 +4,7 @@ import pytest
 
 from cluster.members import start, together
 from cluster.replicas import are_current
-from cluster.test_disk_space import on_small_volume
+from cluster.small_volumes import on_small_volume
 from protocols.mqtt.steps import Clients
 from shop.deployments import SingleNode
 from support.mqtt import PUBREC, Mqtt

@@ -1,7 +1,8 @@
 //! Resource alarms across nodes.
 //!
 //! Each node reports its alarm to the others. They stop reading the connections that publish to that node, and notify
-//! their clients, just as the node does with its own publishers. A disk that hangs is only reported.
+//! their clients, just as the node does with its own publishers. A disk that hangs is only reported. Dead letters
+//! ignore alarms, and stop only at a full disk.
 
 use super::nodes::Nodes;
 use super::peer::Peer;
@@ -27,6 +28,9 @@ pub(crate) struct LinkAlarms {
     is_peer_stalled: bool,
     /// Whether the peer was told that this node's disk hangs.
     has_sent_stall: bool,
+    is_peer_full: bool,
+    /// Whether the peer was told that this node's disk is full.
+    has_sent_full: bool,
     /// The connections that `received` has blocked.
     blocked: BTreeMap<ConnectionId, Arc<Outbox>>,
 }
@@ -35,6 +39,15 @@ impl Peer {
     /// The name of the node whose alarm blocks publishes to this place, and the alarm.
     pub(crate) fn alarm(&self) -> Option<(Arc<str>, Alarm)> {
         self.alarms.lock().received.clone()
+    }
+
+    /// Whether the other node's disk is full. This is always false for a group.
+    pub(crate) fn is_full(&self) -> bool {
+        self.alarms.lock().is_peer_full
+    }
+
+    pub(crate) fn set_full(&self, is_full: bool) {
+        self.alarms.lock().is_peer_full = is_full;
     }
 
     pub(crate) fn set_alarm(&self, alarm: Option<(Arc<str>, Alarm)>) {
@@ -76,6 +89,7 @@ pub(crate) fn exchange(nodes: &Nodes, services: &Services) {
     let pressure = services.runtime().pressure();
     let is_stalled =
         nodes.format >= SIXTEENTH_FORMAT && services.store().is_some_and(|store| store.is_stalled());
+    let is_full = nodes.format >= SIXTEENTH_FORMAT && pressure.disk() == Space::Full;
     let own = match (pressure.disk(), pressure.memory()) {
         (Space::Low | Space::Full, _) => Some(Alarm::Disk),
         (Space::Enough, is_low) => is_low.then_some(Alarm::Memory),
@@ -86,6 +100,9 @@ pub(crate) fn exchange(nodes: &Nodes, services: &Services) {
         }
         if std::mem::replace(&mut peer.alarms.lock().has_sent_stall, is_stalled) != is_stalled {
             peer.send(Record::DiskStalled(is_stalled));
+        }
+        if std::mem::replace(&mut peer.alarms.lock().has_sent_full, is_full) != is_full {
+            peer.send(Record::DiskFull(is_full));
         }
     }
     let others = nodes.node_peers().filter_map(|peer| {

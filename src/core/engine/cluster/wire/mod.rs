@@ -85,6 +85,8 @@ pub(crate) enum Record {
     DiskStalled(bool),
     /// A queue has dropped the publish with this number as a duplicate. Its confirm follows. Cluster format 16.
     Duplicate(u64),
+    /// Whether the sender's disk has only its reserve left. Cluster format 16.
+    DiskFull(bool),
 }
 
 /// The resource that a node is short of.

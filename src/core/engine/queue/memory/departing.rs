@@ -2,7 +2,9 @@
 //! messages are read while the letters of many queues wait for the disk. Letters that wait for disk space leave their
 //! bodies in the journal, because the consumers that can free space need that share.
 
+use crate::queue::Stall;
 use crate::runtime::{Charge, Holder, MemoryAccount, OVERHEAD, Runtime};
+use fairlead_kernel::Time;
 use fairlead_kernel::effect::{DeadLetter, Effects};
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::Queue;
@@ -25,6 +27,7 @@ struct Sending {
     bytes: u64,
     account: MemoryAccount,
     charge: Charge,
+    stall: Stall,
 }
 
 #[derive(Debug)]
@@ -59,6 +62,7 @@ impl DepartingLetters {
                 bytes: 0,
                 account,
                 charge: Charge::default(),
+                stall: Stall::default(),
             })
         });
         sending
@@ -79,6 +83,17 @@ impl DepartingLetters {
         sending.bytes -= letters.iter().map(|it| memory_of(&it.letter)).sum::<u64>();
         sending.charge.set(&sending.account, sending.bytes);
         Some(letters)
+    }
+
+    /// Notes whether a round has sent any letter. Returns true if none was sent for a long time.
+    pub(crate) fn note_round(&mut self, has_sent: bool, now: Time) -> bool {
+        let Some(sending) = &mut self.0 else { return false };
+        if has_sent {
+            sending.stall.reset();
+        } else {
+            sending.stall.note_wait(now);
+        }
+        sending.stall.take_if_due(now)
     }
 
     /// Returns letters that were taken and not sent. If `queue` is given, all letters then wait without their bodies, as

@@ -2,16 +2,16 @@
 //! A letter that does not fit waits at the front of its queue's list, with all letters after it.
 
 use super::departing::DepartingLetter;
-use crate::queue::Queues;
-use crate::queue::cell::QueueCell;
+use crate::queue::cell::{LockedQueue, QueueCell};
 use crate::queue::dead_letters::{QueuedDeadLetter, Route};
 use crate::queue::scratch::Scratch;
+use crate::queue::{Queues, is_retry, requeue_retries};
 use crate::store::SHARE_FROM;
 use fairlead_journal::{Claim, Space};
-use fairlead_kernel::Time;
 use fairlead_kernel::effect::DeadLetter;
-use fairlead_kernel::message::Message;
+use fairlead_kernel::message::{DeathReason, Message};
 use fairlead_kernel::queue::{READ_AHEAD, RebuiltLetter};
+use fairlead_kernel::{Sequence, Time};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -52,11 +52,16 @@ impl Queues {
         let is_full = self.store.as_ref().is_some_and(|store| store.space() == Space::Full);
         for source in sources {
             let Some(mut letters) = source.take_dead_letters(most) else { continue };
+            let taken = letters.len();
             let waits =
                 is_full || !self.fill_round(&mut round, (&source, &mut letters), max_copies, scratch, now);
+            let is_stalled = source.note_letter_round(letters.len() < taken, now);
             if !letters.is_empty() && source.put_dead_letters_back(letters, waits) {
                 // This counts the queue's memory again.
                 source.enter(self, scratch, now, |_| ());
+            }
+            if is_stalled {
+                self.requeue_stalled_retries(&source, scratch, now);
             }
             if waits { &mut waiting } else { &mut scratch.dead_letter_queues }.push(source);
         }
@@ -67,6 +72,29 @@ impl Queues {
         self.dead_letter_queues.lock().extend(waiting);
         self.runtime.janitor().wake();
         round.letters.is_empty()
+    }
+
+    /// Returns the waiting letters that are bound for a retry queue to their source.
+    #[cold]
+    fn requeue_stalled_retries(&self, source: &Arc<QueueCell>, scratch: &mut Scratch, now: Time) {
+        let Some(mut letters) = source.take_dead_letters(usize::MAX) else { return };
+        let mut requeued = Vec::new();
+        letters.retain(|DepartingLetter { letter, .. }| {
+            let sequence = letter.sequence.filter(|_| {
+                letter.taken_by.as_ref().is_none_or(Vec::is_empty)
+                    && is_retry(
+                        source,
+                        letter.reason,
+                        &self.dead_letter_route(source, letter, scratch).targets,
+                    )
+            });
+            requeued.extend(sequence);
+            sequence.is_none()
+        });
+        source.put_dead_letters_back(letters, true);
+        if !requeued.is_empty() {
+            requeue_retries(self, source, &requeued, scratch, now);
+        }
     }
 
     /// Moves the first letters of a source into the round. Returns false if the next one has to wait for disk space or
@@ -126,15 +154,24 @@ impl Queues {
         now: Time,
     ) -> Option<RebuiltLetter> {
         let (sequence, death) = (it.letter.sequence.filter(|_| it.unloaded > 0)?, (it.letter.reason, now));
-        // The letter has waited like a queue that lines up for the share of deliveries, so it gets the same room.
-        let room = self.delivery_budget.room_after_waiting(self.runtime.memory(), now);
-        Some(source.enter(self, scratch, now, |q| {
-            if room.bytes > 0 {
-                q.turn.effects.allowance.extend(room.bytes, room.largest);
-            }
-            q.queue.rebuild_dead_letter(sequence, death, &mut q.turn)
-        }))
+        Some(source.enter(self, scratch, now, |q| rebuild_letter(self, q, sequence, death, now)))
     }
+}
+
+/// Builds a letter whose body was left in the journal, or asks for the body.
+pub(crate) fn rebuild_letter(
+    queues: &Queues,
+    q: &mut LockedQueue<'_>,
+    sequence: Sequence,
+    death: (DeathReason, Time),
+    now: Time,
+) -> RebuiltLetter {
+    // The letter has waited like a queue that lines up for the share of deliveries, so it gets the same room.
+    let room = queues.delivery_budget.room_after_waiting(queues.runtime.memory(), now);
+    if room.bytes > 0 {
+        q.turn.effects.allowance.extend(room.bytes, room.largest);
+    }
+    q.queue.rebuild_dead_letter(sequence, death, &mut q.turn)
 }
 
 /// The copies that this round writes. Those for replicated queues wait for disk space on their way there.

@@ -5,10 +5,11 @@
 //! continue, and persistent messages wait only on disk. They are read again when the place accepts them.
 
 use super::Departure;
+use crate::cluster::link::nodes::Nodes;
 use crate::cluster::link::peer::{MOST_CREDIT, Peer, Unconfirmed};
 use crate::cluster::settings::TICK;
 use crate::model::Place;
-use crate::queue::{Cause, QueueCell, disk_bytes};
+use crate::queue::{Cause, QueueCell, Stall, disk_bytes, rebuild_letter};
 use crate::runtime::{Charge, Holder, MemoryAccount};
 use crate::services::Services;
 use crate::store::Store;
@@ -31,16 +32,23 @@ const DISK_SHARES: u64 = 4;
 /// A charge counts nothing smaller than this.
 const LEAST_CHARGE: u64 = 8 << 10;
 
-/// This node's disk, which is assumed to have a replica of every group. A group cannot refuse a transfer for lack of space.
+/// The disks of the cluster. Every node is assumed to have a replica of every group. A place cannot refuse a transfer for
+/// lack of space, so the sender holds it back.
 #[derive(Clone, Copy)]
 pub(super) struct Disk<'a> {
     pub(super) store: Option<&'a Store>,
     pub(super) in_flight: &'a MemoryAccount,
+    pub(super) nodes: &'a Nodes,
 }
 
 impl Disk<'_> {
     /// Counts a transfer as in flight. Returns false if it has to wait for space.
     fn admits(self, departure: &mut Departure) -> bool {
+        let receives =
+            |peer: &Peer| matches!(departure.node, Place::Group(_)) || peer.place == departure.node;
+        if self.nodes.node_peers().any(|peer| receives(peer) && peer.is_full()) {
+            return false;
+        }
         let (Some(store), Some(message), Place::Group(_)) = (self.store, &departure.message, departure.node)
         else {
             return true;
@@ -70,6 +78,10 @@ pub(super) struct Backlog {
     oversized: Vec<Departure>,
     /// The number of the link's oldest unconfirmed message, and when to check whether it still is that.
     stall_check: (Option<u64>, Time),
+    /// How long the first transfer has waited for disk space.
+    disk_stall: Stall,
+    /// The bytes of the message that is being read for the first stored transfer.
+    reading: u64,
 }
 
 impl Backlog {
@@ -83,6 +95,14 @@ impl Backlog {
 
     pub(super) fn stored(&self) -> usize {
         self.stored.len()
+    }
+
+    pub(super) fn ready_bytes(&self) -> u64 {
+        self.ready_bytes
+    }
+
+    pub(super) fn reading(&self) -> u64 {
+        self.reading
     }
 
     /// Adds a new transfer. Returns true if the timer task has to be woken for it.
@@ -110,10 +130,11 @@ impl Backlog {
     /// Sends as far as the peer's credit goes. Without credit, messages go one by one. Otherwise two nodes whose
     /// memory is full of them would wait for each other.
     pub(super) fn send(&mut self, peer: &Peer, disk: Disk<'_>, now: Time) {
-        let may_go = |it: &mut Departure| {
-            (peer.has_credit() || peer.has_confirmed_all()) && (it.is_oversized() || disk.admits(it))
-        };
-        while let Some(departure) = self.ready.pop_front_if(may_go) {
+        while !self.ready.is_empty() && (peer.has_credit() || peer.has_confirmed_all()) {
+            let Some(departure) = self.ready.pop_front_if(|it| it.is_oversized() || disk.admits(it)) else {
+                return self.disk_stall.note_wait(now);
+            };
+            self.disk_stall.reset();
             self.ready_bytes -= departure.bytes().unsigned_abs();
             if departure.is_oversized() {
                 self.oversized.push(departure);
@@ -125,6 +146,20 @@ impl Backlog {
 
     pub(super) fn take_oversized(&mut self) -> Vec<Departure> {
         std::mem::take(&mut self.oversized)
+    }
+
+    /// Removes the letters for retry queues if the disk has had no room for a long time.
+    pub(super) fn take_stalled_retries(&mut self, now: Time) -> Vec<Departure> {
+        let mut retries = Vec::new();
+        if self.disk_stall.take_if_due(now) {
+            for list in [&mut self.ready, &mut self.stored, &mut self.recent] {
+                let (taken, others): (VecDeque<_>, _) = list.drain(..).partition(Departure::is_retry);
+                retries.extend(taken);
+                *list = others;
+            }
+            self.ready_bytes = self.ready.iter().map(|it| it.bytes().unsigned_abs()).sum();
+        }
+        retries
     }
 
     /// Removes the first transfers of an unavailable place as long as `is_done` holds for them.
@@ -186,12 +221,21 @@ impl Backlog {
         self.ready.is_empty() && self.len() > 0
     }
 
-    /// Makes the next transfers ready, up to one link's credit. Returns true if it should be called again soon.
-    pub(super) fn refill(&mut self, services: &Services, now: Time) -> bool {
+    /// Makes the next transfers ready, up to one link's credit. It begins to read a message only while `budget` is
+    /// positive, and subtracts the message from it. Returns true if it should be called again soon.
+    pub(super) fn refill(&mut self, services: &Services, budget: &mut i64, now: Time) -> bool {
         for _ in 0..BATCH {
             let list = if self.stored.is_empty() { &mut self.recent } else { &mut self.stored };
-            let Some(mut next) = list.pop_front_if(|_| self.ready_bytes < MOST_CREDIT) else { return false };
-            match next.reload(services, now) {
+            let reading = std::mem::take(&mut self.reading);
+            let may_load = |it: &mut Departure| it.message.is_some() || reading > 0 || *budget > 0;
+            let Some(mut next) = list.pop_front_if(|it| self.ready_bytes < MOST_CREDIT && may_load(it))
+            else {
+                return false;
+            };
+            *budget += next.bytes() + reading.cast_signed();
+            let reload = next.reload(services, now);
+            *budget -= next.bytes();
+            match reload {
                 Reload::Done => self.push_ready(next),
                 Reload::Gone => {
                     services.runtime().holder_changed(Holder::Departures, -next.bytes());
@@ -200,6 +244,8 @@ impl Backlog {
                     }
                 }
                 Reload::Pending(bytes) => {
+                    self.reading = bytes;
+                    *budget -= bytes.cast_signed();
                     self.stored.push_front(next);
                     self.read_ahead(services, bytes, now);
                     break;
@@ -256,10 +302,15 @@ impl Departure {
             return Reload::Done;
         };
         let death = (reason, self.created);
-        match services
-            .queues()
-            .step(&queue, now, |q| q.queue.rebuild_dead_letter(sequence, death, &mut q.turn))
-        {
+        let rebuilt = services.queues().step(&queue, now, |q| {
+            let rebuilt = rebuild_letter(services.queues(), q, sequence, death, now);
+            // The entry stays until the slowest place has the letter, and its body cannot be evicted meanwhile.
+            if matches!(rebuilt, RebuiltLetter::Ready(_)) {
+                q.queue.unload_dead_letter(sequence);
+            }
+            rebuilt
+        });
+        match rebuilt {
             RebuiltLetter::Ready(message) => {
                 let before = self.bytes();
                 self.message = Some(message);

@@ -7,14 +7,14 @@
 //!
 //! - `backlog`: the transfers that wait for one place
 
-use super::nodes::owner_of;
+use super::nodes::{Nodes, owner_of};
 use super::peer::{Peer, Unconfirmed};
 use super::{Fate, Links};
 use crate::cluster::settings::MAX_ENTRY_BODIES;
 use crate::cluster::wire::{Record, time_left};
 use crate::model::Place;
-use crate::queue::{Cause, Leaving, QueueCell, Scratch, conclude};
-use crate::runtime::{Charge, Holder, MemoryAccount, Runtime};
+use crate::queue::{Cause, Leaving, QueueCell, Scratch, conclude, is_retry, requeue_retries};
+use crate::runtime::{Charge, Holder, MemoryAccount, MemoryLevel, Runtime};
 use crate::services::Services;
 use crate::store::Store;
 use backlog::{Backlog, Disk};
@@ -24,6 +24,7 @@ use fairlead_kernel::queue::{DiscardReason, Source};
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::{QueueId, Sequence, SessionId, Time};
 use parking_lot::Mutex;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 mod backlog;
@@ -32,6 +33,9 @@ mod backlog;
 const WAITING_MOST: usize = 65_536;
 /// The approximate memory of a transfer without its message, including its targets and its source.
 const RECORD_BYTES: usize = size_of::<Departure>() + size_of::<SourceEntry>() + 64;
+
+/// Stored letters are read while those that are ready or in flight take less than one part in this many of the memory limit.
+const READ_SHARE: u64 = 8;
 
 /// Messages that wait for each node, and the disk space of those in flight to groups. Rank: above a queue and a peer.
 #[derive(Default)]
@@ -57,6 +61,8 @@ pub(crate) struct Departure {
     is_copy: bool,
     /// Whether a delayed exchange has routed the message.
     is_released: bool,
+    /// Whether `targets` are all the queues that the message goes to.
+    has_all_targets: bool,
     /// Whether the source queue has set the entry aside.
     is_set_aside: bool,
     /// Its disk space, while it is in flight to a group.
@@ -80,6 +86,18 @@ impl Departure {
     fn source_entry(&self) -> Option<(Arc<QueueCell>, Sequence, Cause)> {
         let (queue, leaving) = &*self.source.as_ref()?.lock();
         Some((Arc::clone(queue), leaving.sequence, leaving.cause))
+    }
+
+    /// Whether this is a rejected message for a retry queue, and no other queue has received it.
+    fn is_retry(&self) -> bool {
+        let is_only = |source: &Arc<Mutex<SourceEntry>>| {
+            Arc::strong_count(source) == 1
+                && source.lock().1.progress.taken_by.as_ref().is_none_or(Vec::is_empty)
+        };
+        let Some((queue, _, Cause::Death(reason))) = self.source_entry() else { return false };
+        self.has_all_targets
+            && self.source.as_ref().is_some_and(is_only)
+            && is_retry(&queue, reason, &self.targets)
     }
 
     /// Has the source route a dead letter again if a durable target was replaced by a queue of the same name.
@@ -156,8 +174,8 @@ pub(crate) fn as_publish<'m>(entry: &NewEntry<'m>, now: Time) -> Publish<'m> {
 }
 
 impl Departures {
-    fn disk<'a>(&'a self, store: Option<&'a Store>) -> Disk<'a> {
-        Disk { store, in_flight: &self.1 }
+    fn disk<'a>(&'a self, store: Option<&'a Store>, nodes: &'a Nodes) -> Disk<'a> {
+        Disk { store, in_flight: &self.1, nodes }
     }
 
     /// Whether transfers to a place have yet to be sent.
@@ -185,13 +203,14 @@ impl Departures {
         for (cell, home) in targets.iter().filter_map(|cell| Some((cell, owner_of(cell)?))) {
             groups.entry((home.place, is_retried.then(|| cell.id()))).or_default().push(Arc::clone(cell));
         }
-        let (count, nodes) = (groups.len(), links.nodes());
+        let (count, all_targets, nodes) = (groups.len(), targets.len(), links.nodes());
         let sources = std::iter::repeat_n(source.map(|source| Arc::new(Mutex::new(source))), count);
         for (((node, _), targets), source) in groups.into_iter().zip(sources) {
             let NewEntry { message, expires, due, priority } = *entry;
             let departure = Departure {
                 node,
                 is_copy: source.is_none() && targets.iter().all(|it| it.only_observes()),
+                has_all_targets: targets.len() == all_targets,
                 targets,
                 message: Some(message.to_shared()),
                 created: now,
@@ -211,7 +230,7 @@ impl Departures {
                 if waiting.push(departure, peer.is_some()) {
                     runtime.janitor().wake();
                 }
-                peer.inspect(|peer| waiting.send(peer, self.disk(store), now));
+                peer.inspect(|peer| waiting.send(peer, self.disk(store, &nodes), now));
             } else {
                 departure
                     .targets
@@ -251,7 +270,7 @@ impl Departures {
         let nodes = links.nodes();
         for (place, backlog) in self.0.lock().iter_mut() {
             let Some(peer) = nodes.peers.get(place) else { continue };
-            backlog.send(peer, self.disk(services.store().map(Arc::as_ref)), now);
+            backlog.send(peer, self.disk(services.store().map(Arc::as_ref), &nodes), now);
             if backlog.can_refill() {
                 services.runtime().janitor().wake();
             }
@@ -264,18 +283,20 @@ impl Departures {
         let nodes = links.nodes();
         let is_gone =
             |cell: &Arc<QueueCell>| nodes.has_gone(cell) || services.queues().get(cell.id()).is_none();
-        let (mut done, mut oversized, mut has_more) = (Vec::<Departure>::new(), Vec::new(), false);
+        let (mut done, mut oversized, mut retries) = (Vec::<Departure>::new(), Vec::new(), Vec::new());
         let mut all = self.0.lock();
         // Expiry is not stopped by the memory alarm, so the records of its letters need a limit of their own.
         let stored_bytes = (all.values().map(Backlog::stored).sum::<usize>() * RECORD_BYTES) as u64;
         let may_grow = stored_bytes < services.runtime().memory().stop_above() / 4;
+        let linked =
+            all.iter_mut().filter_map(|(place, backlog)| Some((&**nodes.peers.get(place)?, backlog)));
+        let disk = self.disk(services.store().map(Arc::as_ref), &nodes);
+        let mut has_more = refill_and_send(linked.collect(), disk, services, now);
         all.retain(|place, backlog| {
             let (peer, had_stored) = (nodes.peers.get(place), backlog.stored() > 0);
             if let Some(peer) = peer {
-                backlog.send(peer, self.disk(services.store().map(Arc::as_ref)), now);
-                has_more |= backlog.refill(services, now);
-                backlog.send(peer, self.disk(services.store().map(Arc::as_ref)), now);
                 backlog.release_queues_if_stalled(services, peer, now);
+                retries.extend(backlog.take_stalled_retries(now));
             }
             oversized.extend(backlog.take_oversized());
             has_more |= backlog.set_aside(services, peer.is_some(), may_grow, now);
@@ -288,6 +309,7 @@ impl Departures {
             backlog.len() > 0 || peer.is_some_and(|peer| !peer.has_confirmed_all())
         });
         drop(all);
+        requeue(services, retries, now);
         for message in oversized.iter().filter_map(|departure| departure.message.as_ref()) {
             links.note_oversized(&Message::view(message), now);
         }
@@ -338,5 +360,49 @@ impl Departures {
                 services.queues().follow_up(scratch, now);
             });
         }
+    }
+}
+
+/// Each place reads its own copy of a letter, so the places share one budget. The longest backlog goes first, because a
+/// letter keeps its disk space in the source until the last place has it. Returns true if there is more to do soon.
+fn refill_and_send(
+    mut linked: Vec<(&Peer, &mut Backlog)>,
+    disk: Disk<'_>,
+    services: &Services,
+    now: Time,
+) -> bool {
+    let memory = services.runtime().memory();
+    let ready: u64 = linked.iter().map(|(_, backlog)| backlog.ready_bytes()).sum();
+    let reading: u64 = linked.iter().map(|(_, backlog)| backlog.reading()).sum();
+    let held = ready + reading + disk.in_flight.bytes();
+    let mut budget = (memory.limit() / READ_SHARE).cast_signed() - held.cast_signed();
+    // Stalled places may hold the whole budget. The others then read one at a time, as far as the process has memory.
+    if reading == 0 && memory.process().level() < MemoryLevel::High {
+        budget = budget.max(1);
+    }
+    let mut has_more = false;
+    linked.sort_by_key(|(_, backlog)| Reverse(backlog.len()));
+    for (peer, backlog) in linked {
+        backlog.send(peer, disk, now);
+        has_more |= backlog.refill(services, &mut budget, now);
+        backlog.send(peer, disk, now);
+    }
+    has_more
+}
+
+/// Drops these transfers, and makes their entries ready again.
+fn requeue(services: &Services, retries: Vec<Departure>, now: Time) {
+    let mut by_source = BTreeMap::<QueueId, (Arc<QueueCell>, Vec<Sequence>)>::new();
+    for departure in retries {
+        services.runtime().holder_changed(Holder::Departures, -departure.bytes());
+        if let Some((source, sequence, _)) = departure.source_entry() {
+            by_source.entry(source.id()).or_insert((source, Vec::new())).1.push(sequence);
+        }
+    }
+    for (source, sequences) in by_source.into_values() {
+        Scratch::with(|scratch| {
+            requeue_retries(services.queues(), &source, &sequences, scratch, now);
+            services.queues().follow_up(scratch, now);
+        });
     }
 }

@@ -5,12 +5,13 @@
 //! leaves memory, and the letter is built again when the target is back.
 
 use super::to_alternate;
+use crate::command::CommandLog;
 use crate::ids::{Sequence, Time};
 use crate::message::{DeathReason, Message};
 use crate::queue::entries::contents::EntryIndex;
-use crate::queue::entries::entry::{LEAVING, SET_ASIDE, TO_ALTERNATE};
+use crate::queue::entries::entry::{LEAVING, REDELIVERED, SET_ASIDE, TO_ALTERNATE};
 use crate::queue::features::holding::released;
-use crate::queue::{Contents, Queue, Turn};
+use crate::queue::{Contents, Queue, QueueGone, SharedWindows, Turn};
 use std::sync::Arc;
 
 /// The result of [`Queue::rebuild_dead_letter`].
@@ -72,6 +73,32 @@ impl Queue {
             contents.leave_to_store(entry_index);
         }
         unloads
+    }
+
+    /// Whether [`Queue::requeue_letters`] may be used. A group or a key may have moved on to a later message.
+    #[must_use]
+    pub fn can_requeue_letters(&self) -> bool {
+        !self.discipline.has_groups() && self.discipline.keys().is_none()
+    }
+
+    /// Makes the entries of rejected messages ready again, instead of sending their letters.
+    ///
+    /// # Errors
+    /// [`QueueGone`] if the queue is deleted.
+    pub fn requeue_letters<L: CommandLog, W: SharedWindows>(
+        &mut self,
+        sequences: &[Sequence],
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<(), QueueGone> {
+        // A replicated log has recorded this flag when the messages were rejected.
+        for &sequence in sequences {
+            if let Some(entry_index) = self.state.contents.find_leaving(sequence) {
+                self.state.contents.at_mut(entry_index).flags |= REDELIVERED;
+            }
+        }
+        // Other letters may have waited for these.
+        turn.effects.more |= !self.state.contents.may_send_more(1);
+        self.stay(sequences, turn)
     }
 
     /// Builds a letter that was set aside. `died` is the time of its death.

@@ -1,0 +1,167 @@
+"""Dead letters wait for disk space, and do not keep consumers from freeing it."""
+
+import pytest
+
+from cluster.members import PERSISTENT, start, together
+from cluster.replicas import are_current
+from cluster.small_volumes import MIB, declare_subscribers, on_small_volume, publish_until_stopped, purge_and_resume
+from shop.deployments import SingleNode
+from support.waiting import until
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+
+
+def test_dead_letters_leave_the_reserve_to_the_consumers(members):
+    """The two queues share their segments, so a dead letter needs new space and frees none."""
+    start(node := on_small_volume(members.make(kind=SingleNode), 512))
+    channel, count = node.channel(), 3800
+    channel.queue_declare("expiring", durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+    for queue in "other", "dead":
+        channel.queue_declare(queue, durable=True)
+    for number in range(count):
+        channel.basic_publish("", "expiring" if number % 5 < 2 else "other", bytes(100_000), PERSISTENT)
+    node.api.put("policies/%2F/expire", pattern="^expiring$", definition={"message-ttl": 1})
+    until(lambda: "the disk is full" in node.log(), "the full disk", pause=0.2)
+
+    received, channel = [], node.channel()
+    channel.basic_qos(prefetch_count=100)
+    for queue in "other", "dead":
+        channel.basic_consume(queue, lambda own, it, *_: (own.basic_ack(it.delivery_tag), received.append(it)))
+    until(lambda: len(received) == count, "all messages", deadline=120, idle=channel.connection.sleep)
+    until(node.is_ready, "the end of the alarm", deadline=60, idle=channel.connection.sleep)
+    node.channel().basic_publish("", "other", b"confirmed", PERSISTENT)
+
+
+def test_a_large_dead_letter_waits_for_room(members):
+    start(node := on_small_volume(members.make(kind=SingleNode), 256))
+    channel = node.channel()
+    channel.queue_declare("expiring", durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+    for queue in "other", "dead":
+        channel.queue_declare(queue, durable=True)
+    channel.basic_publish("", "expiring", bytes(65 * MIB), PERSISTENT)
+    confirmed = publish_until_stopped(node, "other", bytes(65 * MIB))
+    node.api.put("policies/%2F/expire", pattern="^expiring$", definition={"message-ttl": 1})
+    until(lambda: node.queue("expiring")["messages_ready"] == 0, "the expiry", pause=0.2)
+    assert node.queue("dead")["messages"] == 0
+
+    assert purge_and_resume(node, ["other"]) == confirmed
+    until(lambda: node.queue("dead")["messages"] == 1, "the dead letter", deadline=60, pause=0.2)
+
+
+@pytest.mark.parametrize(("count", "subscribers", "messages", "size"), [(1, 100, 1200, 3000), (3, 12, 120, MIB)])
+def test_dead_letters_that_fan_out_wait_for_room(members, count, subscribers, messages, size):
+    nodes = members.planned(3) if count == 3 else [members.make(kind=SingleNode)]
+    start(*(on_small_volume(node, 256) for node in nodes))
+    if count == 3:
+        until(lambda: are_current(together(*nodes)), "the groups are founded")
+    node, channel, quorum = nodes[0], nodes[0].channel(), {"x-queue-type": "quorum"}
+    queues = declare_subscribers(channel, subscribers, arguments=quorum)
+    channel.queue_declare("expiring", durable=True, arguments=quorum | {"x-dead-letter-exchange": "amq.fanout"})
+    for _ in range(messages):
+        channel.basic_publish("", "expiring", bytes(size), PERSISTENT)
+    node.api.put("policies/%2F/expire", pattern="^expiring$", definition={"message-ttl": 1})
+    until(lambda: "the disk is full" in node.log(), "the full disk", deadline=120, pause=0.2)
+
+    purged, channel = [], node.channel()
+
+    def have_all_arrived():
+        purged.extend(channel.queue_purge(queue).method.message_count for queue in queues)
+        return sum(purged) >= subscribers * messages
+
+    until(have_all_arrived, "all dead letters", deadline=300, pause=3)
+    purge_and_resume(node, queues)
+
+
+@pytest.mark.parametrize("size", [100_000, 4_000_000])
+def test_consumers_drain_a_full_disk_while_rejected_messages_wait(members, size):
+    """The waiting letters exceed the share for deliveries, and compaction competes with them for the reserve."""
+    node = on_small_volume(members.make(kind=SingleNode), 1024)
+    node.settings["memory"] = {"limit": "512MiB"}
+    start(node)
+    channel, bodies = node.channel(), set()
+    channel.queue_declare("failing", durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+    for queue in "other", "dead":
+        channel.queue_declare(queue, durable=True)
+    for number in range(820 * MIB // size):
+        bodies.add(number)
+        channel.basic_publish("", "other" if number % 3 else "failing", number.to_bytes(4).ljust(size, b"."), PERSISTENT)
+    rejected, count = [], len(bodies)
+
+    def accept(own, delivery, _, body):
+        assert len(body) == size
+        bodies.remove(int.from_bytes(body[:4]))
+        own.basic_ack(delivery.delivery_tag)
+
+    channel.basic_qos(prefetch_count=10)
+    channel.basic_consume("failing", lambda own, it, *_: (own.basic_reject(it.delivery_tag, requeue=False), rejected.append(it)))
+    until(lambda: len(rejected) == (count + 2) // 3, "all rejections", deadline=120, idle=channel.connection.sleep)
+    assert "the disk is full" in node.log()
+    for queue in "other", "dead":
+        channel.basic_consume(queue, accept)
+    until(lambda: not bodies, "all messages", deadline=300, idle=channel.connection.sleep)
+    purge_and_resume(node, ["other"])
+
+
+@pytest.mark.parametrize(("count", "size"), [(1, 100_000), (1, 3000), (3, 100_000)])
+def test_a_retry_loop_continues_at_a_full_disk(members, count, size):
+    """Every message is rejected or waits in the retry queue, so the worker has nothing to acknowledge."""
+    nodes = members.planned(3) if count == 3 else [members.make(kind=SingleNode)]
+    start(*(on_small_volume(node, 256) for node in nodes))
+    if count == 3:
+        until(lambda: are_current(together(*nodes)), "the groups are founded")
+    node, channel = nodes[0], nodes[0].channel()
+    for queue, target, more in ("work", "retry", {}), ("retry", "work", {"x-message-ttl": 2000}):
+        channel.queue_declare(queue, durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": target} | more)
+    outstanding, rejected, is_healthy = set(), set(), False
+    while all(it.metrics()["fairlead_disk_free_bytes"] > 40 * MIB for it in nodes):
+        for number in range(len(outstanding), len(outstanding) + MIB // size):
+            channel.basic_publish("", "work", number.to_bytes(4).ljust(size, b"."), PERSISTENT)
+            outstanding.add(number)
+
+    def work(own, delivery, properties, body):
+        number = int.from_bytes(body[:4])
+        assert len(body) == size
+        assert number not in rejected or delivery.redelivered or "x-death" in properties.headers
+        if is_healthy:
+            outstanding.remove(number)
+            own.basic_ack(delivery.delivery_tag)
+        else:
+            rejected.add(number)
+            own.basic_reject(delivery.delivery_tag, requeue=False)
+
+    channel.basic_qos(prefetch_count=100)
+    channel.basic_consume("work", work)
+    until(lambda: any("rejected messages are requeued" in it.log() for it in nodes), "the stall", deadline=120, idle=channel.connection.sleep)
+    is_healthy = True
+    until(lambda: not outstanding, "all messages", deadline=180, idle=channel.connection.sleep)
+    until(lambda: all(it.is_ready() for it in nodes), "the end of the alarm", deadline=120, idle=channel.connection.sleep)
+    assert purge_and_resume(node, ["retry", "work"]) == 0
+
+
+@pytest.mark.parametrize(("messages", "size"), [(30, 8 * MIB), (10_000, 8000)])
+def test_dead_letters_wait_for_a_leader_whose_disk_is_fuller_than_their_source(members, messages, size):
+    nodes = start(*map(on_small_volume, members.planned(3), [1024, 1024, 512]))
+    until(lambda: are_current(together(*nodes)), "the groups are founded")
+    channel, small = nodes[0].channel(), nodes[2]
+    queues = declare_subscribers(small.channel(), 4, arguments={"x-queue-type": "quorum"})
+    channel.queue_declare("expiring", durable=True, arguments={"x-queue-type": "quorum", "x-dead-letter-exchange": "amq.fanout"})
+    assert [small.queue(queue)["leader"] for queue in (queues[0], "expiring")] == ["fairlead@c3", "fairlead@c1"]
+    channel.queue_declare("other", durable=True, arguments={"x-queue-type": "quorum"})
+    for _ in range(350 - messages * size // MIB):
+        channel.basic_publish("", "other", bytes(MIB), PERSISTENT)
+    for _ in range(messages):
+        channel.basic_publish("", "expiring", bytes(size), PERSISTENT)
+    nodes[0].api.put("policies/%2F/expire", pattern="^expiring$", definition={"message-ttl": 1})
+    until(lambda: "the disk is full" in small.log(), "the full disk", deadline=120, pause=0.2)
+
+    purged, channel = dict.fromkeys(queues, 0), nodes[0].channel()
+
+    def have_all_arrived():
+        for queue in queues:
+            purged[queue] += channel.queue_purge(queue).method.message_count
+        return min(purged.values()) >= messages
+
+    until(have_all_arrived, "all dead letters", deadline=400, pause=3)
+    until(lambda: small.metrics()["fairlead_disk_alarm"] == 0, "the end of the alarm", deadline=120, pause=0.2)
+    small.channel().basic_publish("", queues[0], b"confirmed", PERSISTENT)
+    assert "a sync of this node's journal takes longer" not in small.log()
