@@ -39,8 +39,10 @@ def purge_and_resume(node, queues):
 
 def publish_until_stopped(node, key, body, exchange=""):
     """Publishes with confirms until the alarm or a nack. Returns the number of confirmed messages."""
-    channel, confirmed = node.channel(), 0
-    with contextlib.suppress(pika.exceptions.NackError):
+    # The alarm can begin between the check and the publish, which then never completes.
+    channel, confirmed = node.connect(blocked_connection_timeout=20).channel(), 0
+    channel.confirm_delivery()
+    with contextlib.suppress(pika.exceptions.NackError, pika.exceptions.ConnectionBlockedTimeout):
         while node.metrics()["fairlead_disk_alarm"] == 0:
             channel.basic_publish(exchange, key, body, PERSISTENT)
             confirmed += 1
