@@ -165,3 +165,30 @@ def test_dead_letters_wait_for_a_leader_whose_disk_is_fuller_than_their_source(m
     until(lambda: small.metrics()["fairlead_disk_alarm"] == 0, "the end of the alarm", deadline=120, pause=0.2)
     small.channel().basic_publish("", queues[0], b"confirmed", PERSISTENT)
     assert "a sync of this node's journal takes longer" not in small.log()
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_due_retries_reach_their_worker_although_the_disk_is_full(members, count):
+    """No rejected message waits, and other dead letters have filled the disk."""
+    nodes = members.planned(3) if count == 3 else [members.make(kind=SingleNode)]
+    start(*(on_small_volume(node, 256) for node in nodes))
+    if count == 3:
+        until(lambda: are_current(together(*nodes)), "the groups are founded")
+    node, channel, outstanding = nodes[0], nodes[0].channel(), set(range(1500))
+    for queue, target in ("work", "retry"), ("retry", "work"):
+        channel.queue_declare(queue, durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": target})
+    # The letters for one group wait in one line, so these queues join the groups of another node.
+    declare_subscribers(nodes[-1].channel(), 20, arguments={})
+    channel.queue_declare("expiring", durable=True, arguments={"x-dead-letter-exchange": "amq.fanout"})
+    for number in outstanding:
+        channel.basic_publish("", "retry", number.to_bytes(4).ljust(100_000, b"."), PERSISTENT)
+    for _ in range(1500 * count):
+        channel.basic_publish("", "expiring", bytes(3000), PERSISTENT)
+    node.api.put("policies/%2F/expire", pattern="^expiring$", definition={"message-ttl": 1})
+    until(lambda: all("the disk is full" in it.log() for it in nodes), "the full disks", deadline=120, pause=0.2)
+
+    node.api.put("policies/%2F/due", pattern="^retry$", definition={"message-ttl": 1})
+    channel = node.channel()
+    channel.basic_qos(prefetch_count=100)
+    channel.basic_consume("work", lambda own, it, _, body: (own.basic_ack(it.delivery_tag), outstanding.remove(int.from_bytes(body[:4]))))
+    until(lambda: not outstanding, "all retries", deadline=180, idle=channel.connection.sleep)

@@ -54,7 +54,7 @@ pub(crate) use paging::{Pager, ReadRequest};
 pub(crate) use placement::{NoRemoteQueues, Owner, Placement, RemoteQueues};
 pub(crate) use registry::{QueueMap, QueueRegistry};
 pub(crate) use scratch::{BatchScratch, Group, KEEP, Scratch, recycle};
-pub(crate) use stalled_retries::{Stall, is_retry, requeue_retries};
+pub(crate) use stalled_retries::{Stall, is_due_retry, is_retry, requeue_retries};
 
 use crate::queue::consumers::acknowledgement_timeouts::AcknowledgementTimeouts;
 use crate::queue::consumers::reply_to::ReplyAddresses;

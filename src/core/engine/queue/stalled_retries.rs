@@ -1,9 +1,12 @@
 //! Keeps a retry loop from stopping at a full disk.
 //!
 //! A rejected message needs disk space to enter its retry queue, and again to come back. If a whole backlog waits for that,
-//! the consumers have nothing to acknowledge, and nothing frees space. Such messages therefore return to their queue
-//! directly, as they would after a restart. Letters for other dead-letter queues keep waiting, because a consumer or a
-//! purge of those queues frees space.
+//! the consumers have nothing to acknowledge, and nothing frees space. Two rules keep messages within their reach:
+//!
+//! - A message that comes back from a retry queue may use half of the journal's reserve.
+//! - A rejected message that cannot enter its retry queue returns to its own queue, as it would after a restart.
+//!
+//! Other dead letters keep waiting, because a consumer or a purge of their target frees space.
 
 use super::{QueueCell, Queues, Scratch};
 use fairlead_kernel::message::DeathReason;
@@ -36,15 +39,21 @@ impl Stall {
     }
 }
 
-/// Whether a letter may return to its source instead of reaching these targets. A target that has a dead-letter exchange
-/// is taken for a retry queue. No queue may be locked.
+/// Both queues of a retry loop have a dead-letter exchange.
+fn may_be_in_loop(target: &Arc<QueueCell>) -> bool {
+    let topology = target.host.topology();
+    topology.queue(&target.name).is_some_and(|it| it.effective_limits().dead_letter_exchange.is_some())
+}
+
+/// Whether a letter comes back from a retry queue.
+pub(crate) fn is_due_retry(reason: DeathReason, targets: &[Arc<QueueCell>]) -> bool {
+    reason == DeathReason::Expired && matches!(targets, [target] if may_be_in_loop(target))
+}
+
+/// Whether a letter is bound for a retry queue, and may return to its source instead. No queue may be locked.
 pub(crate) fn is_retry(source: &QueueCell, reason: DeathReason, targets: &[Arc<QueueCell>]) -> bool {
-    let passes_on = |target: &Arc<QueueCell>| {
-        let topology = target.host.topology();
-        topology.queue(&target.name).is_some_and(|it| it.effective_limits().dead_letter_exchange.is_some())
-    };
     reason == DeathReason::Rejected
-        && targets.iter().any(passes_on)
+        && targets.iter().any(may_be_in_loop)
         && source.with_log(|queue, _| queue.can_requeue_letters())
 }
 

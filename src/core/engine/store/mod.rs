@@ -433,6 +433,11 @@ impl Store {
         self.journal.room()
     }
 
+    /// The part of [`Store::room`] that lies in the journal's reserve. Of all dead letters, only due retries may use it.
+    pub(crate) fn room_in_reserve(&self) -> u64 {
+        self.journal.options().keep_free / 2
+    }
+
     pub(crate) fn claim(&self) -> fairlead_journal::Claim {
         self.journal.claim()
     }

@@ -5,7 +5,7 @@ use super::departing::DepartingLetter;
 use crate::queue::cell::{LockedQueue, QueueCell};
 use crate::queue::dead_letters::{QueuedDeadLetter, Route};
 use crate::queue::scratch::Scratch;
-use crate::queue::{Queues, is_retry, requeue_retries};
+use crate::queue::{Queues, is_due_retry, is_retry, requeue_retries};
 use crate::store::SHARE_FROM;
 use fairlead_journal::{Claim, Space};
 use fairlead_kernel::effect::DeadLetter;
@@ -49,12 +49,11 @@ impl Queues {
     ) -> bool {
         let mut round = Round { claim: self.store.as_ref().map(|store| store.claim()), ..Round::default() };
         let (max_copies, mut waiting) = (MAX_COPIES / sources.len().max(1), Vec::new());
-        let is_full = self.store.as_ref().is_some_and(|store| store.space() == Space::Full);
+
         for source in sources {
             let Some(mut letters) = source.take_dead_letters(most) else { continue };
             let taken = letters.len();
-            let waits =
-                is_full || !self.fill_round(&mut round, (&source, &mut letters), max_copies, scratch, now);
+            let waits = !self.fill_round(&mut round, (&source, &mut letters), max_copies, scratch, now);
             let is_stalled = source.note_letter_round(letters.len() < taken, now);
             if !letters.is_empty() && source.put_dead_letters_back(letters, waits) {
                 // This counts the queue's memory again.
@@ -112,7 +111,11 @@ impl Queues {
             let route = self.dead_letter_route(source, &next.letter, scratch);
             let body = next.unloaded + Message::view(&next.letter.message).body.len();
             let bytes = disk_bytes(&next.letter.message, body, local_copies(&next.letter, &route));
-            if round.claim.as_mut().is_some_and(|claim| !claim.add(bytes)) {
+            let is_scarce = self.store.as_ref().is_some_and(|store| {
+                store.space() == Space::Full || (bytes > 0 && store.room() < bytes + store.room_in_reserve())
+            });
+            let is_held = is_scarce && !is_due_retry(next.letter.reason, &route.targets);
+            if is_held || round.claim.as_mut().is_some_and(|claim| !claim.add(bytes)) {
                 letters.push_front(next);
                 return false;
             }

@@ -44,19 +44,27 @@ pub(super) struct Disk<'a> {
 impl Disk<'_> {
     /// Counts a transfer as in flight. Returns false if it has to wait for space.
     fn admits(self, departure: &mut Departure) -> bool {
-        let receives =
-            |peer: &Peer| matches!(departure.node, Place::Group(_)) || peer.place == departure.node;
-        if self.nodes.node_peers().any(|peer| receives(peer) && peer.is_full()) {
-            return false;
-        }
-        let (Some(store), Some(message), Place::Group(_)) = (self.store, &departure.message, departure.node)
+        let (is_for_group, is_full) = (
+            matches!(departure.node, Place::Group(_)),
+            self.store.is_some_and(|it| it.space() == Space::Full),
+        );
+        let is_held = if is_for_group && is_full {
+            // Stopping here leaves the followers some slack, because their journals are not quite the same. Only a retry
+            // loop goes on, as far as the room of this node's disk allows.
+            !departure.is_due_retry()
+        } else {
+            self.nodes
+                .node_peers()
+                .any(|peer| (is_for_group || peer.place == departure.node) && peer.is_full())
+        };
+        let (Some(store), Some(message), true) = (self.store, &departure.message, is_for_group && !is_held)
         else {
-            return true;
+            return !is_held;
         };
         let bytes = disk_bytes(message, Message::view(message).body.len(), departure.targets.len());
-        // Stopping at a full disk leaves the followers some slack, because their journals are not quite the same.
-        let fits =
-            store.space() != Space::Full && DISK_SHARES * self.in_flight.bytes() + bytes <= store.room();
+        let needed = DISK_SHARES * self.in_flight.bytes() + bytes;
+        let fits = needed + store.room_in_reserve() <= store.room()
+            || (needed <= store.room() && departure.is_due_retry());
         if fits {
             departure.in_flight.set(self.in_flight, bytes.next_multiple_of(LEAST_CHARGE));
         }

@@ -13,7 +13,7 @@ use super::{Fate, Links};
 use crate::cluster::settings::MAX_ENTRY_BODIES;
 use crate::cluster::wire::{Record, time_left};
 use crate::model::Place;
-use crate::queue::{Cause, Leaving, QueueCell, Scratch, conclude, is_retry, requeue_retries};
+use crate::queue::{Cause, Leaving, QueueCell, Scratch, conclude, is_due_retry, is_retry, requeue_retries};
 use crate::runtime::{Charge, Holder, MemoryAccount, MemoryLevel, Runtime};
 use crate::services::Services;
 use crate::store::Store;
@@ -86,6 +86,12 @@ impl Departure {
     fn source_entry(&self) -> Option<(Arc<QueueCell>, Sequence, Cause)> {
         let (queue, leaving) = &*self.source.as_ref()?.lock();
         Some((Arc::clone(queue), leaving.sequence, leaving.cause))
+    }
+
+    /// Whether this is a message that comes back from a retry queue.
+    fn is_due_retry(&self) -> bool {
+        let Some((_, _, Cause::Death(reason))) = self.source_entry() else { return false };
+        self.has_all_targets && is_due_retry(reason, &self.targets)
     }
 
     /// Whether this is a rejected message for a retry queue, and no other queue has received it.
