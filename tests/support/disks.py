@@ -3,7 +3,7 @@
 import re
 import struct
 import subprocess
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from support.waiting import until
@@ -15,14 +15,18 @@ def journal_files(node, journal="journal"):
 
 def damage(node, text, journal="journal"):
     """Overwrites this text wherever the node's journal has it."""
-    places = 0
-    for path in journal_files(node, journal):
-        # A running broker renames or deletes the files that it no longer needs.
-        with suppress(FileNotFoundError), open(path, "r+b") as file:
-            for found in re.finditer(re.escape(text), file.read()):
-                file.seek(found.start())
-                file.write(b"#" * len(text))
-                places += 1
+    places = []
+    with ExitStack() as stack:
+        for path in journal_files(node, journal):
+            # A running broker renames or deletes the files that it no longer needs.
+            with suppress(FileNotFoundError):
+                file = stack.enter_context(open(path, "r+b"))
+                places += [(file, found.start()) for found in re.finditer(re.escape(text), file.read())]
+        # All places are found first, because the broker may repair the first one at once, and its copy must stay intact.
+        for file, offset in places:
+            file.seek(offset)
+            file.write(b"#" * len(text))
+            file.flush()
     assert places
 
 
