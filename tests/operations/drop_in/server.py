@@ -5,7 +5,7 @@ import tempfile
 from pathlib import Path
 
 from support.node import Node
-from support.waiting import TIMEOUT
+from support.waiting import TIMEOUT, until
 
 PROGRAMS = ["rabbitmq-server", "rabbitmqctl", "rabbitmq-diagnostics", "rabbitmq-plugins"]
 # Without these lines, the broker would listen on RabbitMQ's ports on all interfaces.
@@ -35,6 +35,11 @@ class Server(Node):
     def spawn(self):
         self.lives += 1
         self.launch([self.folder / PROGRAMS[0]], env=self.environment)
+
+    def await_ready(self):
+        """The notes on ignored settings follow the broker's own line about its start."""
+        super().await_ready()
+        until(lambda: "Server startup complete" in self.log(), "the end of the startup")
 
     def tool(self, name, *words, stdin="", **options):
         command = [self.folder / name, *words]

@@ -184,7 +184,6 @@ def test_variables_override_conf_d_which_overrides_the_file(make_node):
 
 def test_the_default_user_is_created_only_once(make_node):
     server = make_node(kind=Server).start()
-    until(lambda: "Server startup complete" in server.log())
     assert "guest may log in from other machines" in server.log()
     assert len(Client(server).get("session")["notices"]) == 2
     server.ctl("change_password", "guest", "changed")

@@ -12,7 +12,7 @@ from operations.drop_in.test_configuration import convert
 from protocols.stomp.wire import BINARY, Stomp, WebSocket
 from support.certificates import Authority
 from support.mqtt import Closed, Mqtt
-from support.waiting import TIMEOUT, until
+from support.waiting import TIMEOUT
 
 PLUGINS = "rabbitmq_management,rabbitmq_mqtt,rabbitmq_stomp"
 LOOPBACK = "mqtt.listeners.tcp.default = 127.0.0.1:0\nstomp.listeners.tcp.1 = 127.0.0.1:0\n"
@@ -21,7 +21,6 @@ TLS = "ssl_options.certfile = a\nssl_options.keyfile = b\n"
 
 def ports(server):
     """The ports for MQTT and STOMP, by RabbitMQ's names for their protocols."""
-    until(lambda: "Server startup complete" in server.log())
     return {name: int(port) for name, port in re.findall(r"listening for (\S*(?:mqtt|stomp)\S*) on 127.0.0.1:(\d+)", server.log())}
 
 
