@@ -43,7 +43,7 @@ pub use segments::copy::KeptSegments;
 pub use segments::export::{ExportedFile, JournalExport};
 pub use segments::keeper::Keeper;
 pub use segments::measurement::{Measured, Measurement, SegmentUsage};
-pub use segments::room::Claim;
+pub use segments::room::{Claim, Reach};
 pub use segments::scrub::DamagedSegment;
 pub use statistics::Statistics;
 pub use writer::batch::Part;

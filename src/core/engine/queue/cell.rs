@@ -13,7 +13,7 @@ use crate::queue::delayed_confirms::{DelayedConfirms, WAITING_MOST, release_conf
 use crate::queue::effects::note_effects;
 use crate::queue::figures::Figures;
 use crate::queue::memory::delivery_budget::{UNSETTLED_GROUP, add_reserve, has_reserve};
-use crate::queue::memory::departing::{DepartingLetter, DepartingLetters};
+use crate::queue::memory::departing::{DepartingLetters, TakenLetters};
 use crate::queue::memory::eviction::{Evictability, Stage};
 use crate::queue::placement::{Owner, Placement};
 use crate::queue::scratch::{KEEP, Scratch};
@@ -32,7 +32,6 @@ use fairlead_kernel::settings::{QueueKind, QueueSettings};
 use fairlead_kernel::topology::QueueUse;
 use fairlead_kernel::{ConnectionId, QueueId, Refusal, Sequence, SessionId, Time};
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -378,19 +377,14 @@ impl QueueCell {
     }
 
     /// See [`DepartingLetters::take`].
-    pub(super) fn take_dead_letters(&self, most: usize) -> Option<VecDeque<DepartingLetter>> {
+    pub(super) fn take_dead_letters(&self, most: usize) -> Option<TakenLetters> {
         self.inner.lock().departing.take(most)
     }
 
     /// See [`DepartingLetters::put_back`].
-    pub(super) fn put_dead_letters_back(&self, letters: VecDeque<DepartingLetter>, unloads: bool) -> bool {
+    pub(super) fn put_dead_letters_back(&self, letters: TakenLetters, unloads: bool) -> bool {
         let Inner { queue, departing, .. } = &mut *self.inner.lock();
         departing.put_back(letters, unloads.then_some(queue))
-    }
-
-    /// See [`DepartingLetters::note_round`].
-    pub(super) fn note_letter_round(&self, has_sent: bool, now: Time) -> bool {
-        self.inner.lock().departing.note_round(has_sent, now)
     }
 
     pub(super) fn unsent_dead_letters(&self) -> u64 {

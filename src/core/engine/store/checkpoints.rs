@@ -209,7 +209,7 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
             return self.repair(&segment, now).map(|()| true);
         }
         if let Some(segment) = store.segment_to_copy(now) {
-            return Compactor::new(&self.state).compact(store, segment, now).map(|()| true);
+            return Compactor::new(&self.state).compact_if_sparse(store, segment, now).map(|()| true);
         }
         Ok(measurement::measure_next(store, &self.state, now)?
             || store.schedules.lock().scrub.advance(&store.journal, now))
@@ -273,8 +273,8 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
         // A caller that has gone needs no answer.
         requests.into_iter().for_each(|request| _ = request.send(end));
         store.schedules.lock().compaction.copied.clear();
+        // This includes what others have written meanwhile, which limits the share of time that checkpoints take.
         let size = end.0 - from.0;
-        store.checkpoint_bytes.store(size, Ordering::Relaxed);
         store.checkpoint_at.store(end.0 + EVERY.max(size * TIMES), Ordering::Relaxed);
         tracing::debug!(bytes = size, "checkpoint created");
         Ok(true)
@@ -336,6 +336,7 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
             };
             save_queue(&mut checkpoint, id, snapshot, old)?;
         }
+        store.checkpoint_bytes.store(checkpoint.bytes(), Ordering::Relaxed);
         Ok(checkpoint.finish()?)
     }
 

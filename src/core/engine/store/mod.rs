@@ -60,7 +60,9 @@ use checkpoints::Schedules;
 use damage::Repairs;
 use fairlead_cluster_api::NodeId;
 use fairlead_cluster_api::replication::OnDisk;
-use fairlead_journal::{Events, Journal, Need, Part, Position, ReadError, Record, Space, StreamId};
+use fairlead_journal::{
+    Claim, Events, Journal, Need, Part, Position, Reach, ReadError, Record, Space, StreamId,
+};
 use fairlead_kernel::queue::{PagePlace, ReleasedPages, SavedEntry};
 use fairlead_kernel::session::Event;
 use fairlead_kernel::settings::QueueSettings;
@@ -433,20 +435,31 @@ impl Store {
         self.journal.room()
     }
 
-    /// The part of [`Store::room`] that lies in the journal's reserve. Of all dead letters, only due retries may use it.
-    pub(crate) fn room_in_reserve(&self) -> u64 {
-        self.journal.options().keep_free / 2
-    }
-
-    pub(crate) fn claim(&self) -> fairlead_journal::Claim {
+    pub(crate) fn claim(&self) -> Claim {
         self.journal.claim()
     }
 
+    /// Adds the bytes of a dead letter to a claim. Returns false if the letter has to wait. Only a due retry may use the
+    /// part of the room that lies in the journal's reserve, because its consumer can then free space.
+    pub(crate) fn claim_for_letter(
+        &self,
+        claim: &mut Claim,
+        bytes: u64,
+        is_due_retry: impl FnOnce() -> bool,
+    ) -> bool {
+        let in_reserve = self.journal.options().keep_free / 2;
+        if self.space() == Space::Full || (bytes > 0 && self.room() < bytes + in_reserve) {
+            is_due_retry() && (bytes == 0 || claim.add(bytes, Reach::Overhang))
+        } else {
+            bytes == 0 || claim.add(bytes, Reach::Room)
+        }
+    }
+
     /// Claims room for records of this size, also in the reserve. Returns `None` if they would stop the journal.
-    pub(crate) fn claim_with_reserve(&self, bytes: u64) -> Option<fairlead_journal::Claim> {
-        let mut claim = self.journal.claim_with_reserve();
+    pub(crate) fn claim_with_reserve(&self, bytes: u64) -> Option<Claim> {
+        let mut claim = self.journal.claim();
         // The end of a segment stays unused if the next record does not fit there.
-        claim.add(bytes.saturating_add(bytes / 8)).then_some(claim)
+        claim.add(bytes.saturating_add(bytes / 8), Reach::Reserve).then_some(claim)
     }
 
     /// Whether more than `bytes` wait for the disk, or so many that they could fill it before the alarm is raised.

@@ -43,6 +43,8 @@ pub struct Checkpoint {
     segments: Vec<SegmentEntry>,
     /// Parts that were appended for this checkpoint. Nothing needs them if it is not finished.
     appended: Vec<u64>,
+    /// The bytes of those parts.
+    bytes: u64,
     finished: bool,
 }
 
@@ -66,6 +68,7 @@ impl Journal {
             streams: BTreeMap::new(),
             segments,
             appended: Vec::new(),
+            bytes: 0,
             finished: false,
         })
     }
@@ -89,6 +92,12 @@ impl Checkpoint {
     #[must_use]
     pub fn begin(&self) -> Position {
         self.begin
+    }
+
+    /// The bytes of the parts that were appended so far.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// Add a stream's snapshot, in any number of parts. A part must not be longer than a record may be.
@@ -171,6 +180,7 @@ impl Checkpoint {
         let record = Record { stream, ..ESSENTIAL };
         let position = self.journal.shared.append(Class::Part, record, &[Part::Slice(part)], None)?;
         self.appended.push(position.0);
+        self.bytes += part.len() as u64;
         Ok(position.0)
     }
 

@@ -47,17 +47,17 @@ impl Journal {
         kept.map(|segment| segment.size).sum()
     }
 
-    /// The bytes of the segments after the newest checkpoint that are kept only because recovery would replay them.
+    /// The bytes of the mostly dead segments that were sealed after the newest checkpoint. Recovery would replay them, so
+    /// they can be neither recycled nor compacted before the next checkpoint.
     #[must_use]
     pub fn bytes_kept_for_replay(&self) -> u64 {
-        let begin = self.shared.root.lock().root.begin;
+        // The segments that a checkpoint has sealed itself must not cause the next one.
+        let end = self.shared.root.lock().root.parts.last().copied().unwrap_or(0);
+        if self.shared.checkpointing.load(Ordering::Acquire) {
+            return 0;
+        }
         let table = self.shared.table.read();
-        let kept = table.iter().filter(|segment| {
-            segment.state == State::Sealed
-                && segment.first >= begin
-                && segment.counts.live.load(Ordering::Acquire) == 0
-                && segment.counts.pinned.load(Ordering::Acquire) == 0
-        });
+        let kept = table.iter().filter(|it| it.state == State::Sealed && it.end > end && it.is_sparse());
         kept.map(|segment| segment.size).sum()
     }
 

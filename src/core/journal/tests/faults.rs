@@ -9,8 +9,8 @@ use crate::world::{ObservedEvents, World, options};
 use fairlead_journal::backend::simulated::{Disk, Faults, Random};
 use fairlead_journal::format::VERSION;
 use fairlead_journal::{
-    Backend, Error, Journal, Kind, Need, Part, Position, ReadError, Record, Refused, SegmentId, Space, Step,
-    Stopped, StreamId,
+    Backend, Error, Journal, Kind, Need, Part, Position, Reach, ReadError, Record, Refused, SegmentId, Space,
+    Step, Stopped, StreamId,
 };
 
 /// A journal with a few segments and some checkpoints, which was stopped in order.
@@ -441,14 +441,37 @@ fn the_room_counts_pending_records_and_claims_and_all_of_it_can_be_written() {
     assert!(room > 1 << 19 && room < 1 << 20, "{room}");
 
     let mut claim = opened.journal.claim();
-    assert!(claim.add(room - 100) && !opened.journal.claim().add(101) && !claim.add(101));
+    assert!(claim.add(room - 100, Reach::Room));
+    assert!(!opened.journal.claim().add(101, Reach::Room) && !claim.add(101, Reach::Room));
     assert_eq!(opened.journal.room(), 100);
     drop(claim);
 
     let essential = Record { need: Need::Essential, ..item(1) };
-    while opened.journal.claim().add(1000) {
+    while opened.journal.claim().add(1000, Reach::Room) {
         opened.journal.append(essential, &[Part::Slice(&[0; 400])]).expect("taken");
     }
     while matches!(opened.writer.step(), Step::Durable(_)) {}
     assert_eq!(opened.journal.pending(), 0);
+}
+
+#[test]
+fn only_some_claims_reach_beyond_the_room() {
+    let options = fairlead_journal::Options { keep_free: 256 << 10, ..options() };
+    let (disk, events) = (Arc::new(Disk::new(1, 1 << 20)), Box::new(ObservedEvents::default()));
+    let mut opened =
+        Journal::open(disk, options, events, &mut Owner::default()).expect("an empty disk opens");
+    opened.keeper.step().expect("the disk works");
+    let (journal, without_checkpoint) = (&opened.journal, opened.journal.room());
+    let fits = |bytes, reach| journal.claim().add(bytes, reach);
+
+    journal.keep_room_for_checkpoint(256 << 10);
+    opened.keeper.step().expect("the disk works");
+    assert!(!fits(without_checkpoint, Reach::Room));
+    assert!(fits(without_checkpoint, Reach::Checkpoint) && !fits(without_checkpoint + 1, Reach::Checkpoint));
+
+    let mut claim = journal.claim();
+    assert!(claim.add(journal.room() - 1, Reach::Room));
+    assert!(!fits(256 << 10, Reach::Overhang));
+    assert!(claim.add(1000, Reach::Overhang));
+    assert!(!fits(1, Reach::Overhang) && fits(1000, Reach::Reserve));
 }

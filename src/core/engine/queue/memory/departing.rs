@@ -4,7 +4,6 @@
 
 use crate::queue::Stall;
 use crate::runtime::{Charge, Holder, MemoryAccount, OVERHEAD, Runtime};
-use fairlead_kernel::Time;
 use fairlead_kernel::effect::{DeadLetter, Effects};
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::Queue;
@@ -28,6 +27,12 @@ struct Sending {
     account: MemoryAccount,
     charge: Charge,
     stall: Stall,
+}
+
+/// The first letters of a queue, and how long they have waited. Drop this if all of them were sent.
+pub(crate) struct TakenLetters {
+    pub(super) letters: VecDeque<DepartingLetter>,
+    pub(super) stall: Stall,
 }
 
 #[derive(Debug)]
@@ -75,31 +80,22 @@ impl DepartingLetters {
     }
 
     /// Takes at most `most` letters. Returns `None` if no letter is left, which ends the task's turn to send.
-    pub(crate) fn take(&mut self, most: usize) -> Option<VecDeque<DepartingLetter>> {
+    pub(crate) fn take(&mut self, most: usize) -> Option<TakenLetters> {
         self.0.take_if(|sending| sending.letters.is_empty());
         let sending = self.0.as_mut()?;
         let letters: VecDeque<_> = sending.letters.drain(..sending.letters.len().min(most)).collect();
         sending.examined = sending.examined.saturating_sub(letters.len());
         sending.bytes -= letters.iter().map(|it| memory_of(&it.letter)).sum::<u64>();
         sending.charge.set(&sending.account, sending.bytes);
-        Some(letters)
-    }
-
-    /// Notes whether a round has sent any letter. Returns true if none was sent for a long time.
-    pub(crate) fn note_round(&mut self, has_sent: bool, now: Time) -> bool {
-        let Some(sending) = &mut self.0 else { return false };
-        if has_sent {
-            sending.stall.reset();
-        } else {
-            sending.stall.note_wait(now);
-        }
-        sending.stall.take_if_due(now)
+        Some(TakenLetters { letters, stall: std::mem::take(&mut sending.stall) })
     }
 
     /// Returns letters that were taken and not sent. If `queue` is given, all letters then wait without their bodies, as
     /// far as the journal has those. Returns whether that has freed memory.
-    pub(crate) fn put_back(&mut self, letters: VecDeque<DepartingLetter>, queue: Option<&mut Queue>) -> bool {
+    pub(crate) fn put_back(&mut self, taken: TakenLetters, queue: Option<&mut Queue>) -> bool {
         let Some(sending) = &mut self.0 else { return false };
+        let TakenLetters { letters, stall } = taken;
+        sending.stall = stall;
         let count = letters.len();
         for it in letters.into_iter().rev() {
             sending.bytes += memory_of(&it.letter);

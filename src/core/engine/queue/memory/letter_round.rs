@@ -7,7 +7,7 @@ use crate::queue::dead_letters::{QueuedDeadLetter, Route};
 use crate::queue::scratch::Scratch;
 use crate::queue::{Queues, is_due_retry, is_retry, requeue_retries};
 use crate::store::SHARE_FROM;
-use fairlead_journal::{Claim, Space};
+use fairlead_journal::Claim;
 use fairlead_kernel::effect::DeadLetter;
 use fairlead_kernel::message::{DeathReason, Message};
 use fairlead_kernel::queue::{READ_AHEAD, RebuiltLetter};
@@ -51,11 +51,16 @@ impl Queues {
         let (max_copies, mut waiting) = (MAX_COPIES / sources.len().max(1), Vec::new());
 
         for source in sources {
-            let Some(mut letters) = source.take_dead_letters(most) else { continue };
-            let taken = letters.len();
-            let waits = !self.fill_round(&mut round, (&source, &mut letters), max_copies, scratch, now);
-            let is_stalled = source.note_letter_round(letters.len() < taken, now);
-            if !letters.is_empty() && source.put_dead_letters_back(letters, waits) {
+            let Some(mut taken) = source.take_dead_letters(most) else { continue };
+            let count = taken.letters.len();
+            let waits = !self.fill_round(&mut round, (&source, &mut taken.letters), max_copies, scratch, now);
+            if taken.letters.len() < count {
+                taken.stall.reset();
+            } else {
+                taken.stall.note_wait(now);
+            }
+            let is_stalled = taken.stall.take_if_due(now);
+            if !taken.letters.is_empty() && source.put_dead_letters_back(taken, waits) {
                 // This counts the queue's memory again.
                 source.enter(self, scratch, now, |_| ());
             }
@@ -76,9 +81,9 @@ impl Queues {
     /// Returns the waiting letters that are bound for a retry queue to their source.
     #[cold]
     fn requeue_stalled_retries(&self, source: &Arc<QueueCell>, scratch: &mut Scratch, now: Time) {
-        let Some(mut letters) = source.take_dead_letters(usize::MAX) else { return };
+        let Some(mut taken) = source.take_dead_letters(usize::MAX) else { return };
         let mut requeued = Vec::new();
-        letters.retain(|DepartingLetter { letter, .. }| {
+        taken.letters.retain(|DepartingLetter { letter, .. }| {
             let sequence = letter.sequence.filter(|_| {
                 letter.taken_by.as_ref().is_none_or(Vec::is_empty)
                     && is_retry(
@@ -90,7 +95,7 @@ impl Queues {
             requeued.extend(sequence);
             sequence.is_none()
         });
-        source.put_dead_letters_back(letters, true);
+        source.put_dead_letters_back(taken, true);
         if !requeued.is_empty() {
             requeue_retries(self, source, &requeued, scratch, now);
         }
@@ -111,11 +116,9 @@ impl Queues {
             let route = self.dead_letter_route(source, &next.letter, scratch);
             let body = next.unloaded + Message::view(&next.letter.message).body.len();
             let bytes = disk_bytes(&next.letter.message, body, local_copies(&next.letter, &route));
-            let is_scarce = self.store.as_ref().is_some_and(|store| {
-                store.space() == Space::Full || (bytes > 0 && store.room() < bytes + store.room_in_reserve())
-            });
-            let is_held = is_scarce && !is_due_retry(next.letter.reason, &route.targets);
-            if is_held || round.claim.as_mut().is_some_and(|claim| !claim.add(bytes)) {
+            if let (Some(store), Some(claim)) = (&self.store, &mut round.claim)
+                && !store.claim_for_letter(claim, bytes, || is_due_retry(next.letter.reason, &route.targets))
+            {
                 letters.push_front(next);
                 return false;
             }

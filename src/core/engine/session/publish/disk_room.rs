@@ -8,8 +8,8 @@ use crate::queue::{BatchScratch, QueueCell};
 use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
 use crate::session::publish::batch::Batch;
-use crate::store::SHARE_FROM;
-use fairlead_journal::Claim;
+use crate::store::{SHARE_FROM, Store};
+use fairlead_journal::{Claim, Reach};
 use fairlead_kernel::queue::{DiscardReason, Source};
 use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::session::Publish;
@@ -23,6 +23,8 @@ const RECORD_BYTES: u64 = 128;
 const NEGLIGIBLE: u64 = 64;
 /// A connection is read in small pieces while there is room for fewer than this many of its widest batches.
 const WIDE_BATCHES: u64 = 4;
+/// A batch of up to this many bytes is not refused for the sake of a checkpoint. The alarm blocks its publisher next.
+const SMALL_BATCH: u64 = 2 << 20;
 /// A retained value, such as a will, may use the reserve up to this many bytes.
 const SMALL_VALUE: usize = 64 << 10;
 /// A group's leader needs this many times the room of a message, because the other leaders fill the same disks at the same
@@ -76,10 +78,8 @@ impl DiskRoom {
         let at_most = |publish: u32| record_bytes(&batch.publishes[publish as usize].message, true);
         let bytes: u64 = lists.assignments.iter().map(|it| at_most(it.publish)).sum();
         // Dead letters from another node would be lost if they were refused.
-        (bytes > store.room() / NEGLIGIBLE && batch.publishes[0].source == Source::Client).then(|| {
-            let reserve = is_protocol_state(batch, lists).then(|| store.claim_with_reserve(0)).flatten();
-            self.claim_each(batch, lists, reserve.unwrap_or_else(|| store.claim()), store.room())
-        })
+        (bytes > store.room() / NEGLIGIBLE && batch.publishes[0].source == Source::Client)
+            .then(|| self.claim_each(batch, lists, store))
     }
 
     #[cold]
@@ -87,15 +87,21 @@ impl DiskRoom {
         &mut self,
         batch: &Batch<'_, '_>,
         lists: &BatchScratch,
-        mut claim: Claim,
-        room: u64,
+        store: &Store,
     ) -> (Claim, Option<Excess>) {
-        let needs = bytes_of_each(batch, lists);
+        let (needs, mut claim, room) = (bytes_of_each(batch, lists), store.claim(), store.room());
         let bytes = needs.iter().sum();
+        let reach = if is_protocol_state(batch, lists) {
+            Reach::Reserve
+        } else if bytes <= SMALL_BATCH {
+            Reach::Checkpoint
+        } else {
+            Reach::Room
+        };
         if lists.assignments.len() > needs.len() {
             self.widest_batch = self.widest_batch.max(bytes);
         }
-        let Some(first) = needs.iter().position(|bytes| *bytes > 0 && !claim.add(*bytes)) else {
+        let Some(first) = needs.iter().position(|bytes| *bytes > 0 && !claim.add(*bytes, reach)) else {
             return (claim, None);
         };
         // Later messages must not overtake a refused one.

@@ -4,7 +4,7 @@
 use crate::store::live_state::LiveState;
 use crate::store::records::entries::{Page, decode_page};
 use crate::store::{Store, if_present, message_records};
-use fairlead_journal::{Measurement, Position, ReadError, SegmentId, SegmentUsage, Space};
+use fairlead_journal::{Measured, Measurement, Position, ReadError, SegmentId, SegmentUsage, Space};
 use fairlead_kernel::Time;
 use fairlead_kernel::queue::StoredPage;
 use std::collections::BTreeMap;
@@ -90,19 +90,29 @@ pub(in crate::store) fn measure_next(
         return Ok(false);
     }
     let Some(segment) = schedule.next(store.journal.usage(), space, now) else { return Ok(false) };
-    let Some(mut measurement) = store.journal.measure(segment) else { return Ok(false) };
-    let (pages, visits) = add_from_memory(state, &mut measurement);
-    let page_bytes = add_from_pages(store, pages, &mut measurement)?;
-    let measured = measurement.finish()?;
+    let Some((measured, cost)) = measure(store, state, segment)? else { return Ok(false) };
     if let Some(watched) = schedule.segments.get_mut(&segment) {
         (watched.usage.unmeasured, watched.tolerated) =
             (0, measured.bytes / PRECISION / measured.largest.max(1));
     }
-    let cost = visits * VISIT_BYTES + page_bytes + measured.read;
     let rate = if space == Space::Enough { RATES.0 } else { RATES.1 };
     schedule.not_before = now.after_milliseconds(1 + cost * 1000 / rate);
     tracing::debug!(segment = segment.0, bytes = measured.bytes, "measured a segment's live bytes");
     Ok(true)
+}
+
+/// Corrects the live bytes of a segment, unless it was recycled. Also returns the cost, in bytes that were read.
+pub(super) fn measure(
+    store: &Store,
+    state: &impl LiveState,
+    segment: SegmentId,
+) -> Result<Option<(Measured, u64)>, ReadError> {
+    let Some(mut measurement) = store.journal.measure(segment) else { return Ok(None) };
+    let (pages, visits) = add_from_memory(state, &mut measurement);
+    let page_bytes = add_from_pages(store, pages, &mut measurement)?;
+    let measured = measurement.finish()?;
+    let cost = visits * VISIT_BYTES + page_bytes + measured.read;
+    Ok(Some((measured, cost)))
 }
 
 /// Adds the records that are named in memory. Returns the pages that concern the segment, and the number of queues

@@ -65,6 +65,24 @@ impl<'a, L: LiveState> Compactor<'a, L> {
         Compactor { state }
     }
 
+    /// Compacts a segment that [`Store::segment_to_copy`] has chosen by an estimate. If space is low, the segment is measured
+    /// first: the estimate is far too low after the release of many small records, and the copies would use up the reserve.
+    pub(super) fn compact_if_sparse(
+        &self,
+        store: &Store,
+        segment: SegmentId,
+        now: Time,
+    ) -> Result<(), ReadError> {
+        if store.space() != Space::Enough {
+            measurement::measure(store, self.state, segment)?;
+            if !store.journal.victims().contains(&segment) || !store.has_room_to_copy(segment) {
+                store.schedules.lock().compaction.copied.remove(&segment);
+                return Ok(());
+            }
+        }
+        self.compact(store, segment, now)
+    }
+
     /// Copy what lives in a segment to the end of the journal, so that the segment can be deleted.
     pub(super) fn compact(&self, store: &Store, segment: SegmentId, now: Time) -> Result<(), ReadError> {
         let Some(range) = store.journal.range_of(segment) else { return Ok(()) };
@@ -175,8 +193,11 @@ impl Store {
             }
             now.since(*since) >= EMPTYING_FOR || self.journal.space() != Space::Enough
         };
-        let fits = |segment| self.claim_with_reserve(self.journal.live_bytes_of(segment)).is_some();
-        victims.into_iter().find(|segment| stays(segment) && fits(*segment) && copied.insert(*segment))
+        victims.into_iter().find(|it| stays(it) && self.has_room_to_copy(*it) && copied.insert(*it))
+    }
+
+    fn has_room_to_copy(&self, segment: SegmentId) -> bool {
+        self.claim_with_reserve(self.journal.live_bytes_of(segment)).is_some()
     }
 
     /// Copy a message of a page. The copy has the entry's sequence, by which a salvage finds it without the page.

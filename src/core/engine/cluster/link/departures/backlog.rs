@@ -63,8 +63,8 @@ impl Disk<'_> {
         };
         let bytes = disk_bytes(message, Message::view(message).body.len(), departure.targets.len());
         let needed = DISK_SHARES * self.in_flight.bytes() + bytes;
-        let fits = needed + store.room_in_reserve() <= store.room()
-            || (needed <= store.room() && departure.is_due_retry());
+        // The leader claims the room when the transfer arrives.
+        let fits = store.claim_for_letter(&mut store.claim(), needed, || departure.is_due_retry());
         if fits {
             departure.in_flight.set(self.in_flight, bytes.next_multiple_of(LEAST_CHARGE));
         }
