@@ -11,6 +11,14 @@ from support.waiting import until
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 
+def start_nodes(members, count):
+    nodes = members.planned(count) if count > 1 else [members.make(kind=SingleNode)]
+    start(*(on_small_volume(node, 256) for node in nodes))
+    if count > 1:
+        until(lambda: are_current(together(*nodes)), "the groups are founded")
+    return nodes
+
+
 def test_dead_letters_leave_the_reserve_to_the_consumers(members):
     """The two queues share their segments, so a dead letter needs new space and frees none."""
     start(node := on_small_volume(members.make(kind=SingleNode), 512))
@@ -50,10 +58,7 @@ def test_a_large_dead_letter_waits_for_room(members):
 
 @pytest.mark.parametrize(("count", "subscribers", "messages", "size"), [(1, 100, 1200, 3000), (3, 12, 120, MIB)])
 def test_dead_letters_that_fan_out_wait_for_room(members, count, subscribers, messages, size):
-    nodes = members.planned(3) if count == 3 else [members.make(kind=SingleNode)]
-    start(*(on_small_volume(node, 256) for node in nodes))
-    if count == 3:
-        until(lambda: are_current(together(*nodes)), "the groups are founded")
+    nodes = start_nodes(members, count)
     node, channel, quorum = nodes[0], nodes[0].channel(), {"x-queue-type": "quorum"}
     queues = declare_subscribers(channel, subscribers, arguments=quorum)
     channel.queue_declare("expiring", durable=True, arguments=quorum | {"x-dead-letter-exchange": "amq.fanout"})
@@ -105,10 +110,7 @@ def test_consumers_drain_a_full_disk_while_rejected_messages_wait(members, size)
 @pytest.mark.parametrize(("count", "size"), [(1, 100_000), (1, 3000), (3, 100_000)])
 def test_a_retry_loop_continues_at_a_full_disk(members, count, size):
     """Every message is rejected or waits in the retry queue, so the worker has nothing to acknowledge."""
-    nodes = members.planned(3) if count == 3 else [members.make(kind=SingleNode)]
-    start(*(on_small_volume(node, 256) for node in nodes))
-    if count == 3:
-        until(lambda: are_current(together(*nodes)), "the groups are founded")
+    nodes = start_nodes(members, count)
     node, channel = nodes[0], nodes[0].channel()
     for queue, target, more in ("work", "retry", {}), ("retry", "work", {"x-message-ttl": 2000}):
         channel.queue_declare(queue, durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": target} | more)
@@ -170,10 +172,7 @@ def test_dead_letters_wait_for_a_leader_whose_disk_is_fuller_than_their_source(m
 @pytest.mark.parametrize("count", [1, 3])
 def test_due_retries_reach_their_worker_although_the_disk_is_full(members, count):
     """No rejected message waits, and other dead letters have filled the disk."""
-    nodes = members.planned(3) if count == 3 else [members.make(kind=SingleNode)]
-    start(*(on_small_volume(node, 256) for node in nodes))
-    if count == 3:
-        until(lambda: are_current(together(*nodes)), "the groups are founded")
+    nodes = start_nodes(members, count)
     node, channel, outstanding = nodes[0], nodes[0].channel(), set(range(1500))
     for queue, target in ("work", "retry"), ("retry", "work"):
         channel.queue_declare(queue, durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": target})

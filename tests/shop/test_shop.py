@@ -9,7 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from shop import daily_operations, outages, services
+from cluster.small_volumes import on_small_volume
+from shop import daily_operations, full_disk, outages, services
 from shop.application import QUEUES, Shop
 from shop.clients import Pika
 from shop.deployments import Cluster, Single
@@ -72,6 +73,21 @@ def test_the_healthy_shop_has_no_findings(members, kind):
             shop.check_service()
             for node in shop.deployment.nodes:
                 assert not finding_series(node), node.api.get("findings")
+
+
+@long
+@pytest.mark.parametrize("kind", [Single, Cluster])
+def test_a_full_disk(members, kind):
+    deployment = kind(members)
+    for node in deployment.nodes:
+        on_small_volume(node, full_disk.VOLUME_MIB)
+    with closing(Shop(deployment.start())) as shop:
+        shop.open()
+        shop.extend(Single(members).start())
+        shop.add_history()
+        full_disk.upload_too_much(shop)
+        full_disk.expire_an_import(shop)
+        shop.take_stock()
 
 
 @long
