@@ -435,6 +435,12 @@ impl Store {
         self.journal.room()
     }
 
+    /// Whether the disk is full, or becomes so when the next segment begins.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        let reserve = self.journal.options().keep_free;
+        self.space() == Space::Full || self.room() <= reserve + reserve / 4
+    }
+
     pub(crate) fn claim(&self) -> Claim {
         self.journal.claim()
     }

@@ -44,19 +44,13 @@ pub(super) struct Disk<'a> {
 impl Disk<'_> {
     /// Counts a transfer as in flight. Returns false if it has to wait for space.
     fn admits(self, departure: &mut Departure) -> bool {
-        let (is_for_group, is_full) = (
-            matches!(departure.node, Place::Group(_)),
-            self.store.is_some_and(|it| it.space() == Space::Full),
-        );
-        let is_held = if is_for_group && is_full {
-            // Stopping here leaves the followers some slack, because their journals are not quite the same. Only a retry
-            // loop goes on, as far as the room of this node's disk allows.
-            !departure.is_due_retry()
-        } else {
-            self.nodes
-                .node_peers()
-                .any(|peer| (is_for_group || peer.place == departure.node) && peer.is_full())
-        };
+        let is_for_group = matches!(departure.node, Place::Group(_));
+        let here = self.store.filter(|_| is_for_group);
+        let mut peers = self.nodes.node_peers().filter(|peer| is_for_group || peer.place == departure.node);
+        // Stopping at the first full disk leaves the replicas some slack, because their journals are not quite the same.
+        let is_full = here.is_some_and(|it| it.space() == Space::Full) || peers.any(|peer| peer.is_full());
+        // A retry loop goes on if this node's disk is about as full, because its room then says how much the others have.
+        let is_held = is_full && !(here.is_some_and(Store::is_nearly_full) && departure.is_due_retry());
         let (Some(store), Some(message), true) = (self.store, &departure.message, is_for_group && !is_held)
         else {
             return !is_held;
