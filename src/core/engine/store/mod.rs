@@ -6,6 +6,7 @@
 //! - `queue_log`, `message_writer`, `shared_bodies`, `recorded_position`: appending records
 //! - `waiting_for_disk`: responses that wait for a disk write
 //! - `unsynced`: noticing a disk that hangs
+//! - `letter_room`: the disk space that dead letters may use
 //! - `reading`: reading messages that are only on disk
 //! - `checkpoints`, `compaction`: limiting recovery time and disk usage, for the broker's `live_state`
 //! - `damage`: finding damage, and repairing or salvaging what it has hit
@@ -21,6 +22,7 @@ pub(crate) mod damage;
 mod figures;
 pub(crate) mod group;
 mod group_commit;
+mod letter_room;
 mod live_state;
 mod message_writer;
 mod queue_log;
@@ -69,6 +71,7 @@ use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::topology::{Topology, TopologyCommand};
 use fairlead_kernel::{ConnectionId, QueueId};
 use group_commit::GroupCommit;
+use letter_room::LetterRoom;
 use parking_lot::Mutex;
 use records::prepared_branches::PreparedBranches;
 use shared_bodies::RecordedBodies;
@@ -435,30 +438,12 @@ impl Store {
         self.journal.room()
     }
 
-    /// Whether the disk is full, or becomes so when the next segment begins.
-    pub(crate) fn is_nearly_full(&self) -> bool {
-        let reserve = self.journal.options().keep_free;
-        self.space() == Space::Full || self.room() <= reserve + reserve / 4
-    }
-
     pub(crate) fn claim(&self) -> Claim {
         self.journal.claim()
     }
 
-    /// Adds the bytes of a dead letter to a claim. Returns false if the letter has to wait. Only a due retry may use the
-    /// part of the room that lies in the journal's reserve, because its consumer can then free space.
-    pub(crate) fn claim_for_letter(
-        &self,
-        claim: &mut Claim,
-        bytes: u64,
-        is_due_retry: impl FnOnce() -> bool,
-    ) -> bool {
-        let in_reserve = self.journal.options().keep_free / 2;
-        if self.space() == Space::Full || (bytes > 0 && self.room() < bytes + in_reserve) {
-            is_due_retry() && (bytes == 0 || claim.add(bytes, Reach::Overhang))
-        } else {
-            bytes == 0 || claim.add(bytes, Reach::Room)
-        }
+    pub(crate) fn letter_room(&self) -> LetterRoom<'_> {
+        LetterRoom::new(&self.journal)
     }
 
     /// Claims room for records of this size, also in the reserve. Returns `None` if they would stop the journal.

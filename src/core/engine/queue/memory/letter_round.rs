@@ -117,7 +117,9 @@ impl Queues {
             let body = next.unloaded + Message::view(&next.letter.message).body.len();
             let bytes = disk_bytes(&next.letter.message, body, local_copies(&next.letter, &route));
             if let (Some(store), Some(claim)) = (&self.store, &mut round.claim)
-                && !store.claim_for_letter(claim, bytes, || is_due_retry(next.letter.reason, &route.targets))
+                && !store
+                    .letter_room()
+                    .admits(claim, bytes, || is_due_retry(next.letter.reason, &route.targets))
             {
                 letters.push_front(next);
                 return false;

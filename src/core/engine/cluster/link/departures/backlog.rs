@@ -50,7 +50,8 @@ impl Disk<'_> {
         // Stopping at the first full disk leaves the replicas some slack, because their journals are not quite the same.
         let is_full = here.is_some_and(|it| it.space() == Space::Full) || peers.any(|peer| peer.is_full());
         // A retry loop goes on if this node's disk is about as full, because its room then says how much the others have.
-        let is_held = is_full && !(here.is_some_and(Store::is_nearly_full) && departure.is_due_retry());
+        let is_held = is_full
+            && !(here.is_some_and(|it| it.letter_room().is_nearly_full()) && departure.is_due_retry());
         let (Some(store), Some(message), true) = (self.store, &departure.message, is_for_group && !is_held)
         else {
             return !is_held;
@@ -58,7 +59,7 @@ impl Disk<'_> {
         let bytes = disk_bytes(message, Message::view(message).body.len(), departure.targets.len());
         let needed = DISK_SHARES * self.in_flight.bytes() + bytes;
         // The leader claims the room when the transfer arrives.
-        let fits = store.claim_for_letter(&mut store.claim(), needed, || departure.is_due_retry());
+        let fits = store.letter_room().admits(&mut store.claim(), needed, || departure.is_due_retry());
         if fits {
             departure.in_flight.set(self.in_flight, bytes.next_multiple_of(LEAST_CHARGE));
         }
