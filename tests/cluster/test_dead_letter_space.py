@@ -184,7 +184,8 @@ def test_due_retries_reach_their_worker_although_the_disk_is_full(members, count
     for _ in range(1500 * count):
         channel.basic_publish("", "expiring", bytes(3000), PERSISTENT)
     node.api.put("policies/%2F/expire", pattern="^expiring$", definition={"message-ttl": 1})
-    until(lambda: all("the disk is full" in it.log() for it in nodes), "the full disks", deadline=120, pause=0.2)
+    # The letters stop at the first full disk.
+    until(lambda: any("the disk is full" in it.log() for it in nodes), "a full disk", deadline=120, pause=0.2)
 
     node.api.put("policies/%2F/due", pattern="^retry$", definition={"message-ttl": 1})
     channel = node.channel()
