@@ -6,7 +6,9 @@ use axum::http::StatusCode;
 
 pub(crate) fn add(routes: &mut Routes) {
     routes.post(&["/api/exchanges/{vhost}/{name}/publish"], publish::publish, "Publish a message");
-    routes.post(&["/api/mqtt/retained/{vhost}"], publish::retain, "Set a retained MQTT message");
+    routes
+        .post(&["/api/mqtt/retained/{vhost}"], publish::retain, "Set a retained MQTT message")
+        .may_fail_with(StatusCode::CONFLICT);
     routes.post(
         &["/api/exchanges/{vhost}/{name}/route"],
         route::route,
