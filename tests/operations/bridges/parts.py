@@ -120,8 +120,13 @@ class ClusterNode(Bridging, Member):
 
 class Rabbit(Side):
     def __init__(self, server):
-        self.name, self.port, self.http, self.kill_and_start = "rabbit", server.port, server.http, server.kill_and_start
+        self.name, self.port, self.http, self.server = "rabbit", server.port, server.http, server
         self.mqtt_port, self.stream_port = server.mqtt_port, server.stream_port
+
+    def kill_and_start(self):
+        # RabbitMQ saves its list of quorum queues with a delay. A queue that is missing there never confirms again.
+        self.server.ctl("eval", "[ok = dets:sync(Table) || Table <- dets:all()].")
+        self.server.kill_and_start()
 
 
 class Relay(socketserver.ThreadingTCPServer):
