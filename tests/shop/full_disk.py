@@ -29,7 +29,8 @@ def expire_an_import(shop):
     channel.exchange_declare("shop.expired", "direct", durable=True)
     channel.queue_declare("imports", durable=True, arguments={"x-dead-letter-exchange": "shop.expired"})
     channel.queue_bind("imports", "shop", "import.*")
-    for queue, key in ("images", "none"), ("images.expired", "import.image"), ("items", "import.item"):
+    channel.queue_declare("images", durable=True)
+    for queue, key in ("images.expired", "import.image"), ("items", "import.item"):
         channel.queue_declare(queue, durable=True)
         channel.queue_bind(queue, "shop.expired", key)
     for number in range(1900):

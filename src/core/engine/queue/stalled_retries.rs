@@ -3,7 +3,7 @@
 //! A rejected message needs disk space to enter its retry queue, and again to come back. If a whole backlog waits for that,
 //! the consumers have nothing to acknowledge, and nothing frees space. Two rules keep messages within their reach:
 //!
-//! - A message that comes back from a retry queue may use half of the journal's reserve.
+//! - A message that comes back from a retry queue may extend into the journal's reserve, as `LetterRoom` describes.
 //! - A rejected message that cannot enter its retry queue returns to its own queue, as it would after a restart.
 //!
 //! Other dead letters keep waiting, because a consumer or a purge of their target frees space.

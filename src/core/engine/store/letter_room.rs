@@ -1,7 +1,7 @@
 //! The disk space that dead letters may use.
 //!
-//! No alarm blocks them, so they wait by themselves when only the journal's reserve is left. A due retry may use half of
-//! the reserve, because its consumer can then free space.
+//! No alarm blocks them, so they wait by themselves when only the journal's reserve is left. A due retry that begins in
+//! the journal's room may extend into the reserve, because its consumer can then free space.
 
 use fairlead_journal::{Claim, Journal, Reach, Space};
 

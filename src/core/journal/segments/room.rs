@@ -11,13 +11,13 @@ use crate::journal::{Journal, Shared};
 /// The part of the disk that a claim may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
-    /// The room, which leaves half of the reserve, and the space for the next checkpoint.
+    /// The room. It includes neither the second half of the reserve nor the space for the next checkpoint.
     Room,
     /// Also the space for the next checkpoint. A checkpoint that is being written takes the room at once, before
     /// publishers can be blocked.
     Checkpoint,
-    /// Also the reserve, for owners that cannot free space without writing. A part is left for settlements and
-    /// checkpoints.
+    /// The room and seven eighths of the reserve, for owners that cannot free space without writing. The last eighth is
+    /// left for settlements, and the space for the next checkpoint is not included.
     Reserve,
     /// The same, but only for records that begin in the room. The room ends with a segment, and that segment cannot be
     /// recycled before a record has begun the next one.
