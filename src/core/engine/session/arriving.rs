@@ -11,6 +11,9 @@ const MEDIUM_BYTES: u64 = 1 << 20;
 /// While memory is scarce, a connection reads this many bytes at a time, and any longer message counts as large.
 /// Otherwise the first reads of a few thousand connections would exceed the limit.
 const SCARCE_BYTES: usize = 8 << 10;
+/// Incomplete messages can reach the bound at which connections are closed while the process still has ample memory. So
+/// memory also counts as scarce above this many shares. With fewer, one large message would slow down all other senders.
+const AMPLE_SHARES: u64 = 3;
 /// A smaller decrease is the framing of a part that has moved from the read buffer to its message.
 const FRAMING_BYTES: u64 = 1 << 10;
 
@@ -29,13 +32,12 @@ fn share(memory: &Memory) -> u64 {
 #[inline]
 fn is_scarce(runtime: &Runtime) -> bool {
     let memory = runtime.memory();
-    match memory.process().level() {
-        MemoryLevel::Ample => runtime.pressure().memory(),
-        MemoryLevel::Tight => {
-            runtime.pressure().memory() || memory.account(Holder::Arriving).bytes() > share(memory)
-        }
-        MemoryLevel::High | MemoryLevel::Critical | MemoryLevel::Exhausted => true,
-    }
+    let shares = match memory.process().level() {
+        MemoryLevel::Ample => AMPLE_SHARES,
+        MemoryLevel::Tight => 1,
+        MemoryLevel::High | MemoryLevel::Critical | MemoryLevel::Exhausted => return true,
+    };
+    runtime.pressure().memory() || memory.account(Holder::Arriving).bytes() > shares * share(memory)
 }
 
 /// The limit of detached sessions is enough to bound replay buffers of this size.

@@ -79,6 +79,21 @@ fn large_messages_beyond_their_share_arrive_one_at_a_time() {
     assert!([first, second, small].iter_mut().all(|connection| connection.next_urgent().is_none()));
 }
 
+#[test]
+fn the_first_reads_of_many_senders_close_no_connection() {
+    const LIMIT: u64 = 256 << 20;
+    let broker =
+        broker_with(Settings { memory_limit: LIMIT, arriving_bytes: LIMIT / 3, ..Settings::default() });
+    let mut senders =
+        Vec::from_iter((0..2500).map(|_| broker.connect(endpoints(), broker.clock().now()).unwrap()));
+    let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+    for sender in &mut senders {
+        assert!(sender.poll_caught_up(&mut context).is_ready());
+        sender.holds_incomplete(sender.read_limit().unwrap_or(64 << 10) as u64);
+    }
+    assert!(senders.iter_mut().all(|sender| sender.next_urgent().is_none()));
+}
+
 fn host(queues: &[&str], policies: Vec<PolicyDefinition>) -> DeclaredHost {
     let queues = queues.iter().map(|name| ((*name).to_owned(), QueueSettings::default())).collect();
     DeclaredHost { name: "/".to_owned(), queues, policies, ..DeclaredHost::default() }
