@@ -12,7 +12,8 @@ const MEDIUM_BYTES: u64 = 1 << 20;
 /// Otherwise the first reads of a few thousand connections would exceed the limit.
 const SCARCE_BYTES: usize = 8 << 10;
 /// Incomplete messages can reach the bound at which connections are closed while the process still has ample memory. So
-/// memory also counts as scarce above this many shares. With fewer, one large message would slow down all other senders.
+/// memory also counts as scarce above this many shares, an eighth of the limit. Only a message of that size slows down
+/// the other senders by itself; with fewer shares, smaller ones would.
 const AMPLE_SHARES: u64 = 3;
 /// A smaller decrease is the framing of a part that has moved from the read buffer to its message.
 const FRAMING_BYTES: u64 = 1 << 10;
