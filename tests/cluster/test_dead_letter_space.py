@@ -65,7 +65,8 @@ def test_dead_letters_that_fan_out_wait_for_room(members, count, subscribers, me
     for _ in range(messages):
         channel.basic_publish("", "expiring", bytes(size), PERSISTENT)
     node.api.put("policies/%2F/expire", pattern="^expiring$", definition={"message-ttl": 1})
-    until(lambda: "the disk is full" in node.log(), "the full disk", deadline=120, pause=0.2)
+    # Dead letters stop when some nodes are full, so the others may stay a segment short of it.
+    until(lambda: any("the disk is full" in it.log() for it in nodes), "a full disk", deadline=120, pause=0.2)
 
     purged, channel = [], node.channel()
 
