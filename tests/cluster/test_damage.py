@@ -47,6 +47,10 @@ def total(nodes, name):
     return sum(node.metrics()[f"fairlead_{name}"] for node in nodes)
 
 
+def has_damaged_replica(node):
+    return any("replica" in line and "is damaged" in line for line in node.log().splitlines())
+
+
 def check_backlog(node, lost=()):
     channel, expected = node.channel(), [body for number, body in enumerate(BODIES) if number not in lost]
     channel.basic_qos(prefetch_count=len(BODIES))
@@ -158,7 +162,7 @@ def test_replicas_start_although_their_acknowledgements_need_damaged_pages(membe
     nodes = with_backlog(members, SMALL_BODIES, scrub_rate=0)
     consume_and_restart_with_damaged_pages(nodes)
     until(lambda: total(nodes, "journal_damaged_segments") == 0 < total(nodes, "journal_damage_found_total"), "the repairs", pause=0.1)
-    assert not any("replica" in line and "is damaged" in line for node in nodes for line in node.log().splitlines())
+    assert not any(has_damaged_replica(node) for node in nodes)
     backups = Backups(tmp_path / "backups")
     backups.create(nodes[0], *(f"--node-url={it.name}={it.http}" for it in nodes))
     backups.restore(single := members.make(kind=Node))
@@ -171,7 +175,8 @@ def test_replicas_start_although_their_acknowledgements_need_damaged_pages(membe
 def test_a_group_whose_replicas_are_all_damaged_still_serves(members, tmp_path):
     nodes = with_backlog(members, SMALL_BODIES, with_gaps=True, scrub_rate=0)
     consume_and_restart_with_damaged_pages(nodes)
-    assert all("a replica of this node is damaged" in node.log() for node in nodes)
+    # A node finds the damage while it starts, or afterwards if it learns only then that the acknowledgements are committed.
+    until(lambda: all(has_damaged_replica(node) for node in nodes), "all replicas are damaged")
     backups, urls = Backups(tmp_path / "backups"), [f"--node-url={it.name}={it.http}" for it in nodes]
     until(lambda: backups.run("create", "--url", nodes[0].http, *urls)[0] and "too few intact replicas" in backups.stderr, "the refusal")
     until(lambda: backups.run("create", "--url", nodes[0].http, *urls)[0] == 0, "a backup", deadline=180, pause=2)
