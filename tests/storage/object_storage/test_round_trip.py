@@ -135,7 +135,10 @@ def test_backups_of_a_cluster_under_load_have_every_confirmed_message(backups, m
     adopting = members.planned(3, adopt=True)
     backups.result("restore", members.folder / "restored")
     hand_over(members.folder / "restored", adopting[0])
-    load.check(together(*start(*adopting))[1], confirmed[-1])
+    restored = together(*start(*adopting))[1]
+    # The adopted queues move into groups, and each move closes the connections of their consumers.
+    restored.ctl("replicate")
+    load.check(restored, confirmed[-1])
 
 
 @pytest.mark.parametrize("shared", [True, False], ids=["one certificate", "a certificate per node"])
