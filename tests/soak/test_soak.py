@@ -70,6 +70,14 @@ def sample(pod, period):
     period.values["file descriptors"].append(len(os.listdir(f"/proc/{pod.process.pid}/fd")))
 
 
+def explain_peak(pods, period):
+    """Helps to tell a leak from the buffers of a node that starts or catches up."""
+    values = period.values["memory"]
+    number, index = divmod(values.index(max(values)), len(pods))
+    usage, holders = pods[index].holders_near_peak
+    return f"{pods[index].name} peaked in sample {number + 1}; its highest report, at {usage // MIB} MiB: {holders or 'none'}"
+
+
 @pytest.mark.timeout(SECONDS + 900)
 def test_nothing_grows_in_an_hour(members, tmp_path_factory, capsys):
     limit = MemoryLimit(None, "each broker finds the limit of its cgroup")
@@ -83,6 +91,8 @@ def test_nothing_grows_in_an_hour(members, tmp_path_factory, capsys):
         begun = time.monotonic()
         for number, (fault, index) in enumerate(FAULTS * 3, 1):
             periods.append(period := Period(f"{fault.__name__} of {pods[index].name}"))
+            for pod in pods:
+                pod.holders_near_peak = (0, "")
             fault(pods[index], pods[index - 1])
             shop.deployment.await_health()
             shop.check_service()
@@ -92,7 +102,8 @@ def test_nothing_grows_in_an_hour(members, tmp_path_factory, capsys):
                     sample(pod, period)
             assert not any(pod.alarms() for pod in pods), "a node raised a memory alarm"
             with capsys.disabled():
-                print(f"\nmeasured: until {time.monotonic() - begun:.0f} s, after the {period}", end="", flush=True)
+                print(f"\nmeasured: until {time.monotonic() - begun:.0f} s, after the {period}")
+                print(f"  {explain_peak(pods, period)}", end="", flush=True)
         shop.take_stock()
         print("\n".join(f"{pod.name}: {pod.holders()}" for pod in pods))
     assert not growth(periods[-2 * len(FAULTS) : -len(FAULTS)], periods[-len(FAULTS) :])
