@@ -187,7 +187,7 @@ pub static ALL: &[Suite] = &[
     pytest(
         "mqtt",
         "protocols/mqtt",
-        &[(Core, &[Python]), (Extended, &[Proton, MqttClients]), (Long, &[Go, Mosquitto])],
+        &[(Core, &[Python]), (Extended, &[Proton, MqttClients]), (Long, &[Go, Mosquitto, LatestRelease])],
     ),
     pytest(
         "stomp",
@@ -306,14 +306,36 @@ mod tests {
             .collect()
     }
 
+    fn contains(suite: &Suite, file: &Path) -> bool {
+        let tests = crate::machine::root().join("tests");
+        matches!(suite.runner, Runner::Pytest(path) | Runner::Kubernetes(path) if file.starts_with(tests.join(path)))
+    }
+
     #[test]
     fn every_python_test_file_belongs_to_a_suite() {
-        let tests = crate::machine::root().join("tests");
-        let files = test_files(&tests);
+        let files = test_files(&crate::machine::root().join("tests"));
         assert!(files.len() > 50);
         for file in files {
-            let covers = |suite: &Suite| matches!(suite.runner, Runner::Pytest(path) | Runner::Kubernetes(path) if file.starts_with(tests.join(path)));
-            assert!(ALL.iter().any(covers), "{} is in no suite of xtask/test/suites.rs", file.display());
+            let is_covered = ALL.iter().any(|suite| contains(suite, &file));
+            assert!(is_covered, "{} is in no suite of xtask/test/suites.rs", file.display());
+        }
+    }
+
+    /// A missing tool goes unnoticed on a machine where another suite has installed it.
+    #[test]
+    fn every_suite_lists_the_tools_that_its_test_files_ask_for() {
+        let root = crate::machine::root();
+        let variables = super::super::tools::variables(&root);
+        for file in test_files(&root.join("tests")) {
+            let text = std::fs::read_to_string(&file).unwrap();
+            let used =
+                variables.iter().filter(|(_, name, _)| text.contains(&format!("provided(\"{name}\")")));
+            for (tool, name, _) in used {
+                for suite in ALL.iter().filter(|suite| contains(suite, &file)) {
+                    let is_listed = suite.tools.iter().any(|(_, tools)| tools.contains(tool));
+                    assert!(is_listed, "{} uses {name}, so {} needs {tool:?}", file.display(), suite.name);
+                }
+            }
         }
     }
 }
