@@ -105,8 +105,8 @@ pub const QPID_CASES: usize = 415;
 pub const QPID_TIMEOUT_CASES: usize = 8;
 
 /// `NAME ..... fail` names a case; a long name stands on two lines, the first of which ends in ` \\`. What a client
-/// writes in between may break such a line, so the numbers are those of the closing line. Where they are not those of
-/// all cases, or a case was skipped because its runner found no broker, the suite has failed.
+/// writes in between may break such a line, so the numbers are the sums of the closing lines. Where they are not those
+/// of all cases, or a case was skipped because its runner found no broker, the suite has failed.
 pub fn qpid(text: &str) -> Outcome {
     qpid_part(text, QPID_CASES)
 }
@@ -114,8 +114,8 @@ pub fn qpid(text: &str) -> Outcome {
 /// [`qpid`] for a run that selects `expected` cases.
 pub fn qpid_part(text: &str, expected: usize) -> Outcome {
     let mut outcome = qpid_cases(text);
-    let totals = text.lines().find_map(|line| line.strip_prefix("Totals: "));
-    let number = |word: &str| totals.map_or(0, |line| number_before(line, word));
+    let totals: Vec<&str> = text.lines().filter_map(|line| line.strip_prefix("Totals: ")).collect();
+    let number = |word: &str| totals.iter().map(|line| number_before(line, word)).sum::<usize>();
     let (cases, failed) = (number(" tests") - number(" ignored"), number(" failed"));
     (outcome.passed, outcome.skipped) = (number(" passed"), number(" skipped"));
     if cases != expected || outcome.passed + outcome.skipped + failed != expected {
@@ -225,6 +225,8 @@ mod tests {
         check(qpid, &few, 399, &["its runner counts 400 cases, expected 415", "qpid.a.B.test_long"], 0);
         let no_broker = "Totals: 415 tests, 0 passed, 415 skipped, 0 ignored, 0 failed\n";
         check(qpid, no_broker, 0, &["415 cases were skipped: there was no broker"], 415);
+        let two_runs = "Totals: 414 tests, 414 passed, 0 failed\nTotals: 1 tests, 1 passed, 0 failed\n";
+        check(qpid, two_runs, 415, &[], 0);
         check(qpid, "Traceback", 0, &["its runner counts 0 cases, expected 415"], 0);
         let text = "--- PASS: TestA (0.00s)\n    --- FAIL: TestB/c (0.1s)\n--- SKIP: TestD (0.0s)\n";
         check(go, text, 1, &["TestB/c"], 1);

@@ -198,25 +198,25 @@ fn pytest(mut command: Command, job: &Job, root: &Path, path: &str) -> Command {
 }
 
 /// The teardown of Qpid's `TimeoutTests` races with the client's own I/O thread. If that thread loses, it dies and every
-/// later test hangs. So these tests belong to the long tier.
+/// later test of its process fails. So each of them gets a process of its own, and they belong to the long tier.
 fn qpid_python(job: &Job) -> (Command, Report) {
-    const ALL: [&str; 2] = ["qpid_tests.broker_0_10.*", "qpid.tests.messaging.*"];
-    const RACY: &str = "qpid.tests.messaging.endpoints.TimeoutTests.*";
-    let (patterns, report): (&[&str], Report) = match (job.tier, job.is_first()) {
-        (Tier::Long, true) => (&ALL, reports::qpid),
-        (Tier::Long, false) => (&[RACY], |text| reports::qpid_part(text, reports::QPID_TIMEOUT_CASES)),
-        _ => (&["--ignore", RACY, ALL[0], ALL[1]], |text| {
-            reports::qpid_part(text, reports::QPID_CASES - reports::QPID_TIMEOUT_CASES)
-        }),
-    };
     // Their runner takes the address as an argument, so a shell copies it from the environment.
+    const RUNNER: &str = r#"
+        address=${AMQP_URL#*@} racy='qpid.tests.messaging.endpoints.TimeoutTests.*' status=0
+        run() {
+            PYTHONPATH=$QPID_PYTHON "$PYTHON_2" "$QPID_PYTHON/bin/qpid-python-test" -b "${address%%/*}" \
+                -m qpid_tests.broker_0_10 -m qpid.tests "$@" || status=$?
+        }"#;
+    const OTHERS: &str = r#"run --ignore "$racy" 'qpid_tests.broker_0_10.*' 'qpid.tests.messaging.*'"#;
+    const RACY: &str = r#"for name in $(run --list "$racy"); do run "$name"; done"#;
+    let (runs, report): (&[&str], Report) = match (job.tier, job.is_first()) {
+        (Tier::Long, true) => (&[OTHERS, RACY], reports::qpid),
+        (Tier::Long, false) => (&[RACY], |text| reports::qpid_part(text, reports::QPID_TIMEOUT_CASES)),
+        _ => (&[OTHERS], |text| reports::qpid_part(text, reports::QPID_CASES - reports::QPID_TIMEOUT_CASES)),
+    };
     let mut command = Command::new("sh");
-    command.env("PYTHONDONTWRITEBYTECODE", "1").arg("-c").arg(
-        "address=${AMQP_URL#*@}; export PYTHONPATH=\"$QPID_PYTHON\"; \
-         exec \"$PYTHON_2\" \"$QPID_PYTHON/bin/qpid-python-test\" -b \"${address%%/*}\" \
-         -m qpid_tests.broker_0_10 -m qpid.tests \"$@\"",
-    );
-    command.arg("sh").args(patterns);
+    let script = format!("{RUNNER}\n{}\nexit $status", runs.join("\n"));
+    command.env("PYTHONDONTWRITEBYTECODE", "1").arg("-c").arg(script);
     (command, report)
 }
 
