@@ -35,7 +35,8 @@ pub fn journal_options() -> Options {
         segment_size: 2 << 20,
         first_segment_size: 256 << 10,
         record_most: 128 << 10,
-        batch_bytes: 256 << 10,
+        // A checkpoint is queued all at once, and each of its batches occupies a huge page of this size.
+        batch_bytes: 2 << 20,
         spares_most: 1,
         keep_free: 0,
         low_below: 0,
