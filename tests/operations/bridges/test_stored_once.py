@@ -155,7 +155,8 @@ def test_messages_in_doubt_are_stored_once_after_a_failover(nodes, there, stack,
         together(*nodes)
     for path in paths:
         path.send(1)
-        assert path.stored() == path.sent
+        # After a failover, two nodes may run a bridge for a moment, and share its messages.
+        assert (sorted(path.stored(), key=int) if runner == "cluster" else path.stored()) == path.sent
 
 
 @pytest.mark.long
