@@ -196,8 +196,15 @@ def test_a_channel_shows_its_unconfirmed_publishes_while_its_connection_is_busy(
         until(lambda: unconfirmed() == [0, 0])
 
 
+@pytest.fixture
+def one_arena(monkeypatch):
+    """Each arena keeps free memory, so with several the resident size depends on which threads have done the work."""
+    monkeypatch.setenv("MALLOC_ARENA_MAX", "1")
+
+
 @pytest.mark.long
 @pytest.mark.timeout(900)
+@pytest.mark.usefixtures("one_arena")
 def test_what_ten_thousand_busy_queues_cost(node, api, capsys):
     """Prints processor times, and holds the memory of samples to 5 MB, and that of a finding to 1 kB."""
     api.put("policies/%2F/quiet", pattern="", definition={"discards": "expected"})
