@@ -111,7 +111,9 @@ async fn a_write_of_many_records_survives_whole_or_not_at_all() {
     let mut opened = open(&disk);
     let store = Arc::clone(&opened.store);
     finish(&mut opened, store.save(vec![Update::Vote(Vote::new(2, 10)), Update::Entry(entry(0, 300_000))]));
-    store.write(vec![Update::Vote(Vote::new(3, 11)), Update::Entry(entry(1, 900_000))]).unwrap();
+    // One step writes only the first of its batches.
+    let long = entry(1, 3 * journal_options().batch_bytes);
+    store.write(vec![Update::Vote(Vote::new(3, 11)), Update::Entry(long)]).unwrap();
     opened.writer.step();
 
     let disk = disk.crash(1);
