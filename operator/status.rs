@@ -225,9 +225,13 @@ pub fn degraded(conditions: &[Condition]) -> Option<&Condition> {
 
 /// Lets `Ready` keep describing the earlier generation while a change is applied to an object that stays usable.
 /// `kubectl wait` then returns only when the change is complete.
-pub fn hold_ready_generation(conditions: &mut [Condition], before: &[Condition]) {
-    let old = ready(before).filter(|old| old.status == "True");
-    let new = conditions.iter_mut().find(|new| new.type_ == "Ready" && new.status == "True");
+///
+/// `through_outages` also keeps the generation while `Ready` is false. A cluster needs that, because it can recover
+/// before the change is complete.
+pub fn hold_ready_generation(conditions: &mut [Condition], before: &[Condition], through_outages: bool) {
+    let applies = |it: &Condition| through_outages || it.status == "True";
+    let old = ready(before).filter(|old| applies(old));
+    let new = conditions.iter_mut().find(|new| new.type_ == "Ready" && applies(new));
     if let (Some(old), Some(new)) = (old, new) {
         new.observed_generation = old.observed_generation;
     }
@@ -286,6 +290,22 @@ mod tests {
         );
         assert!(is_ready(&third, 2) && !is_ready(&third, 3));
         assert!(!is_known(&first, 1) && is_known(&second, 1) && is_known(&third, 2));
+    }
+
+    #[test]
+    fn an_outage_does_not_make_an_incomplete_change_of_a_cluster_ready() {
+        let generations = |through_outages| {
+            let mut before = conditions(&[], &Health::ready("ready"), 1, at(10));
+            [true, false, true].map(|serves| {
+                let health = Health { ready: serves, ..Health::progressing("RollingUpdate", String::new()) };
+                let mut next = conditions(&before, &health, 2, at(20));
+                hold_ready_generation(&mut next, &before, through_outages);
+                before = next;
+                ready(&before).unwrap().observed_generation.unwrap()
+            })
+        };
+        assert_eq!(generations(true), [1, 1, 1]);
+        assert_eq!(generations(false), [1, 2, 2]);
     }
 
     #[test]

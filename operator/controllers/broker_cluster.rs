@@ -103,7 +103,8 @@ async fn reconcile(cluster: Arc<Guarded<BrokerCluster>>, context: Arc<Context>) 
     status.conditions = status::conditions(&before.conditions, &health, generation, now);
     // A paused operator has not applied a changed spec either.
     if is_changing || health.reason == PAUSED {
-        status::hold_ready_generation(&mut status.conditions, &before.conditions);
+        let through_outages = is_changing && found.object.as_ref().is_ok_and(|it| it.spec.replicas > 1);
+        status::hold_ready_generation(&mut status.conditions, &before.conditions, through_outages);
     }
     if let Ok(BrokerCluster { spec, .. }) = &found.object {
         let quorum = match quorum {

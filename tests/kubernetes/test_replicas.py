@@ -259,9 +259,15 @@ def test_a_broker_keeps_running_if_its_changed_pod_would_not_fit_beside_its_volu
     assert broker.pod()["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "64m"
 
 
-def test_waiting_for_ready_waits_for_the_end_of_a_rolling_update(cluster):
-    before = cluster.uids()
+@pytest.mark.parametrize("has_outage", [False, True], ids=["undisturbed", "outage"])
+def test_waiting_for_ready_waits_for_the_end_of_a_rolling_update(cluster, has_outage):
+    before, leader = cluster.uids(), cluster.status()["leader"]
     cluster.change(podOverlay={"metadata": {"labels": {"team": "shop"}}})
+    if has_outage:
+        eventually(lambda: cluster.uids() != before, "the first restart")
+        # The leader restarts last, so the cluster recovers while it still has its old pod.
+        cluster.namespace.kubectl("delete", "pod", "--wait=false", "--ignore-not-found", *(set(before) - {leader}))
+        cluster.until_status(lambda status: status["Ready"]["status"] == "False", "the outage")
     cluster.namespace.kubectl("wait", "--for=condition=Ready", "--timeout=180s", "brokercluster/cluster")
     assert not set(before.values()) & set(cluster.uids().values())
 
