@@ -15,7 +15,10 @@ fn run(scenario: &str, arguments: &[&str]) -> Result<(bool, Value), Box<dyn Erro
     let json = Path::new(env!("CARGO_TARGET_TMPDIR"))
         .join(format!("{scenario}-{}.json", RUNS.fetch_add(1, Ordering::Relaxed)));
     let mut command = Command::new(env!("CARGO_BIN_EXE_fairlead-bench"));
-    command.args(["run", "--no-pin", "--warm-up", "0.2", "--duration", "0.5", "--rounds", "1"]);
+    command.args(["run", "--no-pin", "--warm-up", "0.2", "--rounds", "1"]);
+    if !arguments.contains(&"--duration") {
+        command.args(["--duration", "0.5"]);
+    }
     command.args(["--scenario", scenario]).arg("--json").arg(&json);
     command.arg("--binary").arg(fairlead_tests::binary()?).args(arguments);
     let output = command.output()?;
@@ -57,6 +60,11 @@ fn typical_traffic_flows_over_every_protocol_and_through_replicas() {
 fn replicas_are_measured_with_small_windows_and_with_encrypted_links() {
     check("typical-replicated-1", &["--nodes", "3"], &CONFIRMS);
     check("typical-replicated-spread", &["--nodes", "3", "--window", "500"], &["messages_per_second"]);
+}
+
+#[test]
+fn a_period_that_is_shorter_than_one_confirm_still_has_a_latency() {
+    check("typical-replicated-1", &["--nodes", "3", "--duration", "0"], &CONFIRMS);
 }
 
 #[test]

@@ -16,14 +16,16 @@ use crate::flow::{
     Acknowledge, ConfirmedPublisher, Lane, PreparedMessage, Progress, TypicalMessages, consume,
 };
 use crate::measure::{Sample, histogram};
+use crate::period;
 use crate::settings::Settings;
 use crate::target::Target;
 use crate::wire::{Credit, Wire};
 use fairlead_amqp_0_9_1::codec::TableWriter;
 use fairlead_bench::typical::{CONFIRM_WINDOW, KEYS, Message, PREFETCH, PUBLISHERS, TOPICS, binding_key};
 use fairlead_client::Queue;
+use std::cell::Cell;
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// How the traffic differs from the plain workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,15 +148,23 @@ async fn measure_confirms(
     report: Report<'_>,
 ) -> Result<Sample, Error> {
     let (began, latencies) = (Instant::now(), histogram()?);
+    let (confirmed, unrecorded) = (publisher.confirmed(), Cell::new(u64::MAX));
     let publish = async {
         while began.elapsed() < settings.warm_up {
             publisher.run_through(&lane, 1).await?;
         }
+        unrecorded.set(confirmed.get());
         publisher.record(latencies);
         publisher.run_through(&lane, u64::MAX).await
     };
+    let observe = async {
+        let sample = measure(std::slice::from_ref(&lane), target, settings, report).await?;
+        // On a slow target, the period's only delivery can be the last message of the warm-up, which has no latency.
+        period::pass(Duration::ZERO, || confirmed.get() > unrecorded.get()).await;
+        Ok::<_, Error>(sample)
+    };
     let mut sample = tokio::select! {
-        sample = measure(std::slice::from_ref(&lane), target, settings, report) => sample?,
+        sample = observe => sample?,
         Err(source) = publish => return Err(target.failed(source)),
     };
     if let Some(latencies) = publisher.recorded() {
