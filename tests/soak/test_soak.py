@@ -2,6 +2,9 @@
 
 Each third has the same faults. The first node is never restarted, because that would hide its leaks.
 `FAIRLEAD_SOAK_SECONDS` sets another duration. A third must be long enough for the journal to reuse its segments.
+
+The test needs an otherwise idle machine. Caches and the allocator's arenas fill with the traffic and not with time, so on a
+slow machine they are still filling in the last third, which looks like a leak.
 """
 
 import os

@@ -234,6 +234,12 @@ mod tests {
     }
 
     #[test]
+    fn the_soak_test_runs_alone() {
+        let phases = jobs(Tier::Long, false, &["soak"]).iter().map(Job::phase).collect::<Vec<_>>();
+        assert_eq!(phases, [Phase::Alone]);
+    }
+
+    #[test]
     fn the_core_tier_needs_only_rust_and_python() {
         let core = jobs(Tier::Core, false, &[]);
         assert!(core.iter().flat_map(Job::tools).all(|tool| matches!(tool, Tool::TestBuild | Tool::Python)));

@@ -214,7 +214,8 @@ pub static ALL: &[Suite] = &[
     pytest("crossing", "protocols/crossing", WITH_JMS),
     pytest("system_calls", "storage/system_calls", &[(Extended, &[Python, Strace])]),
     pytest("object_storage", "storage/object_storage", &[(Long, &[Python, Seaweed])]),
-    pytest(SOAK, "soak", &[(Long, &[Python, QpidPython, Proton])]),
+    // Its clients wait for each confirm, so other jobs would change the traffic between the thirds that it compares.
+    pytest(SOAK, "soak", &[(Long, &[Python, QpidPython, Proton])]).load(Load::Machine),
     pytest("monitoring", "monitoring", &[(Long, &[Python, Prometheus, Strace])]),
     pytest("release", "release/artifacts", &[(Long, &[Python, Distribution, ReleaseTools, DebianRoot])]),
     pytest("ec2", "release/ec2", &[(Long, &[Python, ReleaseTools])]),
