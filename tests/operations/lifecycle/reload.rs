@@ -41,6 +41,10 @@ fn changes_are_told_as_they_were_written_and_the_level_is_taken() {
     ] {
         assert!(told.contains(line), "{told}");
     }
+    // The broker sets the level after it logs the changes, which the new level would hide. Reloads run one
+    // at a time, so the error of a second reload shows that the first has finished.
+    let refusal = broker.reload("limits: {quues: 10}\n").unwrap();
+    assert!(refusal.contains("configuration not reloaded"), "{refusal}");
     let before = broker.log().len();
     Socket::open(&broker, 0);
     Socket::new(&broker).log_in("guest", "wrong");
