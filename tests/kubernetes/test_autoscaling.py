@@ -44,13 +44,17 @@ class Example:
         except AssertionError as late:
             raise AssertionError(f"{late}; the values are {seen}") from None
 
-    def scale(self):
-        """Scales the Deployment as the triggers ask, waits for its pods, and returns their number."""
-        wanted = max(self.scaler(trigger).replicas(self.addresses[0]) for trigger in self.triggers)
-        replicas = min(max(wanted, self.spec["minReplicaCount"]), self.spec["maxReplicaCount"])
+    def wanted(self):
+        """The number of pods that the triggers ask for."""
+        most = max(self.scaler(trigger).replicas(self.addresses[0]) for trigger in self.triggers)
+        return min(max(most, self.spec["minReplicaCount"]), self.spec["maxReplicaCount"])
+
+    def scale_to(self, replicas):
+        """Waits until the triggers ask for this number of pods, scales the Deployment, and waits for its pods."""
+        # Rates are sampled every 5 s, so a burst can ask for a pod after all triggers have already reported 0.
+        until(lambda: self.wanted() == replicas, f"triggers that ask for {replicas} pods", pause=0.5)
         self.namespace.kubectl("scale", "deployment", self.spec["scaleTargetRef"]["name"], f"--replicas={replicas}")
         eventually(lambda: self.cluster.http("GET", "queues", "/", QUEUE)[1]["consumers"] == replicas, f"{replicas} consumers", TIMEOUT)
-        return replicas
 
 
 @pytest.fixture(scope="module")
@@ -65,7 +69,7 @@ def example(applied):
     applied.cluster.http("DELETE", "queues", "/", QUEUE, "contents")
     for trigger in applied.triggers:
         applied.until_metric(0, trigger)
-    assert applied.scale() == 0
+    applied.scale_to(0)
     return applied
 
 
@@ -121,7 +125,7 @@ def test_every_pod_reports_the_publish_rate(example, channel):
 def test_a_backlog_starts_consumers_and_an_empty_queue_stops_them(example, channel):
     publish(channel, 50)
     example.until_metric(50, "ready")
-    assert example.scale() == 3
+    example.scale_to(3)
     for trigger in example.triggers:
         example.until_metric(0, trigger)
-    assert example.scale() == 0
+    example.scale_to(0)
