@@ -78,6 +78,11 @@ impl Finding {
         let (file, subject) = (file.to_owned(), file.to_owned());
         Self { rule, weight: Weight::Fault, file, line, subject, text: text.into() }
     }
+
+    /// A note about a whole file or directory. It does not fail the command.
+    pub fn note(rule: Rule, path: &str, text: String) -> Self {
+        Self { weight: Weight::Note, ..Self::fault(rule, path, 0, text) }
+    }
 }
 
 impl fmt::Display for Finding {

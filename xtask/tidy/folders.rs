@@ -1,11 +1,10 @@
-//! Limits the number of files per source directory, so that the tree shows where each behaviour is
-//! implemented.
+//! Notes source directories with many files, because such a directory may have more than one topic.
 
 use std::collections::BTreeMap;
 
 use super::finding::{Finding, Rule};
 
-/// Files that a folder of `src/` may hold beside its sub-folders.
+/// A directory of `src/` with more files than this, not counting its subdirectories, gets a note.
 const MOST: usize = 15;
 
 /// Folders with more files than that. Generated code, which lies in folders called `spec`, does not count.
@@ -18,9 +17,7 @@ pub fn check(paths: &[String]) -> Vec<Finding> {
     }
     let full = folders.into_iter().filter(|(folder, files)| *files > MOST && !folder.ends_with("/spec"));
     full.map(|(folder, files)| {
-        let text =
-            format!("{files} files, expected at most {MOST}: give those that belong together a folder");
-        Finding::fault(Rule::Folder, folder, 0, text)
+        Finding::note(Rule::Folder, folder, format!("{files} files; divide it if it has more than one topic"))
     })
     .collect()
 }
@@ -37,6 +34,6 @@ mod tests {
             [files("src/a", 15), files("src/a/b", 16), files("src/a/spec", 20), files("docs", 20)].concat();
         let found: Vec<String> = check(&paths).iter().map(ToString::to_string).collect();
         assert_eq!(found.len(), 1, "{found:?}");
-        assert!(found[0].starts_with("src/a/b: folder: 16 files"), "{found:?}");
+        assert!(found[0].starts_with("src/a/b: folder (note): 16 files"), "{found:?}");
     }
 }

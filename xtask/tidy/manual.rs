@@ -1,28 +1,26 @@
-//! Checks that the manual's table of contents lists every page, and that the manual and its guides stay short.
+//! Checks that the manual's table of contents lists every page, and notes long guides.
 //!
-//! A word is a token with a letter or digit, so examples count, but table bars and bullets do not. A long guide is an
-//! error, because it can be split. A long manual only gets a note, so that the limit never displaces a fact.
+//! A word is a token with a letter or digit, so examples count, but table bars and bullets do not. A long guide only
+//! gets a note, so that a word count never displaces a fact or a reason.
 
 use super::files::Text;
-use super::finding::{Finding, Rule, Weight};
+use super::finding::{Finding, Rule};
 use super::links::{links, resolve};
 
 const SUMMARY: &str = "docs/SUMMARY.md";
-const MANUAL_WORDS_MAX: usize = 110_000;
-const GUIDE_WORDS_MAX: usize = 1_200;
+const LONG_GUIDE_WORDS: usize = 1_200;
 /// The titles of the parts whose pages are not guides.
 const LOOK_UP_PARTS: [&str; 2] = ["Reference", "Contribute"];
 
-/// Reports unlisted pages and exceeded limits.
+/// Reports unlisted pages and long guides.
 pub fn check(texts: &[Text]) -> Vec<Finding> {
     let summary = texts.iter().find(|text| text.path == SUMMARY).map_or("", |text| &text.text);
-    let (mut findings, mut total) = (Vec::new(), 0);
+    let mut findings = Vec::new();
     let listed = listed_pages(summary);
     for Text { path, text } in
         texts.iter().filter(|text| text.path.starts_with("docs/") && text.path.ends_with(".md"))
     {
         let words = text.split_whitespace().filter(|token| token.contains(char::is_alphanumeric)).count();
-        total += words;
         match listed.iter().find(|(page, _)| page == path) {
             None if path != SUMMARY => {
                 findings.push(Finding::fault(
@@ -32,20 +30,12 @@ pub fn check(texts: &[Text]) -> Vec<Finding> {
                     format!("{SUMMARY} does not list this page"),
                 ));
             }
-            Some((_, part)) if words > GUIDE_WORDS_MAX && !LOOK_UP_PARTS.contains(part) => {
-                let message = format!(
-                    "{words} words with a letter or digit, expected at most {GUIDE_WORDS_MAX} in a guide"
-                );
-                findings.push(Finding::fault(Rule::Length, path, 0, message));
+            Some((_, part)) if words > LONG_GUIDE_WORDS && !LOOK_UP_PARTS.contains(part) => {
+                let message = format!("{words} words; split the guide if it has more than one topic");
+                findings.push(Finding::note(Rule::Length, path, message));
             }
             _ => {}
         }
-    }
-    if total > MANUAL_WORDS_MAX {
-        let message = format!(
-            "{total} words with a letter or digit, expected at most {MANUAL_WORDS_MAX} in the manual"
-        );
-        findings.push(Finding { weight: Weight::Note, ..Finding::fault(Rule::Length, "docs", 0, message) });
     }
     findings
 }
@@ -62,6 +52,7 @@ fn listed_pages(summary: &str) -> Vec<(String, &str)> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::finding::Weight;
     use super::*;
 
     fn reported(path: &str, words: usize) -> Vec<Weight> {
@@ -74,11 +65,10 @@ mod tests {
     }
 
     #[test]
-    fn a_guide_has_its_own_limit_and_the_reference_counts_towards_the_total() {
-        assert!(reported("docs/guide.md", GUIDE_WORDS_MAX).is_empty());
-        assert_eq!(reported("docs/guide.md", GUIDE_WORDS_MAX + 1), [Weight::Fault]);
-        assert!(reported("docs/table.md", GUIDE_WORDS_MAX + 1).is_empty());
-        assert_eq!(reported("docs/table.md", MANUAL_WORDS_MAX), [Weight::Note]);
+    fn a_long_guide_gets_a_note_and_a_long_reference_does_not() {
+        assert!(reported("docs/guide.md", LONG_GUIDE_WORDS).is_empty());
+        assert_eq!(reported("docs/guide.md", LONG_GUIDE_WORDS + 1), [Weight::Note]);
+        assert!(reported("docs/table.md", LONG_GUIDE_WORDS + 1).is_empty());
     }
 
     #[test]

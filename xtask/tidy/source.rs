@@ -1,23 +1,21 @@
-//! Rules for source files: a maximum length, and a header that describes the module.
+//! Rules for source files: a note about long files, and a header that describes the module.
 
 use super::files::Text;
-use super::finding::{Finding, Rule, Weight};
+use super::finding::{Finding, Rule};
 
-/// From here on a file is asked whether it is two.
-const LONG: usize = 400;
-/// From here on it is.
-const TOO_LONG: usize = 600;
+/// A source file with more lines than this gets a note.
+const LONG: usize = 600;
 
-/// A source file longer than a room. What a program wrote may be as long as it likes.
+/// Notes a long source file, unless it is generated.
 pub fn length(text: &Text) -> Option<Finding> {
     let lines = text.text.lines().count();
-    if lines <= LONG || is_generated(text) || !is_source(&text.path) {
-        return None;
-    }
-    let weight = if lines > TOO_LONG { Weight::Fault } else { Weight::Note };
-    let text_of =
-        format!("{lines} lines; near {LONG} are meant, {TOO_LONG} are the most: which two things are in it?");
-    Some(Finding { weight, ..Finding::fault(Rule::Length, &text.path, 0, text_of) })
+    (lines > LONG && !is_generated(text) && is_source(&text.path)).then(|| {
+        Finding::note(
+            Rule::Length,
+            &text.path,
+            format!("{lines} lines; split it if it has more than one job"),
+        )
+    })
 }
 
 /// A Rust file that does not open with what it is.
@@ -48,6 +46,7 @@ fn is_source(path: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use super::super::finding::Weight;
     use super::*;
 
     fn text(path: &str, text: impl Into<String>) -> Text {
@@ -55,12 +54,11 @@ mod tests {
     }
 
     #[test]
-    fn length_is_a_note_and_then_a_fault() {
+    fn a_long_source_file_gets_a_note() {
         let weight = |path, lines| length(&text(path, "\n".repeat(lines))).map(|finding| finding.weight);
-        assert_eq!(weight("a.rs", 400), None);
-        assert_eq!(weight("a.rs", 401), Some(Weight::Note));
-        assert_eq!(weight("a.py", 600), Some(Weight::Note));
-        assert_eq!(weight("a.rs", 601), Some(Weight::Fault));
+        assert_eq!(weight("a.rs", 600), None);
+        assert_eq!(weight("a.rs", 601), Some(Weight::Note));
+        assert_eq!(weight("a.py", 601), Some(Weight::Note));
         assert_eq!(weight("a.yaml", 601), None);
     }
 
