@@ -43,8 +43,6 @@ pub trait Adapter: Send + 'static {
     const MAX_FRAMES_PER_READ: usize = usize::MAX;
     /// Whether the client closes the socket first after a clean close.
     const CLIENT_CLOSES_FIRST: bool = false;
-    /// Whether clients may close the socket without waiting for an answer. Their buffered frames are then still handled.
-    const CLIENT_MAY_LEAVE_EARLY: bool = false;
 
     /// The publishes of one read buffer. They borrow from it, so a message is copied only into its queue.
     type Batch<'a>: Default;

@@ -4,6 +4,7 @@
 //! engine when it is full, before any other request, and at the end of the buffer.
 
 use crate::deferral::Deferral;
+use crate::departure::Departure;
 use crate::publish_budget::PublishBudget;
 use crate::publish_memory;
 use crate::sessions::{Sessions, SharedSessions};
@@ -46,6 +47,7 @@ pub struct Driver<A, S = SharedSessions> {
     pub(crate) replaced_topology: Option<Arc<Topology>>,
     /// `None` on a single broker.
     pub(crate) deferral: Option<Box<Deferral>>,
+    pub(crate) departure: Departure,
 }
 
 impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
@@ -62,6 +64,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             has_used_engine: false,
             replaced_topology: None,
             deferral: broker.is_node().then(Box::default),
+            departure: Departure::default(),
         }
     }
 
@@ -189,6 +192,9 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         now: Time,
         events: &mut Vec<Event>,
     ) {
+        if self.departure.discard(engine, publishes, now, events) {
+            return;
+        }
         let enqueued = match &mut self.traces {
             None => self.sessions.publish(engine, publishes, now, events),
             Some(traces) => traces.publish(publishes, events, |publishes, events| {
@@ -342,7 +348,8 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
     /// Tells the adapter why publishers are blocked, if they are. This is called in each iteration, because the event
     /// about a change may wait behind deliveries that the client does not read.
     pub fn set_blocked(&mut self, engine: &Connection, now: Time) {
-        let remote_alarm = engine.remote_alarm();
+        let obeys_alarms = !self.departure.has_left();
+        let remote_alarm = engine.remote_alarm().filter(|_| obeys_alarms);
         if self.status.set_remote_alarm(remote_alarm.is_some()) {
             match &remote_alarm {
                 Some(reason) => self.adapter.block_publisher(reason),
@@ -350,7 +357,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             }
         }
         if remote_alarm.is_none()
-            && let Some(event) = self.status.hold_publishes(engine.blocked())
+            && let Some(event) = self.status.hold_publishes(engine.blocked().filter(|_| obeys_alarms))
         {
             self.adapter.handle_event(event, now);
         }

@@ -12,6 +12,7 @@
 //! - `timer`: the connection's single timer.
 
 mod deferral;
+mod departure;
 mod driver;
 mod input;
 mod output_memory;

@@ -133,6 +133,12 @@ impl ConnectionStatus {
         Some(reason.map_or(Event::Unblocked, |reason| Event::Blocked { reason }))
     }
 
+    /// Whether the adapter was last told that publishers are blocked.
+    #[inline]
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.held_back.is_some() || self.has_remote_alarm
+    }
+
     /// Records whether another node's alarm blocks the connection. Returns whether that has changed.
     pub(crate) fn set_remote_alarm(&mut self, is_blocked: bool) -> bool {
         if is_blocked == self.has_remote_alarm {

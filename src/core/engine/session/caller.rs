@@ -372,7 +372,7 @@ impl Caller {
 
     /// Whether an adapter only replaces the state of its session, as MQTT does for each delivery with QoS 2. A client's
     /// message either names an exchange, or is committed together with that state.
-    fn stores_only_state(&self, publishes: &[Publish<'_>]) -> bool {
+    pub(super) fn stores_only_state(&self, publishes: &[Publish<'_>]) -> bool {
         matches!(publishes, [only] if self.trusted_session() == Some(only.session) && only.message.exchange.is_empty())
     }
 

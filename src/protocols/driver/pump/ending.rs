@@ -46,6 +46,7 @@ pub(super) enum TurnEnd {
 impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     /// Ends the connection after its last turn. The result is that of [`Pump::run`].
     pub(super) async fn finish(&mut self, end: io::Result<TurnEnd>) -> (io::Result<End>, bool) {
+        self.driver.release_nacks(&mut self.engine, self.broker.clock().now());
         self.driver.adapter.begin_last_work(self.broker.clock().now());
         poll_fn(|context| self.poll_last_work(context)).await;
         self.driver.end(&mut self.engine, self.broker.clock().now());

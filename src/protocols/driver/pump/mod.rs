@@ -51,7 +51,7 @@ const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// sent meanwhile is read first, for the same time, before any timeout applies to them.
 const STALL: Duration = Duration::from_millis(500);
 
-/// For this long after a failed write, the input of a client that may leave early is still handled.
+/// For this long after a failed write, and after each later read, the input of the client is still handled.
 const LAST_INPUT: Duration = Duration::from_secs(3);
 
 /// A turn that moved at most this many bytes is followed by another one at once, which usually finds nothing
@@ -159,6 +159,8 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         let mut at_once = false;
         let end = loop {
             match poll_fn(|context| self.poll_turn(context)).await {
+                // Otherwise thousands of connections that end together would each hold a part of a message.
+                Ok(Turn::Moved | Turn::MovedLittle) if self.driver.departure.is_discarding(&self.engine) => {}
                 Ok(Turn::MovedLittle) if !at_once => at_once = true,
                 Ok(Turn::Moved | Turn::MovedLittle) => {
                     at_once = false;
@@ -186,22 +188,23 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         (self.turn_bytes, self.driver.has_used_engine) = (0, false);
         self.engine.check_access(now);
         self.driver.set_blocked(&self.engine, now);
-        self.input.set_limit(self.engine.read_limit());
-        let mut read = self.read(context, now);
-        if A::CLIENT_MAY_LEAVE_EARLY
-            && matches!(read, Ok(Poll::Ready(Some(TurnEnd::Lost))) | Err(_))
-            && self.handle_last_input(now)
-        {
+        let is_discarding = self.driver.departure.is_discarding(&self.engine);
+        self.input.set_limit(self.engine.read_limit().filter(|_| !is_discarding));
+        let is_held = self.is_input_held(context, is_discarding, now);
+        let mut read = if is_held { Ok(Poll::Pending) } else { self.read(context, now) };
+        if matches!(read, Ok(Poll::Ready(Some(TurnEnd::Lost))) | Err(_)) && self.handle_last_input(now) {
             // The end of the stream is read again later.
             read = Ok(Poll::Ready(None));
         }
         let mut moved = match read? {
             Poll::Ready(Some(end)) => return Poll::Ready(Ok(Turn::End(end))),
             Poll::Ready(None) => true,
-            Poll::Pending => false,
+            Poll::Pending => self.driver.check_departure(&self.stream, is_held, &mut self.engine, now),
         };
         // The rest of a read may be enough to fill thousands of queues many times, so it waits as the socket does.
-        if !(self.driver.has_spent_budget() && self.engine.poll_caught_up(context).is_pending()) {
+        if is_discarding
+            || !(self.driver.has_spent_budget() && self.engine.poll_caught_up(context).is_pending())
+        {
             moved |= self.handle_input(now);
         }
         let was_closed = self.driver.adapter.is_closed();
@@ -274,20 +277,26 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         self.busy_poll && self.poller.stays_awake(self.engine.id(), now, !self.driver.adapter.is_open())
     }
 
-    /// Reads once, unless the peer has too many answers to read, a request waits for its result, or too much
-    /// of what the peer sent waits for the disk.
-    fn read(&mut self, context: &mut Context<'_>, now: Time) -> io::Result<Poll<Option<TurnEnd>>> {
+    /// Whether the socket must not be read because of an alarm, because a request waits for its result, or because too
+    /// much of what the peer sent waits for the disk. Publishes that are discarded need no room.
+    #[inline]
+    fn is_input_held(&mut self, context: &mut Context<'_>, is_discarding: bool, now: Time) -> bool {
         if !self.driver.adapter.wants_input() {
-            return Ok(Poll::Pending);
+            return true;
         }
-        if self.driver.is_input_held()
-            || self.engine.poll_caught_up(context).is_pending()
-            || self.driver.sessions.poll_caught_up(context).is_pending()
-        {
+        let is_held = self.driver.is_input_held()
+            || (!is_discarding
+                && (self.engine.poll_caught_up(context).is_pending()
+                    || self.driver.sessions.poll_caught_up(context).is_pending()));
+        if is_held {
             // The broker is not reading, so the peer's silence must not count against it.
             self.driver.adapter.note_activity(now);
-            return Ok(Poll::Pending);
         }
+        is_held
+    }
+
+    /// Reads once, unless the peer has too many answers to read.
+    fn read(&mut self, context: &mut Context<'_>, now: Time) -> io::Result<Poll<Option<TurnEnd>>> {
         if self.answers >= ANSWERS_BOUND {
             // Since the peer is not read, its heartbeats are not seen. That it accepts output shows that it
             // is alive.
@@ -323,6 +332,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         }
         // Spec: 0-9-1, clause 4.2.7: any octet is as good as a heartbeat, also one of an unfinished frame.
         self.driver.adapter.note_activity(now);
+        self.lost_at = self.lost_at.map(|_| now.after(LAST_INPUT));
         self.poller.read(now);
         self.turn_bytes += count;
         self.engine.note_input(count as u64);
@@ -412,9 +422,6 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     /// A write fails if the client has left without reading its answers. Its last frames may still wait in the socket.
     #[inline]
     fn write_unless_left(&mut self, context: &mut Context<'_>, now: Time) -> io::Result<bool> {
-        if !A::CLIENT_MAY_LEAVE_EARLY {
-            return self.write(context, now);
-        }
         match self.lost_at {
             Some(end) if end <= now => Err(io::ErrorKind::BrokenPipe.into()),
             Some(_) => Ok(false),
@@ -477,8 +484,10 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     fn next_deadline(&self) -> Option<Time> {
         let rest = (!self.rested).then(|| self.last_moved.after(IDLE_AFTER));
         let due = self.grace_until.or_else(|| self.next_due());
-        [due, rest, self.describe_at, self.lost_at, self.engine.access_ends(), self.driver.deferral_due()]
+        let of_driver = [self.driver.deferral_due(), self.driver.departure.due()];
+        [due, rest, self.describe_at, self.lost_at, self.engine.access_ends()]
             .into_iter()
+            .chain(of_driver)
             .flatten()
             .min()
     }

@@ -7,6 +7,7 @@ mod websocket;
 
 use fairlead_kernel::output::Output;
 use fairlead_tls::Stream;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -53,6 +54,12 @@ impl Socket {
 
     pub(crate) fn is_encrypted(&self) -> bool {
         self.stream.is_encrypted()
+    }
+
+    /// Whether the peer has closed or reset the connection. The bytes that it has sent before can still be read.
+    pub(crate) fn is_closed_by_peer(&self) -> bool {
+        let mut sockets = [PollFd::new(self.stream.socket(), PollFlags::RDHUP)];
+        poll(&mut sockets, Some(&Timespec::default())) == Ok(1)
     }
 
     /// See [`Stream::logged_in`].

@@ -119,7 +119,6 @@ impl Connection {
 
 impl Adapter for Connection {
     const NAME: &'static str = "MQTT";
-    const CLIENT_MAY_LEAVE_EARLY: bool = true;
 
     type Batch<'a> = Batch<'a>;
     type Error = Fault;

@@ -97,7 +97,6 @@ fn late_acknowledgement(milliseconds: u64) -> Fault {
 
 impl Adapter for Connection {
     const NAME: &'static str = "STOMP";
-    const CLIENT_MAY_LEAVE_EARLY: bool = true;
 
     type Batch<'a> = Batch<'a>;
     type Error = Fault;

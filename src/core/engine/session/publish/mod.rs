@@ -10,6 +10,7 @@ pub(crate) mod backlog;
 pub(crate) mod batch;
 mod checked_exchanges;
 pub(crate) mod confirms;
+mod departed;
 mod disk_room;
 pub(crate) mod enqueue;
 mod notes;
