@@ -53,10 +53,12 @@ def use_across(home, other, name):
 
 def check_format(node, older, before):
     """What an old node cannot read is refused until the last one is upgraded."""
-    expected = before if older else 16
+    expected = before if older else 17
     until(lambda: (node.status()["cluster_format"], sorted(node.status()["format_waits_for"])) == (expected, older), "the format")
     assert all(name in node.ctl("status").splitlines()[-1] for name in older)
-    requests = {"queues/%2F/jobs": {"durable": True, "arguments": {"x-message-deduplication": True, "x-deduplication-scope": "waiting"}}}
+    requests = {}
+    if before <= 15:
+        requests |= {"queues/%2F/jobs": {"durable": True, "arguments": {"x-message-deduplication": True, "x-deduplication-scope": "waiting"}}}
     if before <= 9:
         requests |= {
             "queues/%2F/log": {"durable": True, "arguments": {"x-queue-type": "stream"}},
@@ -106,7 +108,7 @@ def check_replication(nodes):
 
 
 @pytest.mark.parametrize("leader_first", [True, False], ids=["leader_first", "leader_last"])
-@pytest.mark.parametrize(("release", "before"), [("EARLIER_FAIRLEAD", 1), ("PREVIOUS_FAIRLEAD", 9), ("LATEST_FAIRLEAD", 15)])
+@pytest.mark.parametrize(("release", "before"), [("EARLIER_FAIRLEAD", 1), ("PREVIOUS_FAIRLEAD", 9), ("LATEST_FAIRLEAD", 15), ("RC_1_FAIRLEAD", 16)])
 def test_a_rolling_upgrade_loses_nothing(members, leader_first, release, before):
     nodes, names = members.planned(3), (f"q{number}" for number in itertools.count())
     for node in nodes:

@@ -141,11 +141,13 @@ pub static ALL: &[Suite] = &[
                 Long,
                 &[
                     Libraries,
+                    Proton,
                     NetworkFaults,
                     Strace,
                     EarlierRelease,
                     PreviousRelease,
                     LatestRelease,
+                    Rc1Release,
                     Jms,
                     Spring,
                 ],

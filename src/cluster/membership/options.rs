@@ -11,7 +11,7 @@ use fairlead_journal::Backend;
 use crate::{Application, Error, Transport};
 
 /// The newest cluster format that this version understands.
-pub const FORMAT: u32 = 16;
+pub const FORMAT: u32 = 17;
 /// The most nodes in a cluster.
 pub const MAX_NODES: usize = 64;
 /// The most bytes in a name or an address.

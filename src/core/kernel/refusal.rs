@@ -93,6 +93,9 @@ pub enum Bound {
     /// The memory of all open transactions.
     #[serde(rename = "Transaction", skip_deserializing)]
     TransactionMemory,
+    /// The memory of all delayed messages.
+    #[serde(rename = "HostBytes", skip_deserializing)]
+    DelayMemory,
 }
 
 impl fmt::Display for Bound {
@@ -109,6 +112,7 @@ impl fmt::Display for Bound {
             Bound::Memory => "bytes of memory for the broker",
             Bound::Disk => "bytes of room on the disk",
             Bound::TransactionMemory => "bytes of memory for all open transactions",
+            Bound::DelayMemory => "bytes of memory for delayed messages",
             Bound::RoutingSteps => "routing steps per message",
             Bound::Transaction => "bytes per transaction",
             Bound::Branches => "distributed transaction branches per virtual host",

@@ -229,6 +229,12 @@ fn too_many(bound: Bound, limit: u64, vhost: &str, user: &str) -> (ReplyCode, St
             Code::PreconditionFailed,
             format!("cannot publish: the disk has room for only {limit} more bytes"),
         ),
+        Bound::DelayMemory => (
+            Code::PreconditionFailed,
+            format!(
+                "cannot publish: delayed messages use all of their share of the broker's memory ({limit} bytes)"
+            ),
+        ),
         Bound::TransactionMemory => (
             Code::PreconditionFailed,
             format!("all open transactions together exceed their share of the memory limit ({limit} bytes)"),

@@ -34,6 +34,7 @@ pub fn run(rounds: u32) -> Result<u64, String> {
         transfer_window: TRANSFER_WINDOW,
         shared_window: false,
         owns_queue: false,
+        needs_receipts: false,
     };
     let slot = queue.attach(&attachment, &mut turn(&mut effects)).map_err(|denial| denial.to_string())?;
     let mut outbox = DeliveryBatch::default();

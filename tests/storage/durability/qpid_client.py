@@ -65,6 +65,16 @@ class Client(object):
         session.auto_sync = True
         return [message.body for message in messages]
 
+    def listen(self, queue):
+        """Subscribes without acknowledgements."""
+        session = self.session("listener")
+        session.message_subscribe(destination="d", queue=str(queue), accept_mode=session.accept_mode.none)
+        session.incoming("d").start()
+
+    def heard(self, count):
+        """The next bodies that `listen` has received."""
+        return [self.session("listener").incoming("d").get(timeout=TIMEOUT).body for _ in range(count)]
+
     def read(self, stream, offset, count):
         """The body and the offset of so many messages of a stream."""
         session = self.session("reader")

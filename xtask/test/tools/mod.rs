@@ -15,7 +15,7 @@ use crate::machine::{self, GO, MachineError, Need, io, need, says, step, works};
 use crate::{cluster, dist, fuzz, sim};
 use versions::{
     AXE, DEBIAN, EARLIER_RELEASE, HELM_4, JMS_CLIENTS, KEYCLOAK, LATEST_RELEASE, MOSQUITTO, OIDC_PROVIDER,
-    PREVIOUS_RELEASE, QPID_JMS, RABBITMQ, RABBITMQADMIN, SEAWEEDFS, SPRING, TESTCONTAINERS,
+    PREVIOUS_RELEASE, QPID_JMS, RABBITMQ, RABBITMQADMIN, RC_1_RELEASE, SEAWEEDFS, SPRING, TESTCONTAINERS,
 };
 
 const PYTHON: Need = Need {
@@ -140,6 +140,8 @@ pub enum Tool {
     PreviousRelease,
     /// The broker of [`LATEST_RELEASE`].
     LatestRelease,
+    /// The broker of [`RC_1_RELEASE`].
+    Rc1Release,
     /// The operator and the charts of [`PREVIOUS_RELEASE`].
     PreviousOperator,
     /// The operator and the charts of [`EARLIER_RELEASE`].
@@ -238,6 +240,7 @@ impl Tool {
             Tool::EarlierRelease => installer.script("earlier-release", EARLIER_RELEASE),
             Tool::PreviousRelease => installer.script("earlier-release", PREVIOUS_RELEASE),
             Tool::LatestRelease => installer.script("earlier-release", LATEST_RELEASE),
+            Tool::Rc1Release => installer.script("earlier-release", RC_1_RELEASE),
             Tool::PreviousOperator => installer.script("earlier-operator", PREVIOUS_RELEASE),
             Tool::EarlierOperator => installer.script("earlier-operator", EARLIER_RELEASE),
             Tool::Fuzzer => installer.run(&mut fuzz::build(root)),
@@ -357,6 +360,7 @@ pub fn variables(root: &Path) -> Vec<(Tool, &'static str, PathBuf)> {
         (Libraries, "RABBIT_HOLE", at("rabbit_hole")),
         (RabbitMq, "RABBITMQ", at("rabbitmq")),
         (DebianRabbitMq, "RABBITMQADMIN", at("rabbitmqadmin").join(RABBITMQADMIN).join("bin/rabbitmqadmin")),
+        (Rc1Release, "RC_1_FAIRLEAD", at("earlier-release").join(RC_1_RELEASE).join("fairlead")),
         (ReleaseTools, "RELEASE_TOOLS", at("release-tools/bin")),
         (Seaweed, "SEAWEED", at("seaweedfs").join(SEAWEEDFS).join("environment/bin/weed")),
         (Spring, "SPRING", at("spring").join(SPRING)),

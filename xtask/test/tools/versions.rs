@@ -27,5 +27,7 @@ pub(super) const DEBIAN: &str = "bookworm";
 pub(super) const EARLIER_RELEASE: &str = "2b5480d";
 /// The commit that the shop test upgrades from. It has replicated queues and cluster format 9.
 pub(super) const PREVIOUS_RELEASE: &str = "3d2e9f7";
-/// The newest commit from which upgrades are promised. It has cluster format 15.
+/// The last promised commit before the first release. It has cluster format 15.
 pub(super) const LATEST_RELEASE: &str = "ad7aede";
+/// Version 1.0.0-rc.1. It has cluster format 16.
+pub(super) const RC_1_RELEASE: &str = "4983503";

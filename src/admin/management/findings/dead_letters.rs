@@ -7,7 +7,7 @@ use fairlead_engine::report::QueueReport;
 use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::router::Routable;
-use fairlead_kernel::settings::{ExchangeKind, Limits, is_parking_queue};
+use fairlead_kernel::settings::{ExchangeKind, Limits, Overflow, QueueKind, is_parking_queue};
 use fairlead_kernel::topology::{QueueRecord, Targets, Topology};
 use fairlead_kernel::{Origin, QueueId, Value};
 use std::cell::LazyCell;
@@ -69,6 +69,13 @@ fn routed(topology: &Topology, readers: &HeadReaders, exchange: &str, key: &str)
 /// Whether clients read a queue. An operator's move counts as an acknowledgement too, but has no delivery.
 fn is_read(queue: &QueueReport) -> bool {
     queue.consumers > 0 || (queue.delivered > 0 && queue.acknowledged > queue.traffic.moved)
+}
+
+/// Whether a limit of the queue's own can refuse a publish.
+fn has_refusing_limit(limits: &Limits) -> bool {
+    let has_length = limits.max_messages.is_some() || limits.max_bytes.is_some();
+    (has_length && matches!(limits.overflow, Some(Overflow::Reject | Overflow::RejectDeadLetter)))
+        || limits.delays.as_ref().is_some_and(|delays| delays.max_delayed.is_some())
 }
 
 /// Whether messages are meant to leave before they expire. This reveals a work queue whose workers have never connected.
@@ -265,6 +272,8 @@ impl<'a> DeadLetterRoutes<'a> {
             has_dead_letter_exchange: route.is_some(),
             is_session: queue.name().starts_with(crate::mqtt::SESSION_PREFIX),
             expects_discards: self.discards_setting(queue) == Some(DISCARDS_EXPECTED.as_bytes()),
+            refuses_only_for_delays: !has_refusing_limit(queue.effective_limits())
+                && queue.settings().kind != QueueKind::Stream,
             delivery,
             has_blocked_keys: false,
             age_threshold: queue.effective_limits().warnings.as_deref().and_then(|it| it.message_age),

@@ -33,12 +33,18 @@ impl DelayBudget {
         self.is_disabled.store(!is_enabled, Ordering::Relaxed);
     }
 
+    /// The bytes above which delayed publishes are refused.
+    #[inline]
+    pub(crate) fn for_publishes(memory_limit: u64) -> u64 {
+        memory_limit / 4
+    }
+
     /// Retries have a reserve, so that a publisher that uses up the budget does not disable every queue's backoff.
     #[inline]
     pub(crate) fn admission(&self, memory_limit: u64) -> DelayAdmission {
         match self.used() {
             used if used > memory_limit / 2 || !self.is_enabled() => DelayAdmission::Nothing,
-            used if used > memory_limit / 4 => DelayAdmission::RetriesOnly,
+            used if used > Self::for_publishes(memory_limit) => DelayAdmission::RetriesOnly,
             _ => DelayAdmission::All,
         }
     }

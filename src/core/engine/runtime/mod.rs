@@ -42,7 +42,7 @@ use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::{ConnectionId, Refusal, Time};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::Waker;
 
 /// A generous estimate of the bytes that a new queue or connection takes.
@@ -58,7 +58,8 @@ pub(crate) struct Runtime {
     events: Events,
     memory: Memory,
     delay_budget: DelayBudget,
-    has_format_16: AtomicBool,
+    /// A single broker has every format.
+    cluster_format: AtomicU32,
     pressure: Pressure,
     readers: HeadReaders,
     settings: ArcSwap<Settings>,
@@ -75,7 +76,7 @@ impl Runtime {
             events: Events::default(),
             memory: Memory::new(settings),
             delay_budget: DelayBudget::default(),
-            has_format_16: AtomicBool::new(true),
+            cluster_format: AtomicU32::new(u32::MAX),
             pressure: Pressure::new(settings.journal_pending),
             readers,
             settings: ArcSwap::from_pointee(settings.clone()),
@@ -112,11 +113,22 @@ impl Runtime {
     /// False while a node of the cluster can neither repair messages nor count the disk space of streams.
     #[inline]
     pub(crate) fn has_format_16(&self) -> bool {
-        self.has_format_16.load(Ordering::Relaxed)
+        self.cluster_format.load(Ordering::Relaxed) >= 16
     }
 
-    pub(crate) fn set_has_format_16(&self, has_format: bool) {
-        self.has_format_16.store(has_format, Ordering::Relaxed);
+    /// False while a node of the cluster knows neither receipts for deliveries nor reports of a shortage.
+    #[inline]
+    pub(crate) fn has_format_17(&self) -> bool {
+        self.cluster_format.load(Ordering::Relaxed) >= 17
+    }
+
+    pub(crate) fn set_cluster_format(&self, format: u32) {
+        self.cluster_format.store(format, Ordering::Relaxed);
+    }
+
+    /// The bytes of delayed messages above which delayed publishes are refused.
+    pub(crate) fn delay_memory_limit(&self) -> u64 {
+        DelayBudget::for_publishes(self.memory.stop_above())
     }
 
     #[inline]

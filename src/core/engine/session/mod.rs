@@ -34,7 +34,7 @@ pub(crate) use consume::subscriptions::Consumer;
 pub(crate) use declarations::Effect;
 pub(crate) use dispatcher::{Dispatcher, LocalDispatcher, Requester};
 pub(crate) use publish::RoutedTargets;
-pub(crate) use publish::batch::Batch;
+pub(crate) use publish::batch::{Batch, UNNAMED_SESSION};
 pub use publish::routing::RouteFilter;
 pub(crate) use publish::routing::{FoundQueues, count_message, find_queues};
 pub use queries::Queries;

@@ -25,7 +25,7 @@ pub(super) fn count_encoded(
         else {
             return;
         };
-        if run.acknowledge {
+        if consumer.acknowledges() {
             unsettled += count;
             if let (Some(session), true) = (sessions.get_mut(run.session), consumer.cell().is_local()) {
                 session.unsettled += count;

@@ -429,7 +429,7 @@ impl Connection {
         }
     }
 
-    fn settler(&mut self) -> Settler<'_> {
+    pub(crate) fn settler(&mut self) -> Settler<'_> {
         Settler::new(&self.caller, &mut self.sessions, &self.subscriptions)
     }
 

@@ -70,6 +70,8 @@ pub struct Attachment<'a> {
     pub shared_window: bool,
     /// Whether the queue is exclusive to the consumer's session.
     pub owns_queue: bool,
+    /// Whether the consumer is on another node. See [`Queue::require_receipts`](crate::queue::Queue::require_receipts).
+    pub needs_receipts: bool,
 }
 
 impl Attachment<'_> {

@@ -25,6 +25,7 @@ const ATTEMPT_INTERVAL: u64 = 600_000;
 // These actions replace the usual ones if a setting of the queue is the likely cause.
 const RESUME: &str = "Resume the queue with `fairlead ctl queues resume`, or raise its limit.";
 const RECONNECT: &str = "Check why the MQTT client is offline or slow, or raise the queue's limit. Delete the queue if the client is gone.";
+const FREE_DELAYS: &str = "Give the broker more memory, publish delayed messages as persistent, or delete some with `fairlead ctl queues discard --state delayed`.";
 const RAISE_LIMIT: &str = "Raise the limit if the consumers hold scheduled tasks or acknowledge in batches. Otherwise, check whether they hang.";
 const FREE_KEYS: &str =
     "Check whether a job of the longest key hangs, or raise max-unacked-per-key. More consumers do not help.";
@@ -175,6 +176,8 @@ pub(super) struct Purpose {
     pub(super) is_session: bool,
     /// Its owner has said that it is meant to discard messages.
     pub(super) expects_discards: bool,
+    /// It has no limit that refuses messages, so each refusal means that the broker lacks memory for delayed messages.
+    pub(super) refuses_only_for_delays: bool,
     pub(super) delivery: DeliveryLimits,
     /// Nearly all its ready messages belong to keys that are at their limit.
     pub(super) has_blocked_keys: bool,
@@ -311,8 +314,13 @@ impl Round<'_> {
             // A counter that has fallen has restarted with its node or leader, so all of its losses are new.
             if is_normal { 0 } else { now.checked_sub(count(&self.before)).unwrap_or(now) }
         };
+        let refusal = if self.purpose.refuses_only_for_delays {
+            "The queue refuses delayed messages, because those of all queues use their whole share of the broker's memory."
+        } else {
+            "The queue is full and refuses messages."
+        };
         [
-            (Code::LimitRefuses, "The queue is full and refuses messages.", self.growth(|it| it.refused)),
+            (Code::LimitRefuses, refusal, self.growth(|it| it.refused)),
             (
                 Code::LimitDrops,
                 "The queue is full and drops its oldest messages.",
@@ -346,7 +354,8 @@ impl Round<'_> {
         ]
         .map(|(code, summary, count)| {
             let is_full = matches!(code, Code::LimitRefuses | Code::LimitDrops);
-            let action = (is_full && self.purpose.delivery.is_paused).then_some(RESUME);
+            let action = (code == Code::LimitRefuses && self.purpose.refuses_only_for_delays).then_some(FREE_DELAYS);
+            let action = action.or((is_full && self.purpose.delivery.is_paused).then_some(RESUME));
             let action = action.or((is_full && self.purpose.is_session).then_some(RECONNECT));
             Symptom::event(code, self.object, summary, count).map(|it| it.with_action(action))
         })

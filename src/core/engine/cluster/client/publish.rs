@@ -320,7 +320,7 @@ impl Publishing {
         let unsent = if let Some(peer) = peer {
             self.used.lock().insert(node, Arc::clone(peer));
             self.unawaited.lock().insert(node);
-            peer.publish(publishes, record)
+            peer.publish(publishes, record, batch.loss_ends_session() && services.runtime().has_format_17())
         } else {
             let refuse = |(publish, waiting): (Publish<'_>, Option<Unconfirmed>)| {
                 services.counters().add(Counter::Refused, 1);
@@ -365,6 +365,7 @@ fn confirms(sessions: &mut SessionTable, batch: &Batch<'_, '_>, forwarded: &[boo
                 position: recorded_so_far(),
                 relayed: batch.caller.role().is_forwarded(),
                 reports_duplicates: batch.caller.reports_duplicates(),
+                reports_shortages: publish.independent && batch.loss_ends_session(),
             })
         });
         Some(Confirm::new(publisher, number))

@@ -84,7 +84,9 @@ impl Ledger {
                 self.ending.insert(*connection);
                 return false;
             }
-            ToGuest::Request { .. } | ToGuest::Transacted(_) | ToGuest::Branch(..) => return false,
+            ToGuest::Request { .. } | ToGuest::Transacted(_) | ToGuest::Branch(..) | ToGuest::Receipt(_) => {
+                return false;
+            }
         }
         true
     }
@@ -109,6 +111,9 @@ impl Ledger {
                 },
             ) => {
                 self.let_go((*connection, *session), deliveries);
+            }
+            Record::ToGuest(connection, ToGuest::Receipt(receipt)) => {
+                self.let_go((*connection, receipt.session), &receipt.deliveries());
             }
             _ => {}
         }
@@ -223,7 +228,9 @@ impl Ledger {
         services: &Services,
         connection: ConnectionId,
         run: Run,
+        needs_receipt: bool,
     ) -> impl FnMut(&Delivery<'_>) {
+        let holder = run.consumer.filter(|_| !needs_receipt);
         let mut claims = self.guests.get_mut(&connection).map(|GuestClaim { consumers, held, .. }| {
             (held, run.consumer.and_then(|id| consumers.get_mut(&id)))
         });
@@ -232,7 +239,7 @@ impl Ledger {
             if run.acknowledge {
                 held.insert(
                     run.session,
-                    Unsettled { queue: run.queue, sequence: delivery.sequence, consumer: run.consumer },
+                    Unsettled { queue: run.queue, sequence: delivery.sequence, consumer: holder },
                 );
             }
             let Some(ConsumerClaim { settings, credit, seen, counted, .. }) = consumer else { return };

@@ -306,6 +306,7 @@ impl Source {
                 Record::ToGuest(_, ToGuest::Request { request, .. }) => {
                     matches!(request, Request::Settle { .. } | Request::Modify { .. })
                 }
+                Record::ToGuest(_, ToGuest::Receipt(_)) => true,
                 Record::ToGuest(connection, ToGuest::End(_)) => holders.contains(connection),
                 _ => it.is_kept,
             };
@@ -500,13 +501,18 @@ impl Source {
             Record::FromGuest(connection, FromGuest::Again) => {
                 self.answer(|it| it.is_request_of(*connection, None), |_, _| ())
             }
-            Record::FromGuest(connection, FromGuest::Deliveries(run)) => {
+            Record::FromGuest(
+                connection,
+                message @ (FromGuest::Deliveries(run) | FromGuest::DeliveriesForReceipt(run)),
+            ) => {
+                let needs_receipt = matches!(message, FromGuest::DeliveriesForReceipt(_));
                 if run.consumer.is_none() {
                     self.answer(|it| it.is_request_of(*connection, Some(run.session)), |_, _| ());
                 }
-                let note = self.ledger.delivered(services, *connection, *run);
+                let note = self.ledger.delivered(services, *connection, *run, needs_receipt);
                 return Responses { services, links, peer: &self.peer, arrived: &mut self.arrived }.deliver(
                     (*connection, *run),
+                    needs_receipt,
                     messages,
                     now,
                     note,

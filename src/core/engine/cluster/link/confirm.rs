@@ -33,6 +33,8 @@ pub(crate) struct Publisher {
     pub(crate) relayed: bool,
     /// Whether the connection has asked which publishes are duplicates.
     pub(crate) reports_duplicates: bool,
+    /// Whether the client may ignore a nack, and therefore needs a verdict if another node refuses for its own shortage.
+    pub(crate) reports_shortages: bool,
 }
 
 impl Confirm {
@@ -45,11 +47,14 @@ impl Confirm {
         self.is_refused = true;
     }
 
-    /// The event that reports this publish as a duplicate, and its receiver, if the publisher wants it.
-    pub(super) fn duplicate_report(&self) -> Option<(Arc<Outbox>, Event)> {
-        let Publisher { ref outbox, session, ref ended, reports_duplicates, .. } = *self.publisher;
-        let event = Event::Verdict { session, number: self.number, verdict: Verdict::Duplicate };
-        (reports_duplicates && !ended.load(Ordering::Acquire)).then(|| (Arc::clone(outbox), event))
+    /// The event that reports another node's verdict on this publish, and its receiver, if the publisher wants it.
+    pub(super) fn report(&self, verdict: Verdict) -> Option<(Arc<Outbox>, Event)> {
+        let Publisher { ref outbox, session, ref ended, reports_duplicates, reports_shortages, .. } =
+            *self.publisher;
+        let is_wanted =
+            if matches!(verdict, Verdict::Duplicate) { reports_duplicates } else { reports_shortages };
+        let event = Event::Verdict { session, number: self.number, verdict };
+        (is_wanted && !ended.load(Ordering::Acquire)).then(|| (Arc::clone(outbox), event))
     }
 
     /// Returns a further part, which has to be concluded too.
@@ -121,6 +126,7 @@ mod tests {
             position: None,
             relayed: false,
             reports_duplicates: false,
+            reports_shortages: false,
         });
         // Each of three parts can be refused by its link. The fourth case is a local queue's refusal.
         for refused in [None, Some(0), Some(1), Some(2), Some(3)] {

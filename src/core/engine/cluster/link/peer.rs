@@ -182,11 +182,13 @@ impl Peer {
         self.wake_with(|state| state.frames.write(write)).is_some()
     }
 
-    /// Send a record with publishes, each with what waits for it. Returns those if the link is closed.
+    /// Send a record with publishes, each with what waits for it. Returns those if the link is closed. With
+    /// `names_sessions`, the peer reports the publishes without confirms that it refuses for its own shortage.
     pub(crate) fn publish<'m>(
         &self,
         mut publishes: impl Iterator<Item = (Publish<'m>, Option<Unconfirmed>)>,
         record: Record,
+        names_sessions: bool,
     ) -> Vec<Unconfirmed> {
         self.wake_with(|PeerState { frames, number, unconfirmed, owed, .. }| {
             let (first, mut added) = (*number + 1, Vec::new());
@@ -199,7 +201,10 @@ impl Peer {
                             added.push(waiting);
                             *number
                         });
-                        writer.publish(&Publish { confirm, ..publish });
+                        writer.publish_with(
+                            &Publish { confirm, ..publish },
+                            names_sessions && confirm.is_none(),
+                        );
                     }
                     record
                 });

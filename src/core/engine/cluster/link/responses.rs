@@ -5,12 +5,12 @@ use super::mailbox::Outcome;
 use super::peer::{Peer, Unconfirmed};
 use super::{Fate, Links};
 use crate::cluster::wire::calls::Returned;
-use crate::cluster::wire::{FromGuest, Reader, Record, unreadable};
+use crate::cluster::wire::{FromGuest, Reader, Receipt, Record, ToGuest, unreadable};
 use crate::queue::KEEP;
 use crate::services::Services;
 use fairlead_cluster_api::Unreadable;
 use fairlead_kernel::effect::{DeliveryBatch, Run};
-use fairlead_kernel::session::{Delivery, Event};
+use fairlead_kernel::session::{Delivery, Event, Verdict};
 use fairlead_kernel::{ConnectionId, Time};
 use std::sync::Arc;
 
@@ -36,13 +36,13 @@ impl Responses<'_> {
                     links.departures.send(links, services, now);
                 }
             }
-            Record::Duplicate(number) => {
-                let report = peer.with(|state| match state.unconfirmed.get(number)? {
-                    Unconfirmed::Publish(confirm, _) => confirm.duplicate_report(),
-                    Unconfirmed::Departure(_) => None,
-                });
-                if let Some((outbox, event)) = report.flatten() {
-                    outbox.send_and_wake(event);
+            Record::Duplicate(number) => self.report(number, Verdict::Duplicate),
+            Record::Shortage(number, shortage) => self.report(number, Verdict::Refused(shortage.refusal())),
+            Record::Refused(connection, session, shortage) => {
+                if let Some(entry) = services.connections().get(connection) {
+                    entry
+                        .outbox
+                        .send_and_wake(Event::PublishRefused { session, refusal: shortage.refusal() });
                 }
             }
             Record::Room(bytes) => {
@@ -65,10 +65,23 @@ impl Responses<'_> {
         Ok(())
     }
 
-    /// Passes deliveries to their client. `observe` sees each one, even if the client has gone.
+    /// Passes the peer's verdict on a publish to its publisher.
+    fn report(&self, number: u64, verdict: Verdict) {
+        let report = self.peer.with(|state| match state.unconfirmed.get(number)? {
+            Unconfirmed::Publish(confirm, _) => confirm.report(verdict),
+            Unconfirmed::Departure(_) => None,
+        });
+        if let Some((outbox, event)) = report.flatten() {
+            outbox.send_and_wake(event);
+        }
+    }
+
+    /// Passes deliveries to their client. `observe` sees each one, even if the client has gone. With `needs_receipt`, this
+    /// node settles them in place of the client.
     pub(crate) fn deliver(
         &mut self,
         (connection, run): (ConnectionId, Run),
+        needs_receipt: bool,
         mut messages: Reader<'_>,
         now: Time,
         mut observe: impl FnMut(&Delivery<'_>),
@@ -79,7 +92,8 @@ impl Responses<'_> {
         };
         let (batch, generation) = (&mut *self.arrived, client.generation(self.peer.place));
         batch.clear(KEEP);
-        batch.begin(Run { count: 0, cost: 0, ..run });
+        batch.begin(Run { count: 0, cost: 0, acknowledge: run.acknowledge && !needs_receipt, ..run });
+        let mut sequences = Vec::new();
         // Only the sum of the costs matters: the queue gets it back as credit.
         let mut cost = run.cost;
         for left in (1..=u64::from(run.count)).rev() {
@@ -87,9 +101,17 @@ impl Responses<'_> {
             cost -= u64::from(share);
             messages.delivery(&run, now, |delivery| {
                 observe(delivery);
+                if needs_receipt {
+                    sequences.push(delivery.sequence);
+                }
                 let sequence = tag_sequence(delivery.sequence, generation);
                 batch.push_remote(&Delivery { sequence, ..*delivery }, share);
             })?;
+        }
+        if needs_receipt {
+            // The receipt comes first. Otherwise the client could close its session before it, which would requeue them.
+            let receipt = Receipt { session: run.session, queue: run.queue, sequences };
+            self.peer.send(Record::ToGuest(connection, ToGuest::Receipt(receipt)));
         }
         client.deliver(self.peer.place, batch, run.consumer.is_none());
         Ok(())
@@ -111,7 +133,10 @@ impl Responses<'_> {
             FromGuest::Reply(session, answer) => client.answer(place, session, answer),
             FromGuest::Attached(slot) => client.set_slot(place, slot),
             FromGuest::Again => client.conclude(place, Outcome::Again),
-            FromGuest::Deliveries(run) => self.deliver((connection, run), messages, now, |_| ())?,
+            FromGuest::Deliveries(run) => self.deliver((connection, run), false, messages, now, |_| ())?,
+            FromGuest::DeliveriesForReceipt(run) => {
+                self.deliver((connection, run), true, messages, now, |_| ())?
+            }
             FromGuest::Returned(session) => {
                 client.tell(Event::Returned { session, message: messages.message()?.view().to_shared() });
             }

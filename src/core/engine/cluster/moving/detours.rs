@@ -181,7 +181,7 @@ fn pass_on(node: &Node, destination: Option<QueueId>, mut publishes: Vec<HeldPub
                     confirm.take(),
                 )
             });
-            unsent.extend(peer.publish(publishes, record));
+            unsent.extend(peer.publish(publishes, record, false));
         }
     } else {
         count_silent(node, queue, &publishes, DiscardReason::Unavailable);

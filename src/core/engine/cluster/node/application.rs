@@ -4,7 +4,7 @@ use super::Parts;
 use super::duties::follow_duty;
 use super::open_link::OpenLink;
 use crate::cluster::context::Node;
-use crate::cluster::format::{NINTH_FORMAT, SIXTEENTH_FORMAT};
+use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::map::adoption::ADOPTED_RUN;
 use crate::cluster::map::{Change, Map};
 use crate::cluster::transaction::held_parts::RecoveredParts;
@@ -51,7 +51,7 @@ impl Callbacks {
         });
         self.node.cluster.nodes().peers.values().for_each(|peer| peer.set_format(map.head.format()));
         self.node.services.runtime().delay_budget().set_enabled(map.head.format() >= NINTH_FORMAT);
-        self.node.services.runtime().set_has_format_16(map.head.format() >= SIXTEENTH_FORMAT);
+        self.node.services.runtime().set_cluster_format(map.head.format());
         if self.own_run() != oldest_run {
             self.node.services.hosts().clear_histories();
         }

@@ -71,6 +71,8 @@ impl OpenLink {
             Record::Pong
             | Record::Confirmed { .. }
             | Record::Duplicate(_)
+            | Record::Refused(..)
+            | Record::Shortage(..)
             | Record::Room(_)
             | Record::FromGuest(..)
             | Record::Return(..) => {

@@ -96,7 +96,11 @@ impl RemoteQueues for Parts {
             let mut there = targets.to_vec();
             there.retain(|cell| owner_of(cell).is_some_and(|home| home.place == peer.place));
             if !there.is_empty() {
-                peer.publish([(as_publish(entry, now), None)].into_iter(), Record::publish_one(&there));
+                peer.publish(
+                    [(as_publish(entry, now), None)].into_iter(),
+                    Record::publish_one(&there),
+                    false,
+                );
             }
         }
     }

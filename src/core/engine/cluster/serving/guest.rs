@@ -36,6 +36,10 @@ pub(crate) struct Guest {
     delivered: Option<BTreeMap<QueueId, Sequence>>,
     /// Large answers to Gets that the client has not taken. `None` if its node is too old to report that.
     unread_gets: Option<Charge>,
+    /// Whether the client's node sends receipts. That begins when the cluster switches to format 17.
+    has_receipts: bool,
+    /// Whether the client does not acknowledge the answer to its latest Get.
+    get_needs_receipt: bool,
     ended: bool,
 }
 
@@ -69,6 +73,8 @@ impl Guest {
             refused: BTreeMap::new(),
             delivered,
             unread_gets: (clients.cluster.nodes().format >= SIXTEENTH_FORMAT).then(Charge::default),
+            has_receipts: services.runtime().has_format_17(),
+            get_needs_receipt: false,
             ended: false,
         }
     }
@@ -114,6 +120,11 @@ impl Guest {
                     consumer.return_credit(services.queues(), bytes, now);
                 }
             }
+            ToGuest::Receipt(receipt) => {
+                let mut deliveries = receipt.deliveries();
+                self.let_go(receipt.session, &mut deliveries);
+                self.connection.settler().settle_received(&mut deliveries, now);
+            }
             ToGuest::Leave => self.leave(),
             ToGuest::End(end) => self.end(end, now),
         }
@@ -127,6 +138,11 @@ impl Guest {
         let mut subscribes = None;
         match &mut request {
             Request::Subscribe { consumer, .. } => subscribes = Some(*consumer),
+            Request::Get { acknowledge, .. } => {
+                self.get_needs_receipt =
+                    !*acknowledge && self.connection.caller().services().runtime().has_format_17();
+                *acknowledge |= self.get_needs_receipt;
+            }
             Request::Settle { deliveries, .. } | Request::Modify { deliveries, .. } => {
                 _ = self.let_go(session, deliveries)
             }
@@ -151,7 +167,6 @@ impl Guest {
             | consumer_request!()
             | Request::EnsureQueue { .. }
             | Request::DeleteQueue { .. }
-            | Request::Get { .. }
             | Request::SetSessionWindow { .. }
             | Request::Branch { .. } => {}
         }
@@ -217,6 +232,10 @@ impl Guest {
 
     /// Send all that waits in the outbox. The consumers' windows bound that.
     pub(crate) fn send(&mut self, now: Time) {
+        if !self.has_receipts && self.connection.caller().services().runtime().has_format_17() {
+            self.has_receipts = true;
+            self.connection.subscriptions().require_receipts();
+        }
         while !self.ended && self.connection.poll_filled(&mut Context::from_waker(&self.waker)).is_ready() {
             match self.connection.next_event() {
                 Some(event) => self.send_event(event),
@@ -257,11 +276,18 @@ impl Guest {
     fn send_deliveries(&mut self, now: Time) {
         let Guest { connection, peer, held, .. } = self;
         let Some(run) = connection.taken_events().next_run() else { return };
-        if run.consumer.is_some_and(|consumer| connection.subscriptions().get(consumer).is_none()) {
-            // They were returned to their queue when their session ended.
-            connection.taken_events().walk_run(run, |_| ());
-            return;
-        }
+        let needs_receipt =
+            match run.consumer.map(|id| connection.subscriptions().get(id).map(Consumer::acknowledges)) {
+                None => self.get_needs_receipt,
+                Some(Some(acknowledges)) => run.acknowledge && !acknowledges,
+                Some(None) => {
+                    // They were returned to their queue when their session ended.
+                    connection.taken_events().walk_run(run, |_| ());
+                    return;
+                }
+            };
+        // Like a receipt, the deliveries name no consumer.
+        let holder = run.consumer.filter(|_| !needs_receipt);
         if let Some(unread) = self.unread_gets.as_mut().filter(|_| run.is_large_get()) {
             // The answer is copied into a response, and that into a link's frame.
             unread.set(connection.caller().outbox().account(), unread.bytes() + 2 * run.cost);
@@ -273,13 +299,14 @@ impl Guest {
                 if run.acknowledge {
                     held.insert(
                         run.session,
-                        Unsettled { queue: run.queue, sequence: delivery.sequence, consumer: run.consumer },
+                        Unsettled { queue: run.queue, sequence: delivery.sequence, consumer: holder },
                     );
                 }
                 highest = highest.max(Some(delivery.sequence).filter(|sequence| !is_browsed(*sequence)));
                 writer.delivery(delivery, now);
             });
-            Record::FromGuest(id, FromGuest::Deliveries(walked))
+            let message = if needs_receipt { FromGuest::DeliveriesForReceipt } else { FromGuest::Deliveries };
+            Record::FromGuest(id, message(walked))
         });
         highest.into_iter().for_each(|sequence| self.note_delivered(run.queue, sequence));
     }

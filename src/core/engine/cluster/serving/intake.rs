@@ -8,10 +8,10 @@
 use crate::cluster::client::Client;
 use crate::cluster::client::context::ClientContext;
 use crate::cluster::link::peer::{LEAST_CREDIT, Peer};
-use crate::cluster::wire::{Reader, Record, unreadable};
+use crate::cluster::wire::{Reader, Record, Shortage, unreadable};
 use crate::model::DEFAULT_HOST;
 use crate::services::Services;
-use crate::session::{Caller, Connection, Role, RoutedTargets};
+use crate::session::{Caller, Connection, Role, RoutedTargets, UNNAMED_SESSION};
 use crate::transaction::{PreparedParts, SettlementsByQueue};
 use fairlead_cluster_api::Unreadable;
 use fairlead_cluster_api::replication::GroupId;
@@ -59,7 +59,7 @@ impl Intake {
     ) -> Result<(), Unreadable> {
         self.taken += messages.rest.len() as u64;
         let mut events = Vec::new();
-        messages.publishes(SessionId(1), false, |publishes| {
+        messages.publishes(UNNAMED_SESSION, false, |publishes| {
             match routing {
                 Routing::Done(targets) => {
                     check_targets(targets, publishes)?;
@@ -67,6 +67,7 @@ impl Intake {
                 }
                 Routing::In(host) => self.route(host, publishes, now, &mut events),
             }
+            report_shortages(peer, publishes, &events);
             Ok(())
         })??;
         self.connection.tell_confirms(&mut events);
@@ -96,7 +97,7 @@ impl Intake {
         let Some(host) = self.connection.caller().services().hosts().host(host) else {
             for number in publishes.iter().filter_map(|publish| publish.confirm) {
                 events.push(Event::Confirmed {
-                    session: SessionId(1),
+                    session: UNNAMED_SESSION,
                     from: number,
                     to: number,
                     accepted: false,
@@ -128,14 +129,32 @@ impl Intake {
     }
 
     fn send_confirm(&self, peer: &Peer, event: &Event) {
-        let is_understood = || self.connection.caller().services().runtime().has_format_16();
+        let runtime = self.connection.caller().services().runtime();
         peer.send(match *event {
             Event::Confirmed { from, to, accepted, .. } => Record::Confirmed { from, to, accepted },
-            Event::Verdict { number, verdict: Verdict::Duplicate, .. } if is_understood() => {
+            Event::Verdict { number, verdict: Verdict::Duplicate, .. } if runtime.has_format_16() => {
                 Record::Duplicate(number)
+            }
+            Event::Verdict { number, verdict: Verdict::Refused(ref refusal), .. }
+                if runtime.has_format_17() =>
+            {
+                let Some(shortage) = Shortage::from_refusal(refusal) else { return };
+                Record::Shortage(number, shortage)
             }
             _ => return,
         });
+    }
+}
+
+/// Notifies the sessions whose publishes without confirms this node has refused for its own shortage.
+fn report_shortages(peer: &Peer, publishes: &[Publish<'_>], events: &[Event]) {
+    for event in events {
+        if let Event::PublishRefused { session, refusal } = event
+            && let Some(shortage) = Shortage::from_refusal(refusal)
+            && let Some(publish) = publishes.iter().find(|it| it.session == *session)
+        {
+            peer.send(Record::Refused(publish.message.publisher, *session, shortage));
+        }
     }
 }
 

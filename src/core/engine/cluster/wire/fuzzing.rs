@@ -16,7 +16,7 @@ pub fn decode_frame(frame: &[u8]) -> Result<(), Unreadable> {
             Record::Publish(_) | Record::Relay(_) | Record::ToGuest(_, ToGuest::Transacted(_)) => {
                 messages.publishes(SessionId(1), false, |_| ())?;
             }
-            Record::FromGuest(_, FromGuest::Deliveries(run)) => {
+            Record::FromGuest(_, FromGuest::Deliveries(run) | FromGuest::DeliveriesForReceipt(run)) => {
                 (0..run.count).try_for_each(|_| messages.delivery(&run, Time(1), |_| ()))?;
             }
             Record::FromGuest(_, FromGuest::Returned(_)) => drop(messages.message()?),

@@ -80,6 +80,15 @@ fn publishes_keep_their_bytes() {
 }
 
 #[test]
+fn a_publish_that_names_its_session_keeps_its_bytes() {
+    let sent = Publish { session: SessionId(7), message: MESSAGE, ..crate::tests::publish("", "", "") };
+    let golden = unhex(&format!("{0} {0} 00 00 10 0700 00 00 {LABEL} {CONTENT}", "ffffffffffffffff"));
+    assert_eq!(hex(&messages(CURRENT, |writer| writer.publish_with(&sent, true))), hex(&golden));
+    let read = Reader::new(&golden).publishes(SessionId(1), false, |read| format!("{read:?}"));
+    assert_eq!(read.unwrap(), format!("{:?}", [sent]));
+}
+
+#[test]
 fn a_delivery_keeps_its_bytes() {
     let (run, now) = (samples::<Run>()[0], Time(1_000_000_000));
     let sent = Delivery {

@@ -31,7 +31,8 @@ use fairlead_kernel::branch::Xid;
 use fairlead_kernel::effect::{Run, Slot};
 use fairlead_kernel::message::{Body, Message, Overlay};
 use fairlead_kernel::queue::Source;
-use fairlead_kernel::session::{Delivery, Publish, Request, SessionEnd};
+use fairlead_kernel::refusal::Bound;
+use fairlead_kernel::session::{Delivery, Publish, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{
     ConnectionId, ConsumerId, MessageView, Origin, QueueId, Refusal, Sequence, SessionId, Time,
 };
@@ -87,6 +88,51 @@ pub(crate) enum Record {
     Duplicate(u64),
     /// Whether the sender's disk has only its reserve left. Cluster format 16.
     DiskFull(bool),
+    /// The sender has refused a publish without confirms of this session. Cluster format 17.
+    Refused(ConnectionId, SessionId, Shortage),
+    /// Why the sender has refused the publish with this number. Its nack follows. Cluster format 17.
+    Shortage(u64, Shortage),
+}
+
+/// What a node lacks when it refuses a publish, with the limit in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Shortage {
+    Disk(u64),
+    DelayMemory(u64),
+}
+
+impl Shortage {
+    pub(crate) fn from_refusal(refusal: &Refusal) -> Option<Shortage> {
+        match *refusal {
+            Refusal::TooMany { bound: Bound::Disk, limit } => Some(Shortage::Disk(limit)),
+            Refusal::TooMany { bound: Bound::DelayMemory, limit } => Some(Shortage::DelayMemory(limit)),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn refusal(self) -> Refusal {
+        match self {
+            Shortage::Disk(limit) => Refusal::TooMany { bound: Bound::Disk, limit },
+            Shortage::DelayMemory(limit) => Refusal::TooMany { bound: Bound::DelayMemory, limit },
+        }
+    }
+}
+
+/// Deliveries of one queue that have reached the node of a client that does not acknowledge.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Receipt {
+    pub(crate) session: SessionId,
+    pub(crate) queue: QueueId,
+    pub(crate) sequences: Vec<Sequence>,
+}
+
+impl Receipt {
+    /// The deliveries name no consumer, because they have taken none of its credit for settlements.
+    pub(crate) fn deliveries(&self) -> Vec<Unsettled> {
+        let delivery =
+            |sequence: &Sequence| Unsettled { queue: self.queue, sequence: *sequence, consumer: None };
+        self.sequences.iter().map(delivery).collect()
+    }
 }
 
 /// The resource that a node is short of.
@@ -108,7 +154,8 @@ impl Record {
             self,
             Record::Publish(_)
                 | Record::Confirmed { .. }
-                | Record::FromGuest(_, FromGuest::Deliveries(_))
+                | Record::FromGuest(_, FromGuest::Deliveries(_) | FromGuest::DeliveriesForReceipt(_))
+                | Record::ToGuest(_, ToGuest::Receipt(_))
                 | Record::ToGuest(_, ToGuest::Request { request: Request::Settle { .. }, .. })
                 | Record::Group(
                     _,
@@ -145,6 +192,8 @@ pub(crate) enum ToGuest {
     /// The connection is about to end.
     Leave,
     End(SessionEnd),
+    /// The response to [`FromGuest::DeliveriesForReceipt`]. Cluster format 17.
+    Receipt(Receipt),
 }
 
 /// What a guest tells its client's node.
@@ -164,6 +213,9 @@ pub(crate) enum FromGuest {
     Failed(#[serde(with = "RefusalForm")] Refusal),
     /// A consumer's drain is complete. Cluster format 9.
     Drained(SessionId, ConsumerId),
+    /// Like `Deliveries`, for a client that does not acknowledge. The messages stay in their queue until the client's node
+    /// has sent a receipt, so that a failure of this node or of the link does not lose them. Cluster format 17.
+    DeliveriesForReceipt(Run),
 }
 
 /// Append a record. `write` writes its messages. Returns their bytes.
@@ -208,6 +260,8 @@ const DELAYED: u8 = 2;
 const TRANSFER: u8 = 4;
 /// A transfer from a delayed exchange. A node before format 16 ignores this flag.
 const RELEASED: u8 = 8;
+/// The flag of a publish whose session follows. Cluster format 17.
+const SESSION: u8 = 16;
 
 /// Writes the messages of a record.
 pub(crate) struct Writer<'o, 'm> {
@@ -219,10 +273,16 @@ pub(crate) struct Writer<'o, 'm> {
 
 impl<'m> Writer<'_, 'm> {
     pub(crate) fn publish(&mut self, publish: &Publish<'m>) {
+        self.publish_with(publish, false);
+    }
+
+    /// With `names_session`, the receiver can answer with [`Record::Refused`].
+    pub(crate) fn publish_with(&mut self, publish: &Publish<'m>, names_session: bool) {
         self.out.put_u64_le(publish.time_to_live.unwrap_or(NONE));
         self.out.put_u64_le(publish.confirm.unwrap_or(NONE));
         let flags = if publish.extra_keys { EXTRA_KEYS } else { 0 }
             | publish.due.map_or(0, |_| DELAYED)
+            | if names_session { SESSION } else { 0 }
             | match publish.source {
                 Source::Client | Source::StreamCopy => 0,
                 Source::Transfer | Source::KeptTransfer => TRANSFER,
@@ -231,6 +291,9 @@ impl<'m> Writer<'_, 'm> {
         self.out.put_slice(&[publish.priority, publish.mandatory.into(), flags]);
         if let Some(due) = publish.due {
             self.out.put_u64_le(due.0);
+        }
+        if names_session {
+            self.out.put_u16_le(publish.session.0);
         }
         self.message(&publish.message);
     }
@@ -325,7 +388,7 @@ impl<'a> Reader<'a> {
         Ok((decode(self.take(record.into())?).map_err(unreadable)?, messages))
     }
 
-    /// Read all that is left as publishes of a session, and give them to `take`.
+    /// Read all that is left as publishes, and give them to `take`. `session` is for those that name none.
     pub(crate) fn publishes<R>(
         mut self,
         session: SessionId,
@@ -337,6 +400,8 @@ impl<'a> Reader<'a> {
             let (time_to_live, confirm) = (self.optional()?, self.optional()?);
             let [priority, mandatory, flags] = self.array()?;
             let due = if flags & DELAYED == 0 { None } else { Some(Time(self.number()?)) };
+            let session =
+                if flags & SESSION == 0 { session } else { SessionId(u16::from_le_bytes(self.array()?)) };
             let (mandatory, extra_keys, read) = (mandatory != 0, flags & EXTRA_KEYS != 0, self.message()?);
             owned.extend(read.owned.map(|message| (publishes.len(), message)));
             let (message, user_id) = (read.view, None);

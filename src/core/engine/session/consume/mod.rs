@@ -106,6 +106,7 @@ impl Consuming<'_> {
             transfer_window,
             shared_window: window.is_some(),
             owns_queue: cell.is_owned(),
+            needs_receipts: caller.role.is_forwarded() && caller.services.runtime().has_format_17(),
         };
         let attached = caller.services.queues().step(&cell, now, |q| {
             // A shutdown has stopped the queue's consumers, or is waiting for this lock to do so.

@@ -63,6 +63,14 @@ impl<'a> Settler<'a> {
         self.for_each_queue(deliveries, |cell, of_queue| self.settle_in(&cell, outcome, of_queue, now));
     }
 
+    /// Removes messages that have reached the node of a client that does not acknowledge. They are not part of a
+    /// transaction or of a session's window, and do not count as acknowledgements of clients.
+    pub(crate) fn settle_received(&self, deliveries: &mut [Unsettled], now: Time) {
+        self.for_each_queue(deliveries, |cell, of_queue| {
+            self.settle_in(&cell, Outcome::Accepted, of_queue, now)
+        });
+    }
+
     #[inline]
     fn settle_in(&self, cell: &Arc<QueueCell>, outcome: Outcome, deliveries: &[Unsettled], now: Time) {
         let delivered = self.subscriptions.with_slots(deliveries);

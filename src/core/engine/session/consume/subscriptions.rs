@@ -65,6 +65,10 @@ impl Consumer {
         self.slot = slot;
     }
 
+    pub(crate) fn acknowledges(&self) -> bool {
+        self.settings.acknowledge
+    }
+
     pub(crate) fn is_observer(&self) -> bool {
         self.settings.observer
     }
@@ -220,6 +224,13 @@ impl Subscriptions {
             if self.get(id).is_some_and(|consumer| consumer.cancelled && consumer.session == session) {
                 self.forget(id);
             }
+        }
+    }
+
+    /// See [`Queue::require_receipts`](fairlead_kernel::queue::Queue::require_receipts).
+    pub(crate) fn require_receipts(&self) {
+        for consumer in &self.consumers {
+            consumer.cell.with_log(|queue, _| queue.require_receipts(consumer.slot));
         }
     }
 

@@ -24,6 +24,9 @@ const SHARE_ABOVE: usize = 1024;
 /// A batch that makes more copies than this shares short bodies too, because they would make a group's entry long.
 const FEW_COPIES: usize = 1024;
 
+/// The session of the publishes from another node that name none. No client publishes without confirms in this session.
+pub(crate) const UNNAMED_SESSION: SessionId = SessionId(0);
+
 /// A batch of one connection's publishes on its way into queues.
 pub(crate) struct Batch<'b, 'p> {
     pub(crate) caller: &'b Caller,
@@ -261,8 +264,25 @@ impl<'b, 'p> Batch<'b, 'p> {
         let session = self.publishes[index].session;
         let ends_it =
             |event: &Event| matches!(event, Event::PublishRefused { session: it, .. } if *it == session);
-        if self.is_silent(index) && self.loss_ends_session() && !self.events.iter().any(ends_it) {
+        // Another node names the session of a publish only if its loss ends the session.
+        let loss_ends_it =
+            self.loss_ends_session() || (self.caller.role.is_forwarded() && session != UNNAMED_SESSION);
+        if self.is_silent(index) && loss_ends_it && !self.events.iter().any(ends_it) {
             self.events.push(Event::PublishRefused { session, refusal });
+        }
+    }
+
+    /// Makes sure that the publisher learns of a publish that the broker refuses for its own shortage. A nack is not
+    /// enough for an independent publish, because AMQP 1.0 ignores the nack of a pre-settled message.
+    pub(super) fn report_shortage(&mut self, index: usize, refusal: Refusal) {
+        let Publish { session, confirm, independent, .. } = self.publishes[index];
+        match confirm {
+            None => self.end_session_if_silent(index, refusal),
+            // The node of the client decides about a forwarded publish.
+            Some(number) if (independent && self.loss_ends_session()) || self.caller.role.is_forwarded() => {
+                self.events.push(Event::Verdict { session, number, verdict: Verdict::Refused(refusal) });
+            }
+            Some(_) => {}
         }
     }
 

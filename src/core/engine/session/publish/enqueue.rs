@@ -4,7 +4,9 @@ use crate::queue::{Scratch, recycle};
 use crate::runtime::counters::Counter;
 use crate::session::publish::batch::Batch;
 use crate::session::publish::routing::route_again;
+use fairlead_kernel::Refusal;
 use fairlead_kernel::queue::DiscardReason;
+use fairlead_kernel::refusal::Bound;
 use std::sync::Arc;
 
 /// Passes each local queue its group. Returns whether the consumers of some queue cannot keep up. A closing
@@ -22,12 +24,21 @@ pub(super) fn enqueue_groups(batch: &mut Batch<'_, '_>, scratch: &mut Scratch, r
         let (cell, to, mut entries) = batch.group_entries(&mut scratch.batch, at, from);
         let queues = batch.caller.services.queues();
         let source = batch.publishes[0].source;
-        let taken = cell.enter(queues, scratch, batch.now, |q| queues.admit(q, &mut entries, source));
+        let taken = cell.enter(queues, scratch, batch.now, |q| {
+            queues.admit(q, &mut entries, source).map(|()| q.queue.lacks_memory_for_delays())
+        });
+        let mut refused_delays = Vec::new();
         outpaces |= cell.is_behind();
         let Scratch { batch: lists, effects, .. } = scratch;
         match taken {
-            Ok(()) => {
+            Ok(lacks_memory_for_delays) => {
                 if !effects.refused.is_empty() {
+                    let delayed = effects
+                        .refused
+                        .iter()
+                        .map(|at| *at as usize)
+                        .filter(|at| lacks_memory_for_delays && entries[*at].due > batch.now);
+                    refused_delays.extend(delayed.map(|at| lists.ordered[from + at]));
                     lists.refused.extend(effects.refused.iter().map(|at| lists.ordered[from + *at as usize]));
                     let is_silent =
                         |at: usize| batch.publishes[lists.ordered[from + at] as usize].confirm.is_none();
@@ -46,12 +57,36 @@ pub(super) fn enqueue_groups(batch: &mut Batch<'_, '_>, scratch: &mut Scratch, r
             Err(_gone) => lists.missed.extend_from_slice(&lists.ordered[from..to]),
         }
         scratch.batch.entries = recycle(entries);
+        if !refused_delays.is_empty() {
+            report_refused_delays(batch, &cell.name, &refused_delays);
+        }
         for at in &scratch.effects.duplicates {
             batch.report_duplicate(scratch.batch.ordered[from + *at as usize]);
         }
         from = to;
     }
     outpaces
+}
+
+/// Reports publishes that a queue has refused because the broker has no memory for their delays. Unlike a limit of the
+/// queue, the user has not chosen that, so a publisher without confirms must learn of it.
+#[cold]
+fn report_refused_delays(batch: &mut Batch<'_, '_>, queue: &str, publishes: &[u32]) {
+    let runtime = batch.caller.services.runtime();
+    let limit = runtime.delay_memory_limit();
+    if let Some(withheld) = runtime.pressure().log_limit().pass(batch.now) {
+        let messages = publishes.len();
+        tracing::warn!(
+            queue,
+            messages,
+            limit,
+            withheld,
+            "delayed messages are refused: their share of memory is used up"
+        );
+    }
+    for index in publishes {
+        batch.report_shortage(*index as usize, Refusal::TooMany { bound: Bound::DelayMemory, limit });
+    }
 }
 
 /// Routes publishes again whose queues were all deleted between routing and enqueueing.

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use std::path::Path;
 
 /// The newest cluster format. The files of a released format never change.
-pub(crate) const CURRENT: u32 = 16;
+pub(crate) const CURRENT: u32 = 17;
 
 const ADVICE: &str = "nodes of an earlier release would misread this; see docs/internals/cluster-layer.md, \"Changing the format\"";
 

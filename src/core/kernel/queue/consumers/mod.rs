@@ -46,7 +46,10 @@ pub(crate) struct Consumer {
     pub(crate) byte_credit: u64,
     /// The next message is larger than the byte credit.
     pub(crate) starved: bool,
+    /// Whether the client acknowledges. Only then do prefetch limits, `max-unacked` and message groups apply.
     pub(crate) acknowledge: bool,
+    /// Whether a delivered message stays in the queue until the client, or the client's node, settles it.
+    pub(crate) needs_settlement: bool,
     pub(crate) exclusive: bool,
     pub(crate) no_local: bool,
     pub(crate) origin_ids: bool,
@@ -262,6 +265,7 @@ impl Consumers {
             byte_credit: if new.granted { 0 } else { u64::MAX },
             starved: new.granted,
             acknowledge: new.acknowledge,
+            needs_settlement: new.acknowledge || (attachment.needs_receipts && !browse),
             exclusive: new.exclusive,
             no_local: new.no_local,
             origin_ids,
@@ -432,9 +436,9 @@ impl Consumers {
     pub(crate) fn charge_front(&mut self, index: u32, cost: u32) -> bool {
         let Some(consumer) = self.at_mut(index) else { return false };
         consumer.charge(cost);
-        let acknowledge = consumer.acknowledge;
+        let needs_settlement = consumer.needs_settlement;
         self.end_turn(index);
-        acknowledge
+        needs_settlement
     }
 
     /// Whether a consumer's byte credit is enough for a message. If not, the consumer is starved.

@@ -133,12 +133,12 @@ impl Queue {
             consumer.charge(append(batch, chunks, entry, 0));
             counters.redelivered += u64::from(entry.has(REDELIVERED));
             delivered += 1;
-            if !consumer.acknowledge {
+            if !consumer.needs_settlement {
                 push_sequence(&mut accepted, entry.sequence);
             }
             true
         });
-        if consumer.acknowledge {
+        if consumer.needs_settlement {
             counters.delivered += delivered;
         } else {
             counters.delivered_no_ack += delivered;
@@ -203,7 +203,7 @@ impl Queue {
         while let Some(index) = consumers.front() {
             let alone = consumers.is_alone(index);
             let slot = consumers.slot(index);
-            if consumers.get(slot).is_none_or(|consumer| consumer.acknowledge) {
+            if consumers.get(slot).is_none_or(|consumer| consumer.needs_settlement) {
                 break;
             }
             let batch = turn.effects.batch(slot, || new_run(state.id, settings, consumers, index));
@@ -235,13 +235,13 @@ impl Queue {
     /// Deliver a ready entry to a consumer that can take it. Its message is in memory.
     #[inline]
     pub(super) fn deliver<L, W>(&mut self, index: u32, entry_index: EntryIndex, turn: &mut Turn<'_, L, W>) {
-        let acknowledge = self.add_to_batch(index, entry_index, 0, turn.effects);
+        let needs_settlement = self.add_to_batch(index, entry_index, 0, turn.effects);
         self.consumers.end_turn(index);
         let entry = self.state.contents.at(entry_index);
         let sequence = entry.sequence;
         self.counters.redelivered += u64::from(entry.has(REDELIVERED));
         self.state.contents.acquire(entry_index);
-        if acknowledge {
+        if needs_settlement {
             self.counters.delivered += 1;
         } else {
             self.counters.delivered_no_ack += 1;
@@ -276,7 +276,7 @@ impl Queue {
         effects.allowance.spend(contents.at(entry_index).size);
         let Some(consumer) = self.consumers.at_mut(index) else { return false };
         consumer.charge(cost);
-        consumer.acknowledge
+        consumer.needs_settlement
     }
 }
 
@@ -332,7 +332,7 @@ pub(super) fn new_run(queue: QueueId, settings: &StepSettings, consumers: &Consu
         slot: Some(slot),
         session: consumer.map_or(SessionId(0), |c| c.session),
         consumer: consumer.map(|c| c.id),
-        acknowledge: consumer.is_some_and(|c| c.acknowledge),
+        acknowledge: consumer.is_some_and(|c| c.needs_settlement),
         tell_delivery_count: settings.tell_delivery_count,
         remaining: 0,
         count: 0,

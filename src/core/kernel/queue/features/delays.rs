@@ -46,6 +46,12 @@ impl Queue {
         self.state.contents.delayed_volume()
     }
 
+    /// Whether the broker has no memory for further delayed publishes, so that this step refuses them all.
+    #[must_use]
+    pub fn lacks_memory_for_delays(&self) -> bool {
+        self.state.delay_admission != DelayAdmission::All
+    }
+
     /// Sets which messages the next steps may delay.
     #[inline]
     pub fn set_delay_admission(&mut self, admission: DelayAdmission) {

@@ -102,6 +102,14 @@ impl Queue {
         Ok(())
     }
 
+    /// Keeps the next messages of a consumer without acknowledgements in the queue until they are settled, because they
+    /// could be lost on the way to its node. That node settles them without naming the consumer, as for a Get.
+    pub fn require_receipts(&mut self, slot: Slot) {
+        if let Some(consumer) = self.consumers.get_mut(slot) {
+            consumer.needs_settlement |= !consumer.browse;
+        }
+    }
+
     /// Set whether the consumer's session has a window of its own.
     ///
     /// # Errors

@@ -157,7 +157,8 @@ impl Departure {
         let publish =
             Publish { mandatory: self.must_arrive || self.is_copy, source, ..as_publish(&entry, now) };
         let record = Record::publish_one(&self.targets);
-        peer.publish([(publish, Some(Unconfirmed::Departure(Box::new(self))))].into_iter(), record).pop()
+        peer.publish([(publish, Some(Unconfirmed::Departure(Box::new(self))))].into_iter(), record, false)
+            .pop()
     }
 }
 

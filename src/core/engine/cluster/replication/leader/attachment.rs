@@ -60,6 +60,7 @@ fn has_lasting_effect(record: &Record) -> bool {
             | Record::ToGuest(
                 _,
                 ToGuest::End(_)
+                    | ToGuest::Receipt(_)
                     | ToGuest::Request { request: Request::Settle { .. } | Request::Modify { .. }, .. }
             )
     )

@@ -37,12 +37,15 @@ impl SortedResponses {
             && let Ok((record, _)) = records.record()
         {
             let kind = match &record {
-                Record::FromGuest(_, FromGuest::Deliveries(deliveries))
-                    if may_overtake && deliveries.acknowledge && deliveries.consumer.is_some() =>
-                {
+                Record::FromGuest(
+                    _,
+                    FromGuest::Deliveries(deliveries) | FromGuest::DeliveriesForReceipt(deliveries),
+                ) if may_overtake && deliveries.acknowledge && deliveries.consumer.is_some() => {
                     Kind::Delivery
                 }
-                Record::Confirmed { .. } | Record::Duplicate(_) | Record::Room(_) => Kind::Confirm,
+                Record::Confirmed { .. } | Record::Duplicate(_) | Record::Shortage(..) | Record::Room(_) => {
+                    Kind::Confirm
+                }
                 _ => Kind::Reply,
             };
             if let Some((previous, start)) = run.take_if(|(previous, _)| *previous != kind) {
@@ -50,8 +53,13 @@ impl SortedResponses {
             }
             run.get_or_insert((kind, position));
             let bytes = &frame[position..frame.len() - records.rest.len()];
-            if matches!(record, Record::Confirmed { accepted: false, .. } | Record::Return(..))
-                && bytes.len() <= KEPT_BYTES
+            if matches!(
+                record,
+                Record::Confirmed { accepted: false, .. }
+                    | Record::Refused(..)
+                    | Record::Shortage(..)
+                    | Record::Return(..)
+            ) && bytes.len() <= KEPT_BYTES
             {
                 self.to_keep.push(bytes.to_vec());
             }

@@ -246,6 +246,7 @@ impl<L: CommandLog> Bench<L> {
             transfer_window,
             shared_window,
             owns_queue: false,
+            needs_receipts: false,
         };
         let slot = self.step(|queue, turn| queue.attach(&attachment, turn))?;
         self.slots.insert(consumer, slot);
