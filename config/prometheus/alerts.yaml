@@ -340,6 +340,13 @@ groups:
         annotations:
           summary: "The dead letters of queue {{ $labels.queue }} in {{ $labels.vhost }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} would reach no queue"
           runbook: docs/operating/alerts.md#fairleaddeadlettertargetmissing
+      - alert: FairleadPolicyOverruled
+        expr: max without (code) (fairlead:finding{code="policy_overruled"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A policy in {{ $labels.vhost }} on {{ or $labels.app_kubernetes_io_instance $labels.broker }} is overruled by another of the same priority"
+          runbook: docs/operating/alerts.md#fairleadpolicyoverruled
       - alert: FairleadQueueFull
         expr: max without (code) (max_over_time(fairlead:finding{code=~"limit_refuses|limit_drops"}[15m]))
         labels: {severity: warning}

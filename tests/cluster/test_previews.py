@@ -71,3 +71,16 @@ def test_the_queue_of_a_stopped_node_is_not_taken_for_empty(trio):
     api.refused(503, "DELETE", f"{path}/contents?dry_run=true")
     start(trio[2]), together(*trio)
     assert len(numbers(api, path)) == 5
+
+
+@KINDS
+def test_every_node_reports_the_loss_of_an_unchecked_change(trio, kind):
+    for index, node in enumerate(trio):
+        name = f"reported.{kind}.{index}"
+        path = fill(trio[0], name, 5, **{"x-queue-type": kind})
+        until(lambda node=node, path=path: node.api.request("GET", path)[0] == 200)
+        capped = node.api.put(f"policies/%2F/{name}", pattern=f"^{name}$", definition={"max-length": 2})["preview"]
+        until(lambda path=path: numbers(trio[0].api, path) == [3, 4])
+        deleted = node.api.request("DELETE", path, headers={"Prefer": "return=representation"})[1]["preview"]
+        # A busy node may be too late with its statistics.
+        assert (capped["uncounted"] or capped["would_lose"] == 3) and (deleted["uncounted"] or deleted["would_lose"] == 2)

@@ -246,6 +246,7 @@ CASES = [
         "DeadLetterTargetMissing", finding("dead_letter_exchange", **QUEUE) | finding("dead_letters", **QUEUE), 15, "warning",
         "The dead letters of queue orders in / on broker would reach no queue", CLUSTER | QUEUE, continues=5,
     ),
+    *of_findings("PolicyOverruled", "policy_overruled", 15, "A policy in / on broker is overruled by another of the same priority", {"vhost": "/"}),
     *of_findings("StreamUnlimited", "stream_unlimited", 15, "Stream {} is large and has no retention"),
     *of_delivery("QueuePaused", "queue_paused", 15, "Queue {} is paused while messages wait"),
     *of_delivery("ConsumersStuck", "consumer_stuck not_acknowledging reader_stalled", 5, "Consumers of queue {} acknowledge nothing"),

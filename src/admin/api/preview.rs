@@ -1,4 +1,4 @@
-//! The response to a request with `dry_run=true`.
+//! The effects of a destructive action, as its dry run and its response report them.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The result of a dry run.
+/// The result of a dry run, or of an executed action.
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct Previewed {
     pub preview: Box<Preview>,
@@ -17,11 +17,18 @@ pub struct Previewed {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(transform = crate::hide_defaults)]
 pub struct Preview {
-    /// The value of `confirm` that executes the action. It is null if a queue could not be counted.
+    /// False in a dry run. Otherwise the action was executed, and the counts are from just before it.
+    #[serde(default)]
+    pub executed: bool,
+    /// The value of `confirm` that executes the action. It is null if a queue could not be counted, or after the action.
     pub confirm: Option<String>,
     /// Whether the action removes messages, queues or bridges, or takes away a route that keeps messages.
-    #[serde(skip_deserializing)]
+    #[serde(default)]
     pub destructive: bool,
+    /// Sentences about a policy that has no effect, or that displaces another of the same priority, and about
+    /// effects that were not examined.
+    #[serde(default)]
+    pub warnings: Vec<String>,
     /// At most 100 queues. Those that would lose the most messages come first.
     pub queues: Vec<PreviewedQueue>,
     #[serde(default)]
@@ -37,8 +44,14 @@ pub struct Preview {
     /// The number of queues that would lose their route for dead letters.
     #[serde(skip_deserializing)]
     pub lose_dead_lettering: u64,
-    /// The number of queues at risk, including the buffers of bridges, whose messages could not be counted.
+    /// The number of those queues that would lose the route because two policies have the same priority.
+    #[serde(default)]
+    pub lose_dead_lettering_by_tie: u64,
+    /// The number of queues that the policy matches, but on which some or all of its keys would have no effect.
     #[serde(skip_deserializing)]
+    pub without_effect: u64,
+    /// The number of queues at risk, including the buffers of bridges, whose messages could not be counted.
+    #[serde(default)]
     pub uncounted: u64,
     /// At most 100 exchanges that would lose their alternate exchange.
     #[serde(default)]
@@ -46,6 +59,14 @@ pub struct Preview {
     /// At most 100 bridges that would end.
     #[serde(default)]
     pub bridges: Vec<PreviewedBridge>,
+}
+
+impl Preview {
+    /// Whether there is nothing to report.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        !self.destructive && self.queues.is_empty() && self.warnings.is_empty()
+    }
 }
 
 /// A bridge that an action would end.

@@ -218,6 +218,7 @@ fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router
     let unread = (state.clone(), UnreadBytes::default());
     let api = routes::api()
         .into_router()
+        .route_layer(from_fn(preview::add_preview))
         .route_layer(from_fn(preview::refuse_unsupported))
         .route_layer(from_fn_with_state(state.clone(), check_virtual_host))
         .fallback(api::not_found)

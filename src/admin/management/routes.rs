@@ -169,11 +169,9 @@ fn bridge_routes(routes: &mut Routes) {
         bridges::rabbitmq::shovels,
         "List the status of shovels",
     );
-    routes.get(
-        &["/api/shovels/vhost/{vhost}/{name}"],
-        bridges::rabbitmq::shovel,
-        "Show the status of a shovel",
-    );
+    let paths = &["/api/shovels/vhost/{vhost}/{name}"];
+    routes.get(paths, bridges::rabbitmq::shovel, "Show the status of a shovel");
+    routes.delete(paths, bridges::rabbitmq::delete, "Delete a shovel and its buffer queue");
     routes.delete(
         &["/api/shovels/vhost/{vhost}/{name}/restart"],
         bridges::rabbitmq::restart,

@@ -181,8 +181,8 @@ def test_a_preview_changes_nothing_and_predicts_the_drops(node, api, kind, defin
     preview = api.post(f"{kind}/%2F/p/preview", **policy)
     assert (lengths(), api.get(kind)) == (before, policies)
     changes = {it["name"]: (it["policy_before"], it["policy_after"]) for it in preview["queues"]}
-    assert changes == {"former": ("p", None), **dict.fromkeys(["q.few", "q.many", "q.refusing"], (None, "p"))}
-    assert (preview["queues"][0]["name"], preview["queue_count"], "q.exchange" in preview["exchanges"]) == ("q.many", 4, kind == "policies")
+    assert changes == {"former": ("p", None), "q.outranked": ("high", "high"), **dict.fromkeys(["q.few", "q.many", "q.refusing"], (None, "p"))}
+    assert (preview["queues"][0]["name"], preview["queue_count"], "q.exchange" in preview["exchanges"]) == ("q.many", 5, kind == "policies")
     assert api.post(f"{kind}/%2F/p/preview", pattern="many", definition={"message-ttl": 60_000})["would_expire"] == 10
     api.put(f"{kind}/%2F/p", **policy)
     until(lambda: lengths() == before | {it["name"]: it["messages"] - it["would_drop"] for it in preview["queues"]})

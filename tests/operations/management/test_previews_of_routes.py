@@ -88,22 +88,25 @@ def test_a_time_to_live_counts_delayed_messages(node, api):
     assert Previewed(api, "PUT", "policies/%2F/p", pattern="^q", definition={"message-ttl": 500})["would_expire"] == 10
 
 
-def test_a_policy_that_ends_a_federation_link_is_destructive(api):
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_a_policy_that_ends_a_federation_link_is_destructive(node, api, is_remote):
     def policy(**definition):
         return Previewed(api, "PUT", "policies/%2F/new", pattern="^amq.topic$", priority=5, definition=definition)
 
     link = {"vhost": "/", "name": "federation:u:exchange:amq.topic"}
     api.put("vhosts/up")
-    api.put("parameters/federation-upstream/%2F/u", value={"uri": "amqp:///up"})
+    api.put("permissions/up/guest", configure=".*", write=".*", read=".*")
+    api.put("parameters/federation-upstream/%2F/u", value={"uri": f"amqp://guest:guest@127.0.0.1:{node.port}/up" if is_remote else "amqp:///up"})
     api.put("policies/%2F/f", pattern="^amq.topic$", definition={"federation-upstream": "u"})
     until(lambda: api.get(f"bridges/%2F/{link['name']}")["backlog"] == 0)
     assert not policy(**{"federation-upstream-set": "all"})["destructive"]
     for change in (policy(**{"alternate-exchange": "amq.fanout"}), Previewed(api, "DELETE", "policies/%2F/f")):
         assert change["destructive"] and change["bridges"] == [link | {"would_lose": 0}]
     api.post(f"bridges/%2F/{link['name']}/pause")
-    assert change.is_outdated()
-    change = policy(**{"alternate-exchange": "amq.fanout"})
-    assert (change["bridges"], change["uncounted"], change["confirm"]) == ([link | {"would_lose": None}], 1, None)
+    if is_remote:
+        assert change.is_outdated()
+    change, expected = policy(**{"alternate-exchange": "amq.fanout"}), None if is_remote else 0
+    assert (change["bridges"], change["uncounted"], not change["confirm"]) == ([link | {"would_lose": expected}], is_remote, is_remote)
 
 
 def test_the_deletion_of_a_bridge_or_of_its_virtual_host_counts_its_buffer(node, api):

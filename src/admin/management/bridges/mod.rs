@@ -21,7 +21,9 @@ use axum::response::NoContent;
 use fairlead_bridge::definition::Component;
 use fairlead_bridge::definition::native::Definition;
 use fairlead_bridge::pump::{Key, Status};
+use fairlead_bridge::route::{Place, Source};
 use fairlead_bridge::service::{Action, Error, Interface, Observed, Outcome, Proposal, Start};
+use fairlead_engine::events::Actor;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -47,6 +49,8 @@ pub(crate) struct Bridge {
     source: Option<String>,
     /// The target and its broker, for display.
     target: Option<String>,
+    /// The messages that have yet to reach the target, including unconfirmed ones. It is null if that is unknown.
+    undelivered: Option<u64>,
     #[serde(flatten)]
     status: Status,
 }
@@ -65,9 +69,22 @@ impl Bridge {
             node: node_of(state, observed),
             source: route.map(|it| format!("{} at {}", it.source, it.from)),
             target: route.map(|it| format!("{} at {}", it.target, it.to)),
+            undelivered: local_backlog(state, observed).or_else(|| preview::bridges::buffered(observed)),
             status: observed.status.clone(),
         }
     }
+}
+
+/// Counts the undelivered messages in a local source, which a paused or disconnected bridge cannot do itself.
+fn local_backlog(state: &AppState, observed: &Observed) -> Option<u64> {
+    let (Place::Local(vhost), name) = preview::bridges::source_queue(state, observed)? else { return None };
+    let queue = state.source.queue(vhost, &name).filter(|it| it.stream.is_none())?;
+    if matches!(observed.bridge.route.as_ref().ok()?.source, Source::Exchange(_)) {
+        return Some(queue.ready + queue.unacknowledged);
+    }
+    // The bridge's owner may have no access to a queue of another virtual host.
+    (**vhost == *observed.bridge.key.0)
+        .then_some(queue.ready + observed.status.unconfirmed + observed.status.held)
 }
 
 /// The body is validated together with the stored secrets, so it stays JSON here.
@@ -172,25 +189,33 @@ pub(crate) async fn delete(
     Path(path): Path<(String, String)>,
     mode: Mode,
 ) -> Answer<OrPreview<NoContent>> {
-    let (bridges, key) = (&state.options.bridges, key_of(&state, path)?);
-    let advice = match bridges.find(&key).map_or(Interface::Api, |bridge| bridge.interface) {
-        Interface::Api => {
-            if mode != Mode::Unchecked {
-                let observed = observe_one(&state, &key).await?;
-                let preview = preview::bridges::preview_deletion(&state, observed).await?;
-                if let Some(preview) = mode.decide(preview)? {
-                    return Ok(OrPreview::Preview(preview));
-                }
-            }
-            bridges.definitions().delete(Component::Bridge, &key, Some(&by)).await?;
-            return Ok(OrPreview::Done(NoContent));
-        }
+    let key = key_of(&state, path)?;
+    let advice = match state.options.bridges.find(&key).map_or(Interface::Api, |bridge| bridge.interface) {
+        Interface::Api => return remove(&state, (Component::Bridge, &key), &mode, &by).await,
         Interface::File => "is defined in the configuration file: remove it there",
         Interface::Shovel => "is a shovel: delete it under /api/parameters/shovel",
         Interface::Federation => "is a federation link: delete its upstream or its policy",
         Interface::Qpid => "is a Qpid route: delete it with qpid-route",
     };
     Err(Fault::Address(format!("bridge '{}' {advice}", key.1)))
+}
+
+/// Deletes the definition of a bridge or a shovel, or previews that.
+async fn remove(
+    state: &AppState,
+    (component, key): (Component, &Key),
+    mode: &Mode,
+    by: &Actor,
+) -> Answer<OrPreview<NoContent>> {
+    let deletion = async {
+        state.options.bridges.definitions().delete(component, key, Some(by)).await?;
+        Ok(NoContent)
+    };
+    match observe_one(state, key).await {
+        Ok(observed) => preview::bridges::delete(state, mode, observed, deletion).await,
+        Err(_) if !mode.is_checked() => Ok(OrPreview::Done(deletion.await?, None)),
+        Err(fault) => Err(fault),
+    }
 }
 
 async fn act(

@@ -1,13 +1,15 @@
 //! `/api/shovels` and `/api/federation-links`: the status of bridges as RabbitMQ's plugins report it.
 
-use super::{act, key_of, node_of, not_found, observe, observe_one};
+use super::{act, key_of, node_of, not_found, observe, observe_one, remove};
 use crate::AppState;
 use crate::access::{PolicyAdministrator, Visible};
 use crate::answers::Answer;
 use crate::api::pages::{List, Paging};
+use crate::preview::{Mode, OrPreview};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::NoContent;
+use fairlead_bridge::definition::Component;
 use fairlead_bridge::pump::{self, Key};
 use fairlead_bridge::route::{Place, Source, Target};
 use fairlead_bridge::service::{Action, FederationLink, Interface, Observed};
@@ -197,6 +199,16 @@ pub(crate) async fn shovel(
     Path(path): Path<(String, String)>,
 ) -> Answer<Json<Shovel>> {
     Ok(Json(Shovel::new(&state, &observe_one(&state, &shovel_key(&state, path)?).await?)))
+}
+
+/// Deletes a shovel.
+pub(crate) async fn delete(
+    State(state): State<AppState>,
+    PolicyAdministrator(by): PolicyAdministrator,
+    Path(path): Path<(String, String)>,
+    mode: Mode,
+) -> Answer<OrPreview<NoContent>> {
+    remove(&state, (Component::Shovel, &shovel_key(&state, path)?), &mode, &by).await
 }
 
 /// Restarts a shovel.

@@ -7,6 +7,7 @@
 //! - `search`: finds objects of any kind by name.
 //! - `preview`: the effect that a policy would have.
 //! - `settings`: the settings in effect for a queue, with their sources.
+//! - `ties`: the policies that are overruled at equal priority.
 
 pub(crate) mod discards;
 pub(crate) mod explain;
@@ -14,6 +15,7 @@ mod links;
 mod preview;
 mod search;
 pub(crate) mod settings;
+pub(crate) mod ties;
 mod topology;
 mod traffic;
 

@@ -68,5 +68,5 @@ async fn preview(
             exchanges: exchanges.into_iter().take(MAX_LISTED).cloned().collect(),
         }))
     };
-    Forecast::run(&state, work).await
+    Forecast::new(&state).await.run(work).await
 }

@@ -1,10 +1,9 @@
 //! The settings in effect for a queue. The values come from the kernel, and are traced back to their sources here.
 
+use super::ties;
 use crate::to_json;
 use fairlead_kernel::settings::Limits;
-use fairlead_kernel::topology::{
-    PolicyDefinition, PolicyKind, QueueRecord, QueueUse, Topology, resolve_limits,
-};
+use fairlead_kernel::topology::{Policy, PolicyKind, QueueRecord, QueueUse, Topology, resolve_limits};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -43,12 +42,10 @@ pub(crate) fn keys(limits: &Limits) -> Vec<(&'static str, Value)> {
     limits.keys().map(|(key, value)| (key, to_json::value(&value))).collect()
 }
 
-fn policies<'t>(topology: &'t Topology, queue: &QueueRecord) -> [Option<&'t PolicyDefinition>; 2] {
-    [(PolicyKind::Regular, queue.policy()), (PolicyKind::Operator, queue.operator_policy())].map(
-        |(kind, name)| {
-            topology.policies().iter().find(|it| name.is_some_and(|name| it.is(kind, name))).map(|it| &**it)
-        },
-    )
+/// The policy and the operator policy of a queue.
+pub(super) fn policies<'t>(topology: &'t Topology, queue: &QueueRecord) -> [Option<&'t Policy>; 2] {
+    [(PolicyKind::Regular, queue.policy()), (PolicyKind::Operator, queue.operator_policy())]
+        .map(|(kind, name)| topology.policies().iter().find(|it| name.is_some_and(|name| it.is(kind, name))))
 }
 
 /// The keys that each source gives to a queue.
@@ -59,9 +56,11 @@ fn sources(topology: &Topology, queue: &QueueRecord) -> [(Source, Vec<(&'static 
     [(Source::Argument, declared), (Source::Policy, regular), (Source::OperatorPolicy, operator)]
 }
 
-/// Lists the settings that yield in a conflict, or that are not for the queue's role.
+/// Lists the settings that yield in a conflict, that are not for the queue's role, or whose policy is overruled at equal
+/// priority.
 pub(crate) fn ignored(topology: &Topology, queue: &QueueRecord) -> Vec<IgnoredSetting> {
-    let (limits, conflicts) = resolve_limits(queue.name(), queue.settings(), policies(topology, queue));
+    let applied = policies(topology, queue).map(|policy| policy.map(|it| &**it));
+    let (limits, conflicts) = resolve_limits(queue.name(), queue.settings(), applied);
     let given = sources(topology, queue).into_iter().flat_map(|(_, keys)| keys).map(|(key, _)| key);
     let explain = |name| {
         let reason = match conflicts.iter().find(|conflict| conflict.yielding.contains(&name)) {
@@ -71,7 +70,11 @@ pub(crate) fn ignored(topology: &Topology, queue: &QueueRecord) -> Vec<IgnoredSe
         IgnoredSetting { name, reason }
     };
     let lost: BTreeSet<_> = given.filter(|name| limits.keys().all(|(key, _)| key != *name)).collect();
-    lost.into_iter().map(explain).collect()
+    let overruled = ties::of_queue(topology, queue).flat_map(|tie| {
+        let keys = keys(&tie.loser.all_limits());
+        keys.into_iter().map(move |(name, _)| IgnoredSetting { name, reason: tie.describe("this queue") })
+    });
+    lost.into_iter().map(explain).chain(overruled).collect()
 }
 
 /// Lists what is set, and the defaults that have an effect on this queue.

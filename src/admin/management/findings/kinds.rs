@@ -147,6 +147,8 @@ catalogue! {
         "Declare the exchange, or correct the publishers or their permissions. The log names their connections.";
     DeadLetterExchange: "dead_letter_exchange", Warning, Lasting(0), "FairleadDeadLetterTargetMissing",
         "Declare the dead-letter target, and bind a queue to it.";
+    PolicyOverruled: "policy_overruled", Warning, Lasting(0), "FairleadPolicyOverruled",
+        "Policies are not merged. Put all keys into one with `fairlead ctl policies update`, or give them different priorities.";
     DeadLetters: "dead_letters", Warning, Event(MINUTE), "FairleadDeliveriesFailing",
         "Browse the dead letters for the reason, and retry them with `fairlead ctl queues retry`.";
     ClientIdContested: "client_id_contested", Warning, Lasting(0), "FairleadMqttClientIdContested",

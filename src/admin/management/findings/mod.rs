@@ -3,6 +3,7 @@
 //! A task collects symptoms in rounds, so a request only reads the result, and all clients agree.
 //!
 //! - `scan`: compares all queues and exchanges with the previous round, by the rules of `queues` and `dead_letters`.
+//! - `policies`: policies that are overruled at equal priority.
 //! - `consumers`: single consumers that are stuck.
 //! - `discards`: lost dead letters and expired queues.
 //! - `streams`, `fair_keys`: what only the node that runs a queue knows.
@@ -20,6 +21,7 @@ mod fair_keys;
 mod kinds;
 pub(crate) mod metrics;
 mod nodes;
+mod policies;
 mod published;
 mod queues;
 mod quotas;

@@ -4,6 +4,7 @@ use super::bridges;
 use super::dead_letters::DeadLetterRoutes;
 use super::fair_keys::{BlockedKeys, Suspect};
 use super::kinds::Code;
+use super::policies::Ties;
 use super::queues::holders::{MIN_HELD, Thresholds};
 use super::queues::workers::{DAY, HostWorkers};
 use super::queues::{Figures, History, Purpose, too_old, unlimited};
@@ -66,6 +67,7 @@ pub(super) struct Scan {
     /// Each history with the number of the last scan that has seen its queue.
     queues: HashMap<QueueId, (u64, History)>,
     pub(super) streams: Streams,
+    ties: HashMap<Arc<str>, Ties>,
     pub(super) suspects: Vec<Suspect>,
     /// What the suspects of the previous scan have answered.
     pub(super) blocked_keys: BlockedKeys,
@@ -130,6 +132,7 @@ impl Scan {
         self.expiring[1] = std::mem::take(&mut self.expiring[0]);
         let (vhosts, mut workers) = (state.source.vhosts(), state.findings.workers.lock());
         let mut earlier = std::mem::take(&mut *workers);
+        self.ties.retain(|vhost, _| vhosts.contains(vhost));
         for vhost in vhosts {
             let mut of_host = earlier.remove(&vhost).unwrap_or_default();
             self.add_queues(state, (&vhost, &mut of_host), &outages, time, &mut symptoms);
@@ -273,6 +276,7 @@ impl Scan {
             self.note_size(&report);
         }
         workers.observe(time, with_routes.into_iter());
+        symptoms.extend(self.ties.entry(Arc::clone(vhost)).or_default().symptom(vhost, &topology));
     }
 
     fn note_size(&mut self, report: &QueueReport) {

@@ -1,10 +1,10 @@
 //! Finds the bridges that an action ends or leaves without a route, and counts the messages in their buffer queues.
 
-use super::Forecast;
 use super::routing::{Reach, Routing};
+use super::{Forecast, Mode, OrPreview};
 use crate::AppState;
-use crate::answers::Fault;
-use fairlead_api::preview::{Preview, PreviewedBridge, PreviewedQueue};
+use crate::answers::Answer;
+use fairlead_api::preview::PreviewedQueue;
 use fairlead_bridge::pump::{Job, RouteFilter};
 use fairlead_bridge::route::{Place, Source, Target};
 use fairlead_bridge::service::Observed;
@@ -64,20 +64,26 @@ pub(super) fn cut_off<'a>(
 }
 
 /// The place and the name of a bridge's source or buffer queue. `None` if the bridge cannot run.
-pub(super) fn source_queue<'a>(state: &AppState, observed: &'a Observed) -> Option<(&'a Place, String)> {
+pub(crate) fn source_queue<'a>(state: &AppState, observed: &'a Observed) -> Option<(&'a Place, String)> {
     let (route, identity) = (observed.bridge.route.as_ref().ok()?, state.options.bridges.identity()?);
     let key = observed.bridge.key.clone();
     let job = Job { key, identity, route: Arc::clone(route), skipped: RouteFilter::default() };
     Some((&route.from, job.source_queue()))
 }
 
-/// Previews the deletion of one bridge.
-pub(crate) async fn preview_deletion(state: &AppState, observed: Observed) -> Result<Preview, Fault> {
-    let work = move |mut forecast: Forecast| {
+/// Previews the deletion of one bridge, and executes `deletion` unless this is a dry run.
+pub(crate) async fn delete<T>(
+    state: &AppState,
+    mode: &Mode,
+    observed: Observed,
+    deletion: impl Future<Output = Answer<T>>,
+) -> Answer<OrPreview<T>> {
+    let observed = Arc::new(observed);
+    let preview = move |mut forecast: Forecast| {
         forecast.end_bridge(&observed);
         Ok(forecast.finish(&[format!("{:?}", observed.bridge.key).as_bytes()], None))
     };
-    Forecast::run(state, work).await
+    mode.execute(state, preview, deletion).await
 }
 
 /// Only the losses of a queue that a bridge connects to `vhost`, for a caller who may not know the queue.
@@ -92,16 +98,7 @@ pub(super) fn without_identity(queue: &PreviewedQueue, vhost: &Arc<str>) -> Prev
     }
 }
 
-/// The messages in a bridge's buffer. `None` while the bridge is not connected.
-pub(super) fn buffered(Observed { status, .. }: &Observed) -> Option<u64> {
+/// The messages in a bridge's source or buffer, as the bridge has counted them. `None` while it is not connected.
+pub(crate) fn buffered(Observed { status, .. }: &Observed) -> Option<u64> {
     status.backlog.map(|ready| ready.saturating_add(status.unconfirmed + status.held))
-}
-
-pub(super) fn describe(state: &AppState, observed: &Observed) -> PreviewedBridge {
-    let (bridge, buffered) = (&observed.bridge, buffered(observed));
-    PreviewedBridge {
-        vhost: Arc::clone(&bridge.key.0),
-        name: Arc::clone(&bridge.key.1),
-        would_lose: if state.options.bridges.deletes_buffer(bridge) { buffered } else { Some(0) },
-    }
 }

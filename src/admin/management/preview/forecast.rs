@@ -4,6 +4,7 @@
 //! to the statistics of the queues. It does so after every command, because a policy of an import drops messages even if
 //! a later policy takes its place. Where the result depends on the individual messages, it assumes the worst case.
 
+use super::precedence::{Precedence, policy_of};
 use super::report::{is_at_risk, summarise};
 use super::routing::{Reach, Route, Routing, is_selective};
 use super::tally::{SIZES, Tally, Upstream, alternate_route};
@@ -39,6 +40,10 @@ const UNCOUNTED: &str = "Its node has not supplied a count, so it may have more 
 /// A stream's limit also counts the properties of a message, whose size a queue does not report.
 const ASSUMED_HEAD_BYTES: u64 = 4096;
 
+/// The most queues and exchanges that a forecast of limited cost examines.
+const MAX_EXAMINED: usize = 1000;
+const PARTIAL: &str = "The virtual host is large, so the effects on its other queues and exchanges were not examined. A dry run shows them.";
+
 /// The effects of the commands so far.
 pub(crate) struct Forecast {
     state: AppState,
@@ -47,6 +52,8 @@ pub(crate) struct Forecast {
     hosts: BTreeMap<String, Host>,
     bridges: Arc<[Observed]>,
     ended_bridges: Vec<PreviewedBridge>,
+    /// In a virtual host with more queues and exchanges than this, only those that the command names are examined.
+    max_examined: usize,
 }
 
 /// The forecast for one virtual host.
@@ -57,6 +64,8 @@ struct Host {
     /// The topology after the commands so far, if there were any.
     after: Option<Arc<Topology>>,
     queues: BTreeMap<Arc<str>, Tally>,
+    /// Whether only the queues that the command names are examined.
+    is_partial: bool,
     /// The buffer queues whose bridges lose a route at their target.
     cut_buffers: BTreeSet<String>,
     /// The virtual host of the request, if only a bridge leads from there to this one.
@@ -68,22 +77,32 @@ impl Forecast {
     pub(crate) async fn new(state: &AppState) -> Forecast {
         let current_nodes = state.broker.figures_caught_up().await.into();
         let bridges = state.options.bridges.observe().await.into();
+        Forecast { current_nodes, bridges, ..Forecast::without_other_nodes(state) }
+    }
+
+    /// Waits for no other node. Their queues and all remote buffers are uncounted if they are at risk.
+    pub(super) fn without_other_nodes(state: &AppState) -> Forecast {
         Forecast {
             state: state.clone(),
-            current_nodes,
+            current_nodes: Arc::default(),
             hosts: BTreeMap::new(),
-            bridges,
+            bridges: state.options.bridges.without_statuses().into(),
             ended_bridges: Vec::new(),
+            max_examined: usize::MAX,
         }
     }
 
-    /// Makes a forecast on a thread that may block, because it examines every queue.
+    /// Limits the cost of a change to one object, which would otherwise grow with the size of its virtual host.
+    pub(super) fn limit_cost(&mut self) {
+        self.max_examined = MAX_EXAMINED;
+    }
+
+    /// Makes the forecast on a thread that may block, because it examines every queue.
     pub(crate) async fn run<T: Send + 'static>(
-        state: &AppState,
+        self,
         work: impl FnOnce(Forecast) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
-        let forecast = Forecast::new(state).await;
-        tokio::task::spawn_blocking(move || work(forecast)).await.map_err(|_| Fault::Ending)?
+        tokio::task::spawn_blocking(move || work(self)).await.map_err(|_| Fault::Ending)?
     }
 
     /// `None` if the virtual host does not exist yet.
@@ -91,6 +110,8 @@ impl Forecast {
         if !self.hosts.contains_key(vhost) {
             let (state, current_nodes) = (self.state.clone(), Arc::clone(&self.current_nodes));
             let before = state.source.queue_index(vhost)?;
+            let is_partial =
+                before.topology().queue_count() + before.topology().exchange_count() > self.max_examined;
             self.hosts.insert(
                 vhost.to_owned(),
                 Host {
@@ -99,6 +120,7 @@ impl Forecast {
                     before,
                     after: None,
                     queues: BTreeMap::new(),
+                    is_partial,
                     cut_buffers: BTreeSet::new(),
                     reached_from: None,
                 },
@@ -135,12 +157,21 @@ impl Forecast {
             Command::PutPolicy { vhost, .. }
             | Command::PutOperatorPolicy { vhost, .. }
             | Command::DeletePolicy { vhost, .. }
-            | Command::DeleteOperatorPolicy { vhost, .. }
-            | Command::UpdateQueue { vhost, .. }
-            | Command::Unbind { vhost, .. }
-            | Command::DeleteExchange { vhost, .. } => {
+            | Command::DeleteOperatorPolicy { vhost, .. } => {
                 if let Some((host, after)) = self.host(vhost).zip(trial.topology(vhost)) {
-                    host.advance(after);
+                    // The change of a policy itself visits every queue.
+                    host.is_partial = false;
+                    host.advance(&after, after.queues());
+                }
+            }
+            Command::UpdateQueue { vhost, name, .. } => {
+                if let Some((host, after)) = self.host(vhost).zip(trial.topology(vhost)) {
+                    host.advance(&after, after.queue(name).into_iter());
+                }
+            }
+            Command::Unbind { vhost, .. } | Command::DeleteExchange { vhost, .. } => {
+                if let Some((host, after)) = self.host(vhost).zip(trial.topology(vhost)) {
+                    host.remove_routes(&after);
                 }
             }
             // The other commands of an import remove nothing, and its declarations precede its policies.
@@ -164,24 +195,16 @@ impl Forecast {
 
     /// Adds the end of a bridge, and the deletion of its local buffer or auto-delete source.
     pub(super) fn end_bridge(&mut self, observed: &Observed) {
-        self.ended_bridges.push(bridges::describe(&self.state, observed));
-        let Some((Place::Local(vhost), name)) = bridges::source_queue(&self.state, observed) else { return };
+        let (vhost, name) = observed.bridge.key.clone();
         let deletes_buffer = self.state.options.bridges.deletes_buffer(&observed.bridge);
-        let Some(host) = self.source_host(vhost, &observed.bridge.key.0) else { return };
-        let Some(queue) = host.before.topology().queue(&name).cloned() else { return };
-        let Tally { shown, is_stale, .. } = host.tally(&queue);
-        if shown.would_delete {
-            return;
-        }
-        let may_consume = !matches!(observed.status.state, State::Paused | State::Finished);
-        if deletes_buffer {
-            // The bridge's own entry counts the messages.
-            host.remove(&queue);
-        } else if queue.settings().auto_delete && may_consume && (shown.consumers <= 1 || *is_stale) {
-            shown.uncounted |= *is_stale;
-            shown.notes.insert(LAST_CONSUMER.into());
-            host.delete_queue(&queue, None);
-        }
+        let would_lose = match bridges::source_queue(&self.state, observed) {
+            Some((Place::Local(source), queue)) => self
+                .source_host(source, &vhost)
+                .map_or(Some(0), |host| host.end_bridge(&queue, observed.status.state, deletes_buffer)),
+            _ if deletes_buffer => bridges::buffered(observed),
+            _ => Some(0),
+        };
+        self.ended_bridges.push(PreviewedBridge { vhost, name, would_lose });
     }
 
     /// Adds what the last topologies do to bridges. Returns the buffers at risk that are in other brokers.
@@ -230,18 +253,15 @@ impl Forecast {
     /// `request` identifies the action, and `policy` is the one that it changes.
     pub(crate) fn finish(mut self, request: &[&[u8]], policy: Option<(PolicyKind, &str)>) -> Preview {
         let (mut queues, mut exchanges) = (self.follow_bridges(), Vec::new());
+        let (mut precedence, mut is_partial) = (Precedence::default(), false);
         for mut host in self.hosts.into_values() {
             if let Some(after) = host.after.take() {
-                host.count_stranded(&after);
-                host.compare(&after, policy);
-                let had = host
-                    .before
-                    .topology()
-                    .exchanges()
-                    .map(|it| it.name())
-                    .filter(|name| has_alternate(host.before.topology(), name) == Some(true));
-                let had = had.filter(|_| host.reached_from.is_none());
-                exchanges.extend(had.filter(|name| has_alternate(&after, name) == Some(false)).cloned());
+                is_partial |= host.is_partial;
+                if !host.is_partial {
+                    host.count_stranded(&after);
+                    exchanges.extend(host.lost_alternates(&after).cloned());
+                }
+                host.compare(&after, policy, &mut precedence);
             }
             for Tally { mut shown, .. } in host.queues.into_values() {
                 if let Some(vhost) = &host.reached_from {
@@ -254,7 +274,10 @@ impl Forecast {
                 }
             }
         }
-        summarise(request, queues, exchanges, self.ended_bridges)
+        let mut preview = summarise(request, queues, exchanges, self.ended_bridges);
+        precedence.finish(&mut preview);
+        preview.warnings.extend(is_partial.then(|| PARTIAL.to_owned()));
+        preview
     }
 }
 
@@ -313,11 +336,33 @@ impl Host {
         self.send(queue, all, alternate_route(queue), &self.routing(&after));
     }
 
+    /// Ends the bridge that consumes from this queue. Returns the messages that are lost with its buffer, or `None` if
+    /// they cannot be counted. The queue has them even while the bridge is paused or disconnected.
+    fn end_bridge(&mut self, source: &str, state: State, deletes_buffer: bool) -> Option<u64> {
+        let Some(queue) = self.before.topology().queue(source).cloned() else { return Some(0) };
+        let Tally { shown, is_stale, .. } = self.tally(&queue);
+        if shown.would_delete {
+            return Some(0);
+        }
+        if deletes_buffer {
+            let buffered = (!*is_stale).then_some(shown.messages);
+            self.remove(&queue);
+            return buffered;
+        }
+        let may_consume = !matches!(state, State::Paused | State::Finished);
+        if queue.settings().auto_delete && may_consume && (shown.consumers <= 1 || *is_stale) {
+            shown.uncounted |= *is_stale;
+            shown.notes.insert(LAST_CONSUMER.into());
+            self.delete_queue(&queue, None);
+        }
+        Some(0)
+    }
+
     /// Removes a queue from the topology without counting its messages, and returns the new topology.
     fn remove(&mut self, queue: &QueueRecord) -> Arc<Topology> {
         let next = Arc::new(without_queue(self.after.as_deref().unwrap_or(self.before.topology()), queue));
         // An auto-delete exchange is deleted with its last binding, and may have delayed messages.
-        self.advance(Arc::clone(&next));
+        self.remove_routes(&next);
         next
     }
 
@@ -333,17 +378,22 @@ impl Host {
         tally.shown.uncounted = tally.is_stale;
     }
 
-    /// Applies the limits of the next topology.
-    fn advance(&mut self, next: Arc<Topology>) {
-        let (before, last) = (Arc::clone(&self.before), self.after.replace(Arc::clone(&next)));
-        let last = last.as_deref().unwrap_or(before.topology());
-        for queue in last.lost_holding_queues(&next) {
+    /// Continues with a topology in which the remaining queues have the same settings.
+    fn remove_routes(&mut self, next: &Arc<Topology>) {
+        let (before, last) = (Arc::clone(&self.before), self.after.replace(Arc::clone(next)));
+        for queue in last.as_deref().unwrap_or(before.topology()).lost_holding_queues(next) {
             self.lose_all(queue);
         }
-        let (routing, mut departures, mut upstream) = (self.routing(&next), Vec::new(), None);
-        for queue in last.changed_limits(&next) {
+    }
+
+    /// Applies the limits that these queues have in the next topology.
+    fn advance<'t>(&mut self, next: &'t Arc<Topology>, queues: impl Iterator<Item = &'t Arc<QueueRecord>>) {
+        let (before, last) = (Arc::clone(&self.before), self.after.replace(Arc::clone(next)));
+        let last = last.as_deref().unwrap_or(before.topology());
+        let (routing, mut departures, mut upstream) = (self.routing(next), Vec::new(), None);
+        for queue in queues.filter(|queue| last.has_other_limits(queue)) {
             let Some(old) = last.queue(queue.name()) else { continue };
-            let upstream = upstream.get_or_insert_with(|| self.count_upstream(&next, &routing));
+            let upstream = upstream.get_or_insert_with(|| self.count_upstream(next, &routing));
             self.tally(queue).upstream.get_or_insert(upstream.get(queue.name()).copied().unwrap_or_default());
             departures.push((queue, self.tally(queue).enforce(old.effective_limits(), queue)));
         }
@@ -356,6 +406,9 @@ impl Host {
     /// Counts the messages of each delayed exchange for every queue that they may reach.
     fn count_upstream(&mut self, topology: &Topology, routing: &Routing<'_>) -> BTreeMap<Arc<str>, Upstream> {
         let mut counts = BTreeMap::<_, Upstream>::new();
+        if self.is_partial {
+            return counts;
+        }
         for holder in topology.queues() {
             let Some(exchange) = holder.settings().delayed_exchange() else { continue };
             let tally = self.tally(holder);
@@ -497,29 +550,45 @@ impl Host {
         self.routing(&old).loses_path(&self.routing(&new), holder.id(), exchange)
     }
 
+    /// The exchanges that lose their alternate exchange, if the caller may know them.
+    fn lost_alternates<'a>(&'a self, after: &'a Topology) -> impl Iterator<Item = &'a Arc<str>> {
+        let before = self.before.topology();
+        let names = before.exchanges().map(|it| it.name()).filter(|_| self.reached_from.is_none());
+        names.filter(|name| {
+            has_alternate(before, name) == Some(true) && has_alternate(after, name) == Some(false)
+        })
+    }
+
     /// Notes the lasting differences between the first and the last topology.
-    fn compare(&mut self, after: &Topology, policy: Option<(PolicyKind, &str)>) {
+    fn compare(&mut self, after: &Topology, policy: Option<(PolicyKind, &str)>, precedence: &mut Precedence) {
         let before = Arc::clone(&self.before);
         let (old_routes, new_routes) = (self.routing(before.topology()), self.routing(after));
-        let policy_of = match policy {
-            Some((PolicyKind::Operator, _)) => QueueRecord::operator_policy,
-            _ => QueueRecord::policy,
+        let kind = policy.map_or(PolicyKind::Regular, |(kind, _)| kind);
+        if let Some(policy) = policy.filter(|_| self.reached_from.is_none()) {
+            precedence.set_written(after, policy);
+        }
+        let examined: Vec<_> = if self.is_partial {
+            self.queues.keys().filter_map(|name| before.topology().queue(name)).collect()
+        } else {
+            before.topology().queues().collect()
         };
-        for old in before.topology().queues() {
+        for old in examined {
             let Some(new) = after.queue(old.name()) else { continue };
             let loses_route = new_routes.follow(new.id(), new.dead_letter_route())
                 < old_routes.follow(old.id(), old.dead_letter_route());
-            let has_policy =
-                policy.is_some_and(|(_, name)| [policy_of(old), policy_of(new)].contains(&Some(name)));
+            let policies = [policy_of(old, kind), policy_of(new, kind)];
+            let has_policy = policy.is_some_and(|(_, name)| policies.contains(&Some(name)));
+            let is_own = self.reached_from.is_none();
+            let notes = if is_own { precedence.observe(after, [old, new], loses_route) } else { Vec::new() };
             let (old_limits, new_limits) = (old.effective_limits(), new.effective_limits());
-            if !loses_route && !has_policy && old_limits == new_limits {
+            if !loses_route && !has_policy && notes.is_empty() && old_limits == new_limits {
                 continue;
             }
             let tally = self.tally(old);
             tally.count_expiring(old_limits, new_limits);
             let shown = &mut tally.shown;
-            shown.policy_before = policy_of(old).map(str::to_owned);
-            shown.policy_after = policy_of(new).map(str::to_owned);
+            [shown.policy_before, shown.policy_after] = policies.map(|name| name.map(str::to_owned));
+            shown.notes.extend(notes.into_iter().map(Cow::Owned));
             shown.changes = changed_settings(old_limits, new_limits);
             shown.loses_dead_lettering = loses_route;
             shown.notes.extend(loses_route.then_some(ROUTE_LOST.into()));

@@ -1,10 +1,13 @@
 //! Previews and confirms destructive actions. A request with `dry_run=true` returns a preview with a token. The same
-//! request with `confirm=TOKEN` is executed only if it removes no more than that preview has counted.
+//! request with `confirm=TOKEN` is executed only if it removes no more than that preview has counted. The response to
+//! an executed action reports the same preview.
 //!
 //! - `report`, `token`: the preview and its token.
 //! - `options`: refuses the options where they would be ignored.
+//! - `response`: puts the preview into a response, without changing the status that RabbitMQ's clients expect.
 //! - `forecast`: what changes of a topology do to the messages in its queues.
 //! - `tally`: what new limits do to the messages of one queue.
+//! - `precedence`: the queues on which a policy has no effect, or displaces another.
 //! - `routing`: whether the messages that leave a queue reach another one.
 //! - `stranded`: the retry queues and delayed exchanges that lose their way.
 //! - `bridges`: the bridges that end or lose a route, and their buffer queues.
@@ -13,8 +16,10 @@
 pub(crate) mod bridges;
 mod forecast;
 mod options;
+mod precedence;
 pub(crate) mod queues;
 mod report;
+mod response;
 mod routing;
 mod stranded;
 mod tally;
@@ -24,18 +29,17 @@ pub(crate) use fairlead_api::preview::Preview;
 pub(crate) use forecast::Forecast;
 pub(crate) use options::{refuse_in_body, refuse_unsupported};
 pub(crate) use report::MAX_LISTED;
+pub(crate) use response::{OrPreview, add_preview};
 
 use crate::AppState;
 use crate::answers::{Answer, Fault};
 use crate::api::changes::{self, Stored};
-use crate::openapi::{Input, Operation, Output};
-use axum::Json;
+use crate::openapi::{Input, Operation};
 use axum::extract::{FromRequestParts, Query};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::response::{IntoResponse, NoContent, Response};
+use axum::response::NoContent;
 use fairlead_api::ErrorBody;
-use fairlead_api::preview::Previewed;
 use fairlead_engine::administration::Command;
 use fairlead_engine::events::Actor;
 use schemars::JsonSchema;
@@ -55,6 +59,8 @@ struct Confirmation {
 #[derive(PartialEq, Eq)]
 pub(crate) enum Mode {
     Unchecked,
+    /// Unchecked, for a client that has asked for the whole preview in the response.
+    Reported,
     DryRun,
     /// With the token of a preview, whose checksum has been verified and removed.
     Confirmed(String),
@@ -72,25 +78,54 @@ impl Mode {
         }
     }
 
-    /// Returns the preview for a dry run, and `None` if the action is to be executed.
-    pub(crate) fn decide(&self, preview: Preview) -> Result<Option<Box<Preview>>, Fault> {
-        match self {
-            Mode::Unchecked => Ok(None),
-            Mode::DryRun => Ok(Some(Box::new(preview))),
-            Mode::Confirmed(token) => report::check(&preview, token).map(|()| None),
-        }
+    /// Whether this is a dry run or has a token.
+    pub(crate) fn is_checked(&self) -> bool {
+        matches!(self, Mode::DryRun | Mode::Confirmed(_))
     }
 
-    async fn review(&self, state: &AppState, command: &Command) -> Result<Option<Box<Preview>>, Fault> {
-        if *self == Mode::Unchecked {
-            return Ok(None);
+    /// Checks the token, and returns the preview as the response shows it.
+    fn check(&self, preview: Preview) -> Result<Box<Preview>, Fault> {
+        match self {
+            Mode::DryRun => return Ok(Box::new(preview)),
+            Mode::Confirmed(token) => report::check(&preview, token)?,
+            Mode::Unchecked | Mode::Reported => {}
         }
-        let command = command.clone();
-        let work = move |mut forecast: Forecast| {
-            forecast.try_out(&command)?;
-            Ok(forecast.finish_command(&command))
+        Ok(Box::new(Preview { executed: true, confirm: None, ..preview }))
+    }
+
+    /// Checks the token. Returns the preview of a dry run, and that of an executed action unless it is empty.
+    pub(crate) fn decide(&self, preview: Preview) -> Result<Option<Box<Preview>>, Fault> {
+        Ok(Some(self.check(preview)?).filter(|it| !it.executed || !it.is_empty()))
+    }
+
+    /// Makes a preview, and then the change unless this is a dry run.
+    async fn execute<T>(
+        &self,
+        state: &AppState,
+        preview: impl FnOnce(Forecast) -> Result<Preview, Fault> + Clone + Send + 'static,
+        change: impl Future<Output = Answer<T>>,
+    ) -> Answer<OrPreview<T>> {
+        if self.is_checked() {
+            let preview = self.check(Forecast::new(state).await.run(preview).await?)?;
+            if *self == Mode::DryRun {
+                return Ok(OrPreview::Preview(preview));
+            }
+            return Ok(OrPreview::Done(change.await?, Some(preview)));
+        }
+        let is_limited = *self == Mode::Unchecked;
+        let preview = move |mut forecast: Forecast| {
+            if is_limited {
+                forecast.limit_cost();
+            }
+            preview(forecast)
         };
-        self.decide(Forecast::run(state, work).await?)
+        // An ordinary change waits for other nodes only if their counts matter.
+        let mut result = Forecast::without_other_nodes(state).run(preview.clone()).await;
+        if result.as_ref().is_ok_and(|it| it.uncounted > 0) {
+            result = Forecast::new(state).await.run(preview).await;
+        }
+        // Only the change itself decides whether the request fails.
+        Ok(OrPreview::Done(change.await?, result.and_then(|it| self.check(it)).ok()))
     }
 
     /// Like [`changes::put`], in this mode.
@@ -100,10 +135,7 @@ impl Mode {
         command: Command,
         by: Actor,
     ) -> Answer<OrPreview<Stored>> {
-        match self.review(state, &command).await? {
-            Some(preview) => Ok(OrPreview::Preview(preview)),
-            None => changes::put(state, command, by).await.map(OrPreview::Done),
-        }
+        self.execute(state, preview_command(command.clone()), changes::put(state, command, by)).await
     }
 
     /// Like [`changes::apply`], in this mode.
@@ -113,15 +145,17 @@ impl Mode {
         command: Command,
         by: Actor,
     ) -> Answer<OrPreview<NoContent>> {
-        if self != Mode::Unchecked
-            && let Command::DeleteQueue { vhost, name, conditions } = command
-        {
+        if let Command::DeleteQueue { vhost, name, conditions } = command {
             return queues::delete(state, (vhost, name), conditions, self, by).await;
         }
-        match self.review(state, &command).await? {
-            Some(preview) => Ok(OrPreview::Preview(preview)),
-            None => changes::apply(state, command, by).await.map(OrPreview::Done),
-        }
+        self.execute(state, preview_command(command.clone()), changes::apply(state, command, by)).await
+    }
+}
+
+fn preview_command(command: Command) -> impl FnOnce(Forecast) -> Result<Preview, Fault> + Clone {
+    move |mut forecast| {
+        forecast.try_out(&command)?;
+        Ok(forecast.finish_command(&command))
     }
 }
 
@@ -131,7 +165,12 @@ impl<S: Sync> FromRequestParts<S> for Mode {
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Mode, Fault> {
         let Query(Confirmation { dry_run, confirm }) =
             Query::try_from_uri(&parts.uri).map_err(|error| Fault::Address(error.body_text()))?;
-        Mode::new(dry_run, confirm)
+        let mode = Mode::new(dry_run, confirm)?;
+        Ok(if mode == Mode::Unchecked && response::wants_preview(&parts.headers) {
+            Mode::Reported
+        } else {
+            mode
+        })
     }
 }
 
@@ -139,27 +178,5 @@ impl Input for Mode {
     fn describe(operation: &mut Operation<'_>) {
         operation.query_last::<Confirmation>();
         operation.json_response::<ErrorBody>(StatusCode::CONFLICT);
-    }
-}
-
-/// The usual response of a route, which has no body, or that of its dry run.
-pub(crate) enum OrPreview<T> {
-    Done(T),
-    Preview(Box<Preview>),
-}
-
-impl<T: IntoResponse> IntoResponse for OrPreview<T> {
-    fn into_response(self) -> Response {
-        match self {
-            OrPreview::Done(response) => response.into_response(),
-            OrPreview::Preview(preview) => Json(Previewed { preview }).into_response(),
-        }
-    }
-}
-
-impl<T: Output> Output for OrPreview<T> {
-    fn describe(operation: &mut Operation<'_>) {
-        T::describe(operation);
-        operation.json_response::<Previewed>(StatusCode::OK);
     }
 }

@@ -62,7 +62,7 @@ fn has_preview(request: &Request) -> bool {
         (request.method().as_str(), &segments[..]),
         ("POST", ["definitions", ..])
             | ("PUT" | "DELETE", ["policies" | "operator-policies", _, _])
-            | ("DELETE", ["bridges", _, _] | ["bindings", _, "e", _, _, _, _])
+            | ("DELETE", ["bridges", _, _] | ["shovels", "vhost", _, _] | ["bindings", _, "e", _, _, _, _])
             | ("PATCH", ["queues", _, _])
             | (
                 "DELETE",

@@ -8,10 +8,11 @@ use super::token::{add_checksum, digest, invalid_token, numbers};
 use super::{Forecast, Mode, OrPreview};
 use crate::AppState;
 use crate::answers::{Answer, Fault};
+use crate::api::changes;
 use crate::messages::filters::{decode_until, encode_until};
 use axum::response::NoContent;
 use fairlead_api::preview::{Preview, PreviewedQueue};
-use fairlead_engine::administration::DeleteIf;
+use fairlead_engine::administration::{Command, DeleteIf};
 use fairlead_engine::events::Actor;
 use fairlead_engine::report::IndexedQueue;
 use fairlead_engine::search::{Census, Collect, Discard, Discarded, Epoch, Filter, Found, Search};
@@ -20,11 +21,14 @@ use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::topology::QueueUse;
 use fairlead_kernel::{QueueId, Refusal, Sequence};
 use sha2::{Digest, Sha256};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// How long a queue's node may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(15);
+/// How long an unchecked deletion waits for the count that its response reports.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most messages that are dropped by their sequences in one step.
 const BATCH: usize = 4096;
 
@@ -175,7 +179,26 @@ pub(crate) async fn purge(
     }
 }
 
-/// Previews the deletion of a queue, or executes a confirmed one.
+/// The number of all messages in a queue, and the epoch in which its node has counted them.
+async fn count_all(state: &AppState, queue: QueueId) -> Option<(Epoch, u64)> {
+    let found = search(state, counting(queue)).await.ok()?;
+    Some((found.epoch, found.census?.total))
+}
+
+fn preview_deletion(
+    vhost: String,
+    queue: IndexedQueue,
+    counted: Option<(Epoch, u64)>,
+) -> impl FnOnce(Forecast) -> Result<Preview, Fault> + Clone {
+    let queue = Arc::new(queue);
+    move |mut forecast| {
+        let queue = queue.record();
+        forecast.delete_queue(&vhost, queue, counted.map(|(_, total)| total));
+        Ok(forecast.finish(&[&queue.id().0.to_be_bytes(), queue.name().as_bytes()], None))
+    }
+}
+
+/// Previews the deletion of a queue, and executes it unless this is a dry run.
 pub(super) async fn delete(
     state: &AppState,
     (vhost, name): (String, String),
@@ -183,36 +206,39 @@ pub(super) async fn delete(
     mode: Mode,
     by: Actor,
 ) -> Answer<OrPreview<NoContent>> {
+    let queue = find(state, &vhost, &name);
+    if !mode.is_checked() {
+        let deletion =
+            changes::apply(state, Command::DeleteQueue { vhost: vhost.clone(), name, conditions }, by);
+        let Ok(queue) = queue else { return Ok(OrPreview::Done(deletion.await?, None)) };
+        let counted = timeout(COUNT_TIMEOUT, count_all(state, queue.record().id())).await.ok().flatten();
+        return mode.execute(state, preview_deletion(vhost, queue, counted), deletion).await;
+    }
     if conditions != DeleteIf::ALWAYS {
         return Err(Fault::Address(
             "if-empty, if-unused and if-drained cannot be combined with dry_run or confirm".to_owned(),
         ));
     }
-    let queue = find(state, &vhost, &name)?;
+    let queue = queue?;
     if queue.record().settings().exclusive.is_some() {
         return Err(Refusal::Locked(name).into());
     }
     queue.record().check_use(QueueUse::Ordinary)?;
-    let (id, host) = (queue.record().id(), vhost.clone());
-    let counted =
-        search(state, counting(id)).await.ok().and_then(|found| Some((found.epoch, found.census?.total)));
-    let work = move |mut forecast: Forecast| {
-        forecast.delete_queue(&host, queue.record(), counted.map(|(_, total)| total));
-        Ok(forecast.finish(&[&id.0.to_be_bytes(), queue.record().name().as_bytes()], None))
+    let (id, counted) = (queue.record().id(), count_all(state, queue.record().id()).await);
+    let preview = preview_deletion(vhost.clone(), queue, counted);
+    let deletion = async {
+        let (epoch, at_most) = counted.ok_or(Refusal::Unavailable(Unavailable::Leader))?;
+        let messages = discard(state, epoch, Discarded::Queue { at_most, by: by.clone() }).await?;
+        tracing::info!(peer = %by.peer, user = &*by.user, vhost, name, messages, "queue deleted over HTTP");
+        // In a cluster, the queue leaves the metadata after its node has deleted it.
+        let removal = async {
+            while find(state, &vhost, &name).is_ok_and(|queue| queue.record().id() == id) {
+                sleep(Duration::from_millis(5)).await;
+            }
+        };
+        timeout(TIMEOUT, removal).await.map_err(|_| Refusal::Unavailable(Unavailable::Majority))?;
+        state.broker.deletions_known().await;
+        Ok(NoContent)
     };
-    if let Some(preview) = mode.decide(Forecast::run(state, work).await?)? {
-        return Ok(OrPreview::Preview(preview));
-    }
-    let (epoch, at_most) = counted.ok_or(Refusal::Unavailable(Unavailable::Leader))?;
-    let messages = discard(state, epoch, Discarded::Queue { at_most, by: by.clone() }).await?;
-    tracing::info!(peer = %by.peer, user = &*by.user, vhost, name, messages, "queue deleted over HTTP");
-    // In a cluster, the queue leaves the metadata after its node has deleted it.
-    let removal = async {
-        while find(state, &vhost, &name).is_ok_and(|queue| queue.record().id() == id) {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(TIMEOUT, removal).await.map_err(|_| Refusal::Unavailable(Unavailable::Majority))?;
-    state.broker.deletions_known().await;
-    Ok(OrPreview::Done(NoContent))
+    mode.execute(state, preview, deletion).await
 }

@@ -58,7 +58,9 @@ pub(super) fn summarise(
         at_risk.update(format!("{:?}", (&bridge.vhost, &bridge.name)));
     }
     bridges.sort_by_key(|it| Reverse(it.would_lose.unwrap_or(u64::MAX)));
-    queues.sort_by_key(|it| Reverse((it.would_lose, risks(it), it.would_drop, it.would_expire)));
+    queues.sort_by_key(|it| {
+        Reverse((it.would_lose, risks(it), it.would_drop, it.would_expire, it.notes.len()))
+    });
     lose_alternate.truncate(MAX_LISTED);
     let sum = |count: fn(&PreviewedQueue) -> u64| queues.iter().map(count).sum::<u64>();
     let would_lose =
@@ -70,6 +72,10 @@ pub(super) fn summarise(
     let token = [request, digest(at_risk), would_lose, would_dead_letter, sum(limited_expiry)]
         .map(|it| format!("{it:x}"));
     Preview {
+        executed: false,
+        warnings: Vec::new(),
+        lose_dead_lettering_by_tie: 0,
+        without_effect: 0,
         confirm: (uncounted == 0).then(|| add_checksum(&token.join("."))),
         destructive: queues.iter().any(is_at_risk) || !lose_alternate.is_empty() || !bridges.is_empty(),
         queue_count: queues.len(),

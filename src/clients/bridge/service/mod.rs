@@ -215,6 +215,12 @@ impl Bridges {
         self.placed.lock().values().map(observe).collect()
     }
 
+    /// All bridges that this node knows, as if no node had reported a status.
+    #[must_use]
+    pub fn without_statuses(&self) -> Vec<Observed> {
+        self.catalog().bridges.values().map(|bridge| observed(Arc::clone(bridge), None)).collect()
+    }
+
     /// All bridges that this node knows, with the statuses from the nodes that run them.
     pub async fn observe(&self) -> Vec<Observed> {
         let catalog = self.catalog();

@@ -198,7 +198,9 @@ impl Policy {
         self.pattern.may_give_up()
     }
 
-    pub(super) fn applies_to_queue(&self, name: &str, settings: &QueueSettings) -> bool {
+    /// Whether the policy matches a queue. Another policy may still take precedence.
+    #[must_use]
+    pub fn applies_to_queue(&self, name: &str, settings: &QueueSettings) -> bool {
         let is_exempt = (self.kind == PolicyKind::Regular && is_parking_queue(name))
             || settings.reservation == Some(Reservation::State);
         self.applies_to.has_queues(settings.kind) && !is_exempt && self.is_for(name)
