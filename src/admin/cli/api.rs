@@ -15,6 +15,7 @@ use std::time::Duration;
 use ureq::config::Config;
 use ureq::http::{Response, StatusCode, Uri};
 use ureq::tls::{Certificate, TlsConfig};
+use ureq::typestate::WithBody;
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
 use ureq::{Agent, Body, RequestBuilder};
@@ -134,6 +135,14 @@ pub enum CtlError {
 /// Encodes a name as one segment of an address, even if it contains a `/`.
 pub fn segment(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
+}
+
+/// The method of a change, with its body.
+#[derive(Clone, Copy)]
+pub enum Method<'a> {
+    Put(&'a Value),
+    Patch(&'a Value),
+    Delete,
 }
 
 /// The HTTP API of one broker.
@@ -305,19 +314,28 @@ impl Api {
         Ok(accepted(&url, request.send(body.to_string()))?.status() == StatusCode::CREATED)
     }
 
-    /// Sends a `PATCH`. Returns the response if it has a body.
-    pub(crate) fn patch(&self, path: &str, body: &Value) -> Result<Option<Value>, CtlError> {
-        let url = format!("{}{path}", self.base);
-        let request = self.logged_in(self.agent.patch(&url)).header("content-type", "application/json");
-        let response = accepted(&url, request.send(body.to_string()))?;
-        (response.status() != StatusCode::NO_CONTENT).then(|| read(&url, response)).transpose()
+    /// Sends a `PATCH`.
+    pub(crate) fn patch(&self, path: &str, body: &Value) -> Result<Value, CtlError> {
+        self.change(Method::Patch(body), path).map(|(_, response)| response)
     }
 
-    /// Sends a `PUT` whose response has a body.
-    pub(crate) fn put_and_read(&self, path: &str, body: &Value) -> Result<Value, CtlError> {
+    /// Sends a change that has a preview, and asks for that preview. Returns the status and the response, which is null
+    /// if it is empty.
+    pub(crate) fn change(&self, method: Method<'_>, path: &str) -> Result<(StatusCode, Value), CtlError> {
+        const PREFERENCE: &str = "return=representation";
         let url = format!("{}{path}", self.base);
-        let request = self.logged_in(self.agent.put(&url)).header("content-type", "application/json");
-        read(&url, accepted(&url, request.send(body.to_string()))?)
+        let send = |request: RequestBuilder<WithBody>, body: &Value| {
+            let request = self.logged_in(request).header("prefer", PREFERENCE);
+            request.header("content-type", "application/json").send(body.to_string())
+        };
+        let response = match method {
+            Method::Put(body) => send(self.agent.put(&url), body),
+            Method::Patch(body) => send(self.agent.patch(&url), body),
+            Method::Delete => self.logged_in(self.agent.delete(&url)).header("prefer", PREFERENCE).call(),
+        };
+        let response = accepted(&url, response)?;
+        let status = response.status();
+        Ok((status, if status == StatusCode::NO_CONTENT { Value::Null } else { read(&url, response)? }))
     }
 
     /// Reads a response as `T`. The caller keeps the JSON, so that `--json` also prints the fields that `T` lacks.

@@ -166,7 +166,7 @@ mod tests {
         let purge = Action::Purge {
             queue: "a/b c".to_owned(),
             vhost: "/".to_owned(),
-            confirmation: Confirmation::default(),
+            confirmation: Confirmation { yes: true, ..Confirmation::default() },
         };
         let (done, request) = against("200 OK", r#"{"messages":3}"#, false, purge);
         assert_eq!(request, "DELETE /api/queues/%2F/a%2Fb%20c/contents HTTP/1.1");
@@ -186,7 +186,7 @@ mod tests {
         let purge = Action::Purge {
             queue: "q".to_owned(),
             vhost: "/".to_owned(),
-            confirmation: Confirmation::default(),
+            confirmation: Confirmation { yes: true, ..Confirmation::default() },
         };
         let body = r#"{"error":"Object Not Found","reason":"no queue 'q' in virtual host '/'"}"#;
         let (refused, _) = against("404 Not Found", body, false, purge);

@@ -1,11 +1,12 @@
 //! `fairlead ctl KIND VERB`: the commands for each kind of object.
 //!
 //! - `access`: users, permissions and connections.
-//! - `topology`: virtual hosts, policies, exchanges and bindings.
+//! - `topology`: virtual hosts, exchanges and bindings.
+//! - `policies`: policies and operator policies.
 //! - `queues`, `messages`: queues and their messages.
 //! - `bridges`, `migrate`: bridges, and the move off another broker.
 //! - `describe`: summaries of the broker and of one queue.
-//! - `preview`: `--dry-run` and `--confirm`.
+//! - `preview`: the effects of destructive commands, and their confirmation.
 //! - `lists`, `health`, `doctor`: object lists, health checks and findings.
 
 mod access;
@@ -17,6 +18,7 @@ mod lists;
 mod messages;
 mod migrate;
 mod offsets;
+mod policies;
 mod preview;
 mod queues;
 mod topology;
@@ -44,12 +46,12 @@ pub enum Objects {
     /// List, set and delete virtual hosts
     #[command(subcommand)]
     Vhosts(topology::Vhosts),
-    /// List, set and delete policies
+    /// List, set, update and delete policies
     #[command(subcommand)]
-    Policies(topology::Policies),
-    /// List, set and delete operator policies: queue limits that no policy can raise
+    Policies(policies::Policies),
+    /// List, set, update and delete operator policies: queue limits that no policy can raise
     #[command(subcommand)]
-    OperatorPolicies(topology::Policies),
+    OperatorPolicies(policies::Policies),
     /// List, declare and delete queues; publish, read and move their messages
     #[command(subcommand)]
     Queues(queues::Queues),
@@ -176,6 +178,11 @@ fn warn_about<'a>(place: Place, names: impl Iterator<Item = &'a str>) {
     names.filter_map(|name| place.warning(name)).for_each(|warning| eprintln!("warning: {warning}"));
 }
 
+/// The JSON and the sentence that report a `PUT`.
+fn stored(created: bool, what: &str) -> (Value, String) {
+    (json!({ "created": created }), format!("{} {what}", if created { "created" } else { "set" }))
+}
+
 /// The objects of a list, or the only object.
 fn rows_of(answer: &Value) -> &[Value] {
     answer.as_array().map_or(std::slice::from_ref(answer), Vec::as_slice)
@@ -199,11 +206,8 @@ impl Call<'_> {
     }
 
     fn put(&self, path: &str, body: &Value, what: &str) -> Result<String, CtlError> {
-        let created = self.api.put(path, body)?;
-        Ok(self.done(
-            &json!({ "created": created }),
-            &format!("{} {what}", if created { "created" } else { "set" }),
-        ))
+        let (answer, sentence) = stored(self.api.put(path, body)?, what);
+        Ok(self.done(&answer, &sentence))
     }
 
     fn delete(&self, path: &str, what: &str) -> Result<String, CtlError> {

@@ -3,7 +3,7 @@
 use super::messages::{Conditions, Selection, Shown, State, Transfer};
 use super::topology::Declaration;
 use super::{Call, Confirmation, Filter, Kind, Named, Removal, object, standard_input, warn_about};
-use crate::api::{CtlError, segment};
+use crate::api::{CtlError, Method, segment};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::{Args, Subcommand};
@@ -38,6 +38,16 @@ pub enum Queues {
         /// The arguments to set; null removes one, and those that are not named stay
         #[arg(long, value_name = "JSON", value_parser = super::object)]
         arguments: serde_json::Value,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Add or change keys of a queue's policy, for this queue only; the queue gets its own policy if it needs one
+    SetPolicy {
+        #[command(flatten)]
+        queue: Named,
+        /// A JSON object, such as '{"max-length": 1000}'; null removes a key
+        #[arg(value_parser = object)]
+        keys: Value,
         #[command(flatten)]
         confirmation: Confirmation,
     },
@@ -164,20 +174,13 @@ impl Queues {
                 call.put(&queue.path(Kind::Queues), &body, &queue.words("queue"))
             }
             Queues::Delete { queue, if_empty, if_unused, confirmation } => {
-                let path = format!("{}?if-empty={if_empty}&if-unused={if_unused}", queue.path(Kind::Queues));
-                confirmation.delete(call, &path, &queue.words("queue"))
+                let query = format!("if-empty={if_empty}&if-unused={if_unused}");
+                let conditions = (*if_empty || *if_unused).then_some(&*query);
+                confirmation.delete_if(call, &queue.path(Kind::Queues), conditions, &queue.words("queue"))
             }
-            Queues::Update { queue, arguments, confirmation } => {
-                match call.api.patch(
-                    &confirmation.path(&queue.path(Kind::Queues)),
-                    &json!({ "arguments": arguments }),
-                )? {
-                    Some(preview) => call.preview(&preview),
-                    None => {
-                        Ok(call
-                            .done(&json!({ "updated": true }), &format!("updated {}", queue.words("queue"))))
-                    }
-                }
+            Queues::Update { queue, arguments, confirmation } => update(call, queue, arguments, confirmation),
+            Queues::SetPolicy { queue, keys, confirmation } => {
+                super::policies::set_for_queue(call, queue, keys, confirmation)
             }
             Queues::Keys { queue, count } => list_keys(call, queue, *count),
             Queues::PurgeKey { queue, key, confirmation } if confirmation.dry_run => {
@@ -212,6 +215,22 @@ impl Queues {
     }
 }
 
+fn update(
+    call: &Call<'_>,
+    queue: &Named,
+    arguments: &Value,
+    confirmation: &Confirmation,
+) -> Result<String, CtlError> {
+    let body = json!({ "arguments": arguments });
+    let (_, response) = confirmation.send(call, Method::Patch(&body), &queue.path(Kind::Queues), None)?;
+    confirmation.report(
+        call,
+        &response,
+        json!({ "updated": true }),
+        &format!("updated {}", queue.words("queue")),
+    )
+}
+
 fn key_path(queue: &Named, key: &str) -> String {
     format!("{}/keys?key={}", queue.path(Kind::Queues), segment(key))
 }
@@ -222,7 +241,7 @@ fn purge_key(
     key: &str,
     confirmation: &Confirmation,
 ) -> Result<String, CtlError> {
-    let answer = call.api.delete(&confirmation.path(&key_path(queue, key)))?;
+    let (_, answer) = confirmation.send(call, Method::Delete, &key_path(queue, key), None)?;
     let text = format!("purged {} messages of key {key:?} from {}", answer["messages"], queue.words("queue"));
     Ok(call.done(&answer, &text))
 }
@@ -317,12 +336,10 @@ impl Call<'_> {
     /// Drops the ready messages of a queue.
     pub fn purge(&self, vhost: &str, queue: &str, confirmation: &Confirmation) -> Result<String, CtlError> {
         let path = format!("queues/{}/{}/contents", segment(vhost), segment(queue));
-        let answer = self.api.delete(&confirmation.path(&path))?;
-        if confirmation.dry_run {
-            return self.preview(&answer);
-        }
+        let (_, answer) = confirmation.send(self, Method::Delete, &path, None)?;
         let messages = self.messages(&answer["messages"])?;
-        Ok(self.done(&answer, &format!("purged {messages} from queue {queue:?} in virtual host {vhost:?}")))
+        let sentence = format!("purged {messages} from queue {queue:?} in virtual host {vhost:?}");
+        confirmation.report(self, &answer, answer.clone(), &sentence)
     }
 
     pub(super) fn messages(&self, number: &Value) -> Result<String, CtlError> {

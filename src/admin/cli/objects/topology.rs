@@ -1,11 +1,9 @@
-//! `fairlead ctl vhosts`, `policies` and `exchanges`.
+//! `fairlead ctl vhosts` and `exchanges`.
 
 use super::queues::Message;
 use super::{Call, Confirmation, Filter, Kind, Named, Removal, not_empty, object, rows_of};
 use crate::api::{CtlError, segment};
-use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
-use fairlead_kernel::topology::AppliesTo;
 use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
@@ -45,47 +43,6 @@ impl Vhosts {
             Vhosts::Delete { name, confirmation } => {
                 confirmation.delete(call, &Kind::Vhosts.path(Some(name)), &format!("virtual host {name:?}"))
             }
-        }
-    }
-}
-
-#[derive(Debug, Subcommand)]
-pub enum Policies {
-    /// List policies
-    List(Filter),
-    /// Create or replace a policy
-    Set {
-        #[command(flatten)]
-        policy: Named,
-        /// A regular expression that selects queues and exchanges by name
-        pattern: String,
-        /// A JSON object, such as '{"max-length": 1000}'
-        #[arg(value_parser = object)]
-        definition: Value,
-        /// The type of object that the policy applies to
-        #[arg(long, default_value = "all", value_parser = PossibleValuesParser::new(AppliesTo::NAMES.map(|it| it.0)))]
-        apply_to: String,
-        /// If several policies match a name, the one with the highest priority applies
-        #[arg(long, default_value_t = 0, allow_negative_numbers = true)]
-        priority: i32,
-        #[command(flatten)]
-        confirmation: Confirmation,
-    },
-    /// Delete a policy
-    Delete(Removal),
-}
-
-impl Policies {
-    pub(super) fn run(&self, call: &Call<'_>, kind: Kind, thing: &str) -> Result<String, CtlError> {
-        match self {
-            Policies::List(filter) => call.list(kind, filter),
-            Policies::Set { policy, pattern, definition, apply_to, priority, confirmation } => {
-                let body = json!({
-                    "pattern": pattern, "definition": definition, "apply-to": apply_to, "priority": priority,
-                });
-                confirmation.put(call, &policy.path(kind), &body, &policy.words(thing))
-            }
-            Policies::Delete(policy) => policy.delete(call, kind, thing),
         }
     }
 }
@@ -165,7 +122,12 @@ pub enum Exchanges {
     /// Bind a queue to the exchange NAME
     Bind(Binding),
     /// Delete a binding from the exchange NAME to a queue
-    Unbind(Binding),
+    Unbind {
+        #[command(flatten)]
+        binding: Binding,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     /// Publish a message; the exit code is 3 if it reaches no queue
     Publish {
         #[command(flatten)]
@@ -198,13 +160,15 @@ impl Exchanges {
                 call.api.post(&binding.path(), &body)?;
                 Ok(call.done(&json!({}), &format!("set {}", binding.words())))
             }
-            Exchanges::Unbind(binding) => {
+            Exchanges::Unbind { binding, confirmation } => {
                 let all = call.api.get(&binding.path())?;
                 let found = rows_of(&all)
                     .iter()
                     .find(|it| it["routing_key"] == binding.from.key && it["arguments"] == binding.arguments);
                 match found.and_then(|it| it["properties_key"].as_str()) {
-                    Some(key) => call.delete(&format!("{}/{key}", binding.path()), &binding.words()),
+                    Some(key) => {
+                        confirmation.delete(call, &format!("{}/{key}", binding.path()), &binding.words())
+                    }
                     None => Err(CtlError::Unmet {
                         output: String::new(),
                         reason: format!("no {}", binding.words()),
