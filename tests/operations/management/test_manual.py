@@ -12,18 +12,24 @@ The broker listens on loopback ports that the OS chooses, and the test substitut
 Commands that compile or download are not executed. `CHECKED` verifies that everything they refer to exists.
 """
 
+import json
 import os
 import re
+import shlex
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
+import pika
 import pytest
 
 from support import ROOT
+from support.client import Client
 from support.node import Node, binary
-from support.waiting import TIMEOUT
+from support.steps import get_one
+from support.waiting import TIMEOUT, until
 
 QUICKSTART = "docs/quickstart.md"
 PAGES = ["README.md", QUICKSTART, "docs/tutorial.md"]
@@ -36,9 +42,11 @@ GUIDES = [
     "policies",
     "dead-lettering",
     "deduplication",
+    "delivery-limits",
     "fair-queues",
     "amqp-0-10",
 ]
+JOB_PAGES = ["consuming", "delivery-limits", "deduplication", "delays", "dead-lettering"]
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```\n", re.M | re.S)
 STARTS_BROKER = re.compile(r"fairlead( --data-dir \S+)?")
 CARGO_RUN = re.compile(r"^cargo run --release( --quiet --(?= )|$)")
@@ -180,6 +188,41 @@ def test_a_guide_works_after_the_quickstart(make_node, guide):
     reader = make_node(kind=Reader)
     follow(reader, QUICKSTART)
     follow(reader, f"docs/clients/{guide}.md")
+
+
+@pytest.mark.parametrize("pages", [JOB_PAGES, JOB_PAGES[::-1]], ids=["forwards", "backwards"])
+def test_the_job_pages_build_one_policy_whose_features_all_apply(make_node, pages):
+    reader, keys = make_node(kind=Reader), {}
+    follow(reader, QUICKSTART)
+    for page in pages:
+        blocks = [block for language, block in BLOCK.findall(read(f"docs/clients/{page}.md")) if language == "sh"]
+        assert sum("polic" in block for block in blocks) == 1 and "polic" in blocks[0], "the first block sets up the queue"
+        for command in commands(blocks[0]):
+            assert "warning" not in reader.run(command)
+            keys |= json.loads(shlex.split(command)[-1]) if "polic" in command else {}
+    api, channel = Client(reader), reader.channel()
+    queue = api.get("queues/%2F/invoices")
+    assert len(api.get("policies")) == 1 and "ignored_settings" not in queue
+    assert {it["name"]: it["value"] for it in queue["effective_settings"] if it["source"] == "policy"} == keys
+
+    channel.queue_purge("invoices")
+    for _ in range(2):
+        channel.basic_publish("", "invoices", b"job", pika.BasicProperties(message_id="4711"))
+    started = time.monotonic()
+    for _ in range(1 + keys["delivery-limit"]):
+        channel.basic_reject(get_one(channel, "invoices", auto_ack=False).method.delivery_tag, requeue=True)
+    # Two retries wait for three times the first delay, less the jitter.
+    assert time.monotonic() - started >= 0.8 * 3 * keys["delayed-retry-min"] / 1000
+    assert get_one(channel, "invoices.failed").properties.headers["x-first-death-reason"] == "delivery_limit"
+    until(lambda: api.get("queues/%2F/invoices")["message_stats"].get("duplicates") == 1, "the duplicate")
+
+    for _ in range(30):
+        channel.basic_publish("", "invoices", b"job")
+    started = time.monotonic()
+    for _ in range(keys["max-unacked"]):
+        get_one(channel, "invoices", auto_ack=False)
+    assert time.monotonic() - started >= 2, "20 deliveries at 5 per second"
+    assert channel.basic_get("invoices")[0] is None
 
 
 @pytest.mark.parametrize("page", PAGES)
