@@ -61,6 +61,7 @@ export interface Bridge {
   state: "starting" | "running" | "idle" | "blocked" | "retrying" | "paused" | "finished";
   target: string | null;
   unconfirmed: number;
+  undelivered: number | null;
   vhost: string;
 }
 
@@ -599,7 +600,7 @@ export interface File {
 
 export interface Finding {
   action: string;
-  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "quota_reached" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "publishes_refused" | "dead_letter_exchange" | "dead_letters" | "client_id_contested" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
+  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "quota_reached" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "publishes_refused" | "dead_letter_exchange" | "policy_overruled" | "dead_letters" | "client_id_contested" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
   evidence: Record<string, number>;
   object: FindingObject;
   related: FindingObject[];
@@ -1180,11 +1181,15 @@ export interface PolicyPreview {
   destructive: boolean;
   exchange_count: number;
   exchanges: string[];
+  executed: boolean;
   lose_alternate: string[];
   lose_dead_lettering: number;
+  lose_dead_lettering_by_tie: number;
   queue_count: number;
   queues: PreviewedQueue[];
   uncounted: number;
+  warnings: string[];
+  without_effect: number;
   would_dead_letter: number;
   would_delete: number;
   would_drop: number;
@@ -1196,11 +1201,15 @@ export interface Preview {
   bridges: PreviewedBridge[];
   confirm: string | null;
   destructive: boolean;
+  executed: boolean;
   lose_alternate: string[];
   lose_dead_lettering: number;
+  lose_dead_lettering_by_tie: number;
   queue_count: number;
   queues: PreviewedQueue[];
   uncounted: number;
+  warnings: string[];
+  without_effect: number;
   would_dead_letter: number;
   would_delete: number;
   would_drop: number;
@@ -1332,7 +1341,7 @@ export interface QueueFilter {
 }
 
 export interface QueueFinding {
-  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "quota_reached" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "publishes_refused" | "dead_letter_exchange" | "dead_letters" | "client_id_contested" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
+  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "quota_reached" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "publishes_refused" | "dead_letter_exchange" | "policy_overruled" | "dead_letters" | "client_id_contested" | "configuration_refused" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
   severity: "critical" | "warning";
   summary: string;
 }
