@@ -97,6 +97,12 @@ export async function readJson(response) {
 /** @template T @param {Request} request @param {AbortSignal} [signal] @returns {Promise<T>} */
 export const send = async (request, signal) => readJson(await respond(request, signal));
 
+/** A URL's password ends at the last `@`, because users may not have escaped it. @param {string} key @param {unknown} value */
+function withoutPassword(key, value) {
+  if (!value || typeof value !== 'string') return value;
+  return key === 'password' ? 'PASSWORD' : value.replace(/^(amqps?:\/\/[^:/]*:).*@/is, '$1PASSWORD@');
+}
+
 /** The request as a shell command. Passwords are replaced by a placeholder. @param {Request} request @param {string} user */
 export function asCurl({ method, url, body }, user) {
   const words = [
@@ -107,11 +113,6 @@ export function asCurl({ method, url, body }, user) {
     "-H 'X-Fairlead-Names: prefixed'",
     shellQuote(new URL(`api/${url}`, location.href).href),
   ];
-  const data =
-    body instanceof File
-      ? `@${body.name}`
-      : JSON.stringify(body, (key, value) =>
-          key === 'password' && value && typeof value === 'string' ? 'PASSWORD' : value,
-        );
+  const data = body instanceof File ? `@${body.name}` : JSON.stringify(body, withoutPassword);
   return [...words, ...(data ? ['--data-binary', shellQuote(data)] : [])].join(' ');
 }

@@ -8,7 +8,7 @@ import { param, setParams } from '../lib/router.js';
 import { lacks, session } from '../lib/session.js';
 import { labelOf } from '../lib/text.js';
 import { localEnd } from '../ui/client-names.js';
-import { confirmDeletion, openAction } from '../ui/dialog.js';
+import { openAction } from '../ui/dialog.js';
 import { findingTitle } from '../ui/findings.js';
 import { Form, fields } from '../ui/form.js';
 import { report } from '../ui/notices.js';
@@ -28,6 +28,7 @@ import {
   row,
   status,
 } from '../ui/parts.js';
+import { previewDeletion } from '../ui/preview.js';
 import { nameFilter, numeric, pagedTable, pageQuery } from '../ui/table.js';
 
 /** @type {Record<Api.Bridge['state'], import('../ui/parts.js').Tone>} */
@@ -127,7 +128,7 @@ function detail(bridge) {
   const control = (/** @type {string} */ verb, /** @type {string} */ past) =>
     button(labelOf(verb), () => report(send(post(`${urlOf(bridge)}/${verb}`)), `${past} the bridge.`), { denied });
   const deletionUrl =
-    origin === 'api' ? urlOf(bridge) : origin === 'shovel' ? path`parameters/shovel/${vhost}/${name}` : '';
+    origin === 'api' ? urlOf(bridge) : origin === 'shovel' ? path`shovels/vhost/${vhost}/${name}` : '';
   return panel(
     'Bridge',
     keyOf(bridge),
@@ -138,11 +139,12 @@ function detail(bridge) {
       button(
         'Delete',
         () =>
-          confirmDeletion(
+          previewDeletion(
             'bridge',
             name,
             deletionUrl,
             'Its buffer queue, if it has one, is deleted with the copies in it.',
+            { confirmsLoss: name },
           ),
         { kind: 'danger', denied: deletionUrl ? denied : `This bridge is defined by ${ORIGINS[origin]}.` },
       ),
@@ -232,7 +234,7 @@ export function page({ lifetime, findings }) {
               bridge.error && h('p.caption.warning', {}, bridge.error),
             ],
           },
-          numeric('Backlog', ({ backlog }) => amount(backlog), 'backlog'),
+          numeric('Backlog', ({ undelivered }) => amount(undelivered), 'undelivered'),
           numeric('Rate', (bridge) => amount(rateOf(bridge), rate)),
           numeric('Forwarded', ({ forwarded }) => amount(forwarded), 'forwarded'),
           numeric('Parked', ({ parked }) => amount(parked), 'parked'),

@@ -86,6 +86,7 @@ export function editPolicy(kind, policy) {
       // This route also lists the exchanges, and its token is that of the dry run.
       dryRun: async ({ url, body }) => ({ preview: await send(post(`${url}/preview`, body)) }),
       details: matchedExchanges,
+      confirmsTie: () => values.name,
     },
   );
 }
@@ -149,7 +150,7 @@ export function page({ lifetime }) {
   return () => [
     heading(
       'Policies',
-      'Of the policies that match a name, the one with the highest priority applies.',
+      'Of the policies that match a name, only the one with the highest priority applies.',
       button('Add policy', () => editPolicy(kind()), { kind: 'primary', denied: denied() }),
     ),
     tabs({ policies: list, operator_policies: list }),

@@ -46,6 +46,7 @@ function effects(previews) {
   const exchanges = previews.flatMap((preview) => preview.lose_alternate);
   const bridges = previews.flatMap((preview) => preview.bridges.map((bridge) => bridge.name));
   const isDestructive = previews.some((preview) => preview.destructive);
+  const warnings = previews.flatMap((preview) => preview.warnings);
   return [
     callout(
       sum(previews, 'would_lose') ? 'critical' : isDestructive ? 'warning' : 'ok',
@@ -60,6 +61,7 @@ function effects(previews) {
       exchanges.length > 0 && ['These exchanges would lose their alternate exchange: ', commaList(exchanges.map(code))],
       !isDestructive && 'No messages would be removed.',
     ),
+    warnings.length > 0 && callout('warning', warnings.join(' ')),
     table(queues, {
       label: 'Affected queues',
       columns: [
@@ -96,10 +98,11 @@ const sendDryRun = (request) => send(withQuery(request, 'dry_run=true'));
  * Opens a dialog that first shows what its requests would do. If the broker finds that preview outdated, the dialog
  * shows a new one and asks again.
  * @param {Action & {submit: string}} action
- * @param {{dryRun?: typeof sendDryRun, details?: (result: any) => Child, hasNoInput?: boolean, confirmsLoss?: string}} options
- *   `details` shows the other fields of a dry run. The user must type `confirmsLoss` if messages may be lost.
+ * @param {{dryRun?: typeof sendDryRun, details?: (result: any) => Child, hasNoInput?: boolean, confirmsLoss?: string, confirmsTie?: () => string}} options
+ *   `details` shows the other fields of a dry run. The user must type `confirmsLoss` if messages may be lost, and
+ *   `confirmsTie` if a tie of priorities removes a dead-letter route.
  */
-export function openWithPreview(action, { dryRun = sendDryRun, details, hasNoInput, confirmsLoss } = {}) {
+export function openWithPreview(action, { dryRun = sendDryRun, details, hasNoInput, confirmsLoss, confirmsTie } = {}) {
   /** @type {{requests: Request[], results: Api.Previewed[]} | undefined} */
   let shown;
   let [completed, wasRefused, isLoading] = [0, false, false];
@@ -161,6 +164,11 @@ export function openWithPreview(action, { dryRun = sendDryRun, details, hasNoInp
   }
 
   const canConfirm = () => results().length > 0 && (!isUncounted() || !!consent.values.unlimited);
+  function textToType() {
+    if (!canConfirm()) return '';
+    if (confirmsTie && sum(previews(), 'lose_dead_lettering_by_tie')) return confirmsTie();
+    return ((sum(previews(), 'would_lose') || consent.values.unlimited) && confirmsLoss) || '';
+  }
   openAction({
     ...action,
     form,
@@ -179,9 +187,7 @@ export function openWithPreview(action, { dryRun = sendDryRun, details, hasNoInp
             consent.checkbox('unlimited', 'Proceed even if more messages are removed than this preview shows'),
         ),
     ],
-    confirmation:
-      action.confirmation ??
-      (() => (canConfirm() && (sum(previews(), 'would_lose') || consent.values.unlimited) && confirmsLoss) || ''),
+    confirmation: action.confirmation ?? textToType,
     isReady: () => !isLoading,
     submit: () =>
       canConfirm() ? action.submit + (consent.values.unlimited ? ' without a limit' : harm(previews())) : 'Preview',
@@ -194,8 +200,8 @@ export function openWithPreview(action, { dryRun = sendDryRun, details, hasNoInp
       .finally(redraw);
 }
 
-/** Like `confirmDeletion`, with a preview. @param {string} noun @param {string} name @param {string} url @param {Child} consequence @param {Pick<Action, 'confirmation' | 'done'>} [more] */
-export function previewDeletion(noun, name, url, consequence, more) {
+/** Like `confirmDeletion`, with a preview. @param {string} noun @param {string} name @param {string} url @param {Child} consequence @param {Pick<Action, 'confirmation' | 'done'> & {confirmsLoss?: string}} [options] */
+export function previewDeletion(noun, name, url, consequence, { confirmsLoss, ...more } = {}) {
   const object = `${noun} ${visibleName(name)}`;
   openWithPreview(
     {
@@ -207,6 +213,6 @@ export function previewDeletion(noun, name, url, consequence, more) {
       success: `Deleted ${object}.`,
       ...more,
     },
-    { hasNoInput: true },
+    { hasNoInput: true, confirmsLoss },
   );
 }

@@ -1,6 +1,6 @@
 // The list of users, and their dialog.
 
-import { path, put } from '../../lib/api.js';
+import { get, path, put, send } from '../../lib/api.js';
 import { h } from '../../lib/dom.js';
 import { pairs } from '../../lib/format.js';
 import { Poll } from '../../lib/poll.js';
@@ -8,7 +8,8 @@ import { param } from '../../lib/router.js';
 import { session } from '../../lib/session.js';
 import { confirmDeletion, openAction } from '../../ui/dialog.js';
 import { Form } from '../../ui/form.js';
-import { button, callout, card, code, editButtons, fileTag, muted, named } from '../../ui/parts.js';
+import { vhostTag } from '../../ui/objects.js';
+import { button, callout, card, code, commaList, editButtons, fileTag, muted, named } from '../../ui/parts.js';
 import { nameFilter, pagedTable, pageQuery } from '../../ui/table.js';
 import { limitFields, USER_LIMITS } from './limits.js';
 
@@ -74,15 +75,25 @@ export function editUser(user) {
   });
 }
 
-/** @param {Api.User} user */
-const deleteUser = (user) =>
+/** A bridge runs with the rights of the user who created it. @param {Api.User} user */
+async function deleteUser(user) {
+  /** @type {Api.Bridge[] | undefined} */
+  const bridges = await send(get('bridges?columns=vhost,name,owner')).catch(() => undefined);
+  const owned = (bridges ?? []).filter(({ owner }) => owner === user.name);
+  const names = commaList(owned.map((bridge) => [code(bridge.name), vhostTag(bridge)]));
   confirmDeletion(
     'user',
     user.name,
     path`users/${user.name}`,
-    [isOwn(user) && 'This is your own user. ', 'Its permissions are deleted, and its connections are closed.'],
-    { confirmation: isOwn(user) ? user.name : undefined },
+    [
+      isOwn(user) && 'This is your own user. ',
+      'Its permissions are deleted, and its connections are closed.',
+      !bridges && ' The bridges that it has created stop.',
+      owned.length > 0 && [' These bridges stop, because it has created them: ', names, '.'],
+    ],
+    { confirmation: isOwn(user) || owned.length > 0 ? user.name : undefined },
   );
+}
 
 /** @param {AbortSignal} lifetime */
 export function usersTab(lifetime) {

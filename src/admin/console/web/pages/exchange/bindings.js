@@ -11,6 +11,7 @@ import { Entries } from '../../ui/entries.js';
 import { Form, fields } from '../../ui/form.js';
 import { exchangeUrl, objectLink, queueUrl, suggestNames } from '../../ui/objects.js';
 import { button, card, code } from '../../ui/parts.js';
+import { openWithPreview } from '../../ui/preview.js';
 import { choiceFilter, pagedTable, pageQuery } from '../../ui/table.js';
 
 /** @import {Named} from '../../ui/objects.js' */
@@ -65,24 +66,27 @@ function addBinding(kind, { vhost, name }) {
 function unbindButton(binding) {
   const { vhost, source, destination, routing_key } = binding;
   const unbind = () =>
-    openAction({
-      title: 'Delete binding',
-      isDestructive: true,
-      content: () =>
-        h(
-          'p',
-          {},
-          code(source),
-          ' will no longer route to ',
-          code(destination),
-          ' by the key ',
-          code(routing_key || '""'),
-          '.',
-        ),
-      submit: `Unbind ${destination}`,
-      requests: () => [remove(urlOf(binding))],
-      success: 'Deleted the binding.',
-    });
+    openWithPreview(
+      {
+        title: 'Delete binding',
+        isDestructive: true,
+        content: () =>
+          h(
+            'p',
+            {},
+            code(source),
+            ' will no longer route to ',
+            code(destination),
+            ' by the key ',
+            code(routing_key || '""'),
+            '.',
+          ),
+        submit: `Unbind ${destination}`,
+        requests: () => [remove(urlOf(binding))],
+        success: 'Deleted the binding.',
+      },
+      { hasNoInput: true },
+    );
   return button('Unbind', unbind, {
     kind: 'danger',
     label: `Unbind ${routing_key} from ${source} to ${destination}`,
