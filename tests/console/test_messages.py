@@ -9,6 +9,7 @@ import pika
 
 from console import shop
 from console.browser import expect
+from support.layouts import Layout
 from support.waiting import until
 
 FIXED = shop.order(2)[0].replace("EURO", "EUR")
@@ -182,3 +183,35 @@ def test_delayed_messages_are_shown_delivered_and_deleted(node, console):
     console.click("Delete matching")
     console.submit("Delete 2 messages", "Deleted 2 messages.")
     assert (channel.basic_get("q")[2], node.queue("q")["messages_delayed"]) == (b"second", 0)
+
+
+def test_a_parked_message_is_retried_in_its_work_queue_or_skipped_with_a_reason(node, api, new_tab):
+    layout = Layout("loop", node)
+    layout.publish(b"order")
+    layout.fail()
+    api.add_user("support", write="^amq.default$")
+    page = f"queues/%2F/{layout.dead}?tab=messages"
+    console = new_tab(node.http).open(page).log_in("support", "secret")
+    console.click("order")
+    console.click("Retry")
+    console.click("Retry 1 message")
+    console.shows("Skipped 1", "write access to exchange 'amq.topic'")
+    api.put("permissions/%2F/support", configure="", write=".*", read=".*")
+    console.submit("Retry 1 message", "Retried 1 message.")
+    layout.fail()
+    console.open("queues").open(page).click("order")
+    console.click("Edit and retry")
+    console.submit("Retry edited message", f"Sent the edited message to {layout.work}.")
+    layout.fail()
+
+
+def test_scheduled_messages_are_delivered_only_on_request(node, console):
+    channel = node.channel()
+    channel.queue_declare("q")
+    channel.basic_publish("", "q", "later", pika.BasicProperties(headers={"x-opt-delivery-delay": 3_000_000}))
+    console.open("queues/%2F/q?tab=messages&state=delayed").click("Deliver matching")
+    console.submit("Deliver the retries", "Left 1 scheduled message waiting.")
+    console.click("Deliver matching")
+    console.role("checkbox", re.compile("scheduled")).check()
+    console.submit("Deliver 1 message", "Ended the delay of 1 message.")
+    assert channel.basic_get("q")[2] == b"later"

@@ -151,7 +151,7 @@ def cancel_reminders(shop):
 
     until(lambda: finishes("discard", routing_key="cart.paid"), "the reminders are cancelled")
     shop.ledger.remove(paid, "purged")
-    until(lambda: finishes("deliver"), "the reminders are sent")
+    until(lambda: finishes("deliver", include_scheduled=True), "the reminders are sent")
     shop.drain("carts")
 
 
@@ -212,7 +212,7 @@ def call_off_a_sale(shop):
         # A message that falls due meanwhile can outdate the preview.
         until(lambda request=request: confirm(shop, preview(shop, *request), *request) < 300, "the confirmed change")
         if exchange:
-            until(lambda: api.request("POST", f"queues/%2F/{holder}/deliver", {"state": "delayed"})[0] == 200, "the announcements are due")
+            until(lambda: api.request("POST", f"queues/%2F/{holder}/deliver", {"include_scheduled": True})[0] == 200, "the announcements are due")
         until(lambda reason=reason, expected=expected: shop.deployment.discards()[reason] >= expected, "the discards", pause=0.1)
         shop.ledger.remove(messages, reason)
     api.delete("policies/%2F/sale")

@@ -83,10 +83,10 @@ def test_a_federated_queue_records_the_original_address(here, there):
     assert (got[0]["x-original-exchange"], got[0]["x-original-routing-key"]) == PAID
 
 
-def test_retry_edit_and_move_keep_the_key_on_request(failed):
+def test_retry_edit_and_move_keep_the_key_unless_it_is_to_be_replaced(failed):
     failed.ctl("queues", "retry", "dead", "--keep-routing-key")
     assert fail(failed) == PAID
-    failed.ctl("queues", "retry", "dead")
+    failed.ctl("queues", "retry", "dead", "--replace-routing-key")
     assert fail(failed) == ("", "work")
     (message,) = failed.api.post("queues/%2F/dead/browse", paged=True)["items"]
     failed.api.post("queues/%2F/dead/edit", id=message["id"], payload="fixed", keep_routing_key=True)
@@ -97,7 +97,7 @@ def test_retry_edit_and_move_keep_the_key_on_request(failed):
 
 def test_keeping_a_key_needs_write_access_to_its_exchange(failed):
     result = failed.api.add_user("support", write="^amq.default$").post("queues/%2F/dead/retry", keep_routing_key=True)
-    assert "write access to exchange 'amq.topic'" in result["stopped"]
+    assert "write access to exchange 'amq.topic'" in next(iter(result["skip_reasons"]))
     assert (failed.depth("dead"), failed.depth("work")) == (1, 0)
 
 

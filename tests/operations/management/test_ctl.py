@@ -168,7 +168,7 @@ def test_delayed_messages_are_shown_cancelled_and_delivered(ctl):
     ctl("queues deliver later --selector ''", code=3)
     (waiting,) = ctl("queues browse later --state delayed --json")
     ctl(f"queues discard later --id {waiting['id']}", code=3, warning="has another state")
-    assert ctl("queues deliver later --json")["moved"] == 1
+    assert ctl("queues deliver later --include-scheduled --json")["moved"] == 1
     assert ctl("queues get later --raw") == b"b"
 
 

@@ -177,7 +177,8 @@ def test_retry_sends_each_dead_letter_to_its_own_queue(node, api):
         fill(node, queue, 2, DIES)
         api.post(f"queues/%2F/{queue}/get", count=2, ackmode="reject_requeue_false")
     api.delete("queues/%2F/gone")
-    assert api.post("queues/%2F/dead/retry") == report(4, skipped=3)
+    reasons = {"the message is not a dead letter": 1, "there is no queue 'gone'": 2}
+    assert api.post("queues/%2F/dead/retry") == report(4, skipped=3) | {"skip_reasons": reasons}
     assert [numbers(api, queue) for queue in ("a", "b", "dead")] == [[0, 1], [0, 1], [0, 0, 1]]
     assert api.post("queues/%2F/a/browse")[0]["properties"]["headers"]["x-death"][0]["count"] == 1
 

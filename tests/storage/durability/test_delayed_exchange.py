@@ -31,7 +31,7 @@ def channel(node):
 
 
 def release(node):
-    return transfer(Client(node), f"{PATH}/deliver")
+    return transfer(Client(node), f"{PATH}/deliver", include_scheduled=True)
 
 
 def test_a_message_waits_through_a_restart_and_arrives_unchanged(node, channel, how):

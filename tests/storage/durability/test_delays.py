@@ -222,7 +222,7 @@ def test_a_full_queue_refuses_delayed_publishes(node, limit):
 def test_a_waiting_consumer_receives_a_message_that_is_delivered_early(node, queue):
     send(node.channel(), queue, "early", {DELAY: HOUR})
     inbox = Inbox(node.channel(), queue)
-    assert transfer(Client(node), f"queues/%2F/{queue}/deliver") == 1
+    assert transfer(Client(node), f"queues/%2F/{queue}/deliver", include_scheduled=True) == 1
     assert inbox.wait(1) == [b"early"]
 
 
@@ -232,7 +232,7 @@ def test_an_early_delivery_keeps_the_order_of_due_times_and_displaces_nothing(no
     channel.queue_declare("q", durable=True, arguments=limit)
     for hours in [0, 4, 2, 3, 1]:
         send(channel, "q", str(hours).ljust(1000), {DELAY: hours * HOUR})
-    report = Client(node).post("queues/%2F/q/deliver")
+    report = Client(node).post("queues/%2F/q/deliver", include_scheduled=True)
     assert report["moved"] == 2 and "is full" in report["stopped"]
     node.restart(signal.SIGKILL)
     assert (bodies(node.channel(), "q", 3), delayed(node, "q")) == (["0", "1", "2"], 2)

@@ -58,7 +58,7 @@ def test_cancellations_a_backup_and_a_purge(node, make_node, how, tmp_path):
     due, api = schedule(node, now() + HOUR, HOUR), Client(node)
     assert waiting(node) == due and node.queue("q")["memory"] < COUNT * 100
     assert transfer(api, f"{PATH}/discard", state="delayed", selector="seventh = 0") == len(due) // 7 + 1
-    assert transfer(api, f"{PATH}/deliver", selector="seventh = 1") == until(lambda: node.queue("q")["messages"])
+    assert transfer(api, f"{PATH}/deliver", selector="seventh = 1", include_scheduled=True) == until(lambda: node.queue("q")["messages"])
     assert node.queue("q")["memory"] < COUNT * 150
     node.restart(how)
     kept = {number: at for number, at in due.items() if number % 7 > 1}

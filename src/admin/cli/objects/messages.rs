@@ -290,9 +290,12 @@ impl Selection {
         self.report(call, &answer, "deleted", if state == Some(State::Delayed) { DUE } else { TAKEN })
     }
 
-    pub(super) fn deliver(&self, call: &Call<'_>) -> Result<String, CtlError> {
+    pub(super) fn deliver(&self, call: &Call<'_>, include_scheduled: bool) -> Result<String, CtlError> {
         self.check_selector()?;
-        self.report(call, &self.send(call, "deliver", [])?, "ended the delay of", DUE)
+        // Even false is sent, so that an older broker refuses the request instead of delivering everything.
+        let included = self.conditions.ids.is_none().then_some(include_scheduled);
+        let answer = self.send(call, "deliver", [("include_scheduled", json!(included))])?;
+        self.report(call, &answer, "ended the delay of", DUE)
     }
 
     /// An empty selector selects every message. Scripts may rely on that for `move` and `retry`.
@@ -322,12 +325,20 @@ impl Selection {
         why_skipped: &str,
     ) -> Result<String, CtlError> {
         let (moved, from) = (call.messages(&answer["moved"])?, self.queue.words("queue"));
-        let output =
-            call.done(answer, &format!("{done} {moved} from {from}, and skipped {}", answer["skipped"]));
+        let mut lines = vec![format!("{done} {moved} from {from}, and skipped {}", answer["skipped"])];
+        let reasons = answer["skip_reasons"].as_object();
+        for (reason, count) in reasons.into_iter().flatten() {
+            lines.push(format!("skipped {count}: {}", reason.replace(char::is_control, "?")));
+        }
+        if let Some(count) = answer.get("scheduled") {
+            lines.push(format!("left {count} scheduled; add --include-scheduled to deliver them too"));
+        }
+        let output = call.done(answer, &lines.join("\n"));
         let reason = match answer["stopped"].as_str() {
             Some(reason) => reason.replace(char::is_control, "?"),
             None if answer["moved"] == 0 && answer["skipped"] != 0 => {
-                format!("all selected messages were skipped, because {why_skipped}")
+                let first = reasons.and_then(|it| it.keys().next()).map_or(why_skipped, String::as_str);
+                format!("all selected messages were skipped: {}", first.replace(char::is_control, "?"))
             }
             None if self.conditions.ids.as_ref().is_some_and(|ids| {
                 answer["moved"].as_u64() < Some(self.count.unwrap_or(u64::MAX).min(ids.len() as u64))
@@ -346,26 +357,23 @@ impl Selection {
 pub struct Transfer {
     #[command(flatten)]
     selection: Selection,
-    /// Keep each message's exchange and routing key; a dead letter gets those with which it failed [default: the
-    /// destination's name becomes the key]
+    /// Keep each message's exchange and routing key even if the destination could not dead-letter it [default: keep
+    /// them if it can; a dead letter gets those with which it failed]
     #[arg(long)]
     keep_routing_key: bool,
+    /// Replace the exchange by the default exchange, and the routing key by the destination's name
+    #[arg(long, conflicts_with = "keep_routing_key")]
+    replace_routing_key: bool,
 }
 
 impl Transfer {
     /// Without a `destination`, each message returns to the queue in which it failed.
     pub(super) fn run(&self, call: &Call<'_>, destination: Option<&str>) -> Result<String, CtlError> {
-        let (verb, why_skipped) = match destination {
-            Some(_) => ("move", TAKEN),
-            None => (
-                "retry",
-                "they are not dead letters, their original queues are gone, or a consumer took them first",
-            ),
-        };
-        let fields = [
-            ("destination", json!(destination)),
-            ("keep_routing_key", json!(self.keep_routing_key.then_some(true))),
-        ];
-        self.selection.report(call, &self.selection.send(call, verb, fields)?, "moved", why_skipped)
+        let verb = if destination.is_some() { "move" } else { "retry" };
+        // An older broker restores the key of a retry only on request.
+        let is_kept = self.keep_routing_key || destination.is_none();
+        let keep = if self.replace_routing_key { Some(false) } else { is_kept.then_some(true) };
+        let fields = [("destination", json!(destination)), ("keep_routing_key", json!(keep))];
+        self.selection.report(call, &self.selection.send(call, verb, fields)?, "moved", TAKEN)
     }
 }

@@ -148,8 +148,14 @@ pub enum Queues {
         #[arg(long)]
         state: Option<State>,
     },
-    /// Make delayed messages ready now
-    Deliver(Selection),
+    /// Make delayed retries ready now; scheduled messages keep waiting unless --include-scheduled or --id selects them
+    Deliver {
+        #[command(flatten)]
+        selection: Selection,
+        /// Also deliver the messages that their publishers have scheduled for later
+        #[arg(long)]
+        include_scheduled: bool,
+    },
 }
 
 impl Queues {
@@ -210,7 +216,7 @@ impl Queues {
             Queues::Retry(from) => from.run(call, None),
             Queues::Summary { queue, conditions, state } => conditions.summarise(call, queue, *state),
             Queues::Discard { selection, state } => selection.discard(call, *state),
-            Queues::Deliver(selection) => selection.deliver(call),
+            Queues::Deliver { selection, include_scheduled } => selection.deliver(call, *include_scheduled),
         }
     }
 }

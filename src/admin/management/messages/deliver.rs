@@ -1,4 +1,6 @@
 //! Makes delayed messages ready now, in the order in which they would have become due.
+//!
+//! A delayed message is either a retry, which has been delivered before, or a scheduled message, which has not.
 
 use super::filters::Filters;
 use super::finder::Finder;
@@ -22,6 +24,10 @@ pub(crate) struct Deliver {
     /// The maximum number of messages, which are those with the earliest due times. The default is all.
     #[schemars(with = "Option<i64>")]
     count: usize,
+    /// Also deliver the messages that their publishers have scheduled, and not only retries. The default is true with
+    /// `ids`, and false otherwise.
+    #[schemars(with = "Option<bool>")]
+    include_scheduled: bool,
     /// Accepted as for `discard`. There is only one page.
     #[serde(default)]
     paged: bool,
@@ -31,8 +37,10 @@ pub(crate) struct Deliver {
 
 impl FromFields for Deliver {
     fn read(fields: &Fields) -> Result<Self, Fault> {
+        let filters = Filters::read_among(fields, &["count", "include_scheduled", "paged"])?;
         Ok(Deliver {
-            filters: Filters::read_among(fields, &["count", "paged"])?,
+            include_scheduled: fields.optional_flag("include_scheduled")?.unwrap_or(filters.has_ids()),
+            filters,
             count: fields.integer("count", 1, i64::MAX)?.map_or(usize::MAX, |count| count as usize),
             paged: fields.flag("paged")?,
         })
@@ -45,11 +53,18 @@ struct Waiting {
     due: Option<Time>,
     sequence: Sequence,
     bytes: u64,
+    is_retry: bool,
 }
 
 /// Makes delayed messages ready now, as far as their queue has room.
 pub(crate) async fn deliver(request: QueueRequest<Deliver>) -> Result<Json<Report>, Failure> {
-    let QueueRequest { state, manager, vhost, queue, body: Deliver { count, paged, filters } } = request;
+    let QueueRequest {
+        state,
+        manager,
+        vhost,
+        queue,
+        body: Deliver { count, include_scheduled, paged, filters },
+    } = request;
     let mut session = Session::open(&state, &manager, vhost.clone())?;
     let work = async move {
         let (filters, heads) =
@@ -58,11 +73,15 @@ pub(crate) async fn deliver(request: QueueRequest<Deliver>) -> Result<Json<Repor
         session.connection.caller().permit(&[Right::Read.queue(&queue), Right::Write.exchange("")])?;
         finder.spare_held();
         let mut waiting = find_all(&mut session, &mut finder).await?;
+        let matching = waiting.len();
+        waiting.retain(|it| it.is_retry || include_scheduled);
+        let scheduled = Some(matching - waiting.len()).filter(|count| *count > 0);
         waiting.sort_unstable();
         waiting.truncate(count);
         session.broker.figures_caught_up().await;
         let room = room(&session.broker, &vhost, &queue)?;
-        let mut report = Report { next: paged.then_some(serde_json::Value::Null), ..Report::default() };
+        let mut report =
+            Report { scheduled, next: paged.then_some(serde_json::Value::Null), ..Report::default() };
         report.stopped = release(&mut session, &mut finder, &waiting, room, &mut report)
             .await
             .err()
@@ -86,6 +105,7 @@ async fn find_all(session: &mut Session, finder: &mut Finder) -> Result<Vec<Wait
             due: it.delay.map(|(due, _)| due),
             sequence: it.position.sequence,
             bytes: readers.of(it.message.origin).size(&Message::view(&it.message)) + it.body_bytes as u64,
+            is_retry: it.redelivered,
         }));
     }
     Ok(waiting)

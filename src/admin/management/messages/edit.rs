@@ -1,5 +1,6 @@
 //! Replaces a ready message by an edited copy in a destination queue. This is a transfer of one message.
 
+use super::address::Addresser;
 use super::filters::Filters;
 use super::finder::{Finder, PAGE_TIME, WHOLE_MESSAGES};
 use super::properties::{HEAD_BYTES, Properties};
@@ -34,11 +35,10 @@ const MAX_CHANGES: usize = 1000;
 pub(crate) struct Edit {
     /// The id of a ready message.
     id: String,
-    /// A queue in the same virtual host. The default is the queue that last dead-lettered the message.
+    /// A queue in the same virtual host. The default is the queue in which the message failed.
     destination: Option<String>,
-    /// Keep the exchange and routing key. A dead letter gets those with which it failed in the destination.
-    #[serde(default)]
-    keep_routing_key: bool,
+    /// As for a move.
+    keep_routing_key: Option<bool>,
     /// The new body.
     payload: Option<String>,
     payload_encoding: Option<PayloadEncoding>,
@@ -94,7 +94,7 @@ impl FromFields for Edit {
         Ok(Edit {
             id: fields.needed_text("id")?,
             destination: fields.text("destination")?,
-            keep_routing_key: fields.flag("keep_routing_key")?,
+            keep_routing_key: fields.optional_flag("keep_routing_key")?,
             payload: fields.text("payload")?,
             payload_encoding: fields.choice("payload_encoding", &PAYLOAD_ENCODINGS)?,
             _typed: is_typed,
@@ -162,15 +162,10 @@ pub(crate) async fn edit(
         let mut finder = Finder::open(&session, &queue, wanted, WHOLE_MESSAGES, PAGE_TIME)?;
         Operations::check_use(&session.connection, &queue, QueueUse::Move)?;
         let mut found = finder.only_message(&mut session).await?;
-        let readers = *session.broker.readers();
-        let died_in = || Some(Message::view(&found.message).latest_death(&readers)?.0.into());
-        let destination = edit.destination.or_else(died_in).ok_or_else(|| {
-            Fault::Body(
-                "destination is missing, expected a queue because the message is not a dead letter"
-                    .to_owned(),
-            )
-        })?;
-        apply(Arc::make_mut(&mut found.message), &changes, &readers)?;
+        let message = Arc::make_mut(&mut found.message);
+        apply(message, &changes, session.broker.readers())?;
+        let destination = Addresser::new(&session, &queue, edit.keep_routing_key)?
+            .address(message, edit.destination.as_deref())?;
         let mut transfer = Transfer::new(session, finder, edit.keep_routing_key);
         let sent = transfer.send(&destination, vec![found]).await;
         transfer.session.audit("edited", &queue, Some(&destination), transfer.report.moved);

@@ -130,6 +130,10 @@ impl Filters {
         self.with_state(&STATES.map(|(_, state)| state))
     }
 
+    pub(super) fn has_ids(&self) -> bool {
+        self.ids.is_some()
+    }
+
     pub(super) fn for_id(id: String) -> Filters {
         Filters { ids: Some(vec![id]), ..Filters::default() }
     }

@@ -6,6 +6,7 @@
 //! - `read`: gets and browses messages.
 //! - `inspect`: downloads bodies, and counts dead letters.
 //! - `transfer`: moves and discards messages, and retries dead letters.
+//! - `address`: chooses the queue and the routing key of a transferred message.
 //! - `deliver`: makes delayed messages ready now.
 //! - `edit`: replaces a message by an edited copy.
 //! - `filters`, `finder`: select messages in a queue of any node.

@@ -1,12 +1,13 @@
-//! Moves messages to another queue, returns dead letters to the queues that dead-lettered them, or discards messages.
+//! Moves messages to another queue, returns dead letters to the queues in which they failed, or discards messages.
 //!
 //! Each batch is found, acquired and published. A message is only removed from the source after the destination has
 //! confirmed it. After a crash, a message may therefore be in both queues, but it is never lost.
 
+use super::address::Addresser;
 use super::filters::Filters;
 use super::finder::{Finder, PAGE_TIME, WHOLE_MESSAGES};
 use super::session::{BATCH_MESSAGES, Received, SESSION, Session};
-use super::{Failure, QueueRequest, address};
+use super::{Failure, QueueRequest};
 use crate::answers::Fault;
 use crate::api::fields::{Fields, FromFields};
 use axum::Json;
@@ -29,6 +30,8 @@ use std::time::Duration;
 pub(super) const TIME: Duration = Duration::from_secs(15);
 /// A request stops when its browsing consumer has skipped this many bytes. The queue has read them into memory.
 const SKIPPED_BYTES: usize = 64 << 20;
+/// The most reasons for skipping that a response lists. They can contain routing keys.
+const MAX_SKIP_REASONS: usize = 20;
 /// The most messages that are discarded in one step of their queue.
 pub(super) const DISCARD_BATCH: u64 = 4096;
 
@@ -38,14 +41,29 @@ pub(super) const DISCARD_BATCH: u64 = 4096;
 pub(crate) struct Report {
     /// The number of transferred or discarded messages.
     pub(super) moved: u64,
-    /// Messages that have no destination queue, or that a consumer took first.
+    /// Messages that cannot be transferred, or that a consumer took first.
     pub(super) skipped: u64,
+    /// Why messages cannot be transferred, with their number. It has at most 20 reasons, and is omitted without any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) skip_reasons: BTreeMap<String, u64>,
+    /// Only for `deliver`: the scheduled messages that match the filters and keep waiting. Omitted if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) scheduled: Option<usize>,
     /// Why the request ended early.
     pub(super) stopped: Option<String>,
     /// Only with `paged`: the value of `after` for the next request, or null when the work is complete.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>", extend("nullable" = true))]
     pub(super) next: Option<serde_json::Value>,
+}
+
+impl Report {
+    fn skip(&mut self, reason: String) {
+        self.skipped += 1;
+        if self.skip_reasons.len() < MAX_SKIP_REASONS || self.skip_reasons.contains_key(&reason) {
+            *self.skip_reasons.entry(reason).or_default() += 1;
+        }
+    }
 }
 
 /// What happens to the selected messages.
@@ -60,7 +78,7 @@ pub(super) struct Transfer {
     pub(super) session: Session,
     finder: Finder,
     skipped_bytes: usize,
-    keeps_routing_key: bool,
+    keeps_routing_key: Option<bool>,
     pub(super) report: Report,
 }
 
@@ -69,9 +87,9 @@ pub(super) struct Transfer {
 pub(crate) struct Move {
     /// The name of a queue in the same virtual host.
     destination: String,
-    /// Keep the exchange and routing key. A dead letter gets those with which it failed in the destination.
-    #[serde(default)]
-    keep_routing_key: bool,
+    /// By default, a message keeps its exchange and routing key, unless it would then be lost at its next failure. True
+    /// always keeps them. False replaces them by the default exchange and the name of the destination.
+    keep_routing_key: Option<bool>,
     #[serde(flatten)]
     selection: Selection,
 }
@@ -79,17 +97,16 @@ pub(crate) struct Move {
 impl FromFields for Move {
     fn read(fields: &Fields) -> Result<Self, Fault> {
         let selection = Selection::read(fields, &["destination", "keep_routing_key"])?;
-        let keep_routing_key = fields.flag("keep_routing_key")?;
+        let keep_routing_key = fields.optional_flag("keep_routing_key")?;
         Ok(Move { destination: fields.needed_text("destination")?, keep_routing_key, selection })
     }
 }
 
-/// The dead letters to return to the queues that dead-lettered them.
+/// The dead letters to return to the queues in which they failed.
 #[derive(JsonSchema)]
 pub(crate) struct Retry {
-    /// Keep the exchange and routing key. A dead letter gets those with which it failed in the destination.
-    #[serde(default)]
-    keep_routing_key: bool,
+    /// False replaces the original exchange and routing key by the default exchange and the name of the queue.
+    keep_routing_key: Option<bool>,
     #[serde(flatten)]
     selection: Selection,
 }
@@ -97,7 +114,7 @@ pub(crate) struct Retry {
 impl FromFields for Retry {
     fn read(fields: &Fields) -> Result<Self, Fault> {
         let selection = Selection::read(fields, &["keep_routing_key"])?;
-        Ok(Retry { keep_routing_key: fields.flag("keep_routing_key")?, selection })
+        Ok(Retry { keep_routing_key: fields.optional_flag("keep_routing_key")?, selection })
     }
 }
 
@@ -154,7 +171,7 @@ pub(crate) async fn move_to(request: QueueRequest<Move>) -> Result<Json<Report>,
     state.reading_slots.run(run(session, queue, Action::Move(destination), selection, keep_routing_key)).await
 }
 
-/// Moves dead letters to the queues that last dead-lettered them.
+/// Moves dead letters to the queues in which they failed.
 pub(crate) async fn retry(request: QueueRequest<Retry>) -> Result<Json<Report>, Failure> {
     let QueueRequest { state, manager, vhost, queue, body: Retry { keep_routing_key, selection } } = request;
     state
@@ -168,7 +185,7 @@ pub(crate) async fn discard(request: QueueRequest<Discard>) -> Result<Json<Repor
     let QueueRequest { state, manager, vhost, queue, body: Discard { selection } } = request;
     state
         .reading_slots
-        .run(run(Session::open(&state, &manager, vhost)?, queue, Action::Discard, selection, false))
+        .run(run(Session::open(&state, &manager, vhost)?, queue, Action::Discard, selection, None))
         .await
 }
 
@@ -177,7 +194,7 @@ async fn run(
     source: String,
     action: Action,
     selection: Selection,
-    keeps_routing_key: bool,
+    keeps_routing_key: Option<bool>,
 ) -> Result<Json<Report>, Failure> {
     let Selection { count, paged: is_paged, filters } = selection;
     let (done, destination, collect) = match &action {
@@ -227,7 +244,7 @@ fn room(session: &Session, queue: &str) -> Result<Volume, Failure> {
 }
 
 impl Transfer {
-    pub(super) fn new(session: Session, finder: Finder, keeps_routing_key: bool) -> Transfer {
+    pub(super) fn new(session: Session, finder: Finder, keeps_routing_key: Option<bool>) -> Transfer {
         Transfer { session, finder, skipped_bytes: 0, keeps_routing_key, report: Report::default() }
     }
 
@@ -283,57 +300,55 @@ impl Transfer {
         Ok(())
     }
 
-    /// Without a `destination`, each message goes to the queue that last dead-lettered it.
+    /// Without a `destination`, each message goes to the queue in which it failed.
     async fn move_batch(&mut self, destination: Option<&str>, count: u64) -> Result<(), Failure> {
         if self.skipped_bytes > SKIPPED_BYTES {
             return Err(Failure::Unavailable("too many messages were skipped: use a selector".to_owned()));
         }
-        let mut by_queue = BTreeMap::<String, Vec<Received>>::new();
-        for received in self.finder.messages(&mut self.session, count.min(BATCH_MESSAGES)).await? {
-            if let Some(queue) = self.destination_of(&received, destination) {
-                by_queue.entry(queue).or_default().push(received);
-                continue;
-            }
-            self.report.skipped += 1;
-            if received.position.is_none() {
-                self.skipped_bytes += received.message.head.len() + received.body_bytes;
-            }
-        }
-        for (queue, messages) in by_queue {
+        let batch = self.finder.messages(&mut self.session, count.min(BATCH_MESSAGES)).await?;
+        for (queue, messages) in self.address(batch, destination)? {
             self.send(&queue, messages).await?;
         }
         Ok(())
     }
 
-    fn destination_of(&self, received: &Received, destination: Option<&str>) -> Option<String> {
-        let message = Message::view(&received.message);
-        // A browsing consumer, unlike a search, also sees the messages that this request has sent and that died again.
-        if received.position.is_none() && message.publisher == self.session.connection.id() {
-            return None;
-        }
-        if let Some(destination) = destination {
-            return Some(destination.to_owned());
-        }
-        let queue = String::from(message.latest_death(self.session.broker.readers())?.0);
-        (queue != self.finder.queue && room(&self.session, &queue).is_ok()).then_some(queue)
-    }
-
-    /// Sets the exchange and the routing key with which the messages enter this queue and no other.
-    fn address(&mut self, queue: &str, messages: &mut [Received]) -> Result<(), Failure> {
-        self.session.connection.set_target_queue(queue);
-        for message in messages.iter_mut().map(|it| Arc::make_mut(&mut it.message)) {
-            if self.keeps_routing_key {
-                address::restore(message, queue, self.session.broker.readers().of(message.origin));
-                // A refusal in the middle of a batch would leave the messages before it in both queues.
-                self.session
-                    .connection
-                    .caller()
-                    .permit(&[Right::Write.topic(&message.exchange, &message.routing_key)])?;
-            } else {
-                (message.exchange, message.routing_key) = ("".into(), queue.into());
+    /// Groups messages by the queues that they go to, and skips those that must stay.
+    fn address(
+        &mut self,
+        batch: Vec<Received>,
+        destination: Option<&str>,
+    ) -> Result<BTreeMap<String, Vec<Received>>, Failure> {
+        let (session, source) = (&self.session, &self.finder.queue);
+        let addresser = Addresser::new(session, source, self.keeps_routing_key)?;
+        let address = |received: &mut Received| -> Result<String, Failure> {
+            // A browsing consumer, unlike a search, also sees the messages that this request has sent and that died again.
+            if received.position.is_none() && received.message.publisher == session.connection.id() {
+                return Err(Fault::Body("the message has failed again".to_owned()).into());
+            }
+            let queue = addresser.address(Arc::make_mut(&mut received.message), destination)?;
+            if queue == *source {
+                return Err(
+                    Fault::Body("the message is already in the queue in which it failed".to_owned()).into()
+                );
+            }
+            if destination.is_none() {
+                room(session, &queue)?;
+            }
+            Ok(queue)
+        };
+        let mut by_queue = BTreeMap::<String, Vec<Received>>::new();
+        for mut received in batch {
+            match address(&mut received) {
+                Ok(queue) => by_queue.entry(queue).or_default().push(received),
+                Err(reason) => {
+                    self.report.skip(reason.to_string());
+                    if received.position.is_none() {
+                        self.skipped_bytes += received.message.head.len() + received.body_bytes;
+                    }
+                }
             }
         }
-        Ok(())
+        Ok(by_queue)
     }
 
     /// Marks messages whose ids the source remembers, so that it stores them if a shovel or a client returns them.
@@ -356,10 +371,10 @@ impl Transfer {
         }
     }
 
-    /// Moves browsed messages to one queue, as far as it has room.
+    /// Moves addressed messages to one queue and no other, as far as it has room.
     pub(super) async fn send(&mut self, queue: &str, mut messages: Vec<Received>) -> Result<(), Failure> {
         self.session.broker.figures_caught_up().await;
-        self.address(queue, &mut messages)?;
+        self.session.connection.set_target_queue(queue);
         self.mark_source(&mut messages);
         let (room, readers) = (room(&self.session, queue)?, *self.session.broker.readers());
         let (wanted, mut taken) = (messages.len(), Volume::default());

@@ -83,8 +83,7 @@ export function editMessage(queue, message, done) {
   const lifetime = new AbortController();
   const { original, encoding, ending } = editableBody(message);
   const [death] = deathsOf(message);
-  const origin = death?.queue ?? queue.name;
-  const form = new Form({ payload: original, destination: origin, keepKey: 'on' });
+  const form = new Form({ payload: original, destination: death ? '' : queue.name, keepKey: 'on' });
   const { values } = form;
   const suggestions = suggestNames(lifetime.signal, () => ['queues', queue.vhost, values.destination]);
   const headers = Entries.ofHeaders(Object.entries(headersOf(message)).filter(([name]) => !HISTORY.test(name)));
@@ -95,8 +94,8 @@ export function editMessage(queue, message, done) {
   const request = () =>
     post(`${queueUrl(queue)}/edit`, {
       id,
-      destination: values.destination,
-      keep_routing_key: !!values.keepKey,
+      destination: values.destination || undefined,
+      ...(!values.keepKey && { keep_routing_key: false }),
       typed: true,
       headers: headers.value((entry) => !linesBefore.has(lineOf(entry))),
       remove_headers: [...namesBefore.difference(new Set(headers.rows.map(({ name }) => name)))],
@@ -121,7 +120,9 @@ export function editMessage(queue, message, done) {
   /** @param {AbortSignal} stop */
   async function run(stop) {
     try {
-      await send(request());
+      /** @type {Api.Edited} */
+      const { destination } = await send(request());
+      return `Sent the edited message to ${visibleName(destination)}.`;
     } catch (error) {
       const found = error instanceof ApiError && error.status === 409 && (await findAgain(stop, queue, message));
       if (!found || found === id) throw error;
@@ -130,7 +131,6 @@ export function editMessage(queue, message, done) {
         'The queue has restarted or moved. It still holds an identical message; send again to edit that one.',
       );
     }
-    return `Sent the edited message to ${visibleName(values.destination)}.`;
   }
 
   openAction({
@@ -153,14 +153,14 @@ export function editMessage(queue, message, done) {
       isJson(original) && !isJson(values.payload) && callout('warning', 'The body is no longer valid JSON.'),
       headers.view(),
       form.input('destination', 'Destination queue', {
-        required: true,
+        required: !death,
         suggestions: suggestions(),
-        hint: 'The original is removed only after the destination queue has confirmed the message.',
+        hint: `${death ? 'Leave it empty for the queue in which the message failed. ' : ''}The original is removed only after the destination queue has confirmed the message.`,
       }),
       form.checkbox('keepKey', KEEP_KEY),
     ],
     footer: () => [h('h3', {}, 'Changes'), preformatted('Changes', changes())],
-    submit: () => (death && values.destination === origin ? 'Retry edited message' : 'Send edited message'),
+    submit: () => (death && !values.destination ? 'Retry edited message' : 'Send edited message'),
     requests: () => [request()],
   });
 }

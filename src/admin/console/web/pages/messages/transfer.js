@@ -29,7 +29,7 @@ export const OPERATIONS = {
   deliver: {
     verb: 'Deliver',
     past: 'Ended the delay of',
-    effect: 'The messages stop waiting, and join the end of the queue now.',
+    effect: 'The messages stop waiting, and join the end of the queue now. This cannot be undone.',
   },
   discard: {
     verb: 'Delete',
@@ -64,8 +64,9 @@ function census(lifetime, queue, filters) {
 export async function openTransfer(operation, queues, filters, changed, title) {
   const { verb, past, effect } = OPERATIONS[operation];
   const publishes = operation === 'move' || operation === 'retry';
+  const mayLeaveScheduled = operation === 'deliver' && !filters.ids;
   const lifetime = new AbortController();
-  const form = new Form({ destination: '', keepKey: 'on' });
+  const form = new Form({ destination: '', keepKey: 'on', includeScheduled: '' });
   const suggestions = suggestNames(
     lifetime.signal,
     () => operation === 'move' && ['queues', queues[0].vhost, form.values.destination],
@@ -86,13 +87,17 @@ export async function openTransfer(operation, queues, filters, changed, title) {
       ...filters,
       until: scan.pages[0]?.until,
       ...(operation === 'move' && { destination: form.values.destination }),
-      ...(publishes && { keep_routing_key: !!form.values.keepKey }),
+      ...(publishes && !form.values.keepKey && { keep_routing_key: false }),
+      ...(mayLeaveScheduled && { include_scheduled: !!form.values.includeScheduled }),
       ...more,
     });
 
   /** @param {AbortSignal} stop */
   async function run(stop) {
     [skipped, hasStarted] = [0, true];
+    let scheduled = 0;
+    /** @type {Set<string>} */
+    const reasons = new Set();
     for (const part of parts) {
       // A request is never aborted, because its count would be lost.
       for (let /** @type {string | null | undefined} */ after; after !== null && !stop.aborted; ) {
@@ -102,15 +107,23 @@ export async function openTransfer(operation, queues, filters, changed, title) {
         part.taken += result.moved;
         moved += result.moved;
         skipped += result.skipped;
+        scheduled += result.scheduled ?? 0;
+        for (const reason of Object.keys(result.skip_reasons ?? {})) reasons.add(reason);
         if (result.stopped) throw new Error(`Stopped early: ${result.stopped}`);
         after = result.next ?? null;
         redraw();
       }
     }
-    const left = skipped
-      ? ` Skipped ${number(skipped)} that ${filters.state ? 'became due' : 'a consumer took'} first${operation === 'retry' ? ' or that have no queue to return to' : ''}.`
-      : '';
-    return `${stop.aborted ? 'Stopped. ' : ''}${past} ${plural(moved, 'message')}.${left}`;
+    const done = `${stop.aborted ? 'Stopped. ' : ''}${past} ${plural(moved, 'message')}.`;
+    // The dialog stays open, because a notice would disappear before the reasons are read.
+    if (reasons.size) throw new Error(`${done} Skipped ${number(skipped)}: ${[...reasons].slice(0, 5).join('; ')}.`);
+    return [
+      done,
+      skipped && `Skipped ${number(skipped)} that ${filters.state ? 'became due' : 'a consumer took'} first.`,
+      scheduled && `Left ${plural(scheduled, 'scheduled message')} waiting.`,
+    ]
+      .filter(Boolean)
+      .join(' ');
   }
 
   const { ids, state = 'ready', ...conditions } = filters;
@@ -139,6 +152,8 @@ export async function openTransfer(operation, queues, filters, changed, title) {
       operation === 'move' &&
         form.input('destination', 'Destination queue', { required: true, suggestions: suggestions() }),
       publishes && form.checkbox('keepKey', KEEP_KEY),
+      mayLeaveScheduled &&
+        form.checkbox('includeScheduled', 'Also deliver the messages that publishers have scheduled, not only retries'),
       uncounted()?.scan.view(),
       hasStarted &&
         h(
@@ -149,7 +164,10 @@ export async function openTransfer(operation, queues, filters, changed, title) {
         ),
     ],
     isReady: () => !uncounted() && total() > 0,
-    submit: () => (uncounted() ? `${verb} messages` : `${verb} ${plural(Math.max(total() - moved, 0), 'message')}`),
+    submit() {
+      if (mayLeaveScheduled && !form.values.includeScheduled) return 'Deliver the retries';
+      return uncounted() ? `${verb} messages` : `${verb} ${plural(Math.max(total() - moved, 0), 'message')}`;
+    },
     requests: () => parts.map((part) => request(part)),
   });
   for (const { scan } of parts) await scan.run();
