@@ -1,16 +1,17 @@
 """Libraries that applications are built on, over AMQP 0-9-1 and with their defaults: what they serve goes on when the
 broker has been stopped, or killed, and started again."""
 
-import json
 import os
 import re
 import signal
 import subprocess
 import sys
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
+from support.layouts import ctl
 from support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.long
@@ -57,19 +58,43 @@ def test_calls_are_answered_before_and_after_a_restart(node, service, how):
     assert service("bob") == "hello bob"
 
 
-def test_the_celery_example_of_the_manual_is_fair_drops_the_repeated_job_and_runs_every_attempt(node, tmp_path):
+@contextmanager
+def celery_example(node, folder, submission):
+    """Runs the manual's commands with this Python code in place of the first. Yields a function that reads the worker's log."""
     page = (FOLDER.parents[2] / "docs/clients/job-queues.md").read_text()
-    (tmp_path / "reports.py").write_text(re.search(r"```python\n(.*?)```", page, re.DOTALL)[1])
-    where = {"cwd": tmp_path, "env": {**os.environ, "PYTHONPATH": os.environ["LIBRARIES"], "BROKER_URL": f"amqp://127.0.0.1:{node.port}"}}
-    subprocess.run([sys.executable, "reports.py"], check=True, timeout=TIMEOUT, **where)
-    node.put("/api/policies/%2F/gentle", {"pattern": "^celery$", "definition": json.loads(re.search(r"'(\{.*\})'", page)[1])})
-    log = tmp_path / "worker.log"
+    (folder / "reports.py").write_text(re.search(r"```python\n(.*?)```", page, re.DOTALL)[1])
+    where = {"cwd": folder, "env": {**os.environ, "PYTHONPATH": os.environ["LIBRARIES"], "BROKER_URL": f"amqp://127.0.0.1:{node.port}"}}
+    subprocess.run([sys.executable, *submission], check=True, timeout=TIMEOUT, **where)
+    commands = re.search(r"```sh\n(.*?)```", page, re.DOTALL)[1].replace("\\\n", "")
+    for line in re.findall(r"^fairlead ctl ((?:[^'\n]|'[^']*')*)", commands, re.MULTILINE):
+        ctl(node, line)
+    log = folder / "worker.log"
+    log.touch()
     command = [sys.executable, "-m", "celery", "-A", "reports", "worker", "--concurrency", "1", "--logfile", log]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, **where) as worker:
         try:
-            until(lambda: log.exists() and log.read_text().count("built") >= 5 and "sent" in log.read_text(), pause=0.1)
+            yield log.read_text
             until(lambda: node.queue("celery")["messages"] == 0, pause=0.1)
         finally:
             worker.terminate()
-    assert re.findall(r"built (\w+ \d)", log.read_text()) == ["large 1", "small 1", "large 2", "large 3", "large 4"]
-    assert re.findall(r"attempt (\d)", log.read_text()) == ["1", "2", "3"]
+
+
+def test_a_celery_task_that_is_killed_or_fails_becomes_a_dead_letter_that_can_be_retried(node, tmp_path):
+    submission = "from reports import *; request(archive, 'large', 1); request(build, 'small', 1); app.send_task('build', [], headers={'job': 'bad'})"
+    (tmp_path / "too-large").touch()
+    with celery_example(node, tmp_path, ["-c", submission]) as log:
+        for attempts in (1, 2, 3):
+            until(lambda attempts=attempts: log().count("archiving large 1") >= attempts, f"attempt {attempts}", pause=0.1)
+        until(lambda: node.queue("celery.failed")["messages"] == 2, "both dead letters", pause=0.1)
+        assert (log().count("archiving large 1"), log().count("built small 1"), log().count("archived")) == (3, 1, 0)
+        (tmp_path / "too-large").unlink()
+        assert ctl(node, "queues retry celery.failed").startswith("moved 2 messages")
+        until(lambda: "archived large 1" in log(), "the retried task", pause=0.1)
+        until(lambda: node.queue("celery.failed")["messages"] == 1, "the second failure of the task without arguments", pause=0.1)
+
+
+def test_the_celery_example_of_the_manual_is_fair_drops_the_repeated_job_and_runs_every_attempt(node, tmp_path):
+    with celery_example(node, tmp_path, ["reports.py"]) as log:
+        until(lambda: log().count("built") >= 5 and "sent" in log(), pause=0.1)
+    assert re.findall(r"built (\w+ \d)", log()) == ["large 1", "small 1", "large 2", "large 3", "large 4"]
+    assert re.findall(r"attempt (\d)", log()) == ["1", "2", "3"]
