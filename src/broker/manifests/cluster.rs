@@ -45,6 +45,7 @@ pub(super) fn convert(source: &mut Source, conversion: &mut Conversion) -> Outco
             "both brokers need a Service with this name; to run them side by side, use --cluster-suffix",
         );
     }
+    let has_quorum_defaults = runs_rabbitmq_4(source);
     LEFT_OUT.iter().for_each(|(level, paths, reason)| source.leave_out(*level, paths, reason));
     let protocols = protocols(source)?;
     let embedded = Embedded::translate(CONFIG, &source.text(CONFIG)?.unwrap_or_default(), &protocols);
@@ -62,6 +63,9 @@ pub(super) fn convert(source: &mut Source, conversion: &mut Conversion) -> Outco
         "placement": placement(source, &cluster.name),
         "podOverlay": compact(overlay(source, TEMPLATE, POD_FIELDS)?),
     });
+    if has_quorum_defaults {
+        spec["config"]["declarations"]["rabbitmq_4_quorum_defaults"] = true.into();
+    }
     if spec["resources"] == json!({}) {
         source.note(
             Level::Changed,
@@ -83,6 +87,22 @@ pub(super) fn convert(source: &mut Source, conversion: &mut Conversion) -> Outco
     users::default_user(source, conversion, (embedded.user, embedded.password))?;
     conversion.add("BrokerCluster", cluster, metadata, spec);
     Ok(())
+}
+
+/// Whether the image is RabbitMQ 4 or later. That is assumed without a version, because it is the operator's default.
+fn runs_rabbitmq_4(source: &mut Source) -> bool {
+    let image = source.rest.pointer("/spec/image").and_then(Value::as_str).unwrap_or_default();
+    let name = image.split('@').next().and_then(|it| it.rsplit('/').next()).unwrap_or_default();
+    let tag = name.split_once(':').unwrap_or_default().1.trim_start_matches('v');
+    let major = tag.split(['.', '-']).next().and_then(|it| it.parse::<u32>().ok()).filter(|it| *it >= 3);
+    if major.is_none() {
+        source.note(
+            Level::Changed,
+            "spec.image: it names no version, so quorum queues get the delivery limit and the priorities of RabbitMQ 4; \
+             for RabbitMQ 3, remove spec.config.declarations.rabbitmq_4_quorum_defaults",
+        );
+    }
+    major != Some(3)
 }
 
 fn allowed_namespaces(source: &mut Source) -> Outcome<Vec<String>> {

@@ -76,3 +76,19 @@ def test_an_invalid_file_gives_no_output(text, expected):
     code, output, notes = convert(text)
     assert (code, output) == (2, "")
     assert expected in notes
+
+
+@pytest.mark.parametrize(
+    ("image", "has_defaults", "is_noted"),
+    [
+        ("rabbitmq:4.0.7-management", True, False),
+        ("registry.example:5000/rabbitmq:4-management@sha256:00", True, False),
+        ("rabbitmq:3.13.7-management", False, False),
+        ("registry.example:3/rabbitmq", True, True),
+        (None, True, True),
+    ],
+)
+def test_a_cluster_of_rabbitmq_4_keeps_the_defaults_of_its_quorum_queues(image, has_defaults, is_noted):
+    cluster = resource("RabbitmqCluster") | {"spec": {"image": image} if image else {}}
+    code, output, notes = convert(json.dumps(cluster))
+    assert (code, "rabbitmq_4_quorum_defaults: true" in output, "names no version" in notes) == (0, has_defaults, is_noted)
