@@ -85,9 +85,50 @@ def test_a_policy_shows_its_effect_before_it_is_saved(node, console, tab):
     console.submit("Delete policy short", "Deleted policy short.")
 
 
+def export(console):
+    console.click("Export")
+    return json.loads(console.download("Export definitions"))
+
+
+def test_an_export_restores_logins_and_bridges_or_says_what_is_missing(api, console, make_node, new_tab):
+    api.add_user("app")
+    api.put("permissions/%2F/guest", configure=".*", write=".*", read=".*")
+    remote = {"urls": [f"amqp://app:secret@127.0.0.1:{api.server.port}"]}
+    api.put("bridges/%2F/out", **{"from": {"queue": "q"}, "to": {"remote": remote, "queue": "r"}})
+    masked = export(console.open("settings"))
+    console.shows("The export is incomplete", "the password of bridge 'out'")
+    console.audit()
+    console.click("Close")
+    console.click("Export")
+    console.role("checkbox", re.compile("passwords of bridges")).check()
+    complete = json.loads(console.download("Export definitions"))
+    console.shows("Exported the definitions.")
+
+    other = make_node().start()
+    console = new_tab(other.http).open("settings").log_in()
+
+    def import_file(definitions):
+        console.click("Import")
+        file = {"name": "d.json", "mimeType": "application/json", "buffer": json.dumps(definitions).encode()}
+        console.field("Definitions file").set_input_files(file)
+        console.click("Preview")
+        console.shows("to create")
+        console.click("Import")
+
+    import_file(masked)
+    console.shows("The import is incomplete", "the password of bridge 'out'")
+    console.click("Close")
+    assert (Client(other, "app:secret").get("whoami")["name"], Client(other).get("bridges")) == ("app", [])
+    import_file(complete)
+    console.shows("Imported the definitions.")
+    assert [it["name"] for it in Client(other).get("bridges")] == ["out"]
+
+
 def test_definitions_snapshots_and_the_time_zone(api, console, tmp_path):
     console.open("settings")
-    definitions = json.loads(console.download("Export"))
+    definitions = export(console)
+    console.click("Close")
+    del definitions["incomplete"]
     definitions["queues"] = [{"vhost": "/", "name": "imported"}]
     console.click("Import")
     for content, result in [(b"{\n oops", "line 2"), (json.dumps(definitions).encode("utf-16"), "1 to create")]:

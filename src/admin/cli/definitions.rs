@@ -92,6 +92,9 @@ pub(crate) fn export(api: &Api, vhost: Option<&str>, with_secrets: bool) -> Resu
     for lacking in all["incomplete"].as_array().into_iter().flatten() {
         eprintln!("warning: the export does not include {lacking}");
     }
+    if !with_secrets && all["incomplete"].to_string().contains("the password of") {
+        eprintln!("note: --secrets includes the passwords of bridges, which an import needs to create them");
+    }
     Ok((format!("{all:#}\n"), all["incomplete"].get(0).is_none()))
 }
 
@@ -134,6 +137,7 @@ fn in_words(imported: &Value, dry_run: bool) -> String {
         ("changed", if dry_run { "would change" } else { "changed" }),
         ("differing", "differs, left unchanged:"),
         ("left_out", "not applied:"),
+        ("incomplete", "not in the file:"),
         ("warnings", "warning:"),
         ("paused", "paused:"),
     ];

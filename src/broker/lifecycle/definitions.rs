@@ -44,9 +44,8 @@ pub(super) fn update_first_user(
         tracing::info!(target: "audit", audit = "change", "default user guest deleted, because the configuration lists users");
     }
     let Some(user) = &config.first_user else { return Ok(()) };
-    let salt = config.is_drop_in.then(getrandom::u32).transpose().map_err(StartError::Randomness)?;
     let created =
-        fairlead_management::create_first_user(broker.administration(), bridges, &user.definitions(salt));
+        fairlead_management::create_first_user(broker.administration(), bridges, &user.definitions());
     if created.map_err(|error| StartError::FirstUser(Box::new(error)))? {
         tracing::info!(target: "audit", audit = "change", "first user created");
     }
@@ -95,6 +94,9 @@ pub(super) fn import(
         }
         for what in imported.paused {
             tracing::warn!(what, "an imported bridge is paused; resume it, or set bridges.start_imported");
+        }
+        for what in imported.incomplete {
+            tracing::warn!(what, "an item is missing from the definitions file and was not restored");
         }
         for what in imported.left_out {
             tracing::warn!(what, "an item in the definitions is not supported and was not applied");

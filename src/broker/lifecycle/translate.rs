@@ -122,6 +122,7 @@ fn authentication(config: &Config) -> Authentication {
         disabled: !config.authentication.required,
         anonymous: config.authentication.mechanisms.contains(&Mechanism::Anonymous),
         anonymous_needs_guest: config.is_drop_in,
+        stores_rabbitmq_hashes: config.is_drop_in,
         plain_without_tls: config.authentication.plain_without_tls,
         guest_from_anywhere: config.authentication.guest_from_anywhere,
     }

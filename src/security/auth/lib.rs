@@ -16,10 +16,11 @@ pub mod scram;
 pub mod token;
 pub mod variables;
 
-use crate::scram::ScramFault;
+use crate::scram::{ScramFault, Verifiers};
 use fairlead_kernel::session::{Mechanism, Transport};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 pub use password_hash::{BadHash, HashAlgorithm, PasswordHash};
 
@@ -83,6 +84,8 @@ pub enum Secret {
     Password(Vec<u8>),
     /// The password's hash.
     Hash(PasswordHash),
+    /// The password's SCRAM verifiers, from an export of definitions.
+    Verifiers(Arc<Verifiers>),
 }
 
 /// The secret with which unknown names are compared.
@@ -94,6 +97,7 @@ impl fmt::Debug for Secret {
         f.write_str(match self {
             Secret::Password(_) => "Password(..)",
             Secret::Hash(_) => "Hash(..)",
+            Secret::Verifiers(_) => "Verifiers(..)",
         })
     }
 }
@@ -104,6 +108,7 @@ impl Secret {
         match self {
             Secret::Password(expected) => same_secret(expected, password),
             Secret::Hash(hash) => hash.is_of(password),
+            Secret::Verifiers(verifiers) => Verifiers::find_password(&[Some(verifiers)], password).is_some(),
         }
     }
 }
@@ -131,6 +136,8 @@ pub struct Authentication {
     pub anonymous: bool,
     /// Whether ANONYMOUS works only where the user [`GUEST`] exists and may log in, as in RabbitMQ.
     pub anonymous_needs_guest: bool,
+    /// Whether new passwords are stored as hashes that RabbitMQ can import, instead of as SCRAM verifiers.
+    pub stores_rabbitmq_hashes: bool,
     /// Whether PLAIN without TLS is accepted from other machines.
     pub plain_without_tls: bool,
     /// Whether [`GUEST`] may log in from other machines.

@@ -21,11 +21,13 @@ use sha2::{Digest, Sha256, Sha512};
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
+use std::str::FromStr;
 use std::sync::Arc;
 
 /// Rounds of the password's hash: the fewest that RFC 7677, clause 4, allows. More would keep a thread longer
 /// with each failed login.
 pub const ROUNDS: u32 = 4096;
+const SALT_BYTES: usize = 16;
 
 /// What is wrong with a client's SCRAM message. That is for the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -118,6 +120,49 @@ impl Verifiers {
             ScramHash::Sha256 => &self.sha256,
             ScramHash::Sha512 => self.sha512.as_ref().unwrap_or(&NO_KEYS),
         }
+    }
+}
+
+/// The text in an export: `ROUNDS:SALT`, and then `$STORED_KEY:SERVER_KEY` for SHA-1, SHA-256 and, if there are such
+/// keys, SHA-512. The salt and the keys are in base64.
+impl fmt::Display for Verifiers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.salt.rounds, BASE64.encode(&self.salt.salt))?;
+        let mut all = [&self.sha1, &self.sha256].into_iter().chain(&self.sha512);
+        all.try_for_each(|keys| write!(f, "${}:{}", BASE64.encode(&keys.stored), BASE64.encode(&keys.server)))
+    }
+}
+
+/// The error for a string that is not the text of [`Verifiers`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("not a valid SCRAM verifier, expected the unchanged value from an export")]
+pub struct BadVerifiers;
+
+impl FromStr for Verifiers {
+    type Err = BadVerifiers;
+
+    /// Only [`ROUNDS`] is accepted, because each login attempt costs that many rounds.
+    fn from_str(text: &str) -> Result<Verifiers, BadVerifiers> {
+        let decode = |text: &str, bytes: usize| BASE64.decode(text).ok().filter(|it| it.len() == bytes);
+        let keys = |part: &str, bytes| {
+            let (stored, server) = part.split_once(':')?;
+            Some(Keys { stored: decode(stored, bytes)?, server: decode(server, bytes)? })
+        };
+        let parse = || {
+            let mut parts = text.splitn(4, '$');
+            let (rounds, salt) = parts.next()?.split_once(':')?;
+            let rounds = rounds.parse().ok().filter(|it| *it == ROUNDS)?;
+            Some(Verifiers {
+                salt: Salt { salt: decode(salt, SALT_BYTES)?, rounds },
+                sha1: keys(parts.next()?, Sha1::output_size())?,
+                sha256: keys(parts.next()?, Sha256::output_size())?,
+                sha512: match parts.next() {
+                    Some(part) => Some(keys(part, Sha512::output_size())?),
+                    None => None,
+                },
+            })
+        };
+        parse().ok_or(BadVerifiers)
     }
 }
 
@@ -318,7 +363,7 @@ impl KeyCache {
     /// The salt of a user, which is the same at every login, whether the user exists or not.
     pub fn salt_of(&self, user: &str) -> Salt {
         let digest = Sha256::new().chain_update(self.seed.to_be_bytes()).chain_update(user).finalize();
-        Salt { salt: digest[..16].to_vec(), rounds: ROUNDS }
+        Salt { salt: digest[..SALT_BYTES].to_vec(), rounds: ROUNDS }
     }
 
     /// The keys of a configured user; `None` if only a hash of the password is known. `users` is the number
@@ -331,7 +376,7 @@ impl KeyCache {
         }
         match secret {
             Secret::Password(password) => Some(self.learn(hash, user, (secret, password), users)),
-            Secret::Hash(_) => None,
+            Secret::Hash(_) | Secret::Verifiers(_) => None,
         }
     }
 

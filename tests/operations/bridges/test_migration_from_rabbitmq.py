@@ -12,6 +12,7 @@ from operations.bridges.stream_protocol import publish_compressed
 from operations.bridges.test_comparison import compared, counts, names
 from operations.bridges.test_migration import api_of, begin, migrate
 from operations.bridges.test_migration_of_devices import check_changed_subscriptions, device, publish
+from operations.management.test_complete_exports import JOBS, behaviour
 from support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("empty_rabbit")]
@@ -206,3 +207,17 @@ def test_a_user_who_cannot_list_policies_can_migrate(here, rabbit):
     rabbit.declare("q")
     begin(here, rabbit, *api_of(rabbit, "watcher:secret"))
     assert "the migration is finished" in migrate(here, "--finish", *api_of(rabbit, "watcher:secret"))
+
+
+def test_a_quorum_queue_keeps_its_delivery_limit_and_priorities_or_is_a_difference(here, rabbit):
+    for queue, arguments in [("dead", None), ("jobs", JOBS), ("early", QUORUM)]:
+        rabbit.declare(queue, arguments=arguments)
+    with rabbit.open() as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        expected = behaviour(channel)
+    rabbit.api.delete("queues/%2F/jobs/contents")
+    here.declare("early", arguments=QUORUM)
+    begin(here, rabbit, *api_of(rabbit))
+    assert behaviour(here.channel()) == expected == (b"urgent", 21)
+    assert names(compared(here, rabbit, "--check", code=3)) == ["queue:early"]

@@ -149,15 +149,28 @@ def test_a_password_may_come_from_the_standard_input(server):
     server.ctl("authenticate_user", "ann", "secret")
 
 
-def test_an_export_restores_the_passwords_or_fails(server, make_node):
-    server.ctl("add_user", "ann", "secret")
-    server.ctl("export_definitions", file := str(server.folder / "export.json"))
+def test_an_export_has_a_hash_of_every_password_however_it_was_set(make_node, tmp_path):
+    written, file = tmp_path / "written.json", tmp_path / "export.json"
+    written.write_text(json.dumps({"users": [{"name": "loaded", "password": "secret", "tags": ["administrator"]}]}))
+    server = make_node(f"load_definitions = {written}", kind=Server).start()
+    api = Client(server, "loaded:secret")
+    server.ctl("add_user", "added", "secret")
+    api.post("definitions", users=[{"name": "imported", "password": "secret"}])
+    server.ctl("add_user", "rotated", "first")
+    api.put("users/rotated", password="secret", previous_password_seconds=60)
+    server.ctl("export_definitions", str(file))
+    users = json.loads(file.read_text())["users"]
+    assert [it["name"] for it in users if it.get("password_hash")] == ["added", "imported", "loaded", "rotated"]
     restored = make_node(f"load_definitions = {file}", kind=Server).start()
-    restored.ctl("authenticate_user", "ann", "secret")
-    restored.ctl("authenticate_user", "guest", "guest")
-    Client(server).put("users/ann", password="other", previous_password_seconds=60)
-    result = server.tool("rabbitmqctl", "export_definitions", file)
-    assert result.returncode == 70 and "ann" in result.stderr
+    for user in users:
+        restored.ctl("authenticate_user", user["name"], "secret")
+
+
+def test_an_export_restores_the_default_user_and_an_import_names_a_missing_password(server, make_node):
+    server.ctl("export_definitions", str(file := server.folder / "export.json"))
+    make_node(f"load_definitions = {file}", kind=Server).start().ctl("authenticate_user", "guest", "guest")
+    file.write_text(json.dumps({"users": [{"name": "ann"}]}))
+    assert "not in the file: \"the password of user 'ann'" in server.tool("rabbitmqctl", "import_definitions", str(file)).stderr
 
 
 def test_a_shovel_from_the_command_line_moves_messages_after_a_restart(server):

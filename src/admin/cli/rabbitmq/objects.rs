@@ -150,8 +150,14 @@ fn import_definitions(call: &Call<'_>) -> Outcome {
     let source = if file == "-" { "standard input".to_owned() } else { format!("a file at \"{file}\"") };
     call.output.banner(&format!("Importing definitions in JSON from {source} ..."))?;
     let imported = call.api()?.post("definitions?start_bridges=true", &content)?;
-    let not_applied = ["differing", "left_out"].iter().flat_map(|list| imported[list].as_array()).flatten();
-    not_applied.for_each(|what| eprintln!("warning: not applied: {what}"));
-    imported["warnings"].as_array().into_iter().flatten().for_each(|text| eprintln!("warning: {text}"));
+    let lists = [
+        ("differing", "not applied: "),
+        ("left_out", "not applied: "),
+        ("incomplete", "not in the file: "),
+        ("warnings", ""),
+    ];
+    for (list, prefix) in lists {
+        imported[list].as_array().into_iter().flatten().for_each(|what| eprintln!("warning: {prefix}{what}"));
+    }
     call.output.message("Successfully imported the definitions.")
 }

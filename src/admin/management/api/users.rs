@@ -162,14 +162,7 @@ pub(crate) async fn put(
     body: Body<NewUser>,
 ) -> Answer<Stored> {
     let NewUser { credentials, tags, previous_password_seconds: overlap_seconds } = body.parse()?;
-    let secret = match secret(credentials)? {
-        // Backup scripts expect an export to have every password's hash. An overlap needs the password, to see whether it changes.
-        Some(Secret::Password(password)) if state.options.is_drop_in && overlap_seconds.is_none() => {
-            let salt = getrandom::u32().map_err(Fault::Randomness)?;
-            Some(Secret::Hash(PasswordHash::new(salt.to_le_bytes(), &password)))
-        }
-        other => other,
-    };
+    let secret = secret(credentials)?;
     changes::put(&state, Command::PutUser { name, secret, tags, overlap_seconds }, by).await
 }
 

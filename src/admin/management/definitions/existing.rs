@@ -61,7 +61,7 @@ fn compared<T>(before: Option<&T>, same: impl FnOnce(&T) -> bool, other: Differe
 /// Whether two queues behave alike, apart from a pause and their earlier arguments. The same arguments may have been given by other types of numbers.
 pub(super) fn alike(left: &QueueSettings, right: &QueueSettings) -> bool {
     let bare = |settings: &QueueSettings| {
-        // The defaults of quorum queues belong to the broker's configuration, and not to its definitions.
+        // The defaults of quorum queues can also come from the broker's configuration.
         let settings = settings.with_quorum_defaults().unwrap_or_else(|| settings.clone());
         let running =
             QueueSettings { is_paused: false, counts_stored: false, earlier_arguments: None, ..settings };
@@ -223,6 +223,7 @@ fn compare_queue(trial: &mut Trial, vhost: &str, name: &str, settings: &QueueSet
     let same = |before: &Arc<QueueSettings>| {
         alike(before, &QueueSettings { kind: before.kind, ..settings.clone() })
             && (before.kind == settings.kind || is_accepted())
+            && (before.default_delivery_limit().is_some() || settings.default_delivery_limit().is_none())
     };
     compared(before.as_ref(), same, Difference::Fixed)
 }

@@ -87,6 +87,9 @@ pub(super) fn export(
     if vhost.is_none() {
         export.vhosts = Some(Serialised::all(hosts.iter().map(host))?);
         add_administered(&mut export, administration)?;
+    } else {
+        let wanted = hosts.iter().find(|it| is_wanted(&it.name) && quorum_hosts.contains(&it.name));
+        export.metadata = wanted.map(|it| host(it).metadata);
     }
     Ok(export)
 }
@@ -134,6 +137,7 @@ fn queue(report: &QueueReport, has_quorum_default: bool, incomplete: &mut Vec<St
         durable: settings.durable,
         auto_delete: settings.auto_delete,
         arguments: to_json::map(&arguments),
+        rabbitmq_4_quorum_defaults: settings.default_delivery_limit().map(|_| true),
     }
 }
 
@@ -186,9 +190,8 @@ fn host(host: &VirtualHostReport) -> ExportedVirtualHost {
 fn add_administered(export: &mut Definitions, administration: &Administration) -> Result<(), Fault> {
     let (limits, existing) = (restrictions::limits(administration), Existing::of(administration));
     let users = administration.users().into_iter().map(|one| {
-        if one.password_hash.is_none() {
-            export.incomplete.push(format!("the password of user '{}'", one.name));
-        }
+        let verifiers = one.password_hash.is_none().then(|| administration.verifiers(&one.name)).flatten();
+        let fairlead_scram = verifiers.map(|it| it.to_string());
         if existing.is_unrestricted(&one.name, administration) {
             export.incomplete.push(format!("the unrestricted access of user '{}'", one.name));
         }
@@ -197,7 +200,7 @@ fn add_administered(export: &mut Definitions, administration: &Administration) -
             split_limits(limits.unwrap_or_default(), ["max-connections", "max-channels"]);
         // An unknown hash is omitted, because an empty one would remove the password when the file is imported.
         let (password_hash, hashing_algorithm) = (password_hash.flatten(), hashing_algorithm.flatten());
-        ExportedUser { name, tags, password_hash, hashing_algorithm, limits, fairlead_limits }
+        ExportedUser { name, tags, password_hash, hashing_algorithm, fairlead_scram, limits, fairlead_limits }
     });
     export.users = Some(Serialised::all(users)?);
     export.permissions = Some(Serialised::all(administration.permissions().iter().map(permission))?);

@@ -56,6 +56,9 @@ pub struct Imported {
     pub differing: Vec<String>,
     /// The objects and settings that Fairlead does not support.
     pub left_out: Vec<String>,
+    /// What the file lacks, such as passwords, so that the import cannot restore it. Omitted if there is nothing.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub incomplete: BTreeSet<String>,
     /// The objects that behave differently than in RabbitMQ. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,

@@ -106,6 +106,10 @@ impl Plan {
                     bytes += 4 * line.len();
                     plan.report.warnings.push(line);
                 }
+                if let (Command::PutUser { name, secret: None, .. }, Difference::New) = (&command, difference)
+                {
+                    plan.report.incomplete.insert(format!("the password of user '{name}'"));
+                }
                 let mut overwrite = rules.overwrite(&command, fields);
                 // The last entry for a user or a permission counts, even if it equals what the broker had before.
                 if let Some(key) = access_key(&command) {
@@ -130,6 +134,7 @@ impl Plan {
             rules.reserve(bytes)
         })?;
         plan.report.left_out.extend(definitions.unknown_objects());
+        plan.report.incomplete.extend(definitions.incomplete());
         Ok(plan)
     }
 

@@ -19,9 +19,10 @@ use fairlead_engine::access::{Holder, Limit};
 use fairlead_engine::administration::{Command, Thing};
 use fairlead_engine::auth::{HashAlgorithm, PasswordHash, Secret};
 use fairlead_kernel::router::MAX_WEIGHT;
-use fairlead_kernel::settings::{Destination, Limits};
+use fairlead_kernel::settings::{Destination, Limits, QueueKind, is_bridge_queue};
 use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind, is_predeclared};
 use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
 
 /// The field for limits that RabbitMQ does not have.
 const OWN_LIMITS: &str = "fairlead_limits";
@@ -29,9 +30,13 @@ const OWN_LIMITS: &str = "fairlead_limits";
 const OWN_BRIDGES: &str = "fairlead_bridges";
 /// Exports of Fairlead have this field since an empty hash means "no password" in them.
 const OWN_FORMAT: &str = "fairlead_format";
+/// The field of a user for a password that has no hash in RabbitMQ's format.
+const OWN_VERIFIERS: &str = "fairlead_scram";
+/// The field of a queue that has the defaults of RabbitMQ 4's quorum queues.
+const QUORUM_DEFAULTS: &str = "rabbitmq_4_quorum_defaults";
 /// Unlike `PUT`, definitions declare durable objects by default, as in RabbitMQ.
 const DURABLE_BY_DEFAULT: bool = true;
-/// The most objects that are listed of an unknown section.
+/// The most objects that are listed of an unknown section, or of `incomplete`.
 const MAX_LISTED: usize = 1000;
 
 /// A definitions file. It is read again for each pass over it.
@@ -63,6 +68,8 @@ struct Reader {
     weighted: HashSet<(String, String)>,
     /// Earlier exports of Fairlead have an empty hash for each password that they cannot export.
     empty_hash_keeps_password: bool,
+    /// Whether RabbitMQ 4 or later has exported the file. Its quorum queues have defaults that no argument shows.
+    is_of_rabbitmq_4: bool,
 }
 
 /// A section, and the index of an object in it.
@@ -159,8 +166,10 @@ impl<'t> Definitions<'t> {
         let is_own = self.sections.get("product_name") == Some("\"Fairlead\"");
         let mut reader = Reader {
             empty_hash_keeps_password: is_own && self.sections.get(OWN_FORMAT).is_none(),
+            is_of_rabbitmq_4: self.major_version() >= Some(4),
             ..Reader::default()
         };
+        self.visit_default_queue_type(&mut visit)?;
         for (section, read) in SECTIONS {
             self.sections.for_each(section, |index, json| {
                 let place = Place(section, index);
@@ -181,6 +190,49 @@ impl<'t> Definitions<'t> {
             })?;
         }
         Ok(())
+    }
+
+    /// The export of one virtual host has its default queue type in `metadata`. Clients that rely on the default
+    /// `quorum` could not declare their imported queues without it.
+    fn visit_default_queue_type(
+        &self,
+        visit: impl FnOnce(Entry<'_>) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let metadata = self.sections.get("metadata").and_then(|json| parse_object(json).ok());
+        let Some((name, (fields, size))) = self.only.zip(metadata) else { return Ok(()) };
+        let Ok(default_queue_type @ Some(QueueKind::Quorum)) = vhosts::queue_type(&fields) else {
+            return Ok(());
+        };
+        let commands = vec![Command::PutVirtualHost {
+            name: name.to_owned(),
+            description: None,
+            tags: None,
+            default_queue_type,
+            protected: None,
+        }];
+        visit(Entry { place: Place("metadata", 0), fields: &fields, size, commands, left_out: Vec::new() })
+    }
+
+    /// The major version of the RabbitMQ that has exported the file. Fairlead's exports name version 3.
+    fn major_version(&self) -> Option<u32> {
+        let version =
+            self.sections.get("rabbitmq_version").or_else(|| self.sections.get("rabbit_version"))?;
+        version.trim_matches('"').split('.').next()?.parse().ok()
+    }
+
+    /// What the export says that it lacks.
+    pub(super) fn incomplete(&self) -> Vec<String> {
+        let (mut found, mut count) = (Vec::new(), 0);
+        // The section only describes the export, so a wrong form is not an error.
+        let _ = self.sections.for_each("incomplete", |index, json| {
+            count = index + 1;
+            if index < MAX_LISTED {
+                found.extend(serde_json::from_str::<String>(json).ok().map(|text| format!("{text:.1000}")));
+            }
+            Ok(())
+        });
+        found.extend((count > MAX_LISTED).then(|| format!("all {count} items in section 'incomplete'")));
+        found
     }
 
     /// Reads the definitions of bridges, which [`Definitions::for_each`] has checked for their form and passed over.
@@ -371,7 +423,15 @@ impl Reader {
         } else if name.starts_with(RESERVED) {
             format!("queue '{name}' with a reserved name")
         } else {
-            self.commands.push(NewQueue::read(object.fields)?.command(vhost, name, DURABLE_BY_DEFAULT)?);
+            let has_defaults = object.fields.optional_flag(QUORUM_DEFAULTS)?.unwrap_or(self.is_of_rabbitmq_4)
+                && !is_bridge_queue(&name);
+            let mut command = NewQueue::read(object.fields)?.command(vhost, name, DURABLE_BY_DEFAULT)?;
+            if let Command::DeclareQueue { settings, .. } = &mut command
+                && let Some(with_defaults) = settings.with_quorum_defaults().filter(|_| has_defaults)
+            {
+                **settings = with_defaults;
+            }
+            self.commands.push(command);
             return Ok(());
         };
         self.leave_out_with_bindings(&what, vhost, Destination::Queue(name))
@@ -455,6 +515,10 @@ impl Reader {
             }
             (secret, _) => secret?,
         };
+        let verifiers = fields.secret(OWN_VERIFIERS)?.map(|text| text.parse()).transpose();
+        let verifiers = verifiers.map_err(|error| Fault::Body(format!("{OWN_VERIFIERS} is {error}")))?;
+        // A password or a hash that was added to the export replaces the exported password.
+        let secret = secret.or(verifiers.map(|it| Secret::Verifiers(Arc::new(it))));
         // RabbitMQ had this field before it had tags.
         let old_tag = fields.flag("administrator")?.then(|| vec!["administrator".to_owned()]);
         let tags = fields.words("tags")?.or(old_tag);

@@ -80,6 +80,7 @@ impl Rules for AtStartup<'_> {
                         self.administration.fingerprint(&[name.as_bytes(), b":", password].concat())
                     }
                     Some(Secret::Hash(hash)) => digest(hash.to_string()),
+                    Some(Secret::Verifiers(verifiers)) => digest(verifiers.to_string()),
                     None => String::new(),
                 };
                 // An entry without tags has no digest for them, so that adding an empty list is a change.

@@ -147,6 +147,7 @@ impl<'a> QueueBuilder<'a> {
             exclusive: settings.exclusive.is_some(),
             owner_pid_details: report.owner.clone().map(|name| Owner { name, ..Owner::default() }),
             arguments: QueueArguments(Arc::clone(settings)),
+            rabbitmq_4_quorum_defaults: settings.default_delivery_limit().map(|_| true),
             policy: report.policy.clone(),
             operator_policy: report.operator_policy.clone(),
             effective_policy_definition: self.effective_definition(report),

@@ -18,6 +18,9 @@ pub(crate) struct Definitions {
     pub(crate) product_name: &'static str,
     pub(crate) product_version: &'static str,
     pub(crate) fairlead_format: u32,
+    /// Only in the definitions of one virtual host whose default queue type is `quorum`. An import sets that default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) metadata: Option<Metadata>,
     pub(crate) exchanges: Vec<Serialised<ExportedExchange>>,
     pub(crate) queues: Vec<Serialised<ExportedQueue>>,
     pub(crate) bindings: Vec<Serialised<ExportedBinding>>,
@@ -63,6 +66,10 @@ pub(crate) struct ExportedQueue {
     pub(crate) durable: bool,
     pub(crate) auto_delete: bool,
     pub(crate) arguments: Table,
+    /// Whether a quorum queue has the delivery limit and the priorities of RabbitMQ 4. In an import, the default is true
+    /// if RabbitMQ 4 has exported the file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) rabbitmq_4_quorum_defaults: Option<bool>,
 }
 
 /// A binding in a definitions file.
@@ -91,11 +98,14 @@ pub(crate) struct ExportedVirtualHost {
 pub(crate) struct ExportedUser {
     pub(crate) name: Arc<str>,
     pub(crate) tags: Arc<[String]>,
-    /// Empty if the user has no password, and omitted if the password cannot be exported.
+    /// Empty if the user has no password, and omitted if the user has `fairlead_scram` instead.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) password_hash: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) hashing_algorithm: Option<&'static str>,
+    /// The SCRAM verifiers of a password that has no hash in RabbitMQ's format. RabbitMQ ignores them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) fairlead_scram: Option<String>,
     pub(crate) limits: Limits,
     /// The limits that RabbitMQ does not have.
     #[serde(skip_serializing_if = "Option::is_none")]

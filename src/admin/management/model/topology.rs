@@ -106,6 +106,9 @@ pub(crate) struct Queue {
     pub(crate) owner_pid_details: Option<Owner>,
     #[schemars(with = "Table")]
     pub(crate) arguments: QueueArguments,
+    /// Present if a quorum queue has the delivery limit and the priorities of RabbitMQ 4.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) rabbitmq_4_quorum_defaults: Option<bool>,
     pub(crate) policy: Option<Arc<str>>,
     pub(crate) operator_policy: Option<Arc<str>>,
     pub(crate) effective_policy_definition: PolicyDefinition,

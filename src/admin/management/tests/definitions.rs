@@ -114,5 +114,6 @@ fn a_fault_at_the_end_leaves_passwords_alone_and_a_dry_run_finds_it() {
     }
     let exported = export(&port);
     assert_eq!(exported["queues"], json!([]));
-    assert!(exported["incomplete"].to_string().contains("the password of user 'guest'"), "{exported}");
+    // The file would have replaced the password by a hash.
+    assert!(exported["users"][0]["fairlead_scram"].is_string(), "{exported}");
 }

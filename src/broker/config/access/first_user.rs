@@ -2,7 +2,6 @@
 
 use crate::config::yaml::section::Section;
 use crate::config::yaml::values::{Secret, name, secret, text};
-use fairlead_engine::auth::PasswordHash;
 
 /// A user who is created once, and can then be changed like any other.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,20 +34,12 @@ impl FirstUser {
         &self.name
     }
 
-    /// The user, the virtual host and the permission, in the format of a definitions file. With a salt, the password is
-    /// given as RabbitMQ's hash, which an export can contain.
-    pub fn definitions(&self, salt: Option<u32>) -> String {
+    /// The user, the virtual host and the permission, in the format of a definitions file.
+    pub fn definitions(&self) -> String {
         let FirstUser { name, password, tags, vhost, patterns: [configure, write, read] } = self;
-        let (field, secret) = match salt {
-            Some(salt) => (
-                "password_hash",
-                PasswordHash::new(salt.to_le_bytes(), password.reveal().as_bytes()).to_string(),
-            ),
-            None => ("password", password.reveal().to_owned()),
-        };
         let definitions = serde_json::json!({
             "vhosts": [{"name": vhost}],
-            "users": [{"name": name, field: secret, "tags": tags}],
+            "users": [{"name": name, "password": password.reveal(), "tags": tags}],
             "permissions": [{"user": name, "vhost": vhost, "configure": configure, "write": write, "read": read}],
         });
         definitions.to_string()

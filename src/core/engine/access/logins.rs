@@ -13,7 +13,7 @@ use crate::runtime::{LogLimit, Runtime, run_blocking};
 use fairlead_auth::backend::{Account, BackendStatus, Grant, LoginOrigin, LoginStep, Permissions};
 use fairlead_auth::scram::{KeyCache, Keys, Salt, Verifiers, mac};
 use fairlead_auth::token::TokenVerifier;
-use fairlead_auth::{GUEST, LoginFault, Secret};
+use fairlead_auth::{GUEST, LoginFault, PasswordHash, Secret};
 use fairlead_kernel::Time;
 use fairlead_kernel::session::{Mechanism, ScramHash, Transport};
 use hmac::Mac;
@@ -405,9 +405,29 @@ impl Logins {
         &self.refusals
     }
 
-    /// Derives the SCRAM data of a password. This takes milliseconds.
+    /// Derives the SCRAM data of a password. This takes milliseconds. An imported salt stays, because a login offers
+    /// one salt for both the current and the previous password.
     pub(crate) fn derive_verifiers(&self, name: &str, password: &[u8]) -> Arc<Verifiers> {
-        Arc::new(run_blocking(|| Verifiers::derive(password, self.login_keys.salt_of(name))))
+        Arc::new(run_blocking(|| Verifiers::derive(password, self.salt_for(name))))
+    }
+
+    /// The forms in which a new password, or an imported form of one, is stored. This can take milliseconds.
+    pub(crate) fn stored_forms(
+        &self,
+        name: &str,
+        secret: &Secret,
+    ) -> (Option<PasswordHash>, Option<Arc<Verifiers>>) {
+        match secret {
+            Secret::Hash(PasswordHash::OF_NOTHING) => (None, None),
+            Secret::Hash(hash) => (Some(*hash), None),
+            Secret::Verifiers(verifiers) => (None, Some(Arc::clone(verifiers))),
+            Secret::Password(password) if self.runtime.settings().authentication.stores_rabbitmq_hashes => {
+                let mut salt = [0; 4];
+                salt.copy_from_slice(&self.login_keys.salt_of(name).salt[..4]);
+                (Some(PasswordHash::new(salt, password)), None)
+            }
+            Secret::Password(password) => (None, Some(self.derive_verifiers(name, password))),
+        }
     }
 
     /// Creates the built-in guest, if the configuration file defines no users and there has never been one.

@@ -76,7 +76,7 @@ pub(super) fn users(services: &Services) -> Vec<UserReport> {
     let declared = of_file.iter().map(|(name, user)| {
         let password_hash = match user.secret {
             Secret::Hash(hash) => Some(hash),
-            Secret::Password(_) => None,
+            Secret::Password(_) | Secret::Verifiers(_) => None,
         };
         let unrestricted = is_unrestricted(name);
         let (name, tags) = (name.as_str().into(), user.tags.clone().into());

@@ -191,12 +191,26 @@ impl Administration {
     /// Whether this is the password or the hash that the user has. The check takes milliseconds.
     pub fn has_secret(&self, user: &str, secret: &Secret) -> bool {
         match self.services().settings().authentication.users.get(user) {
-            Some(of_file) => {
-                of_file.secret == *secret || matches!(secret, Secret::Password(it) if of_file.secret.is(it))
-            }
+            Some(of_file) => match (&of_file.secret, secret) {
+                (other, Secret::Password(password)) | (Secret::Password(password), other) => {
+                    other.is(password)
+                }
+                (stored, given) => stored == given,
+            },
             None => {
                 self.services().logins().administered_user(user).is_some_and(|user| has_secret(&user, secret))
             }
+        }
+    }
+
+    /// The SCRAM verifiers of a user's password, if the broker has them or the password. This can take milliseconds.
+    pub fn verifiers(&self, user: &str) -> Option<Arc<fairlead_auth::scram::Verifiers>> {
+        let logins = self.services().logins();
+        match self.services().settings().authentication.users.get(user).map(|it| &it.secret) {
+            Some(Secret::Password(password)) => Some(logins.derive_verifiers(user, password)),
+            Some(Secret::Verifiers(verifiers)) => Some(Arc::clone(verifiers)),
+            Some(Secret::Hash(_)) => None,
+            None => logins.administered_user(user)?.verifiers.clone(),
         }
     }
 

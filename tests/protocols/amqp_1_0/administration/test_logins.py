@@ -66,9 +66,9 @@ def test_anonymous_stands_for_the_default_login_of_a_default_broker(make_node, s
     assert refusal(log_in, node.port, mechanisms="ANONYMOUS") == ("transport", UNAUTHORIZED)
 
 
-def scram(node, bits, password):
+def scram(node, bits, password, user=b"admin"):
     """The fields of the outcome, and the server's last message that RFC 5802 requires."""
-    digest, first = f"sha{bits}", b"n=admin,r=abcdefgh"
+    digest, first = f"sha{bits}", b"n=%s,r=abcdefgh" % user
     sasl = Sasl(node.socket()).send(INIT, symbol(f"SCRAM-SHA-{bits}"), b"n,," + first)
     [challenge] = sasl.expect(CHALLENGE)
     nonce, salt, rounds = (part[2:] for part in challenge.split(b","))
@@ -79,6 +79,17 @@ def scram(node, bits, password):
     signature = hmac.digest(hashlib.new(digest, client_key).digest(), transcript, digest)
     proof = base64.b64encode(bytes(a ^ b for a, b in zip(client_key, signature, strict=True)))
     return sasl.send(RESPONSE, final + b",p=" + proof).expect(OUTCOME), b"v=" + base64.b64encode(hmac.digest(server_key, transcript, digest))
+
+
+def test_scram_works_with_an_imported_password_and_during_its_overlap(start):
+    old, new = (start(authentication={"mechanisms": ["SCRAM-SHA-512", *SCRAM]}) for _ in range(2))
+    [user] = [it for it in old.admin("GET", "definitions")["users"] if it["name"] == "admin"]
+    new.admin("POST", "definitions", users=[user | {"name": "copy"}])
+    for change in ({}, {"password": "next", "previous_password_seconds": 3600}):
+        new.admin("PUT", "users", "copy", tags="", **change)
+        for bits in (1, 256, 512):
+            outcome, expected = scram(new, bits, PASSWORD, user=b"copy")
+            assert outcome == [0, expected]
 
 
 def test_the_outcome_of_scram_has_the_servers_proof(start):

@@ -87,6 +87,12 @@ impl Host {
         text(&self.overview, "rabbitmq_version").split('.').next().and_then(|it| it.parse().ok()).unwrap_or(0)
     }
 
+    /// Whether a queue has the delivery limit and the priorities of RabbitMQ 4, which no argument or policy shows.
+    pub(super) fn has_quorum_defaults(&self, queue: &Value) -> bool {
+        queue["rabbitmq_4_quorum_defaults"] == true
+            || (queue["type"] == "quorum" && self.is_rabbitmq() && self.major_version() >= 4)
+    }
+
     pub(super) fn has_statistics(&self) -> bool {
         self.overview["disable_stats"] != true && self.overview["rates_mode"] != "none"
     }

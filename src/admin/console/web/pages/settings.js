@@ -6,10 +6,9 @@ import { bytes, dateTime, number, setUtc, usesUtc } from '../lib/format.js';
 import { EVERY, Poll } from '../lib/poll.js';
 import { param } from '../lib/router.js';
 import { can, clusterName, lacks, session } from '../lib/session.js';
-import { openAction } from '../ui/dialog.js';
+import { openAction, openDialog } from '../ui/dialog.js';
 import { openWithPreview } from '../ui/preview.js';
 import { Form } from '../ui/form.js';
-import { report } from '../ui/notices.js';
 import { inVhost, objectLink } from '../ui/objects.js';
 import {
   button,
@@ -29,33 +28,86 @@ import { numeric, pagedTable, pageQuery } from '../ui/table.js';
 
 const scope = () => (param('vhost') ? ['the virtual host ', named(param('vhost'))] : 'the whole broker');
 
-export async function exportDefinitions() {
-  download('definitions.json', [await (await respond(get(inVhost('definitions')))).blob()]);
+/** @param {Record<string, string[]>} lists The items by their titles. */
+const itemLists = (lists) =>
+  Object.entries(lists).map(
+    ([title, names]) =>
+      names.length > 0 &&
+      h(
+        'details',
+        { open: names.length <= 20 },
+        h('summary', {}, `${title} (${number(names.length)})`),
+        preformatted(title, names.join('\n')),
+      ),
+  );
+
+/** Shows a result that a notice is too brief for. @param {string} title @param {string} summary @param {Record<string, string[]>} lists */
+function showOmissions(title, summary, lists) {
+  const lifetime = new AbortController();
+  openDialog(title, lifetime, { class: 'wide' }, () => [
+    h('h2', {}, title),
+    callout('warning', summary),
+    itemLists(lists),
+    h(
+      'div.dialog-actions',
+      {},
+      button('Close', () => lifetime.abort()),
+    ),
+  ]);
 }
 
+export function exportDefinitions() {
+  const form = new Form({ secrets: '' });
+  const request = () => get(inVhost('definitions') + (form.values.secrets ? '?secrets=true' : ''));
+  /** @type {string[]} */
+  let incomplete = [];
+  openAction({
+    title: 'Export definitions',
+    form,
+    content: () => [
+      h('p', {}, 'This saves the definitions of ', scope(), '.'),
+      !param('vhost') && h('p', {}, "The file contains the hashes of the users' passwords, so keep it secret."),
+      form.checkbox('secrets', 'Include the passwords of bridges, which an import needs to create them'),
+    ],
+    submit: 'Export definitions',
+    requests: () => [request()],
+    async run() {
+      const text = await (await respond(request())).text();
+      download('definitions.json', [new Blob([text])]);
+      ({ incomplete } = JSON.parse(text));
+      return incomplete.length ? 'Exported a part of the definitions.' : 'Exported the definitions.';
+    },
+    done: () =>
+      incomplete.length &&
+      showOmissions('The export is incomplete', 'An import of this file will not restore these items.', {
+        'Not in the file': incomplete,
+      }),
+  });
+}
+
+/** What an import does not restore. @param {Api.Imported} result */
+const omissions = ({ differing, left_out, incomplete = [] }) => ({
+  'Different, but left as they are': differing,
+  Skipped: left_out,
+  'Not in the file': incomplete,
+});
+
 /** @param {Api.Imported} result */
-function dryRun({ made, changed, differing, left_out, warnings = [], paused = [], unchanged }) {
-  const lists = {
-    'To be created': made,
-    'To be changed': changed,
-    'Different, but left as they are': differing,
-    'Not supported, and skipped': left_out,
-    'Behaves differently than in RabbitMQ': warnings,
-    'Bridges that start paused': paused,
-  };
+const hasOmissions = (result) => Object.values(omissions(result)).some((names) => names.length > 0);
+
+/** @param {Api.Imported} result */
+function dryRun(result) {
+  const { made, changed, warnings = [], paused = [], unchanged } = result;
   const summary = `${number(made.length)} to create, ${number(changed.length)} to change, ${number(unchanged)} unchanged.`;
   return [
-    differing.length + left_out.length + warnings.length ? callout('warning', summary) : h('p', {}, summary),
-    Object.entries(lists).map(
-      ([title, names]) =>
-        names.length > 0 &&
-        h(
-          'details',
-          { open: names.length <= 20 },
-          h('summary', {}, `${title} (${number(names.length)})`),
-          preformatted(title, names.join('\n')),
-        ),
-    ),
+    hasOmissions(result) || warnings.length ? callout('warning', summary) : h('p', {}, summary),
+    itemLists({
+      'To be created': made,
+      'To be changed': changed,
+      ...omissions(result),
+      'Behaves differently than in RabbitMQ': warnings,
+      'Bridges that start paused': paused,
+    }),
   ];
 }
 
@@ -63,6 +115,8 @@ export function importDefinitions() {
   const url = inVhost('definitions');
   /** @type {File | undefined} */
   let file;
+  /** @type {Api.Imported | undefined} The latest preview. */
+  let result;
   openWithPreview(
     {
       title: 'Import definitions',
@@ -83,9 +137,20 @@ export function importDefinitions() {
       ],
       submit: 'Import',
       requests: () => [post(url, file)],
-      success: 'Imported the definitions.',
+      get success() {
+        return result && hasOmissions(result) ? 'Imported a part of the definitions.' : 'Imported the definitions.';
+      },
+      done: () =>
+        result &&
+        hasOmissions(result) &&
+        showOmissions('The import is incomplete', 'Everything was imported except these items.', omissions(result)),
     },
-    { details: dryRun },
+    {
+      details(/** @type {Api.Imported} */ previewed) {
+        result = previewed;
+        return dryRun(previewed);
+      },
+    },
   );
 }
 
@@ -183,9 +248,7 @@ export function page({ lifetime }) {
       card(
         'Definitions',
         h('p.muted', {}, 'The topology, policies and settings of ', scope(), ' as one JSON file, without messages.'),
-        button('Export', () => report(exportDefinitions(), 'Exported the definitions.'), {
-          denied: lacks('administer'),
-        }),
+        button('Export', exportDefinitions, { denied: lacks('administer') }),
         button('Import', importDefinitions, { denied: lacks('administer') }),
       ),
       can('monitor') && [

@@ -27,13 +27,10 @@ impl Credentials {
     pub(crate) fn for_command(command: &Command, logins: &Logins, now: Time) -> Option<Credentials> {
         let Command::PutUser { name, secret: Some(secret), .. } = command else { return None };
         check_secret(name, secret).ok()?;
-        let (hash, verifiers) =
-            match (logins.administered_user(name).filter(|user| has_secret(user, secret)), secret) {
-                (Some(user), _) => (user.hash, user.verifiers.clone()),
-                (None, Secret::Hash(PasswordHash::OF_NOTHING)) => (None, None),
-                (None, Secret::Hash(hash)) => (Some(*hash), None),
-                (None, Secret::Password(password)) => (None, Some(logins.derive_verifiers(name, password))),
-            };
+        let (hash, verifiers) = match logins.administered_user(name).filter(|user| has_secret(user, secret)) {
+            Some(user) => (user.hash, user.verifiers.clone()),
+            None => logins.stored_forms(name, secret),
+        };
         Some(Credentials { hash, verifiers, set_at: now.0.div_ceil(1_000_000_000) })
     }
 }
@@ -41,7 +38,7 @@ impl Credentials {
 fn check_secret(user: &str, secret: &Secret) -> Result<(), Fault> {
     match secret {
         Secret::Password(password) => Subject(Thing::User, user).check_password(password),
-        Secret::Hash(_) => Ok(()),
+        Secret::Hash(_) | Secret::Verifiers(_) => Ok(()),
     }
 }
 
@@ -50,6 +47,9 @@ pub(crate) fn has_secret(user: &User, secret: &Secret) -> bool {
     match secret {
         Secret::Hash(hash) => password_hash(user) == Some(*hash),
         Secret::Password(password) => is_password(user, password),
+        // Each broker gives the default password of guest its own salt.
+        Secret::Verifiers(_) if user.built_in => secret.is(GUEST.as_bytes()),
+        Secret::Verifiers(verifiers) => user.verifiers.as_ref() == Some(verifiers),
     }
 }
 

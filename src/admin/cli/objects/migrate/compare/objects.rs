@@ -11,6 +11,8 @@ use std::collections::BTreeSet;
 
 const POLICY_FIELDS: [&str; 3] = ["pattern", "apply-to", "priority"];
 const POLICY: &str = "effective_policy_definition";
+const QUORUM_DEFAULTS: &str =
+    "the delivery limit and the priorities of RabbitMQ 4, which an import gives to a new queue";
 const ADDED_BINDINGS: &str = "what the old broker did not route, because only this broker has a binding";
 const ADDED_POLICIES: &str = "what a policy that applies only on this broker does to the moved messages";
 
@@ -45,7 +47,14 @@ pub(super) fn compare(direction: Direction<'_>, found: &mut Comparison) -> Resul
     ];
     for (kind, ours, theirs, fields) in kinds {
         for (name, object) in ours {
-            let detail = match theirs.get(&merged_name(name)).map(|it| changed(object, it, fields)) {
+            let changed = |other: &Value| {
+                let mut names = changed(object, other, fields);
+                // The old broker's queues cannot be given the defaults for a return.
+                let lacks_defaults = source.has_quorum_defaults(object) && !target.has_quorum_defaults(other);
+                names.extend((lacks_defaults && !direction.is_return).then_some(QUORUM_DEFAULTS));
+                names
+            };
+            let detail = match theirs.get(&merged_name(name)).map(changed) {
                 None => format!("missing on {place}"),
                 Some(fields) if fields.is_empty() || is_session(name) => continue,
                 Some(fields) => format!("differs on {place} in {}", fields.join(", ")),

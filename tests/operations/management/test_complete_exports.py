@@ -1,0 +1,103 @@
+"""An export restores logins and the behaviour of queues, and an import names what its file lacks."""
+
+import json
+import signal
+
+import pika
+import pytest
+
+from support.client import Client
+from support.layouts import ctl
+from support.steps import get_one
+
+ALL = {"configure": ".*", "write": ".*", "read": ".*"}
+JOBS = {"x-queue-type": "quorum", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+
+
+def logs_in(node, login):
+    return Client(node, login).request("GET", "whoami")[0] == 200
+
+
+def test_an_export_restores_the_logins_of_stored_and_configured_users(make_node, tmp_path):
+    users = [{"name": name, "password": name, "tags": ["administrator"], "permissions": [{"vhost": "/", **ALL}]} for name in ("guest", "ops")]
+    old, new, file = make_node(json.dumps({"users": users})).start(), make_node().start(), tmp_path / "export.json"
+    Client(old).add_user("app")
+    assert ctl(old, f"definitions export {file}") == ""
+    assert "secret" not in file.read_text()
+    assert "not in the file" not in ctl(new, f"definitions import {file}")
+    new.restart(signal.SIGKILL)
+    assert [logs_in(new, it) for it in ("app:secret", "ops:ops", "guest:guest", "app:wrong", "app:")] == [True] * 3 + [False] * 2
+    assert new.connect(credentials=pika.PlainCredentials("app", "secret")).is_open
+    for node in (old, new):
+        again = Client(node).post("definitions", **json.loads(file.read_text()))
+        assert again["made"] + again["changed"] + again["differing"] == []
+    # The file also works at startup, and its passwords can be exported again.
+    third = make_node(f"definitions: {file}").start()
+    assert Client(third, "app:secret").get("whoami")["name"] == "app"
+    assert Client(third).get("definitions")["users"][0] == json.loads(file.read_text())["users"][0]
+
+
+def test_damaged_verifiers_are_refused_and_an_added_password_replaces_them(node, api):
+    api.add_user("app")
+    [user] = [it for it in api.get("definitions")["users"] if it["name"] == "app"]
+    text = user["fairlead_scram"]
+    for damaged in ("", text[:-4], text.replace("4096:", "4000000000:"), text + "$", text.split("$")[0]):
+        assert "fairlead_scram is not" in api.refused(400, "POST", "definitions", users=[user | {"fairlead_scram": damaged}])
+    api.post("definitions", users=[user | {"password": "new"}])
+    assert (logs_in(node, "app:new"), logs_in(node, "app:secret")) == (True, False)
+
+
+def test_an_import_names_what_its_file_lacks(node, api, tmp_path):
+    lacking = ["some settings of queue 'q' in virtual host '/'", "the password of user 'ann'"]
+    file = tmp_path / "export.json"
+    file.write_text(json.dumps({"users": [{"name": name} for name in ("ann", "bob", "guest")], "incomplete": lacking}))
+    lacking.append("the password of user 'bob'")
+    assert api.post("definitions?dry_run=true", **json.loads(file.read_text()))["incomplete"] == lacking
+    output = ctl(node, f"definitions import {file}")
+    assert [line for line in output.splitlines() if "not in the file" in line] == [f"not in the file: {it}" for it in lacking]
+
+
+def queues(version):
+    return {"rabbitmq_version": version, "queues": [{"name": "dead", "vhost": "/"}, {"name": "jobs", "vhost": "/", "arguments": JOBS}]}
+
+
+def behaviour(channel):
+    """The first delivery of the queue `jobs`, and the number of deliveries of a message that always fails, up to 30."""
+    channel.queue_declare("jobs", durable=True, arguments=JOBS)
+    for body, priority in [(b"ordinary", None), (b"urgent", 9)]:
+        channel.basic_publish("", "jobs", body, pika.BasicProperties(priority=priority))
+    first, _ = (get_one(channel, "jobs").body for _ in range(2))
+    for body in (b"bad", b"good"):
+        channel.basic_publish("", "jobs", body)
+    deliveries = 0
+    while deliveries < 30 and (got := get_one(channel, "jobs", auto_ack=False)).body == b"bad":
+        channel.basic_nack(got.method.delivery_tag)
+        deliveries += 1
+    if deliveries < 30:
+        assert get_one(channel, "dead").body == b"bad"
+    return first, deliveries
+
+
+@pytest.mark.parametrize(("version", "expected"), [("4.2.5", (b"urgent", 21)), ("3.13.7", (b"ordinary", 30))])
+def test_an_imported_quorum_queue_behaves_as_in_its_version_of_rabbitmq(node, api, make_node, version, expected):
+    api.post("definitions", **queues(version))
+    assert api.post("definitions", **queues(version))["unchanged"] == 2
+    copy = make_node().start()
+    Client(copy).post("definitions/%2F", **api.get("definitions/%2F"))
+    node.restart(signal.SIGKILL)
+    assert (behaviour(node.channel()), behaviour(copy.channel())) == (expected, expected)
+
+
+def test_an_existing_queue_without_the_defaults_of_rabbitmq_4_differs(api):
+    api.post("definitions", **queues("3.13.7"))
+    assert api.post("definitions", **queues("4.0.7"))["differing"] == ["queue 'jobs' in virtual host '/'"]
+
+
+def test_the_export_of_one_virtual_host_keeps_the_default_type_on_which_its_clients_rely(node, api):
+    export = queues("4.2.5") | {"metadata": {"description": "", "tags": [], "default_queue_type": "quorum"}}
+    for vhost in ("imported", "copied"):
+        api.put(f"vhosts/{vhost}")
+        assert api.post(f"definitions/{vhost}", **export)["changed"] == [f"virtual host '{vhost}'"]
+        arguments = {name: value for name, value in JOBS.items() if name != "x-queue-type"}
+        node.connect(virtual_host=vhost).channel().queue_declare("jobs", durable=True, arguments=arguments)
+        export = api.get(f"definitions/{vhost}")
