@@ -333,6 +333,7 @@ export interface Definitions {
   fairlead_format: number;
   global_parameters?: Parameter[];
   incomplete: string[];
+  metadata?: Metadata;
   parameters: ExportedParameter[];
   permissions?: Permission[];
   policies: Policy[];
@@ -354,6 +355,7 @@ export interface Deliver {
   due_after?: number;
   due_before?: number;
   ids?: string[];
+  include_scheduled?: boolean;
   paged?: boolean;
   reason?: "expired" | "rejected" | "maxlen" | "delivery_limit";
   routing_key?: string;
@@ -535,11 +537,13 @@ export interface ExportedQueue {
   auto_delete: boolean;
   durable: boolean;
   name: string;
+  rabbitmq_4_quorum_defaults?: boolean;
   vhost?: string;
 }
 
 export interface ExportedUser {
   fairlead_limits?: Limits;
+  fairlead_scram?: string;
   hashing_algorithm?: string;
   limits: Limits;
   name: string;
@@ -687,6 +691,7 @@ export interface IgnoredSetting {
 export interface Imported {
   changed: string[];
   differing: string[];
+  incomplete?: string[];
   left_out: string[];
   made: string[];
   paused?: string[];
@@ -888,6 +893,8 @@ export interface Move {
 export interface Moved {
   moved: number;
   next?: string | null;
+  scheduled?: number;
+  skip_reasons?: Record<string, number>;
   skipped: number;
   stopped: string | null;
 }
@@ -1322,6 +1329,7 @@ export interface Queue {
   operator_policy: string | null;
   owner_pid_details: Owner | null;
   policy: string | null;
+  rabbitmq_4_quorum_defaults?: boolean;
   recent_publishers?: RecentPublisher[];
   reserved_for?: "subscription" | "state";
   single_active_consumer_tag?: string | null;
