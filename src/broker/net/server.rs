@@ -14,6 +14,7 @@ use fairlead_amqp_1_0::connection as of_1_0;
 use fairlead_bridge::Bridges;
 use fairlead_driver::sessions::{Sessions, SharedSessions};
 use fairlead_driver::{Driver, End, Pump, PumpSettings, Socket};
+use fairlead_engine::auth::is_local_connection;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, Connection, Endpoints, LogLimit, explain};
 use fairlead_kernel::message::HeadReaders;
@@ -257,7 +258,7 @@ impl Service {
         stream.set_nodelay(true)?;
         let local = canonical(stream.local_addr()?);
         let client = if self.proxy_protocol { proxy_protocol::read(&mut stream).await? } else { None };
-        let loopback = client.is_none() && !self.proxy_protocol && peer.ip().is_loopback();
+        let loopback = client.is_none() && !self.proxy_protocol && is_local_connection(peer, local);
         let mut stream = port.tls.begin(stream).await?;
         let before_login = self.amqp_0_9_1.load().initial_frame_max as usize;
         stream.allow_before_login(before_login);

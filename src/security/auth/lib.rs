@@ -20,6 +20,7 @@ use crate::scram::{ScramFault, Verifiers};
 use fairlead_kernel::session::{Mechanism, Transport};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 pub use password_hash::{BadHash, HashAlgorithm, PasswordHash};
@@ -207,6 +208,15 @@ impl Authentication {
     }
 }
 
+/// Whether a connection with these two addresses comes from a client on the broker's machine.
+///
+/// The client's address alone does not show that. The sidecar of a service mesh forwards remote clients from a loopback
+/// address, but to the pod's own address.
+#[must_use]
+pub fn is_local_connection(peer: SocketAddr, local: SocketAddr) -> bool {
+    [peer, local].iter().all(|address| address.ip().to_canonical().is_loopback())
+}
+
 /// The name of a refused user for the log. A token that was sent in place of the name is left out.
 #[must_use]
 pub fn for_log(name: &str) -> &str {
@@ -274,6 +284,23 @@ mod tests {
         check(&auth, (Mechanism::Plain, "guest", "guest"), false, Err(LoginFault::GuestFromElsewhere));
         auth.guest_from_anywhere = true;
         check(&auth, (Mechanism::Plain, "guest", "guest"), false, Ok("guest"));
+    }
+
+    #[test]
+    fn a_connection_is_local_only_if_both_addresses_are_loopback() {
+        for (peer, local, expected) in [
+            ("127.0.0.1:1", "127.0.0.1:2", true),
+            ("127.0.0.6:1", "127.0.0.1:2", true),
+            ("[::1]:1", "[::1]:2", true),
+            ("[::ffff:127.0.0.1]:1", "[::ffff:127.0.0.1]:2", true),
+            ("127.0.0.6:1", "192.0.2.1:2", false),
+            ("127.0.0.6:1", "[::ffff:192.0.2.1]:2", false),
+            ("[::1]:1", "[2001:db8::1]:2", false),
+            ("192.0.2.1:1", "127.0.0.1:2", false),
+        ] {
+            let is_local = is_local_connection(peer.parse().unwrap(), local.parse().unwrap());
+            assert_eq!(is_local, expected, "{peer} -> {local}");
+        }
     }
 
     #[test]

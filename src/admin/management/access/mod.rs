@@ -33,7 +33,7 @@ use axum::response::{IntoResponse, Response};
 use fairlead_bridge::service::Owner;
 use fairlead_engine::access::Principal;
 use fairlead_engine::administration::Identity;
-use fairlead_engine::auth::LoginFault;
+use fairlead_engine::auth::{LoginFault, is_local_connection};
 use fairlead_engine::events::Actor;
 use fairlead_kernel::session::Transport;
 use logins::Credentials;
@@ -244,8 +244,9 @@ pub(crate) async fn identify(
     let (mut parts, body) = request.into_parts();
     let method = parts.method.clone();
     let uri = parts.extensions.get().map_or(&parts.uri, |SentUri(uri)| uri).clone();
+    let local = parts.extensions.get().map_or(peer, |LocalAddress(address)| *address);
     let transport =
-        parts.extensions.get().cloned().unwrap_or_else(|| Transport::plain(peer.ip().is_loopback()));
+        parts.extensions.get().cloned().unwrap_or_else(|| Transport::plain(is_local_connection(peer, local)));
     let client = Client { peer, transport };
     let requester = authenticate(&state, &mut parts, &client).await;
     let (user, may_read) = match &requester {
@@ -254,7 +255,6 @@ pub(crate) async fn identify(
     };
     let answer = match may_read.and(requester) {
         Ok(requester) => {
-            let local = parts.extensions.get().map_or(peer, |LocalAddress(address)| *address);
             if let Some(requester) = requester {
                 parts.extensions.insert(Caller { requester, peer, local });
             }
@@ -305,7 +305,7 @@ async fn authenticate(
         )
     } else {
         let trust = *state.options.trust.borrow();
-        return match untrusted_reason(state, trust, &parts.headers, client.peer) {
+        return match untrusted_reason(state, trust, &parts.headers, &client.transport) {
             None => Ok(Some(Requester::LocalMachine)),
             Some(why) if reads && trust.anonymous_reads => Ok(Some(Requester::AnonymousReader(why))),
             Some(_) if is_public => Ok(None),
@@ -320,10 +320,10 @@ fn untrusted_reason(
     state: &AppState,
     trust: Trust,
     headers: &HeaderMap,
-    peer: SocketAddr,
+    transport: &Transport,
 ) -> Option<UntrustedReason> {
     let own_name = state.options.node.split_once('@').map_or("", |(_, host)| host);
-    if !peer.ip().is_loopback() {
+    if !transport.loopback {
         Some(UntrustedReason::Elsewhere)
     } else if !trust.loopback {
         Some(UntrustedReason::SwitchedOff)

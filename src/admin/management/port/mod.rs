@@ -27,6 +27,7 @@ use axum::extract::ConnectInfo;
 use axum::http::uri::PathAndQuery;
 use axum::http::{Request, Uri};
 use axum::{Extension, Router};
+use fairlead_engine::auth::is_local_connection;
 use fairlead_kernel::session::Transport;
 use fairlead_tls::{Acceptor, Stream};
 use hyper::body::Incoming;
@@ -78,11 +79,13 @@ pub(crate) async fn serve(
             Ok((stream, peer)) => {
                 // A listener for IPv6 and IPv4 sees IPv4 clients as mapped IPv6 addresses.
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-                let local = stream.local_addr().unwrap_or(peer);
+                let Ok(local) = stream.local_addr() else { continue };
                 let router =
                     router.clone().layer(Extension(ConnectInfo(peer))).layer(Extension(LocalAddress(local)));
-                let transport =
-                    Transport { encrypted: tls.is_some(), ..Transport::plain(peer.ip().is_loopback()) };
+                let transport = Transport {
+                    encrypted: tls.is_some(),
+                    ..Transport::plain(is_local_connection(peer, local))
+                };
                 let (router, tls) = (router.layer(Extension(transport)), tls.clone());
                 let (slot, mut evicted) = slots.acquire().await;
                 let socket_closed = Arc::clone(&all_slots.socket_closed);

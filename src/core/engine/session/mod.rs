@@ -106,7 +106,8 @@ impl Sessions {
         host: Arc<VirtualHost>,
     ) -> Connection {
         let now = self.services.clock().now();
-        let endpoints = Endpoints { peer: by.peer, local: by.local, loopback: by.peer.ip().is_loopback() };
+        let loopback = fairlead_auth::is_local_connection(by.peer, by.local);
+        let endpoints = Endpoints { peer: by.peer, local: by.local, loopback };
         let mut caller =
             Caller::new(&self.services, self.services.connections().unlisted(endpoints, now), Role::Unlisted);
         caller.user = Some(Arc::clone(&by.user));
