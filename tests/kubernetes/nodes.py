@@ -33,10 +33,10 @@ def uncordon(*nodes):
     run("kubectl", "uncordon", *nodes)
 
 
-def tag(image, *nodes):
-    """Gives the broker's image another name on these nodes."""
+def tag(image, *nodes, source=IMAGE):
+    """Gives an image, by default the broker's, another name on these nodes."""
     for node in nodes:
-        run(SCRIPTS / "in.sh", node, "ctr", "-n", "k8s.io", "images", "tag", "--force", IMAGE, image)
+        run(SCRIPTS / "in.sh", node, "ctr", "-n", "k8s.io", "images", "tag", "--force", source, image)
 
 
 def load_binary(binary, name, image, directory):

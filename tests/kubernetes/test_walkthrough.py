@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+from kubernetes import nodes
 from kubernetes.kube import Namespace, run
 from support import ROOT
 
@@ -20,12 +21,12 @@ def commands(text):
     return "".join(block for block in blocks if not any(words in block for words in LEFT_OUT))
 
 
-def follow(installation, script):
+def follow(installation, script, address="localhost"):
     """Runs the script on a cluster without Fairlead, restores the tests' installation, and returns the output."""
     installation.helm("uninstall", "fairlead", "fairlead-crds", "--wait", "--timeout=60s")
     run("kubectl", "delete", "crd", "-l", "app.kubernetes.io/part-of=fairlead")
     try:
-        environment = os.environ | {"ADDRESS": "localhost", "TAG": "dev"}
+        environment = os.environ | {"ADDRESS": address, "TAG": "dev"}
         ended = subprocess.run(["bash", "-exc", script], cwd=ROOT, env=environment, capture_output=True, text=True, timeout=500, check=False)
         assert ended.returncode == 0, ended.stderr[-3000:] + Namespace("default").report()
         return ended.stdout
@@ -47,6 +48,11 @@ def test_the_guide_works_from_the_installation_to_the_removal(installation):
 
 
 @pytest.mark.timeout(600)
-def test_the_readme_leads_to_a_ready_queue(installation):
-    script = commands((ROOT / "README.md").read_text()).replace("--set image.repository", "--set-string image.tag=$TAG --set image.repository")
-    follow(installation, script + "kubectl wait --for=condition=Ready --timeout=2m queues.fairlead.dev/orders\n")
+def test_the_readme_leads_to_a_first_message(installation):
+    # The nodes get the images under the names with which `cargo xtask image --push $ADDRESS` would push them.
+    version = re.search(r'^version = "(.+)"', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[1]
+    names = [node["metadata"]["name"] for node in Namespace("default").list("nodes")]
+    for image in ("fairlead", "fairlead-operator"):
+        nodes.tag(f"localhost/pushed/{image}:{version}", *names, source=f"localhost/{image}:dev")
+    output = follow(installation, commands((ROOT / "README.md").read_text()), address="localhost/pushed")
+    assert output.splitlines()[-1] == "two apples"
