@@ -35,6 +35,9 @@ const MAX_WARNING_EVENTS: usize = 10;
 /// How long a bridge may fail before that fails a deployment, which may still be creating its queues or its remote broker.
 const BRIDGE_STALLS_AFTER: Duration = Duration::from_mins(2);
 
+/// The usual message of the conditions of a ready object.
+pub const MATCHES_SPEC: &str = "the object in the broker matches the spec";
+
 /// A kind whose objects exist in a broker.
 pub trait Declared: Watched {
     /// Whether the objects have credentials or rights that may reach beyond one virtual host.
@@ -80,8 +83,8 @@ pub trait Declared: Watched {
     fn deletion(&self) -> DataDeletionPolicy;
 
     /// The message of the conditions while the object is ready.
-    fn ready_message(_: &DeclaredStatus) -> String {
-        "the object in the broker matches the spec".into()
+    fn ready_message(&self, _: &DeclaredStatus) -> String {
+        MATCHES_SPEC.into()
     }
 
     /// Whether the object in the broker matches the spec, according to the cached lists.
@@ -458,7 +461,7 @@ async fn report<K: Declared>(
     let was_ready = status::is_ready(&before.conditions, generation);
     let nothing_new = status == *before && status::is_known(&before.conditions, generation);
     let health = match &outcome {
-        Ok(_) => Health::ready(K::ready_message(&status)),
+        Ok(_) => Health::ready(object.ready_message(&status)),
         Err(error) if nothing_new && error.is_broker_unavailable() => {
             return Ok(wait_for_broker(object, error));
         }

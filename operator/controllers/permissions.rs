@@ -14,17 +14,16 @@ use std::collections::BTreeSet;
 
 const VHOSTS: &str = "/api/vhosts";
 
-/// What a user may do. Without entries and without `spec.access` that is everything, as in a configuration file, but
-/// removing the last entry must not give it.
+/// What a user may do. Without entries and without `spec.access`, only a tenant's user has access, and removing its last
+/// entry must not widen that access.
 pub fn access(user: &User, status: &DeclaredStatus) -> EffectiveAccess {
     match user.spec.access {
         Some(Access::All) => EffectiveAccess::All,
         Some(Access::None) => EffectiveAccess::None,
         None if !status.created => EffectiveAccess::Adopted,
         None if !user.spec.permissions.is_empty() => EffectiveAccess::Listed,
-        None if status.restricted => EffectiveAccess::None,
-        None if user.spec.tenant_vhosts.is_some() => EffectiveAccess::Tenant,
-        None => EffectiveAccess::All,
+        None if user.spec.tenant_vhosts.is_some() && !status.restricted => EffectiveAccess::Tenant,
+        None => EffectiveAccess::None,
     }
 }
 

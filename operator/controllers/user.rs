@@ -1,7 +1,7 @@
 //! Reconciles Users: the Secret with the password, and the user in the broker. `permissions` handles the
 //! user's permissions.
 
-use super::declared::{BrokerAccess, Declared};
+use super::declared::{BrokerAccess, Declared, MATCHES_SPEC};
 use super::declared_object::{DeclaredObject, Update};
 use super::differences::Differences;
 use super::limits::Limits;
@@ -67,6 +67,10 @@ impl Declared for User {
 
     fn deletion(&self) -> DataDeletionPolicy {
         self.spec.deletion_policy.into()
+    }
+
+    fn ready_message(&self, status: &DeclaredStatus) -> String {
+        missing_permissions(self, status).unwrap_or(MATCHES_SPEC).into()
     }
 
     async fn is_up_to_date(&self, access: &BrokerAccess<'_>) -> Result<bool, Error> {
@@ -135,19 +139,10 @@ impl Declared for User {
     }
 
     async fn warnings(&self, broker: &Broker, status: &DeclaredStatus) -> Result<Vec<String>, Error> {
-        let access = match (self.spec.access, permissions::access(self, status)) {
-            (None, EffectiveAccess::All) => Some(
-                "this User lists no permissions, so it has full access to every virtual host: set spec.access to All or None",
-            ),
-            (None, EffectiveAccess::None) => Some(
-                "this User has no access because its permissions were removed, but it would get full \
-                 access if the broker's volume were replaced: set spec.access to None",
-            ),
-            (_, EffectiveAccess::Adopted) => Some(
-                "this user already existed in the broker, so it keeps the permissions that the spec does not list; deleting this User does not delete the login",
-            ),
-            _ => None,
-        };
+        let adopted = (permissions::access(self, status) == EffectiveAccess::Adopted).then_some(
+            "this user already existed in the broker, so it keeps the permissions that the spec does not list; deleting this User does not delete the login",
+        );
+        let access = missing_permissions(self, status).or(adopted);
         Ok(self
             .spec
             .tags
@@ -169,6 +164,24 @@ impl Declared for User {
 
 pub(super) fn name(user: &User) -> &str {
     user.spec.name.as_deref().or(user.metadata.name.as_deref()).unwrap_or_default()
+}
+
+/// The warning for a User that has no access although its spec does not ask for that.
+fn missing_permissions(user: &User, status: &DeclaredStatus) -> Option<&'static str> {
+    if user.spec.access.is_some() || permissions::access(user, status) != EffectiveAccess::None {
+        return None;
+    }
+    Some(match user.spec.tenant_vhosts {
+        Some(_) => {
+            "this User has no access because its permissions were removed, but it would get full \
+             access if the broker's volume were replaced: set spec.access to None"
+        }
+        None => {
+            "this User lists no permissions, so it cannot connect: add \
+             `permissions: [{vhost: /, configure: '.*', write: '.*', read: '.*'}]` to its spec, or `access: None` if \
+             that is intended"
+        }
+    })
 }
 
 fn limits(user: &User) -> Limits<'_> {

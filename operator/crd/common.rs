@@ -131,8 +131,8 @@ pub struct DeclaredStatus {
     /// Users only. The Secret with the address, user name and password for clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub binding: Option<SecretName>,
-    /// Users only. True if the spec has ever listed permissions. An empty list then means no access instead
-    /// of full access.
+    /// Users only. True if the spec has ever listed permissions. For a tenant's user, an empty list then
+    /// means no access instead of full access to the tenant's virtual hosts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restricted: bool,
     /// Users only. The user's effective access. `All` is full access to every virtual host, and `None` is no

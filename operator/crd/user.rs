@@ -91,8 +91,8 @@ pub struct UserSpec {
     #[schemars(length(max = 16), inner(length(min = 1, max = 64)))]
     pub tags: Vec<String>,
     /// The user's permissions, with one entry per virtual host. The user's Secret names the first entry's
-    /// virtual host. A user that has never had an entry has full access to every virtual host, unless
-    /// `access` is `None`. For a tenant's user, that covers only the tenant's virtual hosts.
+    /// virtual host. Without entries and without `access`, the user has no access. Only a tenant's user that has
+    /// never had an entry has full access to the tenant's virtual hosts.
     #[serde(default)]
     #[schemars(length(max = 100))]
     #[x_kube(validation = ("self.all(a, self.exists_one(b, a.vhost == b.vhost))", "each vhost may appear only once in permissions"))]

@@ -1,10 +1,13 @@
 """What the operator deletes, hands over and withdraws, whatever the history of its objects."""
 
+import re
+
 import pika
 import pytest
 
 from kubernetes.broker import Broker, declared
 from kubernetes.kube import Refused
+from kubernetes.person import Person
 from support.waiting import until
 
 QUEUE, USER = "queue.fairlead.dev", "user.fairlead.dev"
@@ -90,12 +93,42 @@ def test_an_adopted_user_loses_only_what_its_object_gave(broker, namespace):
     assert vhosts_of(broker, "older") == ["/"]
 
 
-def test_a_user_with_all_rights_is_shown_and_warned_about(broker, namespace):
+@pytest.mark.parametrize(("name", "spec"), [("viewer", {}), ("listless", {"permissions": []})])
+def test_a_user_that_lists_no_permissions_has_none_and_names_the_line_to_add(broker, namespace, tmp_path, name, spec):
+    broker.declare("Queue", "audit")
+    broker.declare("User", name, tags=["monitoring"], **spec)
+    assert vhosts_of(broker, name) == [] and "None" in namespace.kubectl("get", USER, name).split()
+    warned(namespace, name, "lists no permissions")
+    person = Person(namespace, name, tmp_path).allow("get,list", "pods").allow("create", "pods/portforward").allow("get", "secrets")
+    assert "audit" in person.plugin("--secret", f"{name}-binding", "queues", "list")
+    assert "is refused" in person.plugin("--secret", f"{name}-binding", "queues", "purge", "audit", code=1)
+    with pytest.raises(pika.exceptions.ProbableAccessDeniedError):
+        broker.connect(name)
+    until(lambda: f"no permissions: '{name}'" in person.plugin("doctor", code=None), "the finding", pause=1)
+
+    line = re.search("`(permissions: .*?)`", namespace.condition(USER, name, "Ready")["message"])[1]
+    namespace.kubectl("patch", USER, name, "--type=merge", "--patch", f"spec: {{{line}}}")
+    assert "matches the spec" in namespace.until_condition(USER, name, "Ready")["message"]
+    with broker.connect(name) as connection:
+        connection.channel().queue_purge("audit")
+
+
+def test_the_full_access_that_an_earlier_operator_gave_implicitly_is_withdrawn(broker, namespace):
+    """The permissions and the status are those that the operator of commit 4983503 leaves."""
     broker.declare("User", "implicit")
-    warned(namespace, "implicit", "has full access to every virtual host")
-    assert "All" in namespace.kubectl("get", USER, "implicit").split()
-    broker.declare("User", "implicit", access="None")
+    broker.http("PUT", "permissions", "/", "implicit", body={"configure": ".*", "write": ".*", "read": ".*"})
+    namespace.kubectl("patch", USER, "implicit", "--subresource=status", "--type=merge", "--patch", '{"status": {"access": "All"}}')
+    until(lambda: namespace.get(USER, "implicit")["status"]["access"] == "None", "the new status", 90, pause=0.5)
     assert vhosts_of(broker, "implicit") == []
+
+
+def test_full_access_lasts_only_while_the_spec_asks_for_it(broker, namespace):
+    broker.declare("User", "explicit", access="All")
+    assert "/" in vhosts_of(broker, "explicit") and "All" in namespace.kubectl("get", USER, "explicit").split()
+    broker.declare("User", "explicit")
+    assert vhosts_of(broker, "explicit") == []
+    broker.declare("User", "explicit", access="None")
+    assert "warnings" not in namespace.get(USER, "explicit")["status"]
     with pytest.raises(Refused, match="access and permissions are mutually exclusive"):
         broker.declare("User", "both", access="All", permissions=[{"read": ".*"}])
 

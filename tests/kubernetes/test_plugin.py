@@ -26,7 +26,7 @@ def broker(namespace, tmp_path_factory):
         "metadata": {"annotations": {"example.org/agent": "planted-annotation"}},
         "spec": {"containers": [{"name": "broker", "env": [{"name": "LICENCE", "value": "planted-variable"}]}]},
     }
-    config = {"users": [{"name": "ann", "password": "planted-config"}], "limits": {"queues": 4321}}
+    config = {"users": [{"name": "ann", "password": "planted-config", "permissions": []}], "limits": {"queues": 4321}}
     broker = Broker(namespace).apply(replicas=3, tls={"secretName": "pair"}, podOverlay=overlay, config=config)
     namespace.until_condition("brokercluster", "broker", "AllReplicasReady", deadline=180)
     broker.declare("Queue", "orders", messageAgeWarningSeconds=1)

@@ -22,9 +22,9 @@ def authority(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def broker(namespace, authority):
-    """A broker that gets TLS when it has run without. Its user `app` names no permissions."""
+    """A broker that gets TLS when it has run without."""
     broker = Broker(namespace).make(serviceAccountLogins=True)
-    broker.declare("User", "app")
+    broker.declare("User", "app", access="All")
     namespace.apply(authority.secret(f"broker.{namespace.name}.svc"))
     namespace.patch("brokercluster", "broker", {"spec": {"tls": {"secretName": "pair"}}})
     broker.until_ready()

@@ -339,10 +339,10 @@ def test_grants_survive_a_restore_and_withdrawn_ones_do_not_return(teams, admin,
     eventually(lambda: api.request("GET", "users/ads_app")[0] == 404, "the deletion of a former tenant's user")
 
 
-def test_an_upgrade_of_the_operator_changes_no_access(installation, place, tmp_path):
+def test_an_upgrade_of_the_operator_changes_no_stated_access(installation, place, tmp_path):
     previous, broker = Path(provided("PREVIOUS_OPERATOR")), Broker(place)
     trusted = Team(f"{place.name}-trusted", broker).make()
-    resources = [trusted.resource("Vhost", "own"), trusted.resource("User", "app", tags=["administrator"])]
+    resources = [trusted.resource("Vhost", "own"), trusted.resource("User", "app", tags=["administrator"], access="All")]
     nodes.load_binary(previous / "fairlead-operator", "fairlead-operator", "localhost/fairlead-operator:previous", tmp_path)
     try:
         installation.helm("upgrade", "fairlead", previous / "charts/fairlead", *IMAGES, *RESOURCES, "--set", "image.tag=previous")

@@ -102,7 +102,7 @@ impl Declared for Bridge {
         self.spec.deletion_policy
     }
 
-    fn ready_message(status: &DeclaredStatus) -> String {
+    fn ready_message(&self, status: &DeclaredStatus) -> String {
         format!("the bridge is {}", status.bridge.as_ref().map_or("ready", |bridge| &bridge.state))
     }
 

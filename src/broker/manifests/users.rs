@@ -23,7 +23,7 @@ pub(super) fn user(source: &mut Source, conversion: &mut Conversion) -> Outcome 
     let spec = json!({
         "name": name,
         "tags": source.texts("spec.tags")?,
-        // Without this, a User that lists no permissions would have full access.
+        // Without this, a tenant's User would have full access to its virtual hosts, and any other would get a warning.
         "access": "None",
         "limits": compact(json!({
             "maxConnections": source.limit("spec.limits.connections")?,
