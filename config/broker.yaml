@@ -294,7 +294,8 @@ authentication:
   guest_from_anywhere: false
 
 # The list of users. Your list replaces the default list, so `guest` exists only if you include it. Changes also apply
-# to open connections. A user without the `permissions` field has full access. [reload]
+# to open connections. Without `permissions`, a user cannot connect, except that `guest` and administrators have full
+# access. [reload]
 #   name               The user name; 1 to 255 bytes.
 #   password           The password. Quote it, so that YAML reads it as a string.
 #   password_file      Instead of `password`, a file with the password. Restart the broker after you change that file.

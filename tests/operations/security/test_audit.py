@@ -28,7 +28,8 @@ def test_logins_and_refused_ones(broker, connect, issuer, name, face):
     assert_from_here(broker.logged("login refused: wrong password", audit="refusal", user=name))
     broker.admin("DELETE", "permissions", "/", name)
     outcome(connect, face, broker, name)
-    broker.logged("access refused", audit="refusal", user=name, reason="access to virtual host '/' is refused")
+    reason = broker.logged("access refused", audit="refusal", user=name)["reason"]
+    assert reason.startswith("access to virtual host '/' is refused, because the user has no permissions there; add ")
 
 
 def test_a_renewed_token(broker, connect, issuer, name):
@@ -142,7 +143,8 @@ def test_no_secret_is_in_the_log_the_data_or_the_api(start, connect, issuer, for
 
 @pytest.mark.parametrize("form", ["text", "json"])
 def test_names_stay_text(start, connect, issuer, form):
-    broker = start(logging={"level": "debug", "format": form}, token_issuers=[issuer.entry()], users=[user(ODD, tags=["management"])])
+    users = [user(ODD, tags=["management"], permissions=[ALL])]
+    broker = start(logging={"level": "debug", "format": form}, token_issuers=[issuer.entry()], users=users)
     broker.add_user("ann", configure=r"^qmf\.")
     for face in FACES:
         outcome(connect(face, broker, ODD).declare_exchange, ODD + face.__name__)

@@ -7,7 +7,7 @@ import pytest
 from proton.utils import BlockingConnection, LinkDetached
 
 from operations.backends.services import HttpService
-from operations.security.broker import user
+from operations.security.broker import ALL, user
 from operations.security.faces import DONE, PROTOCOLS, Amqp010, outcome, round_trip
 from support.waiting import TIMEOUT
 
@@ -16,7 +16,7 @@ from support.waiting import TIMEOUT
 def broker(start):
     with closing(HttpService()) as service:
         service.denied = {"secrets"}
-        yield start(users=[user("inside")], auth_backends={"order": ["http"], "http": service.urls})
+        yield start(users=[user("inside", permissions=[ALL])], auth_backends={"order": ["http"], "http": service.urls})
 
 
 @pytest.mark.parametrize("face", PROTOCOLS)

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from operations.security.broker import api, basic, user
+from operations.security.broker import ALL, api, basic, user
 from operations.security.faces import DONE, PROTOCOLS, Amqp091, Http, Qmf, outcome, round_trip
 from support.waiting import until
 
@@ -132,7 +132,8 @@ def assert_limited(broker, connect):
 
 
 def test_limits_in_a_file(start, connect):
-    broker = start(users=[user("ann", limits={"max-connections": 1})], topology={"vhosts": [{"name": "shop", "limits": {"max-queues": 1}}]})
+    ann = user("ann", permissions=[{"vhost": "shop", **ALL}], limits={"max-connections": 1})
+    broker = start(users=[ann], topology={"vhosts": [{"name": "shop", "limits": {"max-queues": 1}}]})
     assert_limited(broker, connect)
     del broker.settings["users"][1]["limits"], broker.settings["topology"]["vhosts"][0]["limits"]
     broker.reload()

@@ -1,5 +1,6 @@
 """Users without permissions, patterns, topic permissions, and changes that meet open connections."""
 
+import re
 import signal
 
 import pytest
@@ -33,6 +34,7 @@ def settings():
     tagged = {"tags": ["management"]}
     users = [
         user("keyless", **tagged),
+        user("guest", **tagged),
         user("empty", permissions=[], **tagged),
         user("shopper", permissions=[{"vhost": "shop", **ALL}], **tagged),
         user("reader", permissions=[{"read": ".*"}], **tagged),
@@ -49,10 +51,68 @@ def depth(broker, queue):
 @pytest.mark.parametrize("face", [*PROTOCOLS, Http])
 @pytest.mark.parametrize(
     ("who", "vhost", "allowed"),
-    [("keyless", "/", True), ("keyless", "shop", True), ("empty", "/", False), ("shopper", "/", False), ("shopper", "shop", True)],
+    [
+        ("keyless", "/", False),
+        ("keyless", "shop", False),
+        ("empty", "/", False),
+        ("shopper", "/", False),
+        ("shopper", "shop", True),
+        ("guest", "shop", True),
+        ("admin", "shop", True),
+    ],
 )
 def test_virtual_hosts_of_users_in_a_file(broker, connect, name, face, who, vhost, allowed):
     assert outcome(lambda: connect(face, broker, who, vhost=vhost).declare_queue(name)) == (DONE if allowed else face.CLOSED)
+
+
+def locked_out(broker):
+    """The finding about users without permissions, if there is one."""
+    return next((it for it in broker.admin("GET", "findings") if it["code"] == "no_permissions"), None)
+
+
+def quoted_line(text):
+    return re.search("`(permissions: .*?)`", text)[1]
+
+
+@pytest.mark.parametrize("source", ["finding", "log"])
+def test_the_line_that_a_finding_and_a_refused_login_name_gives_access(start, connect, source):
+    broker = start(users=[user("app"), user("guest"), user("viewer", tags=["monitoring"], permissions=[])])
+    finding = until(lambda: locked_out(broker), "the finding", pause=0.2)
+    assert finding["summary"] == "These users cannot connect, because they have no permissions: 'app'."
+    assert outcome(connect, Amqp091, broker, "app") == Amqp091.CLOSED
+    line = quoted_line(finding["action"] if source == "finding" else broker.logged("access refused", user="app")["reason"])
+    broker.configure(broker.as_yaml().replace('"name": "app",', f'"name": "app", {line},'))
+    until(lambda: not locked_out(broker), "the end of the finding", pause=0.2)
+    round_trip(connect(Amqp091, broker, "app"), "orders")
+
+
+def test_a_stored_user_without_permissions_is_reported_once_it_is_refused(start, connect):
+    broker = start(topology={"vhosts": [{"name": "shop"}]})
+    broker.add_user("elsewhere", vhost="shop")
+    for who in ("unused", "app"):
+        broker.admin("PUT", "users", who, password=PASSWORD)
+    assert [outcome(connect, Amqp091, broker, who) for who in ("elsewhere", "app")] == [Amqp091.CLOSED] * 2
+    assert until(lambda: locked_out(broker), "the finding", pause=0.2)["summary"].endswith(" permissions: 'app'.")
+    broker.permit("app")
+    until(lambda: not locked_out(broker), "the end of the finding", pause=0.2)
+
+
+def test_a_configured_user_without_the_key_has_only_the_permissions_that_are_set_over_http(start, connect):
+    broker = start(users=[user("app")], topology={"vhosts": [{"name": "shop"}]})
+    broker.permit("app")
+    round_trip(client := connect(Amqp091, broker, "app"), "orders")
+    assert outcome(connect, Amqp091, broker, "app", vhost="shop") == Amqp091.CLOSED
+    broker.admin("DELETE", "permissions", "/", "app")
+    assert client.await_close() == Amqp091.CLOSED
+
+
+def test_a_configured_administrator_loses_its_full_access_with_its_tag(start, connect):
+    broker = start(users=[user("ann", tags=["administrator"])])
+    client = connect(Amqp091, broker, "ann")
+    broker.settings["users"][1]["tags"] = ["monitoring"]
+    broker.reload()
+    assert client.await_close() == Amqp091.CLOSED
+    assert broker.request("GET", api("queues"), headers=basic("ann"))[0] == 200
 
 
 def test_an_unknown_virtual_host_of_0_10_needs_permissions_in_the_default_one(broker, connect, issuer):
@@ -304,7 +364,7 @@ def test_http_forgets_tags_passwords_and_users_at_once(broker, connect, name):
 
 @each_protocol
 def test_a_change_of_the_file_holds_for_open_connections(start, connect, face):
-    broker = start(users=[user("ann"), user("bob")])
+    broker = start(users=[user(who, permissions=[ALL]) for who in ("ann", "bob")])
     ann, bob = connect(face, broker, "ann"), connect(face, broker, "bob")
     ann.publish("amq.direct", "key")
     broker.settings["users"][1:] = [user("ann", permissions=[{"read": ".*"}])]

@@ -57,7 +57,7 @@ def settings():
         "bindings": [{"source": "amq.direct", "destination": "orders", "vhost": "hidden"}],
     }
     users = [user(tag, tags=[] if tag == "none" else [tag], permissions=[ALL]) for tag in TAGS]
-    return {"users": [*users, user("keyless")], "topology": topology, "policies": [{"name": "p", "vhost": "hidden", **POLICY}]}
+    return {"users": [*users, user("guest")], "topology": topology, "policies": [{"name": "p", "vhost": "hidden", **POLICY}]}
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -92,8 +92,8 @@ def test_lists_leave_out_the_virtual_hosts_of_others(broker, connect, name, kind
 
 
 def test_connections_of_others_and_snapshots_are_for_administrators(broker, connect, tmp_path):
-    client = connect(Amqp091, broker, "keyless", vhost="hidden")
-    path = api("connections", broker.connection_of("keyless")["name"])
+    client = connect(Amqp091, broker, "guest", vhost="hidden")
+    path = api("connections", broker.connection_of("guest")["name"])
     assert broker.request("GET", path, headers=basic("management"))[0] in (403, 404)
     for tag in TAGS[:-1]:
         assert broker.request("DELETE", path, headers=basic(tag))[0] == 403
@@ -102,9 +102,9 @@ def test_connections_of_others_and_snapshots_are_for_administrators(broker, conn
     assert client.await_close() == ("connection", 320)
 
 
-@pytest.mark.parametrize("who", [*TAGS, "keyless"])
+@pytest.mark.parametrize("who", [*TAGS, "guest"])
 def test_settings_and_connections_by_qmf(broker, connect, issuer, name, who):
-    expected = DONE if who in ("administrator", "keyless") else Qmf.FORBIDDEN
+    expected = DONE if who in ("administrator", "guest") else Qmf.FORBIDDEN
     console = connect(Qmf, broker, who)
     console.method("getLogLevel")
     assert outcome(console.method, "setLogLevel", level="info") == expected

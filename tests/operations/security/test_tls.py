@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import PrivateFormat
 from pika import spec
 
-from operations.security.broker import PASSWORD, Broker, basic, user
+from operations.security.broker import ALL, PASSWORD, Broker, basic, user
 from operations.security.faces import DONE, PROTOCOLS, Amqp010, Amqp091, outcome, round_trip
 from operations.security.issuers import rsa_key
 from support.certificates import SERVER, Authority, files
@@ -69,7 +69,7 @@ def test_a_slow_reader_gets_everything_and_holds_up_nobody(broker, connect, name
 
 @each_protocol
 def test_on_plain_port_takes_both_kinds(start, connect, face):
-    broker = start(tls={"on_plain_port": True}, users=[user("plain"), user("tls")])
+    broker = start(tls={"on_plain_port": True}, users=[user(who, permissions=[ALL]) for who in ("plain", "tls")])
     for who, tls in (("plain", False), ("tls", True)):
         round_trip(connect(face, broker, who, tls=tls, port=broker.port), who)
         assert broker.connection_of(who)["ssl"] is tls
@@ -117,7 +117,7 @@ def test_a_key_that_does_not_fit_stops_the_start(tmp_path, authority):
 
 @pytest.mark.parametrize("rule", USER_FROM)
 def test_user_from(start, connect, authority, rule):
-    users = [{"name": name, "passwordless": True} for name in USER_FROM.values()]
+    users = [{"name": name, "passwordless": True, "permissions": [ALL]} for name in USER_FROM.values()]
     broker = start(users=users, tls={"client_authorities": authority.file, "user_from": rule})
     names = [x509.RFC822Name(USER_FROM["email"]), x509.DNSName("ann.test"), x509.DNSName("admin"), x509.UniformResourceIdentifier(USER_FROM["uri"])]
     for face in PROTOCOLS:

@@ -54,8 +54,8 @@ impl Caller {
         }
     }
 
-    /// The tags `policymaker` and `monitoring` include `management`, but only where the user has an explicit permission. A
-    /// configured user without entries may do everything over AMQP, and may be meant as a read-only login here.
+    /// The tags `policymaker` and `monitoring` include `management`, but only where the user has an explicit permission. An
+    /// unrestricted user, such as `guest`, may do everything over AMQP, and may be meant as a read-only login here.
     pub(super) fn as_manager(&self, state: &AppState, vhost: &str) -> Result<Actor, Fault> {
         self.tagged(MANAGERS).or_else(|fault| match &self.requester {
             Requester::User(identity, principal)

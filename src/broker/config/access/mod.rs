@@ -134,7 +134,7 @@ pub struct User {
     pub credential: Credential,
     /// The tags, which decide what the user may do over HTTP, for example `administrator`.
     pub tags: Vec<String>,
-    /// What the user may do; `None` is everything.
+    /// What the user may do; `None` if the key is missing.
     pub permissions: Option<Vec<Permission>>,
     /// The keys that the user may use at topic exchanges.
     pub topics: Vec<TopicPermission>,

@@ -8,11 +8,13 @@
 //! - `authorization`: the permissions of a connection
 //! - `reserved`: the queues and exchanges that only their protocol may change
 //! - `explain`: the patterns behind a decision
+//! - `lockouts`: the users whose permissions are missing
 //! - `stamp`: ties an HTTP session to its password
 //! - `quota`: the resource limits of a connection
 
 mod authorization;
 mod explain;
+mod lockouts;
 mod logins;
 mod quota;
 pub(crate) mod reserved;
@@ -27,17 +29,16 @@ use crate::model::{ADMINISTRATOR, TopicPermission};
 use crate::runtime::events::Actor;
 use crate::runtime::{Runtime, audit};
 use crate::topology::{VirtualHost, VirtualHosts};
-use fairlead_auth::GUEST;
 use fairlead_auth::backend::Permissions;
 use fairlead_auth::failed_logins::FailedLogins;
 use fairlead_auth::needs::{Need, Right};
 use fairlead_auth::rights::{Rights, Topic};
 use fairlead_auth::variables::Variables;
-use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::settings::ExchangeKind;
+use fairlead_kernel::{Refusal, Time};
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 
@@ -92,6 +93,8 @@ pub(crate) struct AccessControl {
     failed_logins: Mutex<FailedLogins>,
     /// Rank: leaf.
     user_usage: Mutex<quota::UserUsage>,
+    /// The users that could not open a virtual host, and until when that is reported. Rank: leaf.
+    refused_users: Mutex<BTreeMap<Arc<str>, Time>>,
 }
 
 impl AccessControl {
@@ -110,6 +113,7 @@ impl AccessControl {
             compiled: Mutex::default(),
             failed_logins: Mutex::default(),
             user_usage: Mutex::default(),
+            refused_users: Mutex::default(),
         }
     }
 
@@ -193,14 +197,7 @@ impl AccessControl {
 
     /// Whether a user may do everything where no permission is set. `None` if there is no such user.
     pub(crate) fn is_unrestricted(&self, user: &str) -> Option<bool> {
-        let settings = self.runtime.settings();
-        if settings.authentication.users.contains_key(user) {
-            return Some(!settings.access.permissions.contains_key(user));
-        }
-        let is_anonymous = user == GUEST
-            && settings.authentication.anonymous
-            && !settings.authentication.anonymous_needs_guest;
-        self.logins.administered_user(user).map(|user| !user.restricted).or(is_anonymous.then_some(true))
+        self.metadata.load().is_unrestricted(&self.runtime.settings(), user)
     }
 
     /// Refuses a change to a reserved object, unless the user is an administrator.

@@ -1,4 +1,4 @@
-//! Support for the sessions and the permission check of the HTTP API.
+//! Support for the sessions, the permission check and the findings of the HTTP API.
 
 use super::{Administration, Identity};
 use crate::access::{Decision, PasswordStamp, Principal};
@@ -6,6 +6,7 @@ use fairlead_auth::LoginFault;
 use fairlead_auth::backend::Grant;
 use fairlead_auth::needs::Need;
 use fairlead_kernel::session::Transport;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -50,6 +51,11 @@ impl Administration {
     /// Finds the rule that grants or denies a permission to a user's AMQP connections.
     pub fn explain_permission(&self, user: &str, vhost: &str, need: Need<'_>) -> Decision {
         self.services().access().explain(user, &vhost.into(), need)
+    }
+
+    /// The users without any permission that were recently refused, or whose configuration lacks the key `permissions`.
+    pub fn locked_out_users(&self) -> BTreeSet<Arc<str>> {
+        self.services().access().locked_out_users()
     }
 
     /// Sets the function that answers the HTTP APIs of other nodes. It must not block. Only the first call has an effect.

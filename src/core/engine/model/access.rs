@@ -81,7 +81,7 @@ impl Limit {
 /// Permissions and limits that a configuration file has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeclaredAccess {
-    /// All permissions of a user, by the user's name. A user of the file who is not here may do everything.
+    /// All permissions of a user, by the user's name. Only the users with the key `permissions` are listed.
     pub permissions: BTreeMap<String, Vec<Permission>>,
     /// Topic permissions of all users.
     pub topics: Vec<TopicPermission>,

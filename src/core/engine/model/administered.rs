@@ -318,6 +318,17 @@ impl AdministeredState {
         self.users.get(name).filter(|user| user.exists(settings))
     }
 
+    /// Whether a user may do everything where no permission is set. `None` if there is no such user.
+    pub(crate) fn is_unrestricted(&self, settings: &Settings, name: &str) -> Option<bool> {
+        let authentication = &settings.authentication;
+        if let Some(user) = authentication.users.get(name) {
+            let is_privileged = name == GUEST || user.tags.iter().any(|tag| tag == ADMINISTRATOR);
+            return Some(is_privileged && !settings.access.permissions.contains_key(name));
+        }
+        let is_anonymous = name == GUEST && authentication.anonymous && !authentication.anonymous_needs_guest;
+        self.user(settings, name).map(|user| !user.restricted).or(is_anonymous.then_some(true))
+    }
+
     /// A number that rises if a user is deleted and created again. `None` if there is no such user.
     pub(crate) fn user_generation(&self, name: &str) -> Option<u64> {
         self.users.contains_key(name).then(|| self.user_generations.get(name).copied().unwrap_or(0))

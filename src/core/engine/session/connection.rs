@@ -3,7 +3,6 @@
 use super::output;
 use crate::access::Quota;
 use crate::connections::{ConsumerDescription, Description, Entry, Transactions};
-use crate::model::explain;
 use crate::runtime::counters::Counter;
 use crate::runtime::events::{Actor, BrokerEvent};
 use crate::runtime::outbox::TakenEvents;
@@ -412,8 +411,10 @@ impl Connection {
             let access = caller.services.access();
             let admitted =
                 caller.authorization.rights_in(access, &host).and_then(|_| access.count_connection(&host));
-            admitted
-                .inspect_err(|refusal| audit::refusal(&caller.own_actor(), host.name(), &explain(refusal)))?;
+            admitted.inspect_err(|refusal| {
+                let reason = access.record_refused_connection(caller.authorization.principal(), refusal, now);
+                audit::refusal(&caller.own_actor(), host.name(), &reason);
+            })?;
         }
         self.enter_host(host, now);
         Ok(Reply::Done)

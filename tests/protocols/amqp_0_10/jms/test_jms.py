@@ -38,7 +38,7 @@ def test_all_cases_are_looked_at(outcomes):
 
 USERS = """
 authentication: {mechanisms: [SCRAM-SHA-256, SCRAM-SHA-1, PLAIN]}
-users: [{name: ann, password: "horse"}]
+users: [{name: ann, password: "horse", permissions: [{configure: ".*", write: ".*", read: ".*"}]}]
 """
 # Those that the client knows.
 MECHANISMS = {"6.4.0": ["SCRAM-SHA-256", "SCRAM-SHA-1", "PLAIN"], "0.18": ["PLAIN"]}

@@ -114,7 +114,7 @@ pub(super) fn put(
 pub(super) fn delete(view: View<'_>, name: &str) -> Decided {
     if view.settings.authentication.users.contains_key(name) && view.state.user(view.settings, name).is_some()
     {
-        // The stored permissions stay, because they may be what restricts the file's user.
+        // The stored permissions stay, because they apply to a user for which the file has none.
         let replaced = User { built_in: true, restricted: true, ..User::default() };
         return Ok((DELETED, vec![AdministeredChange::User(name.into(), Arc::new(replaced))]));
     }
@@ -155,9 +155,7 @@ pub(super) fn delete_permission(view: View<'_>, vhost: &str, user: &str) -> Deci
         return Err(Subject(Thing::Permission, user).not_found());
     }
     // The deletion would not revoke anything, and could grant everything.
-    if view.settings.authentication.users.contains_key(user)
-        || view.state.user(view.settings, user).is_some_and(|user| !user.restricted)
-    {
+    if view.state.is_unrestricted(view.settings, user) == Some(true) {
         return Err(Subject(Thing::Permission, user).invalid(
             "the user's access without this entry",
             "unrestricted".to_owned(),
