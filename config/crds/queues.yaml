@@ -344,8 +344,8 @@ spec:
                 type: integer
               restricted:
                 description: |-
-                  Users only. True if the spec has ever listed permissions. An empty list then means no access instead
-                  of full access.
+                  Users only. True if the spec has ever listed permissions. For a tenant's user, an empty list then
+                  means no access instead of full access to the tenant's virtual hosts.
                 type: boolean
               savedBindings:
                 description: >-

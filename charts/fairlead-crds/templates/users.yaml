@@ -145,8 +145,8 @@ spec:
                 default: []
                 description: |-
                   The user's permissions, with one entry per virtual host. The user's Secret names the first entry's
-                  virtual host. A user that has never had an entry has full access to every virtual host, unless
-                  `access` is `None`. For a tenant's user, that covers only the tenant's virtual hosts.
+                  virtual host. Without entries and without `access`, the user has no access. Only a tenant's user that has
+                  never had an entry has full access to the tenant's virtual hosts.
                 items:
                   description: A user's permissions in one virtual host.
                   properties:
@@ -405,8 +405,8 @@ spec:
                 type: integer
               restricted:
                 description: |-
-                  Users only. True if the spec has ever listed permissions. An empty list then means no access instead
-                  of full access.
+                  Users only. True if the spec has ever listed permissions. For a tenant's user, an empty list then
+                  means no access instead of full access to the tenant's virtual hosts.
                 type: boolean
               savedBindings:
                 description: >-
