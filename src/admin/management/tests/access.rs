@@ -19,9 +19,18 @@ fn check(port: &Port, peer: &str, headers: &[(&str, &str)], expected: [u16; 5]) 
     assert_eq!(statuses, expected, "{peer} {headers:?}");
 }
 
+/// A port whose policymaker may use the virtual host `/`, but none of its queues.
+fn port_with_policymaker() -> Port {
+    let port = Port::new(|_, _| {});
+    let nothing = r#"{"configure":"","write":"","read":""}"#;
+    assert_eq!(port.ask_as_guest("PUT /api/permissions/%2F/maker", nothing).status, 201);
+    port
+}
+
 #[test]
 fn tags_grant_rights_and_local_clients_keep_theirs() {
-    let port = Port::new(|_, _| {});
+    check(&Port::new(|_, _| {}), HERE, &[POLICYMAKER], [200, 403, 403, 403, 403]);
+    let port = port_with_policymaker();
     check(&port, HERE, &[], [200, 404, 401, 401, 401]);
     check(&port, HERE, &[WATCHER], [200, 403, 403, 403, 403]);
     check(&port, HERE, &[POLICYMAKER], [200, 403, 403, 201, 403]);
@@ -34,7 +43,7 @@ fn tags_grant_rights_and_local_clients_keep_theirs() {
 
 #[test]
 fn from_elsewhere_only_probes_and_metrics_need_no_login() {
-    let port = Port::new(|_, _| {});
+    let port = port_with_policymaker();
     for open in ["GET /health/live", "GET /health/ready", "GET /metrics"] {
         assert_eq!(port.ask(ELSEWHERE, open, &[], "").status, 200, "{open}");
     }

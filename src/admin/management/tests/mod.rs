@@ -12,7 +12,6 @@ use axum::body::{Body, to_bytes};
 use axum::extract::ConnectInfo;
 use axum::http::{HeaderMap, Request};
 use axum::{Extension, Router};
-use fairlead_engine::administration::Permission;
 use fairlead_engine::auth::{Authentication, DeclaredUser, Secret};
 use fairlead_engine::{Broker, Settings};
 use fairlead_kernel::Origin;
@@ -90,13 +89,7 @@ impl Port {
             trust: watch::channel(Trust { loopback: true, anonymous_reads: false }).1,
         };
         change(&mut options, &mut authentication);
-        let mut settings = Settings { authentication, ..Settings::default() };
-        // The policymaker may use the virtual host, but none of its queues.
-        let [configure, write, read] = Default::default();
-        let permission =
-            Permission { vhost: "/".to_owned(), user: "maker".to_owned(), configure, write, read };
-        settings.access.permissions.insert("maker".to_owned(), vec![permission]);
-        broker.reload(settings).unwrap();
+        broker.reload(Settings { authentication, ..Settings::default() }).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         Port { router: router(broker, options, crate::Listeners::default()), runtime }
     }
