@@ -142,6 +142,7 @@ pub fn segment(text: &str) -> String {
 pub enum Method<'a> {
     Put(&'a Value),
     Patch(&'a Value),
+    Post(&'a Value),
     Delete,
 }
 
@@ -331,6 +332,7 @@ impl Api {
         let response = match method {
             Method::Put(body) => send(self.agent.put(&url), body),
             Method::Patch(body) => send(self.agent.patch(&url), body),
+            Method::Post(body) => send(self.agent.post(&url), body),
             Method::Delete => self.logged_in(self.agent.delete(&url)).header("prefer", PREFERENCE).call(),
         };
         let response = accepted(&url, response)?;

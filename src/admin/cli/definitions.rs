@@ -1,7 +1,7 @@
 //! `fairlead ctl definitions`: exports and imports definitions.
 
-use super::api::{Api, CtlError, segment};
-use super::objects::{Confirmation, describe_preview, standard_input};
+use super::api::{Api, CtlError, Method, segment};
+use super::objects::{Call, Confirmation, describe_preview, standard_input};
 use clap::Subcommand;
 use fairlead_api::definitions_text;
 use serde_json::{Value, json};
@@ -63,16 +63,16 @@ impl Definitions {
                 let dry_run = confirmation.dry_run;
                 // An earlier broker refuses the parameter, and the digest of an earlier import must stay the same.
                 let start = if *start_bridges { "&start_bridges=true" } else { "" };
-                let (path, content) =
-                    (format!("{}?dry_run={dry_run}{start}", path(vhost.as_deref())), load(file)?);
-                let digest = if_changed.then(|| digest(&path, &content));
+                let (path, content) = (path(vhost.as_deref()), load(file)?);
+                let digest = if_changed.then(|| digest(&format!("{path}?dry_run=false{start}"), &content));
                 if let Some(digest) = &digest
                     && was_imported(api, digest)?
                 {
                     eprintln!("these definitions were imported before, so nothing was changed");
                     return Ok(if json { "{}\n".to_owned() } else { String::new() });
                 }
-                let imported = api.post(&if dry_run { path } else { confirmation.path(&path) }, &content)?;
+                let (call, path) = (Call { api, json }, path + &start.replace('&', "?"));
+                let (_, imported) = confirmation.send(&call, Method::Post(&content), &path, None)?;
                 if let Some(digest) = digest {
                     api.put(&format!("global-parameters/{IMPORTED}"), &json!({ "value": digest }))?;
                 }

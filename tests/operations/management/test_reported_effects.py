@@ -296,3 +296,14 @@ def test_the_undelivered_messages_of_a_bridge_include_the_unconfirmed_ones(node,
     until(lambda: [api.get("bridges/%2F/b")[it] for it in ("unconfirmed", "undelivered")] == [4, 4])
     api.post("bridges/%2F/b/pause")
     until(lambda: api.get("bridges/%2F/b")["undelivered"] == 4)
+
+
+def test_an_import_asks_on_a_terminal_and_reports_its_effects_to_a_script(node, api, invoices, tmp_path):
+    file = tmp_path / "definitions.json"
+    file.write_text(json.dumps({"policies": [{"vhost": "/", "name": "cap", "pattern": "^invoices$", "definition": {"max-length": 1}}]}))
+    with terminal(node, f"definitions import {file} --start-bridges", code=3) as user:
+        assert "up to 2 messages lost" in user.read()
+        user.answer("n\n")
+    assert lengths(api)["invoices"] == 3
+    output = script(node, f"definitions import {file}")
+    assert "up to 2 messages lost" in output and "A tie of priorities removes the dead-letter route" in output

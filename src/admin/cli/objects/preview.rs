@@ -33,7 +33,7 @@ fn with_parameter(path: &str, parameter: &str) -> String {
 
 impl Confirmation {
     /// Appends the query parameter of the option, if one is given.
-    pub fn path(&self, path: &str) -> String {
+    fn path(&self, path: &str) -> String {
         match &self.confirm {
             Some(token) => with_parameter(path, &format!("confirm={}", segment(token))),
             None if self.dry_run => with_parameter(path, "dry_run=true"),

@@ -70,7 +70,7 @@ pub struct Imported {
     /// What could not be created or changed at startup, and why.
     #[serde(skip)]
     pub failed: Vec<String>,
-    /// Only in a dry run: the effects on the messages in existing queues.
+    /// The effects on existing queues. Except in a dry run, it is omitted if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) preview: Option<Box<Preview>>,
 }
@@ -237,7 +237,7 @@ pub(crate) async fn take(
     }
     let bytes = body.read(MOST_BYTES, 1).await?;
     let mode = Mode::new(dry_run, confirm)?;
-    let forecast = if mode == Mode::Unchecked { None } else { Some(Forecast::new(&state).await) };
+    let forecast = Some(Forecast::new(&state).await);
     let administration = Arc::clone(&state.administration);
     let work = move || {
         let file = file::of_request(&bytes)?;
