@@ -306,6 +306,13 @@ groups:
         annotations:
           summary: "{{ or $labels.app_kubernetes_io_instance $labels.broker }} is repeatedly rejecting logins"
           runbook: docs/operating/alerts.md#fairleadloginsrefused
+      - alert: FairleadUsersWithoutPermissions
+        expr: max without (code) (fairlead:finding{code="no_permissions"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ or $labels.app_kubernetes_io_instance $labels.broker }} has users that cannot connect, because they have no permissions"
+          runbook: docs/operating/alerts.md#fairleaduserswithoutpermissions
       - alert: FairleadConfigurationRefused
         expr: max without (code) (fairlead:finding{code="configuration_refused"})
         for: 5m

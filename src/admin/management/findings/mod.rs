@@ -9,6 +9,7 @@
 //! - `streams`, `fair_keys`: what only the node that runs a queue knows.
 //! - `nodes`, `bridges`, `quotas`: the symptoms of nodes, bridges and virtual hosts.
 //! - `refusals`: publishers and users that keep being refused.
+//! - `permissions`: users that cannot connect.
 //! - `tracker`: decides when symptoms become findings, by the timings of `kinds`.
 //! - `published`: the result, as requests read it.
 //! - `metrics`: the result, as alerts read it.
@@ -21,6 +22,7 @@ mod fair_keys;
 mod kinds;
 pub(crate) mod metrics;
 mod nodes;
+mod permissions;
 mod policies;
 mod published;
 mod queues;
@@ -110,6 +112,7 @@ impl Rounds {
         symptoms.extend(nodes::of_this_node(state, &self.scan));
         symptoms.extend(nodes::of_other_nodes(state));
         symptoms.extend(quotas::symptoms(state));
+        symptoms.extend(permissions::symptom(state));
         symptoms.extend(self.losses.symptoms(state).chain(nodes::of_certificates(
             state,
             listeners,
