@@ -291,7 +291,7 @@ impl Fault {
             | Fault::LoginNotFromThere(_) => (StatusCode::UNAUTHORIZED, "not_authorised"),
             Fault::TagNeeded { .. }
             | Fault::OtherSite
-            | Fault::Refused(Refusal::Forbidden(_) | Refusal::ForbiddenHost(_)) => {
+            | Fault::Refused(Refusal::Forbidden(_) | Refusal::ForbiddenHost(_) | Refusal::NoPermissions(_)) => {
                 (StatusCode::FORBIDDEN, "not_authorised")
             }
             Fault::Refused(Refusal::Unavailable(_))

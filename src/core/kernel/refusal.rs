@@ -204,6 +204,12 @@ pub enum Refusal {
     /// The user has no permissions in this virtual host.
     #[error("access to virtual host '{0}' is refused")]
     ForbiddenHost(String),
+    /// The user cannot open this virtual host, and has no permissions in any other.
+    #[error(
+        "the user has no permissions; add `permissions: [{{vhost: '{0}', configure: '.*', write: '.*', read: '.*'}}]` to \
+         its entry in the configuration or to its User resource"
+    )]
+    NoPermissions(String),
     /// The cluster cannot do that now.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),

@@ -119,6 +119,7 @@ pub(crate) fn of_refusal(refusal: &Refusal) -> Fault {
         Refusal::LoginRefused
         | Refusal::Forbidden(_)
         | Refusal::ForbiddenHost(_)
+        | Refusal::NoPermissions(_)
         | Refusal::UserId { .. } => Code::UNAUTHORIZED_ACCESS,
         Refusal::SessionWindow(_) | Refusal::Unsupported(_) => Code::NOT_IMPLEMENTED,
         Refusal::Branch(fault) => match fault {

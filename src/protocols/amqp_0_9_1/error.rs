@@ -102,6 +102,7 @@ const ON_DEFAULT_EXCHANGE: &str = "operation not permitted on the default exchan
 
 /// The error for a refusal of the engine. `vhost` is the connection's virtual host, `user` its user.
 pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
+    let refused_host = |name: &str| format!("access to vhost '{name}' refused for user '{user}'");
     use ReplyCode as Code;
     let (code, text) = match refusal {
         Refusal::NotFound(resource, name) => {
@@ -140,15 +141,12 @@ pub(crate) fn of_refusal(refusal: &Refusal, vhost: &str, user: &str) -> Fault {
         | Refusal::SeveralNodes
         | Refusal::UnknownNode(_) => (Code::PreconditionFailed, refusal.to_string()),
         Refusal::NoVirtualHost(name) => (Code::NotAllowed, format!("vhost {name} not found")),
-        Refusal::LoginRefused => {
-            (Code::AccessRefused, format!("access to vhost '{vhost}' refused for user '{user}'"))
-        }
+        Refusal::LoginRefused => (Code::AccessRefused, refused_host(vhost)),
         Refusal::Forbidden(what) => {
             (Code::AccessRefused, format!("{what} in vhost '{vhost}' refused for user '{user}'"))
         }
-        Refusal::ForbiddenHost(name) => {
-            (Code::NotAllowed, format!("access to vhost '{name}' refused for user '{user}'"))
-        }
+        Refusal::NoPermissions(name) => (Code::NotAllowed, format!("{}: {refusal}", refused_host(name))),
+        Refusal::ForbiddenHost(name) => (Code::NotAllowed, refused_host(name)),
         Refusal::UserId { claimed, user } => (
             Code::PreconditionFailed,
             format!("user_id property set to '{claimed}' but authenticated user was '{user}'"),

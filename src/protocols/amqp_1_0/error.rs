@@ -61,6 +61,7 @@ impl From<Refusal> for Fault {
             | Refusal::UserId { .. }
             | Refusal::Forbidden(_)
             | Refusal::ForbiddenHost(_)
+            | Refusal::NoPermissions(_)
             | Refusal::DefaultExchange
             | Refusal::Internal(_) => amqp_error::UNAUTHORIZED_ACCESS,
             Refusal::Invalid(_) => amqp_error::INVALID_FIELD,

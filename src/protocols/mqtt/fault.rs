@@ -87,6 +87,7 @@ impl From<Refusal> for Fault {
             Refusal::LoginRefused => reason::BAD_LOGIN,
             Refusal::Forbidden(_)
             | Refusal::ForbiddenHost(_)
+            | Refusal::NoPermissions(_)
             | Refusal::NoVirtualHost(_)
             | Refusal::Locked(_) => reason::NOT_AUTHORIZED,
             // The usual text names a transaction, which a client with QoS 2 knows nothing about.

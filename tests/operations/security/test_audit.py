@@ -29,7 +29,7 @@ def test_logins_and_refused_ones(broker, connect, issuer, name, face):
     broker.admin("DELETE", "permissions", "/", name)
     outcome(connect, face, broker, name)
     reason = broker.logged("access refused", audit="refusal", user=name)["reason"]
-    assert reason.startswith("access to virtual host '/' is refused, because the user has no permissions there; add ")
+    assert reason.startswith("the user has no permissions; add ")
 
 
 def test_a_renewed_token(broker, connect, issuer, name):

@@ -3,6 +3,7 @@
 import re
 import signal
 
+import pika
 import pytest
 
 from operations.security.broker import ALL, PASSWORD, api, basic, user
@@ -74,13 +75,16 @@ def quoted_line(text):
     return re.search("`(permissions: .*?)`", text)[1]
 
 
-@pytest.mark.parametrize("source", ["finding", "log"])
+@pytest.mark.parametrize("source", ["finding", "log", "client"])
 def test_the_line_that_a_finding_and_a_refused_login_name_gives_access(start, connect, source):
     broker = start(users=[user("app"), user("guest"), user("viewer", tags=["monitoring"], permissions=[])])
     finding = until(lambda: locked_out(broker), "the finding", pause=0.2)
     assert finding["summary"] == "These users cannot connect, because they have no permissions: 'app'."
     assert outcome(connect, Amqp091, broker, "app") == Amqp091.CLOSED
-    line = quoted_line(finding["action"] if source == "finding" else broker.logged("access refused", user="app")["reason"])
+    with pytest.raises(pika.exceptions.ProbableAccessDeniedError) as refused:
+        pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", broker.port, credentials=pika.PlainCredentials("app", PASSWORD)))
+    texts = {"finding": finding["action"], "log": broker.logged("access refused", user="app")["reason"], "client": str(refused.value)}
+    line = quoted_line(texts[source])
     broker.configure(broker.as_yaml().replace('"name": "app",', f'"name": "app", {line},'))
     until(lambda: not locked_out(broker), "the end of the finding", pause=0.2)
     round_trip(connect(Amqp091, broker, "app"), "orders")

@@ -1,7 +1,6 @@
 //! Finds users that cannot connect because their permissions were probably forgotten, and names the remedy.
 
 use super::{AccessControl, Principal};
-use crate::model::explain;
 use fairlead_kernel::{Refusal, Time};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,23 +10,22 @@ use std::time::Duration;
 const REPORTED_FOR: Duration = Duration::from_mins(10);
 
 impl AccessControl {
-    /// Records that a connection could not open its virtual host, and returns the reason for the audit log.
+    /// Records that a connection could not open its virtual host. Returns a refusal that names the remedy if the user
+    /// has no permissions at all.
     pub(crate) fn record_refused_connection(
         &self,
         principal: Option<&Principal>,
-        refusal: &Refusal,
+        refusal: Refusal,
         now: Time,
-    ) -> String {
+    ) -> Refusal {
         let stored = principal.filter(|principal| principal.has_internal_permissions());
-        let (Refusal::ForbiddenHost(vhost), Some(principal)) = (refusal, stored) else {
-            return explain(refusal);
-        };
+        let (Refusal::ForbiddenHost(vhost), Some(principal)) = (&refusal, stored) else { return refusal };
         self.refused_users.lock().insert(Arc::clone(&principal.name), now.after(REPORTED_FOR));
-        format!(
-            "{refusal}, because the user has no permissions there; add \
-             `permissions: [{{vhost: '{vhost}', configure: '.*', write: '.*', read: '.*'}}]` to its entry in the \
-             configuration or to its User resource, or else use `fairlead ctl permissions set`"
-        )
+        if self.locked_out_users().contains(&principal.name) {
+            Refusal::NoPermissions(vhost.clone())
+        } else {
+            refusal
+        }
     }
 
     /// The users without any permission that were recently refused, or whose configuration lacks the key `permissions`.

@@ -23,6 +23,7 @@ pub fn explain(refusal: &Refusal) -> String {
         | Refusal::TooMany { .. }
         | Refusal::Forbidden(_)
         | Refusal::ForbiddenHost(_)
+        | Refusal::NoPermissions(_)
         | Refusal::UserId { .. }
         | Refusal::NoReplyConsumer
         | Refusal::SessionWindow(_)

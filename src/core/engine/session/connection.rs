@@ -3,6 +3,7 @@
 use super::output;
 use crate::access::Quota;
 use crate::connections::{ConsumerDescription, Description, Entry, Transactions};
+use crate::model::explain;
 use crate::runtime::counters::Counter;
 use crate::runtime::events::{Actor, BrokerEvent};
 use crate::runtime::outbox::TakenEvents;
@@ -411,10 +412,11 @@ impl Connection {
             let access = caller.services.access();
             let admitted =
                 caller.authorization.rights_in(access, &host).and_then(|_| access.count_connection(&host));
-            admitted.inspect_err(|refusal| {
-                let reason = access.record_refused_connection(caller.authorization.principal(), refusal, now);
-                audit::refusal(&caller.own_actor(), host.name(), &reason);
-            })?;
+            admitted
+                .map_err(|refusal| {
+                    access.record_refused_connection(caller.authorization.principal(), refusal, now)
+                })
+                .inspect_err(|refusal| audit::refusal(&caller.own_actor(), host.name(), &explain(refusal)))?;
         }
         self.enter_host(host, now);
         Ok(Reply::Done)

@@ -124,7 +124,9 @@ impl Connection {
                 self.timers.clear_deadline();
                 self.send_open_ok();
             }
-            Err(refusal @ (Refusal::ForbiddenHost(_) | Refusal::TooMany { .. })) => {
+            Err(
+                refusal @ (Refusal::ForbiddenHost(_) | Refusal::NoPermissions(_) | Refusal::TooMany { .. }),
+            ) => {
                 self.refuse_connection(CloseCode::CONNECTION_FORCED, &refusal, now);
             }
             Err(refusal) => {

@@ -58,6 +58,7 @@ impl Response {
             }
             Refusal::Forbidden(_)
             | Refusal::ForbiddenHost(_)
+            | Refusal::NoPermissions(_)
             | Refusal::SystemExchange(_)
             | Refusal::DefaultExchange
             | Refusal::TooMany { .. } => (Status::Forbidden, refusal.to_string()),

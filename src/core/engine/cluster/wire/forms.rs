@@ -331,6 +331,9 @@ pub(crate) enum RefusalForm {
     /// Sent as `Invalid`, which older nodes know.
     #[serde(rename = "Invalid", skip_deserializing)]
     NeedsQuorum(String),
+    /// Only the node of a client refuses this.
+    #[serde(skip)]
+    NoPermissions(String),
 }
 
 #[derive(Serialize, Deserialize)]
