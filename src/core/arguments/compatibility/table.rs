@@ -97,6 +97,9 @@ pub(super) static TABLE: &[(Place, &[Row])] = &[
         (Works, "global_parameters", "Imported, except `mqtt_port_to_vhost_mapping` and `mqtt_default_vhosts`, which are listed in `left_out`."),
         (Works, "parameters", "Limits, operator policies, shovels and federation upstreams are imported. Others are listed in `left_out`."),
         (Works, "fairlead_bridges", "The bridges of a Fairlead export that RabbitMQ does not have."),
-        (Harmless, "rabbit_version rabbitmq_version product_name product_version rabbitmq_definition_format original_cluster_name original_vhost_name explanation description metadata limits fairlead_format incomplete", "Describes the export."),
+        (Works, "rabbit_version rabbitmq_version", "From version 4, quorum queues get the defaults of RabbitMQ 4."),
+        (Works, "metadata", "In the export of one virtual host, the default queue type `quorum` is imported."),
+        (Works, "incomplete", "The import reports what a Fairlead export lacks."),
+        (Harmless, "product_name product_version rabbitmq_definition_format original_cluster_name original_vhost_name explanation description limits fairlead_format", "Describes the export."),
     ]),
 ];
