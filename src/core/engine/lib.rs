@@ -43,6 +43,7 @@ pub use model::explain;
 pub use model::{DeclarationRules, DeclaredHost, Settings};
 pub use queue::Addressed;
 pub use queue::REPLY_PREFIX;
+pub use queue::WithDeaths;
 pub use runtime::LOW_ON_DISK;
 pub use runtime::LOW_ON_MEMORY;
 pub use runtime::LogLimit;

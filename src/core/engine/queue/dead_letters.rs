@@ -341,7 +341,10 @@ impl Queues {
         extra: &[String],
         scratch: &mut Scratch,
     ) -> Vec<Arc<QueueCell>> {
-        let reader = self.runtime.readers().of(message.origin);
+        let reader = &super::WithDeaths {
+            reader: self.runtime.readers().of(message.origin),
+            overlay: message.overlay.as_deref(),
+        };
         let mut keys: Vec<&str> = vec![&message.routing_key];
         keys.extend(extra.iter().map(String::as_str));
         let routable =

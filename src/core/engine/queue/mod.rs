@@ -4,7 +4,7 @@
 //! - `placement`: where a queue is stored, and the interface to other nodes
 //! - `apply`: applies topology commands to queues
 //! - `effects`, `follow_up`, `scratch`: the work that follows a step on a queue, after its lock is released
-//! - `dead_letters`, `leaving`, `stalled_retries`: messages on their way to other queues
+//! - `dead_letters`, `death_headers`, `leaving`, `stalled_retries`: messages on their way to other queues
 //! - `deletion`: deletes queues
 //! - `closing`: the queues in the last phase of a move
 //! - `paging`, `stream_reads`: load messages that are only on disk
@@ -18,6 +18,7 @@ mod cell;
 mod closing;
 mod consumers;
 mod dead_letters;
+mod death_headers;
 mod delayed_confirms;
 mod deletion;
 mod effects;
@@ -40,6 +41,8 @@ pub(crate) use consumers::internal::{INTERNAL_BYTES, INTERNAL_MESSAGES, Internal
 pub(crate) use consumers::reply_to::REPLY_BYTES;
 pub use consumers::reply_to::REPLY_PREFIX;
 pub(crate) use consumers::session_window::SessionWindow;
+pub use death_headers::WithDeaths;
+pub(crate) use death_headers::death_header;
 pub(crate) use delayed_confirms::{ConfirmsToDelay, add_confirm_to_delay, queues_to_wait_for};
 pub use deletion::DeleteIf;
 pub(crate) use deletion::{EmptyingQueue, is_other_half};

@@ -1,5 +1,6 @@
 //! Decides which messages a search finds.
 
+use crate::queue::death_header;
 use fairlead_kernel::message::{Body, DeathReason, HeaderValue, Overlay};
 use fairlead_kernel::queue::{Cursor, EntryState};
 use fairlead_kernel::selector::{MessageProperties, Operand, Properties, Selector};
@@ -100,20 +101,13 @@ impl Properties for AsDelivered<'_> {
 }
 
 fn added_header<'a>(overlay: &'a Overlay, name: &str) -> Option<Operand<'a>> {
-    let (first, last) = (overlay.first_death.as_ref(), overlay.deaths.first());
-    let text: &str = match name {
-        "x-first-death-queue" => &first?.0,
-        "x-first-death-reason" => first?.1.name(),
-        "x-first-death-exchange" => &first?.2,
-        "x-last-death-queue" => &last?.queue,
-        "x-last-death-reason" => last?.reason.name(),
-        "x-last-death-exchange" => &last?.exchange,
-        _ => match &overlay.headers.iter().find(|(header, _)| **header == *name)?.1 {
-            HeaderValue::Number(number) => return i64::try_from(*number).ok().map(Operand::Exact),
-            HeaderValue::Text(text) => text,
-        },
-    };
-    Some(Operand::Text(text.into()))
+    if let Some(text) = death_header(overlay, name) {
+        return Some(Operand::Text(text.into()));
+    }
+    match &overlay.headers.iter().find(|(header, _)| **header == *name)?.1 {
+        HeaderValue::Number(number) => i64::try_from(*number).ok().map(Operand::Exact),
+        HeaderValue::Text(text) => Some(Operand::Text((&**text).into())),
+    }
 }
 
 fn body_contains(body: Body<'_>, text: &str) -> bool {

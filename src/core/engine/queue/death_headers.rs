@@ -1,0 +1,76 @@
+//! The headers that summarise a message's deaths. They are added at delivery, so the stored head does not have them, but
+//! exchanges and selectors must see them.
+
+use fairlead_kernel::Value;
+use fairlead_kernel::message::{HeadReader, Overlay};
+use fairlead_kernel::properties::CommonProperties;
+
+const NAMES: [&str; 6] = [
+    "x-first-death-queue",
+    "x-first-death-reason",
+    "x-first-death-exchange",
+    "x-last-death-queue",
+    "x-last-death-reason",
+    "x-last-death-exchange",
+];
+
+/// The value of one of these headers. Returns `None` for any other name, and for a message that has not died.
+pub(crate) fn death_header<'a>(overlay: &'a Overlay, name: &str) -> Option<&'a str> {
+    let (first, last) = (overlay.first_death.as_ref(), overlay.deaths.first());
+    Some(match name {
+        "x-first-death-queue" => &first?.0,
+        "x-first-death-reason" => first?.1.name(),
+        "x-first-death-exchange" => &first?.2,
+        "x-last-death-queue" => &last?.queue,
+        "x-last-death-reason" => last?.reason.name(),
+        "x-last-death-exchange" => &last?.exchange,
+        _ => return None,
+    })
+}
+
+/// Reads a head for routing, as if it had the headers of the message's deaths.
+pub struct WithDeaths<'a> {
+    /// The reader of the message's protocol.
+    pub reader: &'a dyn HeadReader,
+    /// The message's overlay, which has its deaths.
+    pub overlay: Option<&'a Overlay>,
+}
+
+impl WithDeaths<'_> {
+    fn added(&self, name: &str) -> Option<Value> {
+        death_header(self.overlay?, name).map(|text| Value::Text(text.to_owned()))
+    }
+}
+
+impl HeadReader for WithDeaths<'_> {
+    fn header(&self, head: &[u8], name: &str) -> Option<Value> {
+        self.added(name).or_else(|| self.reader.header(head, name))
+    }
+
+    fn headers(&self, head: &[u8]) -> Vec<(String, Value)> {
+        let mut headers = self.reader.headers(head);
+        headers.retain(|(name, _)| self.added(name).is_none());
+        headers.extend(NAMES.into_iter().filter_map(|name| Some((name.to_owned(), self.added(name)?))));
+        headers
+    }
+
+    fn time_to_live(&self, head: &[u8]) -> Option<u64> {
+        self.reader.time_to_live(head)
+    }
+
+    fn extra_keys(&self, head: &[u8], hidden: bool) -> Vec<String> {
+        self.reader.extra_keys(head, hidden)
+    }
+
+    fn priority(&self, head: &[u8]) -> u8 {
+        self.reader.priority(head)
+    }
+
+    fn common(&self, head: &[u8]) -> CommonProperties {
+        self.reader.common(head)
+    }
+
+    fn message_id(&self, head: &[u8]) -> Option<Value> {
+        self.reader.message_id(head)
+    }
+}
