@@ -3,6 +3,7 @@
 
 pub mod compatibility;
 pub mod declare;
+pub mod policy_scope;
 pub mod size;
 #[cfg(test)]
 mod tests;

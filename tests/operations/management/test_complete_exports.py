@@ -101,3 +101,31 @@ def test_the_export_of_one_virtual_host_keeps_the_default_type_on_which_its_clie
         arguments = {name: value for name, value in JOBS.items() if name != "x-queue-type"}
         node.connect(virtual_host=vhost).channel().queue_declare("jobs", durable=True, arguments=arguments)
         export = api.get(f"definitions/{vhost}")
+
+
+def policy(name, priority, definition, applies_to="queues"):
+    return {"vhost": "/", "name": name, "pattern": f"^{name}", "priority": priority, "apply-to": applies_to, "definition": definition}
+
+
+@pytest.mark.parametrize(
+    ("definition", "expected"),
+    [
+        ({"delivery-limit": 3}, ["low", "q", "low"]),
+        ({"queue-mode": "lazy", "max-length": 2}, ["q", "low", "low"]),
+        ({"max-age": "1h", "max-length-bytes": 3}, ["low", "low", "q"]),
+        ({"message-ttl": 1000, "max-length-bytes": 3}, ["q", "q.quorum_queues", "low"]),
+        ({"delivery-limit": 3, "max-age": "1h"}, ["low", "low", "low"]),
+        ({"max-length-bytes": 3}, ["q", "q", "q"]),
+    ],
+)
+def test_an_imported_policy_skips_the_queue_types_that_rabbitmq_4_has_skipped(api, definition, expected):
+    kinds = ["classic", "quorum", "stream"]
+    export = {
+        "rabbitmq_version": "4.2.5",
+        "queues": [{"vhost": "/", "name": f"q-{kind}", "arguments": {"x-queue-type": kind}} for kind in kinds],
+        "policies": [policy("q", 1, definition), policy("low", 0, {"max-length-bytes": 10**9}) | {"pattern": ""}],
+    }
+    report = api.post("definitions", **export)
+    assert [api.get(f"queues/%2F/q-{kind}")["policy"] for kind in kinds] == expected
+    assert any("RabbitMQ" in it for it in report.get("warnings", []) + report["left_out"]) == ("low" in expected)
+    assert api.post("definitions", **export)["changed"] == []

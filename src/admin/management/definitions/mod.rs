@@ -3,6 +3,7 @@
 //! - `file`: decodes the text of a file.
 //! - `sections`: parses the file one object at a time.
 //! - `read`: converts objects to commands.
+//! - `policies`: gives the policies of RabbitMQ 4 the scope that they had there.
 //! - `existing`: determines what a command would change.
 //! - `plan`: validates the commands, and then executes them.
 //! - `bridges`: imports and exports shovels, federation upstreams and other bridges.
@@ -14,6 +15,7 @@ mod existing;
 mod export;
 mod file;
 mod plan;
+mod policies;
 mod read;
 mod sections;
 mod startup;

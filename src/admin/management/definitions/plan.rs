@@ -91,9 +91,11 @@ impl Plan {
         let (existing, mut trial) = (Existing::of(administration), administration.trial());
         let mut plan = Plan { forecast, ..Plan::default() };
         let mut overwritten = HashSet::new();
-        definitions.for_each(|Entry { place, fields, size, commands, left_out }| {
-            let mut bytes = left_out.iter().map(|line| 200 + 4 * line.len()).sum::<usize>() + commands.len();
+        definitions.for_each(|Entry { place, fields, size, commands, left_out, warnings }| {
+            let mut bytes = left_out.iter().chain(&warnings).map(|line| 200 + 4 * line.len()).sum::<usize>()
+                + commands.len();
             plan.report.left_out.extend(left_out);
+            plan.report.warnings.extend(warnings);
             for command in commands {
                 let mut difference = existing.difference(&command, administration, &mut trial);
                 if difference != Difference::None {

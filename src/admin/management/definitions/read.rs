@@ -1,5 +1,6 @@
 //! Reads definitions in the form that RabbitMQ exports, and turns them into commands.
 
+use super::policies::{describe, narrow};
 use super::sections::{Sections, parse_object, wrong_kind};
 use crate::answers::Fault;
 use crate::api::exchanges::NewExchange;
@@ -21,7 +22,7 @@ use fairlead_engine::auth::{HashAlgorithm, PasswordHash, Secret};
 use fairlead_kernel::router::MAX_WEIGHT;
 use fairlead_kernel::settings::{Destination, Limits, QueueKind, is_bridge_queue};
 use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind, is_predeclared};
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 /// The field for limits that RabbitMQ does not have.
@@ -55,6 +56,8 @@ pub(super) struct Entry<'f> {
     pub(super) commands: Vec<Command>,
     /// What has no counterpart here.
     pub(super) left_out: Vec<String>,
+    /// What is imported in another form.
+    pub(super) warnings: Vec<String>,
 }
 
 /// The state of one pass over a file.
@@ -62,6 +65,9 @@ pub(super) struct Entry<'f> {
 struct Reader {
     commands: Vec<Command>,
     left_out: Vec<String>,
+    warnings: Vec<String>,
+    /// The names of the streams so far, by virtual host.
+    streams: HashMap<String, Vec<String>>,
     /// The queues and exchanges that were left out, with their virtual hosts. Their bindings are left out too.
     missing: HashSet<(String, Destination)>,
     /// The consistent-hash exchanges, whose binding keys are weights.
@@ -186,7 +192,8 @@ impl<'t> Definitions<'t> {
                     .map_err(|fault| place.fault(&fault))?;
                 let (commands, left_out) =
                     (std::mem::take(&mut reader.commands), std::mem::take(&mut reader.left_out));
-                visit(Entry { place, fields: &fields, size, commands, left_out })
+                let warnings = std::mem::take(&mut reader.warnings);
+                visit(Entry { place, fields: &fields, size, commands, left_out, warnings })
             })?;
         }
         Ok(())
@@ -210,7 +217,14 @@ impl<'t> Definitions<'t> {
             default_queue_type,
             protected: None,
         }];
-        visit(Entry { place: Place("metadata", 0), fields: &fields, size, commands, left_out: Vec::new() })
+        visit(Entry {
+            place: Place("metadata", 0),
+            fields: &fields,
+            size,
+            commands,
+            left_out: Vec::new(),
+            warnings: Vec::new(),
+        })
     }
 
     /// The major version of the RabbitMQ that has exported the file. Fairlead's exports name version 3.
@@ -431,6 +445,11 @@ impl Reader {
             {
                 **settings = with_defaults;
             }
+            if let Command::DeclareQueue { vhost, name, settings, .. } = &command
+                && settings.kind == QueueKind::Stream
+            {
+                self.streams.entry(vhost.clone()).or_default().push(name.clone());
+            }
             self.commands.push(command);
             return Ok(());
         };
@@ -492,10 +511,21 @@ impl Reader {
             .filter(|(key, _)| compatibility::Place::PolicyKey.warning(key).is_some());
         self.left_out
             .extend(planned.map(|(key, _)| format!("{key} of {of} (the key is stored but has no effect)")));
-        self.commands.push(match kind {
-            PolicyKind::Regular => Command::PutPolicy { vhost, policy },
-            PolicyKind::Operator => Command::PutOperatorPolicy { vhost, policy },
-        });
+        let (definition, streams) =
+            (fields.object("definition")?, self.streams.get(&vhost).map_or(&[][..], Vec::as_slice));
+        let narrowed = self
+            .is_of_rabbitmq_4
+            .then(|| narrow(&policy, &Vec::from_iter(definition.names()), streams))
+            .flatten();
+        match narrowed.as_deref() {
+            None => {}
+            Some([]) => self.left_out.push(format!("{of}, because RabbitMQ applied it to no queue type")),
+            Some(narrowed) => self.warnings.push(format!("{of}: {}", describe(narrowed))),
+        }
+        self.commands.extend(narrowed.unwrap_or_else(|| vec![policy]).into_iter().map(|policy| match kind {
+            PolicyKind::Regular => Command::PutPolicy { vhost: vhost.clone(), policy },
+            PolicyKind::Operator => Command::PutOperatorPolicy { vhost: vhost.clone(), policy },
+        }));
         Ok(())
     }
 

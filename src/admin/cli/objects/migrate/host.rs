@@ -89,8 +89,11 @@ impl Host {
 
     /// Whether a queue has the delivery limit and the priorities of RabbitMQ 4, which no argument or policy shows.
     pub(super) fn has_quorum_defaults(&self, queue: &Value) -> bool {
-        queue["rabbitmq_4_quorum_defaults"] == true
-            || (queue["type"] == "quorum" && self.is_rabbitmq() && self.major_version() >= 4)
+        queue["rabbitmq_4_quorum_defaults"] == true || (queue["type"] == "quorum" && self.is_rabbitmq_4())
+    }
+
+    pub(super) fn is_rabbitmq_4(&self) -> bool {
+        self.is_rabbitmq() && self.major_version() >= 4
     }
 
     pub(super) fn has_statistics(&self) -> bool {

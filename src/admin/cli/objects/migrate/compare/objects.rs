@@ -6,6 +6,8 @@ use crate::api::CtlError;
 use crate::objects::migrate::host::{Host, Objects, if_revealed, is_own_exchange, is_shared, is_stream};
 use crate::objects::migrate::sessions::{self, is_session, merged_name};
 use crate::objects::migrate::text;
+use fairlead_arguments::policy_scope::PolicyScope;
+use fairlead_kernel::topology::AppliesTo;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -49,6 +51,9 @@ pub(super) fn compare(direction: Direction<'_>, found: &mut Comparison) -> Resul
         for (name, object) in ours {
             let changed = |other: &Value| {
                 let mut names = changed(object, other, fields);
+                let old_broker =
+                    if direction.is_return { (target, other, object) } else { (source, object, other) };
+                names.retain(|name| *name != "apply-to" || !is_narrowed(old_broker));
                 // The old broker's queues cannot be given the defaults for a return.
                 let lacks_defaults = source.has_quorum_defaults(object) && !target.has_quorum_defaults(other);
                 names.extend((lacks_defaults && !direction.is_return).then_some(QUORUM_DEFAULTS));
@@ -153,6 +158,19 @@ fn changed<'a>(ours: &'a Value, theirs: &Value, fields: &[&'a str]) -> Vec<&'a s
     let is_weaker = ours["type"] == "quorum" && theirs["type"] != "quorum";
     names.extend((is_weaker || is_stream(ours) != is_stream(theirs)).then_some("type"));
     names
+}
+
+/// Whether an import has limited a policy of RabbitMQ 4 to the queue types that had it there.
+fn is_narrowed((host, original, imported): (&Host, &Value, &Value)) -> bool {
+    let applies_to = |policy: &Value| {
+        AppliesTo::NAMES.iter().find(|(name, _)| policy["apply-to"] == *name).map(|(_, it)| *it)
+    };
+    let keys =
+        Vec::from_iter(original["definition"].as_object().into_iter().flatten().map(|(key, _)| key.as_str()));
+    let scope = PolicyScope::in_rabbitmq_4(applies_to(original).unwrap_or_default(), &keys);
+    host.is_rabbitmq_4()
+        && !scope.skipped.is_empty()
+        && scope.applied.first().copied() == applies_to(imported)
 }
 
 /// The bindings that `others` lack.
