@@ -101,3 +101,21 @@ def test_a_repaired_message_is_not_dropped_as_part_of_a_cycle(node):
         layout.repair(line)
         layout.fail()
     layout.assert_is_dead(b"order")
+
+
+@pytest.mark.parametrize(
+    "header", [{"x-first-death-queue": "work"}, {"x-last-death-queue": "work"}, {"x-first-death-reason": "rejected"}], ids=lambda it: next(iter(it))
+)
+def test_a_headers_exchange_routes_a_dead_letter_by_its_death_before_and_after_a_retry(node, header):
+    channel = node.channel()
+    channel.exchange_declare("dlx", "headers")
+    channel.queue_declare("work", arguments={"x-dead-letter-exchange": "dlx"})
+    for queue, match in (("dead", header), ("other", dict.fromkeys(header, "other"))):
+        channel.queue_declare(queue)
+        channel.queue_bind(queue, "dlx", "", {"x-match": "all-with-x", **match})
+    channel.basic_publish("", "work", b"job", pika.BasicProperties(headers=dict.fromkeys(header, "other")))
+    for _ in range(2):
+        channel.basic_reject(get_one(channel, "work", auto_ack=False).method.delivery_tag, requeue=False)
+        wait_depth(channel, "dead", 1)
+        wait_depth(channel, "other", 0)
+        ctl(node, "queues retry dead")

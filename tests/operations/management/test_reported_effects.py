@@ -307,3 +307,26 @@ def test_an_import_asks_on_a_terminal_and_reports_its_effects_to_a_script(node, 
     assert lengths(api)["invoices"] == 3
     output = script(node, f"definitions import {file}")
     assert "up to 2 messages lost" in output and "A tie of priorities removes the dead-letter route" in output
+
+
+def test_a_terminal_is_asked_before_selected_messages_are_discarded(node, api):
+    fill(node, "q", 3)
+    with terminal(node, "queues discard q --count 1", code=3) as user:
+        assert "deletes up to 1 matching messages" in user.read()
+        assert "nothing was changed" in user.answer("\n")
+    with terminal(node, "queues discard q --count 1") as user:
+        user.read()
+        assert "deleted 1 message" in user.answer("y\n")
+    with terminal(node, "queues discard q --count 1 --yes") as user:
+        assert "deleted 1 message" in user.read()
+    assert "deleted 1 message" in script(node, "queues discard q")
+
+
+def test_a_tie_is_reported_before_its_queue_exists(node, api):
+    tie = "Policy 'retries' has no effect on any queue that matches their pattern, because 'gentle' has the same priority"
+    api.put("policies/%2F/retries", pattern="^invoices$", definition=TO_FAILED)
+    assert "same priority" not in script(node, f"{GENTLE} --priority 1")
+    assert tie in script(node, GENTLE)
+    assert "same priority" not in script(node, """policies set other '^other$' '{"max-length": 1}'""")
+    api.put("vhosts/copy")
+    assert any(tie in it for it in api.post("definitions/copy", **api.get("definitions/%2F"))["preview"]["warnings"])

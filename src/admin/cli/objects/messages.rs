@@ -1,5 +1,6 @@
 //! The commands of `fairlead ctl queues` that read, move or delete selected messages.
 
+use super::preview::confirm;
 use super::{Call, Kind, Named, not_empty, rows_of};
 use crate::api::CtlError;
 use crate::escape::{escaped, is_invisible};
@@ -284,8 +285,20 @@ const TAKEN: &str = "a consumer took them first";
 const DUE: &str = "they became due first";
 
 impl Selection {
-    pub(super) fn discard(&self, call: &Call<'_>, state: Option<State>) -> Result<String, CtlError> {
+    pub(super) fn discard(
+        &self,
+        call: &Call<'_>,
+        state: Option<State>,
+        yes: bool,
+    ) -> Result<String, CtlError> {
         self.check_selector()?;
+        if !yes && call.can_ask() {
+            let how_many = self.count.map_or_else(|| "all".to_owned(), |count| format!("up to {count}"));
+            confirm(&format!(
+                "This deletes {how_many} matching messages from {}. `queues browse` with the same filters shows them.\nProceed?",
+                self.queue.words("queue")
+            ))?;
+        }
         let answer = self.send(call, "discard", [("state", json!(state))])?;
         self.report(call, &answer, "deleted", if state == Some(State::Delayed) { DUE } else { TAKEN })
     }

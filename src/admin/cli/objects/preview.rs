@@ -51,7 +51,7 @@ impl Confirmation {
         conditions: Option<&str>,
     ) -> Result<(StatusCode, Value), CtlError> {
         let whole = conditions.map_or_else(|| path.to_owned(), |query| with_parameter(path, query));
-        let can_ask = !call.json && stdin().is_terminal() && stdout().is_terminal() && stderr().is_terminal();
+        let can_ask = call.can_ask();
         // A script is stopped only by a tie, and every `PUT` that has a preview sets a policy.
         let needs_preview = can_ask || matches!(method, Method::Put(_));
         if self.dry_run || self.confirm.is_some() || self.yes || !needs_preview {
@@ -139,6 +139,11 @@ impl Confirmation {
 }
 
 impl Call<'_> {
+    /// Whether a person runs the command, and not a script.
+    pub(super) fn can_ask(&self) -> bool {
+        !self.json && stdin().is_terminal() && stdout().is_terminal() && stderr().is_terminal()
+    }
+
     fn read_preview(&self, response: &Value) -> Result<Option<Preview>, CtlError> {
         response.get("preview").map(|preview| self.api.parse(preview)).transpose()
     }
@@ -147,7 +152,12 @@ impl Call<'_> {
 /// Shows a preview on the terminal, and fails unless the user agrees.
 fn ask(preview: &Preview, is_limited: bool) -> Result<(), CtlError> {
     let limit = if is_limited { "" } else { ", even if more messages are removed than this shows" };
-    eprint!("{}Proceed{limit}? [y/N] ", describe_effects(preview));
+    confirm(&format!("{}Proceed{limit}?", describe_effects(preview)))
+}
+
+/// Asks a question on the terminal, and fails unless the user agrees.
+pub(super) fn confirm(question: &str) -> Result<(), CtlError> {
+    eprint!("{question} [y/N] ");
     let mut answer = String::new();
     if stdin().read_line(&mut answer).is_ok() && ["y", "yes"].contains(&&*answer.trim().to_lowercase()) {
         return Ok(());

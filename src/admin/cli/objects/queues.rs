@@ -147,6 +147,9 @@ pub enum Queues {
         /// The state of the messages [default: ready]
         #[arg(long)]
         state: Option<State>,
+        /// Do not ask for a confirmation
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Make delayed retries ready now; scheduled messages keep waiting unless --include-scheduled or --id selects them
     Deliver {
@@ -215,7 +218,7 @@ impl Queues {
             Queues::Move { from, destination } => from.run(call, Some(destination)),
             Queues::Retry(from) => from.run(call, None),
             Queues::Summary { queue, conditions, state } => conditions.summarise(call, queue, *state),
-            Queues::Discard { selection, state } => selection.discard(call, *state),
+            Queues::Discard { selection, state, yes } => selection.discard(call, *state, *yes),
             Queues::Deliver { selection, include_scheduled } => selection.deliver(call, *include_scheduled),
         }
     }

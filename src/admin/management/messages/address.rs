@@ -5,6 +5,7 @@
 use super::Failure;
 use super::session::Session;
 use crate::answers::Fault;
+use fairlead_engine::WithDeaths;
 use fairlead_engine::auth::needs::Right;
 use fairlead_kernel::QueueId;
 use fairlead_kernel::hops::PARKED_ADDRESS;
@@ -182,7 +183,8 @@ impl<'a> Addresser<'a> {
 
     /// The queues that the message would reach as a dead letter with this address.
     fn route(&self, message: &Message, [exchange, key]: &Address) -> Vec<&str> {
-        let (reader, head, mut targets) = (self.reader(message), &message.head, Targets::default());
+        let reader = &WithDeaths { reader: self.reader(message), overlay: message.overlay.as_deref() };
+        let (head, mut targets) = (&message.head, Targets::default());
         let has_extra_keys = message.overlay.as_ref().is_none_or(|it| !it.extra_keys_removed);
         let extra = if has_extra_keys { reader.extra_keys(head, true) } else { Vec::new() };
         let keys: Vec<&str> = std::iter::once(&**key).chain(extra.iter().map(String::as_str)).collect();

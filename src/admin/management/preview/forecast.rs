@@ -567,6 +567,9 @@ impl Host {
         if let Some(policy) = policy.filter(|_| self.reached_from.is_none()) {
             precedence.set_written(after, policy);
         }
+        if self.reached_from.is_none() && !self.is_partial {
+            precedence.observe_policies(before.topology(), after);
+        }
         let examined: Vec<_> = if self.is_partial {
             self.queues.keys().filter_map(|name| before.topology().queue(name)).collect()
         } else {

@@ -1,10 +1,13 @@
 //! Finds the queues on which a written policy has no effect, and those whose policy is displaced by a tie of priorities.
 
-use crate::diagnostics::ties::{self, count_queues};
+use super::MAX_LISTED;
+use crate::diagnostics::ties::{self, Tie, count_queues};
 use fairlead_api::preview::Preview;
 use fairlead_arguments::compatibility::Place;
 use fairlead_kernel::Value;
+use fairlead_kernel::settings::QueueKind;
 use fairlead_kernel::topology::{Policy, PolicyKind, QueueRecord, Topology};
+use std::collections::BTreeMap;
 
 /// The name of the queue's policy of this kind.
 pub(super) fn policy_of(queue: &QueueRecord, kind: PolicyKind) -> Option<&str> {
@@ -29,6 +32,8 @@ pub(super) struct Precedence {
     displaced: u64,
     /// The displaced queues that lose their dead-letter route.
     lose_route: u64,
+    /// Describes the new ties between policies with the same pattern.
+    twins: Vec<String>,
 }
 
 impl Precedence {
@@ -40,6 +45,32 @@ impl Precedence {
         let keys = policy.all_limits().keys().filter(|_| is_regular).collect();
         self.is_used = is_regular && after.exchanges().any(|it| it.policy() == Some(name));
         self.written = Some((policy.clone(), keys));
+    }
+
+    /// Notes new policies that have the pattern and the priority of another. They tie on each queue that is declared later.
+    pub(super) fn observe_policies(&mut self, before: &Topology, after: &Topology) {
+        let mut by_rank = BTreeMap::<_, Vec<&Policy>>::new();
+        for policy in after.policies() {
+            by_rank
+                .entry((policy.kind() == PolicyKind::Regular, policy.priority, &policy.pattern))
+                .or_default()
+                .push(policy);
+        }
+        for mut twins in by_rank.into_values().filter(|twins| twins.len() > 1) {
+            twins.sort_by_key(|policy| &policy.name);
+            for (at, loser) in twins.iter().enumerate().take(MAX_LISTED) {
+                let overlaps = |other: &&&Policy| {
+                    [QueueKind::Classic, QueueKind::Quorum, QueueKind::Stream]
+                        .into_iter()
+                        .any(|kind| other.applies_to.has_queues(kind) && loser.applies_to.has_queues(kind))
+                };
+                let Some(winner) = twins[..at].iter().find(overlaps) else { continue };
+                if [*winner, *loser].iter().any(|policy| !before.policies().contains(policy)) {
+                    let tie = Tie { winner, loser }.describe("any queue that matches their pattern");
+                    self.twins.push(format!("{tie}. Policies are not merged."));
+                }
+            }
+        }
     }
 
     /// Counts a queue, and returns the notes about it.
@@ -83,7 +114,9 @@ impl Precedence {
 
     /// Adds the totals and the warnings to a preview.
     pub(super) fn finish(self, preview: &mut Preview) {
-        let Precedence { written, is_used, overruled, partial, displaced, lose_route } = self;
+        let Precedence { written, is_used, overruled, partial, displaced, lose_route, twins } = self;
+        // If existing queues have the tie, the other warnings describe it.
+        preview.warnings.extend(twins.into_iter().filter(|_| displaced + overruled == 0).take(MAX_LISTED));
         (preview.lose_dead_lettering_by_tie, preview.without_effect) = (lose_route, overruled + partial);
         let mut warn = |count: u64, sentence: fn(String) -> String| {
             preview.warnings.extend((count > 0).then(|| sentence(count_queues(count))));
