@@ -119,3 +119,18 @@ def test_a_headers_exchange_routes_a_dead_letter_by_its_death_before_and_after_a
         wait_depth(channel, "dead", 1)
         wait_depth(channel, "other", 0)
         ctl(node, "queues retry dead")
+
+
+@pytest.mark.parametrize("source", ["parked", "old"])
+def test_a_moved_message_returns_to_its_destination_through_the_waiting_queue(node, source):
+    channel = node.channel()
+    channel.queue_declare("wait", arguments={"x-message-ttl": 1, "x-dead-letter-exchange": ""})
+    channel.queue_bind("wait", "amq.fanout")
+    channel.queue_declare("work", arguments={"x-dead-letter-exchange": "amq.fanout"})
+    channel.queue_declare(source)
+    channel.queue_bind(source, "amq.direct", "error")
+    # The waiting queue would drop the key "error", and return the key "old" to the other queue.
+    channel.basic_publish(*{"parked": ("amq.direct", "error"), "old": ("", "old")}[source], b"job")
+    ctl(node, f"queues move {source} work")
+    for _ in range(3):
+        channel.basic_reject(get_one(channel, "work", auto_ack=False).method.delivery_tag, requeue=False)

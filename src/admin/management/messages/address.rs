@@ -21,6 +21,16 @@ use std::sync::Arc;
 /// An exchange and a routing key.
 type Address = [Box<str>; 2];
 
+/// Where a message ends after a failure, from the best case to the worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fate {
+    /// It returns to the queue in which it has failed.
+    Returns,
+    /// Another queue keeps it, or its queue has no dead-letter exchange, so that the key does not matter.
+    Kept,
+    Dropped,
+}
+
 /// Addresses the messages of one batch.
 pub(super) struct Addresser<'a> {
     session: &'a Session,
@@ -119,7 +129,7 @@ impl<'a> Addresser<'a> {
     }
 
     /// The address for a queue in which the message has not failed. Unless the request insists on the message's own
-    /// address, it is the first that the user may write to and that the queue's dead-letter exchange routes.
+    /// address, it is the one with the best [`Fate`] that the user may write to.
     fn address_in_other_queue(
         &self,
         message: &Message,
@@ -144,18 +154,40 @@ impl<'a> Addresser<'a> {
             return Ok(by_name(queue));
         }
         let has_own_key = record.is_some_and(|it| it.effective_limits().dead_letter_key.is_some());
-        let survives = |[_, key]: &Address| {
-            has_own_key
-                || self.dead_letter_address(queue, key).is_none_or(|it| !self.route(message, &it).is_empty())
-        };
-        let mut candidates = original.into_iter().chain([current, by_name(queue)]).filter(survives);
-        candidates.find_map(|address| self.permitted(address).ok()).ok_or_else(|| {
+        let fate = |[_, key]: &Address| if has_own_key { Fate::Kept } else { self.fate(message, queue, key) };
+        let mut candidates: Vec<_> = original
+            .into_iter()
+            .chain([current, by_name(queue)])
+            .map(|address| (fate(&address), address))
+            .collect();
+        candidates.retain(|(fate, _)| *fate != Fate::Dropped);
+        candidates.sort_by_key(|(fate, _)| *fate);
+        candidates.into_iter().find_map(|(_, address)| self.permitted(address).ok()).ok_or_else(|| {
             Fault::Body(format!(
                 "the dead-letter exchange of queue '{queue}' would drop the message if it failed there: bind a queue \
                  for its routing key, or set keep_routing_key to move it anyway"
             ))
             .into()
         })
+    }
+
+    /// What would happen to the message if it failed in `queue` with this key. It passes through each queue in which
+    /// messages expire into a dead-letter exchange, such as the waiting queue of a retry loop.
+    fn fate(&self, message: &Message, queue: &str, key: &str) -> Fate {
+        let Some(first) = self.dead_letter_address(queue, key) else { return Fate::Kept };
+        let (mut reached, mut pending, mut fate) = (BTreeSet::new(), vec![first], Fate::Dropped);
+        while let Some(address) = pending.pop() {
+            for target in self.route(message, &address).into_iter().filter(|it| reached.insert(*it)) {
+                let has_expiry =
+                    self.topology.queue(target).is_some_and(|it| it.effective_limits().message_ttl.is_some());
+                match self.dead_letter_address(target, &address[1]).filter(|_| has_expiry) {
+                    _ if target == queue => return Fate::Returns,
+                    Some(next) => pending.push(next),
+                    None => fate = Fate::Kept,
+                }
+            }
+        }
+        fate
     }
 
     /// The address of a message at the source of the bridge that has parked it.
