@@ -302,7 +302,7 @@ impl Fault {
             | Fault::Move(MoveError::Unavailable(_))
             | Fault::Command(administration::Fault::Unavailable(_)) => (UNAVAILABLE, "unavailable"),
             Fault::NoRequestMemory | Fault::TooLargeForMemory(_) => (UNAVAILABLE, "not_enough_memory"),
-            Fault::Command(administration::Fault::Protected(_)) => {
+            Fault::Command(administration::Fault::Protected(_) | administration::Fault::PolicyChanged(_)) => {
                 (StatusCode::PRECONDITION_FAILED, "precondition_failed")
             }
             Fault::TooManyFailedLogins => (StatusCode::TOO_MANY_REQUESTS, "too_many_requests"),

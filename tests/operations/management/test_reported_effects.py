@@ -7,6 +7,7 @@ import pty
 import select
 import shlex
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 
 import pytest
@@ -319,7 +320,7 @@ def test_a_terminal_is_asked_before_selected_messages_are_discarded(node, api):
         assert "deleted 1 message" in user.answer("y\n")
     with terminal(node, "queues discard q --count 1 --yes") as user:
         assert "deleted 1 message" in user.read()
-    assert "deleted 1 message" in script(node, "queues discard q")
+    assert "deleted 1 message" in script(node, "queues discard q --count 1")
 
 
 def test_a_tie_is_reported_before_its_queue_exists(node, api):
@@ -330,3 +331,15 @@ def test_a_tie_is_reported_before_its_queue_exists(node, api):
     assert "same priority" not in script(node, """policies set other '^other$' '{"max-length": 1}'""")
     api.put("vhosts/copy")
     assert any(tie in it for it in api.post("definitions/copy", **api.get("definitions/%2F"))["preview"]["warnings"])
+
+
+def test_concurrent_updates_of_a_policy_keep_each_others_keys(node, api):
+    keys = {"max-length": 9, "max-delivery-rate": 5, "delivery-limit": 3, "message-ttl": 10**6}
+    for queue in ("a", "b", "c"):
+        path = fill(node, queue)
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda it, queue=queue: script(node, f"queues set-policy {queue} '{json.dumps(dict([it]))}'"), keys.items()))
+        assert api.get(path)["effective_policy_definition"] == keys
+    read = api.get("policies/%2F/a")
+    statuses = [api.request("PUT", "policies/%2F/a", read | {"priority": 1, "replaces": it})[0] for it in ({}, read, read)]
+    assert statuses == [412, 204, 412]

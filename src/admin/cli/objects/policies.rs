@@ -8,6 +8,9 @@ use fairlead_kernel::topology::AppliesTo;
 use serde_json::{Value, json};
 use ureq::http::StatusCode;
 
+/// Each round of concurrent updates has a winner, so this many can all succeed.
+const ATTEMPTS: usize = 32;
+
 #[derive(Debug, Subcommand)]
 pub enum Policies {
     /// List policies
@@ -56,21 +59,36 @@ impl Policies {
             }
             Policies::Update { policy, keys, confirmation } => {
                 let path = policy.path(kind);
-                confirmation.put(call, &path, &with_keys(&call.api.get(&path)?, keys), &policy.words(thing))
+                repeat_if_outdated(|| {
+                    let current = call.api.get(&path)?;
+                    confirmation.put(call, &path, &with_keys(&current, keys, &current), &policy.words(thing))
+                })
             }
             Policies::Delete(policy) => policy.delete(call, kind, thing),
         }
     }
 }
 
-/// The body that sets a policy with these keys added. A null value removes its key.
-fn with_keys(policy: &Value, keys: &Value) -> Value {
+/// Repeats an update whose policy another client has changed since it was read.
+fn repeat_if_outdated(update: impl Fn() -> Result<String, CtlError>) -> Result<String, CtlError> {
+    for _ in 1..ATTEMPTS {
+        match update() {
+            Err(CtlError::Refused { status: StatusCode::PRECONDITION_FAILED, .. }) => {}
+            result => return result,
+        }
+    }
+    update()
+}
+
+/// The body that sets a policy with these keys added, if its name still has the policy `replaces`. A null value removes
+/// its key.
+fn with_keys(policy: &Value, keys: &Value, replaces: &Value) -> Value {
     let mut definition = policy["definition"].as_object().cloned().unwrap_or_default();
     definition.extend(keys.as_object().cloned().unwrap_or_default());
     definition.retain(|_, value| !value.is_null());
     json!({
         "pattern": policy["pattern"], "apply-to": policy["apply-to"], "priority": policy["priority"],
-        "definition": definition,
+        "definition": definition, "replaces": replaces,
     })
 }
 
@@ -82,7 +100,22 @@ pub(super) fn set_for_queue(
     keys: &Value,
     confirmation: &Confirmation,
 ) -> Result<String, CtlError> {
+    repeat_if_outdated(|| try_to_set_for_queue(call, queue, keys, confirmation))
+}
+
+fn try_to_set_for_queue(
+    call: &Call<'_>,
+    queue: &Named,
+    keys: &Value,
+    confirmation: &Confirmation,
+) -> Result<String, CtlError> {
     let named = |name: &str| Named { name: name.to_owned(), vhost: queue.vhost.clone() };
+    // This is read first. If another client creates it after that, the queue has it by the time that the change fails.
+    let (path, mut what) = (queue.path(Kind::Policies), queue.words("policy"));
+    let is_name_taken = match call.api.get(&path) {
+        Err(CtlError::Refused { status: StatusCode::NOT_FOUND, .. }) => false,
+        result => result.map(|_| true)?,
+    };
     let applied = call.api.get(&format!("{}?columns=policy", queue.path(Kind::Queues)))?;
     let applied = applied["policy"].as_str().map(named);
     let mut policy = match &applied {
@@ -95,20 +128,15 @@ pub(super) fn set_for_queue(
         return confirmation.put(
             call,
             &own.path(Kind::Policies),
-            &with_keys(&policy, keys),
+            &with_keys(&policy, keys, &policy),
             &own.words("policy"),
         );
     }
-    let (path, mut what) = (queue.path(Kind::Policies), queue.words("policy"));
-    match call.api.get(&path) {
-        Err(CtlError::Refused { status: StatusCode::NOT_FOUND, .. }) => {}
-        Err(error) => return Err(error),
-        Ok(_) => {
-            let reason = format!(
-                "the queue needs a policy of its own, but {what} exists already; change that one with `fairlead ctl policies update`"
-            );
-            return Err(CtlError::Unmet { output: String::new(), reason });
-        }
+    if is_name_taken {
+        let reason = format!(
+            "the queue needs a policy of its own, but {what} exists already; change that one with `fairlead ctl policies update`"
+        );
+        return Err(CtlError::Unmet { output: String::new(), reason });
     }
     policy["priority"] = policy["priority"].as_i64().map_or(0, |priority| priority + 1).into();
     (policy["pattern"], policy["apply-to"]) = (pattern.into(), "queues".into());
@@ -116,5 +144,5 @@ pub(super) fn set_for_queue(
     if let Some(shared) = applied {
         what = format!("{what}, with a copy of the keys of policy {:?}", shared.name);
     }
-    confirmation.put(call, &path, &with_keys(&policy, keys), &what)
+    confirmation.put(call, &path, &with_keys(&policy, keys, &json!({})), &what)
 }

@@ -204,8 +204,8 @@ impl Subject {
                 let name = holder.name().to_string();
                 subject(Thing::Limit, matches!(holder, Holder::VirtualHost(_)).then_some(&name), &name)
             }
-            Command::PutPolicy { vhost, policy } => subject(Thing::Policy, Some(vhost), &policy.name),
-            Command::PutOperatorPolicy { vhost, policy } => {
+            Command::PutPolicy { vhost, policy, .. } => subject(Thing::Policy, Some(vhost), &policy.name),
+            Command::PutOperatorPolicy { vhost, policy, .. } => {
                 subject(Thing::OperatorPolicy, Some(vhost), &policy.name)
             }
             Command::DeleteOperatorPolicy { vhost, name } => {

@@ -14,7 +14,7 @@ use axum::extract::{Path, State};
 use axum::response::NoContent;
 use fairlead_arguments::compatibility::Place;
 use fairlead_bridge::definition::federation::POLICY_KEYS;
-use fairlead_engine::administration::{Command, PolicyReport};
+use fairlead_engine::administration::{self, Command, PolicyReport, Replaces};
 use fairlead_kernel::settings::{Limits, SETTINGS, Setting, ValueSource};
 use fairlead_kernel::topology::{AppliesTo, PolicyDefinition, PolicyKind};
 use schemars::JsonSchema;
@@ -107,8 +107,9 @@ pub(crate) async fn put(
     mode: Mode,
     body: Body<NewPolicy>,
 ) -> Answer<OrPreview<Stored>> {
+    let replaces = replaced(&state.administration.policies(), (&vhost, &name), body.fields())?;
     let policy = read(PolicyKind::Regular, name, body)?;
-    mode.put(&state, Command::PutPolicy { vhost, policy }, by).await
+    mode.put(&state, Command::PutPolicy { vhost, policy, replaces }, by).await
 }
 
 /// Deletes a policy.
@@ -119,6 +120,27 @@ pub(crate) async fn delete(
     mode: Mode,
 ) -> Answer<OrPreview<NoContent>> {
     mode.apply(&state, Command::DeletePolicy { vhost, name }, by).await
+}
+
+/// Reads the field `replaces`, which has a policy as `GET` has shown it, or an empty object for no policy.
+pub(crate) fn replaced(
+    policies: &[PolicyReport],
+    (vhost, name): (&str, &str),
+    fields: &Fields,
+) -> Result<Replaces, Fault> {
+    let expected = fields.json("replaces");
+    if expected.is_null() {
+        return Ok(Replaces::Anything);
+    }
+    if fields.object("replaces")?.names().next().is_none() {
+        return Ok(Replaces::Nothing);
+    }
+    let found = policies.iter().find(|one| *one.vhost == *vhost && one.definition.name == name);
+    // The engine compares again when it makes the change.
+    found
+        .filter(|found| serde_json::json!(Policy::new(found)) == *expected)
+        .map(|found| Replaces::Policy(Box::new(found.definition.clone())))
+        .ok_or_else(|| Fault::Command(administration::Fault::PolicyChanged(name.to_owned())))
 }
 
 /// Reads a policy, and refuses unknown keys.

@@ -113,7 +113,7 @@ impl Existing {
             Command::PutUser { name, .. } => {
                 self.users.get(name.as_str()).is_some_and(|it| it.of_configuration)
             }
-            Command::PutPolicy { vhost, policy } => {
+            Command::PutPolicy { vhost, policy, .. } => {
                 self.policies.get(&key(vhost, &policy.name)).is_some_and(|it| it.of_configuration)
             }
             _ => false,
@@ -152,12 +152,12 @@ impl Existing {
                 let before = self.permissions.get(&key(&permission.vhost, &permission.user));
                 compared(before, |before| before == permission, Difference::Changed)
             }
-            Command::PutPolicy { vhost, policy } => compared(
+            Command::PutPolicy { vhost, policy, .. } => compared(
                 self.policies.get(&key(vhost, &policy.name)),
                 |before| before.definition == *policy,
                 Difference::Changed,
             ),
-            Command::PutOperatorPolicy { vhost, policy } => compared(
+            Command::PutOperatorPolicy { vhost, policy, .. } => compared(
                 self.operator_policies.get(&key(vhost, &policy.name)),
                 |before| before.definition == *policy,
                 Difference::Changed,

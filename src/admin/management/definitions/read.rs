@@ -17,7 +17,7 @@ use fairlead_arguments::compatibility;
 use fairlead_bridge::definition::Component;
 use fairlead_bridge::pump::Key;
 use fairlead_engine::access::{Holder, Limit};
-use fairlead_engine::administration::{Command, Thing};
+use fairlead_engine::administration::{Command, Replaces, Thing};
 use fairlead_engine::auth::{HashAlgorithm, PasswordHash, Secret};
 use fairlead_kernel::router::MAX_WEIGHT;
 use fairlead_kernel::settings::{Destination, Limits, QueueKind, is_bridge_queue};
@@ -523,8 +523,12 @@ impl Reader {
             Some(narrowed) => self.warnings.push(format!("{of}: {}", describe(narrowed))),
         }
         self.commands.extend(narrowed.unwrap_or_else(|| vec![policy]).into_iter().map(|policy| match kind {
-            PolicyKind::Regular => Command::PutPolicy { vhost: vhost.clone(), policy },
-            PolicyKind::Operator => Command::PutOperatorPolicy { vhost: vhost.clone(), policy },
+            PolicyKind::Regular => {
+                Command::PutPolicy { vhost: vhost.clone(), policy, replaces: Replaces::Anything }
+            }
+            PolicyKind::Operator => {
+                Command::PutOperatorPolicy { vhost: vhost.clone(), policy, replaces: Replaces::Anything }
+            }
         }));
         Ok(())
     }

@@ -8,7 +8,7 @@ use crate::api::policies::{self, NewPolicy};
 use crate::preview::{Forecast, MAX_LISTED, Preview};
 use axum::Json;
 use axum::extract::{Path, State};
-use fairlead_engine::administration::Command;
+use fairlead_engine::administration::{Command, Replaces};
 use fairlead_kernel::topology::PolicyKind;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -50,8 +50,12 @@ async fn preview(
 ) -> Answer<Json<PolicyPreview>> {
     let policy = policies::read(kind, name.clone(), body)?;
     let command = match kind {
-        PolicyKind::Regular => Command::PutPolicy { vhost: vhost.clone(), policy },
-        PolicyKind::Operator => Command::PutOperatorPolicy { vhost: vhost.clone(), policy },
+        PolicyKind::Regular => {
+            Command::PutPolicy { vhost: vhost.clone(), policy, replaces: Replaces::Anything }
+        }
+        PolicyKind::Operator => {
+            Command::PutOperatorPolicy { vhost: vhost.clone(), policy, replaces: Replaces::Anything }
+        }
     };
     let before = state.source.queue_index(&vhost);
     let work = move |mut forecast: Forecast| {

@@ -13,7 +13,7 @@ use crate::preview::{Mode, OrPreview};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::NoContent;
-use fairlead_engine::administration::Command;
+use fairlead_engine::administration::{Command, Replaces};
 use fairlead_kernel::topology::PolicyKind;
 
 /// Lists all operator policies, or those of one virtual host.
@@ -42,8 +42,10 @@ pub(crate) async fn put_or_preview(
     mode: Mode,
     body: Body<NewPolicy>,
 ) -> Answer<OrPreview<Stored>> {
+    let replaces =
+        policies::replaced(&state.administration.operator_policies(), (&vhost, &name), body.fields())?;
     let policy = policies::read(PolicyKind::Operator, name, body)?;
-    mode.put(&state, Command::PutOperatorPolicy { vhost, policy }, by).await
+    mode.put(&state, Command::PutOperatorPolicy { vhost, policy, replaces }, by).await
 }
 
 /// Deletes an operator policy, or previews that.
@@ -64,7 +66,7 @@ pub(crate) async fn put(
     body: Body<NewPolicy>,
 ) -> Answer<Stored> {
     let policy = policies::read(PolicyKind::Operator, name, body)?;
-    changes::put(&state, Command::PutOperatorPolicy { vhost, policy }, by).await
+    changes::put(&state, Command::PutOperatorPolicy { vhost, policy, replaces: Replaces::Anything }, by).await
 }
 
 /// Deletes an operator policy that is addressed as a parameter.

@@ -78,6 +78,8 @@ pub enum Command {
         vhost: String,
         /// The policy.
         policy: PolicyDefinition,
+        /// The policy of that name that the change is based on.
+        replaces: Replaces,
     },
     /// Delete a policy.
     DeletePolicy {
@@ -92,6 +94,8 @@ pub enum Command {
         vhost: String,
         /// The policy.
         policy: PolicyDefinition,
+        /// The policy of that name that the change is based on.
+        replaces: Replaces,
     },
     /// Delete an operator policy.
     DeleteOperatorPolicy {
@@ -218,4 +222,15 @@ impl Command {
             | Command::DeletePolicy { .. } => return None,
         })
     }
+}
+
+/// What a name must have for its policy to be set. This keeps two concurrent updates from losing each other's keys.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Replaces {
+    /// Any policy, or none.
+    Anything,
+    /// No policy.
+    Nothing,
+    /// Exactly this policy.
+    Policy(Box<PolicyDefinition>),
 }

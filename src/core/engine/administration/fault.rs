@@ -126,6 +126,9 @@ pub enum Fault {
     /// The virtual host is protected from deletion.
     #[error("virtual host '{0}' is protected from deletion")]
     Protected(String),
+    /// The policy of this name is not the one that the command replaces.
+    #[error("policy '{0}' has changed since it was read")]
+    PolicyChanged(String),
     /// The thing always exists.
     #[error("{what} '{name}' cannot be deleted: it is built in")]
     Permanent {

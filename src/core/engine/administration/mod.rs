@@ -29,7 +29,7 @@ pub use crate::model::AnnotationKey;
 pub use crate::model::{Identity, Permission, TopicPermission};
 pub use crate::queue::DeleteIf;
 pub(crate) use apply::Applier;
-pub use command::Command;
+pub use command::{Command, Replaces};
 pub(crate) use commit::{Decide, JournalLog, MetadataLog};
 pub use decide::annotations::{BRIDGE_TOPICS, MAX_BRIDGE_BYTES};
 pub use fault::{Fault, Thing};
@@ -339,7 +339,7 @@ fn warnings_of(command: &Command) -> Vec<(String, String, String)> {
         Command::PutUser { name, tags: Some(tags), .. } => {
             ("", name, tags.iter().take(MAX_NAMES).filter_map(|tag| Place::UserTag.warning(tag)).collect())
         }
-        Command::PutPolicy { vhost, policy } | Command::PutOperatorPolicy { vhost, policy } => (
+        Command::PutPolicy { vhost, policy, .. } | Command::PutOperatorPolicy { vhost, policy, .. } => (
             vhost,
             &policy.name,
             policy.other_keys.iter().filter_map(|(key, _)| Place::PolicyKey.warning(key)).collect(),

@@ -1,7 +1,7 @@
 //! Tests of administrators' commands: users, permissions, policies and virtual hosts.
 
 use super::*;
-use crate::administration::{Command, Identity, Outcome, Permission};
+use crate::administration::{Command, Identity, Outcome, Permission, Replaces};
 use crate::{DeclaredHost, SettingsError};
 use fairlead_auth::{LoginFault, PasswordHash};
 use fairlead_kernel::settings::Limits;
@@ -23,7 +23,7 @@ pub(super) fn put_user(name: &str, password: &str, tags: &[&str]) -> Command {
 pub(super) fn put_policy(name: &str, max_messages: u64) -> Command {
     let limits = Limits { max_messages: Some(max_messages), ..Limits::default() };
     let policy = PolicyDefinition { name: name.into(), pattern: "^q".into(), limits, ..Default::default() };
-    Command::PutPolicy { vhost: "/".to_owned(), policy }
+    Command::PutPolicy { vhost: "/".to_owned(), policy, replaces: Replaces::Anything }
 }
 
 pub(super) fn permission(vhost: &str, user: &str) -> Permission {

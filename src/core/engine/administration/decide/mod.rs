@@ -82,10 +82,12 @@ impl View<'_> {
             Command::SetLimit { holder, limit, value } => {
                 restrictions::set_limit(self, holder, *limit, *value)
             }
-            Command::PutPolicy { vhost, policy } => policies::put(self, PolicyKind::Regular, vhost, policy),
+            Command::PutPolicy { vhost, policy, replaces } => {
+                policies::put(self, PolicyKind::Regular, vhost, policy, replaces)
+            }
             Command::DeletePolicy { vhost, name } => policies::delete(self, PolicyKind::Regular, vhost, name),
-            Command::PutOperatorPolicy { vhost, policy } => {
-                policies::put(self, PolicyKind::Operator, vhost, policy)
+            Command::PutOperatorPolicy { vhost, policy, replaces } => {
+                policies::put(self, PolicyKind::Operator, vhost, policy, replaces)
             }
             Command::DeleteOperatorPolicy { vhost, name } => {
                 policies::delete(self, PolicyKind::Operator, vhost, name)

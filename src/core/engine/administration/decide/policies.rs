@@ -1,9 +1,9 @@
 //! Decisions about policies and operator policies.
 
 use super::{DELETED, Decided, View, outcome, with_change};
-use crate::administration::Outcome;
 use crate::administration::check::{POLICIES_MOST, Subject};
 use crate::administration::fault::{Fault, Thing};
+use crate::administration::{Outcome, Replaces};
 use crate::model::AdministeredChange;
 use fairlead_kernel::topology::{PolicyDefinition, PolicyKind};
 use std::sync::Arc;
@@ -37,11 +37,26 @@ fn key(view: View<'_>, kind: PolicyKind, vhost: &str, name: &str) -> Result<(Arc
     Ok((host, name.into()))
 }
 
-pub(super) fn put(view: View<'_>, kind: PolicyKind, vhost: &str, definition: &PolicyDefinition) -> Decided {
+pub(super) fn put(
+    view: View<'_>,
+    kind: PolicyKind,
+    vhost: &str,
+    definition: &PolicyDefinition,
+    replaces: &Replaces,
+) -> Decided {
     let subject = subject(kind, &definition.name);
     subject.compile_policy(definition)?;
     let (key, policies) = (key(view, kind, vhost, &definition.name)?, view.state.policies_by_name(kind));
-    match outcome(policies.get(&key).map(|before| &**before), Some(definition)) {
+    let before = policies.get(&key).map(|before| &**before);
+    let is_expected = match replaces {
+        Replaces::Anything => true,
+        Replaces::Nothing => before.is_none(),
+        Replaces::Policy(expected) => before == Some(expected),
+    };
+    if !is_expected {
+        return Err(Fault::PolicyChanged(definition.name.clone()));
+    }
+    match outcome(before, Some(definition)) {
         Outcome::Made if policies.size() >= POLICIES_MOST => Err(subject.too_many(POLICIES_MOST)),
         outcome => Ok(with_change(outcome, record(kind, key, Some(Arc::new(definition.clone()))))),
     }
