@@ -91,6 +91,8 @@ pub trait Adapter: Send + 'static {
     /// Stops accepting input until [`Event::Unblocked`], because of publishes that were already accepted. The client is
     /// notified if the protocol allows that.
     fn block_publisher(&mut self, reason: &str);
+    /// Sends a heartbeat or its equivalent, even if none was negotiated. The connection must be open.
+    fn send_heartbeat(&mut self);
     /// Handles the timeouts that are due. `bounds` has the acknowledgement timeouts of queues.
     fn handle_timeout(&mut self, now: Time, bounds: &dyn SettlementBounds);
     /// Records that the client was alive at `time`.

@@ -16,11 +16,19 @@ use std::time::Duration;
 /// The runtime cannot wake a task for the end of a stream that has unread bytes, so the socket is polled.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// From this many unread bytes on, the client's socket may have bytes that it cannot send. Its end of stream would wait
+/// behind them. A write to such a socket causes a reset if the client has closed it.
+const PROBE_FROM_BYTES: u64 = 16 << 10;
+/// The intervals between such writes double up to this many checks, because some clients log each unexpected heartbeat.
+const MOST_CHECKS_PER_PROBE: u32 = 16;
+
 /// Whether the client of a blocked connection is still there.
 #[derive(Debug, Default)]
 pub(crate) struct Departure {
     /// When the socket is checked next. `None` while the connection is not blocked.
     check_at: Option<Time>,
+    /// The number of checks since the socket was last read.
+    checks: u32,
     has_left: bool,
     /// The nacks of discarded publishes. In some protocols a nack ends the connection, so they wait until the later
     /// publishes are counted too.
@@ -69,7 +77,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
     ) -> bool {
         // After the client has left, the timer lets a connection that waits for memory notice that there will be none.
         if !(is_held && (self.status.is_blocked() || self.departure.has_left)) {
-            self.departure.check_at = None;
+            (self.departure.check_at, self.departure.checks) = (None, 0);
             return false;
         }
         if self.release_nacks(engine, now) {
@@ -79,10 +87,21 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             return false;
         }
         self.departure.check_at = Some(now.after(CHECK_INTERVAL));
-        !self.departure.has_left && {
-            self.departure.has_left = socket.is_closed_by_peer();
-            self.departure.has_left
+        if self.departure.has_left {
+            return false;
         }
+        self.departure.has_left = socket.is_closed_by_peer();
+        self.departure.checks += 1;
+        let checks = self.departure.checks;
+        let is_probe_due = checks.is_power_of_two() || checks.is_multiple_of(MOST_CHECKS_PER_PROBE);
+        if is_probe_due
+            && !self.departure.has_left
+            && self.adapter.is_open()
+            && socket.unread_bytes() >= PROBE_FROM_BYTES
+        {
+            self.adapter.send_heartbeat();
+        }
+        self.departure.has_left
     }
 
     /// Passes the nacks of discarded publishes to the adapter. Returns whether there were any.

@@ -5,6 +5,7 @@ import os
 import socket
 import struct
 import termios
+from contextlib import suppress
 from types import SimpleNamespace
 
 import pytest
@@ -13,7 +14,7 @@ from pika import spec
 from protocols.stomp.wire import Stomp
 from support.client import Client
 from support.mqtt import Mqtt
-from support.raw import Raw
+from support.raw import HEARTBEAT, Raw, encode_frame
 from support.steps import depth, get_bodies
 from support.waiting import TIMEOUT, until
 
@@ -41,6 +42,9 @@ def with_mqtt(node, bodies):
     client.connect(keep_alive=0)
     client.send(*(client.encode.publish("jobs", body, qos=0) for body in bodies))
     return client.socket
+
+
+IDLE_FRAMES = {with_amqp: encode_frame(HEARTBEAT, 0, b""), with_stomp: b"\n", with_mqtt: b"\xc0\0"}
 
 
 def leave(client, resets):
@@ -110,3 +114,22 @@ def test_a_transaction_without_room_stores_nothing(make_node):
     leave(client.post("COMMIT", {"transaction": "t"}).socket, False)
     until(lambda: open_files(node) <= before, "the connection has ended")
     assert depth(channel, "jobs") == stored
+
+
+@pytest.mark.parametrize("publish", [with_amqp, with_stomp, with_mqtt])
+def test_a_connection_ends_although_its_end_of_stream_waits_behind_unsent_bytes(make_node, publish):
+    node = make_node(DISK_ALARM).start()
+    channel = with_queue(node)
+    until(lambda: "disk alarm" in node.log(), "the alarm")
+    before, client = open_files(node), publish(node, [b"first"])
+    until(lambda: blocked(node) == 1, "the publisher is blocked")
+    client.setblocking(False)
+    with suppress(BlockingIOError):
+        # Unread input would make the close a reset.
+        client.recv(4096)
+    with suppress(BlockingIOError):
+        while True:
+            client.send(IDLE_FRAMES[publish] * 4096)
+    client.close()
+    until(lambda: open_files(node) <= before, "the connection has ended")
+    assert get_bodies(channel, "jobs", 1) == [b"first"]

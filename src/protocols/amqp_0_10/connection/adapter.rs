@@ -71,6 +71,10 @@ impl Adapter for Connection {
         self.dispatch_event(event, now);
     }
 
+    fn send_heartbeat(&mut self) {
+        self.send_control(0, &Heartbeat);
+    }
+
     fn block_publisher(&mut self, _reason: &str) {
         self.flow.stalled |= self.is_open();
     }

@@ -3,7 +3,6 @@
 
 use super::{Connection, Phase};
 use crate::session::Session;
-use crate::spec::connection::Heartbeat;
 use fairlead_adapter::{Adapter, Timers};
 use fairlead_kernel::ids::Time;
 use fairlead_kernel::session::{Outcome, Overdue, SettlementBounds, Timeouts};
@@ -22,7 +21,7 @@ impl Connection {
             return;
         }
         if self.timers.take_heartbeat() {
-            self.send_control(0, &Heartbeat);
+            self.send_heartbeat();
         }
         match self.timers.shortest_timeout(bounds.shortest()) {
             None => self.timers.set_settlement_check(None, None),

@@ -78,6 +78,10 @@ impl Adapter for Connection {
         self.dispatch_event(event, now);
     }
 
+    fn send_heartbeat(&mut self) {
+        self.replies.inline(frame::encode_heartbeat);
+    }
+
     fn block_publisher(&mut self, reason: &str) {
         self.flow.stalled |= self.is_open();
         self.send_blocked(reason);

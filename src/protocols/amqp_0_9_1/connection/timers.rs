@@ -3,7 +3,6 @@
 
 use super::replies::OnReply;
 use super::{Connection, Phase};
-use crate::codec::frame::encode_heartbeat;
 use fairlead_adapter::{Adapter, Timers};
 use fairlead_kernel::ids::{ConsumerId, SessionId, Time};
 use fairlead_kernel::session::{
@@ -51,7 +50,7 @@ impl Connection {
             return;
         }
         if self.timers.take_heartbeat() {
-            self.replies.inline(encode_heartbeat);
+            self.send_heartbeat();
         }
         self.timers.set_settlement_check(self.timers.settlement_check(), bounds.shortest());
         if self.timers.settlement_check().is_some_and(|at| at <= now) {

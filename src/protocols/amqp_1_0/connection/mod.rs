@@ -288,6 +288,10 @@ impl Adapter for Connection {
         self.advance();
     }
 
+    fn send_heartbeat(&mut self) {
+        self.cx.frames.raw(&frame::HEARTBEAT);
+    }
+
     fn block_publisher(&mut self, _reason: &str) {
         self.set_blocked(true);
     }
@@ -301,7 +305,7 @@ impl Adapter for Connection {
             return self.time_out();
         }
         if self.cx.timers.take_heartbeat() && matches!(self.phase, Phase::Open | Phase::Ending(_)) {
-            self.cx.frames.raw(&frame::HEARTBEAT);
+            self.send_heartbeat();
         }
         self.cx.timers.set_settlement_check(self.cx.timers.settlement_check(), bounds.shortest());
         if self.cx.timers.settlement_check().is_some_and(|due| due <= now) {

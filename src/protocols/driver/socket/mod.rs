@@ -62,6 +62,11 @@ impl Socket {
         poll(&mut sockets, Some(&Timespec::default())) == Ok(1)
     }
 
+    /// The bytes that the OS has received and that were not read.
+    pub(crate) fn unread_bytes(&self) -> u64 {
+        rustix::io::ioctl_fionread(self.stream.socket()).unwrap_or(0)
+    }
+
     /// See [`Stream::logged_in`].
     #[inline]
     pub(crate) fn logged_in(&mut self) {

@@ -229,6 +229,10 @@ impl Adapter for Connection {
         self.continue_work();
     }
 
+    fn send_heartbeat(&mut self) {
+        self.state.replies.pong();
+    }
+
     fn block_publisher(&mut self, _reason: &str) {
         self.stall(true);
     }
@@ -257,7 +261,7 @@ impl Adapter for Connection {
             self.fail(Fault::new(reason::KEEP_ALIVE_TIMEOUT, cause));
         }
         if self.timers.take_heartbeat() && self.is_open() {
-            self.state.replies.pong();
+            self.send_heartbeat();
         }
         self.continue_work();
         self.continue_takeover(now);

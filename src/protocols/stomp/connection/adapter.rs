@@ -178,6 +178,10 @@ impl Adapter for Connection {
         self.advance();
     }
 
+    fn send_heartbeat(&mut self) {
+        self.replies.inline(|out| out.push(b'\n'));
+    }
+
     fn block_publisher(&mut self, _reason: &str) {
         self.is_stalled = true;
     }
@@ -196,7 +200,7 @@ impl Adapter for Connection {
             return self.fail(cause.into(), None);
         }
         if self.timers.take_heartbeat() && self.is_open() {
-            self.replies.inline(|out| out.push(b'\n'));
+            self.send_heartbeat();
         }
         self.timers.set_settlement_check(self.timers.settlement_check(), bounds.shortest());
         if self.timers.settlement_check().is_some_and(|at| at <= now) {
