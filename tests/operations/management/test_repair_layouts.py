@@ -72,6 +72,9 @@ def test_a_message_that_its_worker_sent_to_the_waiting_queue_is_retried_in_the_w
     layout.channel.queue_bind("audit", *ADDRESS)
     assert "leads to several queues" in ctl(node, f"queues retry {layout.dead}", code=3)
     layout.channel.queue_delete("audit")
+    layout.channel.queue_unbind(layout.work, *ADDRESS)
+    assert "leads to no queue" in ctl(node, f"queues retry {layout.dead}", code=3)
+    layout.channel.queue_bind(layout.work, *ADDRESS)
     layout.repair(f"retry {layout.dead}")
     layout.fail()
 

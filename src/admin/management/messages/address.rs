@@ -106,6 +106,13 @@ impl<'a> Addresser<'a> {
         let is_parked = was_published_again && latest.reason == DeathReason::Expired;
         let address = self.address_after(latest).filter(|_| is_parked);
         let mut targets = address.as_ref().map(|it| self.route(message, it)).unwrap_or_default();
+        if address.is_some() && targets.is_empty() {
+            let queue = &latest.queue;
+            return Err(Fault::Body(format!(
+                "the message last waited in queue '{queue}', which now leads to no queue"
+            ))
+            .into());
+        }
         targets.retain(|it| {
             self.topology.queue(it).is_some_and(|it| it.settings().delayed_exchange().is_none())
         });
@@ -165,7 +172,7 @@ impl<'a> Addresser<'a> {
         candidates.into_iter().find_map(|(_, address)| self.permitted(address).ok()).ok_or_else(|| {
             Fault::Body(format!(
                 "the dead-letter exchange of queue '{queue}' would drop the message if it failed there: bind a queue \
-                 for its routing key, or set keep_routing_key to move it anyway"
+                 for its routing key, or use --keep-routing-key (keep_routing_key) to move it anyway"
             ))
             .into()
         })
