@@ -207,7 +207,7 @@ pub enum Refusal {
     /// The user cannot open this virtual host, and has no permissions in any other.
     #[error(
         "the user has no permissions; add `permissions: [{{vhost: '{0}', configure: '.*', write: '.*', read: '.*'}}]` to \
-         its entry in the configuration or to its User resource"
+         its User or configuration, or use `ctl permissions set`"
     )]
     NoPermissions(String),
     /// The cluster cannot do that now.
