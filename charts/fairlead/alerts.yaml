@@ -306,6 +306,13 @@ groups:
         annotations:
           summary: "{{ or $labels.app_kubernetes_io_instance $labels.broker }} is repeatedly rejecting logins"
           runbook: docs/operating/alerts.md#fairleadloginsrefused
+      - alert: FairleadPublishesLost
+        expr: max without (code) (fairlead:finding{code="publishes_lost"})
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ or $labels.app_kubernetes_io_instance $labels.broker }} has discarded messages for which it had no room"
+          runbook: docs/operating/alerts.md#fairleadpublisheslost
       - alert: FairleadUsersWithoutPermissions
         expr: max without (code) (fairlead:finding{code="no_permissions"})
         for: 15m

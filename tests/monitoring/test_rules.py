@@ -287,6 +287,7 @@ CASES = [
         "broker-0 has blocked publishers: it is short of memory", **LONG,
     ),
     *of_findings("LoginBackendDown", "login_backend", 2, "broker cannot use a login backend, so its users cannot log in", {}, "critical"),
+    *of_findings("PublishesLost", "publishes_lost", 1, "broker has discarded messages for which it had no room", {}),
     *of_findings("UsersWithoutPermissions", "no_permissions", 15, "broker has users that cannot connect, because they have no permissions", {}),
     *of_findings("ConfigurationRefused", "configuration_refused", 5, "broker rejected its new configuration and is still using the previous one", {}),
     Case(

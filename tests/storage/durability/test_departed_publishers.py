@@ -99,6 +99,7 @@ def test_the_other_messages_are_counted_and_the_backlog_stays_bounded(make_node,
     until(lambda: depth(channel, "jobs") + discarded(node) == requests * each, "each message is stored or counted")
     assert 0 < depth(channel, "jobs") < requests * each * 3 / 4
     assert "messages are discarded" in node.log()
+    until(lambda: "publishes_lost" in [it["code"] for it in Client(node).get("findings")], "the finding", pause=0.2)
 
 
 def test_a_transaction_without_room_stores_nothing(make_node):

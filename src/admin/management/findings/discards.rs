@@ -1,8 +1,10 @@
-//! The losses that only the account of discards shows: dead letters, and the messages of expired queues.
+//! The losses that only the account of discards shows: dead letters, the messages of expired queues, and publishes
+//! for which the broker had no room.
 
 use super::kinds::Code;
 use super::tracker::{Object, Symptom};
 use crate::AppState;
+use fairlead_engine::report::DiscardSite;
 use fairlead_kernel::queue::DiscardReason;
 use std::collections::BTreeMap;
 
@@ -14,6 +16,8 @@ const KEEP_QUEUE: &str =
 pub(super) struct Discards {
     dead_letters: Counted,
     deletions: Counted,
+    /// All refused messages, and those of them that no queue's limit has refused.
+    refusals: (u64, u64),
 }
 
 impl Discards {
@@ -27,7 +31,24 @@ impl Discards {
         let expired = deleted.into_iter().filter(|it| could_expire(it.key().0));
         let mut symptoms = self.dead_letters.symptoms(state, Code::DeadLettersLost, lost_letter);
         symptoms.extend(expired.map(|it| it.with_action(Some(KEEP_QUEUE))));
+        symptoms.extend(self.lost_publishes(state));
         symptoms
+    }
+
+    /// A queue counts the messages that its limits refuse. Those that the broker has no room for count at their exchange.
+    fn lost_publishes(&mut self, state: &AppState) -> Option<Symptom> {
+        let totals = state.source.discard_totals(None);
+        let total = totals.iter().find(|(reason, _)| *reason == DiscardReason::Refused)?.1;
+        if std::mem::replace(&mut self.refusals.0, total) == total {
+            return None;
+        }
+        let counts = state.source.vhosts().into_iter().flat_map(|vhost| state.source.discard_counts(&vhost));
+        let lost =
+            counts.filter(|(_, it)| it.site == DiscardSite::Exchange && it.reason == DiscardReason::Refused);
+        let lost = lost.map(|(_, it)| it.messages).sum();
+        let new = lost - std::mem::replace(&mut self.refusals.1, lost).min(lost);
+        let summary = "Messages were discarded, because the broker had no room and their publishers did not wait for confirms.";
+        Symptom::event(Code::PublishesLost, || Object::node(&state.options.node), summary, new)
     }
 }
 

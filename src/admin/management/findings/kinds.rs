@@ -155,6 +155,8 @@ catalogue! {
         "Give each device its own client id. The log has the addresses of the replaced connections.";
     ConfigurationRefused: "configuration_refused", Warning, Lasting(0), "FairleadConfigurationRefused",
         "Correct the file. The previous configuration stays in effect until then.";
+    PublishesLost: "publishes_lost", Warning, Event(HOUR), "FairleadPublishesLost",
+        "Have the applications send them again; `GET /api/discards` names their exchanges. Publishers should wait for confirms.";
     NoPermissions: "no_permissions", Warning, Lasting(0), "FairleadUsersWithoutPermissions",
         "Add `permissions: [{vhost: /, configure: '.*', write: '.*', read: '.*'}]` to each user in the configuration or to its User resource, or else use `fairlead ctl permissions set`. A configured user that needs only its tag takes an empty list.";
     CertificateExpires: "certificate_expires", Warning, Lasting(0), "FairleadCertificateExpiring",
