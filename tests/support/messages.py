@@ -15,6 +15,9 @@ def fill(node, queue, count=0, first=0, **arguments):
         channel = connection.channel()
         channel.queue_declare(queue, durable=True, arguments=arguments)
         for number in range(first, first + count):
+            if number == first + count - 1:
+                # Its confirm means that all of them are on disk, so that a test can kill the broker.
+                channel.confirm_delivery()
             priority = number % 3 if "x-max-priority" in arguments else None
             channel.basic_publish("", queue, b"%d" % number, pika.BasicProperties(delivery_mode=2, priority=priority))
         wait_depth(channel, queue, first + count)
