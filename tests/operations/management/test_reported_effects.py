@@ -155,7 +155,9 @@ def test_a_key_for_one_queue_leaves_the_queues_that_share_its_policy_alone(node,
     until(lambda: lengths(api) == {"a.b": 1, "a-b": 3, "failed": 2})
     assert api.get("policies/%2F/shared")["definition"] == shared
     api.put("policies/%2F/a-b", pattern="^other", definition={"max-length": 7})
-    assert "exists already" in script(node, """queues set-policy a-b '{"max-length": 1}'""", code=3)
+    for keys in ('{"max-length": 5}', '{"max-unacked": 2}'):
+        assert '"a-b-2"' in script(node, f"queues set-policy a-b '{keys}'")
+    assert api.get("queues/%2F/a-b")["effective_policy_definition"] == TO_FAILED | {"max-length": 5, "max-unacked": 2}
     assert api.get("policies/%2F/a-b")["pattern"] == "^other"
 
 

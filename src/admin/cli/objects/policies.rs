@@ -111,11 +111,7 @@ fn try_to_set_for_queue(
 ) -> Result<String, CtlError> {
     let named = |name: &str| Named { name: name.to_owned(), vhost: queue.vhost.clone() };
     // This is read first. If another client creates it after that, the queue has it by the time that the change fails.
-    let (path, mut what) = (queue.path(Kind::Policies), queue.words("policy"));
-    let is_name_taken = match call.api.get(&path) {
-        Err(CtlError::Refused { status: StatusCode::NOT_FOUND, .. }) => false,
-        result => result.map(|_| true)?,
-    };
+    let new = unused_name(call, queue)?;
     let applied = call.api.get(&format!("{}?columns=policy", queue.path(Kind::Queues)))?;
     let applied = applied["policy"].as_str().map(named);
     let mut policy = match &applied {
@@ -132,17 +128,25 @@ fn try_to_set_for_queue(
             &own.words("policy"),
         );
     }
-    if is_name_taken {
-        let reason = format!(
-            "the queue needs a policy of its own, but {what} exists already; change that one with `fairlead ctl policies update`"
-        );
-        return Err(CtlError::Unmet { output: String::new(), reason });
-    }
+    let mut what = new.words("policy");
     policy["priority"] = policy["priority"].as_i64().map_or(0, |priority| priority + 1).into();
     (policy["pattern"], policy["apply-to"]) = (pattern.into(), "queues".into());
     policy["definition"]["alternate-exchange"] = Value::Null;
     if let Some(shared) = applied {
         what = format!("{what}, with a copy of the keys of policy {:?}", shared.name);
     }
-    confirmation.put(call, &path, &with_keys(&policy, keys, &json!({})), &what)
+    confirmation.put(call, &new.path(Kind::Policies), &with_keys(&policy, keys, &json!({})), &what)
+}
+
+/// The name for a new policy of a queue: the queue's name, with a number if a policy has that name already.
+fn unused_name(call: &Call<'_>, queue: &Named) -> Result<Named, CtlError> {
+    let mut candidate = Named { name: queue.name.clone(), vhost: queue.vhost.clone() };
+    for number in 2_u32.. {
+        match call.api.get(&candidate.path(Kind::Policies)) {
+            Err(CtlError::Refused { status: StatusCode::NOT_FOUND, .. }) => break,
+            result => result?,
+        };
+        candidate.name = format!("{}-{number}", queue.name);
+    }
+    Ok(candidate)
 }
