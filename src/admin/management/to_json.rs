@@ -29,6 +29,18 @@ pub(crate) fn value(value: &Value) -> Json {
     }
 }
 
+/// Whether JSON has a type for this value, so that reading it back gives an equal one.
+pub(crate) fn is_exact(value: &Value) -> bool {
+    match value {
+        Value::Timestamp(_) | Value::Decimal { .. } | Value::Float32(_) => false,
+        Value::Float64(v) => v.is_finite(),
+        Value::Bytes(v) => str::from_utf8(v).is_ok(),
+        Value::List(items) => items.iter().all(is_exact),
+        Value::Map(entries) => entries.iter().all(|(_, v)| is_exact(v)),
+        _ => true,
+    }
+}
+
 /// Converts named values to an object.
 pub(crate) fn map(entries: &[(String, Value)]) -> Table {
     entries.iter().map(|(name, v)| (key(name), value(v))).collect()

@@ -2,6 +2,8 @@
 
 import json
 import signal
+from datetime import UTC, datetime
+from decimal import Decimal
 
 import pika
 import pytest
@@ -55,6 +57,34 @@ def test_an_import_names_what_its_file_lacks(node, api, tmp_path):
     assert api.post("definitions?dry_run=true", **json.loads(file.read_text()))["incomplete"] == lacking
     output = ctl(node, f"definitions import {file}")
     assert [line for line in output.splitlines() if "not in the file" in line] == [f"not in the file: {it}" for it in lacking]
+
+
+def test_an_export_names_the_bindings_whose_arguments_json_cannot_hold(node, api):
+    inexact = {"bytes": b"\xff\x01", "time": datetime(2020, 1, 1, tzinfo=UTC), "decimal": Decimal("1.5"), "nested": [{"k": b"\xff"}]}
+    channel = node.channel()
+    for queue, value in (inexact | {"text": "a", "number": 2**40, "list": [True, None, b"a"]}).items():
+        channel.queue_declare(queue, durable=True)
+        channel.queue_bind(queue, "amq.match", arguments={"k": value})
+    expected = {f"the argument types of binding 'amq.match' to '{queue}' in virtual host '/'" for queue in inexact}
+    assert {it for it in api.get("definitions")["incomplete"] if "binding" in it} == expected
+
+
+def test_an_export_says_that_it_cannot_restrict_the_guest_of_a_new_broker(make_node):
+    users = [{"name": "guest", "password": "guest", "permissions": []}]
+    users.append({"name": "ops", "password": "ops", "tags": ["administrator"], "permissions": [{"vhost": "/", **ALL}]})
+    node = make_node(json.dumps({"users": users})).start()
+    assert Client(node, "ops:ops").get("definitions")["incomplete"] == ["the restrictions of user 'guest'"]
+
+
+def test_a_policy_that_rejects_overrides_the_declared_overflow_of_an_imported_quorum_queue(node, api):
+    queue = {"name": "q", "vhost": "/", "arguments": {"x-queue-type": "quorum", "x-overflow": "drop-head"}}
+    policy = {"name": "p", "vhost": "/", "pattern": "^q", "apply-to": "queues", "definition": {"overflow": "reject-publish", "max-length": 1}}
+    api.post("definitions", rabbitmq_version="4.2.5", queues=[queue], policies=[policy])
+    channel = node.channel()
+    channel.basic_publish("", "q", b"first")
+    with pytest.raises(pika.exceptions.NackError):
+        [channel.basic_publish("", "q", b"later") for _ in range(3)]
+    assert get_one(channel, "q").body == b"first"
 
 
 def queues(version):

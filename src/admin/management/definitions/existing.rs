@@ -130,6 +130,11 @@ impl Existing {
         without.is_some_and(|vhost| administration.may_use(&Principal::named(user), vhost))
     }
 
+    /// Whether there is a virtual host that a user may not use.
+    pub(super) fn is_excluded_somewhere(&self, user: &str, administration: &Administration) -> bool {
+        self.hosts.keys().any(|vhost| !administration.may_use(&Principal::named(user), vhost))
+    }
+
     fn compare(&self, command: &Command, administration: &Administration, trial: &mut Trial) -> Difference {
         match command {
             Command::PutVirtualHost { name, description, tags, default_queue_type, protected } => {

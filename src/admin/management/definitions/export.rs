@@ -19,6 +19,7 @@ use fairlead_amqp_0_9_1::translate::{Declared, declared_exchange, declared_queue
 use fairlead_arguments::is_in_force;
 use fairlead_engine::access::Holder;
 use fairlead_engine::administration::{Administration, VirtualHostReport};
+use fairlead_engine::auth::GUEST;
 use fairlead_engine::report::{BindingReport, ExchangeReport, QueueReport, Reports};
 use fairlead_kernel::settings::{Argument, Destination, QueueKind};
 use fairlead_kernel::topology::is_predeclared;
@@ -75,8 +76,9 @@ pub(super) fn export(
         };
         to && !one.binding.source.is_empty() && !is_internal_exchange(&one.binding.source)
     });
-    export.bindings =
-        Serialised::all(bindings.map(|one| ExportedBinding { vhost: named(&one.vhost), ..binding(&one) }))?;
+    export.bindings = Serialised::all(
+        bindings.map(|one| ExportedBinding { vhost: named(&one.vhost), ..binding(&one, incomplete) }),
+    )?;
     let policies = administration.policies().into_iter().filter(|one| is_wanted(&one.vhost));
     export.policies = Serialised::all(policies.map(|one| Policy {
         vhost: named(&one.vhost),
@@ -94,8 +96,17 @@ pub(super) fn export(
     Ok(export)
 }
 
-fn binding(BindingReport { binding, .. }: &BindingReport) -> ExportedBinding {
+fn binding(
+    BindingReport { vhost, binding, .. }: &BindingReport,
+    incomplete: &mut Vec<String>,
+) -> ExportedBinding {
     let (destination, destination_type) = split_destination(&binding.destination);
+    if !binding.arguments.iter().all(|(_, value)| to_json::is_exact(value)) {
+        let source = &binding.source;
+        incomplete.push(format!(
+            "the argument types of binding '{source}' to '{destination}' in virtual host '{vhost}'"
+        ));
+    }
     ExportedBinding {
         vhost: None,
         source: binding.source.clone(),
@@ -194,6 +205,10 @@ fn add_administered(export: &mut Definitions, administration: &Administration) -
         let fairlead_scram = verifiers.map(|it| it.to_string());
         if existing.is_unrestricted(&one.name, administration) {
             export.incomplete.push(format!("the unrestricted access of user '{}'", one.name));
+        }
+        // The guest of a new broker keeps its access wherever an import gives it no permission.
+        if *one.name == *GUEST && existing.is_excluded_somewhere(GUEST, administration) {
+            export.incomplete.push(format!("the restrictions of user '{GUEST}'"));
         }
         let User { name, tags, password_hash, hashing_algorithm, limits, .. } = User::new(&one, &limits);
         let (limits, fairlead_limits) =

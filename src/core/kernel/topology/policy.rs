@@ -264,6 +264,10 @@ pub fn resolve_limits(
     }
     policies.iter().flatten().for_each(|policy| limits.merge(&policy.all_limits(), role));
     limits.retention.take_if(|_| role != Role::Stream);
+    if settings.default_delivery_limit().is_some() && limits.overflow == Some(Overflow::DropHead) {
+        // In RabbitMQ 4, the policy of a quorum queue overrides the declared overflow, and so prevents the drop.
+        limits.overflow = regular.and_then(|policy| policy.limits.overflow).or(limits.overflow);
+    }
     match role {
         // A reader holds no message back, so it has no acknowledgement timeout.
         Role::Stream => limits.consumer_timeout = Some(0),
