@@ -62,6 +62,58 @@ def test_a_dead_letter_has_its_original_address_in_a_queue_that_replaces_its_own
     layout.assert_is_dead(b"order")
 
 
+def test_a_parked_message_has_its_original_address_in_another_queue(node):
+    layout = Layout("loop", node)
+    layout.channel.queue_delete(layout.wait)
+    layout.declare(layout.wait, **{"x-message-ttl": 1, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": layout.work})
+    layout.channel.queue_bind(layout.wait, layout.dlx, ADDRESS[1])
+    layout.publish(b"order")
+    assert address_in(layout, layout.work) == ADDRESS
+    got = get_one(layout.channel, layout.work)
+    layout.channel.basic_publish("", layout.dead, got.body, got.properties)
+    layout.repair(f"move {layout.dead} {layout.aside}")
+    assert address_in(layout, layout.aside) == ADDRESS
+
+
+def test_a_retry_does_not_restore_a_key_that_is_no_longer_routed(node):
+    layout = Layout("direct", node)
+    layout.publish(b"order")
+    layout.fail()
+    layout.channel.queue_unbind(layout.dead, layout.dlx, ADDRESS[1])
+    assert "would drop the message" in ctl(node, f"queues retry {layout.dead}", code=3)
+    layout.channel.queue_bind(layout.dead, layout.dlx, layout.work)
+    layout.repair(f"retry {layout.dead}")
+    assert address_in(layout, layout.work) == ("", layout.work)
+    layout.assert_is_dead(b"order")
+
+
+def test_a_retry_restores_the_address_of_a_message_that_has_the_headers_of_another(node):
+    layout = Layout("fanout", node)
+    layout.channel.queue_bind(layout.work, "amq.direct", "refund")
+    layout.publish(b"order")
+    layout.fail()
+    layout.channel.basic_publish("amq.direct", "refund", b"refund", get_one(layout.channel, layout.dead).properties)
+    assert address_in(layout, layout.work) == ("amq.direct", "refund")
+    wait_depth(layout.channel, layout.dead, 1)
+    layout.repair(f"retry {layout.dead}")
+    assert address_in(layout, layout.work) == ("amq.direct", "refund")
+    assert get_one(layout.channel, layout.dead).properties.headers["x-death"][0]["count"] == 3
+
+
+def test_a_retry_does_not_replace_a_newer_value(node):
+    layout = Layout("fanout", node)
+    layout.declare("prices", **layout.arguments, **{"x-last-value-key": "stock"})
+    properties = pika.BasicProperties(headers={"stock": "A"})
+    layout.channel.basic_publish("", "prices", b"old", properties)
+    address_in(layout, "prices")
+    wait_depth(layout.channel, layout.dead, 1)
+    layout.channel.basic_publish("", "prices", b"new", properties)
+    assert "could replace a newer one" in ctl(node, f"queues retry {layout.dead}", code=3)
+    assert get_one(layout.channel, "prices").body == b"new"
+    layout.repair(f"move {layout.dead} prices")
+    assert get_one(layout.channel, "prices").body == b"old"
+
+
 def test_a_message_that_its_worker_sent_to_the_waiting_queue_is_retried_in_the_work_queue(node):
     layout = Layout("direct", node)
     layout.declare("wait", **{"x-dead-letter-exchange": ADDRESS[0], "x-dead-letter-routing-key": ADDRESS[1]})

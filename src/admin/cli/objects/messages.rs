@@ -383,9 +383,7 @@ impl Transfer {
     /// Without a `destination`, each message returns to the queue in which it failed.
     pub(super) fn run(&self, call: &Call<'_>, destination: Option<&str>) -> Result<String, CtlError> {
         let verb = if destination.is_some() { "move" } else { "retry" };
-        // An older broker restores the key of a retry only on request.
-        let is_kept = self.keep_routing_key || destination.is_none();
-        let keep = if self.replace_routing_key { Some(false) } else { is_kept.then_some(true) };
+        let keep = if self.replace_routing_key { Some(false) } else { self.keep_routing_key.then_some(true) };
         let fields = [("destination", json!(destination)), ("keep_routing_key", json!(keep))];
         self.selection.report(call, &self.selection.send(call, verb, fields)?, "moved", TAKEN)
     }

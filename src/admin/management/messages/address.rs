@@ -12,7 +12,7 @@ use fairlead_kernel::hops::PARKED_ADDRESS;
 use fairlead_kernel::message::{Death, DeathReason, HeadReader, Message};
 use fairlead_kernel::queue::would_cycle;
 use fairlead_kernel::router::Routable;
-use fairlead_kernel::settings::is_parking_queue;
+use fairlead_kernel::settings::{Order, is_parking_queue};
 use fairlead_kernel::topology::{Targets, Topology};
 use std::cell::OnceCell;
 use std::collections::{BTreeSet, HashMap};
@@ -67,8 +67,19 @@ impl<'a> Addresser<'a> {
             Some(destination) => (destination.into(), None),
             None => self.work_queue(message, &deaths)?,
         };
+        let order = self.topology.queue(&queue).map(|it| &it.settings().order);
+        if destination.is_none() && matches!(order, Some(Order::LastValue { .. })) {
+            return Err(Fault::Body(format!(
+                "the message could replace a newer one in the last-value queue '{queue}': move it there if that is intended"
+            ))
+            .into());
+        }
         let in_queue =
             deaths.iter().find(|death| death.queue == queue).and_then(address_before).or(on_arrival);
+        // The queue's dead-letter route may have changed since the message failed there.
+        let in_queue = in_queue.filter(|[_, key]| {
+            self.keeps_routing_key.is_some() || self.fate(message, &queue, key) != Fate::Dropped
+        });
         let address = match (self.keeps_routing_key, in_queue) {
             (Some(false), _) => by_name(&queue),
             (_, Some(address)) => self.permitted(address)?,
@@ -135,8 +146,8 @@ impl<'a> Addresser<'a> {
         Some(&deaths[failure]).filter(|it| is_chain && it.reason != DeathReason::Displaced)
     }
 
-    /// The address for a queue in which the message has not failed. Unless the request insists on the message's own
-    /// address, it is the one with the best [`Fate`] that the user may write to.
+    /// The address for a queue in which the message has no usable earlier address. Unless the request insists on the
+    /// message's own address, it is the one with the best [`Fate`] that the user may write to.
     fn address_in_other_queue(
         &self,
         message: &Message,
@@ -150,7 +161,8 @@ impl<'a> Addresser<'a> {
                 None => Ok(by_name(queue)),
             });
         }
-        let failure = deaths.first().filter(|death| death.reason != DeathReason::Expired);
+        let latest = deaths.first().filter(|death| death.reason != DeathReason::Expired);
+        let failure = self.failure_before_waiting(deaths).or(latest);
         let original = self.address_before_parking(message).or_else(|| address_before(failure?));
         if self.keeps_routing_key.is_some() {
             return self.permitted(original.unwrap_or(current));

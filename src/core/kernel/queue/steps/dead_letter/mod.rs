@@ -38,7 +38,8 @@ pub(crate) fn to_dead_letter(
     origin: &DeadLetterOrigin<'_>,
 ) -> Arc<Message> {
     let mut overlay = message.overlay.cloned().unwrap_or_default();
-    if overlay.deaths.is_empty() {
+    let is_first_since_publish = overlay.deaths.is_empty();
+    if is_first_since_publish {
         // Consumers that publish a message again for a later try count its deaths.
         History { deaths: overlay.deaths, first_death: overlay.first_death } = reader.history(message.head);
     }
@@ -51,6 +52,11 @@ pub(crate) fn to_dead_letter(
             let mut death = overlay.deaths.remove(at);
             // The count may come from a publisher. It must change, because cycle detection compares it.
             death.count = death.count.wrapping_add(1);
+            if is_first_since_publish {
+                // The publisher may have copied the headers to a message with another address, which a retry must restore.
+                let this = first_such_death(message, &overlay, reader, origin);
+                (death.exchange, death.routing_keys) = (this.exchange, this.routing_keys);
+            }
             death
         }
         None => first_such_death(message, &overlay, reader, origin),
