@@ -18,11 +18,33 @@ use std::io::IoSlice;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// What the connections of a protocol share besides the engine.
+pub trait Service {
+    fn start(broker: &Arc<Broker>) -> Self;
+    /// Returns false if there was nothing to do.
+    fn turn(&mut self, now: Time) -> bool;
+}
+
+impl Service for () {
+    fn start(_: &Arc<Broker>) {}
+
+    fn turn(&mut self, _: Time) -> bool {
+        false
+    }
+}
+
 /// The client's side of one connection.
 pub trait Client: Default {
     type Adapter: Adapter;
+    type Service: Service;
 
-    fn adapter(common: CommonSettings, connection: ConnectionId, names: Names, now: Time) -> Self::Adapter;
+    fn adapter(
+        service: &Self::Service,
+        common: CommonSettings,
+        connection: ConnectionId,
+        names: Names,
+        now: Time,
+    ) -> Self::Adapter;
     /// Completes the bytes of a step to a frame.
     fn frame(&self, data: &[u8]) -> Vec<u8>;
     /// Checks the frame at the start of the broker's output, and returns its length.
@@ -39,7 +61,7 @@ struct Socket<C: Client> {
 }
 
 impl<C: Client> Socket<C> {
-    fn open(broker: &Arc<Broker>, now: Time) -> Self {
+    fn open(broker: &Arc<Broker>, service: &C::Service, now: Time) -> Self {
         let address = ([127, 0, 0, 1], 1).into();
         let engine =
             broker.connect(Endpoints { peer: address, local: address, loopback: true }, now).unwrap();
@@ -52,7 +74,8 @@ impl<C: Client> Socket<C> {
             unread_timeout: Duration::from_secs(60),
             readers: READERS,
         };
-        let adapter = C::adapter(common, engine.id(), Names::new(NameKey([7; 16]), engine.id()), now);
+        let adapter =
+            C::adapter(service, common, engine.id(), Names::new(NameKey([7; 16]), engine.id()), now);
         let driver = Driver::new(adapter, SharedSessions, broker, &engine);
         Socket {
             client: C::default(),
@@ -107,6 +130,7 @@ impl<C: Client> Socket<C> {
 
 struct World<C: Client> {
     broker: Arc<Broker>,
+    service: C::Service,
     now: Time,
     sockets: [Option<Socket<C>>; 2],
 }
@@ -115,7 +139,7 @@ impl<C: Client> World<C> {
     /// Runs the broker until it has nothing left to do.
     fn pump(&mut self) {
         for _ in 0..100_000 {
-            let mut has_worked = false;
+            let mut has_worked = self.service.turn(self.now);
             for slot in &mut self.sockets {
                 has_worked |= slot.as_mut().is_some_and(|socket| socket.turn(self.now));
                 if let Some(mut socket) =
@@ -138,7 +162,8 @@ impl<C: Client> World<C> {
     }
 
     fn step(&mut self, kind: u8, slot: usize, length: u8, data: &mut &[u8]) {
-        let socket = self.sockets[slot].get_or_insert_with(|| Socket::open(&self.broker, self.now));
+        let socket =
+            self.sockets[slot].get_or_insert_with(|| Socket::open(&self.broker, &self.service, self.now));
         let mut take = || data.split_off(..usize::from(length).min(data.len())).unwrap_or_default();
         match kind {
             0..48 => socket.unread.extend(socket.client.frame(take())),
@@ -157,7 +182,12 @@ impl<C: Client> World<C> {
 pub fn run<C: Client>(mut data: &[u8]) {
     let authentication = Authentication { disabled: true, ..Authentication::default() };
     let broker = Broker::new(Settings { authentication, ..Settings::default() }, READERS).unwrap();
-    let mut world = World::<C> { now: broker.clock().now(), broker, sockets: [None, None] };
+    let mut world = World::<C> {
+        now: broker.clock().now(),
+        service: Service::start(&broker),
+        broker,
+        sockets: [None, None],
+    };
     while let Some(&[step, length]) = data.split_off(..2) {
         world.step(step >> 2, usize::from(step & 1), length, &mut data);
         // Otherwise the next frame arrives in the same read.
@@ -170,6 +200,7 @@ pub fn run<C: Client>(mut data: &[u8]) {
     world.pass(60_000);
     world.pump();
     assert!(world.sockets.iter().all(Option::is_none), "the last work of a connection ends");
+    drop(world.service);
     for queue in world.broker.reports().queues() {
         assert_eq!((queue.consumers, queue.unacknowledged), (0, 0), "{} is released", queue.name);
     }

@@ -3,13 +3,51 @@
 use crate::sockets::{self, Client};
 use fairlead_adapter::CommonSettings;
 use fairlead_amqp_0_9_1::translate::names::Names;
+use fairlead_engine::Broker;
 use fairlead_kernel::session::Transport;
 use fairlead_kernel::{ConnectionId, Time};
 use fairlead_mqtt::{Connection, Peer, Settings};
+use fairlead_mqtt_owner::{Service, Submissions};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Wake, Waker};
 
 const CONNACK: u8 = 0x20;
 const DISCONNECT: u8 = 0xe0;
+
+#[derive(Default)]
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// The owner of wills and retained messages.
+struct Owner {
+    submissions: Arc<Submissions>,
+    service: Service,
+    woken: Arc<Woken>,
+    timeout: Time,
+}
+
+impl sockets::Service for Owner {
+    fn start(broker: &Arc<Broker>) -> Owner {
+        let submissions = Submissions::new(broker);
+        let service = Service::new(Arc::clone(&submissions));
+        Owner { submissions, service, woken: Arc::default(), timeout: Time(0) }
+    }
+
+    fn turn(&mut self, now: Time) -> bool {
+        let has_work = self.woken.0.swap(false, Ordering::Relaxed) || self.timeout <= now;
+        if has_work {
+            let waker = Waker::from(Arc::clone(&self.woken));
+            self.timeout = self.service.poll(&mut Context::from_waker(&waker), now);
+        }
+        has_work
+    }
+}
 
 #[derive(Default)]
 struct Device {
@@ -21,8 +59,15 @@ struct Device {
 
 impl Client for Device {
     type Adapter = Connection;
+    type Service = Owner;
 
-    fn adapter(common: CommonSettings, connection: ConnectionId, names: Names, now: Time) -> Connection {
+    fn adapter(
+        owner: &Owner,
+        common: CommonSettings,
+        connection: ConnectionId,
+        names: Names,
+        now: Time,
+    ) -> Connection {
         let settings = Settings {
             common,
             exchange: "amq.topic".to_owned(),
@@ -38,6 +83,7 @@ impl Client for Device {
         Connection::new(
             Arc::new(settings),
             Peer { connection, transport: Transport::plain(true), names },
+            owner.submissions.clone(),
             now,
         )
     }

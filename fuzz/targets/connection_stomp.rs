@@ -19,8 +19,15 @@ struct Browser {
 
 impl Client for Browser {
     type Adapter = Connection;
+    type Service = ();
 
-    fn adapter(common: CommonSettings, connection: ConnectionId, names: Names, now: Time) -> Connection {
+    fn adapter(
+        (): &(),
+        common: CommonSettings,
+        connection: ConnectionId,
+        names: Names,
+        now: Time,
+    ) -> Connection {
         let settings = Settings {
             common,
             server: "Fairlead".to_owned(),

@@ -313,7 +313,7 @@ impl Fault {
             Fault::PreviewOutdated(_) => (StatusCode::CONFLICT, "preview_outdated"),
 
             Fault::WouldLoseQueues(_) => (StatusCode::CONFLICT, "would_lose_queues"),
-            Fault::Backup(BackupError::Format | BackupError::NothingKept) => {
+            Fault::Backup(BackupError::NothingKept) => {
                 (StatusCode::PRECONDITION_FAILED, "precondition_failed")
             }
             Fault::Backup(_) => (UNAVAILABLE, "unavailable"),

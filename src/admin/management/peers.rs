@@ -1,6 +1,6 @@
 //! Requests between the HTTP APIs of nodes, and responses that combine several nodes.
 //!
-//! The engine carries the requests over its links as JSON. Their form is part of cluster format 9.
+//! The engine carries the requests over its links as JSON. Their form is part of the cluster format.
 
 use crate::cluster::{full_name, other_nodes};
 use crate::diagnostics::discards::{DiscardScope, Discards};
@@ -33,7 +33,7 @@ pub(crate) enum PeerRequest {
     Events { refused: Option<bool> },
     /// Returns `NodeResources`.
     Resources,
-    /// Returns `Discards`. A node that does not know cluster format 10 gives an empty response, and counts as missing.
+    /// Returns `Discards`.
     Discards(DiscardScope),
 }
 

@@ -10,7 +10,7 @@ fn unwritable(data_dir: &Path) -> impl FnOnce(io::Error) -> StartError {
     move |source| StartError::CopyMarker { file: data_dir.join(JOURNAL_FOLDER).join(COPY_MARKER), source }
 }
 
-/// Marks a copy that an earlier release has made. This must run before anything opens the journal.
+/// Marks a copy that lacks its marker. This must run before anything opens the journal.
 pub(super) fn recognize(data_dir: &Path) -> Result<(), StartError> {
     mark_if_unopened(data_dir).map_err(unwritable(data_dir))
 }

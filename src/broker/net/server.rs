@@ -373,8 +373,7 @@ impl Service {
         } else if let Sniffed::Mqtt(read) = sniffed {
             let peer = fairlead_mqtt::Peer { connection, transport: transport.clone(), names: names() };
             self.drive(
-                fairlead_mqtt::Connection::new(self.mqtt.load_full(), peer, now)
-                    .with_owner(self.mqtt_commands.clone()),
+                fairlead_mqtt::Connection::new(self.mqtt.load_full(), peer, self.mqtt_commands.clone(), now),
                 SharedSessions,
                 (read, stream),
                 engine,

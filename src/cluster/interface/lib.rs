@@ -11,9 +11,6 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-/// The cluster format of a cluster that has never raised it.
-pub const FIRST_FORMAT: u32 = 1;
-
 /// Part of the reason with which a node stops because a majority has started on old copies of its data directories.
 pub const DIVERGED: &str = "the leader lacks entries that are committed on this node";
 

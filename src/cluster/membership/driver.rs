@@ -116,15 +116,11 @@ fn send_heartbeats(shared: &Shared, state: &mut State, known: u64) {
                 || told.grant.is_some() != heartbeat.grant.is_some()
                 || (somebody_lags && told.cleared != heartbeat.cleared)
         });
-        let reads_reports = process.format >= Some(format::WITH_GROUPS);
-        if !due && (!reads_reports || process.sent_report == report) {
+        if !due && process.sent_report == report {
             continue;
         }
-        let outgoing = Outgoing::Heartbeat {
-            heartbeat,
-            report: reads_reports.then(|| report.clone()),
-            position: reads_reports.then(|| shared.durable_position()),
-        };
+        let outgoing =
+            Outgoing::Heartbeat { heartbeat, report: report.clone(), position: shared.durable_position() };
         if process.connection.as_ref().is_some_and(|to| to.try_send(outgoing).is_ok()) {
             (process.told, process.sent_report) = (Some(heartbeat), report.clone());
         }

@@ -1,20 +1,35 @@
 //! The cluster format: the newest encoding that every member understands.
 //!
-//! Each handshake reports the peer's newest format. When all members offer a newer format than the cluster
+//! Each handshake reports the formats that the peer supports. When all members offer a newer format than the cluster
 //! has, any node proposes to raise it. Nodes that offer only older formats are refused from then on.
 
+use crate::options::PREVIOUS_RELEASE;
 use crate::state::{Shared, State};
 use crate::{MAX_NODES, NodeId};
-
-/// The successor of format 1. It adds queue groups, `Report` messages, and attested log and journal positions.
-pub const WITH_GROUPS: u32 = 9;
-/// Data directories of these formats still open, but a node that offers nothing newer is refused.
-pub const RETIRED: std::ops::Range<u32> = 2..WITH_GROUPS;
 
 /// The oldest and the newest format that this node accepts in a handshake.
 pub fn offered(shared: &Shared, state: &State) -> (u32, u32) {
     let formats = &shared.options.formats;
     (state.roster.format().max(*formats.start()), *formats.end())
+}
+
+/// The format to use with the peer `name`, which offers the formats `from` to `to`, or the reason to refuse it.
+pub fn negotiate(shared: &Shared, state: &State, name: &str, (from, to): (u32, u32)) -> Result<u32, String> {
+    let ((oldest, newest), own) = (offered(shared, state), &shared.options.name);
+    if newest.min(to) >= oldest.max(from) {
+        return Ok(newest.min(to));
+    }
+    let advice = if to < *shared.options.formats.start() {
+        format!(
+            "; restart all nodes together with the new version, or first upgrade them all to {PREVIOUS_RELEASE}"
+        )
+    } else {
+        String::new()
+    };
+    Err(format!(
+        "{name} runs an incompatible version: it supports formats {from} to {to}, and {own} supports {oldest} to \
+         {newest}{advice}"
+    ))
 }
 
 /// Records the newest format of a node that has proved the secret.
@@ -31,8 +46,15 @@ fn newest_of(shared: &Shared, state: &State, node: NodeId) -> u32 {
     if node == state.id { own } else { state.offered_formats.get(&node).map_or(0, |newest| own.min(*newest)) }
 }
 
-/// The format to propose, if all members offer a newer one than the cluster has.
+/// The format to propose, if the cluster has an older one than all members offer or than this node supports.
+///
+/// The second case is a new cluster, or one whose nodes were restarted together. It does not wait for absent members,
+/// which are refused until they are upgraded. An incarnation therefore never runs in an unsupported format.
 pub fn to_raise(shared: &Shared, state: &State) -> Option<u32> {
+    let oldest = *shared.options.formats.start();
+    if state.roster.format() < oldest {
+        return Some(oldest);
+    }
     // Until this process has applied its own beginning, its list of members may lack an older node.
     state.own(shared.process)?;
     let common = state.roster.members.keys().map(|node| newest_of(shared, state, *node)).min()?;

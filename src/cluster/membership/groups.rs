@@ -5,7 +5,6 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use fairlead_consensus::{Boxed, Connection, Peers, Sender};
 
-use crate::format::WITH_GROUPS;
 use crate::net::dial;
 use crate::net::handshake::Purpose;
 use crate::net::lanes::Caller;
@@ -17,7 +16,7 @@ pub struct GroupPeers(pub Weak<Shared>);
 
 /// Whether the requests of groups may be exchanged with a node. A replica on an old copy could vote twice.
 pub fn may_talk_to(state: &State, node: NodeId) -> bool {
-    state.peers.get(&node).is_some_and(|peer| peer.process.format >= Some(WITH_GROUPS))
+    state.peers.get(&node).is_some_and(|peer| peer.process.format.is_some())
         && state.own_log.is_checked
         && !rollback::is_own_copy_old(state)
         && !rollback::is_peer_copy_old(state, node)
@@ -32,7 +31,7 @@ impl Peers for GroupPeers {
         let shared = self.0.upgrade();
         Box::pin(async move {
             let shared = shared?;
-            // The format and the connection are read together, so that both belong to the same process.
+            // The permission and the connection are read together, so that both belong to the same process.
             let connection = {
                 let state = shared.lock();
                 state.connection(node).filter(|_| may_talk_to(&state, node)).cloned()?

@@ -39,7 +39,7 @@ pub use fairlead_consensus::{Boxed, Fatal, Runtime, TokioRuntime};
 pub use log::forget::Removal;
 pub use net::other_cluster::{BOOTSTRAP_DELAY, OtherCluster};
 pub use node::{Node, Started, start};
-pub use options::{FORMAT, MAX_NAME, MAX_NODES, Options, Parts, Secrets};
+pub use options::{FORMAT, MAX_NAME, MAX_NODES, OLDEST_FORMAT, Options, Parts, Secrets};
 pub use problem::ProblemCode;
 pub use reach::unreachable_leaders;
 pub use status::{CommitTimes, NodeState, NodeStatus, Phase, Status};

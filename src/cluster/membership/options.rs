@@ -12,6 +12,10 @@ use crate::{Application, Error, Transport};
 
 /// The newest cluster format that this version understands.
 pub const FORMAT: u32 = 17;
+/// The oldest cluster format in which this version runs, which is that of the previous release.
+pub const OLDEST_FORMAT: u32 = 16;
+/// The release from which a cluster upgrades node by node.
+pub(crate) const PREVIOUS_RELEASE: &str = "1.0.0-rc.1";
 /// The most nodes in a cluster.
 pub const MAX_NODES: usize = 64;
 /// The most bytes in a name or an address.
@@ -65,7 +69,7 @@ impl Options {
             node_timeout: Duration::from_secs(15),
             bootstrap_delay: Duration::ZERO,
             max_clock_difference: Duration::from_secs(300),
-            formats: 1..=FORMAT,
+            formats: OLDEST_FORMAT..=FORMAT,
             max_frame: u32::MAX as usize,
             link_window: 8 << 20,
             snapshot_every: 4096,

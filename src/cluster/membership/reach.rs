@@ -9,7 +9,7 @@ use crate::{Isolation, NodeId, NodeState, Status};
 /// the time to choose leaders that both ends of the link reach.
 const CUT_AFTER: Duration = Duration::from_secs(6);
 
-/// Whether `listener` receives the heartbeats of `node`. `None` if it sends no reports.
+/// Whether `listener` receives the heartbeats of `node`. `None` before its first report.
 fn receives(state: &State, listener: NodeId, node: NodeId) -> Option<bool> {
     if listener == state.id {
         return Some(state.sees(node));

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use fairlead_consensus::codec::Codec;
 
+use crate::NodeId;
 use crate::founding::Identity;
 use crate::log::roster::Command;
 use crate::state::{Peer, Shared, State};
-use crate::{FIRST_FORMAT, NodeId};
 
 /// How long after its last change a node attests its log in an entry of its own.
 const ATTEST_AFTER: Duration = Duration::from_secs(1);
@@ -96,8 +96,7 @@ pub fn apply(state: &mut State, command: &Command) {
 /// gets an entry of its own.
 pub fn position_attestation(shared: &Shared, state: &State) -> Option<Command> {
     let position = shared.durable_position();
-    let may_attest = state.run.is_some() && state.roster.format() > FIRST_FORMAT;
-    (may_attest && position > attested_position(state, state.id))
+    (state.run.is_some() && position > attested_position(state, state.id))
         .then_some(Command::AttestPosition { node: state.id, position })
 }
 
@@ -106,7 +105,7 @@ pub fn attestation(state: &State, is_free: bool) -> Option<Command> {
     let OwnLog { durable, last_change: (index, time), .. } = state.own_log;
     let attested = state.roster.attested(state.id);
     let is_due = attested < index && index <= durable && state.now >= time + ATTEST_AFTER;
-    let may_attest = state.run.is_some() && state.roster.format() > FIRST_FORMAT && durable > attested;
+    let may_attest = state.run.is_some() && durable > attested;
     (may_attest && (is_free || is_due)).then_some(Command::Attest { node: state.id, index: durable })
 }
 

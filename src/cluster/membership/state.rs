@@ -146,7 +146,7 @@ pub struct Peer {
 pub struct Process {
     pub number: u64,
     pub format: Option<u32>,
-    /// The durable position of its engine's journal when it started. Formats before 3 do not have it.
+    /// The durable position of its engine's journal when it started. `None` before its handshake.
     pub position_at_startup: Option<u64>,
     pub said_goodbye: bool,
     /// The open control connections that it has dialled.
@@ -160,7 +160,7 @@ pub struct Process {
     pub told: Option<Heartbeat>,
     /// The last report that was sent over the connection.
     pub sent_report: Report,
-    /// The members that the peer does not hear. `None` if its format has no reports.
+    /// The members that the peer does not hear. `None` before its first report.
     pub unheard: Option<BTreeSet<NodeId>>,
     /// Since when these members have included this node.
     pub unheard_since: Option<Duration>,

@@ -48,14 +48,14 @@ pub enum Outcome {
     /// delivery has not failed.
     Returned,
     /// A failed delivery like `Released { delivered: true }`, by `basic.nack`. Only a queue's
-    /// [`RetryType`](crate::delay::RetryType) tells the two apart. Cluster format 9.
+    /// [`RetryType`](crate::delay::RetryType) tells the two apart.
     Nacked,
     /// The consumer gives the message back without reporting a failure, as `released` does in AMQP 1.0. Unlike with
-    /// [`Outcome::Returned`], the queue's [retry settings](crate::delay::DelaySettings) apply. Cluster format 10.
+    /// [`Outcome::Returned`], the queue's [retry settings](crate::delay::DelaySettings) apply.
     Requeued,
     /// The broker takes the message back as a failed delivery, because its acknowledgement is overdue. The consumer gets
     /// no credit, and no other message, until it settles the [revoked](Sequence::revoked) delivery. For a delivery that is
-    /// already revoked, this outcome only counts the timeout. Cluster format 16.
+    /// already revoked, this outcome only counts the timeout.
     TimedOut,
 }
 

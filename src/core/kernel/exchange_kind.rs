@@ -23,9 +23,9 @@ pub enum ExchangeKind {
     ConsistentHash,
     /// One binding is chosen at random.
     Random,
-    /// One destination is chosen by the hash of the routing key, modulo the number of destinations. Cluster format 2.
+    /// One destination is chosen by the hash of the routing key, modulo the number of destinations.
     ModulusHash,
-    /// Each binding has a selector, as RabbitMQ's JMS client compiles it. Cluster format 2.
+    /// Each binding has a selector, as RabbitMQ's JMS client compiles it.
     JmsTopic,
 }
 

@@ -40,13 +40,13 @@ pub struct Extensions {
     pub filter: Option<String>,
     /// An auto-delete queue is deleted only when it is empty.
     pub spares_messages: bool,
-    /// The values of this header take turns. Cluster format 13.
+    /// The values of this header take turns.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fair_key: Option<String>,
     /// The most keys of a fair queue that have a turn of their own, instead of [`DEFAULT_FAIR_KEYS`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_fair_keys: Option<u64>,
-    /// The queue holds the messages of this delayed exchange. Cluster format 14.
+    /// The queue holds the messages of this delayed exchange.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delayed_exchange: Option<Arc<str>>,
 }
@@ -67,7 +67,7 @@ pub struct ExchangeExtensions {
     pub sequence_header: Option<String>,
     /// The exchange keeps its last message. A queue gets it when a new binding would have brought it there.
     pub keeps_last: bool,
-    /// A message with the header `x-delay` waits in a holding queue before it is routed. Cluster format 14.
+    /// A message with the header `x-delay` waits in a holding queue before it is routed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_delayed: bool,
 }

@@ -219,10 +219,10 @@ pub enum Refusal {
     /// A declaration names a node that the cluster does not have. The text has the value and the members.
     #[error("{0}")]
     UnknownNode(String),
-    /// An argument or a header is invalid. The text ends with the name of the queue or exchange. Cluster format 14.
+    /// An argument or a header is invalid. The text ends with the name of the queue or exchange.
     #[error("{0}")]
     Invalid(String),
-    /// This kind of queue does not have the operation. The text ends with the queue's name. Cluster format 14.
+    /// This kind of queue does not have the operation. The text ends with the queue's name.
     #[error("{0}")]
     Unsupported(String),
     /// A new classic queue has an argument for quorum queues. The text is RabbitMQ's.

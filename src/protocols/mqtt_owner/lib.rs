@@ -87,21 +87,19 @@ impl Requests for Submissions {
         action: Action,
     ) -> Pin<Box<dyn Future<Output = Outcome> + Send>> {
         let (sender, receiver) = oneshot::channel();
-        if let Some(agent) = self.agent() {
-            let mut requests = self.requests.lock();
-            requests.retain(|_, request| !request.is_closed());
-            requests.insert((connection, number), sender);
-            drop(requests);
-            let epoch = Epoch { agent, connection };
-            self.submit(vhost, Command { client: String::new(), epoch, number, at: Time(0), action });
-        }
+        let mut requests = self.requests.lock();
+        requests.retain(|_, request| !request.is_closed());
+        requests.insert((connection, number), sender);
+        drop(requests);
+        let epoch = Epoch { agent: self.agent(), connection };
+        self.submit(vhost, Command { client: String::new(), epoch, number, at: Time(0), action });
         Box::pin(async { receiver.await.unwrap_or(Outcome::Unavailable) })
     }
 }
 
 impl Link for Submissions {
-    fn agent(&self) -> Option<u64> {
-        self.broker.hosting().has_ordered_generations().then(|| self.agent_id().unwrap_or(0))
+    fn agent(&self) -> u64 {
+        self.agent_id().unwrap_or(0)
     }
 
     fn has_ample_room(&self, vhost: &str, bytes: u64) -> bool {

@@ -78,7 +78,7 @@ pub struct Verifiers {
     pub salt: Salt,
     sha1: Keys,
     sha256: Keys,
-    /// Missing for passwords that an earlier release has stored, until the next login with the password.
+    /// Stored credentials may lack these keys, until the next login with the password.
     #[serde(default)]
     sha512: Option<Keys>,
 }

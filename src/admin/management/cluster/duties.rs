@@ -94,14 +94,8 @@ pub(crate) async fn rebalance(
     Administrator(by): Administrator,
 ) -> Answer<NoContent> {
     let Some(cluster) = &state.options.cluster else { return Ok(NoContent) };
-    match cluster.engine.rebalance().await {
-        Ok(()) => {
-            info!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, "balancing of leaders requested")
-        }
-        // In an older format, the leaders are balanced after the usual delay.
-        Err(DutyError::Format) => {}
-        Err(error) => return Err(error.into()),
-    }
+    cluster.engine.rebalance().await?;
+    info!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, "balancing of leaders requested");
     Ok(NoContent)
 }
 

@@ -148,8 +148,7 @@ pub(crate) async fn forget(
     remove_in_task(state, body.parse()?, false, by).await
 }
 
-/// Also declares the node's durable queues again. This is a route instead of a field, because an older version would
-/// ignore the field and delete the queues for good.
+/// Also declares the node's durable queues again.
 pub(crate) async fn forget_and_redeclare(
     State(state): State<AppState>,
     Administrator(by): Administrator,

@@ -24,7 +24,7 @@ use std::sync::Arc;
 const TOPICS: &str = "definitions/";
 /// The name of the digest of the whole file.
 const WHOLE_FILE: &str = "file";
-/// Marks a history that has digests for limits of -1. Earlier releases recorded none.
+/// Marks a history that has digests for limits of -1. A stored history can lack them.
 const HAS_REMOVED_LIMITS: &str = "removed limits";
 /// Stands for the node in the imports of a single broker.
 const SINGLE_BROKER: &str = "";
@@ -38,7 +38,7 @@ struct AtStartup<'a> {
     administration: &'a Administration,
     /// Empty if no import was recorded.
     before: Digests,
-    /// Whether an entry without a digest is new. Otherwise another node or an earlier release may have imported it.
+    /// Whether an entry without a digest is new. Otherwise it may have been imported without a record.
     is_history_known: bool,
     now: Digests,
     /// The entries of the last command.
@@ -248,12 +248,7 @@ fn record(
     let changes: Vec<_> = changed.chain(removed).map(|(name, digest)| (key(name), digest)).collect();
     // A cluster takes changes of a limited size.
     for some in changes.chunks(500) {
-        match administer(administration, Command::Annotate(some.to_vec()), None) {
-            Ok(_) => {}
-            // During an upgrade, the first startup after the format has risen records the file.
-            Err(administration::Fault::Unavailable(Unavailable::Format(_))) => break,
-            Err(fault) => return Err(fault.into()),
-        }
+        administer(administration, Command::Annotate(some.to_vec()), None)?;
     }
     Ok(())
 }

@@ -7,8 +7,7 @@ use crate::answers::Fault;
 use fairlead_engine::operations::Operations;
 use fairlead_engine::search::{Collect, Filter, Found, Search};
 use fairlead_kernel::queue::{Cursor, EntryState};
-use fairlead_kernel::refusal::Unavailable;
-use fairlead_kernel::{Refusal, Sequence, Time};
+use fairlead_kernel::{Sequence, Time};
 use std::time::{Duration, Instant};
 
 /// How long a request for one page works, and how long one search takes at most.
@@ -23,8 +22,6 @@ pub(super) struct Finder {
     deadline: Instant,
     pub(super) has_ended: bool,
     pub(super) scanned: u64,
-    /// If a browsing consumer replaces the searches: the number of messages that were ready when it began.
-    browsing: Option<u64>,
     /// The runs of messages that were not ready when `until` was fixed.
     held: Vec<(Cursor, Cursor)>,
     /// The number of messages that consumers held then, if this request has fixed `until`.
@@ -54,7 +51,6 @@ impl Finder {
             deadline: Instant::now() + time,
             has_ended: false,
             scanned: 0,
-            browsing: None,
         })
     }
 
@@ -81,28 +77,9 @@ impl Finder {
         self.search.filter.spared.clone_from(&self.held);
     }
 
-    /// Verifies the epoch. In a cluster that is too old for searches, a request without pages and with no filter
-    /// but a selector uses a browsing consumer.
-    pub(super) async fn begin(&mut self, session: &mut Session, is_paged: bool) -> Result<(), Failure> {
-        let selector = self.search.filter.selector.clone();
-        let is_plain = self.search.filter == Filter { selector: selector.clone(), ..Filter::default() };
-        match self.verify(session).await {
-            Err(Failure::Request(Fault::Refused(Refusal::Unavailable(Unavailable::Format(_)))))
-                if is_plain && !is_paged =>
-            {
-                self.browsing = Some(session.begin_browsing(&self.queue, selector).await?);
-                Ok(())
-            }
-            result => result,
-        }
-    }
-
     /// Fails if the queue's epoch has changed.
     pub(super) async fn verify(&mut self, session: &mut Session) -> Result<(), Failure> {
-        if self.browsing.is_none() {
-            self.find(session, 0).await?;
-        }
-        Ok(())
+        self.find(session, 0).await.map(drop)
     }
 
     pub(super) fn has_time(&self) -> bool {
@@ -140,12 +117,6 @@ impl Finder {
         session: &mut Session,
         count: u64,
     ) -> Result<Vec<Received>, Failure> {
-        if let Some(ready) = self.browsing {
-            let batch = session.browse(count.min(ready.saturating_sub(self.scanned))).await?;
-            self.scanned += batch.len() as u64;
-            self.has_ended = batch.is_empty();
-            return Ok(batch.into_iter().map(|it| Received { remaining: ready, ..it }).collect());
-        }
         let Found { messages, epoch, ready, .. } = self.find(session, count).await?;
         Ok(messages.into_iter().map(|found| Received::from_search(found, epoch.queue, ready)).collect())
     }

@@ -191,9 +191,6 @@ pub(crate) async fn retain(
     let body = decode_payload(payload, payload_encoding, state.options.configuration.message_size())?;
     let content =
         Content::new(&checked("", &key, &head, &body, state.broker.clock().now())?.message.to_shared(), true);
-    if !state.broker.hosting().has_ordered_generations() {
-        return Err(Refusal::from(Unavailable::Format("setting a retained message".to_owned())).into());
-    }
     let mut session = Session::open(&state, &manager, vhost.clone())?;
     let (bytes, messages) = state.options.configuration.retained_limits();
     for request in ensure_queues(bytes, messages) {

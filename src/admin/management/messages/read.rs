@@ -291,7 +291,7 @@ async fn list(mut session: Session, queue: String, request: Browse) -> Result<Br
     let time = if is_paged { PAGE_TIME } else { SCAN_TIME };
     let mut finder = Finder::open(&session, &queue, filters.with_any_state()?, collect, time)?;
     finder.seek(&session, offset, arrived_from)?;
-    finder.begin(&mut session, is_paged).await?;
+    finder.verify(&mut session).await?;
     let mut listing = Listing::new(options);
     while listing.room() > 0 && !finder.has_ended {
         for received in finder.messages(&mut session, listing.room().min(BATCH_MESSAGES)).await? {

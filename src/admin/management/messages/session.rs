@@ -199,30 +199,6 @@ impl Session {
         Ok(count.map_err(|_| too_late("the queue did not respond"))??)
     }
 
-    /// Begins to browse a queue. Returns how many messages are ready in it.
-    pub(super) async fn begin_browsing(
-        &mut self,
-        queue: &str,
-        selector: Option<Selector>,
-    ) -> Result<u64, Failure> {
-        self.connection.caller().permit_browsing(queue)?;
-        let queue = queue.to_owned();
-        let Reply::QueueDescribed(Some(found)) =
-            self.ask(Request::DescribeQueue { name: queue.clone() }).await?
-        else {
-            return Err(Refusal::NotFound(Resource::Queue, queue).into());
-        };
-        let settings = ConsumerSettings {
-            granted: true,
-            browse: true,
-            observer: true,
-            selector,
-            ..ConsumerSettings::default()
-        };
-        self.ask(Request::Subscribe { consumer: BROWSER, queue, settings: Box::new(settings) }).await?;
-        Ok(found.messages)
-    }
-
     /// The message with this key in a last-value queue by routing key.
     pub(super) async fn last_value(&mut self, queue: &str, key: &str) -> Result<Option<Received>, Failure> {
         let arguments = vec![(KEY_RANGE.to_owned(), Value::List(vec![Value::Bytes(key.into()); 2]))];

@@ -28,8 +28,6 @@ use std::time::Duration;
 
 /// No batch begins after this time, so that the last one can be confirmed within the session's.
 pub(super) const TIME: Duration = Duration::from_secs(15);
-/// A request stops when its browsing consumer has skipped this many bytes. The queue has read them into memory.
-const SKIPPED_BYTES: usize = 64 << 20;
 /// The most reasons for skipping that a response lists. They can contain routing keys.
 const MAX_SKIP_REASONS: usize = 20;
 /// The most messages that are discarded in one step of their queue.
@@ -77,7 +75,6 @@ enum Action {
 pub(super) struct Transfer {
     pub(super) session: Session,
     finder: Finder,
-    skipped_bytes: usize,
     keeps_routing_key: Option<bool>,
     pub(super) report: Report,
 }
@@ -211,13 +208,11 @@ async fn run(
     let wanted = if let Action::Discard = action { QueueUse::Purge } else { QueueUse::Move };
     Operations::check_use(&session.connection, &source, wanted)?;
     finder.spare_held();
-    if let Action::Discard = action {
-        finder.verify(&mut session).await?;
-    } else {
+    if !matches!(action, Action::Discard) {
         session.connection.caller().permit(&[Right::Write.exchange("")])?;
         destination.map(|destination| room(&session, destination)).transpose()?;
-        finder.begin(&mut session, is_paged).await?;
     }
+    finder.verify(&mut session).await?;
     let mut transfer = Transfer::new(session, finder, keeps_routing_key);
     let mut stopped = transfer.all(&action, count).await.err().map(|failure| failure.to_string());
     let Transfer { session, finder, report, .. } = transfer;
@@ -245,7 +240,7 @@ fn room(session: &Session, queue: &str) -> Result<Volume, Failure> {
 
 impl Transfer {
     pub(super) fn new(session: Session, finder: Finder, keeps_routing_key: Option<bool>) -> Transfer {
-        Transfer { session, finder, skipped_bytes: 0, keeps_routing_key, report: Report::default() }
+        Transfer { session, finder, keeps_routing_key, report: Report::default() }
     }
 
     /// Works until it has taken `count` messages, the queue has ended or the time is over.
@@ -302,9 +297,6 @@ impl Transfer {
 
     /// Without a `destination`, each message goes to the queue in which it failed.
     async fn move_batch(&mut self, destination: Option<&str>, count: u64) -> Result<(), Failure> {
-        if self.skipped_bytes > SKIPPED_BYTES {
-            return Err(Failure::Unavailable("too many messages were skipped: use a selector".to_owned()));
-        }
         let batch = self.finder.messages(&mut self.session, count.min(BATCH_MESSAGES)).await?;
         for (queue, messages) in self.address(batch, destination)? {
             self.send(&queue, messages).await?;
@@ -321,10 +313,6 @@ impl Transfer {
         let (session, source) = (&self.session, &self.finder.queue);
         let addresser = Addresser::new(session, source, self.keeps_routing_key)?;
         let address = |received: &mut Received| -> Result<String, Failure> {
-            // A browsing consumer, unlike a search, also sees the messages that this request has sent and that died again.
-            if received.position.is_none() && received.message.publisher == session.connection.id() {
-                return Err(Fault::Body("the message has failed again".to_owned()).into());
-            }
             let queue = addresser.address(Arc::make_mut(&mut received.message), destination)?;
             if queue == *source {
                 return Err(
@@ -340,12 +328,7 @@ impl Transfer {
         for mut received in batch {
             match address(&mut received) {
                 Ok(queue) => by_queue.entry(queue).or_default().push(received),
-                Err(reason) => {
-                    self.report.skip(reason.to_string());
-                    if received.position.is_none() {
-                        self.skipped_bytes += received.message.head.len() + received.body_bytes;
-                    }
-                }
+                Err(reason) => self.report.skip(reason.to_string()),
             }
         }
         Ok(by_queue)

@@ -176,7 +176,7 @@ pub(crate) struct Consumer {
     /// Milliseconds, or 0 if there is no timeout.
     consumer_timeout: u64,
     arguments: Table,
-    /// This and the following fields are omitted for the consumers of other nodes before cluster format 9.
+    /// The number of deliveries that the consumer holds.
     #[serde(skip_serializing_if = "Option::is_none")]
     messages_unacknowledged: Option<u64>,
     /// The number of deliveries that the consumer has acknowledged.

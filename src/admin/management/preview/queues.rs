@@ -59,8 +59,7 @@ pub(crate) async fn preview_purge(state: &AppState, vhost: &str, name: &str) -> 
     let queue = find(state, vhost, name)?;
     queue.record().check_use(QueueUse::Purge)?;
     let Found { epoch, until, ready, census, .. } = search(state, counting(queue.record().id())).await?;
-    let census =
-        census.ok_or_else(|| Refusal::from(Unavailable::Format("the preview of a purge".to_owned())))?;
+    let census = census.ok_or_else(|| Refusal::Invalid("a search has returned no census".to_owned()))?;
     let count = ready + census.delayed + census.leaving;
     let notes = [
         (census.unacknowledged, "The messages that consumers hold stay in the queue."),

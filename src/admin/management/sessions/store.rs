@@ -19,7 +19,7 @@ const OUTAGE_GAP: Duration = Duration::from_secs(60);
 /// The user and the end of a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Login {
-    /// Empty for the user of a backend, so that an older node does not take it for its own user of that name.
+    /// Empty for the user of a backend, which must not be taken for the stored user of that name.
     user: String,
     /// In milliseconds since 1970.
     pub(crate) expires_at: u64,

@@ -114,11 +114,6 @@ impl Connector for Dialer {
                 Place::Local(vhost) => return dialer.local(vhost, role),
                 Place::Remote(remote) => remote,
             };
-            if remote.protocol == Origin::Amqp100 && !dialer.broker.bridging().has_origin_ids() {
-                return Err(Failure::other(
-                    "AMQP 1.0 is available when all nodes of the cluster are upgraded",
-                ));
-            }
             let dialer = Dialer { grant: dialer.grant.for_remote(remote), ..dialer };
             let endpoint = &remote.endpoints[attempt % remote.endpoints.len()];
             let timeout = Duration::from_secs(2 * u64::from(endpoint.heartbeat))

@@ -112,7 +112,7 @@ impl LocalEnd {
             vhost: vhost.to_owned(),
             product,
             protocol,
-            has_origin_ids: broker.bridging().has_origin_ids(),
+            has_origin_ids: true,
         };
         Ok(LocalEnd {
             broker: Arc::clone(broker),

@@ -1,4 +1,4 @@
-//! The messages whose form between nodes differs from openraft's. Nodes of earlier releases read them too.
+//! The messages whose form between nodes differs from openraft's. That form is part of the cluster format.
 
 use openraft::raft::{AppendError, AppendResult, VoteRequest};
 

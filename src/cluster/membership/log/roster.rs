@@ -9,9 +9,11 @@ use std::fmt;
 use bytes::Bytes;
 use fairlead_consensus::codec::Codec;
 
-use crate::{Agreed, FIRST_FORMAT, MAX_NODES, NodeId, RunId};
+use crate::{Agreed, MAX_NODES, NodeId, RunId};
 use fairlead_consensus::codec;
 
+/// The format of a cluster that has never raised it.
+const FIRST_FORMAT: u32 = 1;
 pub const MAX_RUN: RunId = RunId((1 << 23) - 1);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,12 +56,12 @@ pub enum Command {
     RaiseFormat {
         format: u32,
     },
-    /// The node has the log up to this index on its disk. Format 2.
+    /// The node has the log up to this index on its disk.
     Attest {
         node: NodeId,
         index: u64,
     },
-    /// The node has its engine's journal up to this position on its disk. Format 3.
+    /// The node has its engine's journal up to this position on its disk.
     AttestPosition {
         node: NodeId,
         position: u64,
@@ -83,11 +85,11 @@ pub struct Roster {
     pub members: BTreeMap<NodeId, Member>,
     pub forgotten: BTreeSet<NodeId>,
     pub last_run: RunId,
-    /// `None` in format 1.
+    /// `None` until the format is first raised.
     pub raised: Option<Raised>,
 }
 
-/// The part of the roster that format 1 does not have.
+/// The part of the roster that a cluster gets when it first raises its format.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Raised {
     pub format: u32,
@@ -111,7 +113,7 @@ impl Snapshot {
         }
     }
 
-    /// Adds the attested journal positions. There are none before format 3.
+    /// Adds the attested journal positions.
     pub fn with_positions(self, positions: BTreeMap<NodeId, u64>) -> Snapshot {
         match self {
             Snapshot::Second { roster, raised, application } if !positions.is_empty() => {

@@ -34,7 +34,7 @@ const MAX_BULK_MESSAGE: usize = 1 << 30;
 const HEADER: usize = 4;
 
 pub enum Outgoing {
-    Heartbeat { heartbeat: Heartbeat, report: Option<Report>, position: Option<u64> },
+    Heartbeat { heartbeat: Heartbeat, report: Report, position: u64 },
     Request(Request, oneshot::Sender<Reply>),
 }
 
@@ -170,8 +170,8 @@ impl<'a> Conversation<'a> {
         {
             match outgoing.ok_or_else(replaced)? {
                 Outgoing::Heartbeat { heartbeat, report, position } => {
-                    position.into_iter().for_each(|position| self.put(&Message::Position(position)));
-                    report.into_iter().for_each(|report| self.put(&Message::Report(report)));
+                    self.put(&Message::Position(position));
+                    self.put(&Message::Report(report));
                     self.put(&Message::Heartbeat(heartbeat));
                 }
                 Outgoing::Request(request, reply) => {

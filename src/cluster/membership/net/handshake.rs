@@ -34,9 +34,9 @@ pub enum Purpose {
     /// One long request.
     Bulk,
     Link,
-    /// The log entries of queue groups. Format 9.
+    /// The log entries of queue groups.
     Log,
-    /// One snapshot of a queue group. Format 9.
+    /// One snapshot of a queue group.
     Snapshot,
 }
 
@@ -53,8 +53,10 @@ pub struct Hello {
     /// In seconds.
     pub wall_clock: u64,
     pub purpose: Purpose,
-    /// The last index in the sender's log when its process started. Format 1 does not have it.
-    pub log_end: Option<u64>,
+    /// The last index in the sender's log when its process started.
+    pub log_end: u64,
+    /// The durable position of the sender's engine journal when its process started.
+    pub position: u64,
 }
 
 #[derive(Clone)]
@@ -64,15 +66,8 @@ pub enum Verdict {
     /// The acceptor has yet to join the cluster.
     NotYet,
     Forgotten,
-    /// The dialler's journal ends before a position that it has reported. Format 9.
+    /// The dialler's journal ends before a position that it has reported.
     OldCopy,
-}
-
-/// A handshake message: a `Hello`, and the fields that format 9 adds after it.
-pub struct Greeting {
-    pub hello: Hello,
-    /// The durable position of the sender's engine journal when its process started.
-    pub position: Option<u64>,
 }
 
 codec!(enum Purpose { 0 => Introduction, 1 => Control, 2 => Bulk, 3 => Link, 4 => Log, 5 => Snapshot });
@@ -86,7 +81,7 @@ impl Codec for Hello {
         self.id.put(out);
         (self.process, (self.cluster, self.wall_clock)).put(out);
         self.purpose.put(out);
-        self.log_end.inspect(|index| index.put(out));
+        (self.log_end, self.position).put(out);
     }
 
     fn get(input: &mut Bytes) -> Result<Self, fairlead_consensus::Error> {
@@ -94,20 +89,21 @@ impl Codec for Hello {
         let id = NodeId::get(input)?;
         let (process, (cluster, wall_clock)) = Codec::get(input)?;
         let purpose = Codec::get(input)?;
-        let log_end = if input.is_empty() { None } else { Some(Codec::get(input)?) };
-        Ok(Hello { formats, challenge, contact, id, process, cluster, wall_clock, purpose, log_end })
-    }
-}
-
-impl Codec for Greeting {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.hello.put(out);
-        self.position.inspect(|position| position.put(out));
-    }
-
-    fn get(input: &mut Bytes) -> Result<Self, fairlead_consensus::Error> {
-        let hello = Hello::get(input)?;
-        Ok(Greeting { hello, position: if input.is_empty() { None } else { Some(Codec::get(input)?) } })
+        // An unsupported version may lack the last fields, and its refusal must still name the version as the cause.
+        let mut optional = || if input.is_empty() { Ok(0) } else { u64::get(input) };
+        let (log_end, position) = (optional()?, optional()?);
+        Ok(Hello {
+            formats,
+            challenge,
+            contact,
+            id,
+            process,
+            cluster,
+            wall_clock,
+            purpose,
+            log_end,
+            position,
+        })
     }
 }
 
@@ -165,7 +161,8 @@ async fn send_hello(shared: &Shared, stream: &mut dyn Stream, purpose: Purpose) 
     };
     let hello = Hello {
         formats,
-        log_end: Some(log_end),
+        log_end,
+        position,
         challenge: (shared.runtime.random(), shared.runtime.random()),
         contact: shared.contact(),
         id: shared.id,
@@ -174,12 +171,12 @@ async fn send_hello(shared: &Shared, stream: &mut dyn Stream, purpose: Purpose) 
         wall_clock: shared.runtime.wall_clock().as_secs(),
         purpose,
     };
-    let bytes = Greeting { hello, position: (formats.1 >= format::WITH_GROUPS).then_some(position) }.encode();
+    let bytes = hello.encode();
     write(stream, &[&MAGIC[..], &bytes.encode()].concat()).await?;
     Ok(bytes)
 }
 
-async fn receive_hello(stream: &mut dyn Stream) -> Result<(Greeting, Bytes), Failure> {
+async fn receive_hello(stream: &mut dyn Stream) -> Result<(Hello, Bytes), Failure> {
     let mut magic = [0; MAGIC.len()];
     stream.read_exact(&mut magic).await?;
     if magic != *MAGIC {
@@ -191,11 +188,11 @@ async fn receive_hello(stream: &mut dyn Stream) -> Result<(Greeting, Bytes), Fai
         return Err(Failure::Rejected(format!("it sent {what}; expected the handshake of a Fairlead node")));
     }
     let bytes = receive(stream).await?;
-    let Greeting { hello, position } = Greeting::get(&mut bytes.clone())?;
+    let hello = Hello::get(&mut bytes.clone())?;
     if !is_name(&hello.contact.name) || !is_name(&hello.contact.address) {
         return Err(Failure::Rejected("its name or address is empty, too long, or not printable".into()));
     }
-    Ok((Greeting { hello, position }, bytes))
+    Ok((hello, bytes))
 }
 
 fn proof(secret: &[u8], parts: &[&[u8]]) -> Result<Hmac<Sha256>, Failure> {
@@ -242,13 +239,15 @@ async fn dial_with(
         None => return Err(Failure::Silent),
     };
     let greeting = shared.runtime.within(TIME_LIMIT, greet(shared, secret, &mut *stream, purpose));
-    let (Greeting { hello, position }, verdict) = greeting.await.ok_or(Failure::Silent)??;
+    let (hello, verdict) = greeting.await.ok_or(Failure::Silent)??;
     if hello.contact.name != to.name {
         return Err(Failure::Rejected(format!(
             "the node at that address is {}; expected {}",
             hello.contact.name, to.name
         )));
     }
+    // The peer's own refusal may lack the advice.
+    format::negotiate(shared, &shared.lock(), &to.name, hello.formats).map_err(Failure::Rejected)?;
     let is_other = id.is_some_and(|id| id != hello.id);
     let verdict = match verdict {
         Verdict::Forgotten => {
@@ -261,7 +260,7 @@ async fn dial_with(
         }
         Verdict::Refused(reason) if is_other => return Err(Failure::Gone(printable(&reason))),
         Verdict::Accepted | Verdict::NotYet if is_other => return Err(Failure::Gone(other_disk(&to.name))),
-        Verdict::Accepted => shared.change(|state| judge(shared, state, &hello, position)),
+        Verdict::Accepted => shared.change(|state| judge(shared, state, &hello)),
         Verdict::Refused(_) | Verdict::NotYet => verdict,
     };
     outcome(verdict, &hello).map(|()| (stream, hello))
@@ -272,16 +271,16 @@ async fn greet(
     secret: &[u8],
     stream: &mut dyn Stream,
     purpose: Purpose,
-) -> Result<(Greeting, Verdict), Failure> {
+) -> Result<(Hello, Verdict), Failure> {
     let ours = send_hello(shared, stream, purpose).await?;
-    let (Greeting { hello, position }, theirs) = receive_hello(stream).await?;
+    let (hello, theirs) = receive_hello(stream).await?;
     send(stream, sign(proof(secret, &[b"dialler", &ours, &theirs])?)).await?;
     let (verdict, signature) =
         Option::<(Bytes, Bytes)>::decode(receive(stream).await?)?.ok_or_else(other_secret)?;
     proof(secret, &[b"acceptor", &ours, &theirs, &verdict])?
         .verify_slice(&signature)
         .map_err(|_| other_secret())?;
-    Ok((Greeting { hello: Hello { purpose, ..hello }, position }, Verdict::decode(verdict)?))
+    Ok((Hello { purpose, ..hello }, Verdict::decode(verdict)?))
 }
 
 /// Answers a dialler whose connection comes from `origin`. `name` is set to what it calls itself.
@@ -291,7 +290,7 @@ pub async fn accept(
     origin: &str,
     name: &mut Option<String>,
 ) -> Result<Hello, Failure> {
-    let (Greeting { hello, position }, theirs) = receive_hello(stream).await?;
+    let (hello, theirs) = receive_hello(stream).await?;
     *name = Some(hello.contact.name.clone());
     let ours = send_hello(shared, stream, hello.purpose).await?;
     let signature = receive(stream).await?;
@@ -305,7 +304,7 @@ pub async fn accept(
     };
     let verdict = shared.change(|state| {
         other_cluster::note_caller(shared, state, &hello);
-        let verdict = judge(shared, state, &hello, position);
+        let verdict = judge(shared, state, &hello);
         if matches!(verdict, Verdict::Accepted | Verdict::NotYet) {
             shared.transport.note_origin(&shared.route(&hello.contact).address, origin);
             call_back(state, &hello);
@@ -339,22 +338,12 @@ fn call_back(state: &State, hello: &Hello) {
 }
 
 /// Whether to talk to a node that knows the secret. Reasons name both nodes, because both log them.
-fn judge(shared: &Shared, state: &mut State, hello: &Hello, position: Option<u64>) -> Verdict {
+fn judge(shared: &Shared, state: &mut State, hello: &Hello) -> Verdict {
     let (options, own, name) = (&shared.options, &shared.options.name, &hello.contact.name);
-    let ((oldest, newest), (from, to)) = (format::offered(shared, state), hello.formats);
-    let format = newest.min(to);
-    if format < oldest.max(from) {
-        return Verdict::Refused(format!(
-            "{name} runs an incompatible version: it supports formats {from} to {to}, and {own} supports \
-             {oldest} to {newest}"
-        ));
-    }
-    if format::RETIRED.contains(&format) {
-        return Verdict::Refused(format!(
-            "{name} and {own} would have to use cluster format {format}, which has no rolling upgrade; stop all \
-             nodes, and start them with the new version"
-        ));
-    }
+    let format = match format::negotiate(shared, state, name, hello.formats) {
+        Ok(format) => format,
+        Err(reason) => return Verdict::Refused(reason),
+    };
     let (apart, limit) =
         (hello.wall_clock.abs_diff(shared.runtime.wall_clock().as_secs()), options.max_clock_difference);
     if apart > limit.as_secs() {
@@ -363,7 +352,7 @@ fn judge(shared: &Shared, state: &mut State, hello: &Hello, position: Option<u64
             "the clocks of {name} and {own} are {minutes} minutes apart; expected at most {limit:?}"
         ));
     }
-    format::note_offer(state, hello.id, to);
+    format::note_offer(state, hello.id, hello.formats.1);
     let clusters = state.charter.as_ref().map(|charter| charter.cluster).zip(hello.cluster);
     match clusters {
         Some((ours, theirs)) if ours != theirs => Verdict::Refused(format!(
@@ -375,13 +364,13 @@ fn judge(shared: &Shared, state: &mut State, hello: &Hello, position: Option<u64
             Verdict::Refused(format!("{name} and {own} have copies of the same data directory"))
         }
         _ if hello.purpose == Purpose::Introduction => Verdict::Accepted,
-        Some(_) if shared.group.get().is_some() => meet(state, hello, format, position),
+        Some(_) if shared.group.get().is_some() => meet(state, hello, format),
         Some(_) | None => Verdict::NotYet,
     }
 }
 
 /// Note the process of a member. It may have joined in a part of the log that this node has not seen yet.
-fn meet(state: &mut State, hello: &Hello, format: u32, position: Option<u64>) -> Verdict {
+fn meet(state: &mut State, hello: &Hello, format: u32) -> Verdict {
     let name = &hello.contact.name;
     if state.peers.len() >= 2 * MAX_NODES && !state.peers.contains_key(&hello.id) {
         return Verdict::Refused(format!("the cluster is full: the limit is {MAX_NODES} nodes"));
@@ -389,8 +378,7 @@ fn meet(state: &mut State, hello: &Hello, format: u32, position: Option<u64>) ->
     let connected = state.sees(hello.id) && state.connection(hello.id).is_some();
     let logged = state.roster.members.get(&hello.id).map_or(0, |member| member.process);
     let required = rollback::required_log_end(state, hello.id);
-    let has_gone_back =
-        position.is_some_and(|position| position < rollback::required_position(state, hello.id));
+    let has_gone_back = hello.position < rollback::required_position(state, hello.id);
     let peer = state.peers.entry(hello.id).or_default();
     if hello.process != peer.process.number {
         if connected {
@@ -401,14 +389,14 @@ fn meet(state: &mut State, hello: &Hello, format: u32, position: Option<u64>) ->
             return Verdict::OldCopy;
         }
         let has_fewer_starts = hello.process >> 32 <= newest >> 32;
-        if hello.process != newest && (has_fewer_starts || hello.log_end.is_some_and(|end| end < required)) {
+        if hello.process != newest && (has_fewer_starts || hello.log_end < required) {
             return Verdict::Refused(rollback::old_copy(name));
         }
         let held = std::mem::take(&mut peer.process.held);
         peer.process = Process {
             number: hello.process,
             format: Some(format),
-            position_at_startup: position,
+            position_at_startup: Some(hello.position),
             held,
             ..Process::default()
         };

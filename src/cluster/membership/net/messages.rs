@@ -14,9 +14,9 @@ pub enum Message {
     Heartbeat(Heartbeat),
     Request(u64, Request),
     Reply(u64, Reply),
-    /// Sent before each heartbeat, to peers with format 9 or later.
+    /// Sent before each heartbeat.
     Report(Report),
-    /// The durable position of the sender's engine journal. Sent before each heartbeat, to peers with format 9 or later.
+    /// The durable position of the sender's engine journal. Sent before each heartbeat.
     Position(u64),
 }
 
@@ -49,7 +49,7 @@ pub enum Request {
     Raft(Bytes),
     Propose(Bytes),
     Goodbye,
-    /// A request to a replica of a queue group, which is answered with `Reply::Raft`. Format 9.
+    /// A request to a replica of a queue group, which is answered with `Reply::Raft`.
     Group(Bytes),
 }
 

@@ -143,11 +143,12 @@ async fn garbage_of_a_member_ends_its_connection_and_reaches_no_log() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_of_a_retired_format_is_refused_by_name() {
+async fn a_node_from_before_the_previous_release_is_refused_with_advice() {
     let mut world = World::new(3);
     (0..2).for_each(|at| world.start(at));
-    world.start_with(2, |options| options.formats = 1..=8);
-    world.until(300, |world| world.has_warned(0, "would have to use cluster format 8")).await;
+    world.start_with(2, |options| options.formats = 1..=crate::OLDEST_FORMAT - 1);
+    let advice = "restart all nodes together with the new version, or first upgrade them all to 1.0.0-rc.1";
+    world.until(300, |world| world.has_warned(0, advice)).await;
     world.kill(2);
     world.start(2);
     world.until(3000, World::is_whole).await;

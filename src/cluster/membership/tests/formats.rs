@@ -75,7 +75,8 @@ fn the_handshake_keeps_its_bytes() {
     for (tag, purpose) in purposes.into_iter().enumerate() {
         let hello = Hello {
             formats: (1, 2),
-            log_end: None,
+            log_end: 9,
+            position: 10,
             challenge: (3, 4),
             contact: Contact { name: "a".into(), address: "b".into() },
             id: NodeId(5),
@@ -84,8 +85,13 @@ fn the_handshake_keeps_its_bytes() {
             wall_clock: 8,
             purpose,
         };
-        let [challenge, ids, rest] = [3..=4, 5..=6, 7..=8].map(numbers);
-        check_sent(hello, &format!("00000001 00000002 {challenge} {CONTACT} {ids} 01 {rest} {tag:02x}"));
+        let [challenge, ids, rest, ends] = [3..=4, 5..=6, 7..=8, 9..=10].map(numbers);
+        let without_ends = hello.encode().slice(..hello.encode().len() - 16);
+        assert_eq!(Hello::decode(without_ends).unwrap().formats, (1, 2), "an old peer's version can be read");
+        check_sent(
+            hello,
+            &format!("00000001 00000002 {challenge} {CONTACT} {ids} 01 {rest} {tag:02x} {ends}"),
+        );
     }
     let verdicts = vec![Verdict::Accepted, Verdict::Refused("a".into()), Verdict::NotYet, Verdict::Forgotten];
     check_sent(verdicts, "00000004 00 01 00000001 61 02 03");
@@ -140,7 +146,7 @@ fn the_framing_of_a_link_keeps_its_bytes() {
 }
 
 #[test]
-fn the_additions_of_format_2_keep_their_bytes() {
+fn raised_formats_and_attestations_keep_their_bytes() {
     check(Command::RaiseFormat { format: 2 }, "05 00000002".into());
     check(Command::Attest { node: NodeId(1), index: 2 }, format!("06 {ONE} {TWO}"));
     check(Identity::OldCopy, "02".into());

@@ -64,12 +64,6 @@ impl Bridging<'_> {
         self.0.node().map_or(Some(0), |node| node.incarnation())
     }
 
-    /// Whether AMQP 1.0 messages and origin ids may be stored. In a cluster, all nodes must be upgraded first.
-    #[must_use]
-    pub fn has_origin_ids(&self) -> bool {
-        self.0.node().is_none_or(|node| !node.has_first_format())
-    }
-
     /// A number that rises whenever users, policies or annotations may have changed.
     #[must_use]
     pub fn metadata_version(&self) -> u64 {

@@ -43,12 +43,6 @@ impl Hosting<'_> {
         self.0.services.connections().client_ids.drain_takeovers()
     }
 
-    /// Whether all nodes know [ordered generations](fairlead_kernel::queue::Generation::ordered).
-    #[must_use]
-    pub fn has_ordered_generations(&self) -> bool {
-        self.0.services.runtime().has_format_16()
-    }
-
     /// Whether this node may have outdated metadata, and therefore refuses publishes.
     #[must_use]
     pub fn is_cut_off(&self) -> bool {

@@ -4,6 +4,7 @@ use crate::administration::SettingsError;
 use crate::broker::Broker;
 use crate::cluster::{Adoption, NodeSettings, Parts};
 use crate::lifecycle::Startup;
+use crate::lifecycle::old_users::implicit_access;
 use crate::model::{AdministeredState, Settings};
 use crate::runtime::Clock;
 use crate::store::group::RecoveredGroup;
@@ -102,6 +103,8 @@ impl Broker {
         services.hosts().publish(Arc::new(topologies.into_iter().map(host).collect()));
         // The policies come before the queues, which would otherwise act on the wrong limits.
         broker.administration.take_settings(settings, true)?;
+        let state = Arc::clone(&services.metadata().load());
+        implicit_access(services, &state).for_each(|changes| services.metadata().record(&changes));
         Startup(services).register_queues(queues);
         if store.node().is_some() {
             // The cluster does not know what happens here from now on, so the node must not rejoin with this

@@ -12,7 +12,6 @@ mod request;
 mod backup;
 mod client;
 mod context;
-mod format;
 mod group;
 mod link;
 mod map;

@@ -17,7 +17,7 @@ const CONTEST: Duration = Duration::from_secs(2);
 /// The most ids whose takeovers are counted between two readings.
 const MAX_COUNTED: usize = 1024;
 
-/// A connection's claim of a client id, which is also sent to the other nodes. Cluster format 15.
+/// A connection's claim of a client id, which is also sent to the other nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct IdClaim {
     pub(crate) vhost: Arc<str>,

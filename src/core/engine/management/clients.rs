@@ -31,26 +31,26 @@ pub enum ClientQuery {
         /// What the clients are told.
         reason: String,
     },
-    /// Describes the bridges. Cluster format 9.
+    /// Describes the bridges.
     Bridges {
         /// Whether to include the status of each bridge.
         with_statuses: bool,
     },
-    /// Asks the HTTP API of a node about its sessions, events or resources. Cluster format 9.
+    /// Asks the HTTP API of a node about its sessions, events or resources.
     Api {
         /// The only node to ask, or `None` to ask all.
         node: Option<String>,
         /// The request as JSON.
         request: String,
     },
-    /// Lists the consumers and the recent publishers of one queue. Cluster format 9.
+    /// Lists the consumers and the recent publishers of one queue.
     OfQueue {
         /// The virtual host.
         vhost: String,
         /// The queue's name.
         queue: String,
     },
-    /// Lists the consumers of [`Reports::full_consumers`]. Cluster format 9.
+    /// Lists the consumers of [`Reports::full_consumers`].
     FullConsumers,
 }
 
@@ -65,13 +65,13 @@ pub struct Clients {
     pub consumers: Vec<ConsumerReport>,
     /// The names of the connections that were closed.
     pub closed: Vec<String>,
-    /// The report of the bridges as JSON. It is missing until they have started. Cluster format 9.
+    /// The report of the bridges as JSON. It is missing until they have started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bridges: Option<String>,
-    /// The response of the HTTP API as JSON. It is missing until the API has started. Cluster format 9.
+    /// The response of the HTTP API as JSON. It is missing until the API has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api: Option<String>,
-    /// The recent publishers of a queue. Cluster format 9.
+    /// The recent publishers of a queue.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub publishers: Vec<PublisherReport>,
 }

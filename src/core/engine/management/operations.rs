@@ -161,15 +161,9 @@ impl Operations {
     /// Executes a search on the node that owns or leads its queue.
     ///
     /// # Errors
-    /// The queue is deleted or unavailable, or it is on another node and the cluster format is below 8.
+    /// The queue is deleted or unavailable.
     pub async fn search(&self, search: Search) -> Result<Found, Refusal> {
-        let is_led = |queue| self.services.queues().led().get(queue).is_some();
-        match self.run(search.queue, Box::new(search.clone())).await {
-            Err(Refusal::Unavailable(Unavailable::Format(_))) if is_led(search.queue) => {
-                Box::new(search).run(&self.services)?.await
-            }
-            result => result,
-        }
+        self.run(search.queue, Box::new(search)).await
     }
 
     /// Drops messages that a search has found. Returns their number when the result is on disk.
@@ -309,7 +303,7 @@ impl Operations {
     }
 
     /// Sends a request to the other nodes that this one is linked to. Returns each node's name with its answer,
-    /// or with `None` if it has not answered in time. Before cluster format 9, no node is asked.
+    /// or with `None` if it has not answered in time.
     pub async fn ask_other_nodes(
         &self,
         query: &ClientQuery,

@@ -119,7 +119,7 @@ pub struct QueueReport {
     pub ready_bytes: u64,
     /// Bytes of the bodies that a restart would lose.
     pub unstored_bytes: u64,
-    /// Bytes of the messages that prepared transactions would add. Other nodes report them from cluster format 16 on.
+    /// Bytes of the messages that prepared transactions would add.
     pub prepared_bytes: u64,
     /// Messages on their way to other queues, such as dead letters that wait for a target.
     pub leaving: u64,
@@ -307,7 +307,6 @@ pub struct ConsumerReport {
     pub active: bool,
     /// Deliveries so far, including those to browsers.
     pub delivered: u64,
-    /// Other nodes send this from cluster format 9 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settlements: Option<Settlements>,
 }

@@ -8,7 +8,7 @@ use fairlead_kernel::{QueueId, Refusal};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A request to a stream whose result is a number. Cluster format 14.
+/// A request to a stream whose result is a number.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum StreamRequest {
     /// Sets the stored offset of this name, or deletes it. The result is 1 if the name had an offset, and otherwise 0.
@@ -30,11 +30,7 @@ impl Action for ReportStream {
     type Output = StreamReport;
 
     fn run(self, services: &Arc<Services>) -> Result<Completion<Self::Output>, Refusal> {
-        let mut report = report(services, self.0)?;
-        if !services.runtime().has_format_16() {
-            report.stored.iter_mut().for_each(|reader| reader.held_at = None);
-        }
-        Ok(immediately(report))
+        Ok(immediately(report(services, self.0)?))
     }
 }
 

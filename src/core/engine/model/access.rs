@@ -34,7 +34,7 @@ pub enum Limit {
     Queues,
     /// Bytes of message bodies in all queues.
     Bytes,
-    /// Like `Bytes`, but new queues count the disk space of their messages. Cluster format 16.
+    /// Like `Bytes`, but new queues count the disk space of their messages.
     StoredBytes,
 }
 

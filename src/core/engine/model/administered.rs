@@ -46,7 +46,7 @@ pub(crate) enum AdministeredChange {
     OperatorPolicy(Arc<str>, Arc<str>, Option<Arc<PolicyDefinition>>),
     /// A global parameter was set or deleted: its name, and its value as JSON.
     GlobalParameter(Arc<str>, Option<Arc<str>>),
-    /// An annotation was set or deleted. Cluster format 2.
+    /// An annotation was set or deleted.
     Annotation(AnnotationKey, Option<Arc<str>>),
 }
 
@@ -64,10 +64,10 @@ pub(crate) struct Basis {
 pub(crate) struct HostMetadata {
     pub(crate) description: String,
     pub(crate) tags: Vec<String>,
-    /// Whether durable queues that name no type become quorum queues. Cluster format 2.
+    /// Whether durable queues that name no type become quorum queues.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) quorum_by_default: bool,
-    /// Whether a deletion is refused. Cluster format 2.
+    /// Whether a deletion is refused.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) protected: bool,
 }
@@ -91,11 +91,11 @@ pub(crate) struct User {
     /// Whether this is the built-in guest with its default password, or a user whom a file's user has replaced. See
     /// [`User::exists`].
     pub(crate) built_in: bool,
-    /// Whether the user may do only what permissions allow. That is false for the built-in guest, and for users of
-    /// releases that did not enforce permissions, as long as they never had any.
+    /// Whether the user may do only what permissions allow. That is false for the built-in guest, and in
+    /// records that [`old_users`](crate::lifecycle::old_users) has yet to convert.
     #[serde(default)]
     pub(crate) restricted: bool,
-    /// The password before the last change, if it was to remain valid for a while. Cluster format 6.
+    /// The password before the last change, if it was to remain valid for a while.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) previous: Option<PreviousPassword>,
 }
@@ -173,7 +173,7 @@ impl AdministeredState {
                 if self.deleted_users > 0 && !self.users.contains_key(name) {
                     self.user_generations.insert_mut(Arc::clone(name), self.deleted_users);
                 }
-                // Records of earlier releases do not say it.
+                // A record can lack the field.
                 let was_restricted = self.users.get(name).is_some_and(|before| before.restricted);
                 self.users.insert_mut(Arc::clone(name), Arc::clone(user));
                 if was_restricted {
@@ -326,7 +326,9 @@ impl AdministeredState {
             return Some(is_privileged && !settings.access.permissions.contains_key(name));
         }
         let is_anonymous = name == GUEST && authentication.anonymous && !authentication.anonymous_needs_guest;
-        self.user(settings, name).map(|user| !user.restricted).or(is_anonymous.then_some(true))
+        self.user(settings, name)
+            .map(|user| name == GUEST && !user.restricted)
+            .or(is_anonymous.then_some(true))
     }
 
     /// A number that rises if a user is deleted and created again. `None` if there is no such user.

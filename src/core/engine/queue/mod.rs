@@ -307,14 +307,6 @@ impl Queues {
         })
     }
 
-    /// The source as which a queue treats publishes. Earlier releases stored the arguments for deduplication without
-    /// acting on them, and their nodes can neither replicate ids nor mark their dead letters, so nothing is checked then.
-    #[inline]
-    pub(crate) fn effective_source(&self, queue: &Queue, source: Source) -> Source {
-        let is_unchecked = queue.state().id_retention().is_some() && !self.remote.has_deduplication();
-        if is_unchecked { Source::Transfer } else { source }
-    }
-
     /// Gives a queue a batch of publishes.
     #[inline]
     pub(crate) fn admit(
@@ -323,7 +315,7 @@ impl Queues {
         entries: &mut [NewEntry<'_>],
         source: Source,
     ) -> Result<(), QueueGone> {
-        q.queue.admit(entries, self.effective_source(q.queue, source), &mut q.turn)
+        q.queue.admit(entries, source, &mut q.turn)
     }
 
     /// A snapshot of all queues by id.

@@ -46,11 +46,6 @@ pub(crate) trait RemoteQueues: Send + Sync {
         Vec::new()
     }
 
-    /// Whether all nodes can store the ids of publishes.
-    fn has_deduplication(&self) -> bool {
-        true
-    }
-
     /// Whether a message that leaves a queue may have to wait for its target's confirm.
     fn confirms_later(&self) -> bool {
         false

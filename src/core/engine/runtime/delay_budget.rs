@@ -3,14 +3,12 @@
 //! Consumers cannot free this memory, so a memory alarm that it raised could block all publishers for years.
 
 use fairlead_kernel::queue::DelayAdmission;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The memory that the delayed messages of all queues and replicas on this node take.
 #[derive(Debug, Default)]
 pub(crate) struct DelayBudget {
     used: AtomicU64,
-    /// Set while the cluster format cannot hold delayed messages.
-    is_disabled: AtomicBool,
 }
 
 impl DelayBudget {
@@ -25,14 +23,6 @@ impl DelayBudget {
         }
     }
 
-    pub(crate) fn is_enabled(&self) -> bool {
-        !self.is_disabled.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_enabled(&self, is_enabled: bool) {
-        self.is_disabled.store(!is_enabled, Ordering::Relaxed);
-    }
-
     /// The bytes above which delayed publishes are refused.
     #[inline]
     pub(crate) fn for_publishes(memory_limit: u64) -> u64 {
@@ -43,7 +33,7 @@ impl DelayBudget {
     #[inline]
     pub(crate) fn admission(&self, memory_limit: u64) -> DelayAdmission {
         match self.used() {
-            used if used > memory_limit / 2 || !self.is_enabled() => DelayAdmission::Nothing,
+            used if used > memory_limit / 2 => DelayAdmission::Nothing,
             used if used > Self::for_publishes(memory_limit) => DelayAdmission::RetriesOnly,
             _ => DelayAdmission::All,
         }

@@ -110,12 +110,6 @@ impl Runtime {
         &self.memory
     }
 
-    /// False while a node of the cluster can neither repair messages nor count the disk space of streams.
-    #[inline]
-    pub(crate) fn has_format_16(&self) -> bool {
-        self.cluster_format.load(Ordering::Relaxed) >= 16
-    }
-
     /// False while a node of the cluster knows neither receipts for deliveries nor reports of a shortage.
     #[inline]
     pub(crate) fn has_format_17(&self) -> bool {

@@ -110,7 +110,7 @@ mod kind {
     /// In the catalogue: the process of that epoch has ended, and nobody held a delivery.
     pub(super) const ENDED: Kind = Kind(3);
     /// In the catalogue: a process has ended in another way. All messages before this record may have been
-    /// delivered. From format 6 on it has a time, and does not apply to messages that are due later.
+    /// delivered. If it has a time, it does not apply to messages that are due later.
     pub(super) const FLAGGED: Kind = Kind(4);
 
     /// In the administrators' stream: a change, as MessagePack.

@@ -106,7 +106,7 @@ pub fn mark_as_copy(journal: &Path) -> io::Result<()> {
 }
 
 /// Marks a single broker's journal that was never opened in this data directory. Only the missing lock file
-/// identifies the copies that earlier releases have made.
+/// identifies a stored copy that lacks this mark.
 ///
 /// # Errors
 /// The directory cannot be written.

@@ -81,8 +81,7 @@ impl Coordinator {
         now: Time,
     ) -> Result<bool, Refusal> {
         match cell.enter(&self.queues, scratch, now, |q| {
-            let source = self.queues.effective_source(q.queue, Source::Client);
-            q.queue.prepare_transaction(parts.number, (entries, source), settlements, &mut q.turn)
+            q.queue.prepare_transaction(parts.number, (entries, Source::Client), settlements, &mut q.turn)
         }) {
             Ok(()) => {
                 parts.enqueued += entries.len() as u64;

@@ -21,7 +21,7 @@ pub(crate) struct Logged {
     pub(crate) offsets: BTreeMap<Arc<str>, StoredOffset>,
     /// For each stream that a bridge copies: the sequence that its last copied message had there.
     pub(crate) copied: BTreeMap<u64, Sequence>,
-    /// `None` until a release with cluster format 16 has run the stream.
+    /// `None` in stored data that has no rule yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) size_rule: Option<SizeRule>,
 }
@@ -29,7 +29,7 @@ pub(crate) struct Logged {
 /// What a stream's new messages count towards its limit on bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum SizeRule {
-    /// Their bodies, as in earlier releases, for as long as the stream has this limit.
+    /// Their bodies, for as long as the stream has this limit.
     Bodies(u64),
     /// Their disk space.
     Stored,
@@ -43,7 +43,6 @@ pub(crate) enum Change {
     Offset(Arc<str>, Option<StoredOffset>),
     /// Replaces the whole state.
     Restore(Logged),
-    /// Cluster format 16.
     SizeRule(SizeRule),
 }
 

@@ -80,8 +80,8 @@ impl Sequence {
     pub(crate) const BROWSED: u64 = 1 << 63;
     /// The bits that mark a revoked delivery whose entry is known.
     const REVOKED: u64 = Sequence::BROWSED | 1 << 51;
-    /// A revoked delivery that names no entry. Before cluster format 16, every revoked delivery has this sequence.
-    pub const REVOKED_WITHOUT_ENTRY: Sequence = Sequence(Sequence::BROWSED);
+    /// A revoked delivery that names no entry, such as that of a browser.
+    const REVOKED_WITHOUT_ENTRY: Sequence = Sequence(Sequence::BROWSED);
 
     /// The sequence of this delivery after the broker has taken its message back because of a timeout. It keeps its tag.
     #[must_use]

@@ -49,8 +49,6 @@ pub struct ProtocolTraits {
     pub has_absolute_credit: bool,
     /// Whether [`HeadReader::size`](crate::message::HeadReader::size) differs from the length of head and body.
     pub has_own_size: bool,
-    /// The first cluster format whose nodes can read the protocol's messages.
-    pub cluster_format: u32,
 }
 
 impl Origin {
@@ -70,7 +68,6 @@ impl Origin {
                 flow_delays_confirms: false,
                 has_absolute_credit: false,
                 has_own_size: false,
-                cluster_format: 1,
             },
             Origin::Amqp010 => ProtocolTraits {
                 name: "AMQP 0-10",
@@ -78,7 +75,6 @@ impl Origin {
                 flow_delays_confirms: true,
                 has_absolute_credit: false,
                 has_own_size: true,
-                cluster_format: 1,
             },
             Origin::Amqp100 => ProtocolTraits {
                 name: "AMQP 1.0",
@@ -86,7 +82,6 @@ impl Origin {
                 flow_delays_confirms: true,
                 has_absolute_credit: true,
                 has_own_size: false,
-                cluster_format: 9,
             },
         }
     }

@@ -14,7 +14,6 @@ const ORDERED: u64 = u64::from_be_bytes(*b"in order");
 impl Generation {
     /// The generation for a sender that keeps the order of the sequences. A queue drops each of its messages that does not
     /// have a higher sequence than all earlier ones, so a sender that was replaced cannot undo its successor's work.
-    /// Cluster format 16.
     #[must_use]
     pub fn ordered(self) -> Generation {
         Generation(ORDERED, self.0 ^ self.1)

@@ -32,7 +32,7 @@ pub struct Allowance {
     pub sends_letters: bool,
     /// Whether the queue may remember more deduplication ids than it does now.
     pub adds_ids: bool,
-    /// Whether every replica of a stream understands a change of what its size limit counts.
+    /// Whether the step may propose a change of what a stream's size limit counts.
     pub changes_size_rule: bool,
     /// Set by the queue if `large_bytes`, `largest`, `is_open` or `sends_letters` has held a message back.
     pub lacks_bytes: bool,

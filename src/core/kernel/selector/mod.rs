@@ -78,7 +78,6 @@ impl PartialEq for Selector {
 #[serde(untagged)]
 enum Texts {
     Jms(String),
-    /// Cluster format 14.
     WithFilters(String, Vec<String>),
 }
 

@@ -66,7 +66,7 @@ pub enum Reply {
     Bindings(Vec<Binding>),
     /// The nodes that store a queue; `None` if only the connection's own node does.
     QueueLocated(Option<Box<QueueLocation>>),
-    /// A consumer of a stream is attached, and gets the messages after this sequence. Cluster format 14.
+    /// A consumer of a stream is attached, and gets the messages after this sequence.
     Reading(Sequence),
     /// Whether the broker has a user of the name in [`Request::Identify`](super::Request::Identify).
     UserFound(bool),

@@ -133,8 +133,7 @@ pub enum Request {
         if_unused: bool,
         /// Delete the queue only if it has no ready messages.
         if_empty: bool,
-        /// Delete the queue only if it has no messages in any state, and no part of a transaction. Cluster
-        /// format 2.
+        /// Delete the queue only if it has no messages in any state, and no part of a transaction.
         if_drained: bool,
     },
     /// Drop the ready messages of a queue.
@@ -293,7 +292,7 @@ pub enum Request {
         undeliverable_here: bool,
         /// The annotations to merge into each message.
         annotations: Annotations,
-        /// The earliest time of the next delivery. It replaces the queue's retry delay. Cluster format 10.
+        /// The earliest time of the next delivery. It replaces the queue's retry delay.
         due: Option<Time>,
     },
     /// Keep deliveries unsettled beyond the end of their session, because another session's transaction holds them.

@@ -76,7 +76,7 @@ impl ExchangeSettings {
 }
 
 /// The key of [`Order::LastValue`] for a queue that keeps the last message of each routing key. In such a queue an empty
-/// body removes its key, and a browser can read a [range of keys](KEY_RANGE). Cluster format 15.
+/// body removes its key, and a browser can read a [range of keys](KEY_RANGE).
 pub const ROUTING_KEY: &str = "\0property routing_key";
 
 /// The queue argument that names the node which stores a queue.
@@ -160,7 +160,7 @@ pub enum QueueKind {
     Classic,
     /// A queue that stores every message, persistent or not.
     Quorum,
-    /// A log that stores every message, and whose consumers remove none. Cluster format 14.
+    /// A log that stores every message, and whose consumers remove none.
     Stream,
 }
 
@@ -307,17 +307,17 @@ pub struct QueueSettings {
     pub extensions: Option<Arc<Extensions>>,
     /// The arguments as the client gave them.
     pub arguments: Vec<Argument>,
-    /// Whether an operator has paused the deliveries. Declarations neither set nor compare it. Cluster format 12.
+    /// Whether an operator has paused the deliveries. Declarations neither set nor compare it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_paused: bool,
-    /// Earlier values of the arguments, if some were [changed in place](Self::was_changed). Cluster format 13.
+    /// Earlier values of the arguments, if some were [changed in place](Self::was_changed).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier_arguments: Option<Arc<[Argument]>>,
-    /// Set if the broker has created the queue for a client. Cluster format 15.
+    /// Set if the broker has created the queue for a client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reservation: Option<Reservation>,
     /// Whether a message counts its disk space, because the virtual host had a quota of stored bytes when the queue was
-    /// created. Declarations neither set nor compare it. Cluster format 16.
+    /// created. Declarations neither set nor compare it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub counts_stored: bool,
 }
@@ -392,10 +392,10 @@ pub struct ConsumerSettings {
     pub selector: Option<Selector>,
     /// The arguments as the client gave them, for management.
     pub arguments: Vec<(String, Value)>,
-    /// Whether deliveries have an [`OriginId`](crate::queue::OriginId). Cluster format 9.
+    /// Whether deliveries have an [`OriginId`](crate::queue::OriginId).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub origin_ids: bool,
-    /// Whether `window` is the broker's own limit, because the client has set no prefetch count. Cluster format 14.
+    /// Whether `window` is the broker's own limit, because the client has set no prefetch count.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_prefetch: bool,
 }

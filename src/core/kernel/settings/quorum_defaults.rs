@@ -28,7 +28,7 @@ impl QueueSettings {
         })
     }
 
-    /// The delivery limit that applies if neither an argument nor a policy names one. Cluster format 16.
+    /// The delivery limit that applies if neither an argument nor a policy names one.
     #[must_use]
     pub fn default_delivery_limit(&self) -> Option<u32> {
         (self.kind == QueueKind::Quorum && self.extensions.as_ref()?.fairshare == SHARES)

@@ -5,9 +5,6 @@ use super::values::{InvalidValue, Parsed, ValueSource, Values};
 use super::{Limits, QueueKind, QueueSettings, Role, SETTINGS};
 use crate::value::Value;
 
-/// The first cluster format in which a setting's value can be a list.
-const LIST_FORMAT: u32 = 16;
-
 /// A setting of a queue.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
@@ -30,8 +27,6 @@ pub struct Setting {
     pub(super) storage: Storage,
     pub(super) merge: Merge,
     pub(super) redeclaration: Redeclaration,
-    /// The first cluster format in which the setting is accepted.
-    pub(super) format: u32,
 }
 
 /// Where the value of a setting is kept.
@@ -102,16 +97,6 @@ impl Setting {
     #[must_use]
     pub fn is_derived(&self) -> bool {
         matches!(self.storage, Storage::Derived(_))
-    }
-
-    /// The first cluster format in which the setting can have this value.
-    #[must_use]
-    pub fn first_format(&self, value: &Value) -> u32 {
-        if matches!((self.values, value), (Values::Names, Value::List(_))) {
-            LIST_FORMAT
-        } else {
-            self.format
-        }
     }
 
     /// Checks the value of an argument, and sets the serialised field that holds it, if there is one.

@@ -58,63 +58,63 @@ pub static SETTINGS: &[Setting] = &[
     Setting { summary: "The acknowledgement timeout.", merge: LowestAboveZero, redeclaration: Ignored, refused_by: &[],
         ..stored("x-consumer-timeout", TIME, field!(consumer_timeout)) },
     Setting { summary: "What happens after the acknowledgement timeout.",
-        ..derived("x-consumer-timeout-action", Word(&TIMEOUT_ACTIONS), field!(timeout_action), 13) },
+        ..derived("x-consumer-timeout-action", Word(&TIMEOUT_ACTIONS), field!(timeout_action)) },
     Setting { summary: "`at-least-once` keeps a dead letter in its queue until a target has taken it.",
         is_in_rabbitmq: true, name_0_10: None, roles: WITH_SUBSCRIPTIONS, redeclaration: SameUnlessDefault,
-        ..derived("x-dead-letter-strategy", Word(&["at-most-once", "at-least-once"]), field!(dead_letters_at_least_once), 1) },
+        ..derived("x-dead-letter-strategy", Word(&["at-most-once", "at-least-once"]), field!(dead_letters_at_least_once)) },
     Setting { summary: "`tail` sends a failed delivery to the end of the queue.", name_0_10: None,
-        ..derived("x-requeue-position", Word(&["head", "tail"]), field!(requeue_at_tail), 1) },
+        ..derived("x-requeue-position", Word(&["head", "tail"]), field!(requeue_at_tail)) },
     Setting { summary: "`all` counts a release in AMQP 1.0 as a failed delivery.",
-        ..derived("x-delivery-limit-counts", Word(&["failed", "all"]), field!(delays.counts_releases), 10) },
+        ..derived("x-delivery-limit-counts", Word(&["failed", "all"]), field!(delays.counts_releases)) },
     // Only the findings of the management API read this setting, so it has no field.
     Setting { summary: "With `expected`, discarded messages cause no finding.",
         name_0_10: None, roles: &[Classic, Quorum, Stream, Holding, Subscription],
-        ..derived("x-discards", Word(&["reported", "expected"]), Field { get: |_| None, set: |_, _| {} }, 1) },
+        ..derived("x-discards", Word(&["reported", "expected"]), Field { get: |_| None, set: |_, _| {} }) },
     Setting { summary: "A ready message that has waited longer causes a finding.",
-        ..derived("x-message-age-warning", Number(1, EXPIRY_MAX, Milliseconds), field!(warnings.message_age), 16) },
+        ..derived("x-message-age-warning", Number(1, EXPIRY_MAX, Milliseconds), field!(warnings.message_age)) },
 
     // Limits on delivery
     Setting { summary: "Limits the deliveries per second.", redeclaration: SameIfGiven,
-        ..derived("x-max-delivery-rate", Rate, field!(delivery.rate), 12).upper_limit() },
+        ..derived("x-max-delivery-rate", Rate, field!(delivery.rate)).upper_limit() },
     Setting { summary: "The burst of the delivery rate.", redeclaration: SameIfGiven,
-        ..derived("x-max-delivery-burst", Number(1, LARGEST_BURST as i64, Messages), field!(delivery.burst), 12).upper_limit() },
+        ..derived("x-max-delivery-burst", Number(1, LARGEST_BURST as i64, Messages), field!(delivery.burst)).upper_limit() },
     Setting { summary: "Limits the messages in progress for the whole queue.", redeclaration: SameIfGiven,
-        ..derived("x-max-unacked", Number(1, i64::MAX, Messages), field!(delivery.max_unacked), 12).upper_limit() },
+        ..derived("x-max-unacked", Number(1, i64::MAX, Messages), field!(delivery.max_unacked)).upper_limit() },
     Setting { summary: "Limits the messages in progress for each key of a fair queue.", redeclaration: SameIfGiven,
-        ..derived("x-max-unacked-per-key", Number(1, i64::MAX, Messages), field!(delivery.max_unacked_per_key), 13).upper_limit() },
+        ..derived("x-max-unacked-per-key", Number(1, i64::MAX, Messages), field!(delivery.max_unacked_per_key)).upper_limit() },
 
     // Delays
     Setting { summary: "Limits the delayed messages.", roles: &[Classic, Quorum, Holding, Subscription],
-        ..derived("x-max-delayed", Number(0, i64::MAX, Messages), field!(delays.max_delayed), 9).upper_limit() },
+        ..derived("x-max-delayed", Number(0, i64::MAX, Messages), field!(delays.max_delayed)).upper_limit() },
     Setting { summary: "Delays the next attempt after a failed delivery.", is_in_rabbitmq: true,
-        ..derived("x-delayed-retry-min", TIME, field!(delays.retry_min), 9) },
+        ..derived("x-delayed-retry-min", TIME, field!(delays.retry_min)) },
     Setting { summary: "Limits the delay of a retry.", is_in_rabbitmq: true,
-        ..derived("x-delayed-retry-max", Number(1, EXPIRY_MAX, Milliseconds), field!(delays.retry_max), 9) },
+        ..derived("x-delayed-retry-max", Number(1, EXPIRY_MAX, Milliseconds), field!(delays.retry_max)) },
     Setting { summary: "Makes the delay of a retry grow exponentially.",
-        ..derived("x-delayed-retry-multiplier", Number(1, 1000, Other("Factor")), field!(delays.retry_multiplier), 9) },
+        ..derived("x-delayed-retry-multiplier", Number(1, 1000, Other("Factor")), field!(delays.retry_multiplier)) },
     Setting { summary: "Shortens the delay of a retry at random.",
-        ..derived("x-delayed-retry-jitter", Number(0, 100, Other("Percent")), field!(delays.retry_jitter), 9) },
+        ..derived("x-delayed-retry-jitter", Number(0, 100, Other("Percent")), field!(delays.retry_jitter)) },
     Setting { summary: "Selects the failures that are delayed.", is_in_rabbitmq: true,
-        ..derived("x-delayed-retry-type", Word(&["all", "failed", "returned", "disabled"]), field!(delays.retry_type), 9) },
+        ..derived("x-delayed-retry-type", Word(&["all", "failed", "returned", "disabled"]), field!(delays.retry_type)) },
 
     // Deduplication
     Setting { summary: "Drops publishes whose ids the queue has stored within this time.",
         redeclaration: SameIfGiven, roles: WITH_STREAMS, refused_by: &[],
-        ..derived("x-deduplication-window", WINDOW, field!(deduplication.window), 13) },
+        ..derived("x-deduplication-window", WINDOW, field!(deduplication.window)) },
     Setting { summary: "Drops a publish while a message with its id is in the queue, like the community plugin.",
         redeclaration: SameIfGiven,
-        ..derived("x-message-deduplication", Flag, field!(deduplication.is_enabled), 13) },
+        ..derived("x-message-deduplication", Flag, field!(deduplication.is_enabled)) },
     Setting { summary: "With `waiting`, a message that a consumer holds does not suppress a publish.", redeclaration: SameIfGiven,
-        ..derived("x-deduplication-scope", Word(&["queued", "waiting"]), field!(deduplication.only_waiting), 16) },
+        ..derived("x-deduplication-scope", Word(&["queued", "waiting"]), field!(deduplication.only_waiting)) },
     Setting { summary: "LavinMQ's deduplication window by time. The community plugin ignores it on a queue.", redeclaration: SameIfGiven,
-        ..derived("x-cache-ttl", WINDOW, field!(deduplication.cache_ttl), 13) },
+        ..derived("x-cache-ttl", WINDOW, field!(deduplication.cache_ttl)) },
     Setting { summary: "LavinMQ's deduplication window by number. The community plugin ignores it on a queue.", redeclaration: SameIfGiven,
-        ..derived("x-cache-size", IDS, field!(deduplication.cache_size), 13) },
+        ..derived("x-cache-size", IDS, field!(deduplication.cache_size)) },
     Setting { summary: "The header that holds the id, or a list of headers that form it.",
         redeclaration: SameIfGiven, roles: WITH_STREAMS, refused_by: &[],
-        ..derived("x-deduplication-header", Names, field!(deduplication.headers), 13) },
+        ..derived("x-deduplication-header", Names, field!(deduplication.headers)) },
     Setting { summary: "Limits the remembered ids.", redeclaration: SameIfGiven, roles: WITH_STREAMS, refused_by: &[],
-        ..derived("x-max-deduplication-ids", IDS, field!(deduplication.max_ids), 13).upper_limit() },
+        ..derived("x-max-deduplication-ids", IDS, field!(deduplication.max_ids)).upper_limit() },
 
     // Order and consumers
     Setting { summary: "The highest priority level.", is_in_rabbitmq: true, refused_by: &[QueueKind::Quorum, QueueKind::Stream],
@@ -123,9 +123,9 @@ pub static SETTINGS: &[Setting] = &[
         ..fixed("x-last-value-key", Text, |queue, key| if let Parsed::Text(key) = key { queue.order = Order::LastValue { key } }) },
     Setting { summary: "The header that names a message group.",
         ..fixed("x-group-key", Text, |queue, header| queue.group_header = String::from_parsed(header)) },
-    Setting { summary: "The values of this header take turns.", name_0_10: Some("x-fair-key"), format: 13,
+    Setting { summary: "The values of this header take turns.", name_0_10: Some("x-fair-key"),
         ..fixed("x-fair-key", Name, |queue, header| extensions(queue).fair_key = String::from_parsed(header)) },
-    Setting { summary: "Limits the keys of a fair queue.", name_0_10: Some("x-max-fair-keys"), format: 13,
+    Setting { summary: "Limits the keys of a fair queue.", name_0_10: Some("x-max-fair-keys"),
         ..fixed("x-max-fair-keys", Number(1, MOST_FAIR_KEYS as i64, Other("Keys")),
             |queue, keys| extensions(queue).max_fair_keys = u64::from_parsed(keys)) },
     Setting { summary: "Serves one consumer at a time.", is_in_rabbitmq: true,
@@ -150,7 +150,6 @@ const fn row(name: &'static str, values: Values, storage: Storage) -> Setting {
         storage,
         merge: First,
         redeclaration: Same,
-        format: 1,
     }
 }
 
@@ -162,9 +161,9 @@ const fn stored(name: &'static str, values: Values, field: Field) -> Setting {
     Setting { is_in_rabbitmq: true, ..row(name, values, Storage::Stored(field)) }
 }
 
-const fn derived(name: &'static str, values: Values, field: Field, format: u32) -> Setting {
+const fn derived(name: &'static str, values: Values, field: Field) -> Setting {
     let row = row(name, values, Storage::Derived(field));
-    Setting { name_0_10: Some(name), redeclaration: Ignored, format, ..row }
+    Setting { name_0_10: Some(name), redeclaration: Ignored, ..row }
 }
 
 const fn retention(name: &'static str, values: Values, field: Field) -> Setting {

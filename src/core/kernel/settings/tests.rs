@@ -56,7 +56,7 @@ fn stored_values_are_converted_clamped_or_ignored() {
 }
 
 #[test]
-fn an_id_has_one_to_eight_headers_and_a_list_needs_format_16() {
+fn an_id_has_one_to_eight_headers() {
     const NAME: &str = "x-deduplication-header";
     let list = |length| Value::List(vec![text("a"); length]);
     let headers =
@@ -64,10 +64,6 @@ fn an_id_has_one_to_eight_headers_and_a_list_needs_format_16() {
     let values = [text("a"), list(8), list(0), list(9), Value::List(vec![list(1)]), text(&"a".repeat(256))];
     assert_eq!(values.map(headers), [Some(1), Some(8), None, None, None, None]);
     assert!(DeduplicationSettings::default().headers().eq([deduplication::DEFAULT_HEADER]));
-    assert_eq!(
-        [text("a"), list(1)].map(|it| Setting::of_argument(NAME).unwrap().first_format(&it)),
-        [13, 16]
-    );
 }
 
 #[test]

@@ -11,7 +11,7 @@ pub struct QueueUpdate {
     pub limits: Limits,
     pub arguments: Vec<Argument>,
     pub earlier_arguments: Option<Arc<[Argument]>>,
-    /// A queue can become reserved, and then stays so. Cluster format 15.
+    /// A queue can become reserved, and then stays so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reservation: Option<Reservation>,
 }

@@ -53,7 +53,7 @@ pub enum TopologyCommand {
         /// The policy's name.
         name: String,
     },
-    /// Pause or resume the deliveries of a queue. Cluster format 12.
+    /// Pause or resume the deliveries of a queue.
     PauseQueue {
         /// The queue's id. A new queue with the same name is not affected.
         id: QueueId,
@@ -62,7 +62,7 @@ pub enum TopologyCommand {
         /// False resumes the queue.
         is_paused: bool,
     },
-    /// Change the arguments of a queue. Cluster format 13.
+    /// Change the arguments of a queue.
     UpdateQueue {
         /// The queue's id. A new queue with the same name is not affected.
         id: QueueId,

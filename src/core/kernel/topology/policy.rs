@@ -33,7 +33,7 @@ pub enum AppliesTo {
     ClassicQueues,
     /// Quorum queues.
     QuorumQueues,
-    /// Streams. Cluster format 14.
+    /// Streams.
     Streams,
 }
 
@@ -93,7 +93,7 @@ pub struct PolicyDefinition {
     /// For exchanges: the exchange that gets unroutable messages.
     pub alternate: Option<String>,
     /// The keys that no other field holds, as they were given: those of [`Limits::with_keys`], and those without an
-    /// effect. Cluster format 2.
+    /// effect.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_keys: Vec<(String, Value)>,
 }

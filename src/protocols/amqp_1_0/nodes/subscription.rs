@@ -234,7 +234,7 @@ fn address_of(settings: &QueueSettings) -> Option<Address> {
     Address::parse(argument(settings, "address")?.as_text()?, Hint::Topic).ok()
 }
 
-/// Whether a subscription's key comes from its address, and not from a filter. Queues of earlier releases lack the
+/// Whether a subscription's key comes from its address, and not from a filter. A stored queue may lack the
 /// argument that tells, so the key is compared too.
 fn has_key_of(settings: &QueueSettings, address: &Address) -> bool {
     let key = argument(settings, "key").and_then(Value::as_text);

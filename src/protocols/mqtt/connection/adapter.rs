@@ -32,8 +32,6 @@ const LAST_WORK: Duration = Duration::from_secs(12);
 const LAST_PACKETS: Duration = Duration::from_secs(2);
 /// How soon a [`Takeover`] looks for more input.
 const TAKEOVER_CHECK: Duration = Duration::from_millis(5);
-/// How often a connection checks whether the last node of its cluster is upgraded.
-const UPGRADE_CHECK: Duration = Duration::from_secs(1);
 
 impl Connection {
     fn sender(&mut self) -> Sender<'_> {
@@ -309,13 +307,8 @@ impl Adapter for Connection {
 
     fn poll_timeout(&self) -> Option<Time> {
         let has_work = self.has_request() || (self.procedure.is_none() && self.has_work());
-        let upgrade_check = self.state.owner.awaits_upgrade.then(|| self.state.now.after(UPGRADE_CHECK));
-        let next_work = self
-            .state
-            .retained
-            .next_measurement()
-            .or(upgrade_check)
-            .filter(|_| self.is_open() && self.procedure.is_none());
+        let next_work =
+            self.state.retained.next_measurement().filter(|_| self.is_open() && self.procedure.is_none());
         let takeover = self.takeover.map(|it| {
             if self.procedure.is_some() { it.deadline } else { self.state.now.after(TAKEOVER_CHECK) }
         });

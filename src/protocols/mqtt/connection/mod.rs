@@ -119,9 +119,10 @@ pub struct Connection {
 impl Connection {
     /// Creates the adapter for a client that has not sent a packet yet.
     #[must_use]
-    pub fn new(settings: Arc<Settings>, peer: Peer, now: Time) -> Connection {
+    pub fn new(settings: Arc<Settings>, peer: Peer, owner: Arc<dyn Link>, now: Time) -> Connection {
         let mut state = State { now, ..State::default() };
         state.outbound.is_paused = true;
+        state.owner.link = Some(owner);
         Connection {
             timers: Timers::new(now, settings.common.handshake_timeout),
             settings,
@@ -142,14 +143,6 @@ impl Connection {
             last_output: None,
             is_detached: false,
         }
-    }
-
-    /// Lets the connection use the owner of wills and retained messages. Without one, it works as in a
-    /// cluster that is not upgraded yet.
-    #[must_use]
-    pub fn with_owner(mut self, link: Arc<dyn Link>) -> Connection {
-        self.state.owner.link = Some(link);
-        self
     }
 
     #[inline]
@@ -206,7 +199,6 @@ impl Connection {
             && (!inbound.staged.is_empty()
                 || ledger.as_ref().is_some_and(|ledger| !ledger.changes.is_empty())
                 || self.next.is_some()
-                || self.state.owner.can_hand_over()
                 || self.state.has_finished_reads()
                 || retained.next_measurement().is_some_and(|due| due <= self.state.now)
                 || (retained.is_active() && !outbound.has_retained()))
@@ -218,9 +210,7 @@ impl Connection {
         if !self.has_work() {
             return false;
         }
-        if self.state.owner.can_hand_over() {
-            self.start(owner::hand_over);
-        } else if !self.state.inbound.staged.is_empty() {
+        if !self.state.inbound.staged.is_empty() {
             self.start(publish::publish_staged);
         } else if self.state.ledger.as_ref().is_some_and(|ledger| !ledger.changes.is_empty()) {
             self.start(ledger::store_changes);

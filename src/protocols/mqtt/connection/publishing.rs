@@ -225,5 +225,5 @@ pub(super) fn will_of(will: &control::Will<'_>, context: &Context<'_>) -> Result
         message: MessageView { body: Body::Slice(will.payload), ..publish.message },
         ..publish
     };
-    Ok(Will { publish: OwnedPublish::of(&publish), retain: will.retain, delay: will.delay, is_parked: false })
+    Ok(Will { publish: OwnedPublish::of(&publish), retain: will.retain, delay: will.delay })
 }

@@ -5,12 +5,35 @@ use fairlead_adapter::{Adapter, Decoded};
 use fairlead_amqp_0_9_1::translate::HEAD_READER;
 use fairlead_amqp_0_9_1::translate::names::NameKey;
 use fairlead_kernel::message::HeadReaders;
+use fairlead_kernel::refusal::{Refusal, Resource};
 use fairlead_kernel::session::sasl::SaslMechanism;
 use fairlead_kernel::session::{Event, NoBounds, Reply, Request};
 use fairlead_kernel::settings::ExchangeKind;
 
 fn at(seconds: u64) -> Time {
     Time(0).after(Duration::from_secs(seconds))
+}
+
+/// The clients have no will and no stored session, and their virtual host has no inbox.
+#[derive(Debug)]
+struct UnusedOwner;
+
+impl Link for UnusedOwner {
+    fn agent(&self) -> u64 {
+        1
+    }
+
+    fn has_ample_room(&self, _: &str, _: u64) -> bool {
+        true
+    }
+
+    fn room_for_delayed(&self, _: &str) -> u64 {
+        0
+    }
+
+    fn submit(&self, _: &str, command: crate::owner::Command) {
+        panic!("{command:?}");
+    }
 }
 
 fn accepted() -> Connection {
@@ -37,7 +60,7 @@ fn accepted() -> Connection {
     };
     let (connection, transport) = (ConnectionId(1), Transport::plain(true));
     let peer = Peer { connection, transport, names: Names::new(NameKey([0; 16]), connection) };
-    Connection::new(Arc::new(settings), peer, at(0))
+    Connection::new(Arc::new(settings), peer, Arc::new(UnusedOwner), at(0))
 }
 
 fn receive(connection: &mut Connection, bytes: &[u8], now: Time) {
@@ -60,6 +83,7 @@ fn connected(hello: &[u8]) -> Connection {
                     other => panic!("{other:?}"),
                 }
             }
+            Request::LocateQueue { name } => Err(Refusal::NotFound(Resource::Queue, name)),
             _ => Ok(Reply::Done),
         };
         connection.handle_event(Event::Reply { session, result }, at(0));

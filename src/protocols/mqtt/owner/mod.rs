@@ -28,8 +28,8 @@ const SEGMENT: usize = 256 * 1024;
 
 /// A connection's way to the owner, through the agent on its node.
 pub trait Link: std::fmt::Debug + Send + Sync {
-    /// The id of the agent. `None` until all nodes of the cluster know the owner.
-    fn agent(&self) -> Option<u64>;
+    /// The id of the agent.
+    fn agent(&self) -> u64;
 
     /// Whether the retained messages are available, and stay well below their limits with this many more bytes.
     fn has_ample_room(&self, vhost: &str, bytes: u64) -> bool;

@@ -1,6 +1,6 @@
 //! Logs a client in, takes its id from other connections, and resumes, ends or creates its session.
 
-use super::{Engine, Retries, finish, ledger, owner, retained, subscribe, will};
+use super::{Engine, Retries, finish, ledger, owner, queued_will, retained, subscribe};
 use crate::Fault;
 use crate::codec::control::Options;
 use crate::codec::replies::Accepted;
@@ -47,7 +47,7 @@ impl Found {
     }
 }
 
-pub(crate) async fn connect(engine: Engine, mut hello: Hello) -> Result<(), Fault> {
+pub(crate) async fn connect(engine: Engine, hello: Hello) -> Result<(), Fault> {
     log_in(&engine, &hello).await?;
     check_exchange(&engine).await?;
     let (name, expiry) = (engine.name(Part::Stored), engine.with(|state| state.expiry));
@@ -70,27 +70,20 @@ pub(crate) async fn connect(engine: Engine, mut hello: Hello) -> Result<(), Faul
         Some(_) if hello.is_clean => end_earlier(&engine).await.map(|()| false)?,
         Some(found) => resume(&engine, &name, found).await?,
         None if hello.is_id_assigned => false,
-        // A will from before an upgrade can outlast its session.
-        None => will::resolve_earlier(&engine, false).await.map(|()| false)?,
+        // A will in a queue can outlast its session.
+        None => queued_will::resolve(&engine, false).await.map(|()| false)?,
     };
     if expiry > 0 && !is_present {
         engine.ensure(&name, settings_of(&engine)).await?;
         attach(&engine, &name).await?;
     }
-    if !owner::is_enabled(&engine) {
-        engine.with(|state| {
-            state.owner.awaits_upgrade = state.owner.link.is_some() && (expiry > 0 || hello.will.is_some())
-        });
-        if let Some(will) = hello.will.as_mut().filter(|_| expiry > 0) {
-            will::park(&engine, will).await?;
-        }
-    } else if !hello.is_id_assigned || expiry > 0 || hello.will.is_some() {
+    if !hello.is_id_assigned || expiry > 0 || hello.will.is_some() {
         let unfinished = owner::open(&engine, hello.will.as_ref(), is_present).await?;
         retained::resume(&engine, unfinished).await?;
     }
     engine.with(|state| {
         if !state.is_closed {
-            state.will = hello.will.map(Box::new);
+            state.has_will = hello.will.is_some();
             state.replies.accept(&Accepted {
                 is_present: is_present && !must_subscribe,
                 session_expiry: hello.is_expiry_lowered.then_some(expiry),
@@ -142,7 +135,7 @@ async fn claim(engine: &Engine, name: &str) -> Result<(), Fault> {
                 return Err(Fault::unavailable("a newer connection has claimed the client id"));
             }
             Err(Refusal::Locked(_)) if scope == ClaimScope::OwnUser => {
-                // A temporary session stores no filters, and before an upgrade is complete, no will. Both could be any.
+                // The filters and the will of a temporary session are not known here, so both could be any.
                 let found = find(engine, name).await?;
                 if found.is_none() {
                     engine.check(name, Some("#")).await.map_err(of_another_user)?;
@@ -178,7 +171,7 @@ async fn find(engine: &Engine, name: &str) -> Result<Option<Found>, Fault> {
         for (_, filter, _) in &found.subscriptions {
             subscribe::check(engine, name, filter).await.map_err(of_another_user)?;
         }
-        will::check_earlier(engine).await.map_err(of_another_user)?;
+        queued_will::check(engine).await.map_err(of_another_user)?;
         if let Some(key) = owner::earlier_will_key(engine).await? {
             engine.check_publish(&key).await.map_err(of_another_user)?;
         }
@@ -195,7 +188,7 @@ async fn end_earlier(engine: &Engine) -> Result<(), Fault> {
         }
     }
     // The end of a session publishes a will that was waiting.
-    will::resolve_earlier(engine, false).await
+    queued_will::resolve(engine, false).await
 }
 
 fn settings_of(engine: &Engine) -> QueueSettings {
@@ -228,7 +221,7 @@ async fn resume(engine: &Engine, name: &str, found: Found) -> Result<bool, Fault
     attach(engine, name).await?;
     // An earlier connection may have changed the session while this one waited for it.
     let found = find(engine, name).await?.unwrap_or(found);
-    will::resolve_earlier(engine, true).await?;
+    queued_will::resolve(engine, true).await?;
     let wanted = settings_of(engine);
     let is_changed =
         [EXPIRES, OWNER].iter().any(|name| argument_of(&found.settings, name) != argument_of(&wanted, name));

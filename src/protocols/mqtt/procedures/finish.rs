@@ -1,7 +1,7 @@
 //! What follows the end of a connection: its will, and the end of its session. A new connection with the same client id
 //! waits for this.
 
-use super::{Engine, ledger, owner, retained, subscribe, will};
+use super::{Engine, ledger, owner, retained, subscribe};
 use crate::Fault;
 use crate::session::CONSUMER;
 use crate::session::queues::{self, EXPIRES, Part};
@@ -20,9 +20,6 @@ pub(crate) struct Ending {
 }
 
 pub(crate) async fn finish(engine: Engine, ending: Ending) -> Result<(), Fault> {
-    if engine.with(|state| state.owner.can_hand_over()) {
-        owner::ensure_epoch(&engine).await?;
-    }
     let (expiry, is_stored, has_epoch) = engine.with(|state| {
         retained::report_if_finished(state, engine.connection);
         (state.expiry, state.queue.as_ref().is_some_and(|it| it.is_durable), state.owner.stage().is_some())
@@ -40,15 +37,6 @@ pub(crate) async fn finish(engine: Engine, ending: Ending) -> Result<(), Fault> 
         // The session belongs to another connection.
         return Ok(());
     }
-    let will_result = match engine.with(|state| state.will.take()) {
-        Some(will) if ending.discards_will && will.is_parked => {
-            will::discard(&engine).await.map_err(Fault::from)
-        }
-        Some(will) if !ending.discards_will && (will.delay == 0 || ends_session) => {
-            will::publish(&engine, *will).await
-        }
-        _ => Ok(()),
-    };
     if ends_session {
         let shared: Vec<_> =
             engine.with(|state| state.filters.shared().iter().map(|it| it.filter.clone()).collect());
@@ -61,9 +49,7 @@ pub(crate) async fn finish(engine: Engine, ending: Ending) -> Result<(), Fault> 
         ledger::set_expiry(&engine).await?;
         engine.update(&name, queues::for_messages(&engine.settings, Some(expiry), None), &[EXPIRES]).await?;
     }
-    will_result.map_err(|Fault { reason, text }| {
-        Fault::new(reason, format!("cannot publish or discard the will: {text}"))
-    })
+    Ok(())
 }
 
 /// Deletes a stored session, unless a connection holds it.

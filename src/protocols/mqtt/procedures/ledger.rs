@@ -132,7 +132,7 @@ async fn create(engine: &Engine) -> Result<(), Fault> {
         .extend(node.map(|name| queues::argument(NODE_ARGUMENT, Value::Text(name.to_string()))));
     engine.ensure(&queue, settings).await?;
     open(engine).await?;
-    engine.publish(Some(&queue), message_of(engine, &Record::default())?).await?;
+    engine.store(&queue, message_of(engine, &Record::default())?).await?;
     check_creation(engine).await?;
     // Without this mark, the next connection could not tell a new queue from one whose message is held.
     Ok(engine.mark(HAS_LEDGER, true).await?)

@@ -3,10 +3,10 @@
 //! - `connect`: logs the client in, and gives it its session.
 //! - `subscribe`: changes subscriptions.
 //! - `publish`: publishes retained messages, and those with QoS 2 of a stored session.
-//! - `retained`: stores and reads retained messages.
+//! - `retained`: reads retained messages.
 //! - `ledger`: reads and writes the ledger of QoS 2.
 //! - `owner`: sends commands to the owner of wills and retained messages.
-//! - `will`: stores and publishes wills while a cluster has nodes without that owner.
+//! - `queued_will`: resolves a will that is stored in a queue of its own.
 //! - `finish`: what follows the end of a connection.
 
 pub(crate) mod connect;
@@ -14,9 +14,9 @@ pub(crate) mod finish;
 pub(crate) mod ledger;
 pub(crate) mod owner;
 pub(crate) mod publish;
+mod queued_will;
 pub(crate) mod retained;
 pub(crate) mod subscribe;
-mod will;
 
 use crate::Fault;
 use crate::connection::Settings;
@@ -194,23 +194,14 @@ impl Engine {
         self.ask(Request::Subscribe { consumer, queue: queue.to_owned(), settings }).await.map(drop)
     }
 
-    /// Publishes one message, and waits for its confirm. A message for a `target` queue must reach it.
-    async fn publish(&self, target: Option<&str>, publish: OwnedPublish) -> Result<(), Fault> {
-        let batch = OwnedBatch { target: target.map(str::to_owned), publishes: vec![publish] };
-        match (self.state.publish(batch).await.pop(), target) {
-            (Some(fairlead_adapter::Fate::Unroutable), Some(queue)) => {
+    /// Stores one message in a queue, and waits for its confirm.
+    async fn store(&self, queue: &str, publish: OwnedPublish) -> Result<(), Fault> {
+        let batch = OwnedBatch { target: Some(queue.to_owned()), publishes: vec![publish] };
+        match self.state.publish(batch).await.pop() {
+            Some(fairlead_adapter::Fate::Unroutable) => {
                 Err(Fault::unavailable(&format!("queue '{queue}' was deleted")))
             }
-            (fate, _) => fate.and_then(Fault::of_fate).map_or(Ok(()), Err),
+            fate => fate.and_then(Fault::of_fate).map_or(Ok(()), Err),
         }
     }
-}
-
-/// A publish that only stores its message in a queue of the adapter: durably, and without a delay.
-fn for_storage(publish: &OwnedPublish) -> OwnedPublish {
-    let mut stored = OwnedPublish { session: OWN, due: None, ..publish.clone() };
-    if !stored.message.persistent {
-        Arc::make_mut(&mut stored.message).persistent = true;
-    }
-    stored
 }

@@ -3,12 +3,12 @@
 //! A virtual host gets its owner with the first will, stored session or retained message. From then on, each connection
 //! opens an epoch before its CONNACK.
 
-use super::{Engine, retained, will};
+use super::{Engine, retained};
 use crate::Fault;
 use crate::fault::reason;
 use crate::owner::{self, Action, Command, Content, Epoch, INBOX, Outcome, SESSIONS};
 use crate::session::registration::{Registration, Stage};
-use crate::session::{State, WILL_KEEPER, Will, queues};
+use crate::session::{State, Will, queues};
 use fairlead_kernel::session::Request;
 use fairlead_kernel::{ConnectionId, Refusal};
 use std::sync::Arc;
@@ -37,13 +37,9 @@ pub(super) fn fault_of(outcome: &Outcome) -> Fault {
     }
 }
 
-pub(super) fn is_enabled(engine: &Engine) -> bool {
-    engine.with(|state| state.owner.agent().is_some())
-}
-
-/// Returns whether the virtual host has an owner. It gets one if that `is_needed`, and all nodes are upgraded.
+/// Returns whether the virtual host has an owner. It gets one if that `is_needed`.
 pub(super) async fn prepare(engine: &Engine, is_needed: bool) -> Result<bool, Refusal> {
-    if !is_enabled(engine) || !(is_needed || engine.exists(INBOX).await?) {
+    if !(is_needed || engine.exists(INBOX).await?) {
         return Ok(false);
     }
     engine.create_if_missing(SESSIONS, queues::for_sessions).await?;
@@ -53,7 +49,7 @@ pub(super) async fn prepare(engine: &Engine, is_needed: bool) -> Result<bool, Re
 /// A command with the next number.
 pub(super) fn command(state: &mut State, connection: ConnectionId, action: Action) -> Command {
     let owner = &mut state.owner;
-    let unregistered = || Epoch { agent: owner.agent().unwrap_or(0), connection };
+    let unregistered = || Epoch { agent: owner.agent(), connection };
     let epoch = owner.registration.as_ref().map_or_else(unregistered, |it| it.epoch);
     owner.last_number += 1;
     Command { client: state.client_id.to_string(), epoch, number: owner.last_number, at: state.now, action }
@@ -119,7 +115,7 @@ fn stored_form(will: &Will) -> Box<owner::Will> {
 async fn register(engine: &Engine, open: Action, timeout: Duration) -> Result<Vec<String>, Outcome> {
     engine.with(|state| {
         let (vhost, client) = (state.vhost.clone(), Arc::clone(&state.client_id));
-        let epoch = Epoch { agent: state.owner.agent().unwrap_or(0), connection: engine.connection };
+        let epoch = Epoch { agent: state.owner.agent(), connection: engine.connection };
         state.owner.registration = state
             .owner
             .link
@@ -150,7 +146,7 @@ pub(super) async fn open(
     if !prepare(engine, is_needed).await? || engine.with(|state| state.is_closed) {
         return Ok(Vec::new());
     }
-    // The connection, the owner and its record each have a copy of a will.
+    // The inbox, the owner and its record each have a copy of a will.
     let will_bytes = (engine.settings.retained_bytes / 4).max(LEAST_WILL_BYTES);
     let open = Action::Open { will: will.map(stored_form), expiry, is_resumed, is_late: false, will_bytes };
     match register(engine, open, if is_needed { TIMEOUT } else { SHORT_TIMEOUT }).await {
@@ -168,30 +164,14 @@ pub(super) async fn ensure_epoch(engine: &Engine) -> Result<(), Fault> {
         Some(_) => return Err(fault_of(&Outcome::Unavailable)),
         None => {}
     }
-    let (will, expiry) = engine.with(|state| (state.will.as_deref().map(stored_form), state.expiry));
-    if will.as_ref().is_some_and(|will| will.content.retain) {
-        retained::ensure_queue(engine).await?;
-    }
-    let open = Action::Open { will, expiry, is_resumed: true, is_late: true, will_bytes: u64::MAX };
-    register(engine, open, TIMEOUT).await.map_err(|outcome| fault_of(&outcome))?;
-    if engine.with(|state| state.will.as_mut().is_some_and(|will| std::mem::take(&mut will.is_parked))) {
-        // The deletion would cancel the consumer, and without it, the queue could expire and publish the will.
-        engine.ask(Request::PurgeQueue { name: engine.name(queues::Part::Will) }).await?;
-        engine.ask(Request::Unsubscribe { consumer: WILL_KEEPER }).await?;
-        will::discard(engine).await?;
-    }
-    Ok(())
-}
-
-/// Passes the will and the session to the owner, after the upgrade of the last node.
-pub(crate) async fn hand_over(engine: Engine) -> Result<(), Fault> {
-    engine.with(|state| state.owner.awaits_upgrade = false);
-    ensure_epoch(&engine).await
+    let expiry = engine.with(|state| state.expiry);
+    let open = Action::Open { will: None, expiry, is_resumed: true, is_late: true, will_bytes: u64::MAX };
+    register(engine, open, TIMEOUT).await.map(drop).map_err(|outcome| fault_of(&outcome))
 }
 
 /// Ends the epoch. Returns false if another connection has the client id by now.
 pub(super) async fn close(engine: &Engine, expiry: u32, discards_will: bool) -> Result<bool, Refusal> {
-    if engine.with(|state| state.will.take()).is_some() && !discards_will {
+    if engine.with(|state| state.has_will) && !discards_will {
         await_bypassed(engine).await?;
     }
     engine.with(|state| state.owner.set_stage(Stage::Closed));

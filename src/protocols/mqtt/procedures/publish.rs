@@ -16,9 +16,6 @@ use std::sync::Arc;
 pub(crate) async fn publish_staged(engine: Engine) -> Result<(), Fault> {
     let mut staged =
         permitted(&engine, engine.with(|state| std::mem::take(&mut state.inbound.staged))).await?;
-    if !owner::is_enabled(&engine) {
-        staged = store_without_owner(&engine, staged).await?;
-    }
     let now = engine.with(|state| state.now);
     let waits_in_inbox =
         |message: &Staged| message.retain && message.publish.due.is_some_and(|due| due > now);
@@ -58,19 +55,6 @@ async fn permitted(engine: &Engine, staged: Vec<Staged>) -> Result<Vec<Staged>, 
         kept.push(message);
     }
     Ok(kept)
-}
-
-/// Stores the retained messages, and returns the messages that remain to be routed.
-async fn store_without_owner(engine: &Engine, staged: Vec<Staged>) -> Result<Vec<Staged>, Fault> {
-    let values: Vec<_> = staged.iter().filter(|it| it.retain).map(|it| &it.publish).collect();
-    let (mut fates, mut routed) = (retained::store(engine, &values).await?.into_iter(), Vec::new());
-    for message in staged {
-        match message.retain.then(|| fates.next().unwrap_or(Fate::Nacked)) {
-            Some(fate) if fate.is_failure() => decide(engine, &message, fate)?,
-            _ => routed.push(Staged { retain: false, ..message }),
-        }
-    }
-    Ok(routed)
 }
 
 /// The number of a retained message's answer, and its publish to the inbox. A delayed message has no answer.

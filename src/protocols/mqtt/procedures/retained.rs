@@ -4,7 +4,7 @@
 //! client gets that backlog, then the retained values up to the position, and then the further live messages.
 
 use super::ledger::{is_replicated, locate};
-use super::{Engine, for_storage, owner};
+use super::{Engine, owner};
 use crate::Fault;
 use crate::codec::control::Options;
 use crate::fault::reason;
@@ -14,8 +14,7 @@ use crate::session::queues::{self, INBOX, RETAINED};
 use crate::session::reads::Read;
 use crate::session::{BROWSER, OWN, State};
 use crate::topic::{self, Filter};
-use fairlead_adapter::{Fate, OwnedBatch};
-use fairlead_kernel::session::{OwnedPublish, Request};
+use fairlead_kernel::session::Request;
 use fairlead_kernel::settings::{ConsumerSettings, KEY_RANGE};
 use fairlead_kernel::{ConnectionId, ConsumerId, Refusal, Value};
 use std::collections::BTreeSet;
@@ -36,16 +35,6 @@ pub(super) async fn ensure_queue(engine: &Engine) -> Result<(), Refusal> {
             queues::for_retained(engine.settings.retained_bytes, engine.settings.retained_messages)
         })
         .await
-}
-
-/// Stores messages as the values of their topics while a cluster has no owner, and returns the fate of each.
-pub(super) async fn store(engine: &Engine, values: &[&OwnedPublish]) -> Result<Vec<Fate>, Fault> {
-    if !values.is_empty() {
-        ensure_queue(engine).await?;
-    }
-    let publishes = values.iter().map(|value| for_storage(value)).collect();
-    let fates = engine.state.publish(OwnedBatch { target: Some(RETAINED.to_owned()), publishes }).await;
-    Ok(fates.into_iter().map(|fate| if fate == Fate::Unroutable { Fate::Nacked } else { fate }).collect())
 }
 
 fn options_of(state: &State, key: &str) -> Option<Options> {

@@ -29,9 +29,8 @@ pub(crate) const OWN: SessionId = SessionId(2);
 
 /// The consumer of the session's queue.
 pub(crate) const CONSUMER: ConsumerId = ConsumerId(1);
-/// The consumers without credit that keep the queues of the ledger and the will from expiring.
+/// The consumer without credit that keeps the queue of the ledger from expiring.
 pub(crate) const LEDGER_KEEPER: ConsumerId = ConsumerId(2);
-pub(crate) const WILL_KEEPER: ConsumerId = ConsumerId(3);
 /// The browser of retained messages. The consumers of shared queues have higher numbers.
 pub(crate) const BROWSER: ConsumerId = ConsumerId(4);
 
@@ -51,8 +50,6 @@ pub(crate) struct Will {
     pub(crate) retain: bool,
     /// In seconds.
     pub(crate) delay: u32,
-    /// Whether a copy waits in its own queue, for the case of a crash.
-    pub(crate) is_parked: bool,
 }
 
 /// The part of a connection that procedures change.
@@ -66,7 +63,8 @@ pub(crate) struct State {
     /// How long the session outlasts its connection, in seconds.
     pub(crate) expiry: u32,
     pub(crate) queue: Option<Queue>,
-    pub(crate) will: Option<Box<Will>>,
+    /// Whether the owner has a will of this connection.
+    pub(crate) has_will: bool,
     pub(crate) filters: filters::Filters,
     pub(crate) retained: reads::RetainedReads,
     pub(crate) owner: registration::OwnerState,

@@ -4,7 +4,6 @@
 
 use crate::codec::control::Options;
 use crate::connection::Settings;
-use crate::session::Will;
 use crate::topic::Filter;
 use fairlead_kernel::Value;
 use fairlead_kernel::extensions::{ExchangeExtensions, Extensions};
@@ -22,8 +21,6 @@ pub const RETAINED: &str = "amq.mqtt.retained";
 pub const INBOX: &str = "amq.mqtt.inbox";
 /// The queue of the owner's record of each client id.
 pub const SESSIONS: &str = "amq.mqtt.sessions";
-/// The exchange that leads a retained will to the retained messages and to the subscribers.
-pub(crate) const RETAINING_EXCHANGE: &str = "amq.mqtt.retain";
 /// The exchange that routes nothing. Its bindings are the memberships of sessions in shared subscriptions.
 pub(crate) const MEMBERS_EXCHANGE: &str = "amq.mqtt.members";
 
@@ -124,16 +121,6 @@ pub(crate) fn for_ledger(expiry: u32) -> QueueSettings {
         Reservation::State,
         Limits { expires: Some(milliseconds(expiry.saturating_add(60))), ..Limits::default() },
     )
-}
-
-/// The queue that passes a will to `exchange` when it is deleted, or has been without its client for `seconds`.
-pub(crate) fn for_will(exchange: &str, seconds: u32, will: &Will) -> QueueSettings {
-    let mut queue =
-        queue(Reservation::State, Limits { expires: Some(milliseconds(seconds)), ..Limits::default() });
-    queue.alternate = Some(exchange.to_owned());
-    queue.arguments.push(argument(WILL_DELAY, Value::Int64(will.delay.into())));
-    queue.arguments.push(argument(WILL_KEY, Value::Text(will.publish.message.routing_key.to_string())));
-    queue
 }
 
 /// The queue of the retained messages, with its limits.

@@ -36,10 +36,9 @@ impl Drop for Registration {
 
 #[derive(Debug, Default)]
 pub(crate) struct OwnerState {
+    /// `None` only in the placeholder that remains while a procedure has the state.
     pub(crate) link: Option<Arc<dyn Link>>,
     pub(crate) registration: Option<Box<Registration>>,
-    /// Whether the connection has a will or a stored session that the owner takes over once the cluster is upgraded.
-    pub(crate) awaits_upgrade: bool,
     /// Whether messages that have bypassed the owner may still be on their way to their queues.
     pub(crate) has_bypassed: bool,
     pub(crate) last_number: u64,
@@ -48,8 +47,8 @@ pub(crate) struct OwnerState {
 
 impl OwnerState {
     /// See [`Link::agent`].
-    pub(crate) fn agent(&self) -> Option<u64> {
-        self.link.as_ref()?.agent()
+    pub(crate) fn agent(&self) -> u64 {
+        self.link.as_ref().map_or(0, |link| link.agent())
     }
 
     pub(crate) fn stage(&self) -> Option<Stage> {
@@ -58,10 +57,5 @@ impl OwnerState {
 
     pub(crate) fn set_stage(&mut self, stage: Stage) {
         self.registration.iter_mut().for_each(|it| it.stage = stage);
-    }
-
-    #[inline]
-    pub(crate) fn can_hand_over(&self) -> bool {
-        self.awaits_upgrade && self.agent().is_some()
     }
 }

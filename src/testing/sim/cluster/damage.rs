@@ -51,7 +51,7 @@ pub fn run(seed: u64, keep: bool) -> Ran<Counts> {
     let mut random = Random::new(seed);
     let finder = [Finder::Scrub, Finder::Consumer, Finder::Recovery][(seed % 3) as usize];
     let mut plan = Plan::of(seed, &mut random);
-    (plan.nodes, plan.founders, plan.outdated, plan.place) = (3, 3, None, None);
+    (plan.nodes, plan.founders, plan.place) = (3, 3, None);
     (plan.severity, plan.data_loss, plan.replicate) = (Severity::Harsh, DataLoss::None, Replicate::Durable);
     (plan.actions, plan.fault_one_in, plan.failing_proposal_one_in) = (60, u64::MAX, 0);
     (plan.groups_per_node, plan.has_drills, plan.scrubs_often) = (Some(1), false, finder == Finder::Scrub);

@@ -9,7 +9,7 @@ use super::watch::{WatchedEngine, Witness};
 use crate::disk::Watched;
 use crate::message::Heads;
 use crate::oracle::{Checked, violated};
-use fairlead_cluster::{FORMAT, Node, Options, Parts, Runtime, Secrets};
+use fairlead_cluster::{FORMAT, Node, OLDEST_FORMAT, Options, Parts, Runtime, Secrets};
 use fairlead_engine::auth::Authentication;
 use fairlead_engine::cluster::NodeHandle;
 use fairlead_engine::cluster::NodeSettings;
@@ -28,8 +28,6 @@ use std::time::Duration;
 const TICK: u64 = 250;
 /// How long a process that is shutting down waits for the handover of its groups.
 const HANDOVER_WITHIN: Duration = Duration::from_secs(3);
-/// The newest cluster format without groups.
-const OUTDATED_FORMAT: u32 = 1;
 const QUEUES: usize = 0;
 const LOG: usize = 1;
 
@@ -66,7 +64,7 @@ pub(crate) struct Process {
 
 pub(crate) struct Machine {
     pub process: Option<Process>,
-    /// Whether the machine runs an older version. The end of its first process upgrades it.
+    /// Whether the machine offers only the format of the previous release. The end of its first process upgrades it.
     pub is_outdated: bool,
     /// Reads the messages of the seed's clients.
     pub readers: HeadReaders,
@@ -235,7 +233,7 @@ impl Machine {
         Options {
             secrets: Secrets { current: b"the secret of a simulated cluster".to_vec(), previous: None },
             node_timeout: Duration::from_millis(plan.node_timeout),
-            formats: 1..=if self.is_outdated { OUTDATED_FORMAT } else { FORMAT },
+            formats: OLDEST_FORMAT..=if self.is_outdated { OLDEST_FORMAT } else { FORMAT },
             link_window: plan.link_window,
             snapshot_every: plan.snapshot_every,
             journal: journal_options(),

@@ -48,8 +48,7 @@ impl World {
     /// have their replicas and a leader.
     pub fn is_whole(&mut self) -> Checked {
         let entries = self.witness.log.lock().len();
-        let has_groups =
-            self.plan.replicates() && self.members > 2 && !self.machines.iter().any(|it| it.is_outdated);
+        let has_groups = self.plan.replicates() && self.members > 2;
         for (node, machine) in self.machines.iter().enumerate().take(self.members) {
             let process = machine
                 .process

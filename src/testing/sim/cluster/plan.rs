@@ -100,7 +100,7 @@ impl Plan {
             has_drills: false,
             scrubs_often: false,
         };
-        let replicates = nodes > 2 && plan.replicate == Replicate::Durable && plan.outdated.is_none();
+        let replicates = nodes > 2 && plan.replicate == Replicate::Durable;
         let has_drills = is_harsh && replicates && seed % 7 == 3;
         Plan { has_drills, actions: if has_drills { plan.actions / 10 } else { plan.actions }, ..plan }
     }
@@ -118,7 +118,7 @@ impl Plan {
         self.severity == Severity::Harsh
     }
 
-    /// Whether the cluster has groups once all nodes have joined and are upgraded.
+    /// Whether the cluster has groups once all nodes have joined.
     pub fn replicates(&self) -> bool {
         self.nodes > 2 && self.replicate != Replicate::None
     }

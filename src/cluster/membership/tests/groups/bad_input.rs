@@ -5,10 +5,10 @@ use fairlead_consensus::codec::Codec;
 use tokio::io::AsyncWriteExt;
 
 use super::{Group, three_replicas};
+use crate::net;
 use crate::net::handshake::Purpose;
 use crate::net::messages::{Reply, Request};
 use crate::tests::world::World;
-use crate::{FORMAT, net};
 
 /// A vote request of replica 9 after a transfer from the leader of term 2, which overrides that leader's lease.
 fn vote_request(group: u8, replica: u64) -> Bytes {
@@ -55,22 +55,4 @@ async fn invalid_frames_close_their_connection_and_the_group_goes_on() {
     }
     group.commit(&world, 5, "entry").await;
     assert_eq!(group.host(0).ended_transfers(), 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_node_of_format_1_gets_no_group_requests() {
-    let mut world = World::new(3);
-    (0..2).for_each(|at| world.start(at));
-    world.start_with(2, |options| options.formats = 1..=1);
-    world.until(300, World::is_whole).await;
-    let mut group = Group::founded(&world, 0, 2).await;
-    group.start(&world, 2);
-    group.replica(0).change_membership(super::ids(0..2), super::ids(0..3));
-    group.commit(&world, 5, "entry").await;
-    world.pass(2000).await;
-    assert_eq!((group.applied(2), world.status(2).refused_connections), (0, 0));
-    group.kill(&mut world, 2);
-    group.restart(&mut world, 2);
-    group.until(&world, 600, Group::has_converged).await;
-    world.until(1000, |world| world.status(0).cluster_format == FORMAT).await;
 }

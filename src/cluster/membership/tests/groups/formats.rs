@@ -1,12 +1,12 @@
-//! Golden bytes of the cluster layer's additions in format 3. fairlead-consensus pins the requests of groups.
+//! Golden bytes of what the cluster layer needs for queue groups. fairlead-consensus pins the requests of groups.
 
 use bytes::Bytes;
 use fairlead_consensus::codec::Codec;
 use tokio::io::AsyncReadExt;
 
-use crate::log::roster::{Command, Contact, Raised, Roster, Snapshot};
+use crate::log::roster::{Command, Raised, Roster, Snapshot};
 use crate::net::frames::Frames;
-use crate::net::handshake::{Greeting, Hello, Purpose, Verdict};
+use crate::net::handshake::{Purpose, Verdict};
 use crate::net::messages::{Message, Request};
 use crate::{NodeId, TokioRuntime};
 
@@ -19,7 +19,7 @@ fn check<T: Codec>(value: T, golden: &str) {
 }
 
 #[test]
-fn the_additions_of_format_3_keep_their_bytes() {
+fn positions_and_the_connections_of_groups_keep_their_bytes() {
     check(Command::AttestPosition { node: NodeId(1), position: 2 }, &format!("07 {ONE} {TWO}"));
     let roster = Roster { raised: Some(Raised { format: 3, ..Raised::default() }), ..Roster::default() };
     check(
@@ -29,20 +29,6 @@ fn the_additions_of_format_3_keep_their_bytes() {
     check(Message::Position(2), &format!("05 {TWO}"));
     check(Message::Request(1, Request::Group("a".into())), &format!("02 {ONE} 04 00000001 61"));
     check((Purpose::Log, (Purpose::Snapshot, Verdict::OldCopy)), "04 05 04");
-    let hello = Hello {
-        formats: (1, 3),
-        challenge: (3, 4),
-        contact: Contact::default(),
-        id: NodeId(5),
-        process: 6,
-        cluster: None,
-        wall_clock: 8,
-        purpose: Purpose::Log,
-        log_end: Some(1),
-    };
-    let golden = format!("{:x} {TWO}", hello.encode());
-    assert!(golden.ends_with(&format!("04{ONE} {TWO}")));
-    check(Greeting { hello, position: Some(2) }, &golden);
 }
 
 #[tokio::test]

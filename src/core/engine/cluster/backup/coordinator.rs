@@ -3,7 +3,6 @@
 use super::absence;
 use super::participant::{PAUSE, Participant};
 use crate::cluster::context::Node;
-use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::map::Map;
 use crate::cluster::settings::REQUEST_TIMEOUT;
@@ -25,11 +24,6 @@ pub enum BackupError {
     /// This broker is not a node that has joined its cluster.
     #[error("this node has not joined the cluster")]
     NotJoined,
-    /// Some node would not understand the steps.
-    #[error(
-        "a backup needs cluster format {NINTH_FORMAT}; upgrade the nodes that `fairlead ctl cluster status` names"
-    )]
-    Format,
     /// A member does not take part.
     #[error("node {0} is unavailable")]
     Unavailable(Arc<str>),
@@ -98,9 +92,6 @@ impl<'a> Backup<'a> {
         }
         let nodes = node.cluster.nodes();
         let own_name = nodes.own.and_then(|own| nodes.names.get(&own)).ok_or(BackupError::NotJoined)?;
-        if nodes.format < NINTH_FORMAT {
-            return Err(BackupError::Format);
-        }
         let (mut others, mut absent) = (Vec::new(), Vec::new());
         for id in nodes.names.keys().filter(|id| Some(**id) != nodes.own) {
             match nodes.peer(Place::Node(*id)) {

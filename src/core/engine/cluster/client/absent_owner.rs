@@ -107,8 +107,7 @@ impl Client {
         }
         let command = TopologyCommand::DeleteQueue { id: queue.id(), name: Arc::clone(&queue.name) };
         let host = Arc::clone(queue.host.name());
-        let proposal =
-            Proposal::for_request(basis, self.cluster.format(), host, &asked.request, vec![command]);
+        let proposal = Proposal::for_request(basis, host, &asked.request, vec![command]);
         self.cluster.proposals.propose(&proposal, Some(self.waiter(&asked)));
         self.wait(asked, Wait::Proposal)
     }

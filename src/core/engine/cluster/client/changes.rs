@@ -94,7 +94,6 @@ impl Client {
             let decision =
                 connection.declarations().decide(asked.session, &asked.request, &host.topology())?;
             if !decision.commands.is_empty() {
-                cluster.format().check_commands(&decision.commands)?;
                 cluster.proposals.check_room()?;
             }
             Ok((host, decision))
@@ -122,8 +121,7 @@ impl Client {
         let declarer =
             if connection.caller().role().is_command() { Declarer::Administrator } else { Declarer::Client };
         cluster.placer().place_queues(&mut commands, declarer);
-        let proposal =
-            Proposal::for_request(basis, cluster.format(), Arc::clone(host.name()), &asked.request, commands);
+        let proposal = Proposal::for_request(basis, Arc::clone(host.name()), &asked.request, commands);
         cluster.proposals.propose(&proposal, Some(self.waiter(&asked)));
         self.wait(asked, Wait::Proposal)
     }

@@ -307,7 +307,7 @@ impl Client {
             self.state.lock().behind.entry(session).or_default().push_back((request, may_create));
             return None;
         }
-        let (request, until) = (self.cluster.format().fit_request(request), now.after(REQUEST_TIMEOUT));
+        let until = now.after(REQUEST_TIMEOUT);
         let asked = Asked { session, request, may_create, until, mailbox: OnceCell::new() };
         if follows_publishes(&asked.request) && self.take_relayed() && self.ping_exchange_home(&asked) {
             return self.wait(asked, Wait::Relayed);

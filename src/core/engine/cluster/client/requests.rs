@@ -8,7 +8,6 @@ use super::forwarded::dispatch_forwarded;
 use super::moved_queues::waits_for_move;
 use super::transactions::{Needs, Reach};
 use super::{Asked, Client, Wait};
-use crate::cluster::format::FIFTEENTH_FORMAT;
 use crate::cluster::link::handle::Recipient;
 use crate::cluster::link::mailbox::Outcome;
 use crate::cluster::link::nodes::owner_of;
@@ -76,13 +75,8 @@ impl Client {
                 return self.split_by_node(connection, session, &deliveries, part, now);
             }
             Request::UseProtocol(origin) => {
-                let traits = origin.traits();
-                if let Err(reason) = self.cluster.format().require(traits.cluster_format, traits.name) {
-                    return asked.reply(Err(reason.into()));
-                }
-                self.consumers.set_absolute_credit(traits.has_absolute_credit);
+                self.consumers.set_absolute_credit(origin.traits().has_absolute_credit)
             }
-
             Request::CloseSession { .. } => {
                 self.consumers.remove_session(session);
             }
@@ -129,11 +123,6 @@ impl Client {
             Ok(host) => host,
             Err(refusal) => return asked.reply(Err(refusal)),
         };
-        if let Request::Subscribe { settings, .. } = &asked.request
-            && let Err(reason) = self.cluster.format().check_consumer(settings)
-        {
-            return asked.reply(Err(reason.into()));
-        }
         let queue = queue_of(&asked.request).and_then(|name| host.topology().queue(name).cloned());
         let home = queue.as_ref().and_then(|queue| nodes.home_of(queue.id()));
         let role = connection.caller().role();
@@ -146,12 +135,6 @@ impl Client {
                     // The queue is about to go with its run.
                     proposals.wait_behind(index, self.waiter(&asked));
                     return self.wait(asked, Wait::Map);
-                }
-                let is_strict = matches!(asked.request, Request::DeleteQueue { if_drained: true, .. });
-                if let Err(reason) =
-                    self.cluster.format().check_feature(is_strict.then(|| "if-drained".to_owned()))
-                {
-                    return asked.reply(Err(reason.into()));
                 }
                 let is_absent = match node {
                     // Other requests wait for the group's next leader.
@@ -211,9 +194,7 @@ impl Client {
         scope: ClaimScope,
         now: Time,
     ) -> Option<Event> {
-        let has_format =
-            self.cluster.format().require(FIFTEENTH_FORMAT, "a client id").map_err(Refusal::from);
-        let claim = match has_format.and_then(|()| connection.caller().claim_client_id(scope, now)) {
+        let claim = match connection.caller().claim_client_id(scope, now) {
             Ok((claim, Ok(()))) if scope != ClaimScope::Generated => claim,
             Ok((_, result)) => return asked.reply(result.map(|()| Reply::Done)),
             Err(refusal) => return asked.reply(Err(refusal)),

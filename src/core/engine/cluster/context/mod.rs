@@ -2,7 +2,6 @@
 
 pub(super) mod tasks;
 
-use crate::cluster::format::Format;
 use crate::cluster::group::Groups;
 use crate::cluster::group::placement::Placer;
 use crate::cluster::link::mailbox::{Mailbox, Outcome};
@@ -48,10 +47,6 @@ impl Cluster {
     #[inline]
     pub(crate) fn nodes(&self) -> arc_swap::Guard<Arc<Nodes>> {
         self.links.nodes()
-    }
-
-    pub(crate) fn format(&self) -> Format {
-        Format(self.nodes().format)
     }
 
     pub(crate) fn placer(&self) -> Placer<'_> {

@@ -3,7 +3,6 @@
 use super::route::Route;
 use super::signal::Signal;
 use super::source::Source;
-use crate::cluster::format::SIXTEENTH_FORMAT;
 use crate::cluster::link::LinkScope;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::settings::REQUEST_TIMEOUT;
@@ -50,7 +49,6 @@ impl Group {
     pub(super) fn new(id: GroupId, timeout: Option<Duration>, memory: &Memory, now: Time) -> Group {
         let (peer, signal) =
             (Arc::new(Peer::new(Place::Group(id), Arc::default(), memory)), Arc::<Signal>::default());
-        peer.set_format(SIXTEENTH_FORMAT);
         Group {
             id,
             source: Mutex::new(Source::new(Arc::clone(&peer), timeout, now)),

@@ -1,7 +1,6 @@
 //! The addresses at which clients can reach the nodes that serve. Each node sends its own over its links.
 
 use super::nodes::Nodes;
-use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::wire::Record;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -29,7 +28,7 @@ impl Addresses {
     pub(crate) fn exchange(&self, nodes: &Nodes, is_drained: bool) {
         let own = if is_drained { Vec::new() } else { self.own.lock().clone() };
         let mut all = vec![own.clone()];
-        for peer in nodes.node_peers().filter(|_| nodes.format >= NINTH_FORMAT) {
+        for peer in nodes.node_peers() {
             let mut addresses = peer.addresses.lock();
             if addresses.sent != own {
                 addresses.sent.clone_from(&own);

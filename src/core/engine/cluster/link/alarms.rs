@@ -6,7 +6,6 @@
 
 use super::nodes::Nodes;
 use super::peer::Peer;
-use crate::cluster::format::{NINTH_FORMAT, SIXTEENTH_FORMAT};
 use crate::cluster::wire::{Alarm, Record};
 use crate::model::Place;
 use crate::runtime::outbox::Outbox;
@@ -87,14 +86,13 @@ impl Peer {
 /// Sends this node's alarm to the nodes that do not know it, and publishes theirs for the HTTP API.
 pub(crate) fn exchange(nodes: &Nodes, services: &Services) {
     let pressure = services.runtime().pressure();
-    let is_stalled =
-        nodes.format >= SIXTEENTH_FORMAT && services.store().is_some_and(|store| store.is_stalled());
-    let is_full = nodes.format >= SIXTEENTH_FORMAT && pressure.disk() == Space::Full;
+    let is_stalled = services.store().is_some_and(|store| store.is_stalled());
+    let is_full = pressure.disk() == Space::Full;
     let own = match (pressure.disk(), pressure.memory()) {
         (Space::Low | Space::Full, _) => Some(Alarm::Disk),
         (Space::Enough, is_low) => is_low.then_some(Alarm::Memory),
     };
-    for peer in nodes.node_peers().filter(|_| nodes.format >= NINTH_FORMAT) {
+    for peer in nodes.node_peers() {
         if std::mem::replace(&mut peer.alarms.lock().sent, own) != own {
             peer.send(Record::Alarm(own));
         }

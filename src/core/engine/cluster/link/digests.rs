@@ -5,7 +5,6 @@
 
 use super::nodes::Nodes;
 use super::peer::Peer;
-use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::wire::{Digests, Record};
 use crate::model::{Settings, encode_named};
 use parking_lot::Mutex;
@@ -64,7 +63,7 @@ impl Comparison {
         let mut state = self.0.lock();
         state.own.take_if(|(known, _)| !Arc::ptr_eq(known, settings));
         let own = state.own.get_or_insert_with(|| (Arc::clone(settings), digests_of(settings))).1;
-        let peers = nodes.node_peers().filter(|_| nodes.format >= NINTH_FORMAT);
+        let peers = nodes.node_peers();
         let found: BTreeMap<_, _> =
             peers.filter_map(|peer| Some((peer.name(), compare(peer, own)?))).collect();
         for (node, sections) in &found {

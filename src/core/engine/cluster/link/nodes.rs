@@ -14,8 +14,6 @@ use std::sync::Arc;
 #[derive(Clone, Default)]
 pub(crate) struct Nodes {
     pub(crate) own: Option<NodeId>,
-    /// The cluster format.
-    pub(crate) format: u32,
     /// This process's run, unless it has none at the moment.
     pub(crate) run: Option<(RunId, Arc<dyn AgreedLog>)>,
     /// The node of every run that there ever was.

@@ -133,11 +133,6 @@ impl Peer {
         Arc::clone(&self.name)
     }
 
-    /// Writes later records in this cluster format.
-    pub(crate) fn set_format(&self, format: u32) {
-        self.with(|state| state.frames.format = format);
-    }
-
     /// The refusal for what needs this peer when its link is closed.
     pub(crate) fn away(&self) -> Refusal {
         match self.place {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// The incarnation that the ids of a single broker's queues name.
 pub(crate) const ADOPTED_RUN: RunId = RunId(0);
 
-/// The definitions of a single broker. This is part of cluster format 9.
+/// The definitions of a single broker. This is part of the cluster format.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Adoption {
     /// The node that has the broker's journal.

@@ -15,13 +15,13 @@ pub(crate) struct Layout {
     pub(crate) groups: BTreeMap<GroupId, GroupPlan>,
     /// The highest replica id that was ever planned.
     pub(crate) last_replica: u64,
-    /// The nodes whose traits are not the default. Cluster format 9.
+    /// The nodes whose traits are not the default.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     traits: BTreeMap<NodeId, Traits>,
-    /// The nodes that are out of service. Cluster format 9.
+    /// The nodes that are out of service.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     duties: BTreeMap<NodeId, Duty>,
-    /// How often an operator has asked for the leaders to be balanced. Cluster format 9.
+    /// How often an operator has asked for the leaders to be balanced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rebalances: Option<u64>,
 }
@@ -70,11 +70,9 @@ pub(crate) enum LayoutChange {
     /// The leader reports that exactly these replicas are members, and that all of them vote.
     Settled(GroupId, BTreeSet<ReplicaId>),
     Damaged(GroupId, ReplicaId),
-    /// Cluster format 9.
     Traits(NodeId, Traits),
-    /// Cluster format 9.
     Duty(NodeId, Duty),
-    /// The preferred nodes should take over their groups now. Cluster format 9.
+    /// The preferred nodes should take over their groups now.
     Rebalance,
 }
 

@@ -8,6 +8,7 @@
 //! - `layout`, `planner`: the groups of replicated queues, and how they change
 //! - `moves`: the queues that move into groups
 //! - `parts`: what a change reads and writes
+//! - `old_log`: the rules for replaying the entries of old cluster formats
 //! - `contents`: read access
 //! - `snapshot`: the encoding and the hash of the whole metadata
 //! - `adoption`: the import of a single broker's definitions
@@ -16,17 +17,17 @@ pub(super) mod adoption;
 mod contents;
 pub(super) mod layout;
 pub(super) mod moves;
+mod old_log;
 mod parts;
 pub(super) mod planner;
 mod snapshot;
 #[cfg(test)]
 mod tests;
 
-use crate::cluster::format::{FIFTEENTH_FORMAT, Format, NINTH_FORMAT, SIXTEENTH_FORMAT};
 use crate::model::{AdministeredChange, AdministeredState, decode, encode_named, group_of};
 use crate::store::outlives_restart;
 use adoption::Adoption;
-use fairlead_cluster_api::{Agreed, FIRST_FORMAT, NodeId, RunId, Unreadable};
+use fairlead_cluster_api::{Agreed, NodeId, RunId, Unreadable};
 use fairlead_kernel::QueueId;
 use fairlead_kernel::session::Request;
 
@@ -47,11 +48,9 @@ pub(crate) enum Change {
     Administered(Vec<AdministeredChange>),
     /// The address for direct replies with that token leads to this queue, or to none any more.
     ReplyAddress(Box<str>, Option<QueueId>),
-    /// Not in cluster format 1.
     Layout(LayoutChange),
-    /// The first definitions of a cluster that a single broker has become. Not in cluster format 1.
+    /// The first definitions of a cluster that a single broker has become.
     Adoption(Adoption),
-    /// Not in cluster format 1.
     Move(MoveChange),
 }
 
@@ -64,7 +63,7 @@ pub(crate) struct Proposal {
     writes: BTreeSet<NarrowPart>,
     change: Change,
     /// The decision has not read the bindings of its exchanges, even if `reads` has their hash. Without this, a binding
-    /// with a colliding name loses against all others of its exchange, however often it is repeated. Cluster format 16.
+    /// with a colliding name loses against all others of its exchange, however often it is repeated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     ignores_lists: bool,
 }
@@ -89,7 +88,6 @@ impl Proposal {
     /// The proposal for the commands that a client's request was decided to need.
     pub(crate) fn for_request(
         basis: u64,
-        format: Format,
         host: Arc<str>,
         request: &Request,
         commands: Vec<TopologyCommand>,
@@ -99,7 +97,7 @@ impl Proposal {
             // The decision has looked at all bindings of the exchange.
             proposal.reads.insert(narrow(part(&[&host, "bindings", &binding.source])));
         } else {
-            proposal.ignores_lists = format.0 >= SIXTEENTH_FORMAT;
+            proposal.ignores_lists = true;
         }
         proposal
     }
@@ -139,7 +137,7 @@ pub(crate) struct Head {
     pub(crate) index: u64,
     /// How many proposals have been applied.
     pub(crate) version: u64,
-    /// The version that has last changed each part, until `recent` replaces it.
+    /// The version that has last changed each part, while [`old_log`] applies.
     pub(crate) changed: BTreeMap<NarrowPart, u64>,
     pub(crate) runs: BTreeMap<RunId, NodeId>,
     /// The runs that have not ended, with the number of their last proposal.
@@ -150,33 +148,25 @@ pub(crate) struct Head {
     pub(crate) format: Option<u32>,
     #[serde(default, skip_serializing_if = "Layout::is_empty")]
     pub(crate) layout: Layout,
-    /// Not in cluster format 1.
     #[serde(default, skip_serializing_if = "Moves::is_empty")]
     pub(crate) moves: Moves,
-    /// Set from cluster format 15 on.
+    /// `None` only while [`old_log`] applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     recent: Option<RecentWrites>,
 }
 
 impl Head {
-    /// Formats 2 to 8 count as 9, because every node that such a cluster admits understands it. Otherwise its groups
-    /// would run without the alarms of other nodes until the last member has returned.
-    pub(crate) fn format(&self) -> u32 {
-        self.format.map_or(FIRST_FORMAT, |format| format.max(NINTH_FORMAT))
-    }
-
     /// Notes that the current version has written a part.
     fn mark(&mut self, part: Part) {
         match &mut self.recent {
             Some(recent) => recent.note(part, self.version),
-            None => drop(self.changed.insert(narrow(part), self.version)),
+            None => old_log::mark(self, narrow(part)),
         }
     }
 
-    fn is_stale(&self, Proposal { basis, reads, change, ignores_lists, .. }: &Proposal) -> bool {
-        let Some(recent) = &self.recent else {
-            return reads.iter().any(|part| self.changed.get(part).is_some_and(|changed| changed > basis));
-        };
+    fn is_stale(&self, proposal: &Proposal) -> bool {
+        let Some(recent) = &self.recent else { return old_log::is_stale(self, proposal) };
+        let Proposal { basis, reads, change, ignores_lists, .. } = proposal;
         // The narrow parts tell which of the possible reads the decision has made.
         let mut read = parts_of(change)
             .0
@@ -219,10 +209,7 @@ impl Map {
             }
             Agreed::FormatRaised(format) => {
                 self.head.format = Some(format);
-                if format >= FIFTEENTH_FORMAT && self.head.recent.is_none() {
-                    self.head.changed.clear();
-                    self.head.recent = Some(RecentWrites::after(self.head.version));
-                }
+                old_log::end_with(&mut self.head, format);
                 Vec::new()
             }
             Agreed::Change(run, number, bytes) => {
@@ -239,7 +226,7 @@ impl Map {
         for change in &changes {
             let before = match change {
                 Change::Topology(host, commands)
-                    if self.head.format() > FIRST_FORMAT && !only_adds(commands) =>
+                    if old_log::marks_deletions(&self.head) && !only_adds(commands) =>
                 {
                     self.hosts.get(host).cloned()
                 }
@@ -255,7 +242,7 @@ impl Map {
     }
 
     /// Counts deletions as writes even if no proposal has named them: auto-delete exchanges that lose their last binding,
-    /// and queues that end with their node. Nodes of format 1 do not do this, and all nodes must skip the same proposals.
+    /// and queues that end with their node.
     fn mark_deletions(&mut self, host: &str, before: &Topology, commands: &[TopologyCommand]) {
         let Some(after) = self.hosts.get(host) else { return };
         if after.exchange_count() < before.exchange_count() {
@@ -280,12 +267,11 @@ impl Map {
             return None;
         }
         self.head.version += 1;
-        let writes = if self.head.recent.is_some() {
-            parts_of(&change).1
+        if self.head.recent.is_some() {
+            parts_of(&change).1.into_iter().for_each(|part| self.head.mark(part));
         } else {
-            writes.into_iter().map(Part::from).collect()
-        };
-        writes.into_iter().for_each(|part| self.head.mark(part));
+            writes.into_iter().for_each(|part| old_log::mark(&mut self.head, part));
+        }
         Some(change)
     }
 

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A part of the map, by a hash of its name. Parts that share a hash only make nodes decide again.
 pub(super) type Part = u32;
 
-/// The hash in proposals, and the only one before cluster format 15. Thousands of simultaneous changes collide in it.
+/// The hash in proposals. Thousands of simultaneous changes collide in it.
 pub(super) type NarrowPart = u16;
 
 /// The writes of at least this many versions are remembered.
@@ -24,7 +24,7 @@ pub(super) fn narrow(part: Part) -> NarrowPart {
     (part % 8192) as NarrowPart
 }
 
-/// The parts that the latest versions have written. Cluster format 15.
+/// The parts that the latest versions have written.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct RecentWrites {
     /// The writes up to this version are forgotten.

@@ -1,7 +1,6 @@
 //! Requests to move queues into groups: those of operators, and those that a node makes for its own queues.
 
 use crate::cluster::context::{Cluster, Node};
-use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::map::adoption::ADOPTED_RUN;
 use crate::cluster::map::layout::REPLICAS;
 use crate::cluster::map::moves::{MoveChange, RequestedMove, is_movable};
@@ -20,11 +19,6 @@ const QUEUES_PER_PROPOSAL: usize = 1000;
 /// Why queues cannot be moved.
 #[derive(Debug, thiserror::Error)]
 pub enum MoveError {
-    /// Some nodes run an older version.
-    #[error(
-        "moving queues needs cluster format {NINTH_FORMAT}; upgrade the nodes that `fairlead ctl cluster status` names"
-    )]
-    Format,
     /// No queue can be replicated.
     #[error(
         "the cluster has no groups of replicated queues; they need three nodes, and a `cluster.replicate` other than `none`"
@@ -79,9 +73,6 @@ fn request_for(host: &Arc<str>, queue: &QueueRecord) -> (QueueId, RequestedMove)
 }
 
 pub(crate) fn check_moves_possible(map: &Map) -> Result<(), MoveError> {
-    if map.head.format() < NINTH_FORMAT {
-        return Err(MoveError::Format);
-    }
     if map.head.layout.has_groups() { Ok(()) } else { Err(MoveError::NoGroups) }
 }
 

@@ -40,7 +40,7 @@ impl PendingAdoption {
                     .to_owned(),
             ));
         }
-        // Otherwise this is the journal of a member from a release that recorded no identity.
+        // Otherwise this is the journal of a member, which records no identity.
         *pending = None;
         Ok(true)
     }

@@ -4,7 +4,6 @@ use super::Parts;
 use super::duties::follow_duty;
 use super::open_link::OpenLink;
 use crate::cluster::context::Node;
-use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::map::adoption::ADOPTED_RUN;
 use crate::cluster::map::{Change, Map};
 use crate::cluster::transaction::held_parts::RecoveredParts;
@@ -47,11 +46,8 @@ impl Callbacks {
             runs.for_each(|(run, node)| nodes.runs.insert_mut(*run, *node));
             nodes.names.clone_from(&map.head.names);
             nodes.oldest_run = oldest_run;
-            nodes.format = map.head.format();
         });
-        self.node.cluster.nodes().peers.values().for_each(|peer| peer.set_format(map.head.format()));
-        self.node.services.runtime().delay_budget().set_enabled(map.head.format() >= NINTH_FORMAT);
-        self.node.services.runtime().set_cluster_format(map.head.format());
+        self.node.services.runtime().set_cluster_format(map.head.format.unwrap_or(0));
         if self.own_run() != oldest_run {
             self.node.services.hosts().clear_histories();
         }
@@ -127,7 +123,7 @@ impl Application for Callbacks {
             Some(owner) if owner == node => return Ok(()),
             Some(NodeId(0)) => "a single broker".to_owned(),
             Some(NodeId(owner)) => format!("node {owner:016x}"),
-            // Earlier releases recorded no identity. A single broker numbers its queues from 1.
+            // The journal records no identity. A single broker numbers its queues from 1.
             None if !queues.any(|id| !is_member || RunId::of_number(id.0) == RunId(0)) => return Ok(()),
             None => "a single broker or another node".to_owned(),
         };
@@ -168,9 +164,6 @@ impl Application for Callbacks {
             && (!matches!(agreed, Agreed::Change(..)) || matches!(changes[..], [Change::Layout(_)]))
         {
             self.follow_layout(&map, BTreeMap::new());
-        }
-        if matches!(agreed, Agreed::FormatRaised(_)) && self.parts.follower.is_following() {
-            self.parts.declaring.declare_soon(&self.node);
         }
         if self.parts.follower.is_following() {
             self.parts.follower.end_closings(&self.node, &map);

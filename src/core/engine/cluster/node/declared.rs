@@ -6,6 +6,7 @@ use crate::administration::{Command, Configuration, Decide, Fault, MetadataLog, 
 use crate::cluster::context::Node;
 use crate::cluster::group::placement::Declarer;
 use crate::cluster::map::{Change, Proposal};
+use crate::lifecycle::old_users::implicit_access;
 use crate::runtime::BoxFuture;
 use crate::runtime::events::Actor;
 use fairlead_kernel::Refusal;
@@ -50,8 +51,8 @@ impl Declaring {
         if map.administered.basis.is_none() {
             changes.push(Change::Administered(services.metadata().load().records().collect()));
         }
+        changes.extend(implicit_access(services, &map.administered).next().map(Change::Administered));
         for (host, mut commands) in Configuration(services).missing_declarations() {
-            cluster.format().fit_declarations(&mut commands);
             cluster.placer().retain_own_declarations(&mut commands);
             commands.truncate(COMMANDS);
             cluster.placer().place_queues(&mut commands, Declarer::Administrator);
@@ -79,8 +80,7 @@ impl MetadataLog for NodeHandle {
     ) -> BoxFuture<'a, Result<Outcome, Fault>> {
         Box::pin(self.node.agree(move || {
             let basis = self.node.cluster.proposals.basis();
-            let (outcome, changes) = decide(&self.node.cluster.format().fit_command(command.clone()))?;
-            self.node.cluster.format().check_changes(&changes)?;
+            let (outcome, changes) = decide(&command)?;
             Ok((outcome, (!changes.is_empty()).then(|| Proposal::new(basis, Change::Administered(changes)))))
         }))
     }

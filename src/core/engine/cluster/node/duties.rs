@@ -1,7 +1,6 @@
 //! Operators' requests about nodes: draining them, moving their replicas away, and balancing the leaders.
 
 use crate::cluster::context::Node;
-use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::map::layout::{Duty, Layout, LayoutChange, REPLICAS, Traits};
 use crate::cluster::map::{Change, Map, Proposal};
 use fairlead_cluster_api::NodeId;
@@ -29,11 +28,6 @@ pub enum DutyError {
     /// No member has this name.
     #[error("the cluster has no node {0:?}, expected one of {1:?}")]
     UnknownNode(String, Vec<Arc<str>>),
-    /// Some nodes run an older version.
-    #[error(
-        "this needs cluster format {NINTH_FORMAT}; upgrade the nodes that `fairlead ctl cluster status` names"
-    )]
-    Format,
     /// All other nodes are down or drained.
     #[error("{0} is the last node that serves clients; start or resume another node first")]
     LastServing(String),
@@ -87,9 +81,6 @@ pub(super) async fn change_layout(
     }
     node.agree(|| {
         let map = node.cluster.map.lock();
-        if map.head.format() < NINTH_FORMAT {
-            return Err(DutyError::Format);
-        }
         let change = decide(&map)?;
         // The moves that a removal causes could outdate the proposals of a repeated command until its timeout.
         let is_repeated =

@@ -142,7 +142,7 @@ impl NodeHandle {
     /// Checks that queues can move into groups.
     ///
     /// # Errors
-    /// The cluster has an older format, or no groups.
+    /// The cluster has no groups.
     pub fn check_moves_possible(&self) -> Result<(), MoveError> {
         check_moves_possible(&self.node.cluster.map.lock())
     }
@@ -226,10 +226,6 @@ impl NodeHandle {
             Some(Place::Node(node)) => nodes.reaches(node),
             None => true,
         }
-    }
-
-    pub(crate) fn has_first_format(&self) -> bool {
-        self.node.cluster.format().has_first_format()
     }
 
     pub(crate) fn run_due(&self, now: Time) -> Time {

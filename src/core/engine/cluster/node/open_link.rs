@@ -39,7 +39,6 @@ impl OpenLink {
         // A link is opened only to a run that the map has.
         let node = nodes.runs.get(&run).copied().unwrap_or(NodeId(0));
         let peer = Arc::new(Peer::new(Place::Node(node), nodes.name_of(node), services.runtime().memory()));
-        peer.set_format(nodes.format);
         cluster.links.change_nodes(|nodes| drop(nodes.peers.insert(peer.place, Arc::clone(&peer))));
         parts.replicas.link_opened(run, &peer);
         OpenLink {

@@ -1,9 +1,8 @@
 //! Sends operators' requests to other nodes and to groups.
 
 use super::handle::NodeHandle;
-use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::transaction::branches::{end_prepared, prepared_branches};
-use crate::cluster::wire::actions::{WireAction, check_format};
+use crate::cluster::wire::actions::WireAction;
 use crate::cluster::wire::calls::Call;
 use crate::management::action::Forward;
 use crate::management::clients::{ClientQuery, Clients};
@@ -21,7 +20,6 @@ impl<A: WireAction> Forward<A> for NodeHandle {
     fn forward(&self, owner: Owner, action: A) -> BoxFuture<'_, Result<A::Output, Refusal>> {
         Box::pin(async move {
             let call = action.into_call();
-            check_format(&call, self.node.cluster.format())?;
             let peer = self.node.cluster.nodes().peer(owner.place)?;
             Ok(A::output(peer.call(call).await?).ok_or(Unavailable::Leader)?)
         })
@@ -38,8 +36,7 @@ impl RemoteOperations for NodeHandle {
         Box::pin(async move {
             let until = tokio::time::Instant::now() + within;
 
-            let peers =
-                nodes.node_peers().filter(|peer| nodes.format >= NINTH_FORMAT && query.is_for(&peer.name()));
+            let peers = nodes.node_peers().filter(|peer| query.is_for(&peer.name()));
             let calls: Vec<_> =
                 peers.map(|peer| (peer.name(), peer.call(Call::Clients(query.clone())))).collect();
             let mut answers = Vec::new();

@@ -1,7 +1,6 @@
 //! Proposals about the groups of replicated queues.
 
 use crate::cluster::context::Cluster;
-use crate::cluster::format::NINTH_FORMAT;
 use crate::cluster::map::layout::LayoutChange;
 use crate::cluster::map::planner::{Situation, plan};
 use crate::cluster::map::{Change, Map, Proposal};
@@ -41,7 +40,7 @@ impl Planning {
     pub(super) fn awaits_groups(&self, cluster: &Cluster, map: &Map, now: Time) -> bool {
         let expects_groups = map.head.names.len() >= 3
             || (cluster.settings.peers >= 3 && now < self.0.lock().awaits_groups_until);
-        adds_groups(cluster, map) && !map.head.layout.has_groups() && expects_groups
+        adds_groups(cluster) && !map.head.layout.has_groups() && expects_groups
     }
 
     /// Runs the planner if that is due. Every node does so, and the metadata skips all but the first
@@ -57,8 +56,7 @@ impl Planning {
         let situation = Situation {
             members: map.head.names.keys().copied().collect(),
             living: map.head.living.keys().filter_map(|run| map.head.runs.get(run).copied()).collect(),
-            groups_per_node: if adds_groups(cluster, &map) { cluster.settings.groups_per_node() } else { 0 },
-            moves_replicas: map.head.format() >= NINTH_FORMAT,
+            groups_per_node: if adds_groups(cluster) { cluster.settings.groups_per_node() } else { 0 },
         };
         if let Some(change) = changed_traits(cluster, &map).or_else(|| plan(&map.head.layout, &situation)) {
             cluster.proposals.propose(&Proposal::new(map.head.version, Change::Layout(change)), None);
@@ -68,16 +66,13 @@ impl Planning {
     }
 }
 
-fn adds_groups(cluster: &Cluster, map: &Map) -> bool {
-    cluster.settings.replicate != Replicate::None && map.head.format() >= NINTH_FORMAT
+fn adds_groups(cluster: &Cluster) -> bool {
+    cluster.settings.replicate != Replicate::None
 }
 
 /// The change that gives the metadata the traits of this node's configuration, if it has others.
 fn changed_traits(cluster: &Cluster, map: &Map) -> Option<LayoutChange> {
-    let own = cluster
-        .nodes()
-        .own
-        .filter(|own| map.head.format() >= NINTH_FORMAT && map.head.names.contains_key(own))?;
+    let own = cluster.nodes().own.filter(|own| map.head.names.contains_key(own))?;
     let traits = &cluster.settings.traits;
     (map.head.layout.traits(own) != traits).then(|| LayoutChange::Traits(own, traits.clone()))
 }

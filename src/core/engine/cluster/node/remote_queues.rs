@@ -1,7 +1,6 @@
 //! The cluster's implementation of the interface that this node's queues use to reach other nodes.
 
 use super::Parts;
-use crate::cluster::format::THIRTEENTH_FORMAT;
 use crate::cluster::link::departures::{SourceEntry, as_publish};
 use crate::cluster::link::nodes::owner_of;
 use crate::cluster::map::Proposal;
@@ -22,10 +21,6 @@ use std::sync::atomic::Ordering;
 impl RemoteQueues for Parts {
     fn is_local(&self, queue: QueueId) -> bool {
         self.cluster.is_local(queue)
-    }
-
-    fn has_deduplication(&self) -> bool {
-        self.cluster.format().0 >= THIRTEENTH_FORMAT
     }
 
     fn owner_name(&self, placement: Placement) -> Option<Arc<str>> {

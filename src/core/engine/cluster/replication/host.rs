@@ -178,9 +178,7 @@ impl SnapshotSource for Sending {
         let chunk = run_blocking(|| self.writer.next_chunk());
         self.host.with(|replica, scope| match &chunk {
             // A damaged record is repaired before one of the next attempts.
-            Err(TransferError::Unreadable(error))
-                if !error.is_damage() || !scope.node.services.runtime().has_format_16() =>
-            {
+            Err(TransferError::Unreadable(error)) if !error.is_damage() => {
                 replica.steering.note_damage(scope, &error.to_string());
             }
             Err(_) => replica.steering.retention.note_chunk(0, scope.now),

@@ -58,7 +58,7 @@ impl Repairer {
             return;
         };
         let has_work = store.repairs().has_wanted() || !services.queues().postponed_reads().is_empty();
-        if !has_work || !services.runtime().has_format_16() || !node.cluster.has_joined() {
+        if !has_work || !node.cluster.has_joined() {
             return;
         }
         not_before.store(u64::MAX, Ordering::Release);

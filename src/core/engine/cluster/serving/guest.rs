@@ -6,7 +6,6 @@
 
 use crate::cluster::client::context::ClientContext;
 use crate::cluster::client::forwarded::Forwarded;
-use crate::cluster::format::SIXTEENTH_FORMAT;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::wire::held::{HeldDeliveries, Removal, is_browsed};
 use crate::cluster::wire::{FromGuest, Reader, Record, ToGuest};
@@ -34,7 +33,7 @@ pub(crate) struct Guest {
     refused: BTreeMap<SessionId, Refusal>,
     /// For a guest of a group: the highest sequence of each queue that it has delivered since it was last asked.
     delivered: Option<BTreeMap<QueueId, Sequence>>,
-    /// Large answers to Gets that the client has not taken. `None` if its node is too old to report that.
+    /// Large answers to Gets that the client has not taken. `None` once the guest has ended.
     unread_gets: Option<Charge>,
     /// Whether the client's node sends receipts. That begins when the cluster switches to format 17.
     has_receipts: bool,
@@ -72,7 +71,7 @@ impl Guest {
             held: HeldDeliveries::default(),
             refused: BTreeMap::new(),
             delivered,
-            unread_gets: (clients.cluster.nodes().format >= SIXTEENTH_FORMAT).then(Charge::default),
+            unread_gets: Some(Charge::default()),
             has_receipts: services.runtime().has_format_17(),
             get_needs_receipt: false,
             ended: false,

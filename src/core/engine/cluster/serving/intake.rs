@@ -132,9 +132,7 @@ impl Intake {
         let runtime = self.connection.caller().services().runtime();
         peer.send(match *event {
             Event::Confirmed { from, to, accepted, .. } => Record::Confirmed { from, to, accepted },
-            Event::Verdict { number, verdict: Verdict::Duplicate, .. } if runtime.has_format_16() => {
-                Record::Duplicate(number)
-            }
+            Event::Verdict { number, verdict: Verdict::Duplicate, .. } => Record::Duplicate(number),
             Event::Verdict { number, verdict: Verdict::Refused(ref refusal), .. }
                 if runtime.has_format_17() =>
             {

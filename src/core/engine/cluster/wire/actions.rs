@@ -1,17 +1,13 @@
 //! Converts operators' actions and their results to and from the records of calls.
 
 use super::calls::{Call, Returned};
-use crate::cluster::format::{
-    ELEVENTH_FORMAT, Format, NINTH_FORMAT, SIXTEENTH_FORMAT, TENTH_FORMAT, THIRTEENTH_FORMAT,
-};
 use crate::management::action::{Action, Completion};
 use crate::management::fair_keys::{DiscardKey, ListKeys};
 use crate::management::operations::{ListGroups, Operate};
-use crate::management::search::{Discard, Discarded, Search};
+use crate::management::search::{Discard, Search};
 use crate::management::streams::{AskStream, ReportStream};
 use crate::services::Services;
-use fairlead_kernel::queue::EntryState;
-use fairlead_kernel::refusal::{Refusal, Unavailable};
+use fairlead_kernel::refusal::Refusal;
 use std::sync::Arc;
 
 pub(crate) trait WireAction: Action {
@@ -63,23 +59,4 @@ actions! {
     AskStream: [AskStream(queue, request)] = Stream(queue, request) -> plain messages;
     Box<Search>: [search] = Search(search) -> boxed found;
     Box<Discard>: [discard] = Discard(discard) -> plain messages;
-}
-
-/// Refuses an action that some nodes would not understand. A stream exists only if all understand the calls about it.
-pub(crate) fn check_format(call: &Call, format: Format) -> Result<(), Unavailable> {
-    if let Call::Search(_) | Call::Discard(_) = call {
-        format.require(NINTH_FORMAT, "this request about messages")?;
-    }
-    let delayed = || format.require(ELEVENTH_FORMAT, "the state 'delayed'");
-    match call {
-        Call::FairKeys(..) | Call::DiscardKey(..) => format.require(THIRTEENTH_FORMAT, "a fair queue"),
-        Call::Search(search) if search.filter.state == EntryState::Delayed => delayed(),
-        Call::Discard(discard) => match discard.messages {
-            Discarded::Listed(_) | Discarded::Below(_) => Ok(()),
-            Discarded::Waiting { .. } | Discarded::Queue { .. } => format.require(TENTH_FORMAT, "confirm"),
-            Discarded::Delayed(..) => delayed(),
-            Discarded::OfKey { .. } => format.require(SIXTEENTH_FORMAT, "confirm for a key"),
-        },
-        _ => Ok(()),
-    }
 }

@@ -20,33 +20,25 @@ pub(crate) enum Call {
     Figures,
     Groups(String, String),
     Operate(String, String, Operation),
-    /// Cluster format 9.
     Transaction(Step),
-    /// Does nothing, so a group answers when the earlier records are committed. Cluster format 9.
+    /// Does nothing, so a group answers when the earlier records are committed.
     Barrier,
-    /// Cluster format 9.
     Clients(ClientQuery),
-    /// A step of the backup with this number. Cluster format 9.
+    /// A step of the backup with this number.
     Backup(u64, BackupStep),
-    /// Commands for the copy of a queue that moves into a group. Cluster format 9.
+    /// Commands for the copy of a queue that moves into a group.
     Copy(Box<CopyStep>),
-    /// Succeeds if the receiver has sent all its work for this closing queue. Cluster format 9.
+    /// Succeeds if the receiver has sent all its work for this closing queue.
     Flush(QueueId),
-    /// Cluster format 9.
     Search(Box<Search>),
-    /// Cluster format 9.
     Discard(Box<Discard>),
-    /// Lists this many keys of a fair queue. Cluster format 13.
+    /// Lists this many keys of a fair queue.
     FairKeys(String, String, usize),
-    /// Drops the ready messages of one key. Cluster format 13.
+    /// Drops the ready messages of one key.
     DiscardKey(String, String, String),
-    /// Cluster format 14.
     StreamReport(QueueId),
-    /// Cluster format 14.
     Stream(QueueId, StreamRequest),
-    /// Cluster format 15.
     ClaimClientId(IdClaim),
-    /// Cluster format 16.
     Repair(RepairRequest),
 }
 
@@ -80,7 +72,7 @@ impl Returned {
     }
 }
 
-/// The steps of a backup. Every node finishes a step before any node gets the next. Cluster format 9.
+/// The steps of a backup. Every node finishes a step before any node gets the next.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum BackupStep {
     /// Creates this directory, checks that it is empty, and keeps the journal's segments from now on.

@@ -150,23 +150,19 @@ pub(crate) enum RequestForm {
     UpdateSecret {
         secret: Vec<u8>,
     },
-    /// Cluster format 9.
     SetCredit {
         consumer: ConsumerId,
         limit: u32,
         drain: bool,
     },
-    /// Cluster format 9.
     Modify {
         deliveries: Vec<Unsettled>,
         failed: bool,
         undeliverable_here: bool,
         annotations: Annotations,
-        /// Cluster format 10.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         due: Option<Time>,
     },
-    /// Cluster format 9.
     KeepDeliveries {
         deliveries: Vec<Unsettled>,
     },
@@ -279,7 +275,6 @@ pub(crate) enum ReplyForm {
     Bindings(Vec<Binding>),
     #[serde(skip)]
     QueueLocated(Option<Box<QueueLocation>>),
-    /// Cluster format 14.
     Reading(Sequence),
     #[serde(skip)]
     UserFound(bool),
@@ -324,11 +319,9 @@ pub(crate) enum RefusalForm {
     /// Only the node of a client refuses this, so it is not part of the cluster format.
     #[serde(skip)]
     UnknownNode(String),
-    /// Cluster format 14.
     Invalid(String),
-    /// Cluster format 14.
     Unsupported(String),
-    /// Sent as `Invalid`, which older nodes know.
+    /// Sent as `Invalid`, because cluster format 16 has no such variant.
     #[serde(rename = "Invalid", skip_deserializing)]
     NeedsQuorum(String),
     /// Only the node of a client refuses this.

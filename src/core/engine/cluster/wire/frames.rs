@@ -43,8 +43,6 @@ impl Drop for Buffer {
 
 #[derive(Debug, Default)]
 pub(crate) struct Frames {
-    /// The cluster format in which records are written.
-    pub(crate) format: u32,
     open: Option<Buffer>,
     full: VecDeque<Bytes>,
     full_bytes: usize,
@@ -53,7 +51,7 @@ pub(crate) struct Frames {
 impl Frames {
     /// Append a record. Returns the bytes of its messages.
     pub(crate) fn write<'m>(&mut self, write: impl FnOnce(&mut Writer<'_, 'm>) -> Record) -> u64 {
-        let bytes = write_record(&mut self.open.get_or_insert_with(Buffer::take).0, self.format, write);
+        let bytes = write_record(&mut self.open.get_or_insert_with(Buffer::take).0, write);
         if let Some(buffer) = self.open.take_if(|buffer| buffer.0.len() >= FRAME) {
             self.full_bytes += buffer.0.len();
             self.full.push_back(Bytes::from_owner(buffer));

@@ -2,7 +2,7 @@
 
 use super::{Reader, Record, Writer, write_record};
 use crate::model::{decode, encode_named};
-use crate::tests::formats::{CURRENT, check, hex, samples, unhex};
+use crate::tests::formats::{check_sent, hex, samples, unhex};
 use bytes::BytesMut;
 use fairlead_kernel::effect::Run;
 use fairlead_kernel::message::{Body, Overlay};
@@ -25,9 +25,9 @@ const LABEL: &str = "01 01 0900000000000000 0100000000000000 78 0100000000000000
 const CONTENT: &str = "0100000000000000 68 0100000000000000 62";
 
 /// The bytes of a record's messages.
-fn messages<'m>(format: u32, write: impl FnOnce(&mut Writer<'_, 'm>)) -> Vec<u8> {
+fn messages<'m>(write: impl FnOnce(&mut Writer<'_, 'm>)) -> Vec<u8> {
     let mut frame = BytesMut::new();
-    write_record(&mut frame, format, |writer| {
+    write_record(&mut frame, |writer| {
         write(writer);
         Record::Ping
     });
@@ -36,23 +36,23 @@ fn messages<'m>(format: u32, write: impl FnOnce(&mut Writer<'_, 'm>)) -> Vec<u8>
 
 #[test]
 fn every_record_keeps_its_bytes() {
-    let write = |format, record: &Record| {
+    let write = |record: &Record| {
         // `write_record` consumes its record.
         let copy = decode(&encode_named(record)).unwrap();
         let mut frame = BytesMut::new();
-        write_record(&mut frame, format, |_| copy);
+        write_record(&mut frame, |_| copy);
         frame.to_vec()
     };
-    check("records.txt", &samples::<Record>(), write, |frame| Reader::new(frame).record().unwrap().0);
+    check_sent("records.txt", &samples::<Record>(), write, |frame| Reader::new(frame).record().unwrap().0);
 }
 
 #[test]
 fn a_message_with_an_overlay_keeps_its_bytes() {
-    let write = |format, overlay: &Overlay| {
-        messages(format, |writer| writer.message(&MessageView { overlay: Some(overlay), ..MESSAGE }))
+    let write = |overlay: &Overlay| {
+        messages(|writer| writer.message(&MessageView { overlay: Some(overlay), ..MESSAGE }))
     };
     let read = |bytes: &[u8]| Reader::new(bytes).message().unwrap().view().overlay.unwrap().clone();
-    check("overlays.txt", &samples::<Overlay>(), write, read);
+    check_sent("overlays.txt", &samples::<Overlay>(), write, read);
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn publishes_keep_their_bytes() {
          {none} {none} 00 00 00 00 00 00 00 {names} {CONTENT} \
          {none} {none} 00 00 00 00 00 02 00 {names} {CONTENT}"
     ));
-    assert_eq!(hex(&messages(CURRENT, |writer| sent.iter().for_each(|it| writer.publish(it)))), hex(&golden));
+    assert_eq!(hex(&messages(|writer| sent.iter().for_each(|it| writer.publish(it)))), hex(&golden));
     let read = Reader::new(&golden).publishes(SessionId(1), false, |read| format!("{read:?}"));
     assert_eq!(read.unwrap(), format!("{sent:?}"));
 }
@@ -83,7 +83,7 @@ fn publishes_keep_their_bytes() {
 fn a_publish_that_names_its_session_keeps_its_bytes() {
     let sent = Publish { session: SessionId(7), message: MESSAGE, ..crate::tests::publish("", "", "") };
     let golden = unhex(&format!("{0} {0} 00 00 10 0700 00 00 {LABEL} {CONTENT}", "ffffffffffffffff"));
-    assert_eq!(hex(&messages(CURRENT, |writer| writer.publish_with(&sent, true))), hex(&golden));
+    assert_eq!(hex(&messages(|writer| writer.publish_with(&sent, true))), hex(&golden));
     let read = Reader::new(&golden).publishes(SessionId(1), false, |read| format!("{read:?}"));
     assert_eq!(read.unwrap(), format!("{:?}", [sent]));
 }
@@ -100,7 +100,7 @@ fn a_delivery_keeps_its_bytes() {
         ..run.delivery()
     };
     let golden = unhex(&format!("0100000000000000 0200000000000000 0300 01 00 00 {LABEL} {CONTENT}"));
-    assert_eq!(hex(&messages(CURRENT, |writer| writer.delivery(&sent, now))), hex(&golden));
+    assert_eq!(hex(&messages(|writer| writer.delivery(&sent, now))), hex(&golden));
     let mut read = String::new();
     Reader::new(&golden).delivery(&run, now, |delivery| read = format!("{delivery:?}")).unwrap();
     assert_eq!(read, format!("{sent:?}"));

@@ -104,7 +104,7 @@ pub(crate) struct ConsumerClaim {
     pub(crate) credit: (Option<u32>, Option<u64>),
     /// For a browser: the last message that it has seen.
     pub(crate) seen: Sequence,
-    /// Replaces `credit` if the client sets its credit as a delivery count. Cluster format 9.
+    /// Replaces `credit` if the client sets its credit as a delivery count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) counted: Option<CountedCredit>,
 }

@@ -18,15 +18,14 @@ pub(super) mod held;
 pub(super) mod statistics;
 pub(super) mod step;
 
-use crate::cluster::format::SIXTEENTH_FORMAT;
 use crate::model::{decode, write_compact, write_named};
 use crate::queue::{QueueCell, TotalTraffic};
 use crate::runtime::events::Actor;
 use crate::session::{Answer, RoutedTargets};
 use bytes::{BufMut, Bytes, BytesMut};
 use calls::Call;
+use fairlead_cluster_api::Unreadable;
 use fairlead_cluster_api::replication::GroupId;
-use fairlead_cluster_api::{FIRST_FORMAT, Unreadable};
 use fairlead_kernel::branch::Xid;
 use fairlead_kernel::effect::{Run, Slot};
 use fairlead_kernel::message::{Body, Message, Overlay};
@@ -74,19 +73,19 @@ pub(crate) enum Record {
     /// Answer with a `Pong`, behind all that earlier records and changes of the map have made the receiver send.
     Ping,
     Pong,
-    /// The sender's resource alarm has begun, changed or ended. Cluster format 9.
+    /// The sender's resource alarm has begun, changed or ended.
     Alarm(Option<Alarm>),
-    /// The addresses at which clients can reach the sender. Cluster format 9.
+    /// The addresses at which clients can reach the sender.
     Addresses(Vec<String>),
-    /// Traffic between a group's leader and one of its sources. Cluster format 9.
+    /// Traffic between a group's leader and one of its sources.
     Group(GroupId, GroupMessage),
-    /// The digests of the sender's configuration. Cluster format 9.
+    /// The digests of the sender's configuration.
     Digests(Digests),
-    /// Whether the sender's disk hangs. Cluster format 16.
+    /// Whether the sender's disk hangs.
     DiskStalled(bool),
-    /// A queue has dropped the publish with this number as a duplicate. Its confirm follows. Cluster format 16.
+    /// A queue has dropped the publish with this number as a duplicate. Its confirm follows.
     Duplicate(u64),
-    /// Whether the sender's disk has only its reserve left. Cluster format 16.
+    /// Whether the sender's disk has only its reserve left.
     DiskFull(bool),
     /// The sender has refused a publish without confirms of this session. Cluster format 17.
     Refused(ConnectionId, SessionId, Shortage),
@@ -148,7 +147,7 @@ pub(crate) struct Digests(pub(crate) [u32; 2]);
 
 impl Record {
     /// Whether every message needs such a record. Field names would be most of its cost, so it has none, and a new field
-    /// must come last. Readers of all formats accept that.
+    /// must come last.
     fn is_frequent(&self) -> bool {
         matches!(
             self,
@@ -187,7 +186,7 @@ pub(crate) enum ToGuest {
     /// there; without one, another session has brought it.
     Branch(SessionId, Xid, Option<u32>),
     /// The client has taken this many bytes of a consumer's deliveries. 0 says that it has taken the large answers to
-    /// its Gets. That has no variant of its own, because nodes of earlier formats must be able to ignore it.
+    /// its Gets.
     Credit(ConsumerId, u64),
     /// The connection is about to end.
     Leave,
@@ -211,7 +210,7 @@ pub(crate) enum FromGuest {
     Cancelled(SessionId, ConsumerId),
     /// The guest has ended for this reason.
     Failed(#[serde(with = "RefusalForm")] Refusal),
-    /// A consumer's drain is complete. Cluster format 9.
+    /// A consumer's drain is complete.
     Drained(SessionId, ConsumerId),
     /// Like `Deliveries`, for a client that does not acknowledge. The messages stay in their queue until the client's node
     /// has sent a receipt, so that a failure of this node or of the link does not lose them. Cluster format 17.
@@ -219,29 +218,20 @@ pub(crate) enum FromGuest {
 }
 
 /// Append a record. `write` writes its messages. Returns their bytes.
-pub(crate) fn write_record<'m>(
-    out: &mut BytesMut,
-    format: u32,
-    write: impl FnOnce(&mut Writer<'_, 'm>) -> Record,
-) -> u64 {
+pub(crate) fn write_record<'m>(out: &mut BytesMut, write: impl FnOnce(&mut Writer<'_, 'm>) -> Record) -> u64 {
     let start = out.len();
     out.put_bytes(0, 12);
-    let record = write(&mut Writer { out, format, last: None });
+    let record = write(&mut Writer { out, last: None });
     let middle = out.len();
-    if format >= SIXTEENTH_FORMAT && record.is_frequent() {
+    if record.is_frequent() {
         write_compact(&mut out.writer(), &record);
     } else {
-        encode(&mut out.writer(), format, &record);
+        write_named(&mut out.writer(), &record);
     }
     let (messages, rest) = ((middle - start - 12) as u64, (out.len() - middle) as u32);
     out[start..start + 8].copy_from_slice(&messages.to_le_bytes());
     out[start + 8..start + 12].copy_from_slice(&rest.to_le_bytes());
     messages
-}
-
-/// Writes MessagePack: fields by position in format 1, and by name in later formats. Readers accept both.
-fn encode(out: &mut dyn std::io::Write, format: u32, value: &impl Serialize) {
-    if format <= FIRST_FORMAT { write_compact(out, value) } else { write_named(out, value) }
 }
 
 /// Milliseconds until an expiry; `None` if there is none.
@@ -254,11 +244,11 @@ const NONE: u64 = u64::MAX;
 
 /// The flag of a publish whose head has extra routing keys.
 const EXTRA_KEYS: u8 = 1;
-/// The flag of a publish whose due time follows. Cluster format 9.
+/// The flag of a publish whose due time follows.
 const DELAYED: u8 = 2;
-/// Cluster format 13. Earlier formats ignore this flag.
+/// The flag of a message that another queue has passed on.
 const TRANSFER: u8 = 4;
-/// A transfer from a delayed exchange. A node before format 16 ignores this flag.
+/// A transfer from a delayed exchange.
 const RELEASED: u8 = 8;
 /// The flag of a publish whose session follows. Cluster format 17.
 const SESSION: u8 = 16;
@@ -266,7 +256,6 @@ const SESSION: u8 = 16;
 /// Writes the messages of a record.
 pub(crate) struct Writer<'o, 'm> {
     out: &'o mut BytesMut,
-    format: u32,
     /// The last message that was written with its names. The next ones mostly have the same.
     last: Option<MessageView<'m>>,
 }
@@ -326,7 +315,7 @@ impl<'m> Writer<'_, 'm> {
         }
         if let Some(overlay) = message.overlay {
             let mut bytes = Vec::new();
-            encode(&mut bytes, self.format, overlay);
+            write_named(&mut bytes, overlay);
             self.bytes(&bytes);
         }
     }
@@ -513,7 +502,7 @@ mod tests {
         {
             let (body, mut frame) = (vec![7; length], BytesMut::new());
             let sent = MessageView { body: Body::Slice(&body), ..MessageView::EMPTY };
-            write_record(&mut frame, crate::tests::formats::CURRENT, |writer| {
+            write_record(&mut frame, |writer| {
                 (0..count).for_each(|_| writer.message(&sent));
                 Record::Room(1)
             });
@@ -531,7 +520,7 @@ mod tests {
         let other = MessageView { routing_key: "k", persistent: true, origin: Origin::Amqp010, ..first };
         let sent = [first.to_shared(), first.with_header("n", HeaderValue::Number(7)), other.to_shared()];
         let mut frame = BytesMut::new();
-        write_record(&mut frame, crate::tests::formats::CURRENT, |writer| {
+        write_record(&mut frame, |writer| {
             sent.iter().for_each(|message| writer.message(&Message::view(message)));
             Record::Room(1)
         });

@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The position of `Figures::oldest_ready`, which follows the [`fields`]. Cluster format 9.
+/// The position of `Figures::oldest_ready`, which follows the [`fields`].
 const OLDEST_READY: usize = 34;
-/// The position of the [`later_fields`]. Cluster format 9.
+/// The position of the [`later_fields`].
 const LATER: usize = 35;
 /// The position of two lists: the summary of the [`Arrivals`], and the standbys of a stream. Each begins with its length
-/// plus 1, or is a single 0 if it is unknown. Cluster format 16.
+/// plus 1, or is a single 0 if it is unknown.
 const LISTS: usize = 46;
 
 /// The values in the order of [`fields`]. A reader ignores values that it does not know, and keeps those that
@@ -80,7 +80,7 @@ fn are_zero(rare: &RareCounters) -> bool {
     all.all(|it| it.load(Ordering::Relaxed) == 0)
 }
 
-/// The statistics that follow the [`LISTS`]. Cluster format 16.
+/// The statistics that follow the [`LISTS`].
 fn last_fields(rare: &RareCounters) -> [&AtomicU64; 2] {
     [&rare.expiring, &rare.prepared_bytes]
 }
@@ -141,7 +141,7 @@ mod tests {
         let all = Figures::default();
         Statistics(Vec::from_iter((1..=46).chain([3, 70, 80, 2, 90, 91, 92, 99]))).store_in(&all);
         let (left, rare) = (&all.rare().unconsumed, all.rare());
-        let format_1 = [
+        let first = [
             &[&all.ready, &all.ready_bytes, &all.unsettled, &all.unsettled_bytes, &all.consumers][..],
             &[&all.published, &all.delivered, &all.to_acknowledge, &all.accepted, &all.redelivered],
             &[&all.memory, &all.returned, &all.entered_bytes, &left.exhausted, &left.dead_lettered],
@@ -151,14 +151,10 @@ mod tests {
             &[&rare.transacted_out.messages, &rare.transacted_out.bytes],
             &[&rare.replaced, &rare.moved, &rare.browsed, &rare.acquired, &all.served],
         ];
-        let found: Vec<u64> = format_1.concat().iter().map(|value| value.load(Ordering::Relaxed)).collect();
+        let found: Vec<u64> = first.concat().iter().map(|value| value.load(Ordering::Relaxed)).collect();
         assert_eq!(found, Vec::from_iter(1..=33));
         assert_eq!(Statistics::of(&all).0[..33], found);
-        assert_eq!(all.unstored_bytes.load(Ordering::Relaxed), 34, "added by format 2");
-        assert_eq!(
-            Statistics::of(&all).0[34..],
-            Vec::from_iter((35..=46).chain([3, 70, 80, 2, 90, 91, 92])),
-            "added by formats 8, 9, 13, 14 and 16"
-        );
+        assert_eq!(all.unstored_bytes.load(Ordering::Relaxed), 34);
+        assert_eq!(Statistics::of(&all).0[34..], Vec::from_iter((35..=46).chain([3, 70, 80, 2, 90, 91, 92])));
     }
 }

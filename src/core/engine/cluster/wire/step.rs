@@ -1,4 +1,4 @@
-//! The calls of the commit protocol. They need cluster format 9. Each names its transaction by number, and a
+//! The calls of the commit protocol. Each names its transaction by number, and a
 //! number names the incarnation that coordinates it.
 
 use crate::session::RoutedTargets;

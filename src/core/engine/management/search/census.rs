@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// The most runs in [`Census::held`]. Half of them are reserved for the 256 priority levels.
 pub const MAX_HELD_RUNS: usize = 512;
 
-/// The messages of a queue that are not ready. Cluster format 10.
+/// The messages of a queue that are not ready.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Census {
     /// The first and last positions of the runs of messages that keep their positions if they become ready again.

@@ -34,7 +34,7 @@ pub enum Discarded {
     /// that share a stored page with later messages.
     Below(Sequence),
     /// The messages that a purge drops although they are not ready. A kind whose maximum is 0 stays. If others have
-    /// joined them since the count, the request fails with [`Refusal::NotEmpty`]. Cluster format 10.
+    /// joined them since the count, the request fails with [`Refusal::NotEmpty`].
     Waiting {
         /// The maximum number of delayed messages.
         delayed: u64,
@@ -44,16 +44,16 @@ pub enum Discarded {
         arrivals: u64,
     },
     /// The queue itself. If it has too many messages, the request fails with [`Refusal::NotEmpty`]. This applies in
-    /// any process. Cluster format 10.
+    /// any process.
     Queue {
         /// The maximum number of messages in any state.
         at_most: u64,
         /// The client, for the audit trail.
         by: Actor,
     },
-    /// The delayed messages with these sequences, which may be made ready instead. Cluster format 11.
+    /// The delayed messages with these sequences, which may be made ready instead.
     Delayed(Vec<Sequence>, DelayEnd),
-    /// Ready messages of one key of a fair queue. Cluster format 16.
+    /// Ready messages of one key of a fair queue.
     OfKey {
         /// The key.
         key: String,

@@ -27,14 +27,13 @@ pub struct Filter {
     pub died_in: Option<String>,
     /// The reason of its latest death.
     pub reason: Option<DeathReason>,
-    /// Its position is in none of these runs, which come from a [`Census`](super::Census) of the same epoch. Cluster
-    /// format 10.
+    /// Its position is in none of these runs, which come from a [`Census`](super::Census) of the same epoch.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spared: Vec<(Cursor, Cursor)>,
-    /// Its due time is at least the first of these times, and before the second. Cluster format 11.
+    /// Its due time is at least the first of these times, and before the second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due: Option<(Time, Time)>,
-    /// It has arrived in its stream at this time or later. Cluster format 14.
+    /// It has arrived in its stream at this time or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub arrived_from: Option<Time>,
 }

@@ -23,10 +23,10 @@ pub struct FoundMessage {
     pub redelivered: bool,
     /// The number of failed deliveries, if the queue reports it to consumers.
     pub delivery_count: Option<u16>,
-    /// The due time and the failed deliveries of a delayed message. Cluster format 11.
+    /// The due time and the failed deliveries of a delayed message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delay: Option<(Time, u16)>,
-    /// When a stream has received the message. Cluster format 14.
+    /// When a stream has received the message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub arrived: Option<Time>,
 }

@@ -105,8 +105,7 @@ pub struct Found {
     pub until: Sequence,
     /// The number of ready messages in the queue.
     pub ready: u64,
-    /// The other messages at the same instant, unless the filter has a limit. Cluster format 10: an older node neither
-    /// sends nor reads it.
+    /// The other messages at the same instant, unless the filter has a limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub census: Option<Box<Census>>,
 }

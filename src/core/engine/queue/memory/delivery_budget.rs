@@ -159,7 +159,7 @@ impl DeliveryBudget {
             loads_index: !runtime.pressure().memory(),
             sends_letters: !memory.holds_back_letters(),
             adds_ids: memory.has_room_for_ids(),
-            changes_size_rule: runtime.has_format_16(),
+            changes_size_rule: true,
             lacks_bytes: false,
             lacks_entries: false,
         }

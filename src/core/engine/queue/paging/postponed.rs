@@ -39,7 +39,6 @@ impl Obstacle {
     pub(in crate::queue) fn awaits_repair(self, queues: &Queues, store: &Store, cell: &QueueCell) -> bool {
         let is_led = cell.with_log(|_, log| log.open_entry().is_some());
         is_led
-            && queues.runtime.has_format_16()
             && match self {
                 Obstacle::Message(position) => store.condition_of(position) == Condition::Damaged,
                 Obstacle::Page(position) => {

@@ -244,10 +244,6 @@ impl Publishing<'_> {
                 batch.refuse(index, refusal);
                 continue;
             }
-            if publish.due.is_some() && !self.caller.services.runtime().delay_budget().is_enabled() {
-                batch.refuse(index, Unavailable::Format("delayed delivery".to_owned()).into());
-                continue;
-            }
             if publish.transacted && !is_commit {
                 if publish.independent && names_missing_queue(publish, batch) {
                     batch.unroutable(index);

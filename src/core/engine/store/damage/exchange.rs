@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, HashMap};
 /// An answer ends with the message that makes it this long.
 const ANSWER_BYTES: usize = 1 << 20;
 
-/// Asks another replica for entries of a queue. Cluster format 16.
+/// Asks another replica for entries of a queue.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RepairRequest {
     pub(crate) queue: QueueId,
@@ -28,7 +28,7 @@ pub(crate) struct RepairRequest {
     pub(crate) with_messages: bool,
 }
 
-/// What a replica says about the data that it supplies. Cluster format 16.
+/// What a replica says about the data that it supplies.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RepairAnswer {
     /// The answer covers the sequences up to this one.

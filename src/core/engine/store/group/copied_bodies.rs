@@ -1,6 +1,6 @@
 //! Stores the messages of queues that are copied one after another, and shares the bodies that they have in common.
 //!
-//! Equal bodies are found by their contents, because the queues may come from several journals or from an older node.
+//! Equal bodies are found by their contents, because the queues may come from several journals.
 
 use super::transfer::Records;
 use crate::store::records::message::{BodyAt, StoredMessage, WHOLE_BODY};

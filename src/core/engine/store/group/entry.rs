@@ -187,24 +187,18 @@ pub(crate) enum QueueCommand {
     Commit(u64, Sequence),
     RollBack(u64),
     Suspect(Sequence),
-    /// Takes one message. Cluster format 9.
+    /// Takes one message.
     Annotate(Sequence),
-    /// Cluster format 9.
     Retry(Ranges, Time),
-    /// Cluster format 9.
     Activate {
         ids: Ranges,
         first: Sequence,
         at: Time,
         expires: Time,
     },
-    /// Cluster format 9.
     Unschedule(Ranges),
-    /// Cluster format 9.
     Origins(OriginChange),
-    /// Cluster format 13.
     Ids(IdChange),
-    /// Cluster format 14.
     Stream(StreamChange),
 }
 

@@ -42,11 +42,11 @@ pub(super) enum Step {
         messages: usize,
     },
     End,
-    /// The queue's origin ids. Cluster format 9.
+    /// The queue's origin ids.
     Origins(OriginChange),
-    /// Some of the queue's deduplication ids. Cluster format 13.
+    /// Some of the queue's deduplication ids.
     Ids(IdChange),
-    /// The stored offsets of a stream. Cluster format 14.
+    /// The stored offsets of a stream.
     Stream(StreamChange),
 }
 

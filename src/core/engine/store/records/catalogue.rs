@@ -43,9 +43,9 @@ pub(crate) enum CatalogueItem {
     Backlog(QueueId, Option<Backlog>),
     /// The journal belongs to this node of a cluster. Node 0 means that a single broker has taken it over.
     Node(fairlead_cluster_api::NodeId),
-    /// A queue was paused, or with false resumed. Journal format 7.
+    /// A queue was paused, or with false resumed.
     Paused(QueueId, Arc<str>, bool),
-    /// A queue's arguments were changed. Journal format 8.
+    /// A queue's arguments were changed.
     Updated(QueueId, Arc<str>, Arc<QueueUpdate>),
 }
 

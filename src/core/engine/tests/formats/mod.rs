@@ -14,8 +14,10 @@ use std::path::Path;
 
 /// The newest cluster format. The files of a released format never change.
 pub(crate) const CURRENT: u32 = 17;
+/// The format of the previous release.
+const OLDEST_WRITTEN: u32 = 16;
 
-const ADVICE: &str = "nodes of an earlier release would misread this; see docs/internals/cluster-layer.md, \"Changing the format\"";
+const ADVICE: &str = "stored data or the nodes of the previous release would be misread; see docs/internals/cluster-layer.md, \"Changing the format\"";
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -27,50 +29,60 @@ pub(crate) fn unhex(text: &str) -> Vec<u8> {
 }
 
 /// Checks that the golden file `name` of every format is read as its values and written back unchanged, and that the file of
-/// the newest format has exactly these samples. `write` gets the format.
+/// the newest format has exactly these samples.
 pub(crate) fn check<T: Serialize>(
     name: &str,
     samples: &[T],
-    write: impl Fn(u32, &T) -> Vec<u8>,
+    write: impl Fn(&T) -> Vec<u8>,
     read: impl Fn(&[u8]) -> T,
 ) {
-    check_since(1, name, samples, write, read);
+    check_since((1, 1), name, samples, write, read);
+}
+
+/// Like [`check`], for what links carry. The logs of groups also store it, so the files of old formats must stay readable,
+/// but only the formats of running nodes are written.
+pub(crate) fn check_sent<T: Serialize>(
+    name: &str,
+    samples: &[T],
+    write: impl Fn(&T) -> Vec<u8>,
+    read: impl Fn(&[u8]) -> T,
+) {
+    check_since((9, OLDEST_WRITTEN), name, samples, write, read);
 }
 
 /// Like [`check`], for a type that the cluster has used since format `first`, encoded with field names.
 pub(crate) fn check_named<T: Serialize + DeserializeOwned>(first: u32, name: &str) {
     let read = |bytes: &[u8]| decode(bytes).unwrap();
-    check_since(first, name, &samples::<T>(), |_, value| encode_named(value), read);
+    check_since((first, first.min(8)), name, &samples::<T>(), |value| encode_named(value), read);
 }
 
 fn check_since<T: Serialize>(
-    first: u32,
+    (first, first_written): (u32, u32),
     name: &str,
     samples: &[T],
-    write: impl Fn(u32, &T) -> Vec<u8>,
+    write: impl Fn(&T) -> Vec<u8>,
     read: impl Fn(&[u8]) -> T,
 ) {
-    let line = |format, value: &T| {
-        // JSON cannot show a map whose keys are tuples. Such values exist only in formats whose bytes have field names.
-        let json = serde_json::to_string(value).unwrap_or_else(|_| "null".to_owned());
-        format!("{} {json}", hex(&write(format, value)))
-    };
+    // JSON cannot show a map whose keys are tuples. Such values exist only in formats whose bytes have field names.
+    let json = |value: &T| serde_json::to_string(value).unwrap_or_else(|_| "null".to_owned());
+    let line = |value: &T| format!("{} {}", hex(&write(value)), json(value));
     let path = |format: &dyn std::fmt::Display| {
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/cluster-format-{format}/{name}"))
     };
-    let written: Vec<String> = samples.iter().map(|value| line(CURRENT, value)).collect();
+    let written: Vec<String> = samples.iter().map(line).collect();
     // Only a missing file is written, so this cannot overwrite a released format by accident.
     if !path(&CURRENT).exists() && std::env::var("FAIRLEAD_SNAPSHOTS").is_ok_and(|value| value == "write") {
         std::fs::write(path(&CURRENT), written.join("\n") + "\n").unwrap();
     }
-    let spoken =
+    let files =
         [1].into_iter().chain(9..=CURRENT).filter(|format| *format >= first).map(|it| (it, path(&it)));
-    // Formats 2 to 8 exist only on disks. Their files have the stored values that no other format has.
-    for (format, file) in spoken.chain(Some((8, path(&"2-to-8"))).filter(|(_, file)| file.exists())) {
+    // The files of formats 2 to 8 have the stored values that no other format has.
+    for (format, file) in files.chain(Some((8, path(&"2-to-8"))).filter(|(_, file)| file.exists())) {
         for (number, golden) in (1..).zip(std::fs::read_to_string(file).unwrap().lines()) {
             let (bytes, _) = golden.split_once(' ').unwrap();
+            let value = read(&unhex(bytes));
             assert_eq!(
-                line(format, &read(&unhex(bytes))),
+                if format < first_written { format!("{bytes} {}", json(&value)) } else { line(&value) },
                 golden,
                 "format {format}, {name}:{number} is read differently: {ADVICE}"
             );

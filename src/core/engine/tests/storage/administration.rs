@@ -230,10 +230,6 @@ fn a_data_folder_of_format_2_opens_whole() {
     };
     assert_eq!(may_use("ann"), [false, true], "permissions that were set hold");
     assert_eq!(may_use("bob"), [false, false], "his were taken away");
-    // The record of a user as format 2 has it.
-    let old = b"\x81\xa4User\x92\xa3cyd\x84\xa4tags\x90\xa4hash\xc0\xa9verifiers\xc0\xa8built_in\xc2";
-    broker.services().metadata().record(&[decode(old).unwrap()]);
-    assert_eq!(may_use("cyd"), [true, true], "who never had any keeps all");
     administer(&opened, Command::DeletePermission { vhost: "orders".into(), user: "ann".into() });
     assert_eq!(may_use("ann"), [false, false], "who loses the last one has none");
     let policies = broker.administration().policies();
@@ -243,6 +239,29 @@ fn a_data_folder_of_format_2_opens_whole() {
     assert_eq!(broker.reports().bindings()[0].binding.key, "nyse.*");
     let queues = broker.reports().queues();
     assert_eq!(queues.iter().map(|queue| (&*queue.name, queue.ready)).collect::<Vec<_>>(), [("stocks", 2)]);
+}
+
+#[test]
+fn a_user_of_format_2_who_never_had_a_permission_gets_explicit_ones() {
+    let disk = disk_with(FORMAT_2);
+    let mut opened = open(&disk);
+    let old = b"\x81\xa4User\x92\xa3cyd\x84\xa4tags\x90\xa4hash\xc0\xa9verifiers\xc0\xa8built_in\xc2";
+    opened.broker.services().metadata().record(&[decode(old).unwrap()]);
+    sync(&mut opened);
+    let opened = open(&disk.killed());
+    administer(&opened, put_host("later"));
+    let administration = opened.broker.administration();
+    let may_use = || {
+        ["/", "orders", "later"].map(|vhost| administration.may_use(&Principal::named("cyd"), &vhost.into()))
+    };
+    assert_eq!(may_use(), [true, true, false]);
+    let listed = administration.permissions().into_iter().filter(|it| &*it.user == "cyd");
+    assert_eq!(
+        listed.map(|it| [it.configure, it.write, it.read].concat()).collect::<Vec<_>>(),
+        [".*.*.*"; 2]
+    );
+    administer(&opened, Command::DeletePermission { vhost: "orders".into(), user: "cyd".into() });
+    assert_eq!(may_use(), [true, false, false]);
 }
 
 #[test]

@@ -71,7 +71,7 @@ impl History {
     }
 
     /// Returns the change of the size rule that is due, which the caller must commit. An upgrade must not remove
-    /// messages, so a stream of an earlier release counts bodies until its `limit` changes.
+    /// messages, so a stream that was stored without a rule counts bodies until its `limit` changes.
     pub(super) fn propose_size_rule(&mut self, limit: Option<u64>, is_new: bool) -> Option<StreamChange> {
         let rule = match (self.proposed_size_rule.or(self.logged.size_rule), limit) {
             (Some(SizeRule::Stored), _) => return None,

@@ -38,7 +38,6 @@ pub struct ReaderReport {
     /// The number of offsets that retention removed before these consumers, or the next one, got to them.
     pub skipped: u64,
     /// The offset of the first message that the present consumer has requeued, which the stored offset cannot pass.
-    /// Cluster format 16.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_at: Option<u64>,
 }

@@ -38,7 +38,7 @@ impl Queue {
             [trim_at, store_at, self.ids.deadline(&self.state)].into_iter().flatten().min();
     }
 
-    /// Must precede the first message of a stream, which would otherwise pass for one of an earlier release.
+    /// Must precede the first message of a stream, which would otherwise keep the rule that counts only bodies.
     pub(crate) fn update_size_rule<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         let is_new = self.state.proposed == Sequence(1);
         // A frozen stream may not have the limits of its policies yet.

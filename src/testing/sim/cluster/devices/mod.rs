@@ -248,7 +248,6 @@ fn replicates_sessions(plan: &Plan) -> bool {
 /// The plan of the cluster simulation, without what a session cannot survive.
 fn plan_of(seed: u64, random: &mut Random) -> Plan {
     let mut plan = Plan::of(seed, random);
-    plan.outdated = None;
     // A message with QoS 2 needs five transactions, so a seed has fewer actions for the same number of faults.
     (plan.actions, plan.fault_one_in) = (150 + random.below(250), plan.fault_one_in / 2);
     if !replicates_sessions(&plan) {

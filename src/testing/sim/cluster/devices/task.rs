@@ -79,7 +79,7 @@ impl Accepted {
         let (connection, transport, names) = (self.engine.id(), Transport::plain(true), self.names());
         let peer = fairlead_mqtt::Peer { connection, transport, names };
         let link = Arc::clone(&self.link);
-        self.start(|now| fairlead_mqtt::Connection::new(Arc::new(settings), peer, now).with_owner(link))
+        self.start(|now| fairlead_mqtt::Connection::new(Arc::new(settings), peer, link, now))
     }
 
     pub fn stomp(self) -> Box<dyn Task> {

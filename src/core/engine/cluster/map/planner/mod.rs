@@ -21,8 +21,6 @@ pub(crate) struct Situation {
     pub(crate) living: BTreeSet<NodeId>,
     /// Groups are added until there are this many per staying member.
     pub(crate) groups_per_node: usize,
-    /// Whether the planners of all members know how to finish the move of a replica.
-    pub(crate) moves_replicas: bool,
 }
 
 /// The next changes of the layout, if any are due.
@@ -42,7 +40,7 @@ pub(crate) fn plan(layout: &Layout, situation: &Situation) -> Option<LayoutChang
         };
         planner.layout.groups.insert(group, plan);
     }
-    if situation.moves_replicas && situation.members.is_subset(&situation.living) {
+    if situation.members.is_subset(&situation.living) {
         planner.balance_replicas();
     }
     planner.balance_leaders();

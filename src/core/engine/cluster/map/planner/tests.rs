@@ -15,12 +15,8 @@ fn settle(layout: &mut Layout, members: &[u64], living: &[u64]) {
         for (group, planned) in layout.groups.clone() {
             layout.apply(&LayoutChange::Settled(group, planned.wanted));
         }
-        let situation = Situation {
-            members: nodes(members),
-            living: nodes(living),
-            groups_per_node: GROUPS_PER_NODE,
-            moves_replicas: true,
-        };
+        let situation =
+            Situation { members: nodes(members), living: nodes(living), groups_per_node: GROUPS_PER_NODE };
         let Some(change) = plan(layout, &situation) else { return };
         layout.apply(&change);
     }
@@ -95,7 +91,7 @@ fn the_move_of_a_replica_is_cancelled_if_its_new_node_stops_and_leaves() {
     settle(&mut layout, &[1, 2, 3], &[1, 2, 3]);
     let step = |layout: &mut Layout, living: &[u64]| {
         let (members, living) = (nodes(&[1, 2, 3, 4]), nodes(living));
-        let situation = Situation { members, living, groups_per_node: 0, moves_replicas: true };
+        let situation = Situation { members, living, groups_per_node: 0 };
         plan(layout, &situation).inspect(|change| layout.apply(change));
         layout.groups.values().flat_map(GroupPlan::wanted_nodes).filter(|node| node.0 == 4).count()
     };

@@ -102,12 +102,12 @@ fn stored_snapshots_and_changes_are_read_and_unknown_ones_are_refused() {
 #[test]
 fn every_proposal_keeps_its_bytes() {
     let proposals: Vec<_> = samples().into_iter().map(|change| Proposal::new(7, change)).collect();
-    check("proposals.txt", &proposals, |_, proposal| proposal.encode(), |bytes| decode(bytes).unwrap());
+    check("proposals.txt", &proposals, |proposal| proposal.encode(), |bytes| decode(bytes).unwrap());
 }
 
 #[test]
 fn the_head_of_a_snapshot_keeps_its_bytes() {
-    let write = |_, head: &Head| Map { head: head.clone(), ..Map::default() }.snapshot();
+    let write = |head: &Head| Map { head: head.clone(), ..Map::default() }.snapshot();
     check("snapshots.txt", &samples(), write, |bytes| Map::restore(bytes).unwrap().head);
 }
 
@@ -171,14 +171,4 @@ fn a_snapshot_has_the_bytes_of_its_changes_and_the_hash_is_their_checksum() {
     let expected = encode_named(&(&map.head, changes));
     assert_eq!(map.snapshot(), expected);
     assert_eq!(map.hash().1, u64::from(crc32c::crc32c(&expected)));
-}
-
-#[test]
-fn a_retired_format_has_the_features_of_the_ninth() {
-    let mut map = Map::default();
-    assert_eq!(map.head.format(), 1);
-    for (stored, used) in [(2, 9), (3, 9), (8, 9), (10, 10)] {
-        map.apply(stored.into(), Agreed::FormatRaised(stored)).unwrap();
-        assert_eq!((map.head.format, map.head.format()), (Some(stored), used));
-    }
 }

@@ -1,9 +1,9 @@
 //! Races between topology requests on two nodes. Every result must be that of some serial order.
 
 use super::*;
-use crate::cluster::format::{Format, NINTH_FORMAT, SIXTEENTH_FORMAT};
 use crate::cluster::map::parts::{narrow, part};
 use crate::model::Settings;
+use crate::tests::formats::CURRENT;
 use crate::tests::{binding, exchange};
 use crate::topology::Decider;
 use fairlead_kernel::session::Request;
@@ -45,8 +45,8 @@ fn decide(map: &Map, request: &Request) -> Result<Option<Proposal>, Refusal> {
         connection: ConnectionId(1),
     };
     let commands = decider.decide(request, || QueueId(RunId(1).first_number() + map.head.index))?.commands;
-    let (basis, format) = (map.head.version, Format(map.head.format()));
-    Ok((!commands.is_empty()).then(|| Proposal::for_request(basis, format, vhost, request, commands)))
+    let basis = map.head.version;
+    Ok((!commands.is_empty()).then(|| Proposal::for_request(basis, vhost, request, commands)))
 }
 
 /// Returns false if the proposal is skipped.
@@ -91,19 +91,16 @@ fn a_binding_whose_hash_collides_with_the_list_of_its_exchange_does_not_lose_aga
     let list = narrow(part(&["/", "bindings", "x"]));
     let collides = |key: &String| narrow(part(&["/", "binding", "x", "a", key])) == list;
     let colliding = binding("x", "a", &(0..1_000_000).map(|it| it.to_string()).find(collides).unwrap());
-    // Nodes of format 15 skip the proposal, so all nodes of their cluster must.
-    for (format, request, is_applied) in [
-        (SIXTEENTH_FORMAT, Request::Bind(colliding.clone()), true),
-        (SIXTEENTH_FORMAT, Request::BindAlone(colliding.clone()), false),
-        (SIXTEENTH_FORMAT - 1, Request::Bind(colliding), false),
-    ] {
+    for (request, is_applied) in
+        [(Request::Bind(colliding.clone()), true), (Request::BindAlone(colliding), false)]
+    {
         let mut map = two_runs();
-        map.apply(3, Agreed::FormatRaised(format)).unwrap();
+        map.apply(3, Agreed::FormatRaised(CURRENT)).unwrap();
         map.host(&"/".into());
         [0, 1, 4].iter().for_each(|index| execute(&mut map, &requests()[*index]).unwrap());
         let proposal = decide(&map, &request).unwrap().unwrap();
         execute(&mut map, &Request::Bind(binding("x", "b", "k"))).unwrap();
-        assert_eq!(commit(&mut map, &proposal), is_applied, "{request:?} in format {format}");
+        assert_eq!(commit(&mut map, &proposal), is_applied, "{request:?}");
     }
 }
 
@@ -113,7 +110,7 @@ fn concurrent_requests_are_linearizable() {
     // Indexes of the requests that create each initial topology.
     for setup in [&[][..], &[0, 1, 2, 3], &[0, 1, 2, 3, 5], &[0, 1, 2, 4, 5], &[0, 1, 2, 3, 9, 11]] {
         let mut map = two_runs();
-        map.apply(3, Agreed::FormatRaised(NINTH_FORMAT)).unwrap();
+        map.apply(3, Agreed::FormatRaised(CURRENT)).unwrap();
         map.host(&"/".into());
         setup.iter().for_each(|index| execute(&mut map, &requests[*index]).unwrap());
         let initial = map.snapshot();

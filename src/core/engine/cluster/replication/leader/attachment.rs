@@ -5,7 +5,6 @@ use super::deferred::DeferredRequests;
 use super::output::{HeldOutput, SortedResponses};
 use super::queues::LedQueues;
 use super::transactions::LedTransactions;
-use crate::cluster::format::SIXTEENTH_FORMAT;
 use crate::cluster::group::ledger::{expects_answer, refusal_of};
 use crate::cluster::group::route::{Route, send};
 use crate::cluster::link::peer::Peer;
@@ -78,7 +77,6 @@ impl Attachment {
             Arc::default(),
             scope.node.services.runtime().memory(),
         ));
-        responses.set_format(SIXTEENTH_FORMAT);
         let mut held = HeldOutput::default();
         // The number and the kept responses are filled in when everything before is applied.
         held.hold(entry, ToSource::Leads(0));
@@ -195,13 +193,11 @@ impl Attachment {
         let (Stage::Restored, Some(serving)) = (&self.stage, &mut self.serving) else { return };
         let (context, mut responses) =
             (&mut Context::from_waker(scope.group.waker()), SortedResponses::default());
-        // An older leader would enlarge a consumer's window by the acknowledgements that deliveries have overtaken.
-        let may_overtake = scope.node.services.runtime().has_format_16();
         serving.poll(context);
         loop {
             serving.send_ready();
             let Poll::Ready(frame) = self.responses.poll_frame(context) else { break };
-            frame.inspect(|frame| responses.add(frame, may_overtake));
+            frame.inspect(|frame| responses.add(frame));
         }
         serving.take_delivered().for_each(|(queue, sequence)| queues.note_delivered(queue, sequence));
         if std::mem::take(&mut self.has_progress) || !responses.to_keep.is_empty() {

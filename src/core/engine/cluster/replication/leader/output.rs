@@ -29,8 +29,7 @@ pub(super) struct SortedResponses {
 }
 
 impl SortedResponses {
-    /// Without `may_overtake`, deliveries count as replies.
-    pub(super) fn add(&mut self, frame: &Bytes, may_overtake: bool) {
+    pub(super) fn add(&mut self, frame: &Bytes) {
         let (mut records, mut run, mut position) = (Reader::new(frame), None, 0);
         // This process has written the frame, so it can be read.
         while position < frame.len()
@@ -40,9 +39,7 @@ impl SortedResponses {
                 Record::FromGuest(
                     _,
                     FromGuest::Deliveries(deliveries) | FromGuest::DeliveriesForReceipt(deliveries),
-                ) if may_overtake && deliveries.acknowledge && deliveries.consumer.is_some() => {
-                    Kind::Delivery
-                }
+                ) if deliveries.acknowledge && deliveries.consumer.is_some() => Kind::Delivery,
                 Record::Confirmed { .. } | Record::Duplicate(_) | Record::Shortage(..) | Record::Room(_) => {
                     Kind::Confirm
                 }

@@ -58,7 +58,7 @@ pub enum EntryState {
     Unacknowledged,
     /// Entries that are ready or unacknowledged.
     Either,
-    /// Entries that wait for their due time. They all have level 0. Cluster format 11.
+    /// Entries that wait for their due time. They all have level 0.
     Delayed,
 }
 

@@ -42,7 +42,7 @@ pub struct StoredPage {
     pub messages: u64,
     /// How many of them have the higher of two priority levels.
     pub high: u64,
-    /// When the first of them expires. `Time(0)` is never, or unknown in a page of an earlier release.
+    /// When the first of them expires. `Time(0)` is never, or unknown in a stored page without this field.
     pub first_expiry: Time,
     /// Bytes of their bodies.
     pub bytes: u64,
