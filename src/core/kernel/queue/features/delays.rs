@@ -139,9 +139,7 @@ impl Queue {
         }
         let expires = self.state.limits.message_ttl.map_or(Time(0), |ttl| turn.now.after_milliseconds(ttl));
         let activation = Activation { first: self.state.proposed, at: turn.now, expires };
-        self.consumers.renumber_declined(ids, activation.first);
-        self.pending.renumber(ids, activation.first);
-        self.state.proposed.0 += count_of(ids);
+        self.renumber(ids);
         let needs_offer = self.state.needs_offer(ids, activation);
         self.commit(&Command::Activate { ids, activation }, turn);
         if needs_offer {

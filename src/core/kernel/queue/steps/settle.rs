@@ -230,13 +230,19 @@ impl Queue {
         contents.mark_leaving(entry_index);
         self.ids.hand_on(old.first, &mut self.state, turn);
         let sequence = self.state.proposed;
-        self.state.proposed = Sequence(sequence.0 + 1);
-        self.consumers.renumber_declined(&[old], sequence);
-        self.pending.renumber(&[old], sequence);
+        self.renumber(&[old]);
         // The copy is recorded first, so a crash in between duplicates the message and does not lose it.
         self.commit(&Command::Enqueue { first: sequence, entries: &[copy] }, turn);
         self.commit(&Command::Redeliver { sequence, failures }, turn);
         self.commit(&Command::Drop { ids: &[old], reason: DropReason::Moved }, turn);
+    }
+
+    /// Reserves the next sequences for entries that move to the tail, and updates the lists that name these entries.
+    pub(in crate::queue) fn renumber(&mut self, ids: &[SequenceRange]) {
+        let first = self.state.proposed;
+        self.consumers.renumber_declined(ids, first);
+        self.pending.renumber(ids, first);
+        self.state.proposed.0 += count_of(ids);
     }
 
     /// Remove messages that were leaving, because their target queues have them, or there is no target.
