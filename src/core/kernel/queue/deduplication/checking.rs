@@ -75,14 +75,12 @@ impl Id {
 pub(super) fn removed_by(settlements: &[(Outcome, Vec<Delivered>)], state: &mut State) -> Vec<Sequence> {
     let mut removed = Vec::new();
     for (outcome, deliveries) in settlements {
-        let limit = state.limits.delivery_limit.filter(|_| state.effective_outcome(*outcome).is_failure());
-        let contents = &mut state.contents;
-        let mut exceeds = |sequence, limit| {
-            contents.find(sequence).is_some_and(|it| u32::from(contents.at(it).delivery_count) >= limit)
-        };
+        let outcome = state.effective_outcome(*outcome);
         removed.extend(deliveries.iter().map(|(sequence, _)| *sequence).filter(|sequence| {
             matches!(outcome, Outcome::Accepted | Outcome::Rejected)
-                || limit.is_some_and(|limit| exceeds(*sequence, limit))
+                || state.contents.find(*sequence).is_some_and(|it| {
+                    state.exceeds_delivery_limit(outcome, state.contents.at(it).delivery_count)
+                })
         }));
     }
     removed

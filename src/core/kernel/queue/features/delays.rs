@@ -28,6 +28,12 @@ impl State {
         if outcome == Outcome::Requeued && counts_releases == Some(true) { Outcome::Nacked } else { outcome }
     }
 
+    /// Whether this effective outcome takes an entry with so many earlier failures beyond the delivery limit.
+    #[inline]
+    pub(crate) fn exceeds_delivery_limit(&self, outcome: Outcome, failures: u16) -> bool {
+        outcome.is_failure() && self.limits.delivery_limit.is_some_and(|limit| u32::from(failures) >= limit)
+    }
+
     /// When the queue's settings offer a message again that has just come back. `None` if it does not wait.
     fn retry_time(&self, entry_index: EntryIndex, outcome: Outcome, now: Time) -> Option<Time> {
         let settings = self.limits.delays.as_ref()?;

@@ -182,18 +182,16 @@ impl Queue {
             | Outcome::Nacked
             | Outcome::Requeued
             | Outcome::TimedOut => {
-                let has_failed = outcome.is_failure();
-                let failed = u32::from(entry.delivery_count) + 1;
+                let failures = entry.delivery_count;
                 self.counters.returned += 1;
                 if self.discipline.keys().is_some_and(|keys| keys.is_replaced(sequence)) {
                     push_sequence(&mut turn.effects.scratch.replaced, sequence);
                     self.state.contents.mark_leaving(entry_index);
-                } else if !has_failed || self.state.limits.delivery_limit.is_none_or(|limit| failed <= limit)
-                {
+                } else if !self.state.exceeds_delivery_limit(outcome, failures) {
                     if self.retry_later(entry_index, outcome, due, turn) {
                         return;
                     }
-                    if has_failed
+                    if outcome.is_failure()
                         && self.state.limits.requeue_at_tail == Some(true)
                         && !self.discipline.keeps_order(&self.state)
                     {
