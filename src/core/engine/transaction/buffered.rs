@@ -66,7 +66,7 @@ impl BufferedPublishes {
 }
 
 pub(super) fn buffered_size(publish: &Publish<'_>) -> u64 {
-    (publish.message.body.len() + publish.message.head.len()) as u64 + OVERHEAD
+    publish.message.content_bytes() as u64 + OVERHEAD
 }
 
 /// The memory that is counted for a publish of this size. A short one counts for more, because its commit copies it:

@@ -415,7 +415,7 @@ impl DeliveryBatch {
         let source = if let Some(lengths) = packed::lengths(message) {
             self.pack(message, lengths)
         } else {
-            self.shared_bytes += message.head.len() + message.body.len();
+            self.shared_bytes += message.content_bytes();
             Source::Shared(message.to_shared())
         };
         self.push(DeliveryProperties { sequence, delivery_count, redelivered }, source, cost);

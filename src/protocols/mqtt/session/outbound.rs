@@ -125,7 +125,7 @@ impl Outbound {
 
 /// The bytes that a waiting message counts as.
 fn size_of_message(message: &MessageView<'_>) -> usize {
-    size_of::<Message>() + message.routing_key.len() + message.head.len() + message.body.len()
+    size_of::<Message>() + message.routing_key.len() + message.content_bytes()
 }
 
 /// Sends the messages of a session.

@@ -43,8 +43,7 @@ pub(crate) struct DepartingLetter {
 }
 
 fn memory_of(letter: &DeadLetter) -> u64 {
-    let message = Message::view(&letter.message);
-    (message.head.len() + message.body.len()) as u64 + 4 * OVERHEAD
+    Message::view(&letter.message).content_bytes() as u64 + 4 * OVERHEAD
 }
 
 impl DepartingLetters {

@@ -39,5 +39,5 @@ pub(super) fn stored_size(message: &MessageView<'_>) -> u64 {
     /// The header of a record, the fixed fields of a message, its padding and its entry in a page.
     const OVERHEAD: usize = 92;
     let names = message.exchange.len() + message.routing_key.len();
-    (OVERHEAD + names + message.head.len() + message.body.len()) as u64
+    (OVERHEAD + names + message.content_bytes()) as u64
 }
