@@ -55,6 +55,8 @@ pub(super) struct Stamper {
     appended: String,
     /// The names in a trace that mean the target.
     excluded: Vec<String>,
+    /// The prefix of the names in a trace that mean queues in the target's virtual host.
+    target_queue_prefix: String,
 }
 
 fn source_name(route: &Route) -> (Resource, &str) {
@@ -91,7 +93,8 @@ impl Stamper {
         // qpidd's own routes record only a broker's tag.
         let mut excluded = vec![name(&target, target_name(&job.route)), target.broker.clone()];
         excluded.extend(marks.trace_excludes.iter().cloned());
-        Stamper { job, readers, source, target, appended, excluded }
+        let target_queue_prefix = name(&target, (Resource::Queue, ""));
+        Stamper { job, readers, source, target, appended, excluded, target_queue_prefix }
     }
 
     /// Whether messages carry their origin ids to the target, which they do between two Fairleads over AMQP 1.0.
@@ -217,8 +220,8 @@ impl Stamper {
 
     /// The part of a trace that names queues in the target's virtual host.
     fn queues_at_target(&self, trace: &str) -> String {
-        let prefix = hops::trace_name(&self.target.broker, &self.target.vhost, Resource::Queue, "");
-        Vec::from_iter(hops::trace_names(trace).filter(|name| name.starts_with(&prefix))).join(",")
+        let names = hops::trace_names(trace).filter(|name| name.starts_with(&self.target_queue_prefix));
+        Vec::from_iter(names).join(",")
     }
 
     fn has_been_at_target(&self, trace: &str, upstreams: &[Value]) -> bool {
