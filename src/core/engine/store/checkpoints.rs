@@ -21,7 +21,8 @@ use fairlead_journal::{
 use fairlead_kernel::QueueId;
 use fairlead_kernel::Time;
 use fairlead_kernel::queue::{Queue, ReleasedPages, StoredPage};
-use std::sync::atomic::Ordering;
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -40,6 +41,43 @@ const OLD_PAGES_WAIT: (Duration, Duration) = (Duration::from_secs(10), Duration:
 
 /// Durable items of a virtual host in one part of a checkpoint.
 const ITEMS_A_PART: usize = 1024;
+
+/// The state that any thread may change to bring the next checkpoint forward, and the records that it will free.
+pub(super) struct Checkpoints {
+    /// A checkpoint is due when the journal has reached this position.
+    due_at: AtomicU64,
+    /// The size of the last checkpoint.
+    last_bytes: AtomicU64,
+    /// Pages and records of deleted queues, which the newest checkpoint still names. Rank: leaf.
+    left: Mutex<ReleasedPages>,
+    /// Whether some pages may be live only because the newest checkpoint names them.
+    has_old_pages: AtomicBool,
+    /// Callers that wait for a checkpoint which begins after their request. Rank: leaf.
+    requests: Mutex<Vec<oneshot::Sender<Position>>>,
+}
+
+impl Checkpoints {
+    pub(super) fn new(due_at: u64) -> Checkpoints {
+        Checkpoints {
+            due_at: AtomicU64::new(due_at),
+            last_bytes: AtomicU64::new(0),
+            left: Mutex::default(),
+            // Recovery may have replayed the consumption of pages.
+            has_old_pages: AtomicBool::new(true),
+            requests: Mutex::default(),
+        }
+    }
+
+    /// Makes the next checkpoint due at this position, unless it is due earlier.
+    pub(super) fn bring_forward(&self, position: Position) {
+        self.due_at.fetch_min(position.0, Ordering::Relaxed);
+    }
+
+    /// Notes that the next checkpoint will free pages.
+    pub(super) fn note_old_pages(&self) {
+        self.has_old_pages.store(true, Ordering::Relaxed);
+    }
+}
 
 /// When each kind of maintenance is due next.
 #[derive(Debug, Default)]
@@ -133,7 +171,7 @@ fn save_queue(
 
 impl Store {
     fn is_checkpoint_due(&self) -> bool {
-        let (next, due) = (self.journal.next().0, self.checkpoint_at.load(Ordering::Relaxed));
+        let (next, due) = (self.journal.next().0, self.checkpoints.due_at.load(Ordering::Relaxed));
         // The fuller the disk, the more it gains from a checkpoint. One is made before publishers would be
         // stopped, because they must not be stopped by records that nothing needs.
         let mark = self.journal.low_mark();
@@ -143,21 +181,22 @@ impl Store {
             Space::Low | Space::Full => EVERY - EVERY / 64,
         };
         // Settlements and compaction may empty many segments while they write almost nothing.
-        let frees_much =
-            self.journal.bytes_kept_by_checkpoint() > self.checkpoint_bytes.load(Ordering::Relaxed) * TIMES;
+        let frees_much = self.journal.bytes_kept_by_checkpoint()
+            > self.checkpoints.last_bytes.load(Ordering::Relaxed) * TIMES;
         // Blocked publishers write nothing that would make a large checkpoint due.
         let ends_alarm = self.journal.space() != Space::Enough && self.journal.bytes_kept_for_replay() > 0;
-        next + early >= due || frees_much || ends_alarm || !self.checkpoint_requests.lock().is_empty()
+        next + early >= due || frees_much || ends_alarm || !self.checkpoints.requests.lock().is_empty()
     }
 
     /// A drained backlog leaves a page in each of its segments, and its settlements write too little to cause a
     /// checkpoint. The wait keeps a long drain from causing one for each segment.
     fn are_old_pages_due(&self, now: Time) -> bool {
         let (least, wait) = match self.journal.space() {
-            Space::Enough => (self.checkpoint_bytes.load(Ordering::Relaxed) * TIMES, OLD_PAGES_WAIT.0),
+            Space::Enough => (self.checkpoints.last_bytes.load(Ordering::Relaxed) * TIMES, OLD_PAGES_WAIT.0),
             Space::Low | Space::Full => (0, OLD_PAGES_WAIT.1),
         };
-        let frees_much = self.has_old_pages.load(Ordering::Relaxed) && self.journal.sparse_bytes() > least;
+        let frees_much =
+            self.checkpoints.has_old_pages.load(Ordering::Relaxed) && self.journal.sparse_bytes() > least;
         let since = &mut self.schedules.lock().old_pages_since;
         *since = frees_much.then(|| since.unwrap_or(now));
         since.is_some_and(|since| now.since(since) >= wait)
@@ -172,13 +211,28 @@ impl Store {
     pub(super) fn note_run(&self, entries: usize) {
         let earlier = |due: u64| Some(due.saturating_sub(entries as u64 * DELAYED_ENTRY_BYTES));
         // The closure always returns a value, so this cannot fail.
-        let _ = self.checkpoint_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, earlier);
+        let _ = self.checkpoints.due_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, earlier);
+    }
+
+    /// Release pages and messages' records after the next checkpoint. The present one names them, so a start
+    /// may still read them.
+    pub(super) fn release_after_checkpoint(
+        &self,
+        pages: impl IntoIterator<Item = u64>,
+        messages: impl IntoIterator<Item = (u64, u64)>,
+    ) {
+        let mut left = self.checkpoints.left.lock();
+        left.pages.extend(pages);
+        left.messages.extend(messages);
+        if !left.pages.is_empty() || !left.messages.is_empty() {
+            self.checkpoints.note_old_pages();
+        }
     }
 
     /// Asks for a checkpoint of the present state. It is in effect when the returned position is durable.
     pub(crate) fn request_checkpoint(&self) -> oneshot::Receiver<Position> {
         let (sender, receiver) = oneshot::channel();
-        self.checkpoint_requests.lock().push(sender);
+        self.checkpoints.requests.lock().push(sender);
         receiver
     }
 }
@@ -253,16 +307,16 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
         let store = self.store;
         let from = store.journal.next();
         let Some(checkpoint) = store.journal.checkpoint() else { return Ok(false) };
-        store.has_old_pages.store(false, Ordering::Relaxed);
+        store.checkpoints.has_old_pages.store(false, Ordering::Relaxed);
         store.schedules.lock().old_pages_since = None;
         // This checkpoint does not name records of queues that were deleted, so they may go after it.
-        let mut old = std::mem::take(&mut *store.left.lock());
-        let requests = std::mem::take(&mut *store.checkpoint_requests.lock());
+        let mut old = std::mem::take(&mut *store.checkpoints.left.lock());
+        let requests = std::mem::take(&mut *store.checkpoints.requests.lock());
         let end = match self.save_streams(store, checkpoint, from, &mut old) {
             Ok(end) => end,
             Err(error) => {
                 self.forget_snapshots();
-                store.checkpoint_requests.lock().extend(requests);
+                store.checkpoints.requests.lock().extend(requests);
                 store.release_after_checkpoint(old.pages, old.messages);
                 return Err(error);
             }
@@ -275,7 +329,7 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
         store.schedules.lock().compaction.copied.clear();
         // This includes what others have written meanwhile, which limits the share of time that checkpoints take.
         let size = end.0 - from.0;
-        store.checkpoint_at.store(end.0 + EVERY.max(size * TIMES), Ordering::Relaxed);
+        store.checkpoints.due_at.store(end.0 + EVERY.max(size * TIMES), Ordering::Relaxed);
         tracing::debug!(bytes = size, "checkpoint created");
         Ok(true)
     }
@@ -336,7 +390,7 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
             };
             save_queue(&mut checkpoint, id, snapshot, old)?;
         }
-        store.checkpoint_bytes.store(checkpoint.bytes(), Ordering::Relaxed);
+        store.checkpoints.last_bytes.store(checkpoint.bytes(), Ordering::Relaxed);
         Ok(checkpoint.finish()?)
     }
 

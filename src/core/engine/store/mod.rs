@@ -58,14 +58,14 @@ pub use waiting_for_disk::{NotOnDisk, PendingWrite};
 
 use crate::model::{DEFAULT_HOST, encode_named};
 use crate::runtime::outbox::Outbox;
-use checkpoints::Schedules;
+use checkpoints::{Checkpoints, Schedules};
 use damage::Repairs;
 use fairlead_cluster_api::NodeId;
 use fairlead_cluster_api::replication::OnDisk;
 use fairlead_journal::{
     Claim, Events, Journal, Need, Part, Position, Reach, ReadError, Record, Space, StreamId,
 };
-use fairlead_kernel::queue::{PagePlace, ReleasedPages, SavedEntry};
+use fairlead_kernel::queue::{PagePlace, SavedEntry};
 use fairlead_kernel::session::Event;
 use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::topology::{Topology, TopologyCommand};
@@ -76,7 +76,7 @@ use parking_lot::Mutex;
 use records::prepared_branches::PreparedBranches;
 use shared_bodies::RecordedBodies;
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 use tokio::sync::{Notify, oneshot};
@@ -192,16 +192,7 @@ pub(crate) struct Store {
     unsynced: Mutex<UnsyncedWrites>,
     group_commit: GroupCommit,
     prepared: PreparedBranches,
-    /// A checkpoint is due when the journal has reached this position.
-    checkpoint_at: AtomicU64,
-    /// The bytes that were appended during the last checkpoint.
-    checkpoint_bytes: AtomicU64,
-    /// Pages and records of deleted queues, which the newest checkpoint still names. Rank: leaf.
-    left: Mutex<ReleasedPages>,
-    /// Whether some pages may be live only because the newest checkpoint names them.
-    has_old_pages: AtomicBool,
-    /// Callers that wait for a checkpoint which begins after their request. Rank: leaf.
-    checkpoint_requests: Mutex<Vec<oneshot::Sender<Position>>>,
+    checkpoints: Checkpoints,
     /// Only the thread that maintains the journal takes this lock. Rank: before all others.
     schedules: Mutex<Schedules>,
     repairs: Repairs,
@@ -246,12 +237,7 @@ impl Store {
             unsynced: Mutex::default(),
             group_commit: GroupCommit::default(),
             prepared,
-            checkpoint_at: AtomicU64::new(checkpoint_at),
-            checkpoint_bytes: AtomicU64::new(0),
-            left: Mutex::default(),
-            // Recovery may have replayed the consumption of pages.
-            has_old_pages: AtomicBool::new(true),
-            checkpoint_requests: Mutex::default(),
+            checkpoints: Checkpoints::new(checkpoint_at),
             schedules: Mutex::default(),
             repairs: Repairs::default(),
             interrupt: OnceLock::new(),
@@ -318,21 +304,6 @@ impl Store {
                 recorded_position::note(Position(u64::MAX));
                 None
             }
-        }
-    }
-
-    /// Release pages and messages' records after the next checkpoint. The present one names them, so a start
-    /// may still read them.
-    fn release_after_checkpoint(
-        &self,
-        pages: impl IntoIterator<Item = u64>,
-        messages: impl IntoIterator<Item = (u64, u64)>,
-    ) {
-        let mut left = self.left.lock();
-        left.pages.extend(pages);
-        left.messages.extend(messages);
-        if !left.pages.is_empty() || !left.messages.is_empty() {
-            self.has_old_pages.store(true, Ordering::Relaxed);
         }
     }
 

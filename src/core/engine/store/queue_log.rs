@@ -20,7 +20,6 @@ use fairlead_kernel::queue::{Activity, PagePlace, Queue, ReleasedPages, SavedEnt
 use fairlead_kernel::{QueueId, Sequence};
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// Bytes that each buffer may keep between commands.
 const KEEP: usize = 16 * 1024;
@@ -500,7 +499,7 @@ impl QueueLog {
             }
             self.journaled.old_pages.extend(released.pages);
             if self.stream != SPILLED {
-                self.store.has_old_pages.store(true, Ordering::Relaxed);
+                self.store.checkpoints.note_old_pages();
             }
         }
         let JournaledRecords { old_pages, old_messages, .. } = &mut self.journaled;

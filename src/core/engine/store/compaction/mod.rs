@@ -21,7 +21,6 @@ use fairlead_kernel::queue::{Queue, SavedEntry};
 use fairlead_kernel::{Sequence, Time};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A segment is copied when it has lost few of its live records for this long.
@@ -173,7 +172,7 @@ impl<'a, L: LiveState> Compactor<'a, L> {
             new.into_iter().chain([to]).for_each(|position| store.release(position));
         }
         // Nothing is freed before the next checkpoint, so it is due now.
-        store.checkpoint_at.fetch_min(store.journal.next().0, Ordering::Relaxed);
+        store.checkpoints.bring_forward(store.journal.next());
         Ok(())
     }
 }
