@@ -4,7 +4,7 @@ use crate::store::live_state::LiveState;
 use crate::store::message_records;
 use crate::store::queue_log::QueueLog;
 use fairlead_journal::StreamId;
-use fairlead_kernel::queue::StoredPage;
+use fairlead_kernel::queue::{Queue, StoredPage};
 use fairlead_kernel::{QueueId, Sequence};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -33,29 +33,33 @@ impl<Q> SegmentContents<Q> {
         for (index, (_, cell)) in queues.iter().enumerate() {
             state.with_log(cell, |queue, log| {
                 let Some(QueueLog { journaled, stream, .. }) = log.journal_mut() else { return };
-                let is_concerned = |page: &&StoredPage| {
-                    segment.contains(&page.page) || page.stored.iter().any(|(at, _)| segment.contains(at))
-                };
-                let concerned = queue
-                    .contents()
-                    .stored_pages()
-                    .chain(queue.contents().delayed_pages())
-                    .filter(is_concerned);
-                pages.extend(concerned.map(|page| (index, *stream, page.page)));
-                let entries = queue
-                    .contents()
-                    .stored_within(1..u64::MAX)
-                    .map(|(it, position)| (position, Owner::Entry(it)));
-                let in_transactions = queue.state().open_transactions().flat_map(|(number, part)| {
-                    part.positions.iter().map(move |position| (*position, Owner::Transaction(number)))
-                });
-                let is_within = |message: u64| {
-                    message != 0 && message_records(message, &journaled.parts).any(|at| segment.contains(&at))
-                };
-                let within = entries.chain(in_transactions).filter(|(position, _)| is_within(*position));
+                let concerned = pages_within(queue, |position| segment.contains(&position));
+                pages.extend(concerned.map(|page| (index, *stream, page)));
+                let is_within =
+                    |message: u64| message_records(message, &journaled.parts).any(|at| segment.contains(&at));
+                let within = messages_outside_pages(queue).filter(|(position, _)| is_within(*position));
                 messages.extend(within.map(|(position, owner)| (position, (index, owner))));
             });
         }
         SegmentContents { queues, messages, pages }
     }
+}
+
+/// The positions of a queue's pages that are in a segment, or have messages there.
+pub(super) fn pages_within(queue: &Queue, is_in_segment: impl Fn(u64) -> bool) -> impl Iterator<Item = u64> {
+    let is_concerned = move |page: &&StoredPage| {
+        is_in_segment(page.page) || page.stored.iter().any(|(position, _)| is_in_segment(*position))
+    };
+    let pages = queue.contents().stored_pages().chain(queue.contents().delayed_pages());
+    pages.filter(is_concerned).map(|page| page.page)
+}
+
+/// The positions of the stored messages that a queue names in memory, each with its owner.
+pub(super) fn messages_outside_pages(queue: &Queue) -> impl Iterator<Item = (u64, Owner)> {
+    let entries = queue.contents().stored_within(1..u64::MAX);
+    let in_transactions = queue.state().open_transactions().flat_map(|(number, part)| {
+        let stored = part.positions.iter().filter(|position| **position != 0);
+        stored.map(move |position| (*position, Owner::Transaction(number)))
+    });
+    entries.map(|(sequence, position)| (position, Owner::Entry(sequence))).chain(in_transactions)
 }

@@ -1,12 +1,12 @@
 //! Corrects the live bytes of segments in the background, by naming the records that queues and replicas still need.
 //! See docs/decisions/0046-live-bytes.md.
 
+use super::contents::{messages_outside_pages, pages_within};
 use crate::store::live_state::LiveState;
 use crate::store::records::entries::{Page, decode_page};
 use crate::store::{Store, if_present, message_records};
 use fairlead_journal::{Measured, Measurement, Position, ReadError, SegmentId, SegmentUsage, Space};
 use fairlead_kernel::Time;
-use fairlead_kernel::queue::StoredPage;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -125,22 +125,8 @@ fn add_from_memory(state: &impl LiveState, measurement: &mut Measurement) -> (Ve
         visits += 1;
         state.with_log(&cell, |queue, log| {
             let Some(journaled) = log.journaled_mut() else { return };
-            let is_concerned = |page: &&StoredPage| {
-                let mut records = page.stored.iter().map(|(position, _)| position).chain([&page.page]);
-                records.any(|position| measurement.covers(Position(*position)))
-            };
-            pages.extend(
-                queue
-                    .contents()
-                    .stored_pages()
-                    .chain(queue.contents().delayed_pages())
-                    .filter(is_concerned)
-                    .map(|it| it.page),
-            );
-            let entries = queue.contents().stored_within(1..u64::MAX).map(|(_, position)| position);
-            let in_transactions =
-                queue.state().open_transactions().flat_map(|(_, part)| part.positions.iter().copied());
-            for message in entries.chain(in_transactions.filter(|position| *position != 0)) {
+            pages.extend(pages_within(queue, |position| measurement.covers(Position(position))));
+            for (message, _) in messages_outside_pages(queue) {
                 visits += 1;
                 message_records(message, &journaled.parts)
                     .for_each(|record| measurement.add(Position(record)));
