@@ -9,6 +9,7 @@
 //! - `streams`, `fair_keys`: what only the node that runs a queue knows.
 //! - `nodes`, `bridges`, `quotas`: the symptoms of nodes, bridges and virtual hosts.
 //! - `refusals`: publishers and users that keep being refused.
+//! - `takeovers`: MQTT client ids whose connections keep being replaced.
 //! - `permissions`: users that cannot connect.
 //! - `tracker`: decides when symptoms become findings, by the timings of `kinds`.
 //! - `published`: the result, as requests read it.
@@ -30,6 +31,7 @@ mod quotas;
 mod refusals;
 mod scan;
 mod streams;
+mod takeovers;
 #[cfg(test)]
 mod tests;
 mod tracker;
@@ -87,7 +89,7 @@ struct Rounds {
     discards: discards::Discards,
     consumers: consumers::FullConsumers,
     holders: queues::holders::Holders,
-    takeovers: queues::takeovers::Takeovers,
+    takeovers: takeovers::Takeovers,
     refusals: refusals::Refusals,
     scan: Scan,
     /// The symptoms of the last scan, if another scan would find the same.

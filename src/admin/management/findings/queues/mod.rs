@@ -2,7 +2,6 @@
 
 mod failures;
 pub(super) mod holders;
-pub(super) mod takeovers;
 mod window;
 pub(super) mod workers;
 

@@ -1,8 +1,8 @@
 //! The MQTT client ids whose connections to this node keep being replaced.
 
+use super::kinds::Code;
+use super::tracker::{Object, Symptom};
 use crate::AppState;
-use crate::findings::kinds::Code;
-use crate::findings::tracker::{Object, Symptom};
 use fairlead_mqtt::owner::queues_of;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ type Client = (Arc<str>, Arc<str>);
 
 /// The length of each current series, and the time of its last round.
 #[derive(Default)]
-pub(in crate::findings) struct Takeovers(BTreeMap<Client, (u64, u64)>);
+pub(super) struct Takeovers(BTreeMap<Client, (u64, u64)>);
 
 impl Takeovers {
-    pub(in crate::findings) fn symptoms(&mut self, state: &AppState, now: u64) -> Vec<Symptom> {
+    pub(super) fn symptoms(&mut self, state: &AppState, now: u64) -> Vec<Symptom> {
         for (client, count) in state.broker.hosting().drain_takeovers() {
             let series = self.0.entry(client).or_default();
             *series = (series.0 + count, now);
