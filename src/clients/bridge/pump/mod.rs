@@ -14,7 +14,7 @@
 //! - `stamp`: changes to messages, and loop prevention.
 //! - `outlet`: publishes and confirms. `lanes`: retries for single queues. `ledger`: the messages in flight.
 //! - `capacity`, `oversize`: whether a message fits into a local or a remote target queue.
-//! - `audit`: whether a local target queue has stored what it has confirmed, and the losses that tests plant.
+//! - `audit`: whether a local target queue has stored what it has confirmed. `planted`: the losses that tests plant.
 
 mod audit;
 mod capacity;
@@ -28,6 +28,7 @@ mod link;
 mod mirror;
 mod outlet;
 mod oversize;
+mod planted;
 mod position;
 pub(crate) mod setup;
 mod stamp;
@@ -38,7 +39,6 @@ pub use status::{State, Status};
 
 use crate::route::{MAX_WINDOW, Place, Route, Source, When};
 use audit::Audit;
-use audit::planted::Loss;
 use capacity::Capacity;
 use demand::{Demand, Pace};
 use end::{Connector, Event, Failure, Product, Role, Room};
@@ -49,6 +49,7 @@ use lanes::Lanes;
 use ledger::Ledger;
 use link::Link;
 use outlet::{Outcome, Outlet};
+use planted::Loss;
 use stamp::{Stamper, Verdict};
 use std::sync::Arc;
 use std::task::{Context, Poll};

@@ -1,7 +1,7 @@
 //! The requests that precede the first message on a new connection.
 
-use super::audit::planted::Loss;
 use super::end::{Cause, Depth, End, Event, Failure, Peer, Product, Request, Room};
+use super::planted::Loss;
 use super::{Job, stamp};
 use crate::route::{Arguments, Buffer, Queue, Source, Target};
 use fairlead_engine::Clock;

@@ -5,7 +5,7 @@
 use crate::pump::Job;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::pump) enum Loss {
+pub(super) enum Loss {
     /// A message is settled, but neither sent nor counted.
     Swallow,
     /// A message is counted as forwarded, but not sent.
@@ -19,7 +19,7 @@ pub(in crate::pump) enum Loss {
 }
 
 impl Loss {
-    pub(in crate::pump) fn planted_in(job: &Job) -> Option<Loss> {
+    pub(super) fn planted_in(job: &Job) -> Option<Loss> {
         if !cfg!(debug_assertions) || std::env::var_os("PLANT_BRIDGE_LOSSES").is_none() {
             return None;
         }

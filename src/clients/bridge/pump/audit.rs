@@ -3,8 +3,6 @@
 //! The queue also counts the messages of other publishers, which could hide a loss. Each comparison therefore covers
 //! only the short time between two moments at which the bridge has nothing in flight.
 
-pub(super) mod planted;
-
 use super::Status;
 use crate::route::Route;
 use fairlead_engine::Broker;
