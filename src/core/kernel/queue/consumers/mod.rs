@@ -13,7 +13,7 @@ use crate::effect::Attached;
 use crate::ids::{ConnectionId, ConsumerId, Sequence, SessionId};
 use crate::queue::delivery_batch::Slot;
 use crate::queue::lists::reserve_sparingly;
-use crate::queue::turn::{Attachment, SharedWindows};
+use crate::queue::turn::{Attachment, SharedWindows, Turn};
 use crate::selector::Selector;
 use credit_limit::CreditLimit;
 use selecting::KeyRange;
@@ -441,59 +441,6 @@ impl Consumers {
         needs_settlement
     }
 
-    /// Whether a consumer's byte credit is enough for a message. If not, the consumer is starved.
-    pub(crate) fn affords(&mut self, index: u32, size: impl FnOnce() -> u64) -> bool {
-        let Some(consumer) = self.at_mut(index) else { return false };
-        if consumer.byte_credit != u64::MAX && consumer.byte_credit < size() {
-            consumer.starved = true;
-        }
-        !consumer.starved
-    }
-
-    /// Take a message's size from a consumer's byte credit.
-    pub(crate) fn spend(&mut self, index: u32, size: impl FnOnce() -> u64) {
-        let Some(consumer) = self.at_mut(index) else { return };
-        if consumer.byte_credit == u64::MAX {
-            return;
-        }
-        let before = u32::from(consumer.is_limited());
-        consumer.byte_credit = consumer.byte_credit.saturating_sub(size());
-        consumer.starved = consumer.byte_credit == 0;
-        let after = u32::from(consumer.is_limited());
-        self.limited = self.limited + after - before;
-    }
-
-    /// Change a consumer's credit, in messages and bytes.
-    pub(crate) fn change_credit(&mut self, slot: Slot, change: impl FnOnce(&mut u32, &mut u64)) {
-        let Some(consumer) = self.get_mut(slot) else { return };
-        let before = u32::from(consumer.is_limited());
-        change(&mut consumer.credit, &mut consumer.byte_credit);
-        consumer.starved = consumer.byte_credit == 0;
-        let after = u32::from(consumer.is_limited());
-        self.limited = self.limited + after - before;
-    }
-
-    /// Have a consumer lose its credit once it has got everything it can get.
-    pub(crate) fn flush(&mut self, slot: Slot) {
-        let Some(consumer) = self.get_mut(slot) else { return };
-        let new = !std::mem::replace(&mut consumer.flushing, true);
-        self.flushing += u32::from(new);
-    }
-
-    /// The consumers that are being flushed.
-    pub(crate) fn flushing(&self) -> Vec<Slot> {
-        self.iter().filter(|(_, consumer)| consumer.flushing).map(|(slot, _)| slot).collect()
-    }
-
-    /// Note that a consumer was flushed.
-    pub(crate) fn end_flush(&mut self, slot: Slot) -> Option<Attached> {
-        let consumer = self.get_mut(slot)?;
-        consumer.flushing = false;
-        let attached = consumer.attached(slot);
-        self.flushing -= 1;
-        Some(attached)
-    }
-
     /// Move a consumer that had its turn to the back of its ring, or out of it if it cannot take more.
     #[inline]
     pub(crate) fn end_turn(&mut self, index: u32) {
@@ -526,6 +473,22 @@ impl Consumers {
         self.at_mut(slot.index)?.suspended = false;
         self.join_ring(slot.index);
         Some(slot.index)
+    }
+
+    /// Tells a consumer that it is cancelled, and ends its drain. The caller detaches it.
+    pub(crate) fn cancel_consumer<L, W>(&self, slot: Slot, turn: &mut Turn<'_, L, W>) {
+        let Some(consumer) = self.get(slot) else { return };
+        turn.effects.cancelled.push(consumer.attached(slot));
+        if consumer.flushing && consumer.limit.is_set() {
+            turn.effects.drained.push(consumer.attached(slot));
+        } else if consumer.flushing {
+            turn.effects.flushed.push(consumer.attached(slot));
+        }
+    }
+
+    pub(crate) fn cancel_all<L, W>(&mut self, turn: &mut Turn<'_, L, W>) {
+        self.iter().for_each(|(slot, _)| self.cancel_consumer(slot, turn));
+        *self = Consumers::default();
     }
 
     /// Bytes that the consumers take.
