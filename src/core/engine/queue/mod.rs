@@ -5,6 +5,7 @@
 //! - `apply`: applies topology commands to queues
 //! - `effects`, `follow_up`, `scratch`: the work that follows a step on a queue, after its lock is released
 //! - `dead_letters`, `death_headers`, `leaving`, `stalled_retries`: messages on their way to other queues
+//! - `observers`: copies for the queues of observing bindings
 //! - `deletion`: deletes queues
 //! - `closing`: the queues in the last phase of a move
 //! - `paging`, `stream_reads`: load messages that are only on disk
@@ -26,6 +27,7 @@ mod figures;
 mod follow_up;
 mod leaving;
 mod memory;
+mod observers;
 mod paging;
 mod placement;
 mod registry;

@@ -2,6 +2,5 @@
 
 pub(crate) mod acknowledgement_timeouts;
 pub(crate) mod internal;
-mod observers;
 pub(crate) mod reply_to;
 pub(crate) mod session_window;
