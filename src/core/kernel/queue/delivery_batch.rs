@@ -96,6 +96,18 @@ struct Record {
     redelivered: bool,
 }
 
+/// Drops the shared messages of these records, and returns their cost.
+fn release_shared(records: &mut [Record]) -> u64 {
+    let mut cost = 0;
+    for record in records {
+        if let Source::Shared(_) = record.source {
+            record.source = Source::Packed { offset: 0, label: 0 };
+            cost += u64::from(record.cost);
+        }
+    }
+    cost
+}
+
 /// Properties of an entry that its delivery tells.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DeliveryProperties {
@@ -113,8 +125,8 @@ pub struct DeliveryBatch {
     chunks: Vec<Arc<PackedMessages>>,
     /// The expiry of deliveries that have one, by index. Most have none.
     expiries: Vec<(usize, Time)>,
-    /// Bytes of shared messages, for [`DeliveryBatch::memory`].
-    shared_bytes: usize,
+    /// Whether a record may have a shared message. Without one, a release need not visit the records.
+    has_shared: bool,
 }
 
 /// How far a batch has been read.
@@ -151,12 +163,14 @@ impl DeliveryBatch {
     /// Bytes that the batch takes: its buffers as allocated, and the chunks and messages that it shares.
     #[must_use]
     pub fn memory(&self) -> usize {
+        let shared =
+            |record: &Record| if let Source::Shared(it) = &record.source { shared_size(it) } else { 0 };
         self.runs.capacity() * size_of::<Run>()
             + self.records.capacity() * size_of::<Record>()
             + self.copied.memory()
             + self.chunks.iter().map(|chunk| chunk.memory()).sum::<usize>()
             + self.expiries.capacity() * size_of::<(usize, Time)>()
-            + self.shared_bytes
+            + self.records.iter().map(shared).sum::<usize>()
     }
 
     /// Remove all deliveries. Buffers larger than `keep` bytes are freed.
@@ -176,24 +190,14 @@ impl DeliveryBatch {
     /// Lets go of the chunks and messages that the batch shares. No delivery of the batch may be read afterwards.
     pub fn release_chunks(&mut self) {
         self.chunks = Vec::new();
-        if std::mem::take(&mut self.shared_bytes) > 0 {
-            self.records.iter_mut().for_each(|record| record.source = Source::Packed { offset: 0, label: 0 });
+        if std::mem::take(&mut self.has_shared) {
+            release_shared(&mut self.records);
         }
     }
 
     /// Lets go of the shared messages between two cursors, and returns their cost. They may not be read afterwards.
     pub fn release_messages(&mut self, from: &DeliveryCursor, to: &DeliveryCursor) -> u64 {
-        if self.shared_bytes == 0 {
-            return 0;
-        }
-        let mut cost = 0;
-        for record in &mut self.records[from.record..to.record] {
-            if let Source::Shared(_) = record.source {
-                record.source = Source::Packed { offset: 0, label: 0 };
-                cost += u64::from(record.cost);
-            }
-        }
-        cost
+        if self.has_shared { release_shared(&mut self.records[from.record..to.record]) } else { 0 }
     }
 
     /// Move all deliveries of `other` to the end of this batch. An empty batch takes the other's buffers.
@@ -224,7 +228,7 @@ impl DeliveryBatch {
             }
             _ => self.runs.append(&mut other.runs),
         }
-        self.shared_bytes += std::mem::take(&mut other.shared_bytes);
+        self.has_shared |= std::mem::take(&mut other.has_shared);
     }
 
     /// Takes the bytes of another batch, and returns their offset. Only the shorter buffer is copied: a large batch
@@ -415,7 +419,7 @@ impl DeliveryBatch {
         let source = if let Some(lengths) = packed::lengths(message) {
             self.pack(message, lengths)
         } else {
-            self.shared_bytes += message.content_bytes();
+            self.has_shared = true;
             Source::Shared(message.to_shared())
         };
         self.push(DeliveryProperties { sequence, delivery_count, redelivered }, source, cost);
@@ -430,7 +434,7 @@ impl DeliveryBatch {
         message: Arc<Message>,
         bytes: usize,
     ) -> u32 {
-        self.shared_bytes += bytes;
+        self.has_shared = true;
         self.push(properties, Source::Shared(message), to_u32(bytes).saturating_add(OVERHEAD))
     }
 
