@@ -3,23 +3,15 @@
 import pytest
 
 from capacity.consumer import Consumer
-from capacity.full_size import BOTH_TOPOLOGIES, DEFAULT_LIMIT, LONG, scaled
+from capacity.full_size import BOTH_TOPOLOGIES, DEFAULT_LIMIT, LONG
 from capacity.ledger import Receipts
+from capacity.long_queues import HALF, SIZE, check_memory
 from capacity.publisher import Publisher
 from capacity.steps import declare, drain, fill, uniform
-from support.memory import MIB
 from support.streams import OFFSET, STREAM
 from support.waiting import TIMEOUT, until
 
 pytestmark = LONG
-HALF, SIZE = scaled(1_500_000), 100
-# The default of `memory.queue`, and a margin for the pages that are being written or read.
-QUEUE_MEMORY = 16 * MIB + 4 * MIB
-
-
-def check_memory(deployment):
-    memory = deployment.pod(0).queue("q0")["memory"]
-    assert memory <= QUEUE_MEMORY, f"the queue uses {memory // MIB} MiB"
 
 
 def fill_around(deployment, hold_back):

@@ -4,9 +4,9 @@ import pytest
 
 from capacity.full_size import DEFAULT_LIMIT, LONG
 from capacity.ledger import Ledger
+from capacity.long_queues import HALF, SIZE, check_memory
 from capacity.publisher import Publisher
 from capacity.steps import declare, drain, uniform
-from capacity.test_held_back_queues import HALF, SIZE, check_memory
 
 pytestmark = LONG
 

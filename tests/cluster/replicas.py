@@ -1,6 +1,8 @@
-"""What the HTTP API reports about the replicas of queues."""
+"""Reads the state of replicated queues from the HTTP API, and forces a change of leader."""
 
 import json
+
+from support.waiting import until
 
 
 def leader_of(node, queue):
@@ -22,3 +24,16 @@ def are_led_as_preferred(node):
     """Whether the node reports groups, and each of them is led by its preferred node."""
     groups = node.status()["groups"]
     return bool(groups) and all(group["leader"] == group["preferred"] for group in groups)
+
+
+def leader_first(nodes, queue="q"):
+    name = until(lambda: leader_of(nodes[0], queue))
+    return sorted(nodes, key=lambda node: node.name != name)
+
+
+def fail_over(nodes):
+    """Kills the queue's leader, and returns the other nodes."""
+    leader, *others = leader_first(nodes)
+    leader.kill()
+    until(lambda: leader_of(others[0], "q") not in (None, leader.name), pause=0.05)
+    return others

@@ -7,9 +7,9 @@ import signal
 import pika
 import pytest
 
+from cluster.backups import merge
 from cluster.members import PERSISTENT, start, together
 from cluster.replicas import are_current, leader_of
-from cluster.test_backup import merge
 from support.backups import Backups
 from support.disks import damage, damage_record, journal_files, pages_of_replicas
 from support.node import Node

@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from operations.management.test_imports import lifted, set_tags_and_limits, tags_and_limits
+from operations.management.definitions import lifted, set_tags_and_limits, tags_and_limits
 from support import provided
 from support.node import binary
 

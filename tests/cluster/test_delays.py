@@ -3,9 +3,9 @@
 import pika
 import pytest
 
+from cluster.backups import as_single_broker
 from cluster.members import free_address, start, together
 from cluster.replicas import are_current, leader_of
-from cluster.test_backup import as_single_broker
 from support import provided
 from support.delays import DELAY, HOUR, TIME, bodies, burst_into_limited_queues, now, send
 from support.messages import transfer

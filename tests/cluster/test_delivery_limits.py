@@ -6,9 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from cluster.backups import as_single_broker
 from cluster.members import start, together
-from cluster.replicas import are_current, leader_of
-from cluster.test_backup import as_single_broker
+from cluster.replicas import are_current, leader_first, leader_of
 from support import provided
 from support.delays import bodies, send
 from support.node import binary
@@ -25,11 +25,6 @@ def nodes(members):
     together(*start(*nodes))
     until(lambda: are_current(nodes), pause=0.05)
     return nodes
-
-
-def leader_first(nodes):
-    name = until(lambda: leader_of(nodes[0], "q"))
-    return sorted(nodes, key=lambda node: node.name != name)
 
 
 def test_a_pause_survives_a_move_a_backup_and_the_leader(members, nodes):

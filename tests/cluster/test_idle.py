@@ -1,21 +1,14 @@
 """What a cluster costs while nothing happens. The figures are printed: they depend on the build and the machine."""
 
-import os
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 
+from support.processes import usage
 from support.waiting import until
 
 QUEUES, CLIENTS, SECONDS = 10_000, 12, 20
-
-
-def usage(node):
-    """Seconds of processor time, and resident bytes."""
-    fields = Path(f"/proc/{node.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK"), int(fields[21]) * os.sysconf("SC_PAGE_SIZE")
 
 
 @pytest.mark.long

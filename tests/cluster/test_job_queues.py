@@ -10,10 +10,9 @@ from collections import Counter
 import pika
 import pytest
 
+from cluster.backups import as_single_broker
 from cluster.members import start, together
-from cluster.replicas import are_current, leader_of
-from cluster.test_backup import as_single_broker
-from cluster.test_delivery_limits import leader_first
+from cluster.replicas import are_current, fail_over, leader_first, leader_of
 from support.delays import send
 from support.jobs import SETTLEMENTS, acknowledge_late, arguments, count_attempts, declare, replace_job_by_successor, submit, take_all
 from support.messages import transfer
@@ -31,14 +30,6 @@ def nodes(members):
     together(*start(*nodes))
     until(lambda: are_current(nodes), pause=0.05)
     return nodes
-
-
-def fail_over(nodes):
-    """Kills the queue's leader, and returns the other nodes."""
-    leader, *others = leader_first(nodes)
-    leader.kill()
-    until(lambda: leader_of(others[0], "q") not in (None, leader.name), pause=0.05)
-    return others
 
 
 @pytest.mark.parametrize("queue_type", ["classic", "quorum"])

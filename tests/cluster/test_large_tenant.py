@@ -12,11 +12,10 @@ import pytest
 from pika.frame import Body, Header, Method
 
 from cluster.members import start, together
-from cluster.replicas import are_current
-from cluster.test_job_queues import fail_over
-from cluster.test_replicated_disks import peak_memory
+from cluster.replicas import are_current, fail_over
 from support.delays import send
 from support.jobs import declare
+from support.processes import peak_memory
 from support.steps import depth
 from support.waiting import until
 

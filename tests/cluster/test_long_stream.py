@@ -12,10 +12,9 @@ import pytest
 from pika.frame import Body, Header, Method
 
 from cluster.members import start, together
-from cluster.replicas import are_current, leader_of
-from cluster.test_replicated_disks import peak_memory
-from cluster.test_streams import leader_first
+from cluster.replicas import are_current, leader_first, leader_of
 from support.jobs import declare
+from support.processes import peak_memory
 from support.steps import depth
 from support.streams import Reader, append
 from support.waiting import until

@@ -1,7 +1,6 @@
 """One replica has a bad disk or falls behind. Nothing is lost, the other replicas continue, and the log names the cause."""
 
 import itertools
-import re
 import shutil
 import signal
 import time
@@ -10,10 +9,11 @@ from pathlib import Path
 import pika
 import pytest
 
+from cluster.backups import as_single_broker
 from cluster.members import PERSISTENT, start, together
 from cluster.replicas import are_current, leader_of
-from cluster.test_backup import as_single_broker
 from support.disks import damage, hanging_disk, journal_files
+from support.processes import peak_memory
 from support.steps import get_bodies, get_one
 from support.waiting import pump_until, until
 
@@ -68,10 +68,6 @@ def check_replica(node, others, numbers, size=1000):
     assert until(lambda: leader_of(node, "q"), "the queue has a leader") == node.name
     consume(channel, numbers, size)
     assert get_one(channel, "q").body == b"end"
-
-
-def peak_memory(node):
-    return int(re.search(r"VmHWM:\s*(\d+) kB", Path(f"/proc/{node.process.pid}/status").read_text())[1]) << 10
 
 
 def fill(path):

@@ -1,23 +1,15 @@
 """`fairlead journal salvage` rescues the local queues of a node whose Raft log is damaged."""
 
-import json
-import subprocess
 
 import pika
 import pytest
 
+from cluster.backups import salvage
 from cluster.members import PERSISTENT
 from cluster.replicas import are_current
-from support.node import Node, binary
+from support.node import Node
 from support.steps import Inbox, get_bodies
-from support.waiting import TIMEOUT, until
-
-
-def salvage(node, target, *options, code=0):
-    command = [binary(), "journal", "salvage", "--json", *options, "--data-dir", node.folder / "data", target]
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT)
-    assert ended.returncode == code, ended.stderr
-    return ended.stderr if code else json.loads(ended.stdout)
+from support.waiting import until
 
 
 @pytest.mark.long

@@ -9,10 +9,10 @@ import time
 import pika
 import pytest
 
+from cluster.backups import as_single_broker
 from cluster.members import free_address, start, together
-from cluster.replicas import are_current, leader_of
-from cluster.test_backup import as_single_broker
-from storage.durability.test_many_delays import COUNT, SMALL_MEMORY, schedule, waiting
+from cluster.replicas import are_current, leader_first, leader_of
+from storage.durability.schedules import COUNT, SMALL_MEMORY, schedule, waiting
 from support.client import Client
 from support.delays import HOUR, now, receive
 from support.jobs import declare
@@ -42,11 +42,6 @@ def nodes(members):
     together(*start(*nodes))
     until(lambda: are_current(nodes), pause=0.05)
     return nodes
-
-
-def leader_first(nodes, queue="q"):
-    name = until(lambda: leader_of(nodes[0], queue))
-    return sorted(nodes, key=lambda node: node.name != name)
 
 
 def history(node, **fields):

@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from cluster.test_idle import usage
 from console.browser import expect
+from support.processes import usage
 from support.waiting import until
 
 pytestmark = pytest.mark.long

@@ -5,11 +5,12 @@ import urllib.request
 import pika
 import pytest
 
-from kubernetes.broker import Broker, declared
+from kubernetes.backups import back_up, until_complete
+from kubernetes.bridges import bridge, publish, secret, until_received, until_state
+from kubernetes.broker import Broker
 from kubernetes.kube import Namespace, Refused
 from kubernetes.ledger import PERSISTENT, QUEUE, Consumer, Ledger
 from kubernetes.replicas import Cluster, eventually
-from kubernetes.test_bridges import bridge, publish, secret, until_received, until_state
 from support.seaweed import ACCESS_KEY, PORT_COUNT, SECRET_KEY, Seaweed
 
 pytestmark = pytest.mark.timeout(600)
@@ -32,16 +33,6 @@ def store_keys(namespace, secret_key=SECRET_KEY):
 
 def s3(server, prefix, **changes):
     return {"s3": {"bucket": BUCKET, "prefix": prefix, "endpoint": server.endpoint, "secretName": "keys", **changes}}
-
-
-def back_up(broker, name, **spec):
-    broker.namespace.apply(declared("Backup", name, clusterRef={"name": broker.name}, **spec))
-
-
-def until_complete(namespace, name):
-    """Waits for the first complete backup, and returns its name."""
-    namespace.until_reason("backup", name, "Ready", 120)
-    return eventually(lambda: namespace.get("backup", name)["status"].get("lastBackup"), "a complete backup")["name"]
 
 
 def publish_one(broker):

@@ -4,50 +4,14 @@ import json
 
 import pytest
 
-from kubernetes.broker import Broker, declared
+from kubernetes.bridges import BRIDGE, bridge, publish, secret, until_received, until_state
+from kubernetes.broker import Broker
 from kubernetes.kube import Refused
 from support.waiting import until
 
-BRIDGE = "bridge.fairlead.dev"
 # Every password in this file contains the marker.
 MARKER = "marker-7f3a91"
 PASSWORD = f"right-{MARKER}"
-
-
-def secret(name, cluster, **values):
-    labels = {"fairlead.dev/cluster": cluster} if cluster else {}
-    return {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "labels": labels}, "stringData": values}
-
-
-def bridge(name, source, target, **spec):
-    return declared("Bridge", name, clusterRef={"name": "broker"}, to=target, **{"from": source}, **spec)
-
-
-def publish(broker, user, queue, *bodies):
-    with broker.connect(user) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
-        for body in bodies:
-            channel.basic_publish("", queue, body, mandatory=True)
-
-
-def until_received(broker, queue, *bodies):
-    """A bridge may repeat messages after it reconnects, so duplicates are ignored."""
-    missing = set(bodies)
-    with broker.connect("app") as connection:
-        channel = connection.channel()
-
-        def has_all():
-            missing.discard(channel.basic_get(queue, auto_ack=True)[2])
-            return not missing
-
-        until(has_all, f"the messages in {queue}", pause=0.1)
-
-
-def until_state(namespace, name, *states):
-    """Waits for `Ready` in one of these states."""
-    messages = {f"the bridge is {state}" for state in states}
-    until(lambda: namespace.until_condition(BRIDGE, name, "Ready")["message"] in messages, f"the state {states}", pause=0.5)
 
 
 @pytest.fixture(scope="module")

@@ -12,13 +12,13 @@ from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker
 
 from kubernetes import nodes, tenancy, tenant_fields, volumes
 from kubernetes.alerting import Alerts, monitored
+from kubernetes.backups import back_up, until_complete
 from kubernetes.broker import Broker, declared
 from kubernetes.installation import IMAGES, RESOURCES
 from kubernetes.kube import Refused
 from kubernetes.person import Person
 from kubernetes.replicas import Cluster, eventually
 from kubernetes.tenancy import SELF, Team, api_of, bridge
-from kubernetes.test_backups import back_up, until_complete
 from operations.bridges.parts import Relay
 from shop import clients, ledger
 from shop.application import Shop

@@ -1,8 +1,10 @@
 """Steps that the tests of job queues share."""
 
 import socket
+import subprocess
 
 from support.delays import send
+from support.node import binary
 from support.steps import Inbox
 from support.waiting import until
 
@@ -77,3 +79,8 @@ def replace_job_by_successor(node, how):
 
 
 SETTLEMENTS = ("ack", "multiple", "reject", "transaction")
+
+
+def ctl_queues(node, *words):
+    command = [binary(), "ctl", "--url", node.http, "--user", "guest:guest", "queues", *words]
+    return subprocess.run(command, capture_output=True, text=True, check=True).stdout

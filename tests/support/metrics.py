@@ -20,3 +20,8 @@ def by_label(node, metric, label):
 def finding_series(node):
     """The code and the object's name for each series of `fairlead_finding`. The name is None for the node itself."""
     return {(it["code"], it.get("queue") or it.get("exchange") or it.get("bridge") or it.get("peer")) for it, _ in samples(node, "finding")}
+
+
+def journal_metric(node, name):
+    with urlopen(f"{node.http}/metrics", timeout=TIMEOUT) as response:
+        return float(re.search(rf"^fairlead_journal_{name} (\S+)$", response.read().decode(), re.MULTILINE)[1])

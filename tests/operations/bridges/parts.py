@@ -20,6 +20,9 @@ from support.waiting import TIMEOUT, until
 MANY_FAULTS = int(os.environ.get("FAIRLEAD_FAULTS", "200"))
 # No log, response or metric may contain this password.
 MARKER = "marker-7f3a9c1e"
+# A broker with these limits refuses a message whose body is `LARGE`.
+SMALL_LIMITS = {"message_size": "64 KiB", "incomplete_message_bytes": "1200 KiB"}
+LARGE = "x" * 1_500_000
 
 
 class Side:

@@ -8,8 +8,8 @@ from decimal import Decimal
 import pika
 import pytest
 
+from operations.bridges.migration import accepting, api_of, begin, compared, counts, migrate, names
 from operations.bridges.parts import Fairlead, Relay, numbers
-from operations.bridges.test_migration import accepting, api_of, begin, migrate
 from support import provided
 from support.node import binary
 from support.steps import Inbox
@@ -17,18 +17,6 @@ from support.waiting import TIMEOUT, pump_until, until
 
 SAME_ID = pika.BasicProperties(delivery_mode=2, message_id="report")
 WINDOW = {"x-deduplication-window": 3_600_000}
-
-
-def compared(here, old, *arguments, code=0):
-    return json.loads(migrate(here, *arguments, *api_of(old), "--json", code=code).splitlines()[0])
-
-
-def names(report):
-    return sorted(it["name"] for it in report["differences"])
-
-
-def counts(report, column):
-    return {it["queue"]: it[column] for it in report["counts"]}
 
 
 # Only the core tier always has the development build, which the planted losses need.

@@ -9,29 +9,13 @@ import pika
 import pytest
 
 from cluster.members import start, together
-from operations.bridges.parts import ClusterNode, Fairlead, numbers
+from operations.bridges.migration import accepting, api_of, begin, migrate
+from operations.bridges.parts import ClusterNode, numbers
 from support.node import binary
 from support.qpid_clients import Qpid
 from support.waiting import TIMEOUT, pump_until, until
 
 FROM_GUEST = pika.BasicProperties(delivery_mode=2, user_id="guest")
-
-
-def api_of(node, login="guest:guest"):
-    return "--old-api", node.http.replace("//", f"//{login}@")
-
-
-def migrate(here, *arguments, code=0):
-    return Fairlead.ctl(here, "bridges", "migrate", *arguments, code=code)
-
-
-def begin(here, there, *arguments, code=0):
-    here.api.post("definitions", **there.api.get("definitions"))
-    return migrate(here, "--from", there.url(), *arguments, code=code)
-
-
-def accepting(*names):
-    return [f"--accept={name}" for name in names]
 
 
 def definitions(here):

@@ -7,12 +7,11 @@ from contextlib import closing
 import pika
 import pytest
 
+from operations.bridges.devices import check_changed_subscriptions, device, publish
+from operations.bridges.migration import api_of, begin, compared, counts, migrate, names
 from operations.bridges.parts import numbers
 from operations.bridges.stream_protocol import publish_compressed
-from operations.bridges.test_comparison import compared, counts, names
-from operations.bridges.test_migration import api_of, begin, migrate
-from operations.bridges.test_migration_of_devices import check_changed_subscriptions, device, publish
-from operations.management.test_complete_exports import JOBS, behaviour
+from operations.management.definitions import JOBS, behaviour
 from support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("empty_rabbit")]

@@ -2,9 +2,8 @@
 
 import pytest
 
-from operations.bridges.test_comparison import compared, counts
-from operations.bridges.test_migration import api_of, begin, migrate
-from operations.bridges.test_migration_of_devices import SESSION, device, publish, retain
+from operations.bridges.devices import SESSION, device, publish, retain
+from operations.bridges.migration import api_of, begin, compared, counts, migrate
 from support.mqtt import PUBLISH, PUBREC, PUBREL
 from support.waiting import until
 

@@ -6,13 +6,11 @@ import urllib.request
 import pika
 import pytest
 
-from operations.bridges.parts import Relay, numbers
+from operations.bridges.parts import LARGE, SMALL_LIMITS, Relay, numbers
 from support.waiting import pump_until, until
 
 LOCAL = {"queue": "q", "declare": True}
 PROTOCOLS = ["0-9-1", "0-10", "1.0"]
-SMALL_LIMITS = {"message_size": "64 KiB", "incomplete_message_bytes": "1200 KiB"}
-LARGE = "x" * 1_500_000
 LIMITED = {"x-queue-type": "quorum", "x-delivery-limit": 1}
 
 

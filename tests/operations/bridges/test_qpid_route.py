@@ -1,27 +1,16 @@
 """Apache Qpid's own qpid-route, between two Fairleads."""
 
 import signal
-import subprocess
 from pathlib import Path
 
 import pytest
 
 from operations.bridges.parts import MARKER
+from operations.bridges.qpid_route import at, route
 from support import qpid_clients
-from support.waiting import TIMEOUT, until
+from support.waiting import until
 
 pytestmark = pytest.mark.extended
-
-
-def at(node, login="guest/guest"):
-    return f"{login}@127.0.0.1:{node.port}"
-
-
-def route(*arguments, fails=False):
-    command = qpid_clients.command("qpid-route", "--client-sasl-mechanism", "PLAIN", *arguments)
-    ended = subprocess.run(command, env=qpid_clients.environment(0), capture_output=True, text=True, timeout=TIMEOUT)
-    assert (ended.returncode != 0) == fails, ended.stdout + ended.stderr
-    return ended.stdout
 
 
 def wait_for_routes(node, count):

@@ -5,9 +5,8 @@ import pytest
 
 from cluster.members import start, together
 from cluster.replicas import leader_of
-from operations.bridges.parts import ClusterNode, Relay, numbers
-from operations.bridges.test_migration import api_of, migrate
-from operations.bridges.test_one_bad_message import LARGE, SMALL_LIMITS
+from operations.bridges.migration import api_of, migrate
+from operations.bridges.parts import LARGE, SMALL_LIMITS, ClusterNode, Relay, numbers
 from support.streams import OFFSET, STREAM, Reader, append
 from support.waiting import until
 

@@ -7,8 +7,7 @@ import pytest
 
 from operations.backends.services import is_refused
 from operations.drop_in.server import Server
-from operations.drop_in.test_configuration import tls_keys, tls_port
-from operations.drop_in.test_protocols import LOOPBACK, PLUGINS, mqtt_reason, ports
+from operations.drop_in.settings import LOOPBACK, PLUGINS, mqtt_reason, ports, tls_keys, tls_port
 from support.certificates import Authority
 
 ANONYMOUS = "authentication: {mechanisms: [PLAIN, ANONYMOUS]}"

@@ -5,7 +5,6 @@ import re
 import signal
 import socket
 import ssl
-import subprocess
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -14,10 +13,10 @@ import pika
 import pytest
 
 from operations.drop_in.server import Server
+from operations.drop_in.settings import convert, tls_keys, tls_port
 from support.certificates import Authority, Pair
 from support.client import Client
 from support.jobs import count_attempts, declare
-from support.node import binary
 from support.waiting import TIMEOUT, until
 
 SAMPLES = sorted(Path(__file__).with_name("samples").iterdir())
@@ -34,12 +33,6 @@ SAVED_AS = {
 }
 
 
-def convert(folder, content):
-    (folder / "rabbitmq.conf").write_bytes(content if isinstance(content, bytes) else content.encode())
-    result = subprocess.run([binary(), "convert-config", "rabbitmq.conf"], cwd=folder, capture_output=True, text=True, check=False)
-    return result.returncode, result.stdout, result.stderr
-
-
 def login(user, password, vhost="/"):
     return {"credentials": pika.PlainCredentials(user, password), "virtual_host": vhost}
 
@@ -50,15 +43,6 @@ def is_refused(server, **options):
     except (pika.exceptions.AMQPConnectionError, ssl.SSLError):
         return True
     return False
-
-
-def tls_keys(pair, authorities, verify="verify_peer"):
-    options = {"cacertfile": authorities, "certfile": pair.certificate, "keyfile": pair.key, "verify": verify}
-    return "listeners.ssl.default = 127.0.0.1:0\n" + "".join(f"ssl_options.{key} = {value}\n" for key, value in options.items())
-
-
-def tls_port(server):
-    return int(re.search(r"TLS on TCP/TCP6 port (\d+)", server.log())[1])
 
 
 def admits_guest_from_afar(server):

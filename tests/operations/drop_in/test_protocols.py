@@ -8,29 +8,17 @@ from contextlib import closing
 import pytest
 
 from operations.drop_in.server import Server
-from operations.drop_in.test_configuration import convert
+from operations.drop_in.settings import LOOPBACK, PLUGINS, convert, mqtt_reason, ports
 from protocols.stomp.wire import BINARY, Stomp, WebSocket
 from support.certificates import Authority
 from support.mqtt import Closed, Mqtt
 from support.waiting import TIMEOUT
 
-PLUGINS = "rabbitmq_management,rabbitmq_mqtt,rabbitmq_stomp"
-LOOPBACK = "mqtt.listeners.tcp.default = 127.0.0.1:0\nstomp.listeners.tcp.1 = 127.0.0.1:0\n"
 TLS = "ssl_options.certfile = a\nssl_options.keyfile = b\n"
-
-
-def ports(server):
-    """The ports for MQTT and STOMP, by RabbitMQ's names for their protocols."""
-    return {name: int(port) for name, port in re.findall(r"listening for (\S*(?:mqtt|stomp)\S*) on 127.0.0.1:(\d+)", server.log())}
 
 
 def dial(port):
     return socket.create_connection(("127.0.0.1", port), TIMEOUT)
-
-
-def mqtt_reason(stream, **login):
-    with Mqtt(stream) as client:
-        return client.connect("device", **login).reason
 
 
 def test_the_plugins_open_their_ports(make_node):

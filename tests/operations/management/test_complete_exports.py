@@ -8,12 +8,12 @@ from decimal import Decimal
 import pika
 import pytest
 
+from operations.management.definitions import JOBS, behaviour
 from support.client import Client
 from support.layouts import ctl
 from support.steps import get_one
 
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
-JOBS = {"x-queue-type": "quorum", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
 
 
 def logs_in(node, login):
@@ -89,23 +89,6 @@ def test_a_policy_that_rejects_overrides_the_declared_overflow_of_an_imported_qu
 
 def queues(version):
     return {"rabbitmq_version": version, "queues": [{"name": "dead", "vhost": "/"}, {"name": "jobs", "vhost": "/", "arguments": JOBS}]}
-
-
-def behaviour(channel):
-    """The first delivery of the queue `jobs`, and the number of deliveries of a message that always fails, up to 30."""
-    channel.queue_declare("jobs", durable=True, arguments=JOBS)
-    for body, priority in [(b"ordinary", None), (b"urgent", 9)]:
-        channel.basic_publish("", "jobs", body, pika.BasicProperties(priority=priority))
-    first, _ = (get_one(channel, "jobs").body for _ in range(2))
-    for body in (b"bad", b"good"):
-        channel.basic_publish("", "jobs", body)
-    deliveries = 0
-    while deliveries < 30 and (got := get_one(channel, "jobs", auto_ack=False)).body == b"bad":
-        channel.basic_nack(got.method.delivery_tag)
-        deliveries += 1
-    if deliveries < 30:
-        assert get_one(channel, "dead").body == b"bad"
-    return first, deliveries
 
 
 @pytest.mark.parametrize(("version", "expected"), [("4.2.5", (b"urgent", 21)), ("3.13.7", (b"ordinary", 30))])

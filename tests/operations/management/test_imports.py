@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 from operations.management import company
+from operations.management.definitions import lifted, set_tags_and_limits, tags_and_limits
 from support.client import Client
 from support.node import binary
 from support.steps import get_one
@@ -125,25 +126,6 @@ def test_a_start_applies_what_the_file_has_changed_and_nothing_else(restart_with
     assert [logs_in(node, login) for login in ("ann:leaked", "ann:fresh", "bob:file", "bob:http")] == [False, True, False, True]
     assert (api.get("users/bob")["tags"], api.get("permissions/%2F/ann")["read"]) == (["monitoring"], "^own")
     assert api.get("policies/%2F/p")["definition"] == {"max-length": 2}
-
-
-def lifted(is_lifted):
-    """Definitions whose tags are empty and whose limits are -1, or which only limit channels."""
-    user = {"tags": [], "limits": {"max-connections": -1, "max-channels": -1, "unknown": -1}} if is_lifted else {"limits": {"max-channels": 5}}
-    of_host = {"vhost": "/", "component": "vhost-limits", "name": "limits", "value": {"max-queues": -1}}
-    return {"users": [{"name": "ann", "password": "secret", **user}], "parameters": [of_host] * is_lifted}
-
-
-def set_tags_and_limits(node):
-    api = Client(node)
-    api.put("users/ann", password="secret", tags="administrator")
-    for limit in ("user-limits/ann/max-connections", "user-limits/ann/max-channels", "vhost-limits/%2F/max-queues"):
-        api.put(limit, value=7)
-
-
-def tags_and_limits(node):
-    api = Client(node)
-    return api.get("users/ann")["tags"], sum(len(it["value"]) for it in api.get("user-limits") + api.get("vhost-limits"))
 
 
 def test_empty_tags_and_limits_of_minus_one_apply_once(restart_with):

@@ -23,6 +23,8 @@ from support.waiting import until
 SELECTOR, NO_LOCAL = ulong(0x0000468C00000004), ulong(0x0000468C00000003)
 DECLARE, DISCHARGE, TRANSACTIONAL_STATE = ulong(0x31), ulong(0x32), 0x34
 PAIRED = {"snd_settle_mode": Link.SND_SETTLED, "properties": {symbol("paired"): True}}
+DURABLE = {"durability": Terminus.DELIVERIES, "expiry_policy": Terminus.EXPIRE_NEVER}
+DIRECT_BINDING, TOPIC_BINDING, HEADERS_BINDING = (ulong(0x0000468C00000000 + code) for code in range(3))
 
 
 class Closed(Exception):

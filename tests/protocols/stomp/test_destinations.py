@@ -1,12 +1,11 @@
 """What each kind of destination means for SEND and SUBSCRIBE."""
 
-import base64
-import hashlib
 from urllib.parse import unquote
 
 import pika
 import pytest
 
+from protocols.stomp.wire import subscription_queue
 from support.client import Client
 from support.steps import channel_refused, depth, get_bodies, get_one, is_empty
 from support.waiting import until
@@ -32,11 +31,6 @@ def bound_queues(broker, exchange, key):
 
 def flags(queue):
     return {flag for flag in FLAGS if queue[flag]}
-
-
-def subscription_queue(key, identifier):
-    term = b"\x83\x68\x02" + b"".join(b"\x6b" + len(part).to_bytes(2, "big") + part.encode() for part in (key, identifier))
-    return "stomp-subscription-" + base64.urlsafe_b64encode(hashlib.md5(term).digest()).decode().rstrip("=")
 
 
 @pytest.mark.parametrize("prefix", ["/queue/", ""])

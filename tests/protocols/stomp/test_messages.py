@@ -5,7 +5,7 @@ import time
 import pika
 import pytest
 
-from protocols.stomp.test_destinations import subscription_queue
+from protocols.stomp.wire import subscription_queue
 from support.node import after
 from support.steps import depth, get_one
 

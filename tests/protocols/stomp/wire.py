@@ -1,6 +1,7 @@
 """A STOMP client that writes and reads frames itself, over a socket or a WebSocket."""
 
 import base64
+import hashlib
 import http.client
 import itertools
 import os
@@ -172,3 +173,8 @@ class WebSocket:
         kind, payload = fragments[0][0] | 0x80, b"".join(payload for _, payload in fragments)
         self.received.append((kind, payload))
         return b"" if kind == CLOSE else payload
+
+
+def subscription_queue(key, identifier):
+    term = b"\x83\x68\x02" + b"".join(b"\x6b" + len(part).to_bytes(2, "big") + part.encode() for part in (key, identifier))
+    return "stomp-subscription-" + base64.urlsafe_b64encode(hashlib.md5(term).digest()).decode().rstrip("=")

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from operations.management.test_manual import Reader, follow
+from operations.management.reader import Reader, follow
 from release import distribution
 from release.programs import run
 from support import ROOT

@@ -9,12 +9,11 @@ import subprocess
 import pika
 import pytest
 
-from cluster.test_backup import contents
-from cluster.test_salvage import salvage
-from storage.durability.test_failing_disks import metric
+from cluster.backups import contents, salvage
 from support.backups import Backups
 from support.client import Client
 from support.disks import damage, journal_files
+from support.metrics import journal_metric
 from support.node import binary
 from support.waiting import TIMEOUT, until
 
@@ -38,7 +37,7 @@ def test_the_scrub_repairs_from_memory_or_reports_the_loss(make_node, tmp_path, 
     node = with_backlog(make_node, queue_memory, scrub_interval="1 s")
     damage(node, b"order 100")
     until(lambda: "a damaged journal file is no longer needed" in node.log(), "the end of the repair", pause=0.05)
-    assert (metric(node, "damage_found_total"), metric(node, "damaged_segments")) == (1, 0)
+    assert (journal_metric(node, "damage_found_total"), journal_metric(node, "damaged_segments")) == (1, 0)
     until(lambda: finding in [it["code"] for it in Client(node).get("findings")], "the finding", pause=0.1)
     assert Backups(tmp_path / "backups").create(node)["verified"]
     node.kill()

@@ -1,24 +1,18 @@
 """A single broker whose disk hangs, or fills with messages of very different sizes."""
 
 import json
-import re
-import urllib.request
 
 import pika
 import pytest
 
 from support.client import Client
 from support.disks import hanging_disk
+from support.metrics import journal_metric
 from support.steps import get_bodies, get_one
-from support.waiting import TIMEOUT, pump_until, until
+from support.waiting import pump_until, until
 
 PERSISTENT = pika.BasicProperties(delivery_mode=2)
 MIB = 1 << 20
-
-
-def metric(node, name):
-    with urllib.request.urlopen(f"{node.http}/metrics", timeout=TIMEOUT) as response:
-        return float(re.search(rf"^fairlead_journal_{name} (\S+)$", response.read().decode(), re.MULTILINE)[1])
 
 
 def test_small_waiting_messages_do_not_keep_consumed_large_ones(make_node, how):
@@ -34,9 +28,9 @@ def test_small_waiting_messages_do_not_keep_consumed_large_ones(make_node, how):
             channel.basic_publish("", "audit", line, PERSISTENT)
     node.restart(how)
     # The journal keeps what a start would replay, which is up to 64 MiB.
-    until(lambda: metric(node, "used_bytes") < 80 * MIB, "the consumed messages are gone")
-    until(lambda: metric(node, "live_bytes") < 200 * len(lines), "the live bytes are measured")
-    assert metric(node, "live_bytes") > 100 * len(lines)
+    until(lambda: journal_metric(node, "used_bytes") < 80 * MIB, "the consumed messages are gone")
+    until(lambda: journal_metric(node, "live_bytes") < 200 * len(lines), "the live bytes are measured")
+    assert journal_metric(node, "live_bytes") > 100 * len(lines)
     assert get_bodies(node.channel(), "audit", len(lines)) == lines
 
 
@@ -48,7 +42,7 @@ def test_a_drained_backlog_leaves_the_disk_without_further_publishes(make_node):
     for _ in range(1600):
         channel.basic_publish("", "orders", bytes(100_000), PERSISTENT)
     get_bodies(channel, "orders", 1600)
-    until(lambda: metric(node, "used_bytes") < 20 * MIB, "the consumed pages are gone", pause=0.2)
+    until(lambda: journal_metric(node, "used_bytes") < 20 * MIB, "the consumed pages are gone", pause=0.2)
 
 
 def test_the_size_limit_of_a_stream_counts_headers(node, how):
@@ -62,7 +56,7 @@ def test_the_size_limit_of_a_stream_counts_headers(node, how):
     until(lambda: 1200 < node.queue("marks")["messages"] < 2400, "the stream is trimmed")
     node.restart(how)
     until(lambda: limit <= node.queue("marks")["message_bytes"] < 2 * limit, "the stream reports its stored size")
-    until(lambda: metric(node, "live_bytes") < 2 * limit, "the journal keeps no more")
+    until(lambda: journal_metric(node, "live_bytes") < 2 * limit, "the journal keeps no more")
 
 
 @pytest.mark.extended
@@ -78,8 +72,8 @@ def test_a_disk_that_hangs_is_reported_until_it_responds(node, queue):
         channel.basic_publish("", queue, b"waits", PERSISTENT)
         assert pump_until(channel.connection, lambda: notices, "connection.blocked") == ["the disk does not respond"]
         until(lambda: reports() == (["disk_stalled"], ["disk_stalled"]), "health and the findings name the disk")
-        assert metric(node, "unsynced_seconds") >= 8
+        assert journal_metric(node, "unsynced_seconds") >= 8
         assert "the disk does not respond" in node.log()
     pump_until(channel.connection, lambda: notices[-1] == "unblocked", "connection.unblocked")
-    until(lambda: reports() == ([], []) and metric(node, "unsynced_seconds") == 0, "the reports end")
+    until(lambda: reports() == ([], []) and journal_metric(node, "unsynced_seconds") == 0, "the reports end")
     assert get_one(channel, queue).body == b"waits"

@@ -7,16 +7,11 @@ import pytest
 
 from support.client import Client
 from support.delays import send
-from support.jobs import declare, submit, take_all
+from support.jobs import ctl_queues, declare, submit, take_all
 from support.node import binary
 from support.steps import Inbox, channel_refused
 
 KEYS = "queues/%2F/q/keys"
-
-
-def ctl(node, *words):
-    command = [binary(), "ctl", "--url", node.http, "--user", "guest:guest", "queues", *words]
-    return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
 
 def test_an_operator_lists_the_keys_and_purges_one(node, how):
@@ -29,11 +24,11 @@ def test_an_operator_lists_the_keys_and_purges_one(node, how):
     api = Client(node)
     listed = [(it["key"], it["exact"], it["messages_ready"]) for it in api.get(KEYS)["keys"]]
     assert listed == [("a", True, 3), ("b", True, 2), ("", True, 1), ("x" * 1024, False, 1), (None, False, 1)]
-    assert ctl(node, "keys", "q", "--count", "1").splitlines()[1].split()[:2] == ["a", "3"]
+    assert ctl_queues(node, "keys", "q", "--count", "1").splitlines()[1].split()[:2] == ["a", "3"]
     for key, count in (("a", "3"), ("7", "at most 1")):
-        assert f"would purge {count} messages" in ctl(node, "purge-key", "q", key, "--dry-run")
-    token = ctl(node, "purge-key", "q", "a", "--dry-run").split()[-1]
-    assert "purged 3 messages" in ctl(node, "purge-key", "q", "a", "--confirm", token)
+        assert f"would purge {count} messages" in ctl_queues(node, "purge-key", "q", key, "--dry-run")
+    token = ctl_queues(node, "purge-key", "q", "a", "--dry-run").split()[-1]
+    assert "purged 3 messages" in ctl_queues(node, "purge-key", "q", "a", "--confirm", token)
     assert [api.accepted("DELETE", f"{KEYS}?key={key}")["messages"] for key in ("7", "", "missing")] == [1, 1, 0]
     assert "key is missing" in api.refused(400, "DELETE", KEYS)
     assert "nothing was changed" in api.refused(400, "DELETE", f"{KEYS}?key=b&dryrun=true")
@@ -97,5 +92,5 @@ def test_show_describes_a_queue_only_on_a_terminal(node):
     screen, terminal = os.openpty()
     with open(screen, "rb", buffering=0) as shown, open(terminal, "wb") as output:
         subprocess.run([binary(), "ctl", "--url", node.http, "--user", "guest:guest", "queues", "show", "q"], stdout=output, check=True)
-        assert shown.readline().decode().strip() == ctl(node, "describe", "q").splitlines()[0]
-    assert ctl(node, "show", "q") == ctl(node, "list")
+        assert shown.readline().decode().strip() == ctl_queues(node, "describe", "q").splitlines()[0]
+    assert ctl_queues(node, "show", "q") == ctl_queues(node, "list")

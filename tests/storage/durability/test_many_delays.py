@@ -1,43 +1,25 @@
 """Delayed messages whose entries are on disk, in runs of pages."""
 
-import random
 import time
 
 import pika
 import pytest
 from pika.frame import Body, Header, Method
 
-from cluster.test_replicated_disks import peak_memory
+from storage.durability.schedules import COUNT, PATH, SMALL_MEMORY, schedule, waiting
 from support.backups import Backups
 from support.client import Client
 from support.delays import HOUR, TIME, now, receive, send
 from support.jobs import declare
-from support.messages import browse, transfer
+from support.messages import transfer
+from support.processes import peak_memory
 from support.steps import depth, get_one
 from support.waiting import until
-
-# A run then has 256 entries, and a page has 4.
-SMALL_MEMORY = {"memory": {"queue": "64 KiB"}, "journal": {"segment_size": "8 MiB"}}
-PATH, COUNT = "queues/%2F/q", 3000
 
 
 @pytest.fixture(scope="module")
 def configuration():
     return str(SMALL_MEMORY)
-
-
-def schedule(node, first_due, spread, count=COUNT):
-    """Returns the due time of each message, by its number."""
-    channel, due = node.channel(confirms=False), [first_due + random.randrange(spread) for _ in range(count)]
-    for number, at in enumerate(due):
-        if number == count - 1:
-            channel.confirm_delivery()
-        send(channel, "q", number, {TIME: at, "seventh": number % 7})
-    return dict(enumerate(due))
-
-
-def waiting(node):
-    return {int(it["payload"]): it["due_at"] for it in browse(Client(node), PATH, state="delayed")}
 
 
 @pytest.mark.parametrize("spread", [1, 2000], ids=["same_time", "random_times"])

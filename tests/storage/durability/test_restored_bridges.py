@@ -8,7 +8,7 @@ import pytest
 from cluster.adopting import hand_over
 from cluster.members import Members, start, together
 from operations.bridges.parts import ClusterNode, Fairlead, Relay, numbers
-from operations.bridges.test_qpid_route import at, route
+from operations.bridges.qpid_route import at, route
 from support.backups import Backups
 from support.node import binary
 from support.waiting import TIMEOUT, until

@@ -5,10 +5,9 @@ import urllib.request
 
 import pytest
 
-from storage.durability.test_fair_queues import ctl
 from support.backups import Backups
 from support.client import Client
-from support.jobs import declare
+from support.jobs import ctl_queues, declare
 from support.messages import browse, fill, transfer
 from support.node import after
 from support.previews import Previewed
@@ -78,9 +77,9 @@ def test_a_named_consumer_continues_at_its_lowest_unprocessed_offset(node, how):
 def test_an_operator_sets_and_deletes_offsets(node, how):
     append(stream(node), "q", range(10))
     api, path = Client(node), f"{PATH}/offsets/audit"
-    assert "set the offset" in ctl(node, "set-offset", "q", "audit", "8")
+    assert "set the offset" in ctl_queues(node, "set-offset", "q", "audit", "8")
     node.restart(how)
-    assert ctl(node, "offsets", "q").splitlines()[1].split()[:4] == ["audit", "true", "8", "2"]
+    assert ctl_queues(node, "offsets", "q").splitlines()[1].split()[:4] == ["audit", "true", "8", "2"]
     with urllib.request.urlopen(f"{node.http}/metrics") as metrics:
         assert 'fairlead_stream_lag_messages{consumer="audit",queue="q",vhost="/"} 2' in metrics.read().decode()
     reader = Reader(node.connect(), "q", "first", {NAME: "audit"})
@@ -90,7 +89,7 @@ def test_an_operator_sets_and_deletes_offsets(node, how):
     assert "offset" in api.refused(400, "PUT", path, offset=-1)
     assert api.add_user("blind", read="^$").request("DELETE", path)[0] in (401, 403)
     assert api.request("DELETE", f"{path}?dry_run=true")[0] == 400
-    ctl(node, "delete-offset", "q", "audit")
+    ctl_queues(node, "delete-offset", "q", "audit")
     assert "no stored offset" in api.refused(404, "DELETE", path)
     assert "expected a stream" in api.refused(400, "GET", f"{fill(node, 'other')}/offsets")
 
@@ -146,7 +145,7 @@ def test_the_offsets_name_a_requeued_message_that_holds_one_back(node):
     reader.wait(3)
     reader.channel.basic_nack(2)
     reader.channel.basic_ack(3, multiple=True)
-    until(lambda: [line.split()[-1] for line in ctl(node, "offsets", "q").splitlines()] == ["HELD_AT", "1"], pause=0.1)
+    until(lambda: [line.split()[-1] for line in ctl_queues(node, "offsets", "q").splitlines()] == ["HELD_AT", "1"], pause=0.1)
 
 
 def test_policies_for_queues_do_not_drop_messages_and_retention_is_previewed(node):
@@ -176,7 +175,7 @@ def test_the_api_browses_from_an_offset_or_a_time_and_removes_nothing(make_node)
     for start, first in [({}, 0), ({"offset": 5000}, 5000), ({"offset": 19_998}, 19_998), ({"time": middle}, 10_000)]:
         found = api.post(f"{PATH}/browse", count=2, **start)
         assert [(it["offset"], int(it["payload"])) for it in found] == [(first, first), (first + 1, first + 1)]
-    assert ctl(node, "browse", "q", "--offset", "7", "--count", "1").splitlines()[1].split()[0] == "7"
+    assert ctl_queues(node, "browse", "q", "--offset", "7", "--count", "1").splitlines()[1].split()[0] == "7"
     other, one = fill(node, "other", 2), api.post(f"{PATH}/browse")[0]["id"]
     refused = {"get": {"ackmode": "ack_requeue_false"}, "move": {"destination": "other"}, "retry": {}, "discard": {}, "edit": {"id": one}}
     for action, fields in refused.items():

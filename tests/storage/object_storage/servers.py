@@ -138,3 +138,14 @@ def stalled(backups: Backups, action: str, *arguments: object) -> Iterator[tuple
             process.kill()
             process.wait()
             released.set()
+
+
+def hiding(seaweed, name, responses):
+    """A proxy that has these responses to requests for a manifest, and forwards everything else."""
+    remaining = iter(responses)
+
+    def handle(request):
+        is_hidden = request.command == "GET" and request.path.endswith(f"{name}/fairlead-backup.json")
+        return (is_hidden and next(remaining, None)) or request.forward(seaweed.endpoint)
+
+    return serving(handle)

@@ -6,8 +6,7 @@ import itertools
 
 import pytest
 
-from storage.object_storage.servers import changed, refusal, serving
-from storage.object_storage.test_missing_objects import hiding
+from storage.object_storage.servers import changed, hiding, refusal, serving
 
 pytestmark = pytest.mark.long
 

@@ -4,20 +4,9 @@ import itertools
 
 import pytest
 
-from storage.object_storage.servers import changed, refusal, serving
+from storage.object_storage.servers import changed, hiding, refusal
 
 pytestmark = pytest.mark.long
-
-
-def hiding(seaweed, name, responses):
-    """A proxy that has these responses to requests for a manifest, and forwards everything else."""
-    remaining = iter(responses)
-
-    def handle(request):
-        is_hidden = request.command == "GET" and request.path.endswith(f"{name}/fairlead-backup.json")
-        return (is_hidden and next(remaining, None)) or request.forward(seaweed.endpoint)
-
-    return serving(handle)
 
 
 @pytest.mark.parametrize("responses", [[(404, b"404 page not found", {})] * 2, [refusal(404, "NoSuchKey")]], ids=["proxy", "server"])

@@ -9,8 +9,8 @@ import pytest
 from cryptography import x509
 
 from cluster.adopting import hand_over
+from cluster.backups import Load
 from cluster.members import PERSISTENT, free_address, start, together
-from cluster.test_backup import Load
 from storage.object_storage.servers import BODIES, SETTINGS, Objects, changed, has_all_orders, serving, stalled
 from support.backups import Backups
 from support.certificates import THIS_MACHINE, Authority, files

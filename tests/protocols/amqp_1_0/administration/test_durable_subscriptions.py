@@ -6,8 +6,7 @@ import pytest
 from proton import Message
 
 from protocols.amqp_1_0.conformance.checks import refused
-from protocols.amqp_1_0.conformance.test_subscriptions import DURABLE
-from protocols.amqp_1_0.peer import Management
+from protocols.amqp_1_0.peer import DURABLE, Management
 
 
 def read(peer, address):

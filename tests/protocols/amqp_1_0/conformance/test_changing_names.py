@@ -4,8 +4,7 @@ import pytest
 from proton import Described, Message
 
 from protocols.amqp_1_0.conformance.checks import refused
-from protocols.amqp_1_0.conformance.test_subscriptions import DURABLE, TOPIC_BINDING
-from protocols.amqp_1_0.peer import Management
+from protocols.amqp_1_0.peer import DURABLE, TOPIC_BINDING, Management
 
 
 @pytest.fixture

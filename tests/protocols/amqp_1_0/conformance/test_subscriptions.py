@@ -3,15 +3,13 @@
 from uuid import UUID
 
 import pytest
-from proton import Delivery, Described, Message, Terminus, symbol, ulong
+from proton import Delivery, Described, Message, Terminus, symbol
 
 from protocols.amqp_1_0.conformance.checks import exists, queue_address, refused, selector
-from protocols.amqp_1_0.peer import NO_LOCAL, SELECTOR, contents
+from protocols.amqp_1_0.peer import DIRECT_BINDING, DURABLE, HEADERS_BINDING, NO_LOCAL, SELECTOR, TOPIC_BINDING, contents
 from support.waiting import until
 
-DURABLE = {"durability": Terminus.DELIVERIES, "expiry_policy": Terminus.EXPIRE_NEVER}
 SHARED, GLOBAL = {"capabilities": ["shared"]}, {"capabilities": ["shared", "global"]}
-DIRECT_BINDING, TOPIC_BINDING, HEADERS_BINDING = (ulong(0x0000468C00000000 + code) for code in range(3))
 
 
 @pytest.fixture
