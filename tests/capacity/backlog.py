@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from capacity.deployment import Deployment
 from capacity.full_size import scaled
 from capacity.publisher import Message
-from capacity.steps import declare, drain, fill
+from capacity.steps import declare_queues, drain, publish_loads
 from support.memory import MIB
 
 # The number of messages of each size that each of three publishers sends.
@@ -22,6 +22,6 @@ def mixed(queues: Sequence[str], generator: random.Random) -> Iterator[Message]:
 def build_and_drain(deployment: Deployment, queue_count: int) -> None:
     """One queue in five is not durable."""
     transient = queue_count // 5
-    queues = declare(deployment, queue_count - transient) + declare(deployment, transient, "transient", durable=False)
-    ledger = fill(deployment, *(mixed(queues, random.Random(random.random())) for _ in range(3)))
+    queues = declare_queues(deployment, queue_count - transient) + declare_queues(deployment, transient, "transient", durable=False)
+    ledger = publish_loads(deployment, *(mixed(queues, random.Random(random.random())) for _ in range(3)))
     drain(deployment, ledger, queues)

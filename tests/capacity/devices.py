@@ -44,7 +44,7 @@ def leave_sessions(deployment: Deployment, count: int, *shared_filters: str) -> 
     return devices
 
 
-def publish(node: Node, book: Book, messages: Iterable[Message]) -> None:
+def publish_mqtt(node: Node, book: Book, messages: Iterable[Message]) -> None:
     """Sends persistent messages with QoS 1, which must be accepted, and the others with QoS 0, which a broker may drop."""
     with connect(node) as client:
         waiting: list[int] = []

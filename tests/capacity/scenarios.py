@@ -12,7 +12,7 @@ from capacity.consumer import Consumer
 from capacity.deployment import Deployment
 from capacity.ledger import CONFIRMED, Ledger, Receipts
 from capacity.publisher import Message, Publisher
-from capacity.steps import declare, drain, uniform
+from capacity.steps import declare_queues, drain, uniform
 from support.waiting import TIMEOUT
 
 PUBLISHERS = 12
@@ -35,7 +35,7 @@ def twelve_publishers(deployment: Deployment, size: int, pace: float) -> Iterato
     Yields a function that lets this many more bytes through at full speed, and waits for their confirms. At other times,
     the publishers together send `pace` bytes per second, so that a slow recovery does not fill the disk.
     """
-    queues, ledger, has_ended = declare(deployment, PUBLISHERS), Ledger(), threading.Event()
+    queues, ledger, has_ended = declare_queues(deployment, PUBLISHERS), Ledger(), threading.Event()
     is_paced = True
 
     def load(queue: str) -> Iterator[Message]:
@@ -89,7 +89,7 @@ def erase_third_node(deployment: Deployment) -> None:
 
 def publish_without_confirms_during_a_stall(deployment: Deployment, seconds: float) -> None:
     """Two of three nodes stall for this time. All publishes must arrive, unless the broker closes their channel."""
-    queues, ledger, (first, *others) = declare(deployment, 1), Ledger(), deployment.pods
+    queues, ledger, (first, *others) = declare_queues(deployment, 1), Ledger(), deployment.pods
     with Publisher(first, ledger, window=None) as publisher:
         for pod in others:
             pod.pause()

@@ -15,7 +15,7 @@ from capacity.publisher import Message, Publisher
 from support.waiting import TIMEOUT
 
 
-def declare(deployment: Deployment, count: int, prefix: str = "q", durable: bool = True, arguments: dict[str, Any] | None = None) -> list[str]:
+def declare_queues(deployment: Deployment, count: int, prefix: str = "q", durable: bool = True, arguments: dict[str, Any] | None = None) -> list[str]:
     """Declares queues through all pods in turn, and returns their names. A cluster replicates those that are durable."""
     queues, pods = [f"{prefix}{number}" for number in range(count)], deployment.pods
     for number, pod in enumerate(pods):
@@ -29,7 +29,7 @@ def uniform(queues: Sequence[str], count: int, size: int, is_persistent: bool = 
     return ((queues[number % len(queues)], size, is_persistent) for number in range(count))
 
 
-def fill(deployment: Deployment, *loads: Iterable[Message], window: int = 5000) -> Ledger:
+def publish_loads(deployment: Deployment, *loads: Iterable[Message], window: int = 5000) -> Ledger:
     """Runs one publisher for each load at the same time. All of their messages must be confirmed."""
     ledger = Ledger()
     publishers = [Publisher(deployment.pod(number), ledger, window) for number in range(len(loads))]

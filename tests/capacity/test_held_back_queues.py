@@ -7,7 +7,7 @@ from capacity.full_size import BOTH_TOPOLOGIES, DEFAULT_LIMIT, LONG
 from capacity.ledger import Receipts
 from capacity.long_queues import HALF, SIZE, check_memory
 from capacity.publisher import Publisher
-from capacity.steps import declare, drain, fill, uniform
+from capacity.steps import declare_queues, drain, publish_loads, uniform
 from support.streams import OFFSET, STREAM
 from support.waiting import TIMEOUT, until
 
@@ -16,7 +16,7 @@ pytestmark = LONG
 
 def fill_around(deployment, hold_back):
     """Publishes half of the messages before the queue is held back, and half afterwards."""
-    ledger = fill(deployment, uniform(["q0"], HALF, SIZE))
+    ledger = publish_loads(deployment, uniform(["q0"], HALF, SIZE))
     hold_back()
     deployment.run(Publisher(deployment.pod(0), ledger).publish, uniform(["q0"], HALF, SIZE))
     ledger.check_all_confirmed()
@@ -27,7 +27,7 @@ def fill_around(deployment, hold_back):
 @BOTH_TOPOLOGIES
 def test_a_paused_queue(deploy, nodes):
     with deploy(DEFAULT_LIMIT, nodes) as deployment:
-        queues, api = declare(deployment, 1), deployment.pod(0).api
+        queues, api = declare_queues(deployment, 1), deployment.pod(0).api
         ledger = fill_around(deployment, lambda: api.put("queues/%2F/q0/pause"))
         api.put("queues/%2F/q0/resume")
         drain(deployment, ledger, queues, prefetch=5000)
@@ -35,7 +35,7 @@ def test_a_paused_queue(deploy, nodes):
 
 def test_a_paused_stream(deploy):
     with deploy(DEFAULT_LIMIT) as deployment:
-        streams, pod = declare(deployment, 1, arguments=STREAM), deployment.pod(0)
+        streams, pod = declare_queues(deployment, 1, arguments=STREAM), deployment.pod(0)
         ledger = fill_around(deployment, lambda: pod.api.put("queues/%2F/q0/pause"))
         pod.api.put("queues/%2F/q0/resume")
         receipts = Receipts(ledger)
@@ -46,7 +46,7 @@ def test_a_paused_stream(deploy):
 @pytest.mark.parametrize(("nodes", "key"), [(1, "max-delivery-rate"), (3, "max-delivery-rate"), (1, "max-unacked-per-key")])
 def test_a_queue_with_a_delivery_limit(deploy, nodes, key):
     with deploy(DEFAULT_LIMIT, nodes) as deployment:
-        queues, pod = declare(deployment, 1), deployment.pod(0)
+        queues, pod = declare_queues(deployment, 1), deployment.pod(0)
         ledger = fill_around(deployment, lambda: pod.api.put("policies/%2F/limit", pattern="^q0$", definition={key: 100}))
         receipts = Receipts(ledger)
         with Consumer(pod, receipts, queues, prefetch=50) as consumer:
@@ -59,7 +59,7 @@ def test_a_queue_with_a_delivery_limit(deploy, nodes, key):
 @BOTH_TOPOLOGIES
 def test_a_queue_that_a_bridge_reads(deploy, nodes):
     with deploy(DEFAULT_LIMIT, nodes) as deployment:
-        sources, targets, pod = declare(deployment, 1), declare(deployment, 1, "target"), deployment.pod(0)
+        sources, targets, pod = declare_queues(deployment, 1), declare_queues(deployment, 1, "target"), deployment.pod(0)
 
         def start_bridge():
             # The full target keeps the backlog in the source while the bridge is its consumer.

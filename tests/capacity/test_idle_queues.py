@@ -5,7 +5,7 @@ from pika import spec
 
 from capacity.connection import Connection
 from capacity.full_size import BOTH_LIMITS, BOTH_TOPOLOGIES, DEFAULT_LIMIT, LONG, scaled
-from capacity.steps import declare, drain, fill, uniform
+from capacity.steps import declare_queues, drain, publish_loads, uniform
 from support.memory import MIB
 from support.waiting import TIMEOUT
 
@@ -17,8 +17,8 @@ pytestmark = LONG
 @pytest.mark.parametrize(("count", "depth", "size"), [(600, 1, MIB), (5000, 12, 10_000)], ids=["1MiB", "10kB"])
 def test_the_fronts_of_idle_queues_raise_no_alarm(deploy, limit, nodes, count, depth, size):
     with deploy(limit, nodes) as deployment:
-        queues = declare(deployment, scaled(count))
-        drain(deployment, fill(deployment, uniform(queues, len(queues) * depth, size)), queues)
+        queues = declare_queues(deployment, scaled(count))
+        drain(deployment, publish_loads(deployment, uniform(queues, len(queues) * depth, size)), queues)
 
 
 def test_memory_is_returned_after_a_churn_of_exclusive_queues(deploy):

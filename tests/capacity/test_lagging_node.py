@@ -8,7 +8,7 @@ from capacity.full_size import BOTH_LIMITS, DEFAULT_LIMIT, LONG, scaled
 from capacity.ledger import Receipts
 from capacity.publisher import Publisher
 from capacity.scenarios import erase_third_node, twelve_publishers
-from capacity.steps import declare, fill, uniform
+from capacity.steps import declare_queues, publish_loads, uniform
 from support.memory import MIB
 from support.streams import OFFSET, STREAM
 
@@ -42,8 +42,8 @@ def test_a_node_is_rebuilt_from_nothing(deploy, limit):
 def test_a_replica_copies_a_stream_of_4_gb(deploy):
     with deploy(DEFAULT_LIMIT, nodes=3) as deployment:
         first, _, third = deployment.pods
-        streams = declare(deployment, 1, arguments=STREAM)
-        ledger = fill(deployment, uniform(streams, scaled(2_000_000), 2000))
+        streams = declare_queues(deployment, 1, arguments=STREAM)
+        ledger = publish_loads(deployment, uniform(streams, scaled(2_000_000), 2000))
         erase_third_node(deployment)
         third.start()
         deployment.start(Publisher(first, ledger).publish, uniform(streams, scaled(100_000), 2000))

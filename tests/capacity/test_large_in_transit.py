@@ -6,7 +6,7 @@ import pytest
 
 from capacity import holders
 from capacity.full_size import DEFAULT_LIMIT, LONG, SMALL_LIMIT
-from capacity.steps import declare, drain, fill, stall, uniform
+from capacity.steps import declare_queues, drain, publish_loads, stall, uniform
 from support.memory import MIB
 from support.node import Node
 from support.steps import depth
@@ -29,22 +29,22 @@ def add_bridges(pod, pairs, remote_end, protocol):
 )
 def test_bridges_wait_for_full_targets(deploy, remote_end, protocol, bridges, messages, size):
     with deploy(SMALL_LIMIT) as deployment:
-        sources, targets, pod = declare(deployment, bridges), declare(deployment, bridges, "target"), deployment.pod(0)
-        fill(deployment, uniform(sources, bridges * messages, size))
+        sources, targets, pod = declare_queues(deployment, bridges), declare_queues(deployment, bridges, "target"), deployment.pod(0)
+        publish_loads(deployment, uniform(sources, bridges * messages, size))
         pod.api.put("policies/%2F/full", pattern="^target", definition={"max-length": 1, "overflow": "reject-publish"})
         add_bridges(pod, zip(sources, targets, strict=True), remote_end, protocol)
         deployment.until(lambda: pod.api.get("memory")["holders"]["bridges"] > SMALL_LIMIT // 20, "the bridges have taken messages", 60)
         stall(deployment, 6)
-        others = declare(deployment, 1, "other")
-        drain(deployment, fill(deployment, uniform(others, 100, 100)), others)
+        others = declare_queues(deployment, 1, "other")
+        drain(deployment, publish_loads(deployment, uniform(others, 100, 100)), others)
         pod.api.delete("policies/%2F/full")
         deployment.until(lambda: all(pod.queue(target)["messages"] >= messages for target in targets), "all messages are moved", 300)
 
 
 def test_two_bridges_push_the_largest_messages(deploy, tmp_path):
     with closing(Node(tmp_path / "remote")) as remote, deploy(DEFAULT_LIMIT) as deployment:
-        sources, channel = declare(deployment, 2), remote.start().channel()
-        fill(deployment, uniform(sources, 4, 120 * MIB))
+        sources, channel = declare_queues(deployment, 2), remote.start().channel()
+        publish_loads(deployment, uniform(sources, 4, 120 * MIB))
         for source in sources:
             channel.queue_declare(source, durable=True)
             target = {"queue": source, "remote": {"urls": [f"amqp://guest:guest@127.0.0.1:{remote.port}"]}}
@@ -54,8 +54,8 @@ def test_two_bridges_push_the_largest_messages(deploy, tmp_path):
 
 def test_eight_consumers_get_the_largest_messages_at_once(deploy):
     with deploy(SMALL_LIMIT) as deployment:
-        queues = declare(deployment, 8)
-        ledgers = [fill(deployment, uniform([queue], 1, LARGEST)) for queue in queues]
+        queues = declare_queues(deployment, 8)
+        ledgers = [publish_loads(deployment, uniform([queue], 1, LARGEST)) for queue in queues]
 
         def consume(queue):
             channel = deployment.pod(0).channel()
@@ -70,9 +70,9 @@ def test_eight_consumers_get_the_largest_messages_at_once(deploy):
 
 def test_detached_sessions_leave_memory_for_other_consumers(deploy):
     with deploy(SMALL_LIMIT) as deployment:
-        queues, others = declare(deployment, 20), declare(deployment, 1, "other")
-        fill(deployment, uniform(queues, 20, 15 * MIB))
+        queues, others = declare_queues(deployment, 20), declare_queues(deployment, 1, "other")
+        publish_loads(deployment, uniform(queues, 20, 15 * MIB))
         for queue in queues:
             deployment.run(holders.hold, deployment.pod(0), holders.resumable, queue, 15 * MIB)
         assert "memory.limit" in deployment.pod(0).log()
-        drain(deployment, fill(deployment, uniform(others, 3, 15 * MIB)), others)
+        drain(deployment, publish_loads(deployment, uniform(others, 3, 15 * MIB)), others)

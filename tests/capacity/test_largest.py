@@ -8,7 +8,7 @@ from capacity.connection import Closed
 from capacity.full_size import BOTH_TOPOLOGIES, DEFAULT_LIMIT, LONG
 from capacity.ledger import CONFIRMED, REFUSED, Ledger
 from capacity.publisher import Publisher
-from capacity.steps import declare, drain, fill, uniform
+from capacity.steps import declare_queues, drain, publish_loads, uniform
 from support.memory import MIB
 
 pytestmark = LONG
@@ -42,7 +42,7 @@ def attempt(send, publisher, queue, size):
 
 def largest_accepted(deployment, send, size, window):
     """Lowers `size` to the limit that each refusal names, until one connection alone succeeds."""
-    queues, ledger = declare(deployment, 1, "probe"), Ledger()
+    queues, ledger = declare_queues(deployment, 1, "probe"), Ledger()
     while refusal := deployment.run(attempt, send, Publisher(deployment.pod(0), ledger, window), queues[0], size):
         limits = [number for number in map(int, re.findall(r"\d+", refusal.text)) if MIB < number < size]
         assert refusal.code == 406 and limits, f"the refusal must be error 406 and name the limit in bytes: {refusal}"
@@ -56,15 +56,15 @@ def test_four_connections_send_the_largest_message(deploy, nodes):
     with deploy(DEFAULT_LIMIT, nodes, permits_alarms=True) as deployment:
         size = largest_accepted(deployment, send_message, MESSAGE_SIZE, window=1)
         assert size >= (MESSAGE_SIZE if nodes == 1 else 32 * MIB)
-        queues = declare(deployment, 4)
+        queues = declare_queues(deployment, 4)
         # On three nodes, most of these messages pass through a node that does not lead their queue.
-        drain(deployment, fill(deployment, *(uniform([queue], 1, size) for queue in queues[1:] + queues[:1])), queues)
+        drain(deployment, publish_loads(deployment, *(uniform([queue], 1, size) for queue in queues[1:] + queues[:1])), queues)
 
 
 def test_two_publishers_of_100_mb_are_paused_and_not_disconnected(deploy):
     with deploy(DEFAULT_LIMIT, permits_alarms=True) as deployment:
-        queues = declare(deployment, 1)
-        drain(deployment, fill(deployment, uniform(queues, 2, 10**8), uniform(queues, 2, 10**8)), queues)
+        queues = declare_queues(deployment, 1)
+        drain(deployment, publish_loads(deployment, uniform(queues, 2, 10**8), uniform(queues, 2, 10**8)), queues)
 
 
 @BOTH_TOPOLOGIES
@@ -72,7 +72,7 @@ def test_four_connections_send_the_largest_transaction(deploy, nodes):
     with deploy(DEFAULT_LIMIT, nodes, permits_alarms=True) as deployment:
         size = largest_accepted(deployment, send_transaction, TRANSACTION_BYTES, window=None)
         assert size >= (TRANSACTION_BYTES if nodes == 1 else 32 * MIB)
-        queues, ledger = declare(deployment, 4), Ledger()
+        queues, ledger = declare_queues(deployment, 4), Ledger()
         publishers = [Publisher(deployment.pod(number + 1), ledger, window=None) for number in range(4)]
         for publisher, queue in zip(publishers, queues):
             deployment.start(attempt, send_transaction, publisher, queue, size)

@@ -13,7 +13,7 @@ from capacity.connection import Connection
 from capacity.full_size import BOTH_TOPOLOGIES, DEFAULT_LIMIT, LONG, SMALL_LIMIT, scaled
 from capacity.ledger import CONFIRMED, REFUSED, Ledger, Receipts
 from capacity.publisher import Publisher
-from capacity.steps import declare, drain, fill, uniform
+from capacity.steps import declare_queues, drain, publish_loads, uniform
 from support.client import Client
 from support.memory import MIB
 from support.mqtt import PUBACK
@@ -27,7 +27,7 @@ def collect_and_return(deployment, count, readings, commands, size):
     """All sessions share the readings, which have QoS 0. Each has its own commands, which have QoS 1."""
     sessions, ledger = devices.leave_sessions(deployment, count, "readings"), Ledger()
     load = chain(uniform(["readings"], readings, 10, is_persistent=False), uniform(sessions, count * commands, size))
-    deployment.run(devices.publish, deployment.pod(0), ledger.open_book(), load)
+    deployment.run(devices.publish_mqtt, deployment.pod(0), ledger.open_book(), load)
     assert ledger.count() == count * commands
     devices.bring_back(deployment, ledger, sessions)
 
@@ -55,8 +55,8 @@ def test_devices_that_publish_first_can_drain_during_an_alarm(deploy):
     with deploy(DEFAULT_LIMIT, permits_alarms=True, settings={"memory": memory}) as deployment:
         pod, sessions, commands = deployment.pod(0), devices.leave_sessions(deployment, 30), Ledger()
         # Each session has more messages than `mqtt.in_flight`, so it stands still unless its PUBACKs are read.
-        deployment.run(devices.publish, pod, commands.open_book(), uniform(sessions, 30 * 600, 100))
-        queues, ballast = declare(deployment, 1, durable=False), Ledger()
+        deployment.run(devices.publish_mqtt, pod, commands.open_book(), uniform(sessions, 30 * 600, 100))
+        queues, ballast = declare_queues(deployment, 1, durable=False), Ledger()
         # This publisher stays blocked, so it cannot be one of the clients that the deployment waits for.
         publisher = Publisher(pod, ballast)
         publishing = threading.Thread(target=publisher.publish, args=[uniform(queues, 64, MIB, is_persistent=False)], daemon=True)
@@ -89,8 +89,8 @@ def test_retained_messages_are_refused_before_they_raise_an_alarm(deploy):
         assert deployment.run(retain_until_refused) == QUOTA_EXCEEDED and ledger.count()
         deployment.check_alarms()
         pod.restart(signal.SIGTERM)
-        queues, receipts = declare(deployment, 1), Receipts(ledger, is_ordered=False)
-        drain(deployment, fill(deployment, uniform(queues, 100, MIB)), queues)
+        queues, receipts = declare_queues(deployment, 1), Receipts(ledger, is_ordered=False)
+        drain(deployment, publish_loads(deployment, uniform(queues, 100, MIB)), queues)
         with devices.connect(pod) as client:
             assert client.subscribe("images/#") == [1]
             while receipts.count < ledger.count():

@@ -11,7 +11,7 @@ from pika import spec
 
 from capacity.connection import Connection, method_frame
 from capacity.full_size import BOTH_TOPOLOGIES, LONG, SMALL_LIMIT
-from capacity.steps import declare, drain, fill, uniform
+from capacity.steps import declare_queues, drain, publish_loads, uniform
 from support.client import Client
 from support.waiting import until
 
@@ -19,7 +19,7 @@ pytestmark = LONG
 
 
 def bind_to_fanout(deployment, count, arguments=None):
-    queues = declare(deployment, count, arguments=arguments)
+    queues = declare_queues(deployment, count, arguments=arguments)
     with Connection(deployment.pod(0)) as connection:
         connection.call_all(spec.Queue.Bind(queue=queue, exchange="amq.fanout") for queue in queues)
     return queues
@@ -79,7 +79,7 @@ def test_a_wide_transaction_is_recovered_after_a_crash(deploy, nodes, is_complet
 @pytest.mark.parametrize(("count", "messages", "size"), [(500, 30, 60_000), (20, 2, 20_000_000)])
 def test_many_queues_dead_letter_at_once(deploy, count, messages, size):
     with deploy(SMALL_LIMIT) as deployment:
-        dead = declare(deployment, 1, "dead")
+        dead = declare_queues(deployment, 1, "dead")
         bind_to_fanout(deployment, count, {"x-message-ttl": 5000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead[0]})
         deployment.run(broadcast, deployment.pod(0), messages, size)
         await_depth(deployment, dead, count * messages)
@@ -87,10 +87,10 @@ def test_many_queues_dead_letter_at_once(deploy, count, messages, size):
 
 def test_a_worker_leaves_with_large_messages_that_become_dead_letters(deploy):
     with deploy(SMALL_LIMIT) as deployment:
-        dead = declare(deployment, 1, "dead")
+        dead = declare_queues(deployment, 1, "dead")
         arguments = {"x-queue-type": "quorum", "x-delivery-limit": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead[0]}
-        queues = declare(deployment, 40, arguments=arguments)
-        fill(deployment, uniform(queues, 80, 8_000_000))
+        queues = declare_queues(deployment, 40, arguments=arguments)
+        publish_loads(deployment, uniform(queues, 80, 8_000_000))
         worker = deployment.pod(0).channel()
         for queue in queues * 2:
             assert worker.basic_get(queue)[0]
@@ -102,8 +102,8 @@ def test_1500_connections_publish_at_once(deploy):
     _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     with deploy(SMALL_LIMIT) as deployment:
-        queues = declare(deployment, 10)
-        drain(deployment, fill(deployment, *(uniform(queues, 2, 500_000) for _ in range(1500))), queues)
+        queues = declare_queues(deployment, 10)
+        drain(deployment, publish_loads(deployment, *(uniform(queues, 2, 500_000) for _ in range(1500))), queues)
 
 
 @pytest.mark.parametrize(
@@ -117,8 +117,8 @@ def test_eight_operators_look_at_large_messages(deploy, route, size, options):
             statuses.append(status)
 
     with deploy(SMALL_LIMIT) as deployment:
-        queues, statuses = declare(deployment, 1), []
-        ledger = fill(deployment, uniform(queues, 12, size))
+        queues, statuses = declare_queues(deployment, 1), []
+        ledger = publish_loads(deployment, uniform(queues, 12, size))
         for _ in range(8):
             deployment.start(look)
         deployment.finish()
@@ -131,8 +131,8 @@ def test_eight_operators_look_at_large_messages(deploy, route, size, options):
 )
 def test_many_consumers_stop_reading(deploy, nodes, count, consumers, messages, size):
     with deploy(SMALL_LIMIT, nodes) as deployment:
-        queues, others = declare(deployment, count), declare(deployment, 1, "other")
-        ledger, pod = fill(deployment, uniform(queues, messages, size)), deployment.pod(1)
+        queues, others = declare_queues(deployment, count), declare_queues(deployment, 1, "other")
+        ledger, pod = publish_loads(deployment, uniform(queues, messages, size)), deployment.pod(1)
         with Connection(pod) as stalled:
             frames = [method_frame(spec.Basic.Consume(queue=queue, nowait=True)) for queue in queues * consumers]
             stalled.socket.settimeout(30)
@@ -141,5 +141,5 @@ def test_many_consumers_stop_reading(deploy, nodes, count, consumers, messages, 
             # Queues send more once consumers have stalled for a second, so the stall itself is the load.
             end = time.monotonic() + 6
             deployment.until(lambda: time.monotonic() > end, "the consumers have stalled for 6 s")
-            drain(deployment, fill(deployment, uniform(others, 100, 100)), others)
+            drain(deployment, publish_loads(deployment, uniform(others, 100, 100)), others)
         drain(deployment, ledger, queues)

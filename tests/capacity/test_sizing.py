@@ -7,7 +7,7 @@ import pytest
 from pika import spec
 
 from capacity.connection import Connection
-from capacity.steps import declare, drain, fill, uniform
+from capacity.steps import declare_queues, drain, publish_loads, uniform
 
 pytestmark = pytest.mark.long
 CONNECTIONS, QUEUES, INDEXED = 3000, 9000, 500_000
@@ -19,9 +19,9 @@ def test_the_limit_of_the_formula_is_enough(deploy, nodes, base, per_queue):
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     limit = 2 * (base + 20_000 * CONNECTIONS + per_queue * QUEUES + 100 * INDEXED)
     with deploy(limit, nodes) as deployment, ExitStack() as connections:
-        queues = declare(deployment, QUEUES)
-        indexed = declare(deployment, 1, "priorities", arguments={"x-max-priority": 5})
+        queues = declare_queues(deployment, QUEUES)
+        indexed = declare_queues(deployment, 1, "priorities", arguments={"x-max-priority": 5})
         for _ in range(CONNECTIONS):
             connections.enter_context(Connection(deployment.pods[0])).call_all([spec.Basic.Qos(prefetch_count=1)])
-        ledger = fill(deployment, uniform(indexed, INDEXED, 100), uniform(queues, 10 * QUEUES, 5000))
+        ledger = publish_loads(deployment, uniform(indexed, INDEXED, 100), uniform(queues, 10 * QUEUES, 5000))
         drain(deployment, ledger, indexed + queues)

@@ -7,7 +7,7 @@ from pika import spec
 
 from capacity.connection import Connection, method_frame
 from capacity.full_size import DEFAULT_LIMIT, LONG, SMALL_LIMIT
-from capacity.steps import declare, drain, fill, stall, uniform
+from capacity.steps import declare_queues, drain, publish_loads, stall, uniform
 from support.memory import MIB
 from support.raw import BODY, HEADER, encode_frame
 from support.steps import depth
@@ -40,8 +40,8 @@ def test_dead_letters_wait_for_a_queue_that_keeps_them_in_memory(deploy):
 
 def test_45_workers_get_large_messages_from_a_cluster_at_once(deploy):
     with deploy(DEFAULT_LIMIT, 3) as deployment:
-        (queue,), workers = declare(deployment, 1), 45
-        fill(deployment, uniform([queue], workers, 16 * MIB))
+        (queue,), workers = declare_queues(deployment, 1), 45
+        publish_loads(deployment, uniform([queue], workers, 16 * MIB))
         together = threading.Barrier(workers)
 
         def work(channel):
@@ -57,9 +57,9 @@ def test_45_workers_get_large_messages_from_a_cluster_at_once(deploy):
 
 def test_slow_readers_of_a_stream_do_not_each_hold_its_next_large_message(deploy):
     with deploy(SMALL_LIMIT) as deployment:
-        (stream,), readers = declare(deployment, 1, arguments={"x-queue-type": "stream"}), 40
+        (stream,), readers = declare_queues(deployment, 1, arguments={"x-queue-type": "stream"}), 40
         sizes = [100, 100, 8 * MIB] * 2
-        fill(deployment, [(stream, size, True) for size in sizes])
+        publish_loads(deployment, [(stream, size, True) for size in sizes])
         together = threading.Barrier(readers, timeout=4 * TIMEOUT)
 
         def read(channel):
@@ -106,7 +106,7 @@ def test_deduplication_ids_do_not_raise_the_alarm(deploy):
     with deploy(SMALL_LIMIT) as deployment:
         pod, arguments = deployment.pod(0), {"x-deduplication-window": 3_600_000, "x-max-length": 10}
         channel = pod.channel(confirms=False)
-        for queue in declare(deployment, 40, arguments=arguments):
+        for queue in declare_queues(deployment, 40, arguments=arguments):
             channel.queue_bind(queue, "amq.fanout")
 
         def publish():
@@ -119,5 +119,5 @@ def test_deduplication_ids_do_not_raise_the_alarm(deploy):
 
         assert deployment.run(publish) == 0
         deployment.until(lambda: "ids_forgotten" in [it["code"] for it in pod.api.get("findings")], "the finding", TIMEOUT)
-        others = declare(deployment, 1, "other")
-        drain(deployment, fill(deployment, uniform(others, 1000, 1000)), others)
+        others = declare_queues(deployment, 1, "other")
+        drain(deployment, publish_loads(deployment, uniform(others, 1000, 1000)), others)

@@ -2,8 +2,8 @@
 
 import pika
 
-from cluster.members import PERSISTENT
 from support.client import Client
+from support.publishing import PERSISTENT
 from support.steps import channel_refused, get_bodies, get_one
 
 # The last body needs several records.

@@ -8,7 +8,7 @@ from collections import Counter
 import pika
 
 from cluster.counting import WINDOW, Client
-from cluster.members import PERSISTENT
+from support.publishing import PERSISTENT
 
 
 class AuditedClient(Client):

@@ -10,8 +10,8 @@ from contextlib import contextmanager
 
 import pika
 
-from cluster.members import PERSISTENT
 from support.node import Node, binary
+from support.publishing import PERSISTENT
 from support.steps import Inbox, depth
 from support.waiting import TIMEOUT, until
 

@@ -7,8 +7,8 @@ from contextlib import nullcontext
 
 import pika
 
-from cluster.members import PERSISTENT
 from cluster.network import inside
+from support.publishing import PERSISTENT
 from support.waiting import until
 
 # A publisher sends up to BURST messages each TICK seconds, and has at most WINDOW without an answer.

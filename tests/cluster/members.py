@@ -8,14 +8,11 @@ import urllib.error
 import urllib.request
 from contextlib import ExitStack
 
-import pika
-
 from support.client import Client
 from support.memory import DEFAULT_POD
 from support.node import Node, Nodes, binary
 from support.waiting import TIMEOUT, until
 
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
 PORT_BLOCK = 100
 
 

@@ -4,7 +4,7 @@ import contextlib
 
 import pika
 
-from cluster.members import PERSISTENT
+from support.publishing import PERSISTENT
 from support.waiting import until
 
 MIB = 1 << 20

@@ -7,10 +7,11 @@ from contextlib import suppress
 import pika
 import pytest
 
-from cluster.members import PERSISTENT, start, together
+from cluster.members import start, together
 from cluster.replicas import are_current
 from support.client import Client
 from support.delays import DELAY, HOUR, send
+from support.publishing import PERSISTENT, publish
 from support.steps import Inbox, channel_refused, connection_refused, consumers, depth, get_one, is_empty, wait_depth
 from support.waiting import pump_until, until
 
@@ -33,12 +34,6 @@ def bring_back(nodes):
     together(*nodes)
 
 
-def publish(node, *bodies, properties=PERSISTENT):
-    channel = node.channel()
-    for body in bodies:
-        channel.basic_publish("", "far", body, properties)
-
-
 @pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL], ids=["stopped", "killed"])
 def test_a_consumer_continues_after_each_restart_of_its_queues_node(nodes, how):
     channel = nodes[0].channel()
@@ -48,7 +43,7 @@ def test_a_consumer_continues_after_each_restart_of_its_queues_node(nodes, how):
         if number > 0:
             take_down(nodes, how)
             bring_back(nodes)
-        publish(nodes[1], str(number), "next")
+        publish(nodes[1].channel(), "far", str(number), "next", delivery_mode=2)
         assert inbox.wait(2 * number + 1)[-1] == str(number).encode()
         assert depth(channel, "far") == 1, "the prefetch limit applies"
         channel.basic_ack(inbox.messages[-1].method.delivery_tag)
@@ -99,7 +94,7 @@ def test_a_publish_without_confirms_closes_its_channel_if_it_was_on_its_way_to_t
 
 
 def test_a_client_declares_binds_and_subscribes_while_the_node_is_down(nodes):
-    publish(nodes[2], "before")
+    publish(nodes[2].channel(), "far", "before", delivery_mode=2)
     take_down(nodes)
     channel = nodes[0].channel()
     channel.queue_declare("far", durable=True)
@@ -122,7 +117,7 @@ def test_a_subscription_that_waits_for_a_silent_node_outlasts_its_death(nodes):
     take_down(nodes)
     pump_until(channel.connection, lambda: replies, "basic.consume-ok")
     bring_back(nodes)
-    publish(nodes[1], "after")
+    publish(nodes[1].channel(), "far", "after", delivery_mode=2)
     assert pump_until(channel.connection, lambda: bodies) == [b"after"]
 
 
@@ -136,13 +131,13 @@ def test_the_consumer_of_a_transient_queue_is_disconnected_so_that_it_declares_a
 
 def test_a_stale_acknowledgement_settles_no_other_message(nodes):
     # The restart loses this transient message, and the queue gives its sequence to the next one.
-    publish(nodes[1], "lost", properties=None)
+    publish(nodes[1].channel(), "far", "lost")
     channel = nodes[0].channel()
     inbox = Inbox(channel, "far")
     inbox.wait(1)
     take_down(nodes)
     bring_back(nodes)
-    publish(nodes[1], "held", "acknowledged")
+    publish(nodes[1].channel(), "far", "held", "acknowledged", delivery_mode=2)
     assert inbox.wait(3) == [b"lost", b"held", b"acknowledged"]
     for index in (0, 2):
         channel.basic_ack(inbox.messages[index].method.delivery_tag)
@@ -152,7 +147,7 @@ def test_a_stale_acknowledgement_settles_no_other_message(nodes):
 
 
 def test_a_transaction_does_not_commit_without_its_stale_acknowledgement(nodes):
-    publish(nodes[1], "job")
+    publish(nodes[1].channel(), "far", "job", delivery_mode=2)
     nodes[2].channel().queue_declare("results", durable=True)
     channel = nodes[0].channel(confirms=False)
     channel.tx_select()
@@ -204,7 +199,7 @@ def test_the_queue_of_a_node_that_is_down_can_be_unbound(nodes):
 
 
 def test_an_administrator_deletes_the_queue_of_a_node_that_is_down(nodes):
-    publish(nodes[2], "deleted")
+    publish(nodes[2].channel(), "far", "deleted", delivery_mode=2)
     take_down(nodes)
     inbox = Inbox(nodes[0].channel(), "far")
     with channel_refused(404):
@@ -226,7 +221,7 @@ def rows(output):
 def test_forget_names_the_queues_that_it_deletes(nodes):
     nodes[1].channel().queue_declare("kept", durable=True)
     nodes[2].channel().queue_bind("far", "amq.topic", "orders")
-    publish(nodes[2], "one", "two")
+    publish(nodes[2].channel(), "far", "one", "two", delivery_mode=2)
     until(lambda: nodes[0].api.get("queues/%2F/far")["messages"] == 2, "c1 has the count")
     take_down(nodes)
     assert rows(nodes[0].ctl("forget", "c3", "--discard-messages")) == [["/", "far", "2", "1", "false", "-"]]

@@ -8,10 +8,11 @@ import pika
 import pytest
 
 from cluster.adopting import ANN, check_furnished, furnish, hand_over
-from cluster.members import PERSISTENT, free_address, start, together
+from cluster.members import free_address, start, together
 from support import provided
 from support.client import Client
 from support.node import Node
+from support.publishing import PERSISTENT
 from support.steps import get_one
 from support.waiting import until
 

@@ -7,8 +7,9 @@ import pytest
 
 from cluster.adopting import check_furnished, furnish, hand_over
 from cluster.backups import LOCAL, Load, as_single_broker, contents, everywhere, merge
-from cluster.members import PERSISTENT, Members, start, together
+from cluster.members import Members, start, together
 from support.node import Node
+from support.publishing import PERSISTENT
 from support.steps import depth, get_one
 from support.waiting import until
 

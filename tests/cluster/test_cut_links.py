@@ -8,9 +8,10 @@ import time
 
 import pytest
 
-from cluster.members import PERSISTENT, start, together
+from cluster.members import start, together
 from cluster.network import Network
 from cluster.replicas import are_current
+from support.publishing import PERSISTENT
 from support.waiting import until
 
 pytestmark = pytest.mark.long

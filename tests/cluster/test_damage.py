@@ -8,11 +8,12 @@ import pika
 import pytest
 
 from cluster.backups import merge
-from cluster.members import PERSISTENT, start, together
+from cluster.members import start, together
 from cluster.replicas import are_current, leader_of
 from support.backups import Backups
 from support.disks import damage, damage_record, journal_files, pages_of_replicas
 from support.node import Node
+from support.publishing import PERSISTENT
 from support.steps import Inbox, get_bodies, is_empty
 from support.waiting import until
 

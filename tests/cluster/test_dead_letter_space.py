@@ -2,10 +2,11 @@
 
 import pytest
 
-from cluster.members import PERSISTENT, start, together
+from cluster.members import start, together
 from cluster.replicas import are_current
 from cluster.small_volumes import MIB, declare_subscribers, on_small_volume, publish_until_stopped, purge_and_resume
 from shop.deployments import SingleNode
+from support.publishing import PERSISTENT
 from support.waiting import until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]

@@ -28,7 +28,7 @@ def nodes(members):
     return nodes
 
 
-def fill(node):
+def add_delayed_messages(node):
     """Adds a retry, and the numbers. Every other number is due within seconds, and a message that waits follows each."""
     channel = node.channel()
     send(channel, "q", "retried")
@@ -54,14 +54,14 @@ def test_delays_survive_the_leader(nodes):
     nodes[0].channel().queue_declare("q", durable=True, arguments=RETRY | {"x-queue-type": "quorum"})
     name = until(lambda: leader_of(nodes[0], "q"))
     leader, publisher, consumer = sorted(nodes, key=lambda node: node.name != name)
-    fill(publisher)
+    add_delayed_messages(publisher)
     leader.kill()
     check(consumer)
 
 
 def test_delays_survive_a_move_and_a_backup(members, nodes):
     nodes[0].channel().queue_declare("q", durable=True, arguments=RETRY)
-    fill(nodes[1])
+    add_delayed_messages(nodes[1])
     nodes[0].ctl("replicate", "q")
     assert "group" in nodes[0].queue("q")
     nodes[0].ctl("backup", members.folder / "backup")
@@ -74,7 +74,7 @@ def test_delays_reach_a_replica_by_a_snapshot(nodes):
     c1, c2, c3 = nodes
     channel = c1.channel()
     channel.queue_declare("q", durable=True, arguments=RETRY | {"x-queue-type": "quorum"})
-    fill(c1)
+    add_delayed_messages(c1)
     c3.kill()
     for _ in range(100):
         send(channel, "q", "x" * 200_000, {DELAY: HOUR})
@@ -120,7 +120,7 @@ def test_delays_are_refused_until_all_nodes_are_upgraded(members):
 def test_a_message_that_is_cancelled_as_it_becomes_due_is_delivered_or_cancelled_but_not_both(nodes):
     nodes[0].channel().queue_declare("q", durable=True, arguments=RETRY | {"x-queue-type": "quorum"})
     path, other = "queues/%2F/q", nodes[1]
-    fill(other)
+    add_delayed_messages(other)
     cancelled = transfer(other.api, f"{path}/discard", state="delayed", due_before=now() + 60_000)
     assert transfer(nodes[2].api, f"{path}/deliver", body_contains="retried") == 1
     assert transfer(nodes[0].api, f"{path}/discard", state="delayed", body_contains="waiting") == len(NUMBERS)

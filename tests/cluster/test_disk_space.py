@@ -11,10 +11,11 @@ import pika
 import pytest
 
 from capacity.connection import Connection
-from cluster.members import PERSISTENT, start, together
+from cluster.members import start, together
 from cluster.replicas import are_current
 from cluster.small_volumes import MIB, declare_subscribers, on_small_volume, publish_until_stopped, purge_and_resume
 from shop.deployments import SingleNode
+from support.publishing import PERSISTENT
 from support.steps import get_one
 from support.streams import STREAM
 from support.waiting import until

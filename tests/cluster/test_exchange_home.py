@@ -7,8 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pika
 import pytest
 
-from cluster.members import PERSISTENT, Members, start, together
+from cluster.members import Members, start, together
 from support.node import binary
+from support.publishing import PERSISTENT
 from support.steps import Inbox, depth, get_one, is_empty
 from support.waiting import TIMEOUT, until
 
@@ -17,7 +18,7 @@ def home_first(nodes):
     return sorted(nodes, key=lambda node: node.status()["run"])
 
 
-def declare(node, exchange):
+def declare_sequenced(node, exchange):
     """Only AMQP 0-10 has these settings."""
     command = [binary(), "config", "-b", f"guest/guest@127.0.0.1:{node.port}", "add", "exchange", "topic", exchange, "--sequence", "--ive"]
     subprocess.run(command, check=True, timeout=TIMEOUT)
@@ -43,7 +44,7 @@ def nodes(tmp_path_factory):
 
 @pytest.fixture
 def exchange(nodes, name):
-    return declare(nodes[1], name)
+    return declare_sequenced(nodes[1], name)
 
 
 def test_all_subscribers_see_one_sequence_from_where_they_come_in(nodes, exchange):
@@ -131,7 +132,7 @@ def test_a_node_without_memory_slows_publishers_down_through_the_home(members):
         node.settings["memory"] = {"page_out_above": "16 MiB", "stop_publishers_above": "16 MiB", "spill_transient": False}
     _, source, target = home_first(together(*start(*planned)))
     publisher, consumer, count = source.channel(confirms=False), target.channel(), 80
-    queue = bound(consumer, declare(source, "news"))
+    queue = bound(consumer, declare_sequenced(source, "news"))
     with ThreadPoolExecutor() as threads:
         threads.submit(lambda: [publisher.basic_publish("news", "k", bytes(1 << 20)) for _ in range(count)])
         try:
@@ -148,7 +149,7 @@ def test_a_node_without_memory_slows_publishers_down_through_the_home(members):
 def test_the_next_node_begins_anew_when_the_home_is_given_up(members):
     home, heir, third = home_first(members.started(3, node_timeout="3 s"))
     channel = third.channel()
-    queue = bound(channel, declare(heir, "news"), durable=True)
+    queue = bound(channel, declare_sequenced(heir, "news"), durable=True)
     channel.basic_publish("news", "k", "before", PERSISTENT)
     home.pause()
     with pytest.raises(pika.exceptions.NackError):
@@ -165,7 +166,7 @@ def test_the_next_node_begins_anew_when_the_home_is_given_up(members):
 def test_without_a_majority_nobody_takes_over(members):
     home, other = home_first(members.started(2))
     channel = other.channel()
-    queue = bound(channel, declare(other, "news"))
+    queue = bound(channel, declare_sequenced(other, "news"))
     home.kill()
     with pytest.raises(pika.exceptions.NackError):
         channel.basic_publish("news", "k", "refused")
@@ -179,7 +180,7 @@ def test_without_a_majority_nobody_takes_over(members):
 def test_a_home_that_catches_up_by_a_snapshot_keeps_its_histories(members):
     home, other, third = home_first(members.started(3, node_timeout="300 s"))
     channel = other.channel()
-    channel.basic_publish(declare(other, "news"), "k", "before")
+    channel.basic_publish(declare_sequenced(other, "news"), "k", "before")
     channel.queue_declare("late")
     home.pause()
     until(lambda: other.status()["leader"] not in (None, home.name) and other.states()[home.name] == "silent", "it is missed")

@@ -6,7 +6,8 @@ import signal
 import pika
 import pytest
 
-from cluster.members import PERSISTENT, check_flow, free_address, start, together
+from cluster.members import check_flow, free_address, start, together
+from support.publishing import PERSISTENT
 from support.steps import Inbox, channel_refused, depth, get_bodies, get_one, is_empty
 from support.waiting import pump_until, until
 

@@ -6,8 +6,9 @@ import signal
 import pika
 import pytest
 
-from cluster.members import PERSISTENT, start, together
+from cluster.members import start, together
 from cluster.replicas import are_current
+from support.publishing import PERSISTENT
 from support.steps import Inbox, get_bodies, is_empty
 from support.waiting import pump_until, until
 

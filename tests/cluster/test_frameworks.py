@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from cluster.members import PERSISTENT, together
+from cluster.members import together
 from support import ROOT, provided, qpid_clients
+from support.publishing import PERSISTENT
 from support.steps import consumers
 from support.waiting import TIMEOUT, until
 

@@ -14,8 +14,9 @@ from cluster.backups import as_single_broker
 from cluster.members import start, together
 from cluster.replicas import are_current, fail_over, leader_first, leader_of
 from support.delays import send
-from support.jobs import SETTLEMENTS, acknowledge_late, arguments, count_attempts, declare, replace_job_by_successor, submit, take_all
+from support.jobs import SETTLEMENTS, acknowledge_late, count_attempts, replace_job_by_successor, submit, take_all
 from support.messages import transfer
+from support.publishing import arguments, declare
 from support.steps import Inbox, depth, get_one, wait_depth
 from support.waiting import pump_until, until
 

@@ -14,8 +14,8 @@ from pika.frame import Body, Header, Method
 from cluster.members import start, together
 from cluster.replicas import are_current, fail_over
 from support.delays import send
-from support.jobs import declare
 from support.processes import peak_memory
+from support.publishing import declare
 from support.steps import depth
 from support.waiting import until
 
@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 BACKLOG = int(os.environ.get("FAIRLEAD_TENANT_MESSAGES", "50000"))
 
 
-def fill(node):
+def publish_backlog(node):
     """Publishes in confirmed batches of 1,000. It writes encoded frames to pika's socket, because pika would take minutes."""
     channel, confirmed, body = node.channel(confirms=False), node.channel(), b"x" * 10_000
     properties = pika.BasicProperties(delivery_mode=2, headers={"tenant": "large"})
@@ -73,7 +73,7 @@ def check(stage, node, processes, most_deliveries=200):
 @pytest.mark.parametrize("argument", ["fair_key", "group_key"])
 def test_a_single_broker_before_and_after_a_crash(node, argument):
     declare(node, **{argument: "tenant"})
-    fill(node)
+    publish_backlog(node)
     # Message groups promise the bound on memory, but no turns.
     most_deliveries = 200 if argument == "fair_key" else BACKLOG
     assert check(argument, node, [node], most_deliveries) <= 150
@@ -86,7 +86,7 @@ def test_a_cluster_after_a_failover(members):
     together(*start(*nodes))
     until(lambda: are_current(nodes), pause=0.05)
     declare(nodes[0], fair_key="tenant", queue_type="quorum")
-    fill(nodes[0])
+    publish_backlog(nodes[0])
     assert check("replicated", nodes[0], nodes) <= 200
     survivors = fail_over(nodes)
     assert check("after a failover", survivors[0], survivors) <= 200

@@ -13,8 +13,8 @@ from pika.frame import Body, Header, Method
 
 from cluster.members import start, together
 from cluster.replicas import are_current, leader_first, leader_of
-from support.jobs import declare
 from support.processes import peak_memory
+from support.publishing import declare
 from support.steps import depth
 from support.streams import Reader, append
 from support.waiting import until

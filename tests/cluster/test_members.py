@@ -8,8 +8,9 @@ import pika
 import pytest
 
 from cluster.auditing import Consumer, Publisher
-from cluster.members import PERSISTENT, free_address, start, together
+from cluster.members import free_address, start, together
 from cluster.replicas import are_current
+from support.publishing import PERSISTENT
 from support.steps import get_one
 from support.waiting import until
 

@@ -9,7 +9,8 @@ import pytest
 from cluster.members import Members, start, together
 from support.client import Client
 from support.memory import GIB, MemoryLimit
-from support.messages import browse, download, fill, numbers, pages, transfer
+from support.messages import browse, download, numbers, pages, transfer
+from support.publishing import fill
 from support.waiting import until
 
 KINDS = pytest.mark.parametrize("kind", [{}, {"x-queue-type": "quorum"}], ids=["local", "replicated"])

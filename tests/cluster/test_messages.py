@@ -5,7 +5,7 @@ import random
 import pika
 import pytest
 
-from cluster.members import PERSISTENT
+from support.publishing import PERSISTENT
 from support.steps import Inbox, channel_refused, depth, get_bodies, get_one, is_empty, wait_depth
 from support.waiting import pump_until
 

@@ -11,10 +11,11 @@ import pytest
 
 from cluster.adopting import check_furnished, furnish, hand_over
 from cluster.auditing import Consumer, Publisher
-from cluster.members import PERSISTENT, free_address, start, together
+from cluster.members import free_address, start, together
 from cluster.replicas import are_current
 from support import provided
 from support.node import Node, binary
+from support.publishing import PERSISTENT
 from support.steps import depth, get_bodies, get_one, is_empty
 from support.waiting import until
 
@@ -49,7 +50,7 @@ def all_have_moved(node):
     return (status["moving_queues"], status["local_durable_queues"]) == (0, 0)
 
 
-def fill(node, queue, count, size):
+def add_backlog(node, queue, count, size):
     """Adds numbered messages without waiting for each confirm."""
     with node.connect() as connection:
         channel = connection.channel()
@@ -171,10 +172,10 @@ def test_flags_counts_and_expiry_times_move_with_their_messages(nodes):
 def test_a_paged_backlog_moves_in_order_with_its_flags_and_in_little_memory(nodes):
     c1, c2, _ = nodes
     c1.channel().queue_declare("q", durable=True)
-    fill(c1, "q", 30_000, 2000)
+    add_backlog(c1, "q", 30_000, 2000)
     c1.restart(signal.SIGKILL)
     together(*nodes)
-    fill(c1, "q", 5000, 2000)
+    add_backlog(c1, "q", 5000, 2000)
     c2.ctl("replicate")
     assert c2.queue("q")["memory"] < 1 << 20
     assert drain(c2, "q") == [(number, True) for number in range(30_000)] + [(number, False) for number in range(5000)]
@@ -288,7 +289,7 @@ def test_a_kill_in_any_phase_loses_nothing(nodes, phase, victim):
     for queue in ("backlog", "busy"):
         channel.queue_declare(queue, durable=True)
         channel.queue_bind(queue, "amq.direct", queue)
-    fill(owner, "backlog", 1500, 4000)
+    add_backlog(owner, "backlog", 1500, 4000)
     # The owner node waits for this delivery before the queues close, which makes the first phases last.
     get_one(watched.channel(), "backlog", auto_ack=False)
     with audited([watched, other, owner], ["busy"]) as (_, _, check):
@@ -334,7 +335,7 @@ def test_the_other_nodes_reopen_the_queue_of_an_owner_that_hangs(nodes):
 def test_removing_a_node_moves_its_queues(members, nodes):
     c1, _, c3 = nodes
     c3.channel().queue_declare("alone", durable=True, arguments=LOCAL)
-    fill(c3, "alone", 100, 100)
+    add_backlog(c3, "alone", 100, 100)
     c3.channel().queue_declare("busy", durable=True)
     together(*nodes, members.one("c4", {**c3.section["peers"], "c4": free_address()}).start())
     with audited(nodes[:2], ["busy"]) as (publishers, _, check):
@@ -370,7 +371,7 @@ def test_a_cluster_of_the_earlier_release_converts_its_queues_under_load(members
     for node in together(*start(*nodes)):
         for queue in (node.name, f"{node.name}.backlog"):
             node.channel().queue_declare(queue, durable=True)
-        fill(node, f"{node.name}.backlog", 2000, 2000)
+        add_backlog(node, f"{node.name}.backlog", 2000, 2000)
     for node in nodes:
         node.terminate()
         node.binary = binary()

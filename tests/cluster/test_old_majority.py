@@ -8,20 +8,15 @@ import time
 
 import pytest
 
-from cluster.members import PERSISTENT, start, together
+from cluster.members import start, together
 from cluster.replicas import are_current
 from support.node import Node, binary
+from support.publishing import publish
 from support.steps import get_bodies
 from support.waiting import TIMEOUT, until
 
 BODIES = [str(number).encode() for number in range(30)]
 ADVICE = ("old copies", "newest data", "do not replace this disk", "journal salvage --replicated")
-
-
-def publish(node, bodies):
-    channel = node.channel()
-    for body in bodies:
-        channel.basic_publish("", "orders", body, PERSISTENT)
 
 
 def fairlead(*arguments, text=None):
@@ -44,14 +39,14 @@ def await_quiet_metadata(node):
 def go_back(intact, others, declares):
     """Leaves `others` running with the first of `BODIES`, and `intact` stopped with all of them."""
     intact.channel().queue_declare("orders", durable=True)
-    publish(intact, BODIES[:1])
+    publish(intact.channel(), "orders", *BODIES[:1], delivery_mode=2)
     until(lambda: are_current([intact, *others]), "all replicas are current")
     await_quiet_metadata(intact)
     for node in others:
         node.pause()
         subprocess.run(["cp", "-a", node.folder / "data", node.folder / "copy"], check=True)
         node.process.send_signal(signal.SIGCONT)
-    publish(intact, BODIES[1:])
+    publish(intact.channel(), "orders", *BODIES[1:], delivery_mode=2)
     for number in range(20 * declares):
         intact.api.put(f"exchanges/%2F/e{number}", type="direct")
     for node in (intact, *others):
@@ -68,7 +63,7 @@ def test_the_intact_node_says_what_happened_and_its_messages_are_rescued(members
     c1, c2, c3 = members.started(3)
     go_back(c1, [c2, c3], declares=case == "metadata")
     newer = [b"newer"] * (100 if case in ("long log", "snapshot") else 0)
-    publish(c2, newer)
+    publish(c2.channel(), "orders", *newer, delivery_mode=2)
     if case == "snapshot":
         # A restart discards the applied entries, so the leader can only send a snapshot.
         c2.kill()

@@ -5,8 +5,9 @@ from collections import Counter
 import pytest
 from pika.exceptions import ChannelClosedByBroker
 
-from cluster.members import PERSISTENT, Members, start, together
+from cluster.members import Members, start, together
 from cluster.replicas import are_current, are_led_as_preferred, leader_of
+from support.publishing import PERSISTENT
 from support.steps import get_one
 from support.waiting import until
 

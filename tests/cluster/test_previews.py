@@ -4,8 +4,9 @@ import pika
 import pytest
 
 from cluster.members import Members, start, together
-from support.messages import fill, numbers
+from support.messages import numbers
 from support.previews import Previewed, check_a_grown_queue_is_not_deleted, check_only_counted_messages_are_taken
+from support.publishing import fill
 from support.waiting import until
 
 KINDS = pytest.mark.parametrize("kind", ["classic", "quorum"])

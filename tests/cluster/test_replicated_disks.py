@@ -10,10 +10,11 @@ import pika
 import pytest
 
 from cluster.backups import as_single_broker
-from cluster.members import PERSISTENT, start, together
+from cluster.members import start, together
 from cluster.replicas import are_current, leader_of
 from support.disks import damage, hanging_disk, journal_files
 from support.processes import peak_memory
+from support.publishing import PERSISTENT
 from support.steps import get_bodies, get_one
 from support.waiting import pump_until, until
 
@@ -27,7 +28,7 @@ def body(number, size):
     return f"<message {number}>".encode().ljust(size, b".")
 
 
-def publish(channel, numbers, size=1000):
+def publish_labelled(channel, numbers, size=1000):
     for number in numbers:
         channel.basic_publish("", "q", body(number, size), PERSISTENT)
 
@@ -42,7 +43,7 @@ def consume(channel, numbers, size=1000):
 
 def pass_through(channel, mebibytes):
     for number in range(mebibytes):
-        publish(channel, [number], MIB)
+        publish_labelled(channel, [number], MIB)
         consume(channel, [number], MIB)
 
 
@@ -70,7 +71,7 @@ def check_replica(node, others, numbers, size=1000):
     assert get_one(channel, "q").body == b"end"
 
 
-def fill(path):
+def fill_disk(path):
     """Writes a file until its file system is full."""
     with open(path, "wb", buffering=0) as file, pytest.raises(OSError, match="No space left"):
         for _ in range(1024):
@@ -103,9 +104,9 @@ def test_a_full_disk_blocks_publishers_and_lets_consumers_continue(nodes, role):
     publisher, consumer, notices = others[0].channel(), others[1].channel(), []
     publisher.connection.add_on_connection_blocked_callback(lambda _, frame: notices.append(frame.method.reason))
     publisher.connection.add_on_connection_unblocked_callback(lambda *_: notices.append("unblocked"))
-    publish(publisher, range(100))
+    publish_labelled(publisher, range(100))
     ballast = Path(f"/proc/{victim.process.pid}/root{data}/ballast")
-    fill(ballast)
+    fill_disk(ballast)
     victim.logs("disk", "publishers are blocked")
 
     # Without confirms, a blocked publish does not block the test.
@@ -117,7 +118,7 @@ def test_a_full_disk_blocks_publishers_and_lets_consumers_continue(nodes, role):
 
     ballast.unlink()
     pump_until(publisher.connection, lambda: "unblocked" in notices, "connection.unblocked")
-    publish(publisher, range(100, 150))
+    publish_labelled(publisher, range(100, 150))
     check_replica(victim, others, range(50, 150))
 
 
@@ -129,7 +130,7 @@ def test_a_hanging_disk_does_not_stop_the_other_replicas(nodes, role):
         pass_through(channel, 800)
         victim.logs("sync", "journal", "takes longer than")
         until(lambda: leader_of(others[0], "q") not in (None, victim.name), "a node with a working disk leads")
-        publish(channel, range(100))
+        publish_labelled(channel, range(100))
         # A leader retains 256 MiB of entries while it sends a snapshot.
         assert max(map(peak_memory, nodes)) < 450 * MIB
     check_replica(victim, others, range(100))
@@ -146,22 +147,22 @@ def test_every_node_names_the_disk_that_hangs(nodes, leads_metadata):
 
     with hanging_disk(victim):
         started = time.monotonic()
-        publish(channel, [0])
+        publish_labelled(channel, [0])
         until(lambda: all(findings(node) == {("disk_stalled", f"fairlead@{victim.name}")} for node in nodes), "all nodes name the disk")
         print(f"all nodes named the disk after {time.monotonic() - started:.1f} s")
         assert all(("disk_stalled" if node is victim else "peer_disk_stalled") in node.reasons() for node in nodes)
-        publish(channel, [1])
+        publish_labelled(channel, [1])
     until(lambda: not any(findings(node) or node.reasons() for node in nodes), "the reports end")
     consume(channel, [0, 1])
 
 
 def test_a_follower_that_cannot_read_a_message_does_not_drop_it_when_it_leads(nodes):
     victim, first, second = with_queue(nodes, leader=1)
-    publish(first.channel(), range(200), 100_000)
+    publish_labelled(first.channel(), range(200), 100_000)
     until(lambda: are_current(nodes), "all replicas are current")
     # Only the victim can win the next election.
     second.kill()
-    publish(first.channel(), [200], 100_000)
+    publish_labelled(first.channel(), [200], 100_000)
     damage(victim, b"<message 50>")
     first.kill()
     consume(together(victim, second.start())[1].channel(), range(201), 100_000)
@@ -172,14 +173,14 @@ def test_a_node_whose_journal_is_damaged_at_startup_is_replaced(nodes):
     victim, *others = with_queue(nodes)
     channel = others[0].channel()
     victim.channel().queue_declare("<declaration>", durable=True, arguments={"x-quorum-initial-group-size": 1})
-    publish(channel, range(100))
+    publish_labelled(channel, range(100))
     victim.kill()
     # A replica can get a message from the others, but not a declaration.
     damage(victim, b"<declaration>")
     victim.spawn()
     assert victim.ended() != 0
     victim.logs("journal", "damaged")
-    publish(channel, range(100, 200))
+    publish_labelled(channel, range(100, 200))
 
     shutil.rmtree(victim.folder / "data")
     until(lambda: others[0].states()[victim.name] == "down", "the node is declared down")
@@ -196,7 +197,7 @@ def test_a_node_on_an_old_copy_does_not_vote(nodes):
     together(*nodes)
     # Only the victim and the leader get these messages.
     second.kill()
-    publish(first.channel(), range(100))
+    publish_labelled(first.channel(), range(100))
     victim.kill()
     data.rename(newest)
     copy.rename(data)
@@ -205,7 +206,7 @@ def test_a_node_on_an_old_copy_does_not_vote(nodes):
     victim.kill()
     # The refusal is a fatal error, which the fixture would report.
     victim.log_path.unlink()
-    publish(together(first, second.start())[1].channel(), range(100, 200))
+    publish_labelled(together(first, second.start())[1].channel(), range(100, 200))
 
     shutil.rmtree(data)
     newest.rename(data)
@@ -217,7 +218,7 @@ def test_a_follower_that_stops_reading_costs_the_leader_little_memory(nodes):
     channel = others[0].channel()
     victim.pause()
     pass_through(channel, 600)
-    publish(channel, range(100))
+    publish_labelled(channel, range(100))
     assert max(map(peak_memory, others)) < 300 * MIB
     others[0].logs("WARN", victim.name)
     victim.process.send_signal(signal.SIGCONT)
@@ -232,9 +233,9 @@ def test_a_very_large_message_needs_no_election_and_reaches_every_replica(nodes)
     absent.kill()
     until(lambda: leader.states()[absent.name] == "down", "the node is declared down")
     channel = publishing.channel()
-    publish(channel, [0], size)
+    publish_labelled(channel, [0], size)
     together(*nodes[:2], absent.start())
-    publish(channel, [1], size)
+    publish_labelled(channel, [1], size)
     assert "no longer leads" not in leader.log()
     check_replica(absent, [leader, publishing], range(2), size)
 
@@ -246,10 +247,10 @@ def test_a_message_of_1_gib_is_nacked_and_disturbs_nobody(nodes):
     leader, publishing, other = with_queue(nodes)
     channel = publishing.channel()
     with pytest.raises(pika.exceptions.NackError):
-        publish(channel, [7], 1024 * MIB)
+        publish_labelled(channel, [7], 1024 * MIB)
     publishing.logs("too large for replicated queues")
     assert not any("no longer leads" in node.log() for node in nodes)
-    publish(channel, [0], 256 * MIB)
+    publish_labelled(channel, [0], 256 * MIB)
     # The three replicas share one disk. If it needs over 2 s for their 768 MiB, the leader hands over by design.
     assert all("a sync of this node's journal takes longer" in node.log() for node in nodes if "no longer leads" in node.log())
     check_replica(other, [leader, publishing], [0], 256 * MIB)
@@ -273,7 +274,7 @@ def test_a_dead_letter_that_is_too_large_for_a_replicated_queue_is_refused_like_
 def test_one_unacknowledged_message_pins_neither_disk_nor_memory(nodes):
     leader, holding, busy = with_queue(nodes)
     holder, channel = holding.channel(), busy.channel()
-    publish(channel, [0])
+    publish_labelled(channel, [0])
     assert get_one(holder, "q", auto_ack=False).body == body(0, 1000)
     for _ in range(10):
         pass_through(channel, 100)
@@ -288,7 +289,7 @@ def test_a_node_names_the_full_disk_that_stops_its_raft_log(nodes):
     data = give_small_disk(victim)
     with_queue(nodes, leader=1)
     ballast = Path(f"/proc/{victim.process.pid}/root{data}/ballast")
-    fill(ballast)
+    fill_disk(ballast)
     channel, numbers = other.channel(), itertools.count()
 
     def is_reported():
@@ -307,13 +308,13 @@ def test_a_replica_catches_up_although_its_old_and_new_backlog_do_not_fit_togeth
     give_small_disk(victim)
     with_queue(nodes, leader=1)
     channel = others[0].channel()
-    publish(channel, range(130), MIB)
+    publish_labelled(channel, range(130), MIB)
     until(lambda: all(it["behind_bytes"] == 0 for group in victim.status()["groups"] for it in group["replicas"]), pause=0.1)
     # The small disk would end with the process.
     victim.pause()
     until(lambda: others[0].states()[victim.name] == "down", pause=0.1)
     channel.queue_purge("q")
-    publish(channel, range(130, 260), MIB)
+    publish_labelled(channel, range(130, 260), MIB)
     victim.process.send_signal(signal.SIGCONT)
     victim.logs("could not store a snapshot", "disk is full")
     victim.logs("do not fit on the disk together")

@@ -34,7 +34,7 @@ def run(*arguments, code=0):
     return ended.stdout + ended.stderr
 
 
-def fill(node, queue, bodies="abc", **arguments):
+def fill_letters(node, queue, bodies="abc", **arguments):
     """Declares a durable queue with confirmed messages, and returns its path."""
     with node.connect() as connection:
         channel = connection.channel()
@@ -63,7 +63,7 @@ def name(request):
 @pytest.fixture
 def filled(trio, name):
     """The path of a replicated queue with three messages."""
-    return fill(trio[0], name)
+    return fill_letters(trio[0], name)
 
 
 @pytest.fixture
@@ -79,7 +79,7 @@ def node(request, trio, leader):
 
 def test_the_status_shows_groups_and_counts_local_queues(trio, filled, leader, name):
     before = trio[1].status()["local_durable_queues"]
-    local = fill(trio[1], f"{name}.local", **{"x-queue-type": "quorum", "x-quorum-initial-group-size": 1})
+    local = fill_letters(trio[1], f"{name}.local", **{"x-queue-type": "quorum", "x-quorum-initial-group-size": 1})
     assert (trio[1].api.get(local)["members"], "group" in trio[1].api.get(local)) == (["fairlead@c2"], False)
     number = leader.api.get(filled)["group"]
     for node in trio:
@@ -155,7 +155,7 @@ def test_purge_and_delete(trio, node, filled, name):
 
 @pytest.mark.parametrize("replicas", [1, 3])
 def test_move_and_move_back(trio, node, filled, name, replicas):
-    target = fill(trio[2], f"{name}.target", "", **{"x-max-length": 2, "x-queue-type": "quorum", "x-quorum-initial-group-size": replicas})
+    target = fill_letters(trio[2], f"{name}.target", "", **{"x-max-length": 2, "x-queue-type": "quorum", "x-quorum-initial-group-size": replicas})
     assert node.api.post(f"{filled}/move", destination=f"{name}.target", selector="letter = 'b'")["moved"] == 1
     report = node.api.post(f"{filled}/move", destination=f"{name}.target")
     assert (report["moved"], "is full" in report["stopped"]) == (1, True)
@@ -164,7 +164,7 @@ def test_move_and_move_back(trio, node, filled, name, replicas):
 
 
 def test_a_policy_dead_letters_and_a_retry_returns_the_messages(trio, node, filled, name):
-    dead = fill(trio[1], f"{name}.dead", "")
+    dead = fill_letters(trio[1], f"{name}.dead", "")
     definition = {"dead-letter-exchange": "", "dead-letter-routing-key": f"{name}.dead", "max-length": 1}
     node.api.put(f"policies/%2F/{name}", pattern=f"^{name}$", definition=definition)
     until(lambda: node.api.get(dead)["messages"] == 2, "two dead letters")
@@ -194,8 +194,8 @@ def test_a_deleted_virtual_host_is_imported_again_with_empty_replicated_queues(t
 
 @pytest.mark.extended
 def test_a_qmf_console_moves_reroutes_and_purges(trio, node, filled, name):
-    fill(node, name, "d")
-    fill(trio[2], f"{name}.target", "")
+    fill_letters(node, name, "d")
+    fill_letters(trio[2], f"{name}.target", "")
     node.api.post(f"bindings/%2F/e/amq.fanout/q/{name}.target")
     assert qpid_clients.run(node.port, Path(__file__).with_name("console.py"), name, f"{name}.target") == ["1 2"]
     assert get_bodies(node.channel(), f"{name}.target", 2) + get_bodies(node.channel(), name, 1) == [b"a", b"b", b"d"]
@@ -217,10 +217,10 @@ def test_a_backup_is_refused_with_the_reason(trio, tmp_path):
 
 def test_lost_replicas_show_in_the_status_and_the_health_check(members):
     c1, c2, c3 = settled(*members.started(3, replicate="durable"))
-    path = fill(c1, "q")
+    path = fill_letters(c1, "q")
     c1.api.get(CRITICAL)
     c3.kill()
-    fill(c1, "q", ["x" * 10_000])
+    fill_letters(c1, "q", ["x" * 10_000])
     number = c1.api.get(path)["group"]
     until(lambda: (c2.status()["groups"][number]["replicas"][2]["behind_bytes"] or 0) > 10_000, "a follower learns the lag")
     assert (c2.api.get(path)["online"], c2.api.get(path)["state"]) == (ALL[:2], "running")
@@ -237,7 +237,7 @@ def test_lost_replicas_show_in_the_status_and_the_health_check(members):
 
 def test_the_journal_tools_read_the_records_of_groups(members):
     nodes = settled(*members.started(3, replicate="durable"))
-    number = nodes[0].api.get(fill(nodes[0], "q", ["a", "x" * (3 << 20)]))["group"]
+    number = nodes[0].api.get(fill_letters(nodes[0], "q", ["a", "x" * (3 << 20)]))["group"]
     until(lambda: len({node.status()["groups"][number]["applied"] for node in nodes}) == 1, "all replicas have the messages")
     # A node that kept running would have the time to replace its first records by a checkpoint.
     for node in nodes:

@@ -7,8 +7,9 @@ import threading
 import pika
 import pytest
 
-from cluster.members import PERSISTENT, Members, start, together
+from cluster.members import Members, start, together
 from support.node import binary
+from support.publishing import PERSISTENT, publish
 from support.waiting import until
 
 OK, TIMED_OUT = 0, 2
@@ -22,13 +23,12 @@ def trio(tmp_path_factory):
         yield members.started(3)
 
 
-def declare(node, queue, bodies=(), **arguments):
+def declare_with_bodies(node, queue, bodies=(), **arguments):
     with node.connect() as connection:
         channel = connection.channel()
         channel.queue_declare(queue, durable=True, arguments=arguments)
         channel.confirm_delivery()
-        for body in bodies:
-            channel.basic_publish("", queue, body, PERSISTENT)
+        publish(channel, queue, *bodies, delivery_mode=2)
     return queue
 
 
@@ -52,12 +52,12 @@ def count(node, queue):
 def everywhere(nodes, name, bodies=()):
     """A replicated queue and a local one for each node."""
     kinds = itertools.product(nodes, [("replicated", {}), ("local", LOCAL)])
-    return [declare(node, f"{name}.{node.name}.{kind}", bodies, **arguments) for node, (kind, arguments) in kinds]
+    return [declare_with_bodies(node, f"{name}.{node.name}.{kind}", bodies, **arguments) for node, (kind, arguments) in kinds]
 
 
 @pytest.mark.parametrize("client", [0, 1], ids=["leader", "follower"])
 def test_a_transaction_in_one_group_commits_and_rolls_back(trio, name, client):
-    declare(trio[0], name, [b"old"])
+    declare_with_bodies(trio[0], name, [b"old"])
     with trio[client].connect() as connection:
         channel = transactional(connection)
         channel.basic_publish("", name, b"undone")
@@ -92,7 +92,7 @@ def test_a_transaction_spans_groups_and_the_local_queues_of_all_nodes(trio, name
 @pytest.mark.parametrize("kind", [{}, LOCAL], ids=["replicated", "local"])
 def test_a_full_queue_rolls_the_transaction_back_everywhere(trio, name, kind):
     queues = everywhere(trio, name, [b"old"])
-    full = declare(trio[1], name, [b"only"], **kind, **{"x-max-length": 1, "x-overflow": "reject-publish"})
+    full = declare_with_bodies(trio[1], name, [b"only"], **kind, **{"x-max-length": 1, "x-overflow": "reject-publish"})
     with trio[0].connect() as connection:
         channel = transactional(connection)
         for queue in queues:
@@ -106,7 +106,7 @@ def test_a_full_queue_rolls_the_transaction_back_everywhere(trio, name, kind):
 
 
 def test_a_commit_reopens_the_window_of_a_consumer(trio, name):
-    source, target = declare(trio[1], f"{name}.from", [b"1", b"2", b"3"]), declare(trio[2], f"{name}.to")
+    source, target = declare_with_bodies(trio[1], f"{name}.from", [b"1", b"2", b"3"]), declare_with_bodies(trio[2], f"{name}.to")
     with trio[0].connect() as connection:
         channel = transactional(connection)
         channel.basic_qos(prefetch_count=1)
@@ -246,11 +246,11 @@ def test_an_open_branch_gives_its_deliveries_back_when_its_node_is_lost(members,
 def test_a_prepared_branch_counts_towards_the_byte_limit_on_every_node(members, qpid):
     nodes = members.started(3)
     nodes[0].api.put("vhost-limits/%2F/max-bytes", value=1000)
-    queue, client = declare(nodes[0], "q"), qpid(nodes[0])
+    queue, client = declare_with_bodies(nodes[0], "q"), qpid(nodes[0])
 
     def is_refused(node):
         try:
-            declare(node, queue, [b""])
+            declare_with_bodies(node, queue, [b""])
         except pika.exceptions.ChannelClosedByBroker as error:
             assert "byte limit" in error.reply_text
             return True

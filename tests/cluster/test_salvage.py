@@ -5,9 +5,9 @@ import pika
 import pytest
 
 from cluster.backups import salvage
-from cluster.members import PERSISTENT
 from cluster.replicas import are_current
 from support.node import Node
+from support.publishing import PERSISTENT
 from support.steps import Inbox, get_bodies
 from support.waiting import until
 

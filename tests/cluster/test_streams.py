@@ -15,8 +15,8 @@ from cluster.replicas import are_current, leader_first, leader_of
 from storage.durability.schedules import COUNT, SMALL_MEMORY, schedule, waiting
 from support.client import Client
 from support.delays import HOUR, now, receive
-from support.jobs import declare
 from support.messages import browse, transfer
+from support.publishing import declare
 from support.steps import Inbox, get_one
 from support.streams import (
     NAME,

@@ -7,10 +7,11 @@ import pika
 import pytest
 
 from cluster.counting import Consumer, Publisher, flows_again
-from cluster.members import PERSISTENT, check_flow, free_address, start, together
+from cluster.members import check_flow, free_address, start, together
 from operations.management import company
 from support import provided
 from support.node import binary
+from support.publishing import PERSISTENT
 from support.steps import channel_refused, depth, get_bodies, get_one
 from support.waiting import until
 

@@ -5,8 +5,8 @@ import signal
 import pika
 import pytest
 
-from cluster.members import PERSISTENT, start, together
-from support.publishing import publish_numbers
+from cluster.members import start, together
+from support.publishing import PERSISTENT, publish_numbers
 from support.steps import Inbox, depth, get_one, wait_depth
 from support.waiting import until
 

@@ -9,6 +9,7 @@ from clients.walkthroughs.stocks import LINES
 from cluster.members import Member, Members, check_flow, is_free, together
 from support import ROOT, qpid_clients
 from support.node import binary
+from support.publishing import publish
 from support.steps import Inbox
 from support.waiting import TIMEOUT
 
@@ -62,16 +63,14 @@ def subscribe(broker):
     return Inbox(channel, queue, auto_ack=True)
 
 
-def publish(broker):
-    channel = broker.channel()
-    for line in LINES:
-        channel.basic_publish("amq.topic", "stocks", line)
+def publish_lines(broker):
+    publish(broker.channel(), "stocks", *LINES, exchange="amq.topic")
     return [line.encode() for line in LINES]
 
 
 def test_ten_lines_arrive_by_amqp_0_9_1(brokers):
     inbox = subscribe(brokers[1])
-    assert publish(brokers[0]) + publish(brokers[0]) == inbox.wait(10)
+    assert publish_lines(brokers[0]) + publish_lines(brokers[0]) == inbox.wait(10)
 
 
 @pytest.mark.parametrize("leader", [False, True])
@@ -81,9 +80,9 @@ def test_one_is_killed_the_other_goes_on_and_it_comes_back(brokers, leader):
     inbox = subscribe(survivor)
     subscribe(victim)
     victim.kill()
-    sent = publish(survivor)
+    sent = publish_lines(survivor)
     assert inbox.wait(5) == sent
     assert survivor.is_ready()
     victim.start()
-    assert sent + publish(victim) == inbox.wait(10)
+    assert sent + publish_lines(victim) == inbox.wait(10)
     check_flow(survivor, victim)

@@ -5,8 +5,9 @@ import signal
 
 import pytest
 
-from cluster.members import PERSISTENT, free_address, start, together
+from cluster.members import free_address, start, together
 from support.node import Node
+from support.publishing import PERSISTENT
 from support.steps import get_one
 from support.waiting import until
 

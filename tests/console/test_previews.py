@@ -3,8 +3,8 @@
 import json
 
 from console.browser import expect
-from support.messages import fill
 from support.previews import hold, wait_for_empty_buffer
+from support.publishing import fill
 from support.waiting import until
 
 

@@ -8,7 +8,8 @@ import pytest
 
 from console import shop
 from console.browser import encoded, expect
-from support.jobs import declare, submit, take_all
+from support.jobs import submit, take_all
+from support.publishing import declare
 from support.waiting import pump_until, until
 
 

@@ -3,7 +3,7 @@
 import re
 
 from console.browser import expect
-from support.jobs import declare
+from support.publishing import declare
 from support.streams import append, declare_delayed, send_delayed
 
 

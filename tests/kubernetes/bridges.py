@@ -14,14 +14,6 @@ def bridge(name, source, target, **spec):
     return declared("Bridge", name, clusterRef={"name": "broker"}, to=target, **{"from": source}, **spec)
 
 
-def publish(broker, user, queue, *bodies):
-    with broker.connect(user) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
-        for body in bodies:
-            channel.basic_publish("", queue, body, mandatory=True)
-
-
 def until_received(broker, queue, *bodies):
     """A bridge may repeat messages after it reconnects, so duplicates are ignored."""
     missing = set(bodies)

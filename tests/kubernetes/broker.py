@@ -9,6 +9,8 @@ import urllib.request
 
 import pika
 
+from support.publishing import publish_confirmed
+
 API = "fairlead.dev/v1alpha1"
 
 
@@ -90,6 +92,11 @@ class Broker:
     def connect(self, user, **changes):
         """A connection as a User's Secret says, with `changes` to its keys."""
         return pika.BlockingConnection(self.parameters(user, **changes))
+
+    def send(self, user, key, *bodies, **options):
+        """Publishes with confirms on a new connection. `options` are those of `support.publishing.publish`."""
+        with self.connect(user) as connection:
+            publish_confirmed(connection, key, *bodies, **options)
 
     def parameters(self, user, **changes):
         """The parameters of such a connection."""

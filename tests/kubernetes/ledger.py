@@ -5,10 +5,10 @@ import time
 
 import pika
 
+from support.publishing import PERSISTENT
 from support.waiting import until
 
 USER, EXCHANGE, KEY, QUEUE = "shop", "events", "order.new", "orders"
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
 PUBLISHERS = 3
 # The pause between two publishes. The test machine also runs all of Kubernetes.
 PAUSE = 0.05

@@ -7,8 +7,8 @@ import pika
 
 from kubernetes.broker import declared
 from kubernetes.kube import Namespace
-from kubernetes.ledger import PERSISTENT
 from support.client import Client
+from support.publishing import PERSISTENT
 from support.waiting import until
 
 # Inside its pod, this is the broker itself.

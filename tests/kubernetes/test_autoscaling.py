@@ -7,10 +7,11 @@ import pytest
 
 from kubernetes.keda import Scaler
 from kubernetes.kube import Namespace
-from kubernetes.ledger import EXCHANGE, KEY, PERSISTENT, QUEUE, USER
+from kubernetes.ledger import EXCHANGE, KEY, QUEUE, USER
 from kubernetes.replicas import Cluster, eventually
 from kubernetes.third_party import installed_crds
 from support import ROOT
+from support.publishing import publish
 from support.waiting import TIMEOUT, until
 
 EXAMPLE = ROOT / "config/keda/consumers.yaml"
@@ -81,9 +82,8 @@ def channel(example):
         yield channel
 
 
-def publish(channel, count):
-    for _ in range(count):
-        channel.basic_publish(EXCHANGE, KEY, b"an order", PERSISTENT)
+def publish_orders(channel, count):
+    publish(channel, KEY, *[b"an order"] * count, exchange=EXCHANGE, delivery_mode=2)
 
 
 def test_every_trigger_addresses_the_service_with_a_user_that_cannot_consume(example):
@@ -93,7 +93,7 @@ def test_every_trigger_addresses_the_service_with_a_user_that_cannot_consume(exa
 
 
 def test_every_pod_reports_the_length_of_a_queue(example, channel):
-    publish(channel, 25)
+    publish_orders(channel, 25)
     for _ in range(7):
         assert channel.basic_get(QUEUE)[0]
     example.until_metric(18, "ready")
@@ -103,7 +103,7 @@ def test_every_pod_reports_the_length_of_a_queue(example, channel):
 
 def test_every_pod_reports_queues_that_are_not_replicated_and_sums_of_queues(example, channel):
     example.cluster.declare("Queue", "orders-local", durable=False, bindings=[{"source": EXCHANGE, "routingKey": KEY}])
-    publish(channel, 4)
+    publish_orders(channel, 4)
     example.until_metric(4, "ready", queueName="orders-local")
     example.until_metric(4, "unfinished", queueName="orders-local")
     example.until_metric(8, "unfinished", queueName="^orders(-.+)?$", useRegex="true")
@@ -116,14 +116,14 @@ def test_every_pod_reports_the_publish_rate(example, channel):
         nonlocal published
         time.sleep(seconds)
         due = int((time.monotonic() - begun) * rate)
-        publish(channel, due - published)
+        publish_orders(channel, due - published)
         published = due
 
     example.until_metric(pytest.approx(rate, rel=0.2), "rate", idle=keep_publishing)
 
 
 def test_a_backlog_starts_consumers_and_an_empty_queue_stops_them(example, channel):
-    publish(channel, 50)
+    publish_orders(channel, 50)
     example.until_metric(50, "ready")
     example.scale_to(3)
     for trigger in example.triggers:

@@ -6,11 +6,12 @@ import pika
 import pytest
 
 from kubernetes.backups import back_up, until_complete
-from kubernetes.bridges import bridge, publish, secret, until_received, until_state
+from kubernetes.bridges import bridge, secret, until_received, until_state
 from kubernetes.broker import Broker
 from kubernetes.kube import Namespace, Refused
-from kubernetes.ledger import PERSISTENT, QUEUE, Consumer, Ledger
+from kubernetes.ledger import QUEUE, Consumer, Ledger
 from kubernetes.replicas import Cluster, eventually
+from support.publishing import PERSISTENT
 from support.seaweed import ACCESS_KEY, PORT_COUNT, SECRET_KEY, Seaweed
 
 pytestmark = pytest.mark.timeout(600)
@@ -193,7 +194,7 @@ def test_a_restored_copy_runs_no_bridge_until_a_resource_asks_for_it(server, pla
     copy = Broker(place, "copy").make(restore={"storage": storage})
     eventually(is_warned, "a warning about the paused bridge")
     bodies = [str(number).encode() for number in range(20)]
-    publish(source, "mover", "orders", *bodies)
+    source.send("mover", "orders", *bodies, mandatory=True)
     until_received(original, "orders", *bodies)
     add_bridge(copy)
     eventually(lambda: not is_warned(), "the end of the warning")

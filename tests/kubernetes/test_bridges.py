@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from kubernetes.bridges import BRIDGE, bridge, publish, secret, until_received, until_state
+from kubernetes.bridges import BRIDGE, bridge, secret, until_received, until_state
 from kubernetes.broker import Broker
 from kubernetes.kube import Refused
 from support.waiting import until
@@ -38,7 +38,7 @@ def test_a_bridge_follows_its_cluster_its_secret_and_its_spec(installation, name
         namespace.apply(secret("login", cluster, username="mover", password=password))
 
     broker.declare("Queue", "orders")
-    publish(remote, "mover", "orders", b"1", b"2")
+    remote.send("mover", "orders", b"1", b"2", mandatory=True)
     set_login(PASSWORD, cluster=None)
     namespace.apply(bridge("orders", source, {"queue": "orders"}))
     assert "spec.bridges.allowedHosts" in namespace.until_degraded(BRIDGE, "orders", "NotAllowed")
@@ -58,7 +58,7 @@ def test_a_bridge_follows_its_cluster_its_secret_and_its_spec(installation, name
     message = namespace.until_degraded(BRIDGE, "orders", "Retrying")
     assert "refused" in message.lower() and "login" in message.lower(), message
     assert in_broker()["definition"]["from"]["remote"]["password"] == "****"
-    publish(remote, "mover", "orders", b"3")
+    remote.send("mover", "orders", b"3", mandatory=True)
     set_login(PASSWORD)
     until_state(namespace, "orders", "running", "idle")
     until_received(broker, "orders", b"3")
@@ -67,7 +67,7 @@ def test_a_bridge_follows_its_cluster_its_secret_and_its_spec(installation, name
     until_state(namespace, "orders", "paused")
     assert in_broker()["paused"] and "paused" in namespace.kubectl("get", BRIDGE, "orders").split()
     until(lambda: remote.http("GET", "queues", "/", "orders")[1]["consumers"] == 0, "the end of the bridge's consumer", pause=0.5)
-    publish(remote, "mover", "orders", b"4")
+    remote.send("mover", "orders", b"4", mandatory=True)
     namespace.patch(BRIDGE, "orders", {"spec": {"paused": False}})
     until_received(broker, "orders", b"4")
 
@@ -107,7 +107,7 @@ def test_a_change_that_would_delete_an_auto_delete_source_waits_for_consent(name
         channel.queue_declare("full", durable=True, arguments={"x-max-length": 0, "x-overflow": "reject-publish"})
     namespace.apply(bridge("held", {"queue": "fleeting"}, {"queue": "full"}))
     until_state(namespace, "held", "running", "idle")
-    publish(broker, "app", "fleeting", b"1", b"2", b"3")
+    broker.send("app", "fleeting", b"1", b"2", b"3", mandatory=True)
     until(lambda: source() == 3, "the backlog", pause=0.5)
 
     namespace.patch(BRIDGE, "held", {"spec": change})

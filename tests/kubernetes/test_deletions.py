@@ -2,7 +2,6 @@
 
 import socket
 
-import pika
 import pytest
 
 from kubernetes import nodes
@@ -15,14 +14,6 @@ DELAYED = {"type": "x-delayed-message", "arguments": {"x-delayed-type": "direct"
 TOMORROW = {"x-delay": 86_400_000}
 
 
-def publish(broker, exchange, key, count, headers=None):
-    with broker.connect("app") as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
-        for _ in range(count):
-            channel.basic_publish(exchange, key, b"", pika.BasicProperties(delivery_mode=2, headers=headers))
-
-
 def queue(broker, name):
     return broker.http("GET", "queues", "/", name)[1]
 
@@ -33,12 +24,12 @@ def until_gone(namespace, kind, name):
 
 def test_a_delayed_exchange_is_neither_recreated_nor_deleted_while_messages_wait(broker, namespace):
     broker.declare("Exchange", "later", updatePolicy="RecreateIfEmpty", **DELAYED)
-    publish(broker, "later", "k", 100, TOMORROW)
+    broker.send("app", "k", *[b""] * 100, exchange="later", delivery_mode=2, headers=TOMORROW)
     namespace.patch("flx", "later", {"spec": {"arguments": {"x-delayed-type": "topic"}}})
     assert "100 messages" in namespace.until_degraded("flx", "later", "Differs")
     assert broker.http("DELETE", "queues", "/", "amq.delayed.later", "contents")[1] == {"messages": 100}
     namespace.until_condition("flx", "later", "Ready")
-    publish(broker, "later", "k", 100, TOMORROW)
+    broker.send("app", "k", *[b""] * 100, exchange="later", delivery_mode=2, headers=TOMORROW)
     namespace.delete("flx", "later")
     assert "100 messages" in namespace.until_degraded("flx", "later", "NotEmpty")
     assert queue(broker, "amq.delayed.later")["messages_delayed"] == 100
@@ -63,7 +54,7 @@ def test_the_only_target_of_delayed_messages_stays_with_its_binding(broker, name
     bindings = [{"source": "reminders", "routingKey": "k"}]
     broker.declare("Exchange", "reminders", **DELAYED)
     broker.declare("Queue", "target", bindings=bindings)
-    publish(broker, "reminders", "k", 10, TOMORROW)
+    broker.send("app", "k", *[b""] * 10, exchange="reminders", delivery_mode=2, headers=TOMORROW)
     namespace.patch("flq", "target", {"spec": {"bindings": []}})
     assert "10 messages" in namespace.until_degraded("flq", "target", "WouldRemoveMessages")
     namespace.delete("flq", "target")
@@ -78,7 +69,7 @@ def test_the_last_route_of_delayed_messages_stays_if_all_are_removed_together(br
         broker.declare("Exchange", exchange, **DELAYED)
         for name in names:
             broker.declare("Queue", name, bindings=[{"source": exchange, "routingKey": "k"}])
-        publish(broker, exchange, "k", 10, TOMORROW)
+        broker.send("app", "k", *[b""] * 10, exchange=exchange, delivery_mode=2, headers=TOMORROW)
     namespace.kubectl("delete", "--wait=false", "flq", *(name for names in pairs.values() for name in names))
     for exchange, names in pairs.items():
         eventually(lambda names=names: not all(namespace.get("flq", name) for name in names), "the first deletion", 60)
@@ -93,7 +84,7 @@ def test_a_bridge_stays_until_its_buffer_is_empty(broker, namespace):
     broker.declare("Bridge", "copy", to={"queue": "copies"}, **{"from": {"exchange": "stocks", "keys": ["copied"]}})
     namespace.patch("flbr", "copy", {"spec": {"paused": True}})
     namespace.until_condition("flbr", "copy", "Ready")
-    publish(broker, "stocks", "copied", 50)
+    broker.send("app", "copied", *[b""] * 50, exchange="stocks", delivery_mode=2)
     namespace.delete("flbr", "copy")
     assert "buffer of bridge 'copy'" in namespace.until_degraded("flbr", "copy", "NotEmpty")
     broker.http("POST", "bridges", "/", "copy", "resume")
@@ -130,7 +121,7 @@ def test_a_tenants_waiting_queue_shows_its_messages_and_the_way_to_end_its_names
     broker.change(allowedNamespaces=[place.name])
     place.apply(declared("Queue", "tenant", clusterRef={"name": "broker", "namespace": namespace.name}))
     eventually(lambda: place.get("flq", "tenant")["status"].get("statistics"), "a sample without messages")
-    publish(broker, "", "tenant", 7)
+    broker.send("app", "tenant", *[b""] * 7, delivery_mode=2)
     place.delete("namespace", place.name)
     assert "spec.deletionPolicy to Retain" in place.until_reason("flq", "tenant", "NotEmpty")["Ready"]["message"]
     assert place.get("flq", "tenant")["status"]["statistics"]["messages"] == 7
@@ -146,7 +137,7 @@ def test_the_age_warning_of_a_full_queue_changes_without_a_recreation(broker, po
         broker.declare("Queue", name, updatePolicy=policy, messageAgeWarningSeconds=seconds)
         found = queue(broker, name)
         assert (found["arguments"].get("x-message-age-warning"), found["messages"]) == (seconds and seconds * 1000, count)
-        publish(broker, "", name, 1)
+        broker.send("app", name, b"", delivery_mode=2)
         with broker.connect("app") as connection:
             connection.channel().queue_declare(name, durable=True)
 
@@ -158,7 +149,7 @@ def test_a_broker_without_previews_keeps_a_full_queue_and_deletes_the_rest(place
     broker.declare("User", "app", access="All")
     broker.declare("Exchange", "x")
     broker.declare("Queue", "full")
-    publish(broker, "", "full", 3)
+    broker.send("app", "full", *[b""] * 3, delivery_mode=2)
     # The earlier release would execute a dry run.
     place.apply(declared("Policy", "cap", clusterRef={"name": "broker"}, pattern=".", definition={"max-length": 1}, maxRemovedMessages=0))
     assert "too old" in place.until_degraded("flp", "cap", "RefusedByBroker")

@@ -12,8 +12,8 @@ import pytest
 from kubernetes import nodes, volumes
 from kubernetes.alerting import CLUSTER, OPERATOR, Alerts, monitored
 from kubernetes.kube import Namespace
-from kubernetes.ledger import PERSISTENT
 from kubernetes.replicas import Cluster, eventually
+from support.publishing import PERSISTENT, publish
 
 # The alerts' durations are divided by this. The broker and Kubernetes keep their speed, so a larger factor turns restarts into outages.
 FACTOR = 5
@@ -34,10 +34,9 @@ def channel_of(cluster):
         yield channel
 
 
-def fill(channel, queue, arguments=None):
+def declare_with_messages(channel, queue, arguments=None):
     channel.queue_declare(queue, durable=True, arguments=arguments)
-    for _ in range(20):
-        channel.basic_publish("", queue, b"", PERSISTENT)
+    publish(channel, queue, *[b""] * 20, delivery_mode=2)
 
 
 def stuck_and_lost_messages(cluster, alerts):
@@ -51,20 +50,20 @@ def stuck_and_lost_messages(cluster, alerts):
         ("FairleadQueuePaused", "warning", {"queue": "reports"}),
     ]
     with channel_of(cluster) as channel:
-        fill(channel, "orders")
+        declare_with_messages(channel, "orders")
         channel.basic_qos(prefetch_count=10)
         hanging = channel.basic_consume("orders", lambda *_: None)
 
-        fill(channel, "reports")
+        declare_with_messages(channel, "reports")
         assert cluster.http("PUT", "queues", "/", "reports", "pause")[0] == 204
         channel.basic_consume("reports", lambda *_: None, auto_ack=True)
 
         for exchange in ("failed", "events"):
             channel.exchange_declare(exchange, "fanout", durable=True)
         channel.basic_publish("events", "", b"")
-        fill(channel, "payments", {"x-dead-letter-exchange": "failed"})
-        fill(channel, "invoices")
-        fill(channel, "prices", {"x-max-length": 1})
+        declare_with_messages(channel, "payments", {"x-dead-letter-exchange": "failed"})
+        declare_with_messages(channel, "invoices")
+        declare_with_messages(channel, "prices", {"x-max-length": 1})
         for queue in ("payments", "invoices"):
             channel.basic_reject(channel.basic_get(queue)[0].delivery_tag, requeue=False)
         for queue in ("payments", "invoices", "prices"):
@@ -87,7 +86,7 @@ def changing_leader(cluster, alerts):
     """The alert keeps its waiting time during a rolling update, and keeps firing when the leader's pod is deleted."""
     name = "FairleadQueueNotConsumed"
     with channel_of(cluster) as channel:
-        fill(channel, "orders")
+        declare_with_messages(channel, "orders")
     (pending,) = alerts.until(lambda: alerts.active(alertname=name), f"a pending {name}")
     cluster.restart()
     assert alerts.until_firing(name, "warning", queue="orders")["activeAt"] == pending["activeAt"]

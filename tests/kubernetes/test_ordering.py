@@ -25,13 +25,9 @@ def apply_together(namespace, *resources):
         namespace.until_reason(it["kind"], it["metadata"]["name"], "Ready")
 
 
-def fill(broker, name, **spec):
+def declare_with_messages(broker, name, **spec):
     broker.declare("Queue", name, **spec)
-    with broker.connect("app") as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
-        for _ in range(20):
-            channel.basic_publish("", name, b"")
+    broker.send("app", name, *[b""] * 20)
 
 
 def queue(broker, name):
@@ -77,7 +73,7 @@ def traffic(broker, *keys, consume=None):
 @pytest.mark.parametrize(("limit", "kept"), [(1000, 20), (15, 15)])
 def test_an_exemption_precedes_the_general_policy(broker, namespace, limit, kept):
     name = f"orders-{limit}"
-    fill(broker, name)
+    declare_with_messages(broker, name)
     apply_together(namespace, policy(f"{name}-all", name, {"max-length": 2}), policy(name, name, {"max-length": limit}, 10))
     assert queue(broker, name)["messages"] == kept
     assert not warnings(namespace, f"{name}-all")
@@ -85,7 +81,7 @@ def test_an_exemption_precedes_the_general_policy(broker, namespace, limit, kept
 
 def test_a_policy_that_displaces_a_dead_letter_route_causes_a_warning(broker, namespace):
     broker.declare("Queue", "work")
-    fill(broker, "retry", arguments={"x-message-ttl": 600_000})
+    declare_with_messages(broker, "retry", arguments={"x-message-ttl": 600_000})
     apply_together(namespace, policy("retry", "retry", {"dead-letter-exchange": "", "dead-letter-routing-key": "work"}))
     apply_together(namespace, policy("age", "retry", {"message-age-warning": 600_000}, 1))
     [warning] = warnings(namespace, "age")
@@ -123,7 +119,7 @@ def test_a_queue_is_recreated_only_after_its_publishers_have_stopped(broker, nam
 
 
 def test_a_policy_takes_effect_although_another_resource_never_becomes_ready(broker, namespace):
-    fill(broker, "capped")
+    declare_with_messages(broker, "capped")
     namespace.apply(resource("Queue", "stuck", bindings=bindings("e", source="absent")))
     apply_together(namespace, policy("cap", "capped", {"max-length": 2}))
     namespace.delete("flq", "stuck")

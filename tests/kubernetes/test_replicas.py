@@ -16,9 +16,10 @@ from kubernetes.broker import Broker, declared
 from kubernetes.devices import Devices
 from kubernetes.installation import CHART, IMAGES
 from kubernetes.kube import Namespace, Refused, run
-from kubernetes.ledger import EXCHANGE, KEY, PERSISTENT, Ledger
+from kubernetes.ledger import EXCHANGE, KEY, Ledger
 from kubernetes.replicas import EXAMPLE, PODS, Cluster, eventually
 from support import ROOT
+from support.publishing import PERSISTENT
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.usefixtures("three_nodes")]
 LOCAL = {"x-quorum-initial-group-size": 1}

@@ -10,6 +10,7 @@ import pytest
 from kubernetes.installation import LINES, client, finished
 from kubernetes.person import Person
 from support import ROOT
+from support.publishing import publish_confirmed
 from support.waiting import TIMEOUT, until
 
 PAGE = (ROOT / "docs/operating/kubernetes-standalone.md").read_text()
@@ -45,17 +46,15 @@ def connect(place, password):
     return until(attempt, "a login through the Service", pause=0.5)
 
 
-def publish(place, password):
+def publish_order(place, password):
     with connect(place, password) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
-        channel.basic_publish("", "orders", b"kept", pika.BasicProperties(delivery_mode=2), mandatory=True)
+        publish_confirmed(connection, "orders", b"kept", mandatory=True, delivery_mode=2)
 
 
 def test_an_upgrade_keeps_the_messages_and_the_password(developer, place):
     deploy(developer)
     login, pod = place.secret("shop-broker-admin"), place.get("pod", "shop-broker-0")
-    publish(place, login["password"])
+    publish_order(place, login["password"])
     deploy(developer)
     assert place.get("pod", "shop-broker-0")["metadata"]["uid"] == pod["metadata"]["uid"], "an upgrade without a change restarted it"
 
@@ -77,7 +76,7 @@ def test_an_upgrade_keeps_the_messages_and_the_password(developer, place):
 
 def test_messages_outlast_a_bad_upgrade_and_a_new_installation_with_an_own_secret(developer, place):
     deploy(developer)
-    publish(place, place.secret("shop-broker-admin")["password"])
+    publish_order(place, place.secret("shop-broker-admin")["password"])
     deploy(developer, "--set=broker.config.limits.queus=1", "--wait=false")
     until(lambda: "queus" in json.dumps(place.get("pod", "shop-broker-0")), "the error in the pod's status", 60, pause=1)
     developer.run("helm", "rollback", "shop", "--wait", "--timeout=2m")

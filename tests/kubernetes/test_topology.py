@@ -13,13 +13,9 @@ def declare_queue(broker, name, **spec):
     broker.declare("Queue", name, bindings=[{"source": "stocks", "routingKey": name}], **spec)
 
 
-def publish(broker, key, count=1):
+def publish_stocks(broker, key, count=1):
     """Publishes messages with confirms; a message that no queue takes is an error."""
-    with broker.connect("app") as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
-        for number in range(count):
-            channel.basic_publish("stocks", key, b"%d" % number, pika.BasicProperties(delivery_mode=2), mandatory=True)
+    broker.send("app", key, *map(str, range(count)), exchange="stocks", mandatory=True, delivery_mode=2)
 
 
 def ready_messages(broker, queue):
@@ -38,7 +34,7 @@ def test_a_queue_that_was_deleted_by_hand_comes_back_with_its_bindings(broker, t
 
     seconds = seconds_until(is_back, "the queue with its binding")
     timed("a queue deleted by hand is back with its bindings after", seconds, 30)
-    publish(broker, "deleted")
+    publish_stocks(broker, "deleted")
     assert ready_messages(broker, "deleted") == 1
 
 
@@ -77,7 +73,7 @@ def test_arguments_change_in_place_unless_messages_would_be_lost(broker, namespa
         channel = connection.channel()
         channel.basic_qos(prefetch_count=1)
         inbox = Inbox(channel, "jobs")
-        publish(broker, "jobs", 4)
+        publish_stocks(broker, "jobs", 4)
         # The second value is the previous one, which the broker still accepts in a declaration.
         for wanted in (9, 4):
             set_limit(wanted)
@@ -111,7 +107,7 @@ def test_a_difference_that_a_redeclaration_tolerates_is_reported(broker, namespa
 
     declare_queue(broker, name, arguments=after if name == "reverted" else before)
     until_applied(before)
-    publish(broker, name)
+    publish_stocks(broker, name)
     change(after, policy)
     message = namespace.until_degraded("queue.fairlead.dev", name, "Differs", 30)
     assert next(iter(before | after)) in message and "InPlace" in message
@@ -174,7 +170,7 @@ def test_a_missing_virtual_host_does_not_delay_the_reduction_of_another_permissi
 
 def test_a_queue_with_messages_is_not_deleted_until_it_is_empty(broker, namespace):
     declare_queue(broker, "full")
-    publish(broker, "full", 2)
+    publish_stocks(broker, "full", 2)
     namespace.delete("queue.fairlead.dev", "full")
     degraded = namespace.until_condition("queue.fairlead.dev", "full", "Degraded")
     assert "2 messages" in degraded["message"]
@@ -210,7 +206,7 @@ def test_a_policy_changed_in_yaml_is_in_force_within_10_seconds(broker, namespac
     before = broker.starts()
     declare_queue(broker, "short")
     broker.declare("Policy", "short", pattern="^short$", applyTo="queues", definition={"max-length": 5})
-    publish(broker, "short", 8)
+    publish_stocks(broker, "short", 8)
     assert ready_messages(broker, "short") == 5
     namespace.patch("policy.fairlead.dev", "short", {"spec": {"definition": {"max-length": 2}}})
     seconds = seconds_until(lambda: ready_messages(broker, "short") == 2, "a queue of two messages")

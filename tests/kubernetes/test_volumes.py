@@ -6,8 +6,8 @@ from kubernetes import nodes, volumes
 from kubernetes.alerting import Alerts, monitored
 from kubernetes.broker import Broker
 from kubernetes.kube import Refused
-from kubernetes.ledger import PERSISTENT
 from kubernetes.replicas import Cluster, eventually
+from support.publishing import PERSISTENT
 
 
 def started(place, **spec):

@@ -4,8 +4,9 @@ import contextlib
 import time
 
 from kubernetes.kube import run
-from kubernetes.ledger import PERSISTENT, Client
+from kubernetes.ledger import Client
 from kubernetes.nodes import SCRIPTS
+from support.publishing import PERSISTENT
 
 # XFS needs at least 300 MiB.
 SMALL = {"className": "loop", "size": "320Mi"}

@@ -8,12 +8,13 @@ import re
 
 import pytest
 
-from cluster.members import PERSISTENT, Members, start, together
+from cluster.members import Members, start, together
 from cluster.replicas import are_current
 from monitoring.prometheus import ALERTS, Prometheus
 from support.client import Client
 from support.disks import damage, hanging_disk
-from support.jobs import declare, submit
+from support.jobs import submit
+from support.publishing import PERSISTENT, declare
 from support.waiting import until
 
 EXPECTED = {

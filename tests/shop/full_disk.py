@@ -1,7 +1,7 @@
 """A catalogue import fills a small volume while the shop runs."""
 
-from cluster.members import PERSISTENT
 from cluster.small_volumes import MIB, publish_until_stopped
+from support.publishing import PERSISTENT
 from support.waiting import until
 
 VOLUME_MIB = 256

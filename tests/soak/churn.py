@@ -3,9 +3,9 @@
 import time
 import uuid
 
-from cluster.members import PERSISTENT
 from shop.clients import Mqtt, Pika
 from shop.services import Service
+from support.publishing import PERSISTENT
 
 VISIT_INTERVAL_SECONDS = 0.5
 # This is longer than any outage, and removes the objects of visits that an outage has interrupted.

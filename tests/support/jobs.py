@@ -9,18 +9,6 @@ from support.steps import Inbox
 from support.waiting import until
 
 
-def arguments(**settings):
-    """The keyword `max_length` is the argument `x-max-length`."""
-    return {f"x-{name.replace('_', '-')}": value for name, value in settings.items()}
-
-
-def declare(node, name="q", **settings):
-    """Declares a durable queue, and returns a channel with confirms."""
-    channel = node.channel()
-    channel.queue_declare(name, durable=True, arguments=arguments(**settings))
-    return channel
-
-
 def submit(channel, jobs, queue="q", **properties):
     """Publishes these words. Each is its own message id, and its first letter is its tenant."""
     for job in jobs.split():

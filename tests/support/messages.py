@@ -3,25 +3,7 @@
 import json
 import urllib.request
 
-import pika
-
-from support.steps import wait_depth
 from support.waiting import TIMEOUT
-
-
-def fill(node, queue, count=0, first=0, **arguments):
-    """Declares a durable queue, and adds persistent messages whose bodies are their numbers. Returns its path."""
-    with node.connect() as connection:
-        channel = connection.channel()
-        channel.queue_declare(queue, durable=True, arguments=arguments)
-        for number in range(first, first + count):
-            if number == first + count - 1:
-                # Its confirm means that all of them are on disk, so that a test can kill the broker.
-                channel.confirm_delivery()
-            priority = number % 3 if "x-max-priority" in arguments else None
-            channel.basic_publish("", queue, b"%d" % number, pika.BasicProperties(delivery_mode=2, priority=priority))
-        wait_depth(channel, queue, first + count)
-    return f"queues/%2F/{queue}"
 
 
 def pages(api, path, **fields):

@@ -1,6 +1,7 @@
 """Steps and scenarios for the tests of previews, on a single broker and in a cluster."""
 
-from support.messages import fill, numbers, transfer
+from support.messages import numbers, transfer
+from support.publishing import fill
 from support.waiting import until
 
 

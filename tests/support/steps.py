@@ -113,11 +113,3 @@ def confirming(connection):
     channel = connection.channel()
     channel.confirm_delivery()
     return channel
-
-
-def fill(channel, queue, *bodies, **properties):
-    """Publishes to a queue by the default exchange and waits until they are all there."""
-    before = depth(channel, queue)
-    for body in bodies:
-        channel.basic_publish("", queue, body, pika.BasicProperties(**properties))
-    wait_depth(channel, queue, before + len(bodies))

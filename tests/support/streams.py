@@ -6,8 +6,9 @@ import time
 import pika
 
 from support.client import Client
-from support.jobs import declare, take_all
+from support.jobs import take_all
 from support.node import after
+from support.publishing import declare
 from support.steps import Inbox
 from support.waiting import pump_until, until
 

@@ -13,6 +13,8 @@ pub enum Rule {
     Folder,
     /// A module says at its head what it is.
     Head,
+    /// No Python file imports a test file.
+    Import,
     /// A file is one thing of a readable length.
     Length,
     /// A relative link leads to a file of the project.
@@ -26,9 +28,18 @@ pub enum Rule {
 impl Rule {
     /// The rule of that name.
     pub fn named(name: &str) -> Option<Self> {
-        [Self::Arrow, Self::Folder, Self::Head, Self::Length, Self::Link, Self::Open, Self::Path]
-            .into_iter()
-            .find(|rule| rule.name() == name)
+        [
+            Self::Arrow,
+            Self::Folder,
+            Self::Head,
+            Self::Import,
+            Self::Length,
+            Self::Link,
+            Self::Open,
+            Self::Path,
+        ]
+        .into_iter()
+        .find(|rule| rule.name() == name)
     }
 
     /// As in `exceptions.txt`.
@@ -38,6 +49,7 @@ impl Rule {
             Self::Exception => "exception",
             Self::Folder => "folder",
             Self::Head => "head",
+            Self::Import => "import",
             Self::Length => "length",
             Self::Link => "link",
             Self::Open => "open",

@@ -9,6 +9,7 @@ mod exceptions;
 mod files;
 mod finding;
 mod folders;
+mod imports;
 mod layers;
 pub mod links;
 mod manual;
@@ -78,6 +79,7 @@ fn check(texts: &[Text], paths: &[String], crates: &[arrows::Crate]) -> Vec<Find
         findings.extend(source::length(text));
         findings.extend(source::head(text));
         findings.extend(words::check(text));
+        findings.extend(imports::check(text));
         findings.extend(links::check(text, paths));
     }
     findings.extend(manual::check(texts));

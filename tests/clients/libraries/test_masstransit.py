@@ -37,7 +37,7 @@ def endpoint(channel, name, message=None, durable=True, arguments=None):
         channel.exchange_bind(destination=name, source=message, routing_key="")
 
 
-def declare(channel, arguments):
+def declare_topology(channel, arguments):
     """All, as each start of the applications does."""
     # The bus itself has a queue for answers, which goes a minute after it.
     endpoint(channel, "shop_bus_x1", durable=False, arguments={"x-expires": long(60_000)})
@@ -62,7 +62,7 @@ def bodies(channel, queue):
 @pytest.mark.parametrize("arguments", [{}, {"x-queue-type": "quorum"}], ids=["classic", "quorum"])
 def test_messages_go_where_masstransit_expects_them(node, arguments):
     channel = node.channel()
-    declare(channel, arguments)
+    declare_topology(channel, arguments)
     channel.basic_publish(PLACED, "", b"tea", PERSISTENT)
     channel.basic_publish(EVENT, "", b"rice", PERSISTENT)
     move(channel, "ship-order", "_error", arguments)
@@ -70,7 +70,7 @@ def test_messages_go_where_masstransit_expects_them(node, arguments):
 
     node.restart(signal.SIGTERM)
     channel = node.channel()
-    declare(channel, arguments)
+    declare_topology(channel, arguments)
     channel.basic_publish("ship-order", "", b"salt", PERSISTENT)
     assert {queue: bodies(channel, queue) for queue in ("ship-order", "ship-order_error", "audit", "audit_skipped")} == {
         "ship-order": [b"salt"],
@@ -83,7 +83,7 @@ def test_messages_go_where_masstransit_expects_them(node, arguments):
 def test_delayed_redelivery(node):
     """RabbitMqEndpointAddress.cs names the delayed exchange, and RabbitMqSendTransportContext.cs sets the header."""
     channel = node.channel()
-    declare(channel, {})
+    declare_topology(channel, {})
     channel.exchange_declare("ship-order_delay", "x-delayed-message", durable=True, arguments={"x-delayed-type": "fanout"})
     channel.exchange_bind(destination="ship-order", source="ship-order_delay", routing_key="")
     channel.basic_publish(PLACED, "", b"tea", PERSISTENT)

@@ -1,5 +1,6 @@
 """What qpid-stat shows is exact."""
 
+from support.publishing import publish
 from support.waiting import pump_until
 
 
@@ -9,15 +10,9 @@ def row(rows, name, at=0):
     return found[0]
 
 
-def publish(node, queue, bodies, exchange=""):
-    channel = node.channel()
-    for body in bodies:
-        channel.basic_publish(exchange, queue, body)
-
-
 def test_queues(node, config, stat):
     config("add", "queue", "q")
-    publish(node, "q", [b"0123456789"] * 3)
+    publish(node.channel(), "q", *[b"0123456789"] * 3)
     method, _, body = node.channel(confirms=False).basic_get("q", auto_ack=True)
     assert (method.message_count, body) == (2, b"0123456789")
     # Name; messages: now, in, out; bytes; consumers and bindings.
@@ -33,8 +28,8 @@ def test_queues(node, config, stat):
 def test_exchanges(node, config, stat):
     config("add", "queue", "q")
     config("bind", "amq.direct", "q", "k")
-    publish(node, "k", [b"0123456789"] * 4, "amq.direct")
-    publish(node, "nowhere", [b"0123456789"], "amq.direct")
+    publish(node.channel(), "k", *[b"0123456789"] * 4, exchange="amq.direct")
+    publish(node.channel(), "nowhere", b"0123456789", exchange="amq.direct")
     shown = row(stat("-e"), "amq.direct")
     assert shown[1:7] == ["direct", "Y", "1", "5", "4", "1"]
 
@@ -42,8 +37,8 @@ def test_exchanges(node, config, stat):
 def test_the_broker(node, config, stat):
     before = {row[0]: row[1] for row in stat("-g") if len(row) > 1}
     config("add", "queue", "q")
-    publish(node, "q", [b"x"] * 2)
-    publish(node, "none", [b"x"])
+    publish(node.channel(), "q", *[b"x"] * 2)
+    publish(node.channel(), "none", b"x")
     after = {row[0]: row[1] for row in stat("-g") if len(row) > 1}
     for name, more in [("discards-no-route", 1), ("queue-depth", 2)]:
         assert int(after[name]) - int(before[name]) == more, name
@@ -54,7 +49,7 @@ def test_connections_and_subscriptions(node, config, stat):
     channel = node.channel()
     received = []
     channel.basic_consume("q", lambda *each: received.append(each), auto_ack=True, consumer_tag="mine")
-    publish(node, "q", [b"x"] * 3)
+    publish(node.channel(), "q", *[b"x"] * 3)
     pump_until(channel.connection, lambda: len(received) == 3, "three deliveries")
     address = channel.connection._impl._transport._sock.getsockname()
     client = f"127.0.0.1:{node.port}-{address[0]}:{address[1]}"

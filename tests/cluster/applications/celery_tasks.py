@@ -18,7 +18,7 @@ def receive(body):
     os.write(1, f"received {body}\n".encode())
 
 
-def publish():
+def send_tasks():
     while True:
         body = int(time.time() * 1000)
         try:
@@ -32,4 +32,4 @@ def publish():
 if sys.argv[1] == "work":
     app.worker_main(["worker"])
 else:
-    publish()
+    send_tasks()

@@ -21,7 +21,7 @@ def retain(node, **values):
             assert client.publish(f"config/{name}", value, retain=True, user_properties=[("unit", "s")]) < 0x80
 
 
-def publish(node, topic, payload, **options):
+def publish_mqtt(node, topic, payload, **options):
     with device(node) as client:
         assert client.publish(topic, payload, **options) == 0
 
@@ -44,7 +44,7 @@ def check_changed_subscriptions(here, old):
     with device(here, "moved") as client:
         client.subscribe("b")
     compared(here, old, "--finish")
-    publish(here, "a", "x")
+    publish_mqtt(here, "a", "x")
     for name, expected in [("raised", [1]), ("reduced", [])]:
         with device(here, name) as client:
             assert [it.qos for it in client.drain()] == expected

@@ -12,9 +12,10 @@ from urllib.parse import quote
 
 import pika
 
-from cluster.members import PERSISTENT, Member, free_address
+from cluster.members import Member, free_address
 from support.client import Client
 from support.node import Node, binary
+from support.publishing import PERSISTENT
 from support.waiting import TIMEOUT, until
 
 MANY_FAULTS = int(os.environ.get("FAIRLEAD_FAULTS", "200"))

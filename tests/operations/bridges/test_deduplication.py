@@ -2,7 +2,8 @@
 
 import pytest
 
-from support.jobs import declare, submit, take_all
+from support.jobs import submit, take_all
+from support.publishing import declare
 from support.steps import wait_depth
 from support.waiting import until
 

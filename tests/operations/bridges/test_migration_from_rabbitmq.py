@@ -7,7 +7,7 @@ from contextlib import closing
 import pika
 import pytest
 
-from operations.bridges.devices import check_changed_subscriptions, device, publish
+from operations.bridges.devices import check_changed_subscriptions, device, publish_mqtt
 from operations.bridges.migration import api_of, begin, compared, counts, migrate, names
 from operations.bridges.parts import numbers
 from operations.bridges.stream_protocol import publish_compressed
@@ -169,7 +169,7 @@ def test_mqtt_sessions_keep_their_backlogs_and_subscriptions(here, rabbit):
             for topic, qos in topics.items():
                 client.subscribe(topic, qos=qos)
     for topic in ["fw/1.2/cmd", "news", "alarm"]:
-        publish(rabbit, topic, "old")
+        publish_mqtt(rabbit, topic, "old")
     output = begin(here, rabbit, *api_of(rabbit))
     assert "retained MQTT messages" in output and output.count("converts the queued messages of MQTT sessions") == 1
     with device(here, "both") as client:
@@ -181,7 +181,7 @@ def test_mqtt_sessions_keep_their_backlogs_and_subscriptions(here, rabbit):
             assert client.connack.session_present == (name == "zero")
             if not client.connack.session_present:
                 client.subscribe(topic)
-            publish(here, topic, "new")
+            publish_mqtt(here, topic, "new")
             assert client.payloads() == [b"old", b"new"]
     assert not [it for it in here.api.get("queues") if it["name"].endswith("qos0")]
 

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pika
 import pytest
 
-from operations.bridges.devices import SESSION, check_changed_subscriptions, device, publish, retain
+from operations.bridges.devices import SESSION, check_changed_subscriptions, device, publish_mqtt, retain
 from operations.bridges.migration import api_of, begin, compared, migrate, names
 from support.waiting import until
 
@@ -23,7 +23,7 @@ def test_sessions_and_retained_messages_move_and_return(here, there):
     for name, topic in [("early", "fw/1.2/+"), ("late", "fw/1.2/+"), ("empty", "quiet/x"), ("member", "$share/g/fw/#")]:
         with device(there, name) as client:
             client.subscribe(topic, qos=2 if name == "early" else 1)
-    publish(there, "fw/1.2/cmd", "old", qos=2, response_topic="re/1.2", correlation_data=b"\xff")
+    publish_mqtt(there, "fw/1.2/cmd", "old", qos=2, response_topic="re/1.2", correlation_data=b"\xff")
     retain(there, same="1", changed_there="1", changed_here="1", cleared_there="1", cleared_here="1")
     assert all("MQTT" in line for line in begin(here, there, *api_of(there)).splitlines() if "warning" in line)
     assert retained(here) == retained(there)
@@ -37,7 +37,7 @@ def test_sessions_and_retained_messages_move_and_return(here, there):
     compared(here, there, "--finish")
     assert retained(here) == {"same": "1", "changed_there": "2", "changed_here": "3", "added": "2"}
     for topic in ["fw/1.2/cmd", "quiet/x"]:
-        publish(here, topic, "new")
+        publish_mqtt(here, topic, "new")
     for name, expected in [("early", []), ("late", [b"old", b"new"]), ("empty", [b"new"])]:
         with device(here, name) as client:
             assert client.connack.session_present and client.payloads() == expected
@@ -46,7 +46,7 @@ def test_sessions_and_retained_messages_move_and_return(here, there):
         client.subscribe("$share/g/fw/#")
         assert [client.receive().payload for _ in range(2)] == [b"old", b"new"]
 
-    publish(here, "quiet/x", "back")
+    publish_mqtt(here, "quiet/x", "back")
     retain(here, only_here="4")
     abandon = ["--abandon", "--from", there.url()]
     assert names(compared(here, there, *abandon, code=3)) == ["retained:/"]
@@ -148,7 +148,7 @@ def test_retained_messages_that_do_not_fit_are_a_difference(broker, there):
 def test_only_an_administrator_moves_the_state_of_devices(here, there):
     with device(there, "d") as client:
         client.subscribe("t")
-    publish(there, "t", "x")
+    publish_mqtt(there, "t", "x")
     user = there.api.add_user("user")
     assert user.request("POST", "mqtt/retained/%2F", {"routing_key": "t", "payload": "x"})[0] in (401, 403)
     assert "empty" in there.api.refused(400, "POST", "mqtt/retained/%2F", routing_key="", payload="x")

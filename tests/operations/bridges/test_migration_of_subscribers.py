@@ -2,7 +2,7 @@
 
 import pytest
 
-from operations.bridges.devices import SESSION, device, publish, retain
+from operations.bridges.devices import SESSION, device, publish_mqtt, retain
 from operations.bridges.migration import api_of, begin, compared, counts, migrate
 from support.mqtt import PUBLISH, PUBREC, PUBREL
 from support.waiting import until
@@ -35,7 +35,7 @@ def check_ended_session(here, old):
 def test_a_session_that_ends_on_the_old_broker_gets_copies_until_it_is_bridged_again(here, there):
     check_ended_session(here, there)
     subscribe(there, "d", "t")
-    publish(there, "t", "again")
+    publish_mqtt(there, "t", "again")
     until(lambda: "has messages and is not bridged" in migrate(here, "--finish", "--timeout=1", *api_of(there), code=3))
     migrate(here, "--from", there.url(), *api_of(there))
     assert counts(compared(here, there, "--finish"), "stored") == {SESSION: 1}
@@ -56,14 +56,14 @@ def test_a_shared_subscription_that_ends_on_the_old_broker_gets_copies(here, the
 
 def test_an_offline_member_keeps_its_backlog_when_another_member_leaves(here, there):
     subscribe(there, "d", SHARED)
-    publish(there, "t", "old")
+    publish_mqtt(there, "t", "old")
     assert "is deleted with its messages" not in begin(here, there, *api_of(there))
     compared(here, there, "--finish")
     with device(here) as visitor:
         visitor.subscribe(SHARED)
         visitor.expect(PUBLISH)
         visitor.unsubscribe(SHARED)
-    publish(here, "t", "new")
+    publish_mqtt(here, "t", "new")
     with device(here, "d") as member:
         member.subscribe(SHARED)
         assert {member.receive().payload for _ in range(2)} == {b"old", b"new"}
@@ -79,11 +79,11 @@ def test_a_shared_queue_that_precedes_its_stored_members_gets_a_warning(here, th
 def test_a_subscriber_must_forget_the_packet_ids_of_the_old_broker(here, there):
     subscribe(there, "d", "t", qos=2)
     assert "exchanges of QoS 2" in begin(here, there, *api_of(there))
-    publish(there, "t", "first", qos=2)
+    publish_mqtt(there, "t", "first", qos=2)
     with device(there, "d") as client:
         client.send(client.encode.ack(PUBREC, client.expect(PUBLISH).id))
         client.expect(PUBREL)
-    publish(there, "t", "second", qos=2)
+    publish_mqtt(there, "t", "second", qos=2)
     with device(here, "d") as client:
         assert not client.connack.session_present and client.receive().payload == b"second"
 

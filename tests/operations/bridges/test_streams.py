@@ -11,7 +11,7 @@ from support.streams import OFFSET, STREAM, Reader, append
 from support.waiting import until
 
 
-def fill(side, first, count, size=0):
+def append_numbers(side, first, count, size=0):
     with side.open() as connection:
         channel = connection.channel()
         append(channel, "log", (f"{number:<{size}}" for number in range(first, first + count - 1)))
@@ -31,20 +31,20 @@ def read(side, offset, last, stream="log"):
 def test_a_copy_keeps_its_offsets_and_continues_after_a_kill(here, there, protocol):
     source = there if protocol else here
     source.declare("log", arguments=STREAM | {"x-max-length-bytes": 20_500, "x-stream-max-segment-size-bytes": 1})
-    fill(source, 0, 20, 1000)
+    append_numbers(source, 0, 20, 1000)
     here.declare("copy", arguments=STREAM)
     here.bridge("b", {"queue": "log", **({"remote": there.remote(protocol=protocol)} if protocol else {})}, {"queue": "copy"}, copy_stream=True)
     here.wait("b", forwarded=20)
     here.kill()
     here.start()
-    fill(source, 20, 3, 1000)
+    append_numbers(source, 20, 3, 1000)
     assert read(here, "first", 22, "copy") == [(number, number) for number in range(23)]
     origin = {"queue": "log", **({"remote": there.remote(protocol=protocol)} if protocol else {})}
     here.bridge("c", origin, {"queue": "late", "declare": True}, copy_stream=True)
     assert read(here, "first", 22, "late") == read(source, "first", 22) == [(number, number) for number in range(2, 23)]
     here.api.delete(here.path("c"))
     until(lambda: source.queue("log")["consumers"] == 1, "the deleted bridge to stop")
-    fill(source, 23, 25, 1000)
+    append_numbers(source, 23, 25, 1000)
     here.bridge("c", origin, {"queue": "late"}, copy_stream=True)
     until(lambda: "first=23" in here.log(), "the warning about the missed offsets")
 
@@ -70,13 +70,13 @@ def test_a_copy_stops_at_what_it_cannot_copy(broker, there):
 
 def test_an_ordinary_bridge_from_a_local_stream_misses_nothing_while_it_is_gone(here):
     here.declare("log", arguments=STREAM)
-    fill(here, 0, 3)
+    append_numbers(here, 0, 3)
     for total in (3, 6):
         here.bridge("b", {"queue": "log"}, {"queue": "out", "declare": True})
         until(lambda total=total: [it["offset"] for it in here.api.get("queues/%2F/log/offsets")["readers"]] == [total], pause=0.05)
         here.api.delete(here.path("b"))
         until(lambda: here.queue("log")["consumers"] == 0)
-        fill(here, total, 3)
+        append_numbers(here, total, 3)
     assert here.bodies("out", here.depth("out")) == numbers(6)
 
 
@@ -96,13 +96,13 @@ def check_pacing(here, source, protocol, **pacing):
             reader = Reader(connection, "out", prefetch=2)
             here.bridge("b", origin, {"queue": "out"}, **pacing)
             until(lambda: source.api.get("queues/%2F/log").get("consumers"), pause=0.05)
-            fill(source, 0, 200)
+            append_numbers(source, 0, 200)
             assert reader.through(199) == list(range(200))
         here.wait("b", state="idle" if "when" in pacing else "running")
-        fill(source, 200, 50)
+        append_numbers(source, 200, 50)
         assert take(here, 249) == list(range(200, 250))
         relay.cut()
-        fill(source, 250, 50)
+        append_numbers(source, 250, 50)
         assert take(here, 299) == list(range(250, 300))
         here.wait("b", forwarded=300, backlog=None if protocol else 0)
 
@@ -134,11 +134,11 @@ def test_a_bridge_that_wants_nothing_leaves_no_deliveries_of_a_stream_unread(her
         Reader(connection, "out", prefetch=1, acks=False)
         here.bridge("b", origin, {"queue": "out"}, when="consumers")
         until(lambda: source.queue("log")["consumers"])
-        fill(source, 0, 100, 20_000)
+        append_numbers(source, 0, 100, 20_000)
         until(lambda: here.depth("out"), "a backlog")
         until(lambda: not source.queue("log")["consumers"], "the bridge to leave while its target has a backlog", pause=0.05)
     assert take(here, 99) == list(range(100))
-    fill(source, 100, 50, 20_000)
+    append_numbers(source, 100, 50, 20_000)
     until(lambda: not source.queue("log")["consumers"], "the idle bridge to leave", pause=0.05)
     here.wait("b", state="idle", source_consumers=0)
     assert take(here, 149) == list(range(100, 150))
@@ -154,14 +154,14 @@ def test_an_idle_bridge_takes_one_message_to_learn_its_position(here, there):
         here.bridge("b", {"queue": "log", "remote": there.remote(protocol="1.0")}, {"queue": "out"}, when="consumers")
         here.wait("b", source_consumers=1)
     here.wait("b", state="idle")
-    fill(there, 0, 10)
+    append_numbers(there, 0, 10)
     here.wait("b", forwarded=1, source_consumers=0, failures=0)
     assert take(here, 9) == list(range(10))
 
 
 def test_bridges_of_one_name_in_different_virtual_hosts_have_their_own_offsets(here):
     here.declare("log", arguments=STREAM)
-    fill(here, 0, 5)
+    append_numbers(here, 0, 5)
     here.bridge("b", {"queue": "log"}, {"queue": "out", "declare": True})
     here.api.put("vhosts/other")
     here.api.put("permissions/other/guest", configure=".*", read=".*", write=".*")
@@ -203,13 +203,13 @@ def shovel(here, arguments, delete_after="never"):
 @pytest.mark.parametrize(("start_at", "first"), [("first", 0), ("next", 5)])
 def test_a_shovel_with_consumer_arguments_continues_in_a_local_stream_after_a_pause(here, start_at, first):
     here.declare("log", arguments=STREAM)
-    fill(here, 0, 5)
+    append_numbers(here, 0, 5)
     shovel(here, {OFFSET: start_at})
     until(lambda: here.queue("log")["consumers"])
     here.wait("b", forwarded=5 - first)
     here.ctl("bridges", "pause", "b")
     until(lambda: not here.queue("log")["consumers"])
-    fill(here, 5, 5)
+    append_numbers(here, 5, 5)
     here.ctl("bridges", "resume", "b")
     assert take(here, 9) == list(range(first, 10))
 
@@ -251,9 +251,9 @@ def test_a_bridge_tells_the_streams_of_rabbitmq_from_its_queues(here, rabbit, pr
 
 def test_each_run_of_a_once_bridge_forwards_what_a_local_stream_has_gained(here):
     here.declare("log", arguments=STREAM)
-    fill(here, 0, 300)
+    append_numbers(here, 0, 300)
     here.bridge("b", {"queue": "log"}, {"queue": "out", "declare": True}, wait="finished", when="once", prefetch=100)
-    fill(here, 300, 10)
+    append_numbers(here, 300, 10)
     here.ctl("bridges", "restart", "b")
     assert take(here, 309) == list(range(310))
     here.wait("b", state="finished")
@@ -263,14 +263,14 @@ def test_each_run_of_a_once_bridge_forwards_what_a_local_stream_has_gained(here)
 def test_a_copy_begins_again_after_its_target_is_deleted(here, declare):
     for name in ("log", "copy"):
         here.declare(name, arguments=STREAM)
-    fill(here, 0, 10)
+    append_numbers(here, 0, 10)
     here.bridge("b", {"queue": "log"}, {"queue": "copy", "declare": declare}, copy_stream=True)
     here.wait("b", forwarded=10)
     here.api.delete("queues/%2F/copy")
     if not declare:
         here.declare("copy", arguments=STREAM)
     here.wait("b", forwarded=20)
-    fill(here, 10, 10)
+    append_numbers(here, 10, 10)
     here.wait("b", forwarded=30, state="running")
     assert read(here, "first", 19, "copy") == [(number, number) for number in range(20)]
 
@@ -279,7 +279,7 @@ def test_a_copy_begins_again_after_its_target_is_deleted(here, declare):
 def test_a_copy_stops_at_a_source_with_another_history(here, there, count, error):
     for side, first, length in [(there, 0, 10), (here, 100, count)]:
         side.declare("log", arguments=STREAM)
-        fill(side, first, length)
+        append_numbers(side, first, length)
 
     def copy_from(side, protocol):
         origin = {"queue": "log", "remote": side.remote(protocol=protocol)}
@@ -290,7 +290,7 @@ def test_a_copy_stops_at_a_source_with_another_history(here, there, count, error
     copy_from(here, "0-9-1")
     here.wait("b", state="retrying", error=f"{error} at offset 9")
     copy_from(there, "1.0")
-    fill(there, 10, 1)
+    append_numbers(there, 10, 1)
     assert read(here, "first", 10, "copy") == [(number, number) for number in range(11)]
 
 
@@ -298,11 +298,11 @@ def test_a_copy_stops_at_a_source_with_another_history(here, there, count, error
 def test_an_ordinary_bridge_stops_at_a_stream_with_another_history(here, there):
     for side in (here, there):
         side.declare("log", arguments=STREAM)
-    fill(here, 100, 15)
+    append_numbers(here, 100, 15)
     with Relay(there.port) as relay:
         here.bridge("b", {"queue": "log", "remote": there.remote(relay.port)}, {"queue": "out", "declare": True})
         until(lambda: there.queue("log")["consumers"])
-        fill(there, 0, 10)
+        append_numbers(there, 0, 10)
         here.wait("b", forwarded=10, backlog=None)
         relay.destination = here.port
         relay.cut()
@@ -312,12 +312,12 @@ def test_an_ordinary_bridge_stops_at_a_stream_with_another_history(here, there):
 def check_migration(here, old, count):
     """Kills the new broker during the copy. Every message must get the offset that it has on the old broker."""
     old.declare("log", arguments=STREAM | {"x-stream-max-segment-size-bytes": 1_000_000})
-    fill(old, 0, count, 500)
+    append_numbers(old, 0, count, 500)
     here.api.post("definitions", **old.api.get("definitions"))
     assert "keeps its offsets only if" in migrate(here, "--from", old.url(), *api_of(old))
     until(lambda: here.queue("log")["next_offset"] > 0)
     here.kill()
-    fill(old, count, 100, 500)
+    append_numbers(old, count, 100, 500)
     together(*start(here)) if isinstance(here, ClusterNode) else here.start()
     assert "the migration is finished" in migrate(here, "--finish", *api_of(old))
     original = read(old, "first", count + 99)

@@ -16,7 +16,8 @@ from operations.drop_in.server import Server
 from operations.drop_in.settings import convert, tls_keys, tls_port
 from support.certificates import Authority, Pair
 from support.client import Client
-from support.jobs import count_attempts, declare
+from support.jobs import count_attempts
+from support.publishing import declare
 from support.waiting import TIMEOUT, until
 
 SAMPLES = sorted(Path(__file__).with_name("samples").iterdir())

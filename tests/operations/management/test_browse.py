@@ -16,7 +16,7 @@ def configuration():
     return "journal: {segment_size: 8 MiB}\nmemory: {queue: 64 KiB}\n"
 
 
-def fill(node, count, **arguments):
+def fill_with_headers(node, count, **arguments):
     channel = node.channel(confirms=False)
     channel.queue_declare("q", durable=True, arguments=arguments)
     for number in range(count):
@@ -34,7 +34,7 @@ def in_pages(api, **options):
 
 
 def test_a_search_of_a_backlog_leaves_its_memory_as_it_was(node, api):
-    fill(node, 20_000)
+    fill_with_headers(node, 20_000)
     node.restart(signal.SIGTERM)
     before = node.queue("q")["memory"]
     assert [one["payload"] for one in api.post(PATH, selector="n = 5 or n = 9999 or n = 19999", count=10)] == ["5", "9999", "19999"]
@@ -43,7 +43,7 @@ def test_a_search_of_a_backlog_leaves_its_memory_as_it_was(node, api):
 
 
 def test_pages_follow_the_priorities_and_end_with_the_process(node, api):
-    fill(node, 30, **{"x-max-priority": 2})
+    fill_with_headers(node, 30, **{"x-max-priority": 2})
     assert in_pages(api, count=4) == sorted(range(30), key=lambda number: -(number % 3))
     after = api.post(PATH, paged=True)["next"]
     node.restart(signal.SIGTERM)

@@ -7,13 +7,13 @@ import pika
 import pytest
 
 from support.client import Client
+from support.publishing import publish
 from support.waiting import until
 
 
-def fill(channel, queue, count, **arguments):
+def fill_transient(channel, queue, count, **arguments):
     channel.queue_declare(queue, arguments=arguments)
-    for _ in range(count):
-        channel.basic_publish("", queue, bytes(10))
+    publish(channel, queue, *[bytes(10)] * count)
 
 
 def explain(api, exchange, key, **headers):
@@ -110,9 +110,9 @@ def test_the_topology_has_every_kind_of_edge(node, api):
     channel = node.channel()
     channel.exchange_declare("shop", "topic", arguments={"alternate-exchange": "missing"})
     channel.exchange_bind("shop", "amq.topic", "#")
-    fill(channel, "orders", 2, **{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead:letters"})
-    fill(channel, "dead:letters", 0)
-    fill(channel, "alone", 0)
+    fill_transient(channel, "orders", 2, **{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead:letters"})
+    fill_transient(channel, "dead:letters", 0)
+    fill_transient(channel, "alone", 0)
     for key in "abcde":
         channel.queue_bind("orders", "shop", key)
     channel.basic_consume("orders", lambda *_: None)
@@ -172,8 +172,8 @@ def test_a_preview_changes_nothing_and_predicts_the_drops(node, api, kind, defin
 
     channel, policy = node.channel(), {"pattern": "^q", "definition": definition}
     for queue, count in {"q.few": 2, "q.many": 10, "q.outranked": 10, "former": 5, "other": 5}.items():
-        fill(channel, queue, count)
-    fill(channel, "q.refusing", 5, **{"x-overflow": "reject-publish"})
+        fill_transient(channel, queue, count)
+    fill_transient(channel, "q.refusing", 5, **{"x-overflow": "reject-publish"})
     channel.exchange_declare("q.exchange")
     api.put(f"{kind}/%2F/high", pattern="outranked", priority=1, definition={"max-length": 99})
     api.put(f"{kind}/%2F/p", pattern="former", definition={"max-length": 99})

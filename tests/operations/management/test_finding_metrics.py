@@ -8,8 +8,9 @@ import pytest
 from cluster.members import Members
 from support import ROOT
 from support.client import Client
-from support.jobs import declare, submit
+from support.jobs import submit
 from support.metrics import by_label, finding_series, samples
+from support.publishing import declare
 from support.streams import NAME, Reader, append
 from support.waiting import until
 

@@ -11,16 +11,12 @@ import pytest
 
 from support import ROOT
 from support.memory import DEFAULT_POD, MIB
+from support.publishing import publish
 from support.waiting import TIMEOUT, until
 
 
 def holder(api, name):
     return api.get("memory")["holders"][name]
-
-
-def publish(channel, mebibytes):
-    for _ in range(mebibytes):
-        channel.basic_publish("", "backlog", b"x" * MIB)
 
 
 def test_the_holders_of_an_idle_broker_add_up_to_the_process(node, api):
@@ -41,7 +37,7 @@ def test_messages_move_from_a_transaction_to_their_queue(node, api):
     channel = node.channel(confirms=False)
     channel.queue_declare("backlog")
     channel.tx_select()
-    publish(channel, 8)
+    publish(channel, "backlog", *[b"x" * MIB] * 8)
     until(lambda: holder(api, "transactions") >= 7 * MIB)
     assert holder(api, "queues") < MIB
     channel.tx_commit()
@@ -71,7 +67,7 @@ def test_only_monitoring_users_may_read_the_memory(api):
 def test_the_metrics_agree_with_the_api(node, api):
     channel = node.channel()
     channel.queue_declare("backlog")
-    publish(channel, 8)
+    publish(channel, "backlog", *[b"x" * MIB] * 8)
     until(lambda: holder(api, "queues") >= 8 * MIB)
     with urlopen(f"{node.http}/metrics", timeout=TIMEOUT) as response:
         metrics = dict(re.findall(r"^(fairlead_\S+) (\d+)$", response.read().decode(), re.MULTILINE))

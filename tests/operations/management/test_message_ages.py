@@ -6,8 +6,9 @@ import pytest
 
 from cluster.members import Members, start, together
 from cluster.replicas import are_current, leader_of
-from support.jobs import declare, submit
+from support.jobs import submit
 from support.metrics import by_label, finding_series
+from support.publishing import declare
 from support.waiting import until
 
 

@@ -17,7 +17,7 @@ PUBLISH = "exchanges/%2F/amq.default/publish"
 DIES = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
 
 
-def fill(node, queue, count=0, arguments=None, size=0, **options):
+def fill_in_transaction(node, queue, count=0, arguments=None, size=0, **options):
     """Declares a queue with persistent messages, each with its number as its body and as the header `n`."""
     channel = node.channel(confirms=False)
     channel.queue_declare(queue, durable=True, arguments=arguments, **options)
@@ -36,7 +36,7 @@ def report(moved, skipped=0, stopped=None):
 
 
 def test_a_published_message_is_on_disk_with_all_its_properties(node, api):
-    fill(node, "q")
+    fill_in_transaction(node, "q")
     texts = dict.fromkeys(("content_type", "content_encoding", "correlation_id", "reply_to", "message_id", "type", "app_id"))
     properties = {name: name for name in texts} | {"delivery_mode": 2, "priority": 3, "timestamp": 99, "expiration": "600000"}
     properties |= {"user_id": "guest", "headers": {"list": [1, True, {"ä": None}]}}
@@ -50,7 +50,7 @@ def test_a_published_message_is_on_disk_with_all_its_properties(node, api):
 
 
 def test_bad_requests_are_refused_with_their_fault(node, api):
-    fill(node, "q", 1, {"x-max-length": 1, "x-overflow": "reject-publish"})
+    fill_in_transaction(node, "q", 1, {"x-max-length": 1, "x-overflow": "reject-publish"})
     for change, reason in [
         ({}, "full"),
         ({"routing_key": "k" * 256}, "routing_key has 256 bytes"),
@@ -98,7 +98,7 @@ def test_large_publishes_have_bounds_that_small_ones_pass(node, api):
 
 def test_route_follows_exchanges_and_headers_and_publishes_nothing(node, api):
     for queue in "ab":
-        fill(node, queue)
+        fill_in_transaction(node, queue)
     api.post("bindings/%2F/e/amq.topic/q/a", routing_key="order.*")
     api.post("bindings/%2F/e/amq.topic/e/amq.headers", routing_key="#")
     api.post("bindings/%2F/e/amq.headers/q/b", arguments={"size": 3})
@@ -108,8 +108,8 @@ def test_route_follows_exchanges_and_headers_and_publishes_nothing(node, api):
 
 
 def test_get_settles_as_asked_and_looking_is_no_failed_delivery(node, api):
-    fill(node, "dead")
-    fill(node, "q", 3, DIES | {"x-queue-type": "quorum", "x-delivery-limit": 0})
+    fill_in_transaction(node, "dead")
+    fill_in_transaction(node, "q", 3, DIES | {"x-queue-type": "quorum", "x-delivery-limit": 0})
     for mode, redelivered in [("ack_requeue_true", False), ("reject_requeue_true", True)]:
         got = api.post("queues/%2F/q/get", count=2, ackmode=mode)
         assert [(it["payload"], it["message_count"], it["redelivered"]) for it in got] == [("0", 2, redelivered), ("1", 1, redelivered)]
@@ -119,7 +119,7 @@ def test_get_settles_as_asked_and_looking_is_no_failed_delivery(node, api):
 
 
 def test_answers_are_bounded_and_what_they_lack_stays(node, api):
-    fill(node, "q", 2, size=9 << 20)
+    fill_in_transaction(node, "q", 2, size=9 << 20)
     assert "truncate" in api.refused(400, "POST", "queues/%2F/q/get", ackmode="ack_requeue_false")
     assert numbers(api, "q") == [0, 1]
     assert len(api.post("queues/%2F/q/get", ackmode="ack_requeue_false", count=2, truncate=8 << 20)) == 1
@@ -127,19 +127,19 @@ def test_answers_are_bounded_and_what_they_lack_stays(node, api):
 
 
 def test_browse_leaves_messages_and_queues_as_they_are(node, api):
-    fill(node, "q", 5)
+    fill_in_transaction(node, "q", 5)
     assert numbers(api, "q", selector="n > 2") == [3, 4]
     got = api.post("queues/%2F/q/get", count=9, ackmode="ack_requeue_false")
     assert [it["redelivered"] for it in got] == [False] * 5
-    fill(node, "fragile", 1, auto_delete=True)
+    fill_in_transaction(node, "fragile", 1, auto_delete=True)
     assert numbers(api, "fragile") == [0]
     fragile = node.queue("fragile")
     assert (fragile["messages"], fragile["message_stats"]["deliver_get"]) == (1, 0)
 
 
 def test_a_move_keeps_the_order_of_messages_from_the_disk(node, api):
-    fill(node, "a", 3000, size=8000)
-    fill(node, "b")
+    fill_in_transaction(node, "a", 3000, size=8000)
+    fill_in_transaction(node, "b")
     node.restart(signal.SIGTERM)
     assert api.post("queues/%2F/a/move", destination="b", selector="n >= 2990", count=2) == report(2)
     assert api.post("queues/%2F/a/move", destination="b") == report(2998)
@@ -149,8 +149,8 @@ def test_a_move_keeps_the_order_of_messages_from_the_disk(node, api):
 
 @pytest.mark.parametrize("limit", [{"max-length": 3}, {"max-length": 3, "overflow": "reject-publish"}, {"max-length-bytes": 3500}])
 def test_a_move_stops_before_a_full_queue_drops_anything(node, api, limit):
-    fill(node, "a", 5, size=1000)
-    fill(node, "b", 1, size=1000)
+    fill_in_transaction(node, "a", 5, size=1000)
+    fill_in_transaction(node, "b", 1, size=1000)
     api.put("policies/%2F/short", pattern="^b$", definition=limit)
     assert api.post("queues/%2F/a/move", destination="b") == report(2, stopped="queue 'b' is full")
     assert (numbers(api, "a"), numbers(api, "b")) == ([2, 3, 4], [0, 0, 1])
@@ -161,8 +161,8 @@ def test_a_crash_during_a_move_loses_nothing(node, api):
         with suppress(OSError, HTTPException):
             api.post("queues/%2F/a/move", destination="b")
 
-    fill(node, "a", 5000)
-    fill(node, "b")
+    fill_in_transaction(node, "a", 5000)
+    fill_in_transaction(node, "b")
     mover = threading.Thread(target=move)
     mover.start()
     until(lambda: node.queue("b")["messages"] > 500, "the second batch", pause=0.001)
@@ -172,9 +172,9 @@ def test_a_crash_during_a_move_loses_nothing(node, api):
 
 
 def test_retry_sends_each_dead_letter_to_its_own_queue(node, api):
-    fill(node, "dead", 1)
+    fill_in_transaction(node, "dead", 1)
     for queue in ("a", "gone", "b"):
-        fill(node, queue, 2, DIES)
+        fill_in_transaction(node, queue, 2, DIES)
         api.post(f"queues/%2F/{queue}/get", count=2, ackmode="reject_requeue_false")
     api.delete("queues/%2F/gone")
     reasons = {"the message is not a dead letter": 1, "there is no queue 'gone'": 2}
@@ -184,16 +184,16 @@ def test_retry_sends_each_dead_letter_to_its_own_queue(node, api):
 
 
 def test_a_dead_letter_that_dies_again_is_retried_once(node, api):
-    fill(node, "dead")
-    fill(node, "q", 1200, DIES | {"x-message-ttl": 1})
+    fill_in_transaction(node, "dead")
+    fill_in_transaction(node, "q", 1200, DIES | {"x-message-ttl": 1})
     for selector, moved in [("", 1200), ("n < 600", 600)]:
         until(lambda: node.queue("dead")["messages_ready"] == 1200, "the death of all")
         assert api.post("queues/%2F/dead/retry", selector=selector)["moved"] == moved
 
 
 def test_each_request_needs_a_login_its_tag_its_permissions_and_this_site(node, api):
-    fill(node, "a", 3)
-    fill(node, "b")
+    fill_in_transaction(node, "a", 3)
+    fill_in_transaction(node, "b")
     lacking = {"read": api.add_user("writer", read=""), "write": api.add_user("reader", write="")}
     watcher, allowed = api.add_user("watcher", tags=""), api.add_user("worker", configure="", read="^a$", write="^amq.default$")
     for path, body, rights in [
@@ -219,10 +219,10 @@ def test_topic_permissions_limits_and_owners_hold(node, api):
     api.put("topic-permissions/%2F/ann", exchange="amq.topic", write="^own", read="")
     hidden = {"headers": {"BCC": ["other"]}}
     assert "'other'" in user.refused(403, "POST", "exchanges/%2F/amq.topic/publish", routing_key="own", payload="", properties=hidden)
-    fill(node, "private", 1, exclusive=True)
+    fill_in_transaction(node, "private", 1, exclusive=True)
     assert "exclusive" in user.refused(400, "POST", "queues/%2F/private/browse")
     assert "exclusive" in user.refused(400, "DELETE", "queues/%2F/private/contents")
-    fill(node, "a", 2)
+    fill_in_transaction(node, "a", 2)
     api.put("vhost-limits/%2F/max-bytes", value=1)
     assert "bytes" in user.refused(400, "POST", PUBLISH, routing_key="a", payload="")
     assert "bytes" in user.post("queues/%2F/a/move", destination="private")["stopped"]

@@ -8,9 +8,10 @@ from contextlib import suppress
 import pika
 import pytest
 
-from support.messages import fill, numbers, transfer
+from support.messages import numbers, transfer
 from support.node import binary
 from support.previews import Previewed, check_a_grown_queue_is_not_deleted, check_only_counted_messages_are_taken, hold
+from support.publishing import fill
 from support.waiting import TIMEOUT, until
 
 TO_DEAD = {"dead-letter-exchange": "", "dead-letter-routing-key": "dead"}

@@ -5,16 +5,10 @@ import subprocess
 import pika
 import pytest
 
-from support.messages import fill
 from support.node import binary
 from support.previews import Previewed, hold, wait_for_empty_buffer
+from support.publishing import fill, publish
 from support.waiting import TIMEOUT, until
-
-
-def publish(node, exchange, count, **headers):
-    channel = node.channel()
-    for _ in range(count):
-        channel.basic_publish(exchange, "k", b"", pika.BasicProperties(headers=headers))
 
 
 def delay(node, api, kind, *bindings):
@@ -23,7 +17,7 @@ def delay(node, api, kind, *bindings):
     api.put("exchanges/%2F/next", type="direct"), fill(node, "q"), fill(node, "other")
     for path, key in map(str.split, bindings):
         api.post(f"bindings/%2F/e/{path}", routing_key=key)
-    publish(node, "later", 10, **{"x-delay": 86_400_000})
+    publish(node.channel(), "k", *[b""] * 10, exchange="later", headers={"x-delay": 86_400_000})
 
 
 @pytest.mark.parametrize(
@@ -45,7 +39,7 @@ def test_a_deletion_counts_the_delayed_messages_that_lose_their_route(node, api,
     delay(node, api, kind, *bindings)
     deletion = Previewed(api, "DELETE", deleted)
     assert deletion["would_lose"] == lost
-    publish(node, "later", 1, **{"x-delay": 86_400_000})
+    publish(node.channel(), "k", b"", exchange="later", headers={"x-delay": 86_400_000})
     assert deletion.is_outdated() == (lost > 0)
     assert api.request("GET", deleted)[0] == (200 if lost else 404)
 
@@ -115,7 +109,7 @@ def test_the_deletion_of_a_bridge_or_of_its_virtual_host_counts_its_buffer(node,
     api.put("bridges/v/b", **{"from": {"vhost": "/", "exchange": "amq.topic", "keys": ["#"]}, "to": {"queue": "full"}})
     wait_for_empty_buffer(api, "bridges/v/b", "amq.topic")
     empty = Previewed(api, "DELETE", "bridges/v/b")
-    publish(node, "amq.topic", 5)
+    publish(node.channel(), "k", *[b""] * 5, exchange="amq.topic", headers={})
     for path in ("bridges/v/b", "vhosts/v"):
         until(lambda path=path: Previewed(api, "DELETE", path)["would_lose"] == 5)
     assert empty.is_outdated()
@@ -162,7 +156,7 @@ def test_a_deletion_behind_a_bridge_counts_its_buffer_and_delayed_messages(node,
     copy_from(api, "later", vhost=vhost, exchange="amq.direct")
     api.post("bridges/%2F/b/pause")
     until(lambda: not any(it["consumers"] for it in api.get("queues")), "the end of the bridge's consumer")
-    publish(node, "later", 5)
+    publish(node.channel(), "k", *[b""] * 5, exchange="later", headers={})
     assert Previewed(api, "DELETE", f"queues/{host}/unrelated")["would_lose"] == 0
     deletion = Previewed(api, "DELETE", f"queues/{host}/target")
     assert deletion["would_lose"] == 15
@@ -192,7 +186,7 @@ def test_the_deletion_of_a_bridge_counts_its_auto_delete_source(node, api, auto_
     for _ in range(other_consumers):
         node.channel().basic_consume("k", print)
     until(lambda: api.get("queues/%2F/k")["consumers"] == 1 + other_consumers)
-    publish(node, "", 5)
+    publish(node.channel(), "k", *[b""] * 5, headers={})
     deletion = Previewed(api, "DELETE", "bridges/%2F/b")
     assert deletion["would_lose"] == lost
     deletion.confirm()

@@ -12,8 +12,9 @@ from pathlib import Path
 import pika
 import pytest
 
-from support.messages import browse, download, fill, numbers, pages, transfer
+from support.messages import browse, download, numbers, pages, transfer
 from support.node import binary
+from support.publishing import fill
 from support.steps import depth, wait_depth
 from support.waiting import TIMEOUT, until
 

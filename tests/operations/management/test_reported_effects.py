@@ -12,9 +12,9 @@ from contextlib import closing, contextmanager
 
 import pytest
 
-from support.messages import fill
 from support.node import binary
 from support.previews import Previewed, wait_for_empty_buffer
+from support.publishing import fill
 from support.waiting import TIMEOUT, until
 
 TO_FAILED = {"dead-letter-exchange": "", "dead-letter-routing-key": "failed"}

@@ -4,9 +4,10 @@ import signal
 
 import pytest
 
-from cluster.members import PERSISTENT, Members, start, together
+from cluster.members import Members, start, together
 from cluster.replicas import are_current, leader_of
 from support.metrics import finding_series
+from support.publishing import PERSISTENT
 from support.waiting import until
 
 EXPIRING = {"x-message-ttl": 3_600_000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "target"}

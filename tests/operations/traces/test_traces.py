@@ -14,6 +14,7 @@ import pika
 import pytest
 
 from support import mqtt
+from support.publishing import publish
 from support.waiting import TIMEOUT, pump_until, until
 
 HERE = Path(__file__).parent
@@ -22,8 +23,8 @@ PARENT = f"00-{TRACE}-{PRODUCER}-01"
 SAMPLED = {"traceparent": PARENT, "tracestate": "shop=1,bank=2", "customer": 7}
 
 
-def publish(channel, headers=SAMPLED, exchange="", key="orders", body=b"two apples", **properties):
-    channel.basic_publish(exchange, key, body, pika.BasicProperties(headers=headers, **properties), mandatory=True)
+def publish_order(channel, headers=SAMPLED, exchange="", key="orders", body=b"two apples", **properties):
+    publish(channel, key, body, exchange=exchange, mandatory=True, headers=headers, **properties)
 
 
 def take(channel):
@@ -37,7 +38,7 @@ def run(*command, **environment):
 
 
 def python(node, headers):
-    publish(node.channel(), headers or None, delivery_mode=2)
+    publish_order(node.channel(), headers or None, delivery_mode=2)
 
 
 def javascript(node):
@@ -73,7 +74,7 @@ def test_the_brokers_spans_are_between_producer_and_consumer(start, receiver, pr
 
 def test_spans_follow_the_conventions_and_stay_out_of_the_log(start, receiver):
     node = start(level="info,fairlead_traces=off")
-    publish(node.channel(), message_id="m", correlation_id=PARENT)
+    publish_order(node.channel(), message_id="m", correlation_id=PARENT)
     assert node.channel().basic_get("orders", auto_ack=True)[1].correlation_id == PARENT
     node.terminate()
     assert [(span.name, span.kind) for span in receiver.spans] == [
@@ -131,7 +132,7 @@ def test_one_in_so_many_is_sampled(start, receiver, one_in, traces):
     node = start(sample_one_in=one_in)
     channel = node.channel()
     for _ in range(30):
-        publish(channel, None)
+        publish_order(channel, None)
     assert sum(take(channel) is not None for _ in range(30)) == traces
     node.terminate()
     assert len({span.trace for span in receiver.spans}) == traces
@@ -143,7 +144,7 @@ def test_unsampled_and_malformed_contexts_and_full_heads_pass_unchanged(start, r
     parents += [PARENT.replace(TRACE, "0" * 32), PARENT.replace(PRODUCER, "0" * 16), PARENT.replace("4b", "é"), PARENT.replace("-4", "-+")]
     channel = node.channel()
     for headers in [{"traceparent": parent} for parent in parents] + [{"long": "x" * 4000}]:
-        publish(channel, headers)
+        publish_order(channel, headers)
         qpid(node, headers)
         assert [take(channel), take(channel)] == [headers, headers]
     node.terminate()
@@ -153,7 +154,7 @@ def test_unsampled_and_malformed_contexts_and_full_heads_pass_unchanged(start, r
 @pytest.mark.parametrize("state", ["no pair", "é=1", "a=b," * 10_000, 7], ids=range(4))
 def test_a_bad_state_goes_to_the_consumer_but_not_into_spans(start, receiver, state):
     channel = start().channel()
-    publish(channel, SAMPLED | {"tracestate": state})
+    publish_order(channel, SAMPLED | {"tracestate": state})
     assert take(channel)["tracestate"] == state
     assert receiver.one("deliver").state == ""
 
@@ -161,7 +162,7 @@ def test_a_bad_state_goes_to_the_consumer_but_not_into_spans(start, receiver, st
 @pytest.mark.parametrize("size", [0, 1_000_000])
 def test_a_trace_goes_on_after_a_restart(start, receiver, size):
     node, body = start(), random.randbytes(size)
-    publish(node.channel(), body=body, delivery_mode=2)
+    publish_order(node.channel(), body=body, delivery_mode=2)
     node.terminate()
     _, properties, got = node.start().channel().basic_get("orders")
     deliver = receiver.one("deliver")
@@ -172,7 +173,7 @@ def test_a_trace_goes_on_after_a_restart(start, receiver, size):
 def test_each_delivery_has_its_outcome(start, receiver):
     node = start()
     channel = node.channel()
-    publish(channel)
+    publish_order(channel)
     channel.basic_get("orders")
     channel.close()
     receiver.one("settle")
@@ -187,7 +188,7 @@ def test_each_delivery_has_its_outcome(start, receiver):
 def test_transactions(start, receiver):
     channel = start().channel(confirms=False)
     channel.tx_select()
-    publish(channel)
+    publish_order(channel)
     channel.tx_commit()
     channel.basic_ack(channel.basic_get("orders")[0].delivery_tag)
     before = time.time_ns()
@@ -201,7 +202,7 @@ def test_a_publish_that_fails_is_an_error(start, receiver, exchange, key, error)
     channel = start().channel()
     channel.queue_declare("full", durable=True, arguments={"x-max-length": 0, "x-overflow": "reject-publish"})
     with pytest.raises(pika.exceptions.AMQPChannelError):
-        publish(channel, exchange=exchange, key=key)
+        publish_order(channel, exchange=exchange, key=key)
     span = receiver.one("publish")
     assert (span.failed, span.attributes["error.type"]) == (True, error)
 
@@ -210,8 +211,8 @@ def flow(node, count):
     """Sends so many traced messages, each with an untraced one behind it, and takes them without settling; their headers."""
     channel, got = node.channel(confirms=False), []
     for _ in range(count):
-        publish(channel)
-        publish(channel, SAMPLED | {"traceparent": PARENT[:-1] + "0"})
+        publish_order(channel)
+        publish_order(channel, SAMPLED | {"traceparent": PARENT[:-1] + "0"})
     channel.basic_consume("orders", lambda _channel, _method, properties, _body: got.append(properties.headers))
     pump_until(channel.connection, lambda: len(got) == 2 * count)
     return got
@@ -245,7 +246,7 @@ def test_a_dead_receiver_disturbs_nobody(start, listens):
 def test_spans_are_sent_again_when_the_receiver_is_back(start, receiver, status):
     receiver.status = status
     node = start()
-    publish(node.channel())
+    publish_order(node.channel())
     until(lambda: receiver.refusals)
     receiver.status = 200
     take(node.channel())
@@ -263,7 +264,7 @@ def lost(node):
 def test_rejected_spans_are_counted_and_logged(start, receiver, status, answer, reason):
     receiver.status, receiver.answer = status, answer
     node = start()
-    publish(node.channel())
+    publish_order(node.channel())
     until(lambda: reason in node.log())
     assert lost(node) > 0
 
@@ -272,7 +273,7 @@ def test_variables_of_opentelemetry_are_read_or_named_as_ignored(start, receiver
     monkeypatch.setenv("OTEL_RESOURCE_ATTRIBUTES", "team=the%20shop")
     monkeypatch.setenv("OTEL_SERVICE_NAME", "other")
     node = start()
-    publish(node.channel())
+    publish_order(node.channel())
     assert receiver.one("publish").resource.items() >= {"team": "the shop", "service.name": "fairlead"}.items()
     assert 'variables="OTEL_SERVICE_NAME"' in node.log()
 
@@ -280,7 +281,7 @@ def test_variables_of_opentelemetry_are_read_or_named_as_ignored(start, receiver
 @pytest.mark.parametrize("on", [False, True])
 def test_without_an_endpoint_there_is_no_thread_and_no_change(start, on):
     node = start() if on else start(endpoint="", sample_one_in=1)
-    publish(node.channel())
+    publish_order(node.channel())
     threads = [path.read_text() for path in Path(f"/proc/{node.process.pid}/task").glob("*/comm")]
     assert ("traces\n" in threads, take(node.channel()) != SAMPLED) == (on, on)
 

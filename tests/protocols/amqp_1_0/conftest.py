@@ -13,6 +13,7 @@ from protocols.amqp_1_0.peer import Peer
 from protocols.amqp_1_0.raw import Raw
 from support.client import Client
 from support.node import Nodes
+from support.publishing import arguments
 
 
 @pytest.fixture(scope="session")
@@ -50,20 +51,20 @@ def name():
 
 
 @pytest.fixture
-def declare(api):
+def make_queue(api):
     """Declares a durable queue on the shared broker, and returns its address. The keyword `max_length` is `x-max-length`."""
 
-    def declare(name, **arguments):
-        api.put(f"queues/%2F/{name}", durable=True, arguments={f"x-{key.replace('_', '-')}": value for key, value in arguments.items()})
+    def make(name, **settings):
+        api.put(f"queues/%2F/{name}", durable=True, arguments=arguments(**settings))
         return f"/queues/{name}"
 
-    return declare
+    return make
 
 
 @pytest.fixture
-def queue(declare, name):
+def queue(make_queue, name):
     """The address of an empty durable queue called `name` on the shared broker."""
-    return declare(name)
+    return make_queue(name)
 
 
 @pytest.fixture(scope="session")

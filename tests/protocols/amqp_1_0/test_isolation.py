@@ -6,8 +6,8 @@ from protocols.amqp_1_0.raw import Code, composite, message
 from support.waiting import until
 
 
-def test_a_full_queue_and_a_link_without_credit_stop_nothing_else(peer, declare, name, queue):
-    full = declare(f"{name}-full", max_length=1, overflow="reject-publish")
+def test_a_full_queue_and_a_link_without_credit_stop_nothing_else(peer, make_queue, name, queue):
+    full = make_queue(f"{name}-full", max_length=1, overflow="reject-publish")
     sender, idle = peer.sender(full), peer.receiver(full)
     assert [sender.send(body).remote_state for body in "ab"] == [Delivery.ACCEPTED, Delivery.REJECTED]
     peer.publish(queue, "passes")

@@ -5,8 +5,8 @@ from proton import Message
 from protocols.amqp_1_0.raw import Code, composite, encode, frame
 
 
-def test_frames_of_one_size_keep_their_own_links_properties_and_bodies(raw, peer, declare, name):
-    queues, client = {handle: declare(f"{name}-{handle}") for handle in (1, 2)}, raw().open()
+def test_frames_of_one_size_keep_their_own_links_properties_and_bodies(raw, peer, make_queue, name):
+    queues, client = {handle: make_queue(f"{name}-{handle}") for handle in (1, 2)}, raw().open()
     for handle, queue in queues.items():
         client.sender(handle, queue)
     sent = [(1 + number // 7 % 2, 1 + number // 11 % 2, "ab"[number // 5 % 2], b"%03d" % number) for number in range(200)]

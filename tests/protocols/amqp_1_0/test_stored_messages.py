@@ -54,10 +54,10 @@ def test_a_bare_message_and_its_footer_return_byte_for_byte(node, connect):
 
 
 @pytest.fixture
-def dead(declare, name):
+def dead(make_queue, name):
     """The name of the queue that gets the dead letters of the queue `name`."""
-    declare(f"{name}-dead")
-    declare(name, dead_letter_exchange="", dead_letter_routing_key=f"{name}-dead")
+    make_queue(f"{name}-dead")
+    make_queue(name, dead_letter_exchange="", dead_letter_routing_key=f"{name}-dead")
     return f"{name}-dead"
 
 
@@ -111,8 +111,8 @@ def test_selectors_read_properties(peer, queue, selector, fields):
     assert peer.take(queue, filter={"selector": Described(SELECTOR, selector)}) == ["wanted"]
 
 
-def test_a_message_without_a_priority_has_the_default_of_4(peer, declare, name):
-    peer.publish(declare(name, max_priority=9), Message(body=3, priority=3), section(VALUE, 4), Message(body=5, priority=5))
+def test_a_message_without_a_priority_has_the_default_of_4(peer, make_queue, name):
+    peer.publish(make_queue(name, max_priority=9), Message(body=3, priority=3), section(VALUE, 4), Message(body=5, priority=5))
     assert peer.take(name) == [5, 4, 3]
 
 

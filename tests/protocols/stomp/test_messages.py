@@ -28,7 +28,7 @@ READER = {"ack": "client", "prefetch-count": 10}
 
 
 @pytest.fixture
-def publish(channel, name):
+def publish_amqp(channel, name):
     """Publishes with pika to the queue `name`."""
     channel.queue_declare(name, durable=True)
     return lambda body=b"", **properties: channel.basic_publish("", name, body, pika.BasicProperties(**properties))
@@ -55,8 +55,8 @@ def test_the_receipt_header_is_dropped(client, channel, name, queue):
     assert "receipt" not in get_one(channel, name).properties.headers
 
 
-def test_properties_become_headers(client, publish, queue):
-    publish(b"one", **AS_PROPERTIES, delivery_mode=2, headers={"text": "a:b\n", "number": -7, "table": {"a": 1}, "list": [1]})
+def test_properties_become_headers(client, publish_amqp, queue):
+    publish_amqp(b"one", **AS_PROPERTIES, delivery_mode=2, headers={"text": "a:b\n", "number": -7, "table": {"a": 1}, "list": [1]})
     headers = client.subscribe(queue, {"id": "mine", "ack": "client"}).message().headers
     assert headers.pop("message-id") and headers.pop("ack")
     added = {"subscription": "mine", "destination": queue, "redelivered": "false", "content-length": "3"}
@@ -64,8 +64,8 @@ def test_properties_become_headers(client, publish, queue):
 
 
 @pytest.mark.fairlead_only("RabbitMQ omits booleans")
-def test_a_boolean_header_becomes_a_string(client, publish, queue):
-    publish(headers={"yes": True, "no": False})
+def test_a_boolean_header_becomes_a_string(client, publish_amqp, queue):
+    publish_amqp(headers={"yes": True, "no": False})
     assert client.subscribe(queue).message().headers.items() >= {"yes": "true", "no": "false"}.items()
 
 
@@ -77,8 +77,8 @@ def test_headers_pass_between_stomp_clients(client, queue):
     assert first["message-id"] != second["message-id"]
 
 
-def test_a_publisher_cannot_replace_the_headers_of_a_delivery(client, publish, queue):
-    publish(b"one", headers={"subscription": "forged", "destination": "forged", "ack": "forged", "message-id": "forged"})
+def test_a_publisher_cannot_replace_the_headers_of_a_delivery(client, publish_amqp, queue):
+    publish_amqp(b"one", headers={"subscription": "forged", "destination": "forged", "ack": "forged", "message-id": "forged"})
     message = client.subscribe(queue, {"ack": "client"}).message()
     assert "forged" not in message.headers.values()
     client.settle("ACK", message)
@@ -94,9 +94,9 @@ def test_the_delay_headers_are_numbers(client, channel, name, queue, header):
 
 
 @pytest.mark.fairlead_only("RabbitMQ's STOMP plugin has no selectors")
-def test_a_selector_leaves_other_messages_in_the_queue(client, channel, publish, name, queue):
+def test_a_selector_leaves_other_messages_in_the_queue(client, channel, publish_amqp, name, queue):
     client.send(queue, b"blue", headers={"colour": "blue"}).send(queue, b"red", headers={"colour": "red"})
-    publish(b"heavy", headers={"weight": 11})
+    publish_amqp(b"heavy", headers={"weight": 11})
     assert client.subscribe(queue, {"selector": "colour = 'red' OR weight > 10"}).bodies(2) == [b"red", b"heavy"]
     assert get_one(channel, name).body == b"blue"
 

@@ -1,9 +1,5 @@
 """What the cases publish."""
 
-import pika
-
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
-
 
 def pattern(length):
     """A body whose every part is different."""

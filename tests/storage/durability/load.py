@@ -16,9 +16,9 @@ import pika
 
 from storage.durability.ledger import Consumed, Declared, Published, Transacted, body_of
 from storage.durability.routes import DEAD, DYING, QUEUES, ROUTES
+from support.publishing import PERSISTENT
 from support.waiting import TIMEOUT
 
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
 LOST = (pika.exceptions.AMQPError, OSError, http.client.HTTPException)
 
 

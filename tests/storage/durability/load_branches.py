@@ -13,8 +13,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from storage.durability.ledger import Ledger
-from storage.durability.load import PERSISTENT, Client, get_all
+from storage.durability.load import Client, get_all
 from support import qpid_clients
+from support.publishing import PERSISTENT
 
 SOURCE, TARGET = "branch.source", "branch.target"
 # The bodies in both queues, with the heads that a branch holds, and the name of that branch if it is prepared.

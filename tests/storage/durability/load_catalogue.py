@@ -5,7 +5,8 @@ is on disk -> each life begins with a look at the bindings. It has a virtual hos
 """
 
 from storage.durability.ledger import Ledger
-from storage.durability.load import PERSISTENT, Client
+from storage.durability.load import Client
+from support.publishing import PERSISTENT
 
 HOST = "catalogue"
 QUEUES, BURST = 1000, 5

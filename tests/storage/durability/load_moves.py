@@ -9,8 +9,9 @@ import subprocess
 import time
 
 from storage.durability.ledger import Ledger
-from storage.durability.load import PERSISTENT, Client
+from storage.durability.load import Client
 from support.node import binary
+from support.publishing import PERSISTENT
 from support.waiting import TIMEOUT
 
 

@@ -10,7 +10,8 @@ from collections import namedtuple
 import pika
 
 from storage.durability.ledger import Ledger
-from storage.durability.load import PERSISTENT, Client, get_all
+from storage.durability.load import Client, get_all
+from support.publishing import PERSISTENT
 
 # A message's mark is its priority, its key and its group, and says whether it expires.
 MARKS = 3

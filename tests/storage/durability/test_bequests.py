@@ -17,7 +17,7 @@ KILLS = 3
 STEP = 1024
 
 
-def declare(node):
+def declare_source_and_heir(node):
     """A durable queue whose alternate exchange leads to its heir; what it holds is on the disk."""
     channel = node.channel(confirms=False)
     channel.queue_declare("heir", durable=True)
@@ -53,7 +53,7 @@ def drained(channel, queue):
 
 
 def test_a_bequest_comes_whole_through_kills(node):
-    channel = declare(node)
+    channel = declare_source_and_heir(node)
     channel.queue_delete("source")
     half_way = 0
     for _ in range(KILLS):

@@ -3,8 +3,9 @@
 import subprocess
 
 from support.client import Client
-from support.jobs import arguments, declare, submit, take_all
+from support.jobs import submit, take_all
 from support.node import binary
+from support.publishing import arguments, declare
 from support.steps import Inbox, channel_refused, depth, wait_depth
 
 PATH = "queues/%2F/q"

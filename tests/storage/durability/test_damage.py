@@ -15,9 +15,9 @@ from support.client import Client
 from support.disks import damage, journal_files
 from support.metrics import journal_metric
 from support.node import binary
+from support.publishing import PERSISTENT
 from support.waiting import TIMEOUT, until
 
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
 BODIES = [b"order %03d" % number + b"." * 5000 for number in range(200)]
 
 

@@ -8,10 +8,9 @@ import urllib.request
 import pika
 import pytest
 
-from storage.durability.bodies import PERSISTENT
 from support.client import Client
 from support.node import after
-from support.publishing import publish_numbers
+from support.publishing import PERSISTENT, publish_numbers
 from support.steps import Inbox, channel_refused, depth, get_bodies, get_one, wait_depth
 from support.waiting import until
 

@@ -7,8 +7,9 @@ import pytest
 
 from support.client import Client
 from support.delays import send
-from support.jobs import SETTLEMENTS, declare, replace_job_by_successor, submit, take_all
+from support.jobs import SETTLEMENTS, replace_job_by_successor, submit, take_all
 from support.messages import transfer
+from support.publishing import declare
 from support.steps import channel_refused, depth, get_one, wait_depth
 from support.waiting import until
 

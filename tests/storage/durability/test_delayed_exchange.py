@@ -10,9 +10,10 @@ import pytest
 from support.backups import Backups
 from support.client import Client
 from support.delays import HOUR
-from support.jobs import declare, take_all
+from support.jobs import take_all
 from support.messages import browse, transfer
 from support.previews import Previewed
+from support.publishing import declare
 from support.steps import Inbox, channel_refused, get_one, is_empty
 from support.streams import declare_delayed, release_into_full_and_deduplicating_queues, repeat_with_a_delay_in_one_batch, send_delayed
 from support.waiting import until

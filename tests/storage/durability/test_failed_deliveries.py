@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 from pika import spec
 
-from storage.durability.bodies import PERSISTENT
+from support.publishing import PERSISTENT
 from support.raw import Raw
 from support.waiting import until
 

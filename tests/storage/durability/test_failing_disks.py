@@ -8,10 +8,10 @@ import pytest
 from support.client import Client
 from support.disks import hanging_disk
 from support.metrics import journal_metric
+from support.publishing import PERSISTENT
 from support.steps import get_bodies, get_one
 from support.waiting import pump_until, until
 
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
 MIB = 1 << 20
 
 

@@ -7,8 +7,9 @@ import pytest
 
 from support.client import Client
 from support.delays import send
-from support.jobs import ctl_queues, declare, submit, take_all
+from support.jobs import ctl_queues, submit, take_all
 from support.node import binary
+from support.publishing import declare
 from support.steps import Inbox, channel_refused
 
 KEYS = "queues/%2F/q/keys"

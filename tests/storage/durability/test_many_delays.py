@@ -10,9 +10,9 @@ from storage.durability.schedules import COUNT, PATH, SMALL_MEMORY, schedule, wa
 from support.backups import Backups
 from support.client import Client
 from support.delays import HOUR, TIME, now, receive, send
-from support.jobs import declare
 from support.messages import transfer
 from support.processes import peak_memory
+from support.publishing import declare
 from support.steps import depth, get_one
 from support.waiting import until
 

@@ -8,8 +8,9 @@ from decimal import Decimal
 import pika
 import pytest
 
-from storage.durability.bodies import PERSISTENT, pattern
+from storage.durability.bodies import pattern
 from support.node import after
+from support.publishing import PERSISTENT
 from support.steps import Inbox, depth, get_bodies, get_one, is_empty
 
 

@@ -7,7 +7,7 @@ import pytest
 from pika import spec
 
 from support.client import Client
-from support.jobs import declare
+from support.publishing import declare, publish
 from support.raw import Raw
 from support.steps import depth, wait_depth
 from support.waiting import pump_until, until
@@ -22,10 +22,9 @@ ACTIONS = {
 }
 
 
-def fill(node, limit, count):
+def declare_with_jobs(node, limit, count):
     channel = declare(node, "jobs", queue_type="quorum", delivery_limit=limit)
-    for _ in range(count):
-        channel.basic_publish("", "jobs", b"job")
+    publish(channel, "jobs", *[b"job"] * count)
     return channel
 
 
@@ -39,7 +38,7 @@ def worker(node, user="guest", password="guest"):
 
 @pytest.mark.parametrize("action", ACTIONS)
 def test_what_an_administrator_takes_away_has_not_failed(node, action):
-    api, channel = Client(node), fill(node, 0, 40)
+    api, channel = Client(node), declare_with_jobs(node, 0, 40)
     api.add_user("worker")
     workers = [worker(node, "worker", "secret") for _ in range(20)]
     until(lambda: len(api.get("connections/username/worker")) == 20)
@@ -52,7 +51,7 @@ def test_what_an_administrator_takes_away_has_not_failed(node, action):
 
 def test_a_requeue_just_before_the_cancel_is_not_counted(node):
     """This is how pika closes a channel with prefetched messages. One write keeps the test free of a race."""
-    channel, raw = fill(node, 0, 4), worker(node)
+    channel, raw = declare_with_jobs(node, 0, 4), worker(node)
     tags = [raw.expect_content(1, spec.Basic.Deliver).method.delivery_tag for _ in range(4)]
     methods = [*(spec.Basic.Reject(tag, requeue=True) for tag in tags), spec.Basic.Cancel("worker")]
     raw.send(b"".join(pika.frame.Method(1, method).marshal() for method in methods))
@@ -62,7 +61,7 @@ def test_a_requeue_just_before_the_cancel_is_not_counted(node):
 
 
 def test_a_consumer_that_keeps_rejecting_reaches_the_limit_exactly(node):
-    channel, attempts = fill(node, 3, 1), []
+    channel, attempts = declare_with_jobs(node, 3, 1), []
 
     def reject(channel, method, *_):
         attempts.append(method.redelivered)

@@ -6,8 +6,9 @@ import subprocess
 import pytest
 
 from support.client import Client
-from support.jobs import arguments, count_attempts, declare, submit, take_all
+from support.jobs import count_attempts, submit, take_all
 from support.node import binary
+from support.publishing import arguments, declare
 from support.steps import channel_refused
 from support.waiting import until
 

@@ -5,7 +5,8 @@ import signal
 import pika
 import pytest
 
-from storage.durability.bodies import PERSISTENT, pattern
+from storage.durability.bodies import pattern
+from support.publishing import PERSISTENT
 from support.steps import Inbox, depth, get_bodies, get_one, is_empty
 
 

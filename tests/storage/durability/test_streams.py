@@ -7,10 +7,11 @@ import pytest
 
 from support.backups import Backups
 from support.client import Client
-from support.jobs import ctl_queues, declare
-from support.messages import browse, fill, transfer
+from support.jobs import ctl_queues
+from support.messages import browse, transfer
 from support.node import after
 from support.previews import Previewed
+from support.publishing import declare, fill
 from support.steps import channel_refused
 from support.streams import NAME, STREAM, Reader, append, check_skips_at_startup
 from support.waiting import until

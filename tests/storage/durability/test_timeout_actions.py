@@ -6,8 +6,9 @@ import pytest
 
 from support.client import Client
 from support.delays import send
-from support.jobs import acknowledge_late, declare, submit, take_all
+from support.jobs import acknowledge_late, submit, take_all
 from support.node import binary
+from support.publishing import declare
 from support.steps import Inbox, channel_refused, closed_later, consumers, depth, get_one
 from support.waiting import pump_until, until
 

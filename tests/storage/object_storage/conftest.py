@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from cluster.members import PORTS, is_free
-from storage.object_storage.servers import BUCKET, SETTINGS, fill
+from storage.object_storage.servers import BUCKET, SETTINGS, add_orders
 from support.backups import Backups
 from support.seaweed import OPEN_BUCKET, PORT_COUNT, Seaweed
 
@@ -29,4 +29,4 @@ def backups(seaweed):
 @pytest.fixture
 def broker(make_node):
     """A broker whose queue `orders` has `BODIES`."""
-    return fill(make_node(SETTINGS).start())
+    return add_orders(make_node(SETTINGS).start())

@@ -9,10 +9,10 @@ from contextlib import closing, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import quote
 
-from cluster.members import PERSISTENT
 from support.backups import Backups
 from support.certificates import Pair
 from support.node import Node
+from support.publishing import publish
 from support.seaweed import Seaweed
 from support.steps import depth, get_bodies
 from support.waiting import TIMEOUT, until
@@ -24,11 +24,10 @@ BODIES = [bytes([number]) * 1_000_000 for number in range(36)]
 Response = tuple[int, bytes, dict[str, str]]
 
 
-def fill(node: Node) -> Node:
+def add_orders(node: Node) -> Node:
     channel = node.channel()
     channel.queue_declare("orders", durable=True)
-    for body in BODIES:
-        channel.basic_publish("", "orders", body, PERSISTENT)
+    publish(channel, "orders", *BODIES, delivery_mode=2)
     return node
 
 

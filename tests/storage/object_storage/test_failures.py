@@ -7,7 +7,7 @@ import time
 import pytest
 
 from cluster.members import free_address
-from storage.object_storage.servers import SETTINGS, Objects, changed, fill, has_all_orders, refusal, serving, stalled
+from storage.object_storage.servers import SETTINGS, Objects, add_orders, changed, has_all_orders, refusal, serving, stalled
 from support.backups import Backups
 from support.client import Client
 from support.waiting import until
@@ -126,7 +126,7 @@ def test_a_killed_command_is_not_listed_and_the_next_one_cleans_up(backups, brok
 
 
 def test_a_broker_that_needs_its_disk_space_ends_the_export(backups, make_node):
-    broker = fill(make_node(SETTINGS).start())
+    broker = add_orders(make_node(SETTINGS).start())
     broker.configure("journal: {segment_size: 8 MiB, stop_publishers_below: 16 TiB}")
     broker.terminate()
     # A backup works during a disk alarm as long as the broker has no use for its segments.

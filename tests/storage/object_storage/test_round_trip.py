@@ -10,10 +10,11 @@ from cryptography import x509
 
 from cluster.adopting import hand_over
 from cluster.backups import Load
-from cluster.members import PERSISTENT, free_address, start, together
+from cluster.members import free_address, start, together
 from storage.object_storage.servers import BODIES, SETTINGS, Objects, changed, has_all_orders, serving, stalled
 from support.backups import Backups
 from support.certificates import THIS_MACHINE, Authority, files
+from support.publishing import PERSISTENT
 from support.steps import get_bodies
 
 pytestmark = pytest.mark.long

@@ -4,14 +4,12 @@ The broker runs under strace. A marker in each body, name or key finds the write
 socket writes say when the client was told.
 """
 
-import pika
 import pytest
 from pika import spec
 
 from storage.system_calls.trace import acknowledged
+from support.publishing import PERSISTENT
 from support.raw import BODY, HEADER, METHOD, encode_frame, encode_method
-
-PERSISTENT = pika.BasicProperties(delivery_mode=2)
 
 
 @pytest.fixture
@@ -29,7 +27,7 @@ def marker(number):
     return b"<marker %d>" % number
 
 
-def publish(queue, body):
+def encode_publish(queue, body):
     """The bytes of a persistent publish to a queue."""
     header = (60).to_bytes(2, "big") + bytes(2) + len(body).to_bytes(8, "big") + b"".join(PERSISTENT.encode())
     frames = (METHOD, encode_method(spec.Basic.Publish(exchange="", routing_key=queue))), (HEADER, header), (BODY, body)
@@ -62,7 +60,7 @@ def test_confirms_in_windows(node, tell, window):
     count = 600
     while confirmed < count:
         some = range(sent + 1, min(confirmed + window, count) + 1)
-        raw.send(b"".join(publish("queue", marker(number)) for number in some))
+        raw.send(b"".join(encode_publish("queue", marker(number)) for number in some))
         sent = max(sent, *some) if some else sent
         ack = raw.expect(1, spec.Basic.Ack)
         confirmed = ack.delivery_tag if ack.multiple else confirmed + 1
@@ -152,7 +150,7 @@ def test_several_clients_at_once(node, tell):
     count = 40
     for tag in range(1, count + 1):
         for number, client in enumerate(clients):
-            client.send(publish(f"queue.{number}", b"%d" % number + marker(tag)))
+            client.send(encode_publish(f"queue.{number}", b"%d" % number + marker(tag)))
         for client in clients:
             client.expect(1, spec.Basic.Ack)
     trace = node.traced()

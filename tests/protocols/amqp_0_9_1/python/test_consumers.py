@@ -3,8 +3,9 @@
 import pytest
 from pika import BasicProperties, spec
 
+from support.publishing import publish_and_wait
 from support.raw import decode_method
-from support.steps import Inbox, channel_refused, confirming, consumers, depth, fill, get_bodies
+from support.steps import Inbox, channel_refused, confirming, consumers, depth, get_bodies
 from support.waiting import TIMEOUT, pump_until, until
 
 SINGLE_ACTIVE = {"x-single-active-consumer": True}
@@ -25,7 +26,7 @@ def test_consume_from_a_missing_queue(channel, names):
 
 
 def test_consumer_gets_what_was_there_and_what_comes(connection, queue):
-    fill(connection.channel(), queue, b"1", b"2")
+    publish_and_wait(connection.channel(), queue, b"1", b"2")
     inbox = Inbox(connection.channel(), queue)
     inbox.wait(2)
     send(connection, queue, b"3")
@@ -61,7 +62,7 @@ def test_cancelled_consumer_gets_nothing_more(connection, queue):
 
 def test_after_cancel_held_messages_may_still_be_acked(connection, queue):
     channel = connection.channel()
-    fill(channel, queue, b"1", b"2")
+    publish_and_wait(channel, queue, b"1", b"2")
     inbox = Inbox(channel, queue)
     inbox.wait(2)
     tags = [message.method.delivery_tag for message in inbox.messages]
@@ -82,7 +83,7 @@ def test_cancelled_tag_may_be_used_again(connection, queue):
 
 def test_prefetch_holds_back_until_an_ack(connection, queue):
     channel = connection.channel()
-    fill(channel, queue, b"1", b"2", b"3", b"4")
+    publish_and_wait(channel, queue, b"1", b"2", b"3", b"4")
     channel.basic_qos(prefetch_count=2)
     inbox = Inbox(channel, queue)
     inbox.wait(2)
@@ -112,7 +113,7 @@ def test_prefetch_does_not_limit_no_ack(connection, queue):
 def test_lowering_the_global_window_stops_delivery(connection, queue):
     channel = connection.channel()
     channel.basic_qos(prefetch_count=3, global_qos=True)
-    fill(channel, queue, *[b"%d" % number for number in range(6)])
+    publish_and_wait(channel, queue, *[b"%d" % number for number in range(6)])
     inbox = Inbox(channel, queue)
     inbox.wait(3)
     channel.basic_qos(prefetch_count=1, global_qos=True)
@@ -321,7 +322,7 @@ def test_many_consumers_on_one_channel(connection, queue):
 
 def test_consuming_generator_of_pika(connection, queue):
     channel = connection.channel()
-    fill(channel, queue, b"1", b"2")
+    publish_and_wait(channel, queue, b"1", b"2")
     taken = []
     for method, _properties, body in channel.consume(queue, inactivity_timeout=TIMEOUT):
         taken.append(body)

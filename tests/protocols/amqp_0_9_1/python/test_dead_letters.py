@@ -3,7 +3,8 @@
 import pika
 import pytest
 
-from support.steps import Inbox, channel_refused, confirming, depth, fill, get_bodies, get_one, is_empty
+from support.publishing import publish_and_wait
+from support.steps import Inbox, channel_refused, confirming, depth, get_bodies, get_one, is_empty
 from support.waiting import until
 
 
@@ -20,7 +21,7 @@ def dead_lettered(channel, names, **arguments):
 
 def test_x_death_of_a_rejected_message(channel, names):
     source, target = dead_lettered(channel, names)
-    fill(channel, source, b"m")
+    publish_and_wait(channel, source, b"m")
     channel.basic_reject(get_one(channel, source, auto_ack=False).method.delivery_tag, requeue=False)
     headers = get_one(channel, target).properties.headers
     (death,) = headers["x-death"]
@@ -78,7 +79,7 @@ def test_one_entry_a_queue_and_reason_latest_first(channel, names):
     channel.queue_declare(
         second, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": first}
     )
-    fill(channel, first, b"m")
+    publish_and_wait(channel, first, b"m")
     for queue in (first, second, first):
         channel.basic_reject(get_one(channel, queue, auto_ack=False).method.delivery_tag, requeue=False)
     headers = get_one(channel, second).properties.headers
@@ -90,7 +91,7 @@ def test_one_entry_a_queue_and_reason_latest_first(channel, names):
 @pytest.mark.fairlead_only("x-last-death-* came with RabbitMQ 3.13")
 def test_x_last_death(channel, names):
     source, target = dead_lettered(channel, names)
-    fill(channel, source, b"m")
+    publish_and_wait(channel, source, b"m")
     channel.basic_reject(get_one(channel, source, auto_ack=False).method.delivery_tag, requeue=False)
     headers = get_one(channel, target).properties.headers
     assert headers["x-last-death-queue"] == source
@@ -168,7 +169,7 @@ def test_a_cycle_without_a_reject_drops_the_message(connection, channel, names):
 def test_a_cycle_with_a_reject_goes_on(channel, names):
     queue = names.queue()
     channel.queue_declare(queue, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue})
-    fill(channel, queue, b"round")
+    publish_and_wait(channel, queue, b"round")
     for _ in range(3):
         reject_one(channel, queue)
     (death,) = get_one(channel, queue).properties.headers["x-death"]
@@ -177,7 +178,7 @@ def test_a_cycle_with_a_reject_goes_on(channel, names):
 
 def test_a_missing_dlx_drops_silently(channel, names):
     queue = with_dlx(channel, names, exchange=names("missing"))
-    fill(channel, queue, b"m")
+    publish_and_wait(channel, queue, b"m")
     reject_one(channel, queue)
     assert is_empty(channel, queue)
 
@@ -186,9 +187,9 @@ def test_purge_and_deletion_of_the_queue_dead_letter_nothing(connection, channel
     target = names.queue()
     channel.queue_declare(target)
     source = with_dlx(channel, names, key=target)
-    fill(channel, source, b"1", b"2")
+    publish_and_wait(channel, source, b"1", b"2")
     channel.queue_purge(source)
-    fill(channel, source, b"3")
+    publish_and_wait(channel, source, b"3")
     channel.queue_delete(source)
     confirming(connection).basic_publish("", target, b"marker")
     assert get_one(channel, target).body == b"marker"
@@ -267,7 +268,7 @@ def test_quorum_dead_letters_when_the_limit_is_exceeded(channel, names):
     channel.queue_declare(
         queue, durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": 2, **dead}
     )
-    fill(channel, queue, b"m")
+    publish_and_wait(channel, queue, b"m")
     for _ in range(3):
         channel.basic_nack(get_one(channel, queue, auto_ack=False).method.delivery_tag, requeue=True)
     (death,) = get_one(channel, target).properties.headers["x-death"]

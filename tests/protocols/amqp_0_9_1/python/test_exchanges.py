@@ -4,7 +4,8 @@ import pika
 import pytest
 from pika import spec
 
-from support.steps import channel_refused, confirming, depth, fill, get_bodies, get_one, is_empty
+from support.publishing import publish_and_wait
+from support.steps import channel_refused, confirming, depth, get_bodies, get_one, is_empty
 
 
 @pytest.mark.parametrize(
@@ -242,7 +243,7 @@ def test_deleting_a_queue_removes_its_bindings(connection, channel, names):
     channel.queue_declare(queue)
     confirming(connection).basic_publish(exchange, "", b"m")
     assert depth(channel, queue) == 0
-    fill(channel, queue, b"direct")
+    publish_and_wait(channel, queue, b"direct")
 
 
 def test_alternate_exchange_has_no_x(channel, names):

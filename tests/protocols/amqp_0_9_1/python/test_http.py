@@ -12,8 +12,9 @@ from urllib.parse import quote, urlencode
 import pytest
 from pika import spec
 
+from support.publishing import publish_and_wait
 from support.raw import Raw
-from support.steps import Inbox, channel_refused, confirming, connection_refused, depth, fill
+from support.steps import Inbox, channel_refused, confirming, connection_refused, depth
 from support.waiting import TIMEOUT, pump_until, until
 
 Answer = namedtuple("Answer", "code type text")
@@ -102,7 +103,7 @@ def test_refusals_and_redeliveries_are_counted(connection, queue):
     with channel_refused(404, f"NOT_FOUND - no queue '{queue}.nosuch' in vhost '/'"):
         connection.channel().queue_declare(queue + ".nosuch", passive=True)
     channel = connection.channel()
-    fill(channel, queue, b"1")
+    publish_and_wait(channel, queue, b"1")
     inbox = Inbox(channel, queue)
     inbox.wait(1)
     channel.basic_nack(inbox.messages[0].method.delivery_tag, requeue=True)
@@ -116,7 +117,7 @@ def test_refusals_and_redeliveries_are_counted(connection, queue):
 
 
 def test_a_queue_has_series(channel, queue):
-    fill(channel, queue, b"1", b"2")
+    publish_and_wait(channel, queue, b"1", b"2")
     labels = f'{{queue="{queue}",vhost="/"}}'
     now = metrics()
     assert now["fairlead_queue_messages_ready" + labels] == 2
@@ -138,7 +139,7 @@ def test_health():
 
 
 def test_overview_sums_up(channel, queue):
-    fill(channel, queue, b"1")
+    publish_and_wait(channel, queue, b"1")
     overview = json.loads(ask("/api/overview").text)
     assert overview["product_name"] == "Fairlead"
     assert overview["queue_totals"]["messages"] >= 1 and overview["object_totals"]["queues"] >= 1
@@ -153,7 +154,7 @@ def test_virtual_hosts(channel, queue):
     (shown,) = listed("/api/vhosts", name="/")
     assert json.loads(ask("/api/vhosts/%2F").text).keys() == shown.keys()
     before = json.loads(ask("/api/vhosts/%2F").text)["messages_ready"]
-    fill(channel, queue, b"1")
+    publish_and_wait(channel, queue, b"1")
     assert json.loads(ask("/api/vhosts/%2F").text)["messages_ready"] == before + 1
 
 
@@ -191,7 +192,7 @@ def test_a_queue_as_the_api_shows_it(channel, names):
     queue = names.queue()
     arguments = {"x-max-length": 5, "x-dead-letter-exchange": "amq.fanout"}
     channel.queue_declare(queue, auto_delete=True, arguments=arguments)
-    fill(channel, queue, b"12", b"345")
+    publish_and_wait(channel, queue, b"12", b"345")
     (shown,) = listed("/api/queues", name=queue)
     # Rates may change from one request to the next.
     steady = {name: value for name, value in shown.items() if not name.endswith(("_details", "_stats"))}
@@ -266,7 +267,7 @@ def test_one_of_many_is_shown_as_the_active_consumer(connection, names):
 
 
 def test_purge(channel, queue):
-    fill(channel, queue, b"1", b"2")
+    publish_and_wait(channel, queue, b"1", b"2")
     answer = ask(f"/api/queues/%2F/{queue}/contents", "DELETE")
     assert (answer.code, json.loads(answer.text)) == (200, {"messages": 2})
     assert depth(channel, queue) == 0

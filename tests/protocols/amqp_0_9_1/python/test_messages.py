@@ -7,7 +7,8 @@ import pika
 import pytest
 from pika import spec
 
-from support.steps import Inbox, channel_refused, closed_later, confirming, depth, fill, get_bodies, get_one, is_empty, wait_depth
+from support.publishing import publish_and_wait
+from support.steps import Inbox, channel_refused, closed_later, confirming, depth, get_bodies, get_one, is_empty, wait_depth
 from support.waiting import pump_until
 
 EVERY_PROPERTY = dict(
@@ -108,7 +109,7 @@ def test_get_empty(channel, queue):
 
 
 def test_get_ok_counts_what_is_left(channel, queue):
-    fill(channel, queue, b"1", b"2", b"3")
+    publish_and_wait(channel, queue, b"1", b"2", b"3")
     left = [get_one(channel, queue).method.message_count for _ in range(3)]
     assert left == [2, 1, 0]
 
@@ -130,7 +131,7 @@ def test_get_from_a_missing_queue(channel, names):
 
 def test_get_without_ack_holds_the_message(connection, queue):
     channel, other = connection.channel(), connection.channel()
-    fill(channel, queue, b"m")
+    publish_and_wait(channel, queue, b"m")
     tag = get_one(channel, queue, auto_ack=False).method.delivery_tag
     assert is_empty(other, queue)
     channel.basic_ack(tag)
@@ -175,7 +176,7 @@ def test_unroutable_without_mandatory_is_dropped(connection, names):
 
 def test_recover_with_requeue(connection, queue):
     channel = connection.channel()
-    fill(channel, queue, b"1", b"2", b"3")
+    publish_and_wait(channel, queue, b"1", b"2", b"3")
     for _ in range(2):
         get_one(channel, queue, auto_ack=False)
     channel.basic_recover(requeue=True)
@@ -184,7 +185,7 @@ def test_recover_with_requeue(connection, queue):
 
 
 def test_recover_async_has_no_reply(raw, channel, queue):
-    fill(channel, queue, b"m")
+    publish_and_wait(channel, queue, b"m")
     one = raw()
     one.open_channel()
     one.method(1, spec.Basic.Get(queue=queue))
@@ -196,7 +197,7 @@ def test_recover_async_has_no_reply(raw, channel, queue):
 
 def test_ack_multiple_takes_all_up_to_the_tag(connection, queue):
     channel = connection.channel()
-    fill(channel, queue, b"1", b"2", b"3")
+    publish_and_wait(channel, queue, b"1", b"2", b"3")
     tags = [get_one(channel, queue, auto_ack=False).method.delivery_tag for _ in range(3)]
     channel.basic_ack(tags[1], multiple=True)
     channel.close()
@@ -205,7 +206,7 @@ def test_ack_multiple_takes_all_up_to_the_tag(connection, queue):
 
 def test_nack_multiple_returns_all_up_to_the_tag(connection, queue):
     channel = connection.channel()
-    fill(channel, queue, b"1", b"2", b"3")
+    publish_and_wait(channel, queue, b"1", b"2", b"3")
     tags = [get_one(channel, queue, auto_ack=False).method.delivery_tag for _ in range(3)]
     channel.basic_nack(tags[1], multiple=True, requeue=True)
     assert get_bodies(channel, queue, 2) == [b"1", b"2"]
@@ -215,7 +216,7 @@ def test_nack_multiple_returns_all_up_to_the_tag(connection, queue):
 @pytest.mark.parametrize("settle", ["basic_reject", "basic_nack"])
 def test_rejected_without_requeue_is_gone(connection, queue, settle):
     channel = connection.channel()
-    fill(channel, queue, b"1", b"2")
+    publish_and_wait(channel, queue, b"1", b"2")
     getattr(channel, settle)(get_one(channel, queue, auto_ack=False).method.delivery_tag, requeue=False)
     assert get_bodies(channel, queue, 1) == [b"2"]
     channel.close()
@@ -250,7 +251,7 @@ def test_publishing_after_a_refused_publish_needs_a_new_channel(connection, name
     closed_later(channel, 404)
     with pytest.raises(pika.exceptions.ChannelWrongStateError):
         channel.basic_publish("", queue, b"m")
-    fill(connection.channel(), queue, b"m")
+    publish_and_wait(connection.channel(), queue, b"m")
 
 
 def test_request_and_reply(connection, channel, names):

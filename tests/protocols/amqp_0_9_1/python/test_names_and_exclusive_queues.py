@@ -5,7 +5,8 @@ import re
 import pytest
 from pika import spec
 
-from support.steps import channel_refused, closed_later, confirming, fill, get_one
+from support.publishing import publish_and_wait
+from support.steps import channel_refused, closed_later, confirming, get_one
 
 LOCKED = (
     "RESOURCE_LOCKED - cannot obtain exclusive access to locked queue '{queue}' in vhost '/'. "
@@ -147,7 +148,7 @@ def test_delete_if_unused_and_if_empty(connection, queue):
     with channel_refused(406, f"PRECONDITION_FAILED - queue '{queue}' in vhost '/' in use"):
         connection.channel().queue_delete(queue, if_unused=True)
     consumer.close()
-    fill(connection.channel(), queue, b"m")
+    publish_and_wait(connection.channel(), queue, b"m")
     with channel_refused(406, f"PRECONDITION_FAILED - queue '{queue}' in vhost '/' not empty"):
         connection.channel().queue_delete(queue, if_empty=True)
 

@@ -3,7 +3,8 @@
 import pytest
 from pika import spec
 
-from support.steps import Inbox, closed_later, depth, fill, get_one, wait_depth
+from support.publishing import publish_and_wait
+from support.steps import Inbox, closed_later, depth, get_one, wait_depth
 from support.waiting import pump_until
 
 
@@ -11,7 +12,7 @@ def test_qos_without_global_is_for_each_new_consumer(connection, names):
     channel, first, second = connection.channel(), names.queue(), names.queue()
     for queue in (first, second):
         channel.queue_declare(queue)
-        fill(channel, queue, b"1", b"2", b"3", b"4")
+        publish_and_wait(channel, queue, b"1", b"2", b"3", b"4")
     channel.basic_qos(prefetch_count=1)
     one = Inbox(channel, first)
     channel.basic_qos(prefetch_count=3)
@@ -22,7 +23,7 @@ def test_qos_without_global_is_for_each_new_consumer(connection, names):
 
 def test_existing_consumers_keep_their_prefetch(connection, queue):
     channel = connection.channel()
-    fill(channel, queue, b"1", b"2", b"3")
+    publish_and_wait(channel, queue, b"1", b"2", b"3")
     channel.basic_qos(prefetch_count=1)
     inbox = Inbox(channel, queue)
     inbox.wait(1)
@@ -34,7 +35,7 @@ def test_qos_global_is_one_window_for_the_channel(connection, names):
     channel, first, second = connection.channel(), names.queue(), names.queue()
     for queue in (first, second):
         channel.queue_declare(queue)
-        fill(channel, queue, b"1", b"2", b"3")
+        publish_and_wait(channel, queue, b"1", b"2", b"3")
     channel.basic_qos(prefetch_count=4, global_qos=True)
     inboxes = [Inbox(channel, first), Inbox(channel, second)]
     pump_until(connection, lambda: sum(len(inbox.bodies) for inbox in inboxes) >= 4)
@@ -45,7 +46,7 @@ def test_qos_global_is_one_window_for_the_channel(connection, names):
 
 def test_both_windows_hold_at_once(connection, queue):
     channel = connection.channel()
-    fill(channel, queue, *[b"m"] * 6)
+    publish_and_wait(channel, queue, *[b"m"] * 6)
     channel.basic_qos(prefetch_count=2)
     channel.basic_qos(prefetch_count=3, global_qos=True)
     inboxes = [Inbox(channel, queue), Inbox(channel, queue)]
@@ -56,7 +57,7 @@ def test_both_windows_hold_at_once(connection, queue):
 
 def test_get_is_not_limited(connection, queue):
     channel = connection.channel()
-    fill(channel, queue, b"1", b"2", b"3")
+    publish_and_wait(channel, queue, b"1", b"2", b"3")
     channel.basic_qos(prefetch_count=1, global_qos=True)
     assert [get_one(channel, queue, auto_ack=False).body for _ in range(3)] == [b"1", b"2", b"3"]
 
@@ -91,7 +92,7 @@ def test_unknown_delivery_tag(channel, name, settle):
 
 
 def test_second_ack_of_a_tag(channel, queue):
-    fill(channel, queue, b"m")
+    publish_and_wait(channel, queue, b"m")
     tag = get_one(channel, queue, auto_ack=False).method.delivery_tag
     channel.basic_ack(tag)
     channel.basic_ack(tag)
@@ -101,7 +102,7 @@ def test_second_ack_of_a_tag(channel, queue):
 def test_tag_0_with_multiple_is_all_even_none(connection, queue):
     channel = connection.channel()
     channel.basic_ack(0, multiple=True)
-    fill(channel, queue, b"1", b"2")
+    publish_and_wait(channel, queue, b"1", b"2")
     for _ in range(2):
         get_one(channel, queue, auto_ack=False)
     channel.basic_ack(0, multiple=True)
@@ -116,7 +117,7 @@ def test_tag_0_alone_is_unknown(channel):
 
 def test_a_tag_is_valid_on_its_own_channel_only(connection, queue):
     owner, stranger = connection.channel(), connection.channel()
-    fill(owner, queue, b"m")
+    publish_and_wait(owner, queue, b"m")
     tag = get_one(owner, queue, auto_ack=False).method.delivery_tag
     stranger.basic_ack(tag)
     closed_later(stranger, 406, f"PRECONDITION_FAILED - unknown delivery tag {tag}")
@@ -127,7 +128,7 @@ def test_a_tag_is_valid_on_its_own_channel_only(connection, queue):
 
 def test_get_and_deliver_share_the_numbering(connection, queue):
     channel = connection.channel()
-    fill(channel, queue, b"1", b"2")
+    publish_and_wait(channel, queue, b"1", b"2")
     assert get_one(channel, queue, auto_ack=False).method.delivery_tag == 1
     inbox = Inbox(channel, queue)
     inbox.wait(1)
@@ -136,7 +137,7 @@ def test_get_and_deliver_share_the_numbering(connection, queue):
 
 def test_requeue_goes_back_to_its_place(connection, queue):
     channel = connection.channel()
-    fill(channel, queue, b"1", b"2", b"3")
+    publish_and_wait(channel, queue, b"1", b"2", b"3")
     taken = [get_one(channel, queue, auto_ack=False) for _ in range(2)]
     channel.basic_nack(taken[1].method.delivery_tag, requeue=True)
     channel.basic_nack(taken[0].method.delivery_tag, requeue=True)
@@ -148,7 +149,7 @@ def test_requeue_goes_back_to_its_place(connection, queue):
 
 def test_end_of_the_channel_requeues(connection, queue):
     owner, other = connection.channel(), connection.channel()
-    fill(owner, queue, b"1", b"2", b"3")
+    publish_and_wait(owner, queue, b"1", b"2", b"3")
     for _ in range(2):
         get_one(owner, queue, auto_ack=False)
     owner.close()
@@ -157,7 +158,7 @@ def test_end_of_the_channel_requeues(connection, queue):
 
 
 def test_end_of_the_connection_requeues(connect, channel, queue):
-    fill(channel, queue, b"1", b"2")
+    publish_and_wait(channel, queue, b"1", b"2")
     owner = connect()
     Inbox(owner.channel(), queue).wait(2)
     owner.close()
@@ -166,7 +167,7 @@ def test_end_of_the_connection_requeues(connect, channel, queue):
 
 
 def test_a_lost_connection_requeues(raw, channel, queue):
-    fill(channel, queue, b"1")
+    publish_and_wait(channel, queue, b"1")
     one = raw()
     one.open_channel()
     one.method(1, spec.Basic.Get(queue=queue))

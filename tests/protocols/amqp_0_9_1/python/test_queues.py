@@ -4,17 +4,8 @@ import pytest
 from pika import spec
 from pika.exceptions import ChannelClosedByBroker
 
-from support.steps import (
-    Inbox,
-    channel_refused,
-    confirming,
-    consumers,
-    depth,
-    fill,
-    get_bodies,
-    get_one,
-    is_empty,
-)
+from support.publishing import publish_and_wait
+from support.steps import Inbox, channel_refused, confirming, consumers, depth, get_bodies, get_one, is_empty
 from support.waiting import until
 
 
@@ -32,7 +23,7 @@ def test_declare_ok_counts_messages_and_consumers(connection, queue):
     channel = connection.channel()
     declared = channel.queue_declare(queue).method
     assert (declared.queue, declared.message_count, declared.consumer_count) == (queue, 0, 0)
-    fill(channel, queue, b"1", b"2")
+    publish_and_wait(channel, queue, b"1", b"2")
     get_one(channel, queue, auto_ack=False)
     channel.basic_qos(prefetch_count=1)
     other = connection.channel()
@@ -56,7 +47,7 @@ def test_passive_declare_ignores_the_other_flags(channel, queue):
 
 def test_server_named_queue_is_usable_by_its_name(channel):
     name = channel.queue_declare("", exclusive=True).method.queue
-    fill(channel, name, b"m")
+    publish_and_wait(channel, name, b"m")
     assert get_one(channel, name).body == b"m"
 
 
@@ -92,7 +83,7 @@ def test_declare_with_nowait_that_fails_closes_the_channel(raw, queue):
 
 def test_purge_counts_ready_messages_and_spares_held_ones(connection, queue):
     channel = connection.channel()
-    fill(channel, queue, b"1", b"2", b"3")
+    publish_and_wait(channel, queue, b"1", b"2", b"3")
     held = get_one(channel, queue, auto_ack=False)
     assert channel.queue_purge(queue).method.message_count == 2
     assert depth(channel, queue) == 0
@@ -106,7 +97,7 @@ def test_purge_of_a_missing_queue(channel, names):
 
 
 def test_delete_counts_messages(channel, queue):
-    fill(channel, queue, b"1", b"2")
+    publish_and_wait(channel, queue, b"1", b"2")
     assert channel.queue_delete(queue).method.message_count == 2
 
 
@@ -155,7 +146,7 @@ def test_exclusive_queue_serves_all_channels_of_its_connection(connection, names
     queue = names("exclusive")
     connection.channel().queue_declare(queue, exclusive=True)
     other = connection.channel()
-    fill(other, queue, b"m")
+    publish_and_wait(other, queue, b"m")
     assert get_one(other, queue).body == b"m"
     assert other.queue_delete(queue).method.message_count == 0
 

@@ -4,7 +4,8 @@ import pika
 import pytest
 from pika import spec
 
-from support.steps import Inbox, channel_refused, closed_later, confirming, depth, fill, get_bodies, get_one, is_empty
+from support.publishing import publish_and_wait
+from support.steps import Inbox, channel_refused, closed_later, confirming, depth, get_bodies, get_one, is_empty
 from support.waiting import pump_until
 
 
@@ -48,7 +49,7 @@ def test_empty_commit_and_rollback(tx):
 
 
 def test_ack_counts_after_commit_only(connection, tx, queue):
-    fill(connection.channel(), queue, b"1", b"2")
+    publish_and_wait(connection.channel(), queue, b"1", b"2")
     tags = [get_one(tx, queue, auto_ack=False).method.delivery_tag for _ in range(2)]
     tx.basic_ack(tags[0])
     tx.tx_commit()
@@ -58,7 +59,7 @@ def test_ack_counts_after_commit_only(connection, tx, queue):
 
 
 def test_after_rollback_the_message_may_be_acked_again(connection, tx, queue):
-    fill(connection.channel(), queue, b"m")
+    publish_and_wait(connection.channel(), queue, b"m")
     tag = get_one(tx, queue, auto_ack=False).method.delivery_tag
     tx.basic_ack(tag)
     tx.tx_rollback()
@@ -69,7 +70,7 @@ def test_after_rollback_the_message_may_be_acked_again(connection, tx, queue):
 
 
 def test_acked_in_an_open_transaction_and_the_connection_lost(connect, connection, queue):
-    fill(connection.channel(), queue, b"m")
+    publish_and_wait(connection.channel(), queue, b"m")
     lost = connect()
     channel = lost.channel()
     channel.tx_select()
@@ -82,7 +83,7 @@ def test_acked_in_an_open_transaction_and_the_connection_lost(connect, connectio
 
 
 def test_reject_counts_after_commit(connection, tx, queue):
-    fill(connection.channel(), queue, b"m")
+    publish_and_wait(connection.channel(), queue, b"m")
     tx.basic_reject(get_one(tx, queue, auto_ack=False).method.delivery_tag, requeue=True)
     other = connection.channel()
     assert is_empty(other, queue)
@@ -93,7 +94,7 @@ def test_reject_counts_after_commit(connection, tx, queue):
 def test_publish_and_ack_together(connection, tx, names, queue):
     target = names.queue()
     tx.queue_declare(target)
-    fill(connection.channel(), queue, b"in")
+    publish_and_wait(connection.channel(), queue, b"in")
     message = get_one(tx, queue, auto_ack=False)
     tx.basic_publish("", target, message.body + b" and out")
     tx.basic_ack(message.method.delivery_tag)

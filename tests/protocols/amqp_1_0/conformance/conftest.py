@@ -11,14 +11,14 @@ def exchange(api, name):
 
 
 @pytest.fixture
-def full_queue(peer, declare, name):
+def full_queue(peer, make_queue, name):
     """The address of a queue that holds the message "first" and rejects further ones."""
-    address = declare(f"{name}-full", max_length=1, overflow="reject-publish")
+    address = make_queue(f"{name}-full", max_length=1, overflow="reject-publish")
     peer.publish(address, "first")
     return address
 
 
 @pytest.fixture
-def dead_lettering(declare, name):
+def dead_lettering(make_queue, name):
     """The addresses of the queue `name` and of its dead-letter queue."""
-    return declare(name, dead_letter_exchange="", dead_letter_routing_key=f"{name}-dead"), declare(f"{name}-dead")
+    return make_queue(name, dead_letter_exchange="", dead_letter_routing_key=f"{name}-dead"), make_queue(f"{name}-dead")

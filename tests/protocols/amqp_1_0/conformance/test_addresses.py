@@ -33,8 +33,8 @@ def test_a_queue_is_a_target(peer, send, queue, name, form):
 
 
 @pytest.mark.parametrize("form", [*EXISTING_QUEUE, *ANY_QUEUE, "{0}::{0}"])
-def test_a_queue_is_a_source_whatever_its_arguments(peer, declare, name, form):
-    peer.publish(declare(name, max_length=5), "hello")
+def test_a_queue_is_a_source_whatever_its_arguments(peer, make_queue, name, form):
+    peer.publish(make_queue(name, max_length=5), "hello")
     receiver = peer.receiver(form.format(name))
     assert receiver.remote.address == form.format(name)
     assert receiver.take() == ["hello"]
@@ -62,8 +62,8 @@ def test_the_queue_capability_wins_over_an_exchange(peer, exchange, capabilities
     assert peer.take(f"/queues/{exchange}") == ["hello"]
 
 
-def test_a_plain_name_prefers_a_queue_to_an_exchange(peer, send, declare, exchange):
-    queue = declare(exchange)
+def test_a_plain_name_prefers_a_queue_to_an_exchange(peer, send, make_queue, exchange):
+    queue = make_queue(exchange)
     send(exchange)
     assert peer.take(queue) == ["hello"]
 
@@ -147,8 +147,8 @@ def test_a_qualified_name_does_not_reach_the_queue_of_another_topic(peer, name, 
     assert peer.take(f"queue://{name}-a::{name}") == ["for a"]
 
 
-def test_a_queue_with_the_whole_qualified_name_wins(peer, declare, queue, name):
-    declare(f"topic::{name}")
+def test_a_queue_with_the_whole_qualified_name_wins(peer, make_queue, queue, name):
+    make_queue(f"topic::{name}")
     peer.publish(f"topic::{name}", "hello")
     assert (peer.take(queue), peer.take(f"topic::{name}")) == ([], ["hello"])
 
@@ -188,10 +188,10 @@ def test_an_anonymous_link_routes_by_the_key_in_each_address_and_keeps_the_subje
     assert {message.subject for message in messages} == {"other"}
 
 
-def test_an_unresolved_address_rejects_only_its_message_and_is_not_cached(peer, declare, name):
+def test_an_unresolved_address_rejects_only_its_message_and_is_not_cached(peer, make_queue, name):
     sender, message = peer.sender(), Message(body="hello", address=f"/queues/{name}")
     assert rejection(sender.send(message)) == "amqp:not-found"
-    declare(name)
+    make_queue(name)
     assert sender.send(message).remote_state == Delivery.ACCEPTED
 
 

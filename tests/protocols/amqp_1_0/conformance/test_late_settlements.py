@@ -10,8 +10,8 @@ ROLLBACK = "amqp:transaction:rollback"
 
 
 @pytest.fixture
-def output(declare, name):
-    return declare(f"{name}-out")
+def output(make_queue, name):
+    return make_queue(f"{name}-out")
 
 
 @pytest.fixture

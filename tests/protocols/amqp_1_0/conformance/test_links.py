@@ -59,8 +59,8 @@ def test_a_drain_uses_up_the_credit(peer, queue, available):
     assert receiver.receive().message.body == "later"
 
 
-def test_a_drain_ends_at_the_limit_on_messages_in_progress(peer, declare, name):
-    queue = declare(name, max_unacked=2)
+def test_a_drain_ends_at_the_limit_on_messages_in_progress(peer, make_queue, name):
+    queue = make_queue(name, max_unacked=2)
     peer.publish(queue, *range(3))
     receiver = peer.receiver(queue)
     first, _ = receiver.drain(3)
@@ -138,8 +138,8 @@ def test_an_annotation_delays_the_delivery(peer, queue, kind):
     assert time.time() * 1000 >= due
 
 
-def test_the_group_id_forms_message_groups(peer, declare, name):
-    queue = declare(name, group_key="JMSXGroupID")
+def test_the_group_id_forms_message_groups(peer, make_queue, name):
+    queue = make_queue(name, group_key="JMSXGroupID")
     peer.publish(queue, *(Message(body=body, group_id=body[0]) for body in ("a1", "a2", "b1")))
     owner = peer.receiver(queue)
     assert (owner.receive().message.body, peer.take(queue), owner.take()) == ("a1", ["b1"], ["a2"])

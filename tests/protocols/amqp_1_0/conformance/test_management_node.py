@@ -76,8 +76,8 @@ def test_a_binding_is_created_and_deleted(peer, manage, exchange, queue, name):
 
 
 @pytest.mark.parametrize(("field", "parameter"), [("destination_queue", "dstq"), ("destination_exchange", "dste")])
-def test_a_listed_binding_is_deleted_by_its_location(manage, declare, exchange, field, parameter):
-    declare(exchange)
+def test_a_listed_binding_is_deleted_by_its_location(manage, make_queue, exchange, field, parameter):
+    make_queue(exchange)
     for number in (1, 2):
         manage("POST", "/bindings", {"source": "amq.headers", field: exchange, "binding_key": "key", "arguments": {exchange: number}})
     query = f"/bindings?src=amq.headers&{parameter}={exchange}&key=key"

@@ -126,9 +126,9 @@ def test_undeliverable_here_keeps_the_message_for_other_links_without_a_dead_let
     assert (receiver.take(), peer.take(queue)) == (["next"], ["refused"])
 
 
-def test_failed_deliveries_reach_the_delivery_limit(peer, declare, name):
-    dead = declare(f"{name}-dead")
-    queue = declare(name, queue_type="quorum", delivery_limit=1, dead_letter_exchange="", dead_letter_routing_key=f"{name}-dead")
+def test_failed_deliveries_reach_the_delivery_limit(peer, make_queue, name):
+    dead = make_queue(f"{name}-dead")
+    queue = make_queue(name, queue_type="quorum", delivery_limit=1, dead_letter_exchange="", dead_letter_routing_key=f"{name}-dead")
     peer.publish(queue, "hello")
     receiver = peer.receiver(queue)
     for failed in (False, False, True, True):

@@ -28,8 +28,8 @@ REQUEUES = [
 
 
 @pytest.mark.parametrize("kind", ["all", "returned"])
-def test_a_requeue_waits_and_keeps_its_delivery_count(peer, declare, name, kind):
-    queue = declare(name, queue_type="quorum", delivery_limit=1, delayed_retry_type=kind, delayed_retry_min=150)
+def test_a_requeue_waits_and_keeps_its_delivery_count(peer, make_queue, name, kind):
+    queue = make_queue(name, queue_type="quorum", delivery_limit=1, delayed_retry_type=kind, delayed_retry_min=150)
     peer.publish(queue, "poison")
     receiver = peer.receiver(queue)
     receiver.receive().settle(Delivery.MODIFIED, failed=True)
@@ -43,8 +43,8 @@ def test_a_requeue_waits_and_keeps_its_delivery_count(peer, declare, name, kind)
 
 
 @pytest.mark.parametrize("kind", ["failed", "disabled"])
-def test_other_retry_types_do_not_delay_a_requeue(peer, declare, name, kind):
-    queue = declare(name, delayed_retry_type=kind, delayed_retry_min=HOUR)
+def test_other_retry_types_do_not_delay_a_requeue(peer, make_queue, name, kind):
+    queue = make_queue(name, delayed_retry_type=kind, delayed_retry_min=HOUR)
     peer.publish(queue, "poison")
     receiver = peer.receiver(queue)
     for requeue in REQUEUES:
@@ -52,8 +52,8 @@ def test_other_retry_types_do_not_delay_a_requeue(peer, declare, name, kind):
     assert receiver.receive().message.delivery_count == 0
 
 
-def test_an_orderly_end_neither_waits_nor_counts(peer, connect, declare, name):
-    queue = declare(name, delivery_limit_counts="all", delayed_retry_min=HOUR)
+def test_an_orderly_end_neither_waits_nor_counts(peer, connect, make_queue, name):
+    queue = make_queue(name, delivery_limit_counts="all", delayed_retry_min=HOUR)
     peer.publish(queue, "unseen")
     for end in (lambda it: it.close(), lambda it: it.peer.end(it.peer.session), lambda it: it.peer.close()):
         receiver = connect().receiver(queue)
@@ -63,11 +63,11 @@ def test_an_orderly_end_neither_waits_nor_counts(peer, connect, declare, name):
 
 
 @pytest.mark.parametrize("given", ["argument", "policy"])
-def test_requeues_can_count_towards_the_delivery_limit(peer, api, declare, name, given):
-    dead, option = declare(f"{name}-dead"), {"delivery-limit-counts": "all"}
+def test_requeues_can_count_towards_the_delivery_limit(peer, api, make_queue, name, given):
+    dead, option = make_queue(f"{name}-dead"), {"delivery-limit-counts": "all"}
     definition = {"delivery-limit": 3, "dead-letter-exchange": "", "dead-letter-routing-key": f"{name}-dead"}
     api.put(f"policies/%2F/{name}", pattern=f"^{name}$", definition=definition | (option if given == "policy" else {}))
-    queue = declare(name, **(option if given == "argument" else {}))
+    queue = make_queue(name, **(option if given == "argument" else {}))
     peer.publish(queue, "poison")
     receiver = peer.receiver(queue)
     for requeue in REQUEUES:
@@ -78,8 +78,8 @@ def test_requeues_can_count_towards_the_delivery_limit(peer, api, declare, name,
 
 
 @pytest.mark.parametrize(("failed", "queue_delay"), [(False, 0), (True, 0), (True, HOUR)])
-def test_a_consumer_chooses_the_time_of_the_retry(peer, declare, name, failed, queue_delay):
-    queue = declare(name, delayed_retry_min=queue_delay, delayed_retry_type="failed")
+def test_a_consumer_chooses_the_time_of_the_retry(peer, make_queue, name, failed, queue_delay):
+    queue = make_queue(name, delayed_retry_min=queue_delay, delayed_retry_type="failed")
     peer.publish(queue, "soon", "late")
     receiver = peer.receiver(queue)
     soon, late = receiver.drain()
@@ -102,8 +102,8 @@ def test_an_invalid_retry_time_is_refused_and_the_message_stays(peer, connect, q
     assert connect().receiver(queue).receive().message.body == "kept"
 
 
-def test_a_timeout_ends_only_the_stuck_link_and_fails_only_its_oldest_delivery(peer, declare, name):
-    queue, busy_queue = declare(name, consumer_timeout=1500), declare(f"{name}-busy", consumer_timeout=1500)
+def test_a_timeout_ends_only_the_stuck_link_and_fails_only_its_oldest_delivery(peer, make_queue, name):
+    queue, busy_queue = make_queue(name, consumer_timeout=1500), make_queue(f"{name}-busy", consumer_timeout=1500)
     peer.publish(queue, "stuck", "done", "unseen")
     peer.publish(busy_queue, *range(500))
     busy, stuck = peer.receiver(busy_queue), peer.receiver(queue)

@@ -31,8 +31,8 @@ def order(number):
 
 
 @pytest.fixture
-def stream(peer, declare, name):
-    address = declare(name, queue_type="stream")
+def stream(peer, make_queue, name):
+    address = make_queue(name, queue_type="stream")
     peer.publish(address, *map(order, range(6)))
     return address
 
@@ -72,10 +72,10 @@ FILTERS = [
 
 
 @pytest.mark.parametrize(("filters", "expected"), FILTERS)
-def test_filters_select_on_streams_and_on_queues(peer, stream, declare, name, filters, expected):
+def test_filters_select_on_streams_and_on_queues(peer, stream, make_queue, name, filters, expected):
     receiver = peer.receiver(stream, filter=start("first") | filters)
     assert (receiver.take(), set(contents(receiver.remote.filter))) == (expected, set(start("first") | filters))
-    peer.publish(queue := declare(f"{name}-queue"), *map(order, range(6)))
+    peer.publish(queue := make_queue(f"{name}-queue"), *map(order, range(6)))
     assert peer.take(queue, filter=filters) == expected
 
 

@@ -63,8 +63,8 @@ def test_a_link_carries_several_transactions_and_plain_transfers(peer, transacti
     assert peer.take(queue) == [3, 2, 0]
 
 
-def test_a_transaction_spans_sessions_and_queues(connect, peer, transaction, declare, queue, name):
-    targets = [declare(f"{name}-{number}") for number in range(3)]
+def test_a_transaction_spans_sessions_and_queues(connect, peer, transaction, make_queue, queue, name):
+    targets = [make_queue(f"{name}-{number}") for number in range(3)]
     peer.publish(queue, Message(body="order", durable=True))
     transaction.settle(peer.receiver(queue, session=peer.begin()).receive())
     for target in targets:

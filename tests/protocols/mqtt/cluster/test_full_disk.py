@@ -21,7 +21,7 @@ def publish_and_leave(node, size):
         return client.expect(PUBREC).reason == 0
 
 
-def fill(node):
+def publish_until_refused(node):
     """Publishes until even the smallest message is refused. Returns the number of accepted messages."""
     accepted = 0
     for size in 1_000_000, 100_000, 10_000, 1000, 0:
@@ -43,7 +43,7 @@ def test_a_session_with_qos_2_drains_a_full_disk(members, count):
         waiting = 0
         # The journal may regain a little room by itself, so the disk is filled before each connection.
         for node in (nodes * 3)[:3]:
-            waiting += fill(node) - 1
+            waiting += publish_until_refused(node) - 1
             device = connect("device", to=node.port, stored=True, receive_maximum=1)
             assert device.receive().qos == 2
             device.disconnect()
