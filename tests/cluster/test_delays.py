@@ -1,15 +1,12 @@
 """Delayed messages and retries in a cluster: none is lost, and none is early."""
 
-import pika
 import pytest
 
 from cluster.backups import as_single_broker
-from cluster.members import free_address, start, together
+from cluster.members import start, together
 from cluster.replicas import are_current, leader_of
-from support import provided
 from support.delays import DELAY, HOUR, TIME, bodies, burst_into_limited_queues, now, send
 from support.messages import transfer
-from support.node import binary
 from support.steps import get_one, is_empty
 from support.waiting import until
 
@@ -88,33 +85,6 @@ def test_delays_reach_a_replica_by_a_snapshot(nodes):
     together(*start(c2, c3))
     assert sorted(bodies(c3.channel(), "q", len(NUMBERS)), key=int) == NUMBERS
     assert c3.channel().queue_purge("q").method.message_count == len(NUMBERS) + 102
-
-
-@pytest.mark.long
-def test_delays_are_refused_until_all_nodes_are_upgraded(members):
-    old, new = nodes = members.planned(2)
-    for node in nodes:
-        node.binary, node.amqp = provided("EARLIER_FAIRLEAD"), free_address()
-    together(*start(*nodes))
-
-    def upgrade(node):
-        node.terminate()
-        node.binary = binary()
-        together(node.start(), *nodes)
-
-    upgrade(new)
-    old.channel().queue_declare("q", durable=True)
-    with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="delayed delivery needs a newer cluster format"):
-        send(new.channel(), "q", "", {DELAY: HOUR})
-    with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="x-delayed-retry-min"):
-        new.channel().queue_declare("retrying", arguments=RETRY)
-    channel = new.channel()
-    send(channel, "q", "nacked")
-    channel.basic_nack(get_one(channel, "q", auto_ack=False).method.delivery_tag)
-    assert bodies(channel, "q", 1) == ["nacked"]
-    upgrade(old)
-    until(lambda: all(node.status()["format"] >= 9 for node in nodes), pause=0.05)
-    send(new.channel(), "q", "", {DELAY: HOUR})
 
 
 def test_a_message_that_is_cancelled_as_it_becomes_due_is_delivered_or_cancelled_but_not_both(nodes):

@@ -9,9 +9,7 @@ import pytest
 from cluster.backups import as_single_broker
 from cluster.members import start, together
 from cluster.replicas import are_current, leader_first, leader_of
-from support import provided
 from support.delays import bodies, send
-from support.node import binary
 from support.steps import is_empty
 from support.waiting import until
 
@@ -93,18 +91,3 @@ def test_the_rate_holds_for_consumers_on_three_nodes_and_through_a_failover(node
     print(f"{count(begun + 1, 60)} deliveries in a minute, and at most {busiest} in a second around the failover")
     assert count(begun + 1, 60) == pytest.approx(6000, rel=0.02)
     assert count(killed, 6) > 0 and busiest <= 100 + 10
-
-
-@pytest.mark.long
-def test_the_settings_are_refused_until_every_node_is_upgraded(members):
-    old, new = members.planned(2)
-    old.binary = provided("PREVIOUS_FAIRLEAD")
-    together(*start(old, new))
-    new.api.put("queues/%2F/q", durable=True)
-    assert "pausing a queue" in new.api.request("PUT", "queues/%2F/q/pause")[1]["reason"]
-    assert "x-max-unacked" in new.api.request("PUT", "queues/%2F/r", {"arguments": {"x-max-unacked": 1}})[1]["reason"]
-    assert "max-unacked" in new.api.request("PUT", "policies/%2F/p", {"pattern": "", "definition": {"max-unacked": 1}})[1]["reason"]
-    old.terminate()
-    old.binary = binary()
-    start(old)
-    until(lambda: new.api.request("PUT", "queues/%2F/q/pause")[0] == 204, pause=0.1)

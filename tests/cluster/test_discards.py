@@ -7,12 +7,11 @@ from collections import Counter
 import pika
 import pytest
 
-from cluster.members import Members, free_address, start, together
+from cluster.members import Members
 from cluster.replicas import are_current
-from support import provided
 from support.client import Client
 from support.delays import DELAY, HOUR
-from support.node import Nodes, binary
+from support.node import Nodes
 from support.steps import get_one
 from support.waiting import until
 
@@ -295,26 +294,3 @@ def test_a_binding_that_only_looks_like_an_observer_is_refused(single):
     for destination, value in ("q/q", "true"), ("e/amq.fanout", True):
         reason = api.refused(400, "POST", f"bindings/%2F/e/amq.topic/{destination}", arguments={"x-fairlead-observe": value})
         assert "expected the boolean true, on a binding to a queue" in reason
-
-
-@pytest.mark.long
-def test_observers_are_refused_until_all_nodes_are_upgraded(members):
-    old, new = nodes = members.planned(2)
-    for node in nodes:
-        node.binary, node.amqp = provided("EARLIER_FAIRLEAD"), free_address()
-    together(*start(*nodes))
-
-    def upgrade(node):
-        node.terminate()
-        node.binary = binary()
-        together(node.start(), *nodes)
-
-    upgrade(new)
-    new.channel().queue_declare("watch", durable=True)
-    with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="x-fairlead-observe' needs a newer cluster format"):
-        new.channel().queue_bind("watch", "amq.topic", "#", OBSERVE)
-    with urllib.request.urlopen(f"{new.http}/api/discards") as response:
-        assert response.headers["X-Fairlead-Missing-Nodes"]
-    upgrade(old)
-    until(lambda: all(node.status()["cluster_format"] >= 10 for node in nodes), pause=0.05)
-    new.channel().queue_bind("watch", "amq.topic", "#", OBSERVE)

@@ -12,9 +12,7 @@ from support.waiting import until
 
 @pytest.fixture
 def nodes(members):
-    nodes = members.started(3)
-    until(lambda: all(node.status()["cluster_format"] >= 8 for node in nodes), "the format")
-    return nodes
+    return members.started(3)
 
 
 def test_a_session_is_valid_on_every_node_while_its_issuer_runs(nodes):

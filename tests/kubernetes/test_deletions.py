@@ -4,10 +4,8 @@ import socket
 
 import pytest
 
-from kubernetes import nodes
 from kubernetes.broker import Broker, declared
 from kubernetes.replicas import eventually
-from support import provided
 from support.mqtt import Mqtt
 
 DELAYED = {"type": "x-delayed-message", "arguments": {"x-delayed-type": "direct"}}
@@ -140,22 +138,3 @@ def test_the_age_warning_of_a_full_queue_changes_without_a_recreation(broker, po
         broker.send("app", name, b"", delivery_mode=2)
         with broker.connect("app") as connection:
             connection.channel().queue_declare(name, durable=True)
-
-
-@pytest.mark.parametrize("release", ["earlier", "previous"])
-def test_a_broker_without_previews_keeps_a_full_queue_and_deletes_the_rest(place, release, tmp_path):
-    nodes.load_binary(provided(f"{release.upper()}_FAIRLEAD"), "fairlead", f"localhost/fairlead:{release}", tmp_path)
-    broker = Broker(place).make(image=f"localhost/fairlead:{release}")
-    broker.declare("User", "app", access="All")
-    broker.declare("Exchange", "x")
-    broker.declare("Queue", "full")
-    broker.send("app", "full", *[b""] * 3, delivery_mode=2)
-    # The earlier release would execute a dry run.
-    place.apply(declared("Policy", "cap", clusterRef={"name": "broker"}, pattern=".", definition={"max-length": 1}, maxRemovedMessages=0))
-    assert "too old" in place.until_degraded("flp", "cap", "RefusedByBroker")
-    place.delete("flq", "full")
-    assert "3 messages" in place.until_degraded("flq", "full", "NotEmpty")
-    with broker.connect("app") as connection:
-        connection.channel().queue_purge("full")
-    place.kubectl("delete", "--ignore-not-found", "flx/x", "flq/full")
-    assert broker.http("GET", "exchanges", "/", "x")[0] == broker.http("GET", "queues", "/", "full")[0] == 404

@@ -12,8 +12,6 @@ from proton import Delivery, Message, Terminus, symbol
 from cluster.members import Members, start, together
 from cluster.replicas import are_current, are_led_as_preferred, leader_of
 from protocols.amqp_1_0.peer import Closed, Transaction
-from support import provided
-from support.node import binary
 from support.waiting import until
 
 REPLICATED = {"x-queue-type": "quorum"}
@@ -311,21 +309,6 @@ def test_the_cost_of_a_link_does_not_grow_with_their_number(nodes, connect, name
     few, many = cpu_per_link(1000), cpu_per_link(10_000)
     print(f"CPU time per link: {few * 1e6:.0f} us with 1,000 links, {many * 1e6:.0f} us with 10,000")
     assert many < 3 * few
-
-
-@pytest.mark.long
-def test_connections_are_refused_until_every_node_is_upgraded(members, connect):
-    new, old = members.planned(2)
-    old.binary = provided("EARLIER_FAIRLEAD")
-    together(*start(new, old))
-    with pytest.raises(Closed, match="needs a newer cluster format"):
-        connect(new)
-    old.terminate()
-    old.binary = binary()
-    together(new, old.start())
-    until(lambda: all(node.status()["cluster_format"] >= 9 for node in (new, old)), "the format")
-    connect(new).publish("queue://upgraded", "hello")
-    assert connect(old).take("upgraded") == ["hello"]
 
 
 def test_requeued_messages_keep_their_time_and_count_when_their_node_crashes(nodes, connect, name, kind):

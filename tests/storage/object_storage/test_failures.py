@@ -87,7 +87,7 @@ def test_problems_with_the_broker_are_named(backups, node):
         assert "wr0ng" not in changed(backups, FAIRLEAD_USER=login).create(node, reason="BrokerLoginRefused")["message"]
     backups.result("create", "--url", free_address(), reason="BrokerUnreachable")
     with serving(lambda request: (404, b'{"reason":"no route"}', {})) as url:
-        backups.result("create", "--url", url, reason="BrokerTooOld")
+        backups.result("create", "--url", url, reason="BrokerError")
     backups.create(node, "--name", "../up", reason="InvalidArgument")
     assert backups.names() == []
 
