@@ -13,8 +13,8 @@ from cluster.adopting import check_furnished, furnish, hand_over
 from cluster.auditing import Consumer, Publisher
 from cluster.members import free_address, start, together
 from cluster.replicas import are_current
-from support import provided
-from support.node import Node, binary
+from cluster.upgrading import restart_together, started_with
+from support.node import Node
 from support.publishing import PERSISTENT
 from support.steps import depth, get_bodies, get_one, is_empty
 from support.waiting import until
@@ -365,19 +365,13 @@ def test_the_queues_of_an_adopted_broker_move_by_themselves_and_outlive_its_disk
 
 @pytest.mark.long
 def test_a_cluster_of_the_earlier_release_converts_its_queues_under_load(members):
-    nodes = members.planned(3)
+    nodes = started_with(members, "EARLIER_FAIRLEAD")
     for node in nodes:
-        node.binary, node.amqp = provided("EARLIER_FAIRLEAD"), free_address()
-    for node in together(*start(*nodes)):
+        node.amqp = free_address()
         for queue in (node.name, f"{node.name}.backlog"):
             node.channel().queue_declare(queue, durable=True)
         add_backlog(node, f"{node.name}.backlog", 2000, 2000)
-    for node in nodes:
-        node.terminate()
-        node.binary = binary()
-        together(node.start(), *nodes)
-        if node is nodes[0]:
-            assert "needs cluster format 9" in node.ctl("replicate", code=1)
+    restart_together(nodes)
     wait(lambda: are_current(nodes), "the groups are founded")
     with audited(nodes, ["c2", "c3", "c1"]) as (publishers, _, check):
         assert "replicated 6 queues" in nodes[0].ctl("replicate")

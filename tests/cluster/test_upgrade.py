@@ -1,23 +1,32 @@
-"""A cluster of an earlier release is upgraded node by node under load. Old and new nodes work together at every step."""
+"""A cluster of 1.0.0-rc.1 is upgraded node by node under load. The nodes of an older build restart together, and keep their data."""
 
 import itertools
+import signal
 from contextlib import ExitStack
 
 import pika
 import pytest
 
+from cluster.adopting import check_furnished, definitions, furnish
 from cluster.counting import Consumer, Publisher, flows_again
 from cluster.members import check_flow, free_address, start, together
-from operations.management import company
+from cluster.replicas import are_current
+from cluster.upgrading import restart_together, started_with, stop_for_upgrade
 from support import provided
 from support.node import binary
-from support.publishing import PERSISTENT
-from support.steps import channel_refused, depth, get_bodies, get_one
+from support.publishing import PERSISTENT, publish_confirmed
+from support.steps import channel_refused, depth, get_bodies, get_one, is_empty
 from support.waiting import until
 
 pytestmark = pytest.mark.long
 
 LOCAL = {"x-quorum-initial-group-size": 1}
+REPLICATED = {"x-queue-type": "quorum"}
+# The cluster formats of 1.0.0-rc.1 and of the current build.
+OLDEST_FORMAT, FORMAT = 16, 17
+# The builds that have no rolling upgrade. The first one has no replicated queues.
+OLDER_BUILDS = ["EARLIER_FAIRLEAD", "PREVIOUS_FAIRLEAD", "LATEST_FAIRLEAD"]
+ADVICE = "restart all nodes together with the new version, or first upgrade them all to 1.0.0-rc.1"
 BACKLOG = [str(number).encode().ljust(2000) for number in range(200)]
 
 
@@ -52,54 +61,26 @@ def use_across(home, other, name):
         remote.basic_cancel(remote.basic_consume(name, print))
 
 
-def check_format(node, older, before):
-    """What an old node cannot read is refused until the last one is upgraded."""
-    expected = before if older else 17
+def check_format(node, older):
+    """The cluster keeps the format of 1.0.0-rc.1 while it waits for the nodes with the names `older`."""
+    expected = OLDEST_FORMAT if older else FORMAT
     until(lambda: (node.status()["cluster_format"], sorted(node.status()["format_waits_for"])) == (expected, older), "the format")
     assert all(name in node.ctl("status").splitlines()[-1] for name in older)
-    requests = {}
-    if before <= 15:
-        requests |= {"queues/%2F/jobs": {"durable": True, "arguments": {"x-message-deduplication": True, "x-deduplication-scope": "waiting"}}}
-    if before <= 9:
-        requests |= {
-            "queues/%2F/log": {"durable": True, "arguments": {"x-queue-type": "stream"}},
-            "exchanges/%2F/later": {"type": "x-delayed-message", "arguments": {"x-delayed-type": "direct"}},
-        }
-    if before == 1:
-        requests |= {
-            "exchanges/%2F/shards": {"type": "x-modulus-hash"},
-            "users/strong": company.user("strong", "sha512"),
-            "policies/%2F/safe": {"pattern": "^safe$", "definition": {"dead-letter-strategy": "at-least-once"}},
-            "vhosts/safe": {"protected_from_deletion": True},
-        }
-    for path, body in requests.items():
-        status, answer = node.api.request("PUT", path, body)
-        assert "needs a newer cluster format" in answer["reason"] if older else status == 201, path
-    if before > 1:
-        return
-    node.api.put("users/rotated", password="old", tags="")
-    status, answer = node.api.request("PUT", "users/rotated", {"password": "new", "previous_password_seconds": 60})
-    assert "needs a newer cluster format" in answer["reason"] if older else status == 204
 
 
-def declare_with_backlog(node, name):
+def declare_with_backlog(node, name, arguments=None):
     with node.connect() as connection:
-        channel = connection.channel()
-        channel.queue_declare(name, durable=True)
-        channel.confirm_delivery()
-        for body in BACKLOG:
-            channel.basic_publish("", name, body, PERSISTENT)
+        connection.channel().queue_declare(name, durable=True, arguments=arguments)
+        publish_confirmed(connection, name, *BACKLOG, delivery_mode=2)
 
 
-def check_replication(nodes):
-    """The queues from before the format was raised are whole and still local. A new one survives its leader."""
-    until(lambda: all(node.status()["groups"] for node in nodes), "the cluster has groups")
-    older = [queue for queue in nodes[0].api.get("queues") if queue["name"] not in ("jobs", "log", "amq.delayed.later")]
-    assert nodes[0].status()["local_durable_queues"] == sum(queue["durable"] for queue in older)
-    for home in nodes:
-        queue = nodes[0].api.get(f"queues/%2F/{home.name}.backlog")
-        assert (queue["node"], "group" in queue) == (f"fairlead@{home.name}", False)
-        assert get_bodies(nodes[0].channel(), f"{home.name}.backlog", len(BACKLOG)) == BACKLOG
+def check_backlog(node, name):
+    channel = node.channel()
+    assert get_bodies(channel, name, len(BACKLOG)) == BACKLOG
+    assert is_empty(channel, name)
+
+
+def check_a_new_queue_survives_its_leader(nodes):
     declare_with_backlog(nodes[0], "new")
     queue = nodes[0].api.get("queues/%2F/new")
     assert queue["members"] == [f"fairlead@{node.name}" for node in nodes]
@@ -109,11 +90,10 @@ def check_replication(nodes):
 
 
 @pytest.mark.parametrize("leader_first", [True, False], ids=["leader_first", "leader_last"])
-@pytest.mark.parametrize(("release", "before"), [("EARLIER_FAIRLEAD", 1), ("PREVIOUS_FAIRLEAD", 9), ("LATEST_FAIRLEAD", 15), ("RC_1_FAIRLEAD", 16)])
-def test_a_rolling_upgrade_loses_nothing(members, leader_first, release, before):
+def test_a_rolling_upgrade_loses_nothing(members, leader_first):
     nodes, names = members.planned(3), (f"q{number}" for number in itertools.count())
     for node in nodes:
-        node.binary, node.amqp = provided(release), free_address()
+        node.binary, node.amqp = provided("RC_1_FAIRLEAD"), free_address()
     for node in together(*start(*nodes)):
         node.channel().queue_declare(node.name, durable=True)
         declare_with_backlog(node, f"{node.name}.backlog")
@@ -126,15 +106,68 @@ def test_a_rolling_upgrade_loses_nothing(members, leader_first, release, before)
         flows_again(publishers, consumers, "the start")
         for node in sorted(nodes, key=lambda node: (node.name == leader) != leader_first):
             node.terminate()
-            node.binary, node.section["replicate"] = binary(), "durable"
+            node.binary = binary()
             node.start()
             together(*nodes)
             flows_again(publishers, consumers, f"the upgrade of {node.name}")
-            check_format(node, [one.name for one in nodes if one.binary != binary()], before)
+            check_format(node, [one.name for one in nodes if one.binary != binary()])
             for home, other in itertools.permutations(nodes, 2):
                 use_across(home, other, next(names))
             until(lambda: len({node.status()["map"]["hash"] for node in nodes}) == 1, "all nodes have the same metadata")
-    if before == 1:
-        check_replication(nodes)
+    for home in nodes:
+        check_backlog(nodes[0], f"{home.name}.backlog")
+
+
+@pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL], ids=["stopped", "killed_and_one_is_late"])
+@pytest.mark.parametrize("release", OLDER_BUILDS)
+def test_a_cluster_of_an_older_build_restarts_together_and_keeps_everything(members, release, how):
+    nodes, has_groups = started_with(members, release), release != "EARLIER_FAIRLEAD"
+    if has_groups:
+        until(lambda: are_current(nodes), "the groups are founded", pause=0.1)
+    furnish(nodes[0])
+    for node in nodes:
+        # Without groups, every queue is local, and must stay so when the cluster gets groups.
+        declare_with_backlog(node, f"{node.name}.local", LOCAL if has_groups else None)
+        if has_groups:
+            declare_with_backlog(node, f"{node.name}.replicated", REPLICATED)
+
+    if how == signal.SIGTERM:
+        restart_together(nodes)
     else:
-        assert all(get_bodies(nodes[0].channel(), f"{home.name}.backlog", len(BACKLOG)) == BACKLOG for home in nodes)
+        stop_for_upgrade(nodes, how)
+        *early, late = nodes
+        for node in together(*start(*early)):
+            check_format(node, [late.name])
+        together(*early, late.start())
+    for node in nodes:
+        check_format(node, [])
+    until(lambda: are_current(nodes), "all replicas are current", pause=0.1)
+    until(lambda: len({node.status()["map"]["hash"] for node in nodes}) == 1, "all nodes have the same metadata")
+
+    assert sorted(host["name"] for host in nodes[1].api.get("vhosts")) == ["/", "empty", "shop"]
+    # The exports of two builds differ in their fields, so this compares two nodes, and then uses each definition.
+    check_furnished(nodes[1], definitions(nodes[2]))
+    for home, other in zip(nodes, nodes[1:] + nodes[:1], strict=True):
+        queue = home.api.get(f"queues/%2F/{home.name}.local")
+        assert (queue["node"], "group" in queue) == (f"fairlead@{home.name}", False)
+        check_backlog(other, f"{home.name}.local")
+        if has_groups:
+            assert len(home.api.get(f"queues/%2F/{home.name}.replicated")["members"]) == 3
+            check_backlog(other, f"{home.name}.replicated")
+    check_a_new_queue_survives_its_leader(nodes)
+
+
+@pytest.mark.parametrize("release", OLDER_BUILDS)
+def test_a_peer_of_an_older_build_is_refused_with_advice_that_works(members, release):
+    new, *old = nodes = started_with(members, release)
+    declare_with_backlog(new, "kept", LOCAL)
+    stop_for_upgrade([new])
+    # The node cannot become ready, so the test waits only for its log.
+    new.spawn()
+    for node in old:
+        new.logs(f"{node.name} runs an incompatible version", ADVICE)
+    check_flow(*together(*old))
+
+    restart_together(nodes, signal.SIGKILL)
+    check_format(new, [])
+    check_backlog(old[0], "kept")

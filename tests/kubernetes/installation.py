@@ -5,9 +5,10 @@ import os
 import pathlib
 import time
 
+from kubernetes import nodes
 from kubernetes.broker import Broker
 from kubernetes.kube import Namespace, Refused, run
-from support import ROOT
+from support import ROOT, provided
 from support.waiting import until
 
 CHART = ROOT / "charts/fairlead"
@@ -55,6 +56,18 @@ class Installation:
         """Installs the operator."""
         self.helm("install", "fairlead", CHART, *IMAGES, *RESOURCES)
 
+    def install_release(self, release, directory):
+        """Replaces the operator and its CRDs with those of an earlier build, such as `RC_1`. New brokers run that build too."""
+        charts, tag = load_release(release, directory)
+        self.helm("uninstall", "fairlead", "--wait", "--timeout=60s")
+        self.helm("upgrade", "fairlead-crds", charts / "fairlead-crds")
+        self.helm("install", "fairlead", charts / "fairlead", *IMAGES, "--set", f"image.tag={tag}")
+
+    def upgrade_with_crds(self):
+        """Returns to the CRDs and the operator of the checkout."""
+        self.helm("upgrade", "fairlead-crds", ROOT / "charts/fairlead-crds")
+        self.upgrade()
+
     @contextlib.contextmanager
     def upgraded(self, *options):
         """Runs the operator with these options of Helm during a `with` block."""
@@ -84,6 +97,14 @@ class Installation:
         holder = (lease or {}).get("spec", {}).get("holderIdentity") or ""
         pods = [pod["metadata"]["name"] for pod in self.operator.list("pods")]
         return next((pod for pod in pods if pod in holder), None)
+
+
+def load_release(release, directory):
+    """Loads the images of an earlier build's broker and operator. Returns the directory of its charts, and the images' tag."""
+    operator, tag = pathlib.Path(provided(f"{release}_OPERATOR")), release.lower().replace("_", "-")
+    nodes.load_binary(provided(f"{release}_FAIRLEAD"), "fairlead", f"localhost/fairlead:{tag}", directory)
+    nodes.load_binary(operator / "fairlead-operator", "fairlead-operator", f"localhost/fairlead-operator:{tag}", directory)
+    return operator / "charts", tag
 
 
 def client(name, secret, *arguments):

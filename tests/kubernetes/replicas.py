@@ -123,7 +123,7 @@ class Cluster(Broker):
         """The UID of each pod, by name."""
         return {name: pod["metadata"]["uid"] for name, pod in self.pods().items()}
 
-    def until_restarted(self, before):
+    def until_restarted(self, before, replicas=3):
         """Waits until the pods with these UIDs are replaced, and the cluster has settled."""
 
         def are_ready():
@@ -132,7 +132,7 @@ class Cluster(Broker):
             return sum(it["ready"] for pod in new for it in pod["status"].get("containerStatuses", [])) == len(before)
 
         eventually(are_ready, f"new pods for {sorted(before)}")
-        self.until_settled()
+        self.until_settled(replicas)
 
     def restart(self):
         """Requests a rolling update, and waits for its end."""

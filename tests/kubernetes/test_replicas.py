@@ -1,8 +1,6 @@
 """Clusters on three Kubernetes nodes: they grow, shrink, update and survive failures while clients use the Service."""
 
 import json
-import os
-import pathlib
 import re
 import time
 from collections import Counter
@@ -14,11 +12,9 @@ from kubernetes import nodes
 from kubernetes.authority import Authority
 from kubernetes.broker import Broker, declared
 from kubernetes.devices import Devices
-from kubernetes.installation import CHART, IMAGES
 from kubernetes.kube import Namespace, Refused, run
 from kubernetes.ledger import EXCHANGE, KEY, Ledger
 from kubernetes.replicas import EXAMPLE, PODS, Cluster, eventually
-from support import ROOT
 from support.publishing import PERSISTENT
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.usefixtures("three_nodes")]
@@ -494,29 +490,30 @@ def test_a_new_brokercluster_finds_the_messages_of_a_deleted_one(cluster):
     assert cluster.member_ids() == before
 
 
-def test_a_broker_of_the_earlier_release_is_upgraded_and_grown_to_three(installation, fresh, tmp_path):
-    earlier = pathlib.Path(os.environ["EARLIER_OPERATOR"])
-    nodes.load_binary(os.environ["EARLIER_FAIRLEAD"], "fairlead", "localhost/fairlead:earlier", tmp_path)
-    nodes.load_binary(earlier / "fairlead-operator", "fairlead-operator", "localhost/fairlead-operator:earlier", tmp_path)
-    installation.helm("uninstall", "fairlead", "--wait", "--timeout=60s")
-    installation.helm("upgrade", "fairlead-crds", earlier / "charts/fairlead-crds")
-    installation.helm("install", "fairlead", earlier / "charts/fairlead", *IMAGES, "--set", "image.tag=earlier")
+@pytest.mark.parametrize("release", ["RC_1", "EARLIER"])
+def test_a_broker_of_an_earlier_release_is_upgraded_and_grown_to_three(installation, fresh, tmp_path, release):
+    def upgrade_broker():
+        before = fresh.uids()
+        fresh.change(image=nodes.IMAGE)
+        fresh.until_restarted(before, replicas=1)
 
-    def upgrade():
-        installation.helm("upgrade", "fairlead-crds", ROOT / "charts/fairlead-crds")
-        installation.helm("upgrade", "fairlead", CHART, *IMAGES, "--wait", "--timeout=90s")
+    def upgrade_operator():
+        before = fresh.starts()
+        installation.upgrade_with_crds()
+        # A changed spec makes the new operator report on the broker.
+        fresh.change(config={"limits": {"connections": 600}})
+        fresh.until_settled(1)
+        assert fresh.starts() == before
 
     try:
+        installation.install_release(release, tmp_path)
         with fresh.example(replicas=1) as cluster, Ledger(cluster, backlog=True) as ledger:
-            before = cluster.starts()
-            upgrade()
-            cluster.until_status(lambda it: "QuorumHealthy" in it and it["Ready"]["reason"] == "Ready", "the new operator")
-            assert cluster.starts() == before
-            cluster.change(image=nodes.IMAGE)
-            cluster.until_settled(1)
+            # The operator supports no broker that is older than 1.0.0-rc.1, so such a broker is upgraded first.
+            for step in (upgrade_operator, upgrade_broker) if release == "RC_1" else (upgrade_broker, upgrade_operator):
+                step()
             cluster.scale(3)
             cluster.until_settled(3)
             eventually(lambda: (cluster.view() or {}).get("local_durable_queues") == 0, "a replicated queue")
             ledger.until_flowing()
     finally:
-        upgrade()
+        installation.upgrade_with_crds()

@@ -2,13 +2,11 @@
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
-from pathlib import Path
 
 import pytest
 
 from kubernetes import nodes
 from kubernetes.broker import Broker
-from kubernetes.installation import CHART, IMAGES
 from kubernetes.kube import Namespace
 from kubernetes.replicas import Cluster, eventually
 from kubernetes.shop_access import REMOTE_GUEST, deployment
@@ -16,27 +14,12 @@ from shop.application import Shop
 from shop.backlog import Backlog
 from shop.clients import Pika
 from shop.services import Consumer
-from support import ROOT, provided
 
 
 @pytest.fixture(scope="module", autouse=True)
 def _three_nodes(installation):
     with nodes.three_nodes():
         yield
-
-
-def install_previous_release(installation, directory):
-    previous = Path(provided("PREVIOUS_OPERATOR"))
-    nodes.load_binary(provided("PREVIOUS_FAIRLEAD"), "fairlead", "localhost/fairlead:previous", directory)
-    nodes.load_binary(previous / "fairlead-operator", "fairlead-operator", "localhost/fairlead-operator:previous", directory)
-    installation.helm("uninstall", "fairlead", "--wait", "--timeout=60s")
-    installation.helm("upgrade", "fairlead-crds", previous / "charts/fairlead-crds")
-    installation.helm("install", "fairlead", previous / "charts/fairlead", *IMAGES, "--set", "image.tag=previous")
-
-
-def upgrade_operator(installation):
-    installation.helm("upgrade", "fairlead-crds", ROOT / "charts/fairlead-crds")
-    installation.helm("upgrade", "fairlead", CHART, *IMAGES, "--wait", "--timeout=90s")
 
 
 def replace_a_volume_during_a_drain(cluster, shop):
@@ -58,9 +41,9 @@ def replace_a_volume_during_a_drain(cluster, shop):
 @pytest.mark.timeout(1500)
 def test_the_shop_loses_nothing(installation, place, tmp_path):
     with ExitStack() as stack:
-        stack.callback(upgrade_operator, installation)
-        install_previous_release(installation, tmp_path)
-        cluster = Cluster(place).apply(replicas=3, config=REMOTE_GUEST, bridges={"allowedHosts": ["*.svc:5672"]})
+        stack.callback(installation.upgrade_with_crds)
+        installation.install_release("RC_1", tmp_path)
+        cluster = Cluster(place).apply(replicas=3, encryptLinks=False, config=REMOTE_GUEST, bridges={"allowedHosts": ["*.svc:5672"]})
         cluster.until_settled()
         suppliers = Namespace("supplier").make()
         stack.callback(suppliers.delete, "namespace", suppliers.name)
@@ -71,12 +54,12 @@ def test_the_shop_loses_nothing(installation, place, tmp_path):
         shop.extend(deployments[1], "broker.supplier.svc:5672")
 
         before = cluster.uids()
-        upgrade_operator(installation)
-        cluster.until_status(lambda it: it.get("linksEncrypted") is False and it["Ready"]["reason"] == "Ready", "the new operator")
-        cluster.change(encryptLinks=True)
-        assert "optional" in cluster.until_reason("ConfigurationRefused")["Degraded"]["message"], "the image is too old to switch"
+        installation.upgrade_with_crds()
+        # The changed spec makes the new operator report. Without the field, it leaves the links as they are.
+        cluster.change(encryptLinks=None)
+        assert cluster.until_settled()["linksEncrypted"] is False
         assert cluster.uids() == before
-        cluster.change(image=nodes.IMAGE, encryptLinks=None)
+        cluster.change(image=nodes.IMAGE)
         cluster.until_restarted(before)
         shop.check_service()
 

@@ -11,7 +11,7 @@ import pytest
 
 from cluster.small_volumes import on_small_volume
 from shop import daily_operations, full_disk, outages, services
-from shop.application import QUEUES, Shop
+from shop.application import Shop
 from shop.clients import Pika
 from shop.deployments import Cluster, Single
 from shop.driver import drive
@@ -127,7 +127,7 @@ def test_migration_to_three_nodes(members):
 def test_rolling_upgrade(members):
     cluster = Cluster(members)
     for node in cluster.nodes:
-        node.binary = provided("PREVIOUS_FAIRLEAD")
+        node.binary = provided("RC_1_FAIRLEAD")
     with closing(Shop(cluster.start())) as shop:
         shop.open()
         shop.extend(Single(members).start())
@@ -140,11 +140,5 @@ def test_rolling_upgrade(members):
             daily_operations.pick_items(shop)
             shop.check_service()
         until(lambda: all(node.status()["cluster_format"] > previous_format for node in cluster.nodes), "the new format", pause=0.1)
-        # The previous release has ignored x-fair-key, so the changelog asks to recreate such a queue.
-        with shop.client() as client:
-            (exchange,), key, arguments = QUEUES["reports"]
-            client.channel.queue_delete("reports", if_empty=True)
-            client.channel.queue_declare("reports", durable=True, arguments=arguments)
-            client.channel.queue_bind("reports", exchange, key)
         shop.add_history()
         drive(shop, daily_operations.ALL)

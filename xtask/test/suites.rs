@@ -158,18 +158,14 @@ pub static ALL: &[Suite] = &[
     pytest(
         "bridges",
         "operations/bridges",
-        &[(Core, &[Python]), (Extended, &[QpidPython]), (Long, &[RabbitMq, Proton, LatestRelease])],
+        &[(Core, &[Python]), (Extended, &[QpidPython]), (Long, &[RabbitMq, Proton, Rc1Release])],
     ),
     pytest(
         "amqp_1_0",
         "protocols/amqp_1_0",
-        &[(Extended, &[Python, QpidPython, Proton, Amqp10Clients, Jms]), (Long, &[Quarkus, EarlierRelease])],
+        &[(Extended, &[Python, QpidPython, Proton, Amqp10Clients, Jms]), (Long, &[Quarkus])],
     ),
-    pytest(
-        "shop",
-        "shop",
-        &[(Extended, &[Python, QpidPython, Proton]), (Long, &[RabbitMq, PreviousRelease])],
-    ),
+    pytest("shop", "shop", &[(Extended, &[Python, QpidPython, Proton]), (Long, &[RabbitMq, Rc1Release])]),
     pytest("durability", "storage/durability", &[(Core, &[Python]), (Extended, &[QpidPython, Strace])]),
     pytest(
         "libraries",
@@ -189,7 +185,11 @@ pub static ALL: &[Suite] = &[
     pytest(
         "mqtt",
         "protocols/mqtt",
-        &[(Core, &[Python]), (Extended, &[Proton, MqttClients]), (Long, &[Go, Mosquitto, LatestRelease])],
+        &[
+            (Core, &[Python]),
+            (Extended, &[Proton, MqttClients]),
+            (Long, &[Go, Mosquitto, LatestRelease, Rc1Release]),
+        ],
     ),
     pytest(
         "stomp",
@@ -269,8 +269,9 @@ pub static ALL: &[Suite] = &[
                 QpidPython,
                 EarlierRelease,
                 EarlierOperator,
-                PreviousRelease,
                 PreviousOperator,
+                Rc1Release,
+                Rc1Operator,
             ],
         )],
     )
@@ -278,7 +279,7 @@ pub static ALL: &[Suite] = &[
     Suite::new(
         "release_charts",
         Runner::Kubernetes("release/charts"),
-        &[(Long, &[Python, Distribution, Kubernetes, EarlierRelease, EarlierOperator])],
+        &[(Long, &[Python, Distribution, Kubernetes, Rc1Release, Rc1Operator])],
     )
     .load(Load::Machine),
     Suite::new("cluster_simulation", Runner::Simulation(Scenario::Cluster), SIMULATION).load(Load::Compute),

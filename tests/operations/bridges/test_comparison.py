@@ -331,14 +331,14 @@ def test_a_deleted_bridge_and_a_remaining_buffer_are_named(here, there):
 @pytest.mark.parametrize("older", ["source", "target"])
 def test_a_migration_works_with_the_previous_release_and_keeps_all_properties(make_node, here, older):
     previous = make_node({}, kind=Fairlead)
-    previous.binary = provided("LATEST_FAIRLEAD")
+    previous.binary = provided("RC_1_FAIRLEAD")
     old, new = (previous.start(), here) if older == "source" else (here, previous.start())
     headers = {"table": {"list": [1, "a", None]}, "bytes": b"\xff", "x-flag": True, "large": 1 << 40}
     sent = pika.BasicProperties("text/plain", "identity", headers, 2, 3, "c", "answers", "600000", "m", 1_700_000_000, "kind", "guest", "app")
     old.declare("q")
     old.send("q", "x", properties=sent)
-    assert ("are upgraded" in begin(new, old, *api_of(old))) == (older == "target")
-    assert compared(new, old, "--finish")["verified"] == (older == "source")
+    begin(new, old, *api_of(old))
+    assert compared(new, old, "--finish")["verified"]
     [(_, received, _)] = new.receive("q", 1)
     assert 0 < int(received.expiration) <= 600_000
     assert vars(received) | {"expiration": "600000", "headers": {name: received.headers.get(name) for name in headers}} == vars(sent)

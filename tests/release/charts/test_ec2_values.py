@@ -3,15 +3,15 @@
 import json
 import os
 import uuid
-from pathlib import Path
 
 import pytest
 
 from kubernetes import nodes
+from kubernetes.installation import load_release
 from kubernetes.kube import Refused, run
 from release import programs
 from release.manual import commands
-from support import ROOT, provided
+from support import ROOT
 from support.waiting import until
 
 CHART = ROOT / "charts/fairlead"
@@ -57,9 +57,7 @@ def ports(service):
 
 
 def test_a_release_with_the_single_broker_values_still_upgrades(namespace, provide_volume, tmp_path):
-    earlier = Path(provided("EARLIER_OPERATOR"))
-    nodes.load_binary(provided("EARLIER_FAIRLEAD"), "fairlead", "localhost/fairlead:earlier", tmp_path)
-    nodes.load_binary(earlier / "fairlead-operator", "fairlead-operator", "localhost/fairlead-operator:earlier", tmp_path)
+    earlier, tag = load_release("RC_1", tmp_path)
     provide_volume("node-1", "fairlead-gp3")
 
     def deploy(charts, values, *more):
@@ -72,7 +70,7 @@ def test_a_release_with_the_single_broker_values_still_upgrades(namespace, provi
         things = [("storageclass", "fairlead-gp3"), ("service", "fairlead"), ("pod", "fairlead-0")]
         return [namespace.get(*thing)["metadata"]["uid"] for thing in things]
 
-    deploy(earlier / "charts", "values-ec2.yaml", "--set", "image.tag=earlier")
+    deploy(earlier, "values-ec2.yaml", "--set", f"image.tag={tag}")
     namespace.until_condition("brokercluster", "fairlead", "Ready", deadline=120)
     before = identities()
 

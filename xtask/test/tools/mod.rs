@@ -146,6 +146,8 @@ pub enum Tool {
     PreviousOperator,
     /// The operator and the charts of [`EARLIER_RELEASE`].
     EarlierOperator,
+    /// The operator and the charts of [`RC_1_RELEASE`].
+    Rc1Operator,
     /// The fuzz targets with coverage instrumentation.
     Fuzzer,
     /// Debian's RabbitMQ, which has the first `rabbitmqadmin`, and the second one from crates.io.
@@ -243,6 +245,7 @@ impl Tool {
             Tool::Rc1Release => installer.script("earlier-release", RC_1_RELEASE),
             Tool::PreviousOperator => installer.script("earlier-operator", PREVIOUS_RELEASE),
             Tool::EarlierOperator => installer.script("earlier-operator", EARLIER_RELEASE),
+            Tool::Rc1Operator => installer.script("earlier-operator", RC_1_RELEASE),
             Tool::Fuzzer => installer.run(&mut fuzz::build(root)),
             Tool::DebianRabbitMq => {
                 machine::with_apt(|| installer.script("debian-rabbitmq", ""))?;
@@ -361,6 +364,7 @@ pub fn variables(root: &Path) -> Vec<(Tool, &'static str, PathBuf)> {
         (RabbitMq, "RABBITMQ", at("rabbitmq")),
         (DebianRabbitMq, "RABBITMQADMIN", at("rabbitmqadmin").join(RABBITMQADMIN).join("bin/rabbitmqadmin")),
         (Rc1Release, "RC_1_FAIRLEAD", at("earlier-release").join(RC_1_RELEASE).join("fairlead")),
+        (Rc1Operator, "RC_1_OPERATOR", at("earlier-operator").join(RC_1_RELEASE)),
         (ReleaseTools, "RELEASE_TOOLS", at("release-tools/bin")),
         (Seaweed, "SEAWEED", at("seaweedfs").join(SEAWEEDFS).join("environment/bin/weed")),
         (Spring, "SPRING", at("spring").join(SPRING)),

@@ -23,11 +23,11 @@ pub(super) const MOSQUITTO: &str = "2.0.20";
 pub(super) const HELM_4: &str = "4.2.0";
 /// The Debian release on which the package is tested.
 pub(super) const DEBIAN: &str = "bookworm";
-/// The commit that the upgrade test starts from. It has cluster format 1.
+/// A promised commit whose stored data must open. It has cluster format 1.
 pub(super) const EARLIER_RELEASE: &str = "2b5480d";
-/// The commit that the shop test upgrades from. It has replicated queues and cluster format 9.
+/// A promised commit whose stored data must open. It has replicated queues and cluster format 9.
 pub(super) const PREVIOUS_RELEASE: &str = "3d2e9f7";
 /// The last promised commit before the first release. It has cluster format 15.
 pub(super) const LATEST_RELEASE: &str = "ad7aede";
-/// Version 1.0.0-rc.1. It has cluster format 16.
+/// Version 1.0.0-rc.1, from which clusters upgrade node by node. It has cluster format 16.
 pub(super) const RC_1_RELEASE: &str = "4983503";

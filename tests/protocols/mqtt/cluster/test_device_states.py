@@ -11,9 +11,9 @@ import pytest
 from cluster.adopting import hand_over
 from cluster.members import start, together
 from cluster.replicas import are_current
+from cluster.upgrading import restart_together, started_with
 from protocols.mqtt.brokers import Broker, ClusterNode
 from protocols.mqtt.steps import Clients
-from support import provided
 from support.mqtt import Closed, Mqtt
 from support.node import after, binary
 from support.waiting import until
@@ -54,11 +54,9 @@ def paused(node):
         node.process.send_signal(signal.SIGCONT)
 
 
-def started_with_latest_release(members):
-    nodes = members.planned(3, kind=ClusterNode)
-    for node in nodes:
-        node.binary = provided("LATEST_FAIRLEAD")
-    await_health(start(*nodes))
+def healthy_cluster_of(members, release):
+    nodes = started_with(members, release, kind=ClusterNode)
+    await_health(nodes)
     return nodes
 
 
@@ -101,25 +99,44 @@ def test_a_node_keeps_wills_through_an_outage_of_the_others(members):
     until(lambda: statuses(survivor) == dict.fromkeys("abc", "offline"), "the wills", pause=0.5)
 
 
+def leave_sessions(connect):
+    """Leaves two stored sessions, each with a message, a retained status, and a will whose delay outlasts the test."""
+    for name in ("resumed", "ended"):
+        client = connect.subscriber("jobs", client_id=name, stored=True, will=will_of(name, will_delay=3000))
+        client.publish(f"status/{name}", "online", retain=True)
+        client.disconnect(0x04)
+    connect().publish("jobs", "job")
+
+
+def check_sessions(connect, node, connected):
+    """Resumes one session of `leave_sessions`, and ends the other. The client `connected` then loses its connection."""
+    assert connect("resumed", stored=True).payloads() == [b"job"] and connected.ping()
+    assert statuses(node) == dict.fromkeys(["resumed", "ended", "connected"], "online")
+    connect("ended")
+    connected.close()
+    until(lambda: statuses(node) == {"resumed": "online", "ended": "offline", "connected": "offline"}, "the wills", pause=0.2)
+
+
 @pytest.mark.timeout(180)
 def test_a_rolling_upgrade_keeps_sessions_wills_and_retained_messages(members):
-    nodes = started_with_latest_release(members)
+    nodes = healthy_cluster_of(members, "RC_1_FAIRLEAD")
     with Clients(nodes[0]) as connect:
-        for name in ("resumed", "ended"):
-            client = connect.subscriber("jobs", client_id=name, stored=True, will=will_of(name, will_delay=3000))
-            client.publish(f"status/{name}", "online", retain=True)
-            client.disconnect(0x04)
-        connect().publish("jobs", "job")
+        leave_sessions(connect)
         upgrade(nodes[0], nodes)
-        between = online(connect, "between", stored=True)
+        connected = online(connect, "connected", stored=True)
         for node in nodes[1:]:
             upgrade(node, nodes)
-        until(lambda: "betweenwill" not in str(nodes[0].api.get("queues")), "the handover of the will", pause=0.2)
-        assert connect("resumed", stored=True).payloads() == [b"job"] and between.ping()
-        assert statuses(nodes[1]) == dict.fromkeys(["resumed", "ended", "between"], "online")
-        connect("ended")
-        between.close()
-        until(lambda: statuses(nodes[1]) == {"resumed": "online", "ended": "offline", "between": "offline"}, "the wills", pause=0.2)
+        check_sessions(connect, nodes[1], connected)
+
+
+@pytest.mark.timeout(180)
+def test_the_sessions_wills_and_retained_messages_of_an_older_build_survive_a_restart_of_all_nodes(members):
+    nodes = healthy_cluster_of(members, "LATEST_FAIRLEAD")
+    with Clients(nodes[0]) as connect:
+        leave_sessions(connect)
+        restart_together(nodes)
+        await_health(nodes)
+        check_sessions(connect, nodes[1], online(connect, "connected", stored=True))
 
 
 @pytest.mark.parametrize("adopter", range(3))
@@ -161,7 +178,7 @@ class Device(threading.Thread):
 
 @pytest.mark.timeout(900)
 def test_200_devices_that_move_between_nodes_end_with_the_right_status(members):
-    nodes = started_with_latest_release(members)
+    nodes = healthy_cluster_of(members, "RC_1_FAIRLEAD")
     devices = [Device(number, nodes) for number in range(200)]
 
     def are_right():
