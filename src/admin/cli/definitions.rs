@@ -61,7 +61,7 @@ impl Definitions {
             }
             Definitions::Import { file, vhost, confirmation, if_changed, start_bridges } => {
                 let dry_run = confirmation.dry_run;
-                // An earlier broker refuses the parameter, and the digest of an earlier import must stay the same.
+                // The digest covers this text, and must stay equal to the one that the broker has stored.
                 let start = if *start_bridges { "&start_bridges=true" } else { "" };
                 let (path, content) = (path(vhost.as_deref()), load(file)?);
                 let digest = if_changed.then(|| digest(&format!("{path}?dry_run=false{start}"), &content));

@@ -27,7 +27,7 @@ pub(super) struct Header {
     format: String,
     format_version: u32,
     pub(super) source: String,
-    /// The identity of the broker's data. Earlier releases record none.
+    /// The identity of the broker's data. A stored manifest may lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) data_id: Option<String>,
 }
@@ -55,7 +55,7 @@ pub(super) struct Manifest {
     /// The directory with the parts.
     pub(super) parts: String,
     pub(super) files: Vec<File>,
-    /// Whether the stored parts were read back and checked before this was written. Earlier releases did not do that.
+    /// Whether the parts were read back and checked before this was written. A stored manifest may lack this field.
     #[serde(default)]
     pub(super) verified: bool,
 }

@@ -48,7 +48,6 @@ pub(super) enum Reason {
     StorageError,
     BrokerUnreachable,
     BrokerLoginRefused,
-    BrokerTooOld,
     BrokerError,
     ClusterIncomplete,
     BackupInProgress,

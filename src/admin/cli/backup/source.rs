@@ -21,7 +21,7 @@ const RETRY_DELAYS: [Duration; 3] = [Duration::ZERO, Duration::from_millis(500),
 pub(super) struct Source {
     /// Distinguishes this broker or cluster from others that use the same location.
     pub(super) identity: String,
-    /// The identity of the data. A broker of an earlier release reports none.
+    /// The identity of the data, as in [`ExportSource`].
     pub(super) data_id: Option<String>,
     pub(super) version: String,
     /// The number of cluster nodes that take part. It is 0 for a single broker.
@@ -71,16 +71,9 @@ impl Broker {
         let unreachable =
             if self.node.is_some() { Reason::ClusterIncomplete } else { Reason::BrokerUnreachable };
         let reason = match error {
-            CtlError::Refused { status, url, .. } => match status.as_u16() {
+            CtlError::Refused { status, .. } => match status.as_u16() {
                 401 | 403 | 429 => Reason::BrokerLoginRefused,
-                404 if url.ends_with(EXPORTS) => {
-                    let broker =
-                        self.node.as_ref().map_or("the broker".to_owned(), |name| format!("node {name}"));
-                    let message = format!("{broker} does not offer {url}; upgrade it, or check the URL");
-                    return Reason::BrokerTooOld.because(message);
-                }
                 409 => Reason::BackupInProgress,
-                412 if self.node.is_some() => Reason::BrokerTooOld,
                 502..=504 => unreachable,
                 _ => Reason::BrokerError,
             },

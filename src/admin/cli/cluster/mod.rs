@@ -133,10 +133,7 @@ impl Cluster {
                 (operations::rebalance(api, *wait)?, "the cluster is balanced\n".to_owned())
             }
             Cluster::Forget { node, lost, redeclare, discard_messages } => {
-                let mut request = json!({ "name": node, "lost": lost });
-                if *discard_messages {
-                    request["discard_messages"] = true.into();
-                }
+                let request = json!({ "name": node, "lost": lost, "discard_messages": discard_messages });
                 return forget(api, node, (request, *redeclare), as_json);
             }
             Cluster::Backup { directory } => backup::run(api, directory)?,
@@ -166,7 +163,6 @@ fn forget(
     let path = if redeclare { "cluster/forget/redeclare" } else { "cluster/forget" };
     let answer = api.post(path, &request)?;
     let queues = answer["queues"].as_array().map_or(&[][..], Vec::as_slice);
-    // Older versions do not list the removed nodes.
     let nodes: Vec<_> = answer["nodes"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     let (removed, their) = match nodes[..] {
         [] | [_] => (format!("node {node:?}"), "its"),

@@ -159,12 +159,6 @@ pub(super) fn replicate(
 }
 
 pub(super) fn rebalance(api: &Api, wait: Wait) -> Result<Value, CtlError> {
-    // A single broker accepts the request, but has no status.
-    let status = api.get("cluster")?;
-    // A node of a version without replicated queues has nothing to wait for.
-    if status.get("groups").is_none() {
-        return api.post("rebalance/queues", &json!({})).map(|_| status);
-    }
     let is_moving =
         |group: &&Group| group.replicas.len() > 3 || group.replicas.iter().any(|it| !it.voter || !it.current);
     wait.until(api, STEADY_FOR, |status| {

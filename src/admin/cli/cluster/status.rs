@@ -12,7 +12,7 @@ const SHARES: [&str; 7] =
     ["name", "zone", "duty", "replicas", "leaderships", "local_durable_queues", "can_stop"];
 
 pub(super) fn tables(status: &Value) -> Option<String> {
-    let nodes = table::render(&NODES, status["nodes"].as_array()?);
+    let nodes = status["nodes"].as_array()?;
     let older: Vec<_> =
         status["format_waits_for"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     let upgrade = match &older[..] {
@@ -24,12 +24,10 @@ pub(super) fn tables(status: &Value) -> Option<String> {
         ),
     };
     let (summary, groups) = (table::render(&SUMMARY, std::slice::from_ref(status)), groups(status));
-    // Nodes of older versions do not report their shares.
-    let shares = status["nodes"].as_array().filter(|nodes| nodes.iter().any(|node| node["duty"].is_string()));
-    let shares = shares.map(|nodes| format!("\n{}", table::render(&SHARES, nodes))).unwrap_or_default();
-    let differences: String = status["nodes"].as_array()?.iter().filter_map(difference).collect();
+    let differences: String = nodes.iter().filter_map(difference).collect();
+    let (nodes, shares) = (table::render(&NODES, nodes), table::render(&SHARES, nodes));
     let peers = missing_peers(status).unwrap_or_default();
-    Some(format!("{summary}\n{nodes}{shares}{differences}{groups}{upgrade}{peers}"))
+    Some(format!("{summary}\n{nodes}\n{shares}{differences}{groups}{upgrade}{peers}"))
 }
 
 /// A warning about the members that the asked node's configuration lacks, if there are any.

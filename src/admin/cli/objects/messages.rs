@@ -67,7 +67,7 @@ fn unmet(reason: &str) -> CtlError {
     CtlError::Unmet { output: String::new(), reason: reason.to_owned() }
 }
 
-/// Leaves out the null fields, because an older broker refuses a field that it does not know.
+/// Leaves out the null fields, because a broker refuses a field that it does not know.
 fn post(call: &Call<'_>, queue: &Named, verb: &str, mut body: Value) -> Result<Value, CtlError> {
     if let Some(fields) = body.as_object_mut() {
         fields.retain(|_, value| !value.is_null());
@@ -129,14 +129,18 @@ impl Shown {
     pub(super) fn get(&self, call: &Call<'_>, mode: &str) -> Result<String, CtlError> {
         let body = json!({ "ackmode": mode, "count": self.count, "truncate": self.truncate });
         let response = post(call, &self.queue, "get", body)?;
-        let shown = rows_of(&response).len();
+        let messages = rows_of(&response);
+        let (shown, left) = (messages.len(), messages.last().and_then(|it| it["message_count"].as_u64()));
         if shown < self.count && self.is_held_back(call) {
             eprintln!(
                 "note: {shown} shown; the queue is paused or limits its deliveries, which does not affect `browse`"
             );
-            return self.print_response(call, &response, |_, _| false);
+        } else if shown < self.count && left > Some(0) {
+            eprintln!(
+                "note: {shown} shown, and the queue has more; one response has at most 10,000 messages or 8 MiB"
+            );
         }
-        self.print_response(call, &response, |last, _| last > 0)
+        self.print(call, messages.to_vec(), &COLUMNS)
     }
 
     /// Whether the queue has ready messages, and a pause or a limit on delivery. It only chooses a note, so errors are
@@ -151,24 +155,6 @@ impl Shown {
         })
     }
 
-    /// Prints a response without pages. `has_more` gets the last `message_count` and the number of messages.
-    fn print_response(
-        &self,
-        call: &Call<'_>,
-        response: &Value,
-        has_more: fn(u64, u64) -> bool,
-    ) -> Result<String, CtlError> {
-        let messages = rows_of(response);
-        let last = messages.last().and_then(|it| it["message_count"].as_u64()).unwrap_or(0);
-        if messages.len() < self.count && has_more(last, messages.len() as u64) {
-            eprintln!(
-                "note: {} shown, and the queue has more; one response has at most 10,000 messages or 8 MiB",
-                messages.len()
-            );
-        }
-        self.print(call, messages.to_vec(), &COLUMNS)
-    }
-
     pub(super) fn browse(
         &self,
         call: &Call<'_>,
@@ -176,26 +162,17 @@ impl Shown {
         state: Option<State>,
         start: &super::offsets::Start,
     ) -> Result<String, CtlError> {
-        let whole = conditions.with([
+        let mut body = conditions.with([
             ("offset", json!(start.offset)),
             ("time", json!(start.time)),
             ("count", json!(self.count)),
             ("truncate", json!(self.truncate)),
             ("state", json!(state)),
+            ("paged", json!(true)),
         ]);
-        let (mut body, mut messages) = (whole.clone(), Vec::new());
-        body["paged"] = json!(true);
+        let mut messages = Vec::new();
         loop {
-            let page = match post(call, &self.queue, "browse", body.clone()) {
-                // An older broker, or a cluster with an older node, has no pages.
-                Err(CtlError::Refused { status, .. })
-                    if messages.is_empty() && matches!(status.as_u16(), 400 | 503) =>
-                {
-                    let response = post(call, &self.queue, "browse", whole)?;
-                    return self.print_response(call, &response, |ready, shown| ready > shown);
-                }
-                page => page?,
-            };
+            let page = post(call, &self.queue, "browse", body.clone())?;
             messages.extend_from_slice(
                 page["items"].as_array().ok_or_else(|| call.api.unexpected("a page was expected"))?,
             );
@@ -305,7 +282,7 @@ impl Selection {
 
     pub(super) fn deliver(&self, call: &Call<'_>, include_scheduled: bool) -> Result<String, CtlError> {
         self.check_selector()?;
-        // Even false is sent, so that an older broker refuses the request instead of delivering everything.
+        // Even false is sent, so that 1.0.0-rc.1 refuses the request instead of delivering everything.
         let included = self.conditions.ids.is_none().then_some(include_scheduled);
         let answer = self.send(call, "deliver", [("include_scheduled", json!(included))])?;
         self.report(call, &answer, "ended the delay of", DUE)

@@ -59,9 +59,8 @@ impl Confirmation {
         }
         let mut was_outdated = false;
         loop {
-            let (status, response) = call.api.change(method, &with_parameter(path, "dry_run=true"))?;
-            // A broker without previews ignores the parameter, and has made the change.
-            let Some(preview) = call.read_preview(&response)? else { return Ok((status, response)) };
+            let (_, response) = call.api.change(method, &with_parameter(path, "dry_run=true"))?;
+            let preview = call.require_preview(&response)?;
             if !can_ask && preview.lose_dead_lettering_by_tie > 0 {
                 let output = if call.json { format!("{response:#}\n") } else { describe_effects(&preview) };
                 return Err(CtlError::Unmet { output, reason: TIE.to_owned() });
@@ -124,12 +123,11 @@ impl Confirmation {
         mut answer: Value,
         sentence: &str,
     ) -> Result<String, CtlError> {
-        let preview = call.read_preview(response)?;
         if self.dry_run {
-            let preview = preview.ok_or_else(|| call.api.unexpected("a preview was expected"))?;
+            let preview = call.require_preview(response)?;
             return Ok(if call.json { format!("{response:#}\n") } else { describe_preview(&preview) });
         }
-        let Some(preview) = preview.filter(|it| !it.is_empty()) else {
+        let Some(preview) = call.read_preview(response)?.filter(|it| !it.is_empty()) else {
             return Ok(call.done(&answer, sentence));
         };
         answer["preview"] = response["preview"].clone();
@@ -146,6 +144,10 @@ impl Call<'_> {
 
     fn read_preview(&self, response: &Value) -> Result<Option<Preview>, CtlError> {
         response.get("preview").map(|preview| self.api.parse(preview)).transpose()
+    }
+
+    fn require_preview(&self, response: &Value) -> Result<Preview, CtlError> {
+        self.read_preview(response)?.ok_or_else(|| self.api.unexpected("a preview was expected"))
     }
 }
 

@@ -10,7 +10,6 @@ use clap::{Args, Subcommand};
 use fairlead_arguments::compatibility::Place;
 use serde_json::{Value, json};
 use std::io::IsTerminal;
-use ureq::http::StatusCode;
 
 /// The largest body that fits into a request to publish.
 const PAYLOAD_BYTES: u64 = 8 << 20;
@@ -259,18 +258,13 @@ fn purge_key(
 fn count_key(call: &Call<'_>, queue: &Named, key: &str) -> Result<String, CtlError> {
     let answer = call.api.get(&format!("{}/keys?count=100", queue.path(Kind::Queues)))?;
     let rows = answer["keys"].as_array().map_or(&[][..], Vec::as_slice);
-    let ready = |row: &serde_json::Value| row["messages_ready"].as_u64().unwrap_or(0);
-    let own = rows.iter().find(|row| row["exact"] == true && row["key"] == key).map(ready);
-    // The key may share a row with others, or be shorter than all that are listed.
-    let last = rows.last().filter(|_| answer["total"].as_u64() > Some(rows.len() as u64));
-    let bound = rows.iter().filter(|row| row["exact"] == false).chain(last).map(ready).max();
-    let (messages, is_exact) = (own.or(bound).unwrap_or(0), own.is_some() || bound.is_none());
-    let preview = match call.api.delete(&format!("{}&dry_run=true", key_path(queue, key))) {
-        // An older broker has no token for a key.
-        Err(CtlError::Refused { status: StatusCode::BAD_REQUEST, .. }) => Value::Null,
-        answer => answer?["preview"].take(),
-    };
-    let messages = preview["would_lose"].as_u64().unwrap_or(messages);
+    let is_listed = rows.iter().any(|row| row["exact"] == true && row["key"] == key);
+    // Otherwise the key may share a row with others, or be shorter than all that are listed.
+    let is_cut = !rows.is_empty() && answer["total"].as_u64() > Some(rows.len() as u64);
+    let is_exact = is_listed || !(is_cut || rows.iter().any(|row| row["exact"] == false));
+    let preview = call.api.delete(&format!("{}&dry_run=true", key_path(queue, key)))?["preview"].take();
+    let messages =
+        preview["would_lose"].as_u64().ok_or_else(|| call.api.unexpected("a preview was expected"))?;
     let (at_most, queue) = (if is_exact { "" } else { "at most " }, queue.words("queue"));
     let text = format!("would purge {at_most}{messages} messages of key {key:?} from {queue}");
     let advice =

@@ -6,8 +6,8 @@
 use super::compare::{Direction, Reading};
 use super::finish::delete_bridges;
 use super::host::{
-    Host, NO_RECORDS, Objects, has_room, hazard, hidden_keys_warning, is_shared, is_state, is_stream,
-    setting, total, withheld,
+    Host, Objects, has_room, hazard, hidden_keys_warning, is_shared, is_state, is_stream, setting, total,
+    withheld,
 };
 use super::imported::is_imported;
 use super::protocols::Protocols;
@@ -227,9 +227,7 @@ impl Abandon<'_> {
                 "trust_user_id": self.keeps_user_ids,
                 "migration": current.get("migration").cloned().unwrap_or_else(|| reading.return_record(queue, before)),
             });
-            if !new.set_bridge(&name, definition)? {
-                warnings.push(NO_RECORDS.to_owned());
-            }
+            new.set_bridge(&name, &definition)?;
         }
         Ok(warnings)
     }

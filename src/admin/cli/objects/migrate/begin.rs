@@ -2,8 +2,7 @@
 
 use super::compare::{Comparison, Direction};
 use super::host::{
-    Host, NO_RECORDS, Objects, hidden_keys_warning, is_buffer, is_private, is_shared, is_stream,
-    keeps_last_values, total,
+    Host, Objects, hidden_keys_warning, is_buffer, is_private, is_shared, is_stream, keeps_last_values, total,
 };
 use super::protocols::Protocols;
 use super::sessions::{self, merged_name};
@@ -135,8 +134,7 @@ fn set_bridges(
     let (existing, mut warnings) =
         (new.objects("bridges")?, Vec::from_iter(protocols.warning_for_exchanges()));
     let current = |bridge: &str| existing.get(bridge).map_or(&Value::Null, |it| &it["definition"]);
-    let mut has_records = true;
-    let mut set = |bridge: &str, mut definition: Value| {
+    let set = |bridge: &str, mut definition: Value| {
         if let Some(ended) = existing.get(bridge).filter(|it| has_ended(it)) {
             definition["migration"] = reading.renewed_record(ended);
         } else if let Some(records) = current(bridge).get("migration") {
@@ -145,7 +143,7 @@ fn set_bridges(
         if let Some(digest) = filters.get(text(&definition["to"], "queue")) {
             definition["migration"]["filters"] = json!(digest);
         }
-        has_records &= new.set_bridge(bridge, definition)?;
+        new.set_bridge(bridge, &definition)?;
         eprintln!("set bridge {bridge:?}");
         Ok::<_, CtlError>(())
     };
@@ -168,7 +166,6 @@ fn set_bridges(
         let bridge = bridge_name(EXCHANGE_PREFIX, name);
         set(&bridge, exchange_bridge(name, &protocols.for_exchange(&current(&bridge)["from"]["remote"])))?;
     }
-    warnings.extend((!has_records).then(|| NO_RECORDS.to_owned()));
     Ok(warnings)
 }
 

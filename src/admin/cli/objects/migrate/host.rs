@@ -17,7 +17,6 @@ const OWN_EXCHANGES: [&str; 7] =
 /// RabbitMQ's queues report their statistics every 5 s, and its API caches them.
 pub(super) const RABBITMQ_LAG: Duration = Duration::from_secs(12);
 const FAIRLEAD_LAG: Duration = Duration::from_secs(1);
-pub(super) const NO_RECORDS: &str = "until all nodes of this broker are upgraded, its queues can expire, deduplication can drop moved messages, and few counts are checked";
 
 /// Queues or exchanges by name.
 pub(super) type Objects = BTreeMap<String, Value>;
@@ -193,18 +192,8 @@ impl Host {
         }
     }
 
-    /// Sets a bridge. Returns false if that was only possible without the field `migration`, which older nodes lack.
-    pub(super) fn set_bridge(&self, name: &str, mut definition: Value) -> Result<bool, CtlError> {
-        let path = self.path("bridges", name);
-        match self.api.put(&path, &definition) {
-            Err(error @ CtlError::Refused { .. })
-                if ["`migration`", "'migration'"].iter().any(|it| error.to_string().contains(it)) =>
-            {
-                definition.as_object_mut().and_then(|fields| fields.remove("migration"));
-                self.api.put(&path, &definition).map(|_| false)
-            }
-            result => result.map(|_| true),
-        }
+    pub(super) fn set_bridge(&self, name: &str, definition: &Value) -> Result<(), CtlError> {
+        self.api.put(&self.path("bridges", name), definition).map(drop)
     }
 
     /// The connections that do not belong to a bridge of the migration.
@@ -264,7 +253,7 @@ impl Host {
     }
 }
 
-/// `None` if the broker does not show this to the user, or is too old to have it.
+/// `None` if the broker does not have this, or does not show it to the user.
 pub(super) fn if_revealed<T>(result: Result<T, CtlError>) -> Result<Option<T>, CtlError> {
     match result {
         Err(CtlError::Refused { status, .. }) if status.is_client_error() => Ok(None),

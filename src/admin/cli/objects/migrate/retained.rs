@@ -311,6 +311,6 @@ fn save(new: &Host, history: History, plan: Plan) -> Result<(), CtlError> {
         return Ok(());
     }
     bridge["definition"]["migration"] = record;
-    new.set_bridge(name_of(&bridge), bridge["definition"].clone())?;
+    new.set_bridge(name_of(&bridge), &bridge["definition"])?;
     new.started_bridges(|it| it["name"] == bridge["name"]).map(drop)
 }

@@ -152,7 +152,7 @@ export function openWithPreview(action, { dryRun = sendDryRun, details, hasNoInp
       return action.success;
     } catch (error) {
       const status = error instanceof ApiError ? error.status : 0;
-      // A cluster that is being upgraded may refuse a token with 503.
+      // The status is 503 if the broker cannot count the messages again to check the token.
       wasRefused ||= status === 409 || status === 503;
       if (status !== 409) throw error;
       await load();

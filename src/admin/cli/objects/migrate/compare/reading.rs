@@ -212,7 +212,7 @@ impl Reading {
 
     pub(super) fn mark(&self, bridge: &Value) -> Mark {
         let mut flow = Flow::deserialize(bridge).unwrap_or_default();
-        // The bridge of an older broker counts only these.
+        // Only a target queue on the node of the bridge is audited, but duplicates are counted for every local one.
         flow.not_stored = flow.not_stored.max(count(bridge, "duplicates"));
         let mut source = self.source.side(source_queue(bridge).unwrap_or_default());
         if !source.has_counts {
