@@ -4,7 +4,6 @@
 //! `found` has the types of the responses, apart from those in `fairlead_api` that have no free-form fields.
 
 mod found;
-mod previews;
 
 pub use found::*;
 
@@ -22,13 +21,12 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::{Builder, Client};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use previews::{Document, Previews};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Mutex, MutexGuard, OnceCell};
+use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// The longest time for a request and its answer.
@@ -49,7 +47,6 @@ pub struct BrokerClient {
     transport: Transport,
     address: String,
     login: HeaderValue,
-    previews: Arc<OnceCell<Previews>>,
     locks: Arc<Locks>,
 }
 
@@ -122,7 +119,6 @@ impl BrokerClient {
             address,
             login,
             silence: Arc::default(),
-            previews: Arc::default(),
             locks: Arc::default(),
         })
     }
@@ -229,7 +225,7 @@ impl BrokerClient {
         }
     }
 
-    /// Reads the result of a health check, whether it has passed or not. Returns `None` if the broker lacks the check.
+    /// Reads the result of a health check, whether it has passed or not. Returns `None` for any other response.
     ///
     /// # Errors
     /// When the broker does not answer.
@@ -283,7 +279,7 @@ impl BrokerClient {
         }
     }
 
-    /// Previews a request. Returns `None` if this broker has no preview for it.
+    /// Previews a request.
     ///
     /// # Errors
     /// When the broker does not answer, or refuses.
@@ -292,25 +288,14 @@ impl BrokerClient {
         method: Method,
         path: &str,
         body: Option<&Value>,
-    ) -> Result<Option<FoundPreview>, Error> {
-        if !self.previews.get_or_try_init(|| self.read_previews()).await?.contains(&method, path) {
-            return Ok(None);
-        }
+    ) -> Result<FoundPreview, Error> {
         let answer = self.send(method, &with_parameter(path, "dry_run=true"), body).await?;
         let (status, body) =
             answer.ok_or_else(|| Error::Refused(format!("the preview of {path} is too large")))?;
         self.check_status(status, &body)?;
         serde_json::from_slice(&body)
-            .map(|Previewed { preview }| Some(preview))
+            .map(|Previewed { preview }| preview)
             .map_err(|error| Error::Refused(format!("invalid preview of {path}: {error}")))
-    }
-
-    async fn read_previews(&self) -> Result<Previews, Error> {
-        match self.get::<Document>("/api/openapi.json").await? {
-            ReadResult::Found(document) => Ok(document.into()),
-            ReadResult::Missing => Ok(Previews::default()),
-            ReadResult::TooLarge => Err(Error::Refused("the broker's OpenAPI document is too large".into())),
-        }
     }
 
     async fn write(&self, method: Method, path: &str, body: Option<&Value>) -> Result<WriteResult, Error> {

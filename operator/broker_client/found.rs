@@ -137,8 +137,8 @@ pub struct FoundTopicPermission {
 pub struct FoundUser {
     pub name: String,
     pub tags: BTreeSet<String>,
-    /// 0 if the user has no previous password. Brokers that cannot keep one do not have this field.
-    pub previous_password_expires_at: Option<u64>,
+    /// 0 if the user has no previous password.
+    pub previous_password_expires_at: u64,
 }
 
 /// The broker's overview.
@@ -170,13 +170,10 @@ pub struct FoundPreview {
     pub would_dead_letter: u64,
     pub would_expire: u64,
     /// Whether the change removes messages, queues or bridges, or a route that keeps messages.
-    #[serde(default)]
     pub destructive: bool,
     /// The number of queues that would lose their route for dead letters.
-    #[serde(default)]
     pub lose_dead_lettering: u64,
     pub queues: Vec<Affected>,
-    #[serde(default)]
     pub bridges: Vec<Affected>,
 }
 

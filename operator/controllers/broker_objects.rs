@@ -93,7 +93,7 @@ pub async fn write(
     }
     if fault.is_none() {
         let in_force = findings.status.configuration.as_ref().map(|known| &*known.sha256);
-        // The template of an earlier operator, like that of a single broker, has no file of its own for TLS.
+        // A single broker's template has no file of its own for TLS, and a template that is kept may have none.
         let template = if stateful_set::replaces_pod(&set, &existing) { &set } else { &existing };
         let is_separate = tls.is_none()
             || template["spec"]["template"]["spec"]["volumes"][0]["configMap"]["items"].is_array();

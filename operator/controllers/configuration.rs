@@ -52,15 +52,13 @@ pub enum ConfigurationState {
     Refused(String),
 }
 
-/// Returns the configuration that the broker has read, or `None` if it cannot tell.
+/// Returns the configuration that the broker has read.
 ///
 /// # Errors
 /// When it does not answer.
-pub async fn read(client: &BrokerClient) -> Result<Option<ConfigurationStatus>, Error> {
-    match client.get("/api/configuration").await? {
-        ReadResult::Found(found) => Ok(Some(found)),
-        ReadResult::Missing | ReadResult::TooLarge => Ok(None),
-    }
+pub async fn read(client: &BrokerClient) -> Result<ConfigurationStatus, Error> {
+    let found = client.find("/api/configuration").await?;
+    found.ok_or_else(|| Error::Refused("the broker does not report its configuration".into()))
 }
 
 /// Compares the broker's files with the wanted ones.

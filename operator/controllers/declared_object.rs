@@ -194,7 +194,6 @@ impl DeclaredObject {
     /// Deletes the object from the broker, like `preview::delete`.
     pub async fn delete(&self, client: &BrokerClient, guard: Option<Precondition>) -> Result<(), Error> {
         // A preview examines the whole virtual host, which is too costly for every queue that waits to be drained.
-        // The oldest brokers also lack `if-drained`, and would not count unacknowledged messages.
         if let Some(Precondition::Drained) = guard
             && let ReadResult::Found(Backlog { messages: Some(messages @ 1..), .. }) =
                 client.get::<Backlog>(&self.path).await?

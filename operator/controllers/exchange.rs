@@ -50,7 +50,7 @@ impl Declared for Exchange {
     async fn warnings(&self, broker: &Broker, _: &DeclaredStatus) -> Result<Vec<String>, Error> {
         let mut warnings = name_warnings(Place::ExchangeArgument, &self.spec.arguments);
         warnings.extend(missing_exchange(self, broker, &self.spec.arguments, "alternate-exchange").await?);
-        // Earlier CRDs have stored this value as their default, so the user may not have chosen it.
+        // A stored resource can have this value as a default, so the user may not have chosen it.
         if self.spec.type_ == ExchangeType::Delayed && self.deletion() == DataDeletionPolicy::Delete {
             warnings.push(
                 "spec.deletionPolicy is Delete, so deleting this resource drops the waiting messages".into(),

@@ -72,6 +72,30 @@ pub fn nothing() -> (StatusCode, String) {
     (StatusCode::NOT_FOUND, status.to_string())
 }
 
+/// A broker's response to a dry run, with the messages that would be lost, dead-lettered and expired.
+pub fn preview(token: Option<&str>, [lost, dead_lettered, expired]: [u64; 3]) -> String {
+    let preview = json!({
+        "confirm": token, "would_lose": lost, "would_dead_letter": dead_lettered, "would_expire": expired,
+        "destructive": false, "lose_dead_lettering": 0, "queues": [], "bridges": [],
+    });
+    json!({ "preview": preview }).to_string()
+}
+
+/// Responds as a broker if the request is for one ownership mark or for a dry run, which removes no messages. Neither
+/// is recorded as a write.
+pub fn mark_or_preview(server: &mut Server, method: &Method, uri: &Uri, body: &str) -> Option<String> {
+    if uri.query().is_some_and(|query| query.contains("dry_run=true")) {
+        return Some(preview(Some("t"), [0; 3]));
+    }
+    let path = uri.path().starts_with("/api/owners/").then(|| uri.to_string())?;
+    match *method {
+        Method::PUT => drop(server.objects.insert(path.clone(), serde_json::from_str(body).unwrap())),
+        Method::DELETE => drop(server.objects.remove(&path)),
+        _ => {}
+    }
+    Some(server.objects.get(&path).unwrap_or(&json!({ "owner": null })).to_string())
+}
+
 /// Applies a merge patch to a value.
 pub fn merge(there: &mut Value, patch: Value) {
     match (there, patch) {

@@ -154,7 +154,7 @@ async fn remove<K: Declared>(
             Err(Error::NotAllowed(_)) => return Ok(()),
             checked => checked?,
         }
-        let has_marks = object.mark().merge(&broker.client, &mut status.created).await?;
+        object.mark().merge(&broker.client, &mut status.created).await?;
         if status.created || has_applied {
             if object.is_removal_risky(&broker, status).await {
                 controller.deferrals.check(context, object)?;
@@ -164,7 +164,7 @@ async fn remove<K: Declared>(
                 removed => removed?,
             }
         }
-        if status.created && has_marks {
+        if status.created {
             object.mark().clear(&broker.client).await?;
         }
         Ok(())

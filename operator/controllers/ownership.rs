@@ -1,16 +1,16 @@
 //! Ownership marks, which are stored in the broker and identify the objects that the operator created. Unlike
-//! a resource's status, they survive when the resource is reapplied or restored from a backup. If a broker
-//! does not support marks, the operator relies on the status alone.
+//! a resource's status, they survive when the resource is reapplied or restored from a backup.
 //!
 //! The mark of a tenant's user or bridge also names the namespace. No other namespace can change such an object.
 
-use crate::broker_client::{BrokerClient, ReadResult, path};
+use crate::broker_client::{BrokerClient, path};
 use crate::brokers::Broker;
 use crate::error::Error;
 use crate::names::MANAGER;
 use fairlead_api::objects::{self, OwnerOfObject};
 use serde::de::IgnoredAny;
 use serde_json::json;
+use std::sync::Arc;
 
 /// The mark of one object in the broker.
 #[derive(Clone)]
@@ -45,7 +45,7 @@ impl Mark {
     /// Refuses the object of another tenant. For a tenant, it also refuses every object that its namespace has not created.
     /// This ignores the resource's status, which a tenant may be able to write.
     pub async fn check_claim(&self, client: &BrokerClient, namespace: &str) -> Result<(), Error> {
-        let owner = client.find::<OwnerOfObject>(&self.path()).await?.and_then(|found| found.owner);
+        let owner = self.owner_in_broker(client).await?;
         let is_foreign = match owner.as_deref().and_then(tenant_namespace) {
             Some(creator) => creator != namespace,
             None if self.owner == MANAGER => false,
@@ -69,15 +69,16 @@ impl Mark {
         format!("{}?vhost={}", path(&["api", "owners", &self.kind, &self.name]), &path(&[&self.vhost])[1..])
     }
 
-    /// Whether the mark is set. `None` if the broker does not know marks.
-    pub async fn read(&self, client: &BrokerClient) -> Result<Option<bool>, Error> {
-        Ok(match client.get::<OwnerOfObject>(&self.path()).await? {
-            ReadResult::Found(found) => Some(found.owner.as_deref() == Some(&self.owner)),
-            ReadResult::Missing | ReadResult::TooLarge => None,
-        })
+    /// Whether the mark is set.
+    pub async fn read(&self, client: &BrokerClient) -> Result<bool, Error> {
+        Ok(self.owner_in_broker(client).await?.is_some_and(|owner| *owner == self.owner))
     }
 
-    /// Whether the mark is set, according to the cached list. `None` if there is no such list.
+    async fn owner_in_broker(&self, client: &BrokerClient) -> Result<Option<Arc<str>>, Error> {
+        Ok(client.find::<OwnerOfObject>(&self.path()).await?.and_then(|found| found.owner))
+    }
+
+    /// Whether the mark is set, according to the cached list. `None` if that list is too long.
     pub async fn cached(&self, broker: &Broker) -> Result<Option<bool>, Error> {
         let marks = broker.lists.marks.read(&broker.client).await?;
         let is_this =
@@ -85,12 +86,9 @@ impl Mark {
         Ok(marks.map(|marks| marks.iter().any(|it| is_this(it) && *it.owner == self.owner)))
     }
 
-    /// Sets the mark, if the broker knows marks.
+    /// Sets the mark.
     pub async fn set(&self, client: &BrokerClient) -> Result<(), Error> {
-        match client.put(&self.path(), &json!({ "owner": self.owner })).await {
-            Ok(_) | Err(Error::Missing(_)) => Ok(()),
-            Err(error) => Err(error),
-        }
+        client.put(&self.path(), &json!({ "owner": self.owner })).await.map(drop)
     }
 
     /// Removes the mark.
@@ -98,13 +96,13 @@ impl Mark {
         client.delete(&self.path()).await
     }
 
-    /// Makes the mark and a flag of the status agree: each sets the other. Returns whether the broker knows marks.
-    pub async fn merge(&self, client: &BrokerClient, flag: &mut bool) -> Result<bool, Error> {
+    /// Makes the mark and a flag of the status agree: each sets the other.
+    pub async fn merge(&self, client: &BrokerClient, flag: &mut bool) -> Result<(), Error> {
         let is_set = self.read(client).await?;
-        if is_set == Some(false) && *flag {
+        if !is_set && *flag {
             self.set(client).await?;
         }
-        *flag |= is_set == Some(true);
-        Ok(is_set.is_some())
+        *flag |= is_set;
+        Ok(())
     }
 }

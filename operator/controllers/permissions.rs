@@ -114,7 +114,7 @@ pub async fn apply(client: &BrokerClient, user: &User, status: &mut DeclaredStat
 
 /// Removes a permission if it has a mark, or in any case with `always`. Returns whether it did.
 async fn remove(client: &BrokerClient, user: &User, vhost: &str, always: bool) -> Result<bool, Error> {
-    let is_marked = mark(user, vhost).read(client).await? == Some(true);
+    let is_marked = mark(user, vhost).read(client).await?;
     if always || is_marked {
         client.delete(&path(&["api", "permissions", vhost, name(user)])).await?;
     }

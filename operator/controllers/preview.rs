@@ -11,7 +11,7 @@ use http::Method;
 use serde_json::Value;
 use tokio::sync::MutexGuard;
 
-/// A condition of a deletion that the broker checks in addition to the preview, or without one.
+/// A condition of a deletion that the broker checks in addition to the preview.
 #[derive(Clone, Copy)]
 pub enum Precondition {
     None,
@@ -45,8 +45,6 @@ pub async fn approve<'a>(
 ) -> Result<Approved<'a>, Error> {
     let lock = client.lock_removals().await;
     let preview = client.dry_run(method, path, body).await?;
-    let preview = preview
-        .ok_or_else(|| Error::Refused(format!("the broker is too old to preview the change; {consent}")))?;
     if let Some(harm) = harm(&preview, limit) {
         return Err(Error::WouldRemoveMessages(format!("the change {harm}; {consent}")));
     }
@@ -65,15 +63,15 @@ pub async fn delete(client: &BrokerClient, path: &str, guard: Option<Preconditio
         Err(Error::Missing(_)) => return Ok(()),
         preview => preview?,
     };
-    if let Some(harm) = preview.as_ref().and_then(|preview| harm(preview, 0)) {
+    if let Some(harm) = harm(&preview, 0) {
         return Err(Error::NotEmpty(format!("the deletion {harm}")));
     }
-    let path = match (precondition, preview.as_ref().map(token).transpose()?) {
+    let token = token(&preview)?;
+    let path = match precondition {
         // The broker accepts no token with this condition. It covers the queue's own messages, even in transactions, and
         // the lock covers the routes.
-        (Precondition::Drained, _) => with_parameter(&path, "if-empty=true&if-drained=true"),
-        (_, Some(token)) => with_parameter(&path, &format!("confirm={token}")),
-        (_, None) => path,
+        Precondition::Drained => with_parameter(&path, "if-empty=true&if-drained=true"),
+        Precondition::None | Precondition::Unused => with_parameter(&path, &format!("confirm={token}")),
     };
     match client.delete(&path).await {
         Err(Error::Refused(reason)) => Err(Error::NotEmpty(reason)),
@@ -83,13 +81,13 @@ pub async fn delete(client: &BrokerClient, path: &str, guard: Option<Preconditio
 
 /// Describes the messages that the deletion of the object at `path` would remove, if there are any.
 pub async fn harm_of_deletion(client: &BrokerClient, path: &str) -> Result<Option<String>, Error> {
-    Ok(client.dry_run(Method::DELETE, path, None).await?.and_then(|preview| harm(&preview, 0)))
+    Ok(harm(&client.dry_run(Method::DELETE, path, None).await?, 0))
 }
 
 /// What a change that needs no approval may do to messages.
 pub enum Risk {
     None,
-    /// The broker has provided no preview.
+    /// The preview has failed.
     Unknown,
     /// A description of the harm.
     Harm(String),
@@ -98,10 +96,10 @@ pub enum Risk {
 /// Previews a request. This never fails, because the change must take effect even without a preview.
 pub async fn risk(client: &BrokerClient, method: Method, path: &str, body: Option<&Value>) -> Risk {
     let preview = match client.dry_run(method, path, body).await {
-        Ok(Some(preview)) => preview,
+        Ok(preview) => preview,
         // The request itself will fail in the same way.
         Err(Error::Refused(_) | Error::Missing(_)) => return Risk::None,
-        Ok(None) | Err(_) => return Risk::Unknown,
+        Err(_) => return Risk::Unknown,
     };
     let routes = preview.lose_dead_lettering;
     let routes = (routes > 0).then(|| format!("would remove the dead-letter route of {routes} queues"));
@@ -154,6 +152,7 @@ mod tests {
     use crate::broker_client::{BrokerClient, Locks};
     use crate::controllers::declared_object::{DeclaredObject, Update};
     use crate::controllers::differences::Differences;
+    use crate::controllers::fake_kubernetes::preview;
     use crate::controllers::ownership::Mark;
     use crate::crd::{AdoptionPolicy, DeclaredStatus};
     use axum::http::{Method, StatusCode, Uri};
@@ -168,20 +167,11 @@ mod tests {
         let broker = axum::Router::new().fallback(async move |method: Method, uri: Uri| {
             if uri.path().starts_with("/api/owners") {
                 return (StatusCode::OK, json!({ "owner": crate::names::MANAGER }).to_string());
-            } else if uri.path() == "/api/openapi.json" {
-                let put = json!({ "put": { "parameters": [{ "name": "dry_run" }] } });
-                return (
-                    StatusCode::OK,
-                    json!({ "paths": { "/api/policies/{vhost}/{name}": put } }).to_string(),
-                );
             } else if method == Method::GET {
                 return (status_of_read, json!({ "reason": "no policy" }).to_string());
             }
             writes.lock().unwrap().push(uri.query().unwrap_or("plain").to_owned());
-            let preview = json!({
-                "confirm": "t", "would_lose": 1, "would_dead_letter": 2, "would_expire": 3, "queues": [],
-            });
-            (StatusCode::OK, json!({ "preview": preview }).to_string())
+            (StatusCode::OK, preview(Some("t"), [1, 2, 3]))
         });
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = BrokerClient::new(listener.local_addr().unwrap().to_string(), "a", "b").unwrap();
@@ -206,18 +196,13 @@ mod tests {
         )
     }
 
-    /// Deletes an object of a kind that the operator does not know. Without a preview, the broker ignores `dry_run`.
-    async fn delete(preview: Option<Value>) -> String {
+    /// Deletes an object of a kind that the operator does not know.
+    async fn delete(lost: u64, token: Option<&'static str>) -> String {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let writes = Arc::clone(&seen);
-        let broker = axum::Router::new().fallback(async move |method: Method, uri: Uri| {
-            if method == Method::GET {
-                let name = if preview.is_some() { "dry_run" } else { "other" };
-                let delete = json!({ "delete": { "parameters": [{ "name": name }] } });
-                return json!({ "paths": { "/api/novelties/{name}": delete } }).to_string();
-            }
+        let broker = axum::Router::new().fallback(async move |uri: Uri| {
             writes.lock().unwrap().push(uri.query().unwrap_or("plain").to_owned());
-            json!({ "preview": preview }).to_string()
+            preview(token, [lost, 0, 0])
         });
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = BrokerClient::new(listener.local_addr().unwrap().to_string(), "a", "b").unwrap();
@@ -233,33 +218,25 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn any_deletion_follows_its_preview_and_an_old_broker_gets_no_dry_run() {
-        let preview = |lost: u64, token: Option<&str>| json!({ "confirm": token, "would_lose": lost, "would_dead_letter": 0, "would_expire": 0, "queues": [] });
-        assert_eq!(delete(Some(preview(0, Some("t")))).await, "ok: dry_run=true confirm=t");
-        assert_eq!(delete(Some(preview(1, Some("t")))).await, "NotEmpty: dry_run=true");
-        assert_eq!(delete(Some(preview(0, None))).await, "Unavailable: dry_run=true");
-        assert_eq!(delete(None).await, "ok: plain");
+    async fn any_deletion_follows_its_preview() {
+        assert_eq!(delete(0, Some("t")).await, "ok: dry_run=true confirm=t");
+        assert_eq!(delete(1, Some("t")).await, "NotEmpty: dry_run=true");
+        assert_eq!(delete(0, None).await, "Unavailable: dry_run=true");
     }
 
     #[tokio::test]
     async fn the_last_of_two_routes_stays_if_both_are_deleted_at_once() {
         let routes = Arc::new(AtomicUsize::new(2));
         let left = Arc::clone(&routes);
-        let broker = axum::Router::new().fallback(async move |method: Method, uri: Uri| {
-            if method == Method::GET {
-                let delete = json!({ "delete": { "parameters": [{ "name": "dry_run" }] } });
-                return json!({ "paths": { "/api/queues/{name}": delete } }).to_string();
-            } else if uri.query() != Some("dry_run=true") {
+        let broker = axum::Router::new().fallback(async move |uri: Uri| {
+            if uri.query() != Some("dry_run=true") {
                 left.fetch_sub(1, Ordering::SeqCst);
                 return String::new();
             }
             let lost = if left.load(Ordering::SeqCst) == 1 { 10 } else { 0 };
             // A concurrent preview would arrive during this time.
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-            let preview = json!({
-                "confirm": "t", "would_lose": lost, "would_dead_letter": 0, "would_expire": 0, "queues": [],
-            });
-            json!({ "preview": preview }).to_string()
+            preview(Some("t"), [lost, 0, 0])
         });
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, locks) = (listener.local_addr().unwrap().to_string(), Arc::<Locks>::default());

@@ -106,7 +106,7 @@ impl Declared for Queue {
         }
         let bound =
             destination(self).bind_after(declared, client, &self.spec.bindings, status, access.gate).await;
-        // This comes last, so that a queue is usable even if its broker does not know the argument.
+        // This comes last, so that a queue is usable even if the broker refuses the value.
         if let Some(value) = age_warning {
             client
                 .patch(&declared_object(self).path, &json!({ "arguments": { AGE_WARNING: value } }))

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 /// The key with the file that was in force before the current one was written. The broker ignores it, because it does
 /// not end with `.yaml`.
 const BEFORE: &str = "broker.yaml.before";
-/// The annotation in which earlier versions have kept that file.
+/// A stored ConfigMap can have that file in this annotation instead. It is only read.
 const BEFORE_ANNOTATION: &str = "fairlead.dev/configuration-before";
 /// The annotation with the hash of the refused file, followed by the reason.
 const REFUSED: &str = "fairlead.dev/configuration-refused";

@@ -132,9 +132,7 @@ async fn compare(
     status: &mut BrokerClusterStatus,
 ) -> Result<ConfigurationState, Error> {
     configuration::record_version(&broker.client, status).await?;
-    let Some(found) = configuration::read(&broker.client).await? else {
-        return Ok(ConfigurationState::UpToDate);
-    };
+    let found = configuration::read(&broker.client).await?;
     let in_force = configuration::compare_files(&found, &wanted.files);
     let matches_spec = in_force == ConfigurationState::UpToDate && wanted.fault.is_none();
     configuration::record(cluster, &found, matches_spec, status);

@@ -138,7 +138,7 @@ impl Declared for User {
         Ok(permissions::apply(client, self, status).await? | has_new_limits? | changed)
     }
 
-    async fn warnings(&self, broker: &Broker, status: &DeclaredStatus) -> Result<Vec<String>, Error> {
+    async fn warnings(&self, _: &Broker, status: &DeclaredStatus) -> Result<Vec<String>, Error> {
         let adopted = (permissions::access(self, status) == EffectiveAccess::Adopted).then_some(
             "this user already existed in the broker, so it keeps the permissions that the spec does not list; deleting this User does not delete the login",
         );
@@ -149,7 +149,6 @@ impl Declared for User {
             .iter()
             .filter_map(|tag| Place::UserTag.warning(tag))
             .chain(access.map(str::to_owned))
-            .chain(unsupported_overlap(self, broker).await?)
             .collect())
     }
 
@@ -226,15 +225,5 @@ fn wanted_tags(user: &User) -> BTreeSet<String> {
 
 /// Whether the previous password is still valid although the overlap has been set to 0.
 fn has_unwanted_password(user: &User, there: &FoundUser) -> bool {
-    user.spec.password_overlap_seconds == 0 && there.previous_password_expires_at.is_some_and(|time| time > 0)
-}
-
-async fn unsupported_overlap(user: &User, broker: &Broker) -> Result<Option<String>, Error> {
-    if user.spec.password_overlap_seconds == 0 {
-        return Ok(None);
-    }
-    let place = path(&["api", "users", name(user)]);
-    let there = broker.lists.users.find(&broker.client, &place, |there| there.name == name(user)).await?;
-    let warning = "the broker's image is too old for spec.passwordOverlapSeconds, so a new password ends the previous one immediately";
-    Ok(there.filter(|there| there.previous_password_expires_at.is_none()).map(|_| warning.into()))
+    user.spec.password_overlap_seconds == 0 && there.previous_password_expires_at > 0
 }

@@ -244,7 +244,7 @@ pub fn conditions(generator: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// Keeps a default out of the schema. Kubernetes would store it, and an older operator may not know the value.
+/// Keeps a default out of the schema. Kubernetes would store it, and an operator of another version may not know the value.
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

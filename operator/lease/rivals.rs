@@ -20,7 +20,7 @@ use tracing::warn;
 /// the wait for Leases that earlier installations have left.
 const ABANDONED_AFTER: SignedDuration = SignedDuration::from_mins(10);
 
-/// The label that every version of the chart gives to the operator's ClusterRoleBinding.
+/// The label that the chart gives to the operator's ClusterRoleBinding.
 const OPERATOR_LABEL: &str = "app.kubernetes.io/name=fairlead-operator";
 
 /// The Leases in other namespaces.
@@ -41,14 +41,7 @@ impl Rivals {
     /// Whether one of them leads.
     pub async fn lead(&mut self) -> Result<bool, kube::Error> {
         let params = ListParams::default().fields(&format!("metadata.name={NAME}"));
-        let leases = match list_readable(Api::<Lease>::all(self.client.clone()), &params).await {
-            // An installation with the permissions of an earlier chart must keep working.
-            Err(kube::Error::Api(status)) if status.code == 403 => {
-                warn!("cannot check for other installations of the operator: upgrade the chart");
-                return Ok(false);
-            }
-            leases => leases?,
-        };
+        let leases = list_readable(Api::<Lease>::all(self.client.clone()), &params).await?;
         let mut held = Vec::new();
         for lease in leases {
             let namespace = lease.namespace().unwrap_or_default();
@@ -77,15 +70,7 @@ impl Rivals {
             return Ok(None);
         }
         let params = ListParams::default().labels(OPERATOR_LABEL);
-        let bindings = match list_readable(Api::<ClusterRoleBinding>::all(self.client.clone()), &params).await
-        {
-            // With the permissions of an earlier chart, waiting is safer than having two leaders.
-            Err(kube::Error::Api(status)) if status.code == 403 => {
-                warn!("cannot check whether another Lease belongs to an operator: upgrade the chart");
-                return Ok(namespaces.into_iter().next());
-            }
-            bindings => bindings?,
-        };
+        let bindings = list_readable(Api::<ClusterRoleBinding>::all(self.client.clone()), &params).await?;
         let overlapping = bindings.iter().filter(|binding| self.overlaps(*binding));
         let subjects = overlapping.flat_map(|binding| binding.subjects.iter().flatten());
         let installed: Vec<&String> = subjects.filter_map(|subject| subject.namespace.as_ref()).collect();

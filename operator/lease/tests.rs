@@ -42,7 +42,7 @@ async fn answer(
                 "subjects": [{ "kind": "ServiceAccount", "name": "operator", "namespace": namespace }],
             })
         };
-        // The first one is from an earlier chart.
+        // Without the annotation, the first one stands for all namespaces.
         let items = [binding("one", json!({})), binding("three", json!({ SCOPE: "c" }))];
         return (StatusCode::OK, json!({ "metadata": {}, "items": items }).to_string());
     }

@@ -101,7 +101,7 @@ impl Task {
                 "env": self.env,
                 "volumeMounts": self.mounts,
                 "resources": resources,
-                // An image without this command says so only in its log.
+                // A command that fails before it writes its result explains that only in its log.
                 "terminationMessagePolicy": "FallbackToLogsOnError",
                 "securityContext": pod_security::of_container(),
             }],

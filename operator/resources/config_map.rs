@@ -65,7 +65,6 @@ pub fn broker_yaml(spec: &BrokerClusterSpec, issuer: Option<Value>) -> Result<St
             tls[protocol.key()] = address(true);
         }
     }
-    // An image from before bridges refuses the key, so it is written only if it is needed.
     if let hosts @ [_, ..] = spec.allowed_bridge_hosts() {
         whole.insert("bridges".into(), json!({ "allowed_hosts": hosts }));
     }

@@ -53,7 +53,6 @@ pub fn secret(cluster: &BrokerCluster, existing: Option<&Secret>, now: Timestamp
     let path = |file| format!("{DIRECTORY}/{file}");
     let mut tls =
         json!({ "certificate": path("tls.crt"), "key": path("tls.key"), "authorities": path("ca.crt") });
-    // Earlier images refuse the key `optional`, but can start a new cluster with the first file.
     for file in [Stage::Required, Stage::Optional].into_iter().filter_map(Stage::file) {
         data[file] = json!(config_map::yaml(&json!({ "cluster": { "tls": tls } }))?);
         tls["optional"] = json!(true);

@@ -96,13 +96,13 @@ mod tests {
     }
 
     #[test]
-    fn only_another_stage_replaces_the_pods_of_an_earlier_operator() {
-        let earlier = stateful_set::clustered(&snapshot::cluster(json!({})), "a:1", 3);
+    fn only_another_stage_replaces_pods_with_plain_links() {
+        let plain = stateful_set::clustered(&snapshot::cluster(json!({})), "a:1", 3);
         for stage in [Plain, Optional, Required] {
-            let mut set = earlier.clone();
+            let mut set = plain.clone();
             stage.apply_to(&mut set, "broker");
             assert_eq!(Stage::of_set(&set), stage);
-            assert_eq!(stateful_set::replaces_pod(&set, &earlier), stage != Plain);
+            assert_eq!(stateful_set::replaces_pod(&set, &plain), stage != Plain);
         }
     }
 }

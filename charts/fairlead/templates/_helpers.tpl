@@ -14,7 +14,7 @@
 {{ .Release.Namespace }}-{{ include "fairlead.name" . }}
 {{- end }}
 
-{{- /* The operator's settings. `--reuse-values` leaves out the defaults that an earlier chart did not have. */}}
+{{- /* The operator's settings. With `--reuse-values`, Helm uses the stored values of the release, which may lack these keys. */}}
 {{- define "fairlead.hasOperator" -}}
 {{- if dig "enabled" true (.Values.operator | default dict) }}true{{ end }}
 {{- end }}

@@ -72,10 +72,6 @@ pub fn failure(pod: &Pod) -> Option<Health> {
     let (code, text) = pods::last_failure(pods::container(pod)?)?;
     Some(match serde_json::from_str(text) {
         Ok(Failure { reason, message }) => Health::degraded(&reason, message),
-        Err(_) if text.contains("unrecognized subcommand") => Health::degraded(
-            "BrokerTooOld",
-            "the broker's image has no command for backups: upgrade it".into(),
-        ),
         Err(_) => {
             Health::degraded("Failed", format!("pod '{}' exited with code {code}: {text}", pod.name_any()))
         }

@@ -26,17 +26,19 @@ const RESUME: &str = "POST /api/bridges/%2F/orders/resume";
 const PASSWORD: &str = "marker-password";
 const NO_WRITES: [&str; 0] = [];
 
-/// A broker without ownership marks. It stores the unmasked definition, and masks it in responses.
+/// A broker that stores the unmasked definition, and masks it in responses.
 async fn broker(
     State(server): State<SharedServer>,
     method: Method,
     uri: Uri,
     body: String,
 ) -> (StatusCode, String) {
-    if uri.path().starts_with("/api/owners") {
+    let mut server = server.lock().unwrap();
+    if let Some(response) = fake_kubernetes::mark_or_preview(&mut server, &method, &uri, &body) {
+        return (StatusCode::OK, response);
+    } else if uri.path() == "/api/owners" {
         return nothing();
     }
-    let mut server = server.lock().unwrap();
     if method != Method::GET {
         server.writes.push(format!("{method} {uri}"));
     }
@@ -356,7 +358,7 @@ async fn a_foreign_bridge_is_changed_only_by_adoption_and_never_deleted() {
 
 #[tokio::test]
 async fn a_deleted_resource_deletes_its_bridge_unless_a_file_has_replaced_it() {
-    for (origin, deletions) in [("api", vec![format!("DELETE {IN_BROKER}")]), ("file", vec![])] {
+    for (origin, deletions) in [("api", vec![format!("DELETE {IN_BROKER}?confirm=t")]), ("file", vec![])] {
         let fixture = Fixture::new(json!({}));
         fixture.reconcile().await;
         change(&fixture.broker, IN_BROKER, json!({ "origin": origin }));

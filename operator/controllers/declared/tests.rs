@@ -22,11 +22,12 @@ async fn broker(
     uri: Uri,
     body: String,
 ) -> (StatusCode, String) {
-    // This is a broker from before the marks.
-    if uri.path().starts_with("/api/owners") {
+    let mut server = server.lock().unwrap();
+    if let Some(response) = fake_kubernetes::mark_or_preview(&mut server, &method, &uri, &body) {
+        return (StatusCode::OK, response);
+    } else if uri.path() == "/api/owners" {
         return nothing();
     }
-    let mut server = server.lock().unwrap();
     if method != Method::GET {
         server.writes.push(format!("{method} {uri}"));
     }

@@ -170,8 +170,7 @@ async fn check_configuration(
         let own_file = member_files[&own].as_str().filter(|_| member_pod::is_member(pod));
         wanted.extend(own_file.map(|file| WantedFile::new(&own, file)));
         let (broker, found) = match contact {
-            Ok(observe::Contact { broker, configuration: Some(found), .. }) => (broker, found),
-            Ok(_) => continue,
+            Ok(observe::Contact { broker, configuration, .. }) => (broker, configuration),
             Err(error) => {
                 // A new password or certificate in a Secret is a new configuration too.
                 if matches!(error, Error::Login(_)) || files.tls.is_some() && fields::is_ready(pod) {

@@ -40,7 +40,7 @@ struct Host {
 /// A broker that has responded.
 pub struct Contact {
     pub broker: Arc<Broker>,
-    pub configuration: Option<ConfigurationStatus>,
+    pub configuration: ConfigurationStatus,
     view: Option<View>,
 }
 
@@ -133,8 +133,7 @@ impl Inventory {
     pub fn state(&self, cluster: &BrokerCluster, set: &Value, contacts: &Contacts) -> State {
         let pod_state = |(ordinal, pod): (&usize, &Pod)| {
             let contact = contacts.get(ordinal).and_then(|contact| contact.as_ref().ok());
-            let mut waiting =
-                contact.iter().flat_map(|it| &it.configuration).flat_map(|it| &it.waiting_for_restart);
+            let mut waiting = contact.iter().flat_map(|it| &it.configuration.waiting_for_restart);
             let state = PodState {
                 host: pods::host_name(pod).cloned(),
                 is_host_down: self.is_host_down(*ordinal),
