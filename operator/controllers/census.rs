@@ -1,9 +1,9 @@
 //! Derives metrics from the cached status of all resources.
 
-use super::availability;
-use super::declared::Declared;
-use super::watched::Watched;
 use crate::context::Guarded;
+use crate::controllers::broker_cluster::availability;
+use crate::controllers::common::Watched;
+use crate::controllers::declared::kind::Declared;
 use crate::crd::{Backup, BrokerCluster};
 use crate::metrics::Metrics;
 use crate::status;

@@ -130,3 +130,10 @@ pub struct UserSpec {
     #[serde(skip)]
     pub tenant_vhosts: Option<Vec<String>>,
 }
+
+impl User {
+    /// The name of the user in the broker.
+    pub fn login_name(&self) -> &str {
+        self.spec.name.as_deref().or(self.metadata.name.as_deref()).unwrap_or_default()
+    }
+}

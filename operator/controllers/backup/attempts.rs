@@ -1,7 +1,7 @@
 //! Derives the state of a Backup from its Jobs and their pods.
 
-use super::super::{missing, pods};
 use super::outcome::{self, Success};
+use crate::controllers::pods::{self, missing};
 use crate::crd::{Backup, CompleteBackup};
 use crate::error::Error;
 use crate::resources::backup_job;

@@ -8,10 +8,9 @@ mod attempts;
 pub mod outcome;
 mod schedule;
 
-use super::apply::{apply, kind};
-use super::watched::{self, Changes};
-use super::{Stop, live, reports};
 use crate::context::{Context, Guarded};
+use crate::controllers::common::apply::{apply, kind};
+use crate::controllers::common::{Changes, Stop, live, reports, watched};
 use crate::crd::{Backup, BackupStatus, BrokerCluster};
 use crate::error::{Error, RESYNC_INTERVAL, backoff};
 use crate::resources::{backup_job, backup_pod, labels};

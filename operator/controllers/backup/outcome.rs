@@ -1,6 +1,6 @@
 //! Reads the result that `fairlead backup` leaves as the termination message of its container.
 
-use super::super::pods;
+use crate::controllers::pods;
 use crate::crd::CompleteBackup;
 use crate::status::Health;
 use k8s_openapi::api::core::v1::Pod;

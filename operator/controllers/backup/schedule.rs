@@ -1,6 +1,6 @@
 //! Finds out why the CronJob of a Backup creates no Jobs, which Kubernetes reports only in events.
 
-use super::super::missing::Warnings;
+use crate::controllers::pods::missing::Warnings;
 use crate::crd::Backup;
 use crate::error::Error;
 use crate::status;

@@ -1,7 +1,7 @@
 //! Tests the BrokerCluster controller with a running pod, against a fake API server and a fake broker.
 
-use super::super::fake_kubernetes::{self, SharedServer, change};
 use super::*;
+use crate::controllers::fake_kubernetes::{self, SharedServer, change};
 use crate::fields;
 use crate::options::Options;
 use crate::resources::config_map::{self, sha256};

@@ -1,11 +1,11 @@
 //! Reports reached quotas. The status of the BrokerCluster collects the findings of its brokers, and passes them on to the
 //! resources of the tenants, who cannot read that status.
 
-use super::super::declared::Declared;
+use crate::broker_client::BrokerClient;
 use crate::brokers::Broker;
-use crate::context::{Context, Grant};
+use crate::controllers::objects::limits::Limits;
 use crate::crd::{BrokerClusterStatus, Tenant};
-use crate::error::truncated;
+use crate::error::{Error, truncated};
 use crate::status::Fact;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
@@ -26,8 +26,20 @@ struct Object {
     name: String,
 }
 
+/// Lets a tenant's resource wait for the limits, because a queue that is created before them never counts headers.
+pub async fn require_limits(client: &BrokerClient, tenant: &Tenant) -> Result<(), Error> {
+    for vhost in &tenant.vhosts {
+        if !Limits::of_vhost(vhost, tenant.limits.as_ref()).exist(client).await? {
+            return Err(Error::Missing(format!(
+                "the BrokerCluster has not set the limits of virtual host '{vhost}' yet"
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Adds the findings of one broker. Other steps report a broker that does not respond.
-pub(super) async fn collect(broker: &Broker, tenants: &[Tenant], status: &mut BrokerClusterStatus) {
+pub async fn collect(broker: &Broker, tenants: &[Tenant], status: &mut BrokerClusterStatus) {
     let is_wanted = |it: &Finding| {
         it.code == "quota_reached" && tenants.iter().any(|tenant| tenant.has_vhost(&it.object.name))
     };
@@ -47,16 +59,6 @@ pub fn describe(status: &BrokerClusterStatus, is_selected: impl Fn(&str) -> bool
     let selected = status.reached_quotas.iter().filter(|(vhost, _)| is_selected(vhost));
     let parts = Vec::from_iter(selected.map(|(vhost, summary)| format!("virtual host '{vhost}': {summary}")));
     (!parts.is_empty()).then(|| truncated(parts.join(" ")))
-}
-
-/// The message for the virtual host of a tenant's object. A user has those of all the tenant's virtual hosts.
-pub fn of_object(context: &Context, grant: &Grant, object: &impl Declared) -> Option<String> {
-    let (Grant::Tenant(tenant), (own, _)) = (grant, object.name_in_broker()) else { return None };
-    context.read_cluster(object.cluster(), |cluster| {
-        describe(cluster.status.as_ref()?, |vhost| {
-            tenant.has_vhost(vhost) && (own.is_empty() || own == vhost)
-        })
-    })
 }
 
 pub fn condition(conditions: &[Condition]) -> Option<&Condition> {
