@@ -26,7 +26,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::{Mutex, MutexGuard, OnceCell};
 use tokio::time::Instant;
 
 /// The longest time for a request and its answer.
@@ -47,6 +47,8 @@ pub struct BrokerClient {
     transport: Transport,
     address: String,
     login: HeaderValue,
+    /// Set once the broker has reported a supported version.
+    supported: Arc<OnceCell<()>>,
     locks: Arc<Locks>,
 }
 
@@ -119,6 +121,7 @@ impl BrokerClient {
             address,
             login,
             silence: Arc::default(),
+            supported: Arc::default(),
             locks: Arc::default(),
         })
     }
@@ -289,6 +292,7 @@ impl BrokerClient {
         path: &str,
         body: Option<&Value>,
     ) -> Result<FoundPreview, Error> {
+        self.supported.get_or_try_init(|| self.check_version()).await?;
         let answer = self.send(method, &with_parameter(path, "dry_run=true"), body).await?;
         let (status, body) =
             answer.ok_or_else(|| Error::Refused(format!("the preview of {path} is too large")))?;
@@ -296,6 +300,18 @@ impl BrokerClient {
         serde_json::from_slice(&body)
             .map(|Previewed { preview }| preview)
             .map_err(|error| Error::Refused(format!("invalid preview of {path}: {error}")))
+    }
+
+    /// Refuses an unsupported broker, which may ignore `dry_run` and execute the request.
+    async fn check_version(&self) -> Result<(), Error> {
+        match self.find("/api/overview").await? {
+            Some(Overview { product_version }) if product_version.starts_with("0.") => {
+                Err(Error::Refused(format!(
+                    "the broker's version {product_version} is not supported; update spec.image of its BrokerCluster"
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     async fn write(&self, method: Method, path: &str, body: Option<&Value>) -> Result<WriteResult, Error> {
@@ -427,6 +443,19 @@ fn chain(error: &dyn std::error::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn an_unsupported_broker_gets_no_dry_run() {
+        let router = axum::Router::new().fallback(async |uri: http::Uri| {
+            assert_eq!(uri.path(), "/api/overview");
+            r#"{"product_version": "0.1.0"}"#
+        });
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = BrokerClient::new(listener.local_addr().unwrap().to_string(), "a", "b").unwrap();
+        tokio::spawn(async { axum::serve(listener, router).await.unwrap() });
+        let error = client.dry_run(Method::DELETE, "/api/queues/%2F/q", None).await.err().unwrap();
+        assert!(error.to_string().contains("version 0.1.0 is not supported"), "{error}");
+    }
 
     #[test]
     fn names_are_escaped_and_their_slashes_too() {
