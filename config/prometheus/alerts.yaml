@@ -7,26 +7,8 @@
 groups:
   - name: fairlead
     rules:
-      - record: fairlead:outdated
-        # The nodes of releases that export neither their cluster's name nor findings. Their job takes the place of the name.
-        expr: >-
-          label_replace(fairlead_uptime_seconds >= bool 0 unless on (job, instance) fairlead_identity_info, "broker", "$1", "job", "(.*)")
       - record: fairlead:identity
-        expr: fairlead_identity_info or fairlead:outdated
-      - record: fairlead:inferred_finding
-        # The findings that the other metrics of those nodes reveal.
-        expr: >-
-          (
-            label_replace(increase(fairlead_messages_dead_letters_refused_total[2m]) > 0, "code", "dead_letters_lost", "", "")
-            or label_replace(fairlead_queue_messages_ready > 1000 and fairlead_queue_consumers == 0 unless fairlead_stream_skipped_total,
-              "code", "no_consumers", "", "")
-            or label_replace(fairlead_configuration_refused == 1, "code", "configuration_refused", "", "")
-            or label_replace(fairlead_cluster_nodes{state!="up"} > 0, "code", "node_away", "", "")
-            or label_replace(fairlead_bridge_state{state=~"blocked|retrying"} > 0, "code", "bridge_stopped", "", "")
-            or label_replace(fairlead_bridge_held_messages > 0, "code", "bridge_holds", "", "")
-            or label_replace(label_replace(fairlead_queue_messages_ready{queue=~"bridge[.].+[.]parked"} > 0,
-              "bridge", "$1", "queue", "bridge[.](.+)[.]parked"), "code", "bridge_parked", "", "")
-          ) * on (job, instance) group_left (broker) group by (job, instance, broker) (fairlead:outdated)
+        expr: fairlead_identity_info
       - record: fairlead:steady
         # The brokers and clusters without a recent restart or change of leader.
         expr: >-
@@ -38,7 +20,7 @@ groups:
         # Each finding once per cluster. A broker needs over a minute to find a problem again, so earlier samples fill that gap.
         expr: >-
           max by (job, namespace, app_kubernetes_io_instance, broker, code, vhost, queue, exchange, bridge, peer) (
-            fairlead_finding or fairlead:inferred_finding or (
+            fairlead_finding or (
               last_over_time(fairlead_finding{vhost!="", code!="queue_down"}[3m])
               unless on (job, namespace, app_kubernetes_io_instance, broker) fairlead:steady))
       - record: fairlead:no_leader
@@ -81,14 +63,6 @@ groups:
         annotations:
           summary: "{{ or $labels.pod $labels.instance }} has restarted {{ $value }} times in 30 minutes"
           runbook: docs/operating/alerts.md#fairleadbrokerrestarting
-      - alert: FairleadBrokerOutdated
-        expr: >-
-          count by (job, namespace, app_kubernetes_io_instance) (fairlead:outdated)
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "Brokers of {{ or $labels.app_kubernetes_io_instance $labels.job }} are older than these rules, so many of their alerts cannot fire"
-          runbook: docs/operating/alerts.md#fairleadbrokeroutdated
       - alert: FairleadMemoryAlarm
         expr: fairlead_memory_alarm == 1
         for: 1m

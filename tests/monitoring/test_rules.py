@@ -194,7 +194,6 @@ NO_LEADER = "The operator in system has no leader: changes to resources are not 
 NOT_SCRAPED = "Prometheus has no metrics of {} ready BrokerClusters, so their alerts cannot fire"
 SYSTEM = {"namespace": "system"}
 OPERATOR_PODS = [name for name in HEALTHY if name.startswith("fairlead_operator_") and 'namespace="system"' in name]
-OUTDATED = {series("identity_info", it, broker="rabbit"): GONE for it in (BROKER, PEER)}
 CASES = [
     Case("BrokerDown", down(BROKER) | MISSED, 2, "critical", "broker-0 does not respond to Prometheus", **LONG),
     Case("BrokerDown", down(OUTSIDE_KUBERNETES), 2, "critical", "mq1:15672 does not respond to Prometheus", OUTSIDE_KUBERNETES),
@@ -268,10 +267,6 @@ CASES = [
     Case(
         "QueueNotConsumed", RESTARTED | finding("no_consumers", during(10, 14), **QUEUE) | unread(), 15, "warning",
         "Queue orders in / on broker has ready messages and no consumers", DELIVERY, continues=20,
-    ),
-    Case(
-        "BrokerOutdated", OUTDATED, 15, "warning",
-        "Brokers of broker are older than these rules, so many of their alerts cannot fire", OPERATED | {"job": "pods"},
     ),
     Case(
         "ManyFindings", broker("findings_without_series", 7, broker="rabbit", code="no_consumers"), 15, "warning",
@@ -386,20 +381,6 @@ HARMLESS = {
     "the journal grows once": broker("disk_free_bytes", (2 << 30) + 1),
     "jobs take four minutes": finding("consumers_stalled", lambda minute: 1 if minute % 4 else GONE, **QUEUE),
 }
-FAULTS_OF_OUTDATED = {
-    "DeadLettersLost": broker("messages_dead_letters_refused_total", lambda minute: minute),
-    "QueueNotConsumed": broker("queue_messages_ready", 1001, **QUEUE) | broker("queue_consumers", 0, **QUEUE),
-    "ConfigurationRefused": broker("configuration_refused", 1),
-    "ClusterNodeAway": broker("cluster_nodes", 1, state="down"),
-    "ClusterNoLeader": {series("cluster_has_leader", it): 0 for it in (BROKER, PEER)},
-    "GroupNoLeader": broker("groups_without_leader", 1),
-    "ReplicaBehind": broker("group_behind_bytes", 8 << 20, **REPLICA),
-    "CertificateExpiring": broker("certificate_expiry_timestamp_seconds", DAY, protocol="https"),
-    "LoginsRefused": broker("logins_refused_total", lambda minute: 60 * minute),
-    "BridgeBlocked": broker("bridge_state", 1, state="retrying", **BRIDGE),
-    "BridgeMessagesHeld": broker("bridge_held_messages", 1, **BRIDGE),
-    "BridgeMessagesParked": broker("queue_messages_ready", 1, **PARKED),
-}
 
 
 def run_promtool(test, folder):
@@ -420,15 +401,6 @@ def test_a_routine_event_fires_nothing(event, tmp_path):
     silence = {"eval_time": "40m", "expr": 'last_over_time(ALERTS{alertstate="firing"}[1d])', "exp_samples": []}
     inputs = Case("", HARMLESS[event], 30, "", "").input_series(40)
     run_promtool({"interval": "1m", "input_series": inputs, "promql_expr_test": [silence]}, tmp_path)
-
-
-@pytest.mark.parametrize("alert", FAULTS_OF_OUTDATED)
-def test_a_broker_without_findings_keeps_the_alerts_of_its_release(alert, tmp_path):
-    query = 'count by (alertname) (ALERTS{alertstate="firing"})'
-    expected = [{"labels": f'{{alertname="Fairlead{it}"}}', "value": 1} for it in (alert, "BrokerOutdated")]
-    inputs = Case("", OUTDATED | FAULTS_OF_OUTDATED[alert], 20, "", "", begins=0).input_series(20)
-    check = {"eval_time": "20m", "expr": query, "exp_samples": expected}
-    run_promtool({"interval": "1m", "input_series": inputs, "promql_expr_test": [check]}, tmp_path)
 
 
 def test_every_alert_has_a_case():
