@@ -10,7 +10,7 @@ use crate::model::Empty;
 use axum::Json;
 use axum::extract::State;
 use axum::response::NoContent;
-use fairlead_engine::cluster::{Duty, DutyError};
+use fairlead_engine::cluster::Duty;
 use fairlead_engine::events::Actor;
 use fairlead_engine::report::QueueReport;
 use schemars::JsonSchema;

@@ -14,9 +14,8 @@ use crate::api::changes::administer;
 use crate::api::{Fields, subject};
 use fairlead_bridge::Bridges;
 use fairlead_bridge::service::Owner;
-use fairlead_engine::administration::{self, Administration, AnnotationKey, Command};
+use fairlead_engine::administration::{Administration, AnnotationKey, Command};
 use fairlead_engine::auth::{GUEST, Secret};
-use fairlead_kernel::refusal::Unavailable;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use super::filters::{Filters, encode_cursor, encode_until};
 use super::session::{Received, Session};
 use crate::answers::Fault;
 use fairlead_engine::operations::Operations;
-use fairlead_engine::search::{Collect, Filter, Found, Search};
+use fairlead_engine::search::{Collect, Found, Search};
 use fairlead_kernel::queue::{Cursor, EntryState};
 use fairlead_kernel::{Sequence, Time};
 use std::time::{Duration, Instant};

@@ -12,13 +12,11 @@ use fairlead_engine::search::{Discard, Found, FoundMessage, Search};
 use fairlead_engine::{Broker, Connection};
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::Cursor;
-use fairlead_kernel::refusal::Resource;
-use fairlead_kernel::selector::Selector;
 use fairlead_kernel::session::{
     CloseReason, Event, Outcome, Publish, Reply, Request, SessionEnd, Unsettled, Verdict,
 };
 use fairlead_kernel::settings::{ConsumerSettings, KEY_RANGE};
-use fairlead_kernel::{ConsumerId, QueueId, Refusal, SessionId, Time, Value};
+use fairlead_kernel::{ConsumerId, QueueId, SessionId, Time, Value};
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::ops::ControlFlow;

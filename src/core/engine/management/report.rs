@@ -307,6 +307,7 @@ pub struct ConsumerReport {
     pub active: bool,
     /// Deliveries so far, including those to browsers.
     pub delivered: u64,
+    /// How the consumer has settled its deliveries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settlements: Option<Settlements>,
 }

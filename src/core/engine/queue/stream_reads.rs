@@ -78,7 +78,7 @@ impl StreamPager<'_> {
             (None, ReadSource::Page(page)) => (None, Some(Obstacle::Page(*page))),
             (None, ReadSource::Entries(_)) => (None, None),
         };
-        if let Some(obstacle) = obstacle.filter(|it| it.awaits_repair(self.queues, self.store, &cell)) {
+        if let Some(obstacle) = obstacle.filter(|it| it.awaits_repair(self.store, &cell)) {
             return self.queues.postponed.add(&cell, obstacle, Read::Stream(read));
         }
         let receive = |q: &mut LockedQueue<'_>| {

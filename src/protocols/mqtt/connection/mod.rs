@@ -16,7 +16,7 @@ use crate::Fault;
 use crate::codec::control::Control;
 use crate::owner::Link;
 use crate::procedures::finish::{self, Ending};
-use crate::procedures::{Engine, ledger, owner, publish, retained, subscribe};
+use crate::procedures::{Engine, ledger, publish, retained, subscribe};
 use crate::session::State;
 use fairlead_adapter::{CommonSettings, Procedure, Timers};
 use fairlead_amqp_0_9_1::translate::names::Names;

@@ -4,11 +4,10 @@ use bytes::Bytes;
 use fairlead_consensus::codec::Codec;
 use tokio::io::AsyncWriteExt;
 
-use super::{Group, three_replicas};
+use super::three_replicas;
 use crate::net;
 use crate::net::handshake::Purpose;
 use crate::net::messages::{Reply, Request};
-use crate::tests::world::World;
 
 /// A vote request of replica 9 after a transfer from the leader of term 2, which overrides that leader's lease.
 fn vote_request(group: u8, replica: u64) -> Bytes {

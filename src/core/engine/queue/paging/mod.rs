@@ -144,7 +144,7 @@ impl Pager<'_> {
             if !matches!(error, fairlead_journal::ReadError::NotFound(_)) {
                 tracing::warn!(%error, queue, vhost, "cannot read a page of queue entries");
             }
-            if Obstacle::Page(page).awaits_repair(self.queues, self.store, cell) {
+            if Obstacle::Page(page).awaits_repair(self.store, cell) {
                 return self.queues.postponed.add(cell, Obstacle::Page(page), Read::Page(request(page)));
             }
         }
@@ -225,7 +225,7 @@ impl Pager<'_> {
         let (queues, mut lost, mut unreadable) = (self.queues, Vec::new(), Vec::new());
         for fetch in unread.iter().copied() {
             let obstacle = Obstacle::Message(fetch.position);
-            if obstacle.awaits_repair(queues, self.store, cell) {
+            if obstacle.awaits_repair(self.store, cell) {
                 queues.postponed.add(cell, obstacle, Read::Message(fetch));
                 continue;
             }

@@ -36,7 +36,7 @@ pub(crate) struct PostponedReads(Mutex<BTreeMap<Key, (Arc<QueueCell>, Read)>>);
 
 impl Obstacle {
     /// Whether the record is damaged, and another replica can supply it. This blocks.
-    pub(in crate::queue) fn awaits_repair(self, queues: &Queues, store: &Store, cell: &QueueCell) -> bool {
+    pub(in crate::queue) fn awaits_repair(self, store: &Store, cell: &QueueCell) -> bool {
         let is_led = cell.with_log(|_, log| log.open_entry().is_some());
         is_led
             && match self {
@@ -75,7 +75,7 @@ impl PostponedReads {
     /// Requests those reads again whose repairs have ended. This blocks.
     pub(crate) fn resume(&self, queues: &Queues, store: &Store) {
         let waiting = Vec::from_iter(self.0.lock().iter().map(|(key, (cell, _))| (*key, Arc::clone(cell))));
-        for (key, _) in waiting.iter().filter(|(key, cell)| !key.1.awaits_repair(queues, store, cell)) {
+        for (key, _) in waiting.iter().filter(|(key, cell)| !key.1.awaits_repair(store, cell)) {
             let removed = self.0.lock().remove(key);
             match removed {
                 Some((cell, Read::Message(fetch))) => {

@@ -39,7 +39,7 @@ use crate::store::with_recorded_position;
 use crate::topology::LockedHistories;
 use fairlead_journal::Claim;
 use fairlead_kernel::queue::{DiscardReason, Volume};
-use fairlead_kernel::refusal::{Bound, Unavailable};
+use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::session::{Event, Publish};
 use fairlead_kernel::{QueueId, Refusal, Time};
 use std::ops::Range;
