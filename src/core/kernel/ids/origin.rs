@@ -39,8 +39,6 @@ origins! {
 /// The properties of a protocol that the engine has to know.
 #[derive(Clone, Copy, Debug)]
 pub struct ProtocolTraits {
-    /// The name in error messages.
-    pub name: &'static str,
     /// Whether a refused publish ends the client's session for good.
     pub nack_ends_session: bool,
     /// Whether confirms wait while a queue is above its flow threshold.
@@ -63,21 +61,18 @@ impl Origin {
     pub const fn traits(self) -> ProtocolTraits {
         match self {
             Origin::Amqp091 => ProtocolTraits {
-                name: "AMQP 0-9-1",
                 nack_ends_session: false,
                 flow_delays_confirms: false,
                 has_absolute_credit: false,
                 has_own_size: false,
             },
             Origin::Amqp010 => ProtocolTraits {
-                name: "AMQP 0-10",
                 nack_ends_session: true,
                 flow_delays_confirms: true,
                 has_absolute_credit: false,
                 has_own_size: true,
             },
             Origin::Amqp100 => ProtocolTraits {
-                name: "AMQP 1.0",
                 nack_ends_session: false,
                 flow_delays_confirms: true,
                 has_absolute_credit: true,
