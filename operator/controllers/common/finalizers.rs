@@ -64,7 +64,7 @@ async fn write(
 ) -> Result<(), Error> {
     let namespace = object.namespace().unwrap_or_default();
     let objects: Api<DynamicObject> = Api::namespaced_with(client.clone(), &namespace, kind);
-    // The whole list is written, so this must fail if somebody has changed it meanwhile.
+    // The whole list is written, so this must fail if another writer has changed it meanwhile.
     let version = object.resource_version();
     let patch = json!({ "metadata": { "finalizers": finalizers, "resourceVersion": version } });
     let params = PatchParams { field_manager: Some(MANAGER.into()), ..PatchParams::default() };
