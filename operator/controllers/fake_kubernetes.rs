@@ -72,6 +72,13 @@ pub fn nothing() -> (StatusCode, String) {
     (StatusCode::NOT_FOUND, status.to_string())
 }
 
+const OVERVIEW: &str = r#"{"product_version": "1.0.0"}"#;
+
+/// A broker that only reports its version.
+pub fn supported_broker() -> Router {
+    Router::new().route("/api/overview", axum::routing::get(OVERVIEW))
+}
+
 /// A broker's response to a dry run, with the messages that would be lost, dead-lettered and expired.
 pub fn preview(token: Option<&str>, [lost, dead_lettered, expired]: [u64; 3]) -> String {
     let preview = json!({
@@ -81,11 +88,13 @@ pub fn preview(token: Option<&str>, [lost, dead_lettered, expired]: [u64; 3]) ->
     json!({ "preview": preview }).to_string()
 }
 
-/// Responds as a broker if the request is for one ownership mark or for a dry run, which removes no messages. Neither
-/// is recorded as a write.
+/// Responds as a broker if the request is for its version, for one ownership mark or for a dry run, which removes no
+/// messages. None of them is recorded as a write.
 pub fn mark_or_preview(server: &mut Server, method: &Method, uri: &Uri, body: &str) -> Option<String> {
     if uri.query().is_some_and(|query| query.contains("dry_run=true")) {
         return Some(preview(Some("t"), [0; 3]));
+    } else if uri.path() == "/api/overview" {
+        return Some(OVERVIEW.to_owned());
     }
     let path = uri.path().starts_with("/api/owners/").then(|| uri.to_string())?;
     match *method {

@@ -153,7 +153,7 @@ fn token(preview: &FoundPreview) -> Result<String, Error> {
 #[cfg(test)]
 mod tests {
     use crate::broker_client::{BrokerClient, Locks};
-    use crate::controllers::fake_kubernetes::preview;
+    use crate::controllers::fake_kubernetes::{preview, supported_broker};
     use crate::controllers::objects::declared_object::{DeclaredObject, Update};
     use crate::controllers::objects::differences::Differences;
     use crate::controllers::objects::ownership::Mark;
@@ -167,7 +167,7 @@ mod tests {
     async fn apply(update: Update, status_of_read: StatusCode) -> String {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let writes = Arc::clone(&seen);
-        let broker = axum::Router::new().fallback(async move |method: Method, uri: Uri| {
+        let broker = supported_broker().fallback(async move |method: Method, uri: Uri| {
             if uri.path().starts_with("/api/owners") {
                 return (StatusCode::OK, json!({ "owner": crate::names::MANAGER }).to_string());
             } else if method == Method::GET {
@@ -203,7 +203,7 @@ mod tests {
     async fn delete(lost: u64, token: Option<&'static str>) -> String {
         let seen = Arc::new(Mutex::new(Vec::new()));
         let writes = Arc::clone(&seen);
-        let broker = axum::Router::new().fallback(async move |uri: Uri| {
+        let broker = supported_broker().fallback(async move |uri: Uri| {
             writes.lock().unwrap().push(uri.query().unwrap_or("plain").to_owned());
             preview(token, [lost, 0, 0])
         });
@@ -231,7 +231,7 @@ mod tests {
     async fn the_last_of_two_routes_stays_if_both_are_deleted_at_once() {
         let routes = Arc::new(AtomicUsize::new(2));
         let left = Arc::clone(&routes);
-        let broker = axum::Router::new().fallback(async move |uri: Uri| {
+        let broker = supported_broker().fallback(async move |uri: Uri| {
             if uri.query() != Some("dry_run=true") {
                 left.fetch_sub(1, Ordering::SeqCst);
                 return String::new();
