@@ -130,9 +130,10 @@ impl Existing {
         without.is_some_and(|vhost| administration.may_use(&Principal::named(user), vhost))
     }
 
-    /// Whether there is a virtual host that a user may not use.
-    pub(super) fn is_excluded_somewhere(&self, user: &str, administration: &Administration) -> bool {
-        self.hosts.keys().any(|vhost| !administration.may_use(&Principal::named(user), vhost))
+    /// Whether the configuration file keeps a user out of a virtual host.
+    pub(super) fn is_excluded_by_file(&self, user: &str, administration: &Administration) -> bool {
+        self.configured.permissions.contains_key(user)
+            && self.hosts.keys().any(|vhost| !administration.may_use(&Principal::named(user), vhost))
     }
 
     fn compare(&self, command: &Command, administration: &Administration, trial: &mut Trial) -> Difference {
