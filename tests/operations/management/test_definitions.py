@@ -108,7 +108,9 @@ def test_the_largest_arguments_can_be_imported_again(node, api, value):
     api.put("vhosts/copy")
     indented = json.dumps(exported, indent=2).encode()
     assert len(api.request("POST", "definitions/copy", indented)[1]["made"]) == 3
-    assert api.get("definitions/copy") == exported
+    # JSON turns binary data into text, so only the first export has a type to report.
+    assert len(exported["incomplete"]) == isinstance(value, bytes)
+    assert api.get("definitions/copy") == exported | {"incomplete": []}
 
 
 @pytest.mark.parametrize(("value", "reason"), [([None] * 19_900, "19901 values"), ([{}] * 1999, "1999 tables")], ids=["values", "tables"])

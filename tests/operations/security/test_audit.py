@@ -3,6 +3,7 @@
 import json
 import re
 import time
+from functools import partial
 
 import pytest
 
@@ -28,8 +29,9 @@ def test_logins_and_refused_ones(broker, connect, issuer, name, face):
     assert_from_here(broker.logged("login refused: wrong password", audit="refusal", user=name))
     broker.admin("DELETE", "permissions", "/", name)
     outcome(connect, face, broker, name)
-    reason = broker.logged("access refused", audit="refusal", user=name)["reason"]
-    assert reason.startswith("the user has no permissions; add ")
+    # The withdrawal also closes the first connection, which is logged as a refusal too.
+    refusals = partial(broker.lines, "access refused", audit="refusal", user=name)
+    until(lambda: any(it["reason"].startswith("the user has no permissions; add ") for it in refusals()), "the advice in the log")
 
 
 def test_a_renewed_token(broker, connect, issuer, name):
