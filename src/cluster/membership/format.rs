@@ -19,12 +19,14 @@ pub fn negotiate(shared: &Shared, state: &State, name: &str, (from, to): (u32, u
     if newest.min(to) >= oldest.max(from) {
         return Ok(newest.min(to));
     }
-    let advice = if to < *shared.options.formats.start() {
+    let advice = if to >= *shared.options.formats.start() {
+        String::new()
+    } else if is_unsupported(shared, state) {
         format!(
             "; restart all nodes together with the new version, or first upgrade them all to {PREVIOUS_RELEASE}"
         )
     } else {
-        String::new()
+        format!("; upgrade {name}")
     };
     Err(format!(
         "{name} runs an incompatible version: it supports formats {from} to {to}, and {own} supports {oldest} to \
@@ -46,14 +48,18 @@ fn newest_of(shared: &Shared, state: &State, node: NodeId) -> u32 {
     if node == state.id { own } else { state.offered_formats.get(&node).map_or(0, |newest| own.min(*newest)) }
 }
 
+/// Whether the cluster has an older format than this node can run in.
+pub fn is_unsupported(shared: &Shared, state: &State) -> bool {
+    state.roster.format() < *shared.options.formats.start()
+}
+
 /// The format to propose, if the cluster has an older one than all members offer or than this node supports.
 ///
 /// The second case is a new cluster, or one whose nodes were restarted together. It does not wait for absent members,
 /// which are refused until they are upgraded. An incarnation therefore never runs in an unsupported format.
 pub fn to_raise(shared: &Shared, state: &State) -> Option<u32> {
-    let oldest = *shared.options.formats.start();
-    if state.roster.format() < oldest {
-        return Some(oldest);
+    if is_unsupported(shared, state) {
+        return Some(*shared.options.formats.start());
     }
     // Until this process has applied its own beginning, its list of members may lack an older node.
     state.own(shared.process)?;

@@ -108,6 +108,10 @@ fn wanted(shared: &Shared, state: &mut State) -> Vec<Command> {
             commands.push(Command::End { run: member.run });
         }
     }
+    // Another leader may run the previous release, and serve older members that would not survive the new format.
+    if format::is_unsupported(shared, state) && !state.leads() {
+        return commands;
+    }
     commands.extend(format::to_raise(shared, state).map(|format| Command::RaiseFormat { format }));
     let own = state.own(shared.process);
     let Some(run) = own.filter(|own| own.running).map(|own| own.run) else {
