@@ -54,7 +54,11 @@ impl Confirmation {
         let can_ask = call.can_ask();
         // A script is stopped only by a tie, and every `PUT` that has a preview sets a policy.
         let needs_preview = can_ask || matches!(method, Method::Put(_));
-        if self.dry_run || self.confirm.is_some() || self.yes || !needs_preview {
+        let is_direct = self.dry_run || self.confirm.is_some() || self.yes || !needs_preview;
+        if self.dry_run || self.confirm.is_some() || !is_direct {
+            call.check_version()?;
+        }
+        if is_direct {
             return call.api.change(method, &self.path(&whole));
         }
         let mut was_outdated = false;
@@ -140,6 +144,17 @@ impl Call<'_> {
     /// Whether a person runs the command, and not a script.
     pub(super) fn can_ask(&self) -> bool {
         !self.json && stdin().is_terminal() && stdout().is_terminal() && stderr().is_terminal()
+    }
+
+    /// Refuses an unsupported broker, which may ignore `dry_run` and `confirm`, and execute the request.
+    fn check_version(&self) -> Result<(), CtlError> {
+        match self.api.get("overview")?["product_version"].as_str() {
+            Some(version) if version.starts_with("0.") => Err(CtlError::Unmet {
+                output: String::new(),
+                reason: format!("the broker's version {version} is not supported; upgrade the broker first"),
+            }),
+            _ => Ok(()),
+        }
     }
 
     fn read_preview(&self, response: &Value) -> Result<Option<Preview>, CtlError> {
