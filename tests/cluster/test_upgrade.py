@@ -2,6 +2,7 @@
 
 import itertools
 import signal
+import subprocess
 from contextlib import ExitStack
 
 import pika
@@ -13,7 +14,7 @@ from cluster.members import check_flow, free_address, start, together
 from cluster.replicas import are_current
 from cluster.upgrading import restart_together, started_with, stop_for_upgrade
 from support import provided
-from support.node import binary
+from support.node import HTTP_ADDRESS, binary
 from support.publishing import PERSISTENT, publish_confirmed
 from support.steps import channel_refused, depth, get_bodies, get_one, is_empty
 from support.waiting import until
@@ -171,3 +172,42 @@ def test_a_peer_of_an_older_build_is_refused_with_advice_that_works(members, rel
     restart_together(nodes, signal.SIGKILL)
     check_format(new, [])
     check_backlog(old[0], "kept")
+
+
+def test_an_old_node_keeps_serving_beside_a_leader_of_the_previous_release(members):
+    new, between, old = started_with(members, "LATEST_FAIRLEAD")
+    stop_for_upgrade([new])
+    between.end(signal.SIGTERM)
+    between.binary = provided("RC_1_FAIRLEAD")
+    start(between)
+
+    def is_led_by_the_previous_release():
+        if together(between, old)[0].status()["leader"] == between.name:
+            return True
+        old.restart(signal.SIGTERM)
+        return False
+
+    until(is_led_by_the_previous_release, "a leader that can talk to both other nodes")
+    new.spawn()
+    new.logs(f"{old.name} runs an incompatible version", ADVICE)
+    new.http = f"http://{HTTP_ADDRESS.search(new.log())[1]}"
+    until(lambda: new.status()["leader"] == between.name, "the new node to follow")
+    check_flow(between, old)
+    assert old.status()["cluster_format"] == 15
+
+    old.end(signal.SIGTERM)
+    old.binary = provided("RC_1_FAIRLEAD")
+    start(old)
+    new.await_ready()
+    check_format(new, sorted([between.name, old.name]))
+    check_flow(*together(new, old))
+
+
+@pytest.mark.parametrize("option", [["--dry-run"], ["--confirm", "wrong"]], ids=["dry_run", "confirm"])
+def test_the_command_line_sends_no_preview_to_an_unsupported_broker(members, option):
+    node = started_with(members, "EARLIER_FAIRLEAD")[0]
+    declare_with_backlog(node, "kept")
+    command = [binary(), "ctl", "--url", node.http, "--user", "guest:guest", "queues", "purge", "kept", *option]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=60)
+    assert ended.returncode == 3 and "version 0.1.0 is not supported" in ended.stderr
+    check_backlog(node, "kept")

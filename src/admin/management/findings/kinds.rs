@@ -82,9 +82,9 @@ catalogue! {
     DiskStalled: "disk_stalled", Critical, Lasting(0), "FairleadDiskStalled",
         "Check the volume and its connection to the machine. Restarting the broker does not help.";
     NoMajority: "no_majority", Critical, Lasting(0), "FairleadClusterNodeNotServing",
-        "Start the missing nodes, or repair the network between them.";
+        "Run `fairlead ctl cluster status` for the cause. Start the missing nodes, or repair the network between them.";
     NodeAway: "node_away", Critical, Lasting(0), "FairleadClusterNodeAway",
-        "Start the node. If it is gone for good, remove it with `fairlead ctl cluster forget`.";
+        "Run `fairlead ctl cluster status` for the cause, and start the node. If it is gone for good, remove it with `fairlead ctl cluster forget`.";
     // A second round rules out the planned handover of a group.
     QueueDown: "queue_down", Critical, Lasting(1), "FairleadQueuesDown",
         "Start the queue's node, or a majority of its replicas. `fairlead ctl cluster status` names them.";
