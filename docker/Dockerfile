@@ -1,7 +1,7 @@
 # The broker's image, built from scratch. It contains the binary, the public CA certificates and a data directory.
 #   docker build -f docker/Dockerfile -t fairlead .     also compiles the binary, and requires only Docker
 #   cargo xtask image                                   uses a binary built by cargo (--build-context build=DIRECTORY)
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 WORKDIR /build
 COPY . .
 RUN cargo rustc --profile production --locked -p fairlead-broker --bin fairlead -- -C target-feature=+crt-static \

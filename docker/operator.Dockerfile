@@ -1,7 +1,7 @@
 # The Kubernetes operator's image, built from scratch. It contains the binary and the public CA certificates.
 #   docker build -f docker/operator.Dockerfile -t fairlead-operator .     also compiles the binary, and requires only Docker
 #   cargo xtask image                              uses a binary built by cargo (--build-context build=DIRECTORY)
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 WORKDIR /build
 COPY . .
 RUN cargo rustc --profile operator --locked -p fairlead-operator --bin fairlead-operator -- -C target-feature=+crt-static \

@@ -1,7 +1,7 @@
 # The image that stands in for RabbitMQ's; see docs/operating/rabbitmq-image.md. It adds a shell to the broker's image.
 #   docker build -f docker/rabbitmq.Dockerfile -t fairlead-rabbitmq .     also compiles the binary
 #   cargo xtask image                                                     uses a binary built by cargo
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends bash-static busybox-static
 WORKDIR /build
 COPY . .

@@ -106,10 +106,9 @@ pub struct Need {
 
 /// Go, for clients and for programs of Kubernetes.
 pub const GO: Need = Need {
-    name: "Go 1.21 or newer",
-    packages: &["golang-go"],
-    // From 1.21 on, Go fetches the toolchain that go.mod asks for.
-    is_there: || go_version().is_some_and(|version| version >= (1, 21)),
+    name: "Go 1.27 or newer",
+    packages: &[],
+    is_there: || go_version().is_some_and(|version| version >= (1, 27)),
 };
 
 /// A file that takes a program's output.

@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 90
     # The tests need Debian's packages, and root's rights for network namespaces and containers.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@v4

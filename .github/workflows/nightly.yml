@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 300
     # The tests need Debian's packages, and root's rights for network namespaces, cgroups and containers.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     env:
       CARGO_INCREMENTAL: "0"
@@ -47,7 +47,7 @@ jobs:
     needs: long
     if: ${{ !cancelled() }}
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
@@ -62,7 +62,7 @@ jobs:
   # A new advisory can fail a commit that has not changed, so this check is not part of CI.
   advisories:
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
       - name: Install the cargo-deny that CI pins

@@ -14,7 +14,7 @@ jobs:
   # The repository's Pages must have the source "GitHub Actions", and their environment must allow the tags v*.
   site:
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     permissions:
       contents: read
       pages: read
@@ -47,7 +47,7 @@ jobs:
           - { architecture: aarch64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@v4
@@ -70,7 +70,7 @@ jobs:
       # cosign signs with the identity of this workflow, so the repository needs no key.
       id-token: write
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     env:
       GH_TOKEN: ${{ github.token }}

@@ -410,8 +410,7 @@ impl Journal {
         let table = self.shared.table.read();
         let more = |live: u64| (live > 0).then(|| live + 1);
         table.find(position.0).is_some_and(|segment| {
-            let is_shared =
-                segment.counts.live.fetch_update(Ordering::AcqRel, Ordering::Acquire, more).is_ok();
+            let is_shared = segment.counts.live.try_update(Ordering::AcqRel, Ordering::Acquire, more).is_ok();
             segment.counts.measured.fetch_add(is_shared.into(), Ordering::Relaxed);
             is_shared
         })
@@ -428,7 +427,7 @@ impl Journal {
         let counts = &segment.counts;
         counts.released_at.fetch_max(self.shared.next.load(Ordering::Acquire), Ordering::AcqRel);
         let fewer = |live: u64| live.checked_sub(records);
-        let before = counts.live.fetch_update(Ordering::AcqRel, Ordering::Acquire, fewer);
+        let before = counts.live.try_update(Ordering::AcqRel, Ordering::Acquire, fewer);
         let last = before == Ok(records) && segment.state == State::Sealed;
         drop(table);
         if last {

@@ -34,7 +34,7 @@ impl Version {
 #[derive(Debug)]
 pub(crate) struct Head<'a> {
     pub(crate) command: &'a str,
-    pub(crate) headers: SmallVec<[(Cow<'a, str>, Cow<'a, str>); 8]>,
+    pub(crate) headers: SmallVec<(Cow<'a, str>, Cow<'a, str>), 8>,
     /// The number of bytes in front of the body.
     pub(crate) length: usize,
 }

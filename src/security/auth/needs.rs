@@ -50,7 +50,7 @@ impl Right {
     /// This right on an exchange, with a routing key or a binding key.
     #[must_use]
     pub fn topic<'a>(self, exchange: &'a str, key: &'a str) -> Need<'a> {
-        Need { key: Some(key).filter(|_| !exchange.is_empty()), ..self.exchange(exchange) }
+        Need { key: (!exchange.is_empty()).then_some(key), ..self.exchange(exchange) }
     }
 }
 

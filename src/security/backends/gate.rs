@@ -32,7 +32,7 @@ impl Gate {
     ) -> Result<T, Outage> {
         if self
             .requests
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |count| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |count| {
                 (count < MAX_REQUESTS).then_some(count + 1)
             })
             .is_err()

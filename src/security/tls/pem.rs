@@ -1,6 +1,7 @@
 //! Loads certificates, private keys and CA certificates from PEM files.
 
 use crate::{TlsError, provider};
+use pkcs8::{PrivateKeyInfoRef, SubjectPublicKeyInfoRef};
 use rustls::RootCertStore;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -8,7 +9,6 @@ use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use sec1::EcPrivateKey;
 use sec1::der::{Decode, Encode};
-use sec1::pkcs8::{PrivateKeyInfo, SubjectPublicKeyInfoRef};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -144,7 +144,9 @@ fn with_public_point(
     certificate: &CertificateDer<'_>,
 ) -> Option<PrivateKeyDer<'static>> {
     let sec1 = match key {
-        PrivateKeyDer::Pkcs8(key) => PrivateKeyInfo::from_der(key.secret_pkcs8_der()).ok()?.private_key,
+        PrivateKeyDer::Pkcs8(key) => {
+            PrivateKeyInfoRef::from_der(key.secret_pkcs8_der()).ok()?.private_key.as_bytes()
+        }
         other => other.secret_der(),
     };
     let key = EcPrivateKey::from_der(sec1).ok().filter(|key| key.public_key.is_none())?;

@@ -19,16 +19,16 @@ use versions::{
 };
 
 const PYTHON: Need = Need {
-    name: "Python 3.10 or newer with venv",
-    packages: &["python3", "python3-venv"],
+    name: "Python 3.15 or newer with venv",
+    packages: &[],
     is_there: || {
-        works("python3", &["-c", "import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 10))"])
+        works("python3", &["-c", "import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 15))"])
     },
 };
 /// pip compiles Proton, and leaves out TLS without an error if it does not find OpenSSL.
 const PROTON_BUILD: Need = Need {
     name: "a C compiler, pkg-config, and the headers of Python and OpenSSL",
-    packages: &["gcc", "pkg-config", "python3-dev", "libssl-dev"],
+    packages: &["gcc", "pkg-config", "libssl-dev"],
     is_there: || {
         works("cc", &["--version"])
             && works("pkg-config", &["--exists", "openssl"])
@@ -55,26 +55,20 @@ const PYTHON_2: Need = Need {
     is_there: || works(python_2(), &["-m", "pip", "--version"]),
 };
 const JAVA: Need = Need {
-    name: "Java 11 or newer with Maven",
-    packages: &["default-jdk-headless", "maven"],
+    name: "Java 25 or newer with Maven 3.10",
+    packages: &[],
     // `--source` is what runs a program from its source.
     is_there: || {
-        works("java", &["--source", "11", "--version"])
+        works("java", &["--source", "25", "--version"])
             && works("javac", &["--version"])
             && works("mvn", &["--version"])
     },
 };
-/// What Spring's archives are compiled for.
-const JAVA_17: Need = Need {
-    name: "Java 17 or newer",
-    packages: &["default-jdk-headless"],
-    is_there: || works("java", &["--source", "17", "--version"]),
-};
 const NODE: Need = Need {
-    name: "Node.js 18 or newer with npm",
-    packages: &["nodejs", "npm"],
+    name: "Node.js 26 or newer with npm",
+    packages: &[],
     is_there: || {
-        works("node", &["-e", "process.exit(parseInt(process.versions.node) < 18 ? 1 : 0)"])
+        works("node", &["-e", "process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)"])
             && works("npm", &["-v"])
     },
 };
@@ -259,10 +253,7 @@ impl Tool {
             Tool::Jms => JMS_CLIENTS.iter().try_for_each(|version| {
                 installer.archives("jms", version, "tests/protocols/amqp_0_10/jms/pom.xml")
             }),
-            Tool::Spring => {
-                need(&JAVA_17, logs)?;
-                installer.archives("spring", SPRING, "tests/clients/libraries/spring/pom.xml")
-            }
+            Tool::Spring => installer.archives("spring", SPRING, "tests/clients/libraries/spring/pom.xml"),
             Tool::Node => installer.node_modules(&clients.join("javascript")),
             Tool::Go => installer.go_module(&clients.join("go")),
             Tool::Proton => installer.proton(),
@@ -275,9 +266,7 @@ impl Tool {
                 installer.virtualenv("api-tools", "tests/operations/management/api_tools/requirements.txt")
             }
             Tool::OpenLdap => machine::with_apt(|| installer.script("openldap", "")),
-            Tool::Keycloak => need(&JAVA, logs)
-                .and_then(|()| need(&JAVA_17, logs))
-                .and_then(|()| installer.script("keycloak", KEYCLOAK)),
+            Tool::Keycloak => need(&JAVA, logs).and_then(|()| installer.script("keycloak", KEYCLOAK)),
             Tool::Runc => need(&RUNC, logs),
             Tool::StompClients => installer.clients("stomp-clients"),
             Tool::MqttClients => installer.clients("mqtt-clients").and_then(|()| {
@@ -433,7 +422,7 @@ impl Installer<'_> {
 
     /// Runs a script that installs client libraries for Python, JavaScript and Java.
     fn clients(&self, name: &str) -> Result<(), MachineError> {
-        [&PYTHON, &NODE, &JAVA_17].into_iter().try_for_each(|tool| need(tool, self.logs))?;
+        [&PYTHON, &NODE, &JAVA].into_iter().try_for_each(|tool| need(tool, self.logs))?;
         self.script(name, "")
     }
 
@@ -494,7 +483,6 @@ impl Installer<'_> {
     }
 
     fn amqp_1_0_clients(&self) -> Result<(), MachineError> {
-        need(&JAVA_17, self.logs)?;
         self.archives("amqp-1-0-java", QPID_JMS, &format!("{AMQP_1_0}/java/pom.xml"))?;
         self.node_modules(&self.root.join(AMQP_1_0).join("javascript"))?;
         self.go_module(&self.root.join(AMQP_1_0).join("go"))
@@ -502,7 +490,6 @@ impl Installer<'_> {
 
     fn quarkus(&self) -> Result<(), MachineError> {
         need(&JAVA, self.logs)?;
-        need(&JAVA_17, self.logs)?;
         self.run(
             Command::new("mvn")
                 .args(["--quiet", "--batch-mode", "-Dquarkus.analytics.disabled=true", "package"])

@@ -137,7 +137,7 @@ pub fn parse(file: Option<&Arc<str>>, text: &str) -> Result<Node, Problem> {
     options.duplicate_keys = DuplicateKeyPolicy::Error;
     options.merge_keys = MergeKeyPolicy::Error;
     options.strict_booleans = true;
-    options.underscored_numbers_as_strings = true;
+    options.allow_numeric_underscores = false;
     options.leading_zero_numbers_as_strings = true;
     options.with_snippet = false;
     match serde_yaml::from_str_with_options::<Spanned<Raw>>(text, options) {

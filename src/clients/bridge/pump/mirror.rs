@@ -150,7 +150,7 @@ impl Mirror {
 
     /// In AMQP 0-10, the arguments are not part of a binding's identity.
     fn id_of(&self, Binding { exchange, key, arguments }: &Binding) -> String {
-        let arguments = Some(arguments).filter(|_| self.source.protocol != Origin::Amqp010);
+        let arguments = (self.source.protocol != Origin::Amqp010).then_some(arguments);
         crate::digest(&serde_json::to_vec(&(exchange, key, arguments)).unwrap_or_default())
     }
 

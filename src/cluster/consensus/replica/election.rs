@@ -1,5 +1,6 @@
 //! The timers of a replica: heartbeats while it leads, and campaigns while its group has no leader.
 
+use std::iter::{repeat, repeat_n};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ pub const ELECTION_TIME: Duration = Duration::from_millis(300);
 /// The time between the campaigns of two voters.
 const STAGGER: Duration = Duration::from_millis(50);
 /// After this many rounds, the group probably has no majority, and further rounds are `SLOW_PAUSE` apart.
-const FAST_ROUNDS: u32 = 10;
+const FAST_ROUNDS: usize = 10;
 const SLOW_PAUSE: Duration = Duration::from_secs(1);
 
 pub async fn send_heartbeats(instance: Arc<Instance>) {
@@ -88,7 +89,7 @@ async fn campaign_in_turn(instance: &Instance) {
         // The engine's preferred founder gets the first chance. The metrics show term 0 until openraft's task has run.
         runtime.sleep(SILENCE_LIMIT).await;
     }
-    for round in 0.. {
+    for pause in repeat_n(Duration::ZERO, FAST_ROUNDS).chain(repeat(SLOW_PAUSE)) {
         // A request that was still in flight renews the lost leader's lease, so every round ends the lease again.
         give_up_leader(instance, term, lost).await;
         let election_until = local.state.lock().election_until;
@@ -99,7 +100,6 @@ async fn campaign_in_turn(instance: &Instance) {
             give_up_leader(instance, term, lost).await;
         }
         campaign(instance).await;
-        let pause = if round < FAST_ROUNDS { Duration::ZERO } else { SLOW_PAUSE };
         runtime.sleep(pause + STAGGER * (count - earlier).max(1) as u32).await;
     }
 }

@@ -232,7 +232,7 @@ impl<'a> Alarms<'a> {
         let before = Some(Time(stored.load(Ordering::Relaxed))).filter(|at| at.0 != 0);
         let is_raised = self.runtime.pressure().memory();
         let at = match before {
-            Some(at) if at <= now && is_raised => Some(at).filter(|_| !process.has_recovered()),
+            Some(at) if at <= now && is_raised => (!process.has_recovered()).then_some(at),
             _ if process.level() < MemoryLevel::High => None,
             _ => before.or(Some(now.after_milliseconds(PAUSE_BEFORE_ALARM))),
         };

@@ -209,9 +209,8 @@ impl Store {
 
     /// Brings the next checkpoint forward, because this many delayed entries have left memory.
     pub(super) fn note_run(&self, entries: usize) {
-        let earlier = |due: u64| Some(due.saturating_sub(entries as u64 * DELAYED_ENTRY_BYTES));
-        // The closure always returns a value, so this cannot fail.
-        let _ = self.checkpoints.due_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, earlier);
+        let earlier = |due: u64| due.saturating_sub(entries as u64 * DELAYED_ENTRY_BYTES);
+        self.checkpoints.due_at.update(Ordering::Relaxed, Ordering::Relaxed, earlier);
     }
 
     /// Release pages and messages' records after the next checkpoint. The present one names them, so a start

@@ -33,7 +33,7 @@ pub(crate) struct Usage {
 impl Usage {
     /// Counts a connection, unless there are `limit` already.
     pub(crate) fn add_connection(&self, limit: u64) -> bool {
-        self.connections.fetch_update(Relaxed, Relaxed, |open| (open < limit).then_some(open + 1)).is_ok()
+        self.connections.try_update(Relaxed, Relaxed, |open| (open < limit).then_some(open + 1)).is_ok()
     }
 
     pub(crate) fn remove_connection(&self) {
@@ -74,9 +74,7 @@ impl Usage {
     #[inline]
     pub(crate) fn add_publishes(&self, messages: u64, rate: u64, now: Time) -> Time {
         let later = |until: u64| until.max(now.0.saturating_sub(SECOND)) + messages * SECOND / rate.max(1);
-        let (Ok(before) | Err(before)) =
-            self.sent_until.fetch_update(Relaxed, Relaxed, |until| Some(later(until)));
-        Time(later(before))
+        Time(later(self.sent_until.update(Relaxed, Relaxed, later)))
     }
 
     /// Whether past publishes still count against the rate.

@@ -38,7 +38,7 @@ impl BufferedPublishes {
         let (memory, limit) = (memory_for(bytes), settings.transaction_memory);
         if !self.is_refused {
             let admit = |all: u64| Some(if all + memory > limit { all - self.memory } else { all + memory });
-            let before = runtime.memory().admitted_transactions().fetch_update(
+            let before = runtime.memory().admitted_transactions().try_update(
                 Ordering::Relaxed,
                 Ordering::Relaxed,
                 admit,

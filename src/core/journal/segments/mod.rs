@@ -255,7 +255,7 @@ impl SegmentTable {
         if let Some(segment) = self.find(position) {
             let pinned = &segment.counts.pinned;
             // Never go below zero: it is worse to recycle a segment too early than to keep it.
-            let _ = pinned.fetch_update(Ordering::AcqRel, Ordering::Acquire, |count| count.checked_sub(1));
+            let _ = pinned.try_update(Ordering::AcqRel, Ordering::Acquire, |count| count.checked_sub(1));
         }
     }
 }

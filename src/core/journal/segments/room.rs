@@ -77,8 +77,7 @@ impl Claim {
         let fitting = |claimed: u64| {
             claimed.checked_add(bytes).filter(|total| *total <= limit && claimed < begins_before)
         };
-        let fits =
-            self.shared.room.claimed.fetch_update(Ordering::AcqRel, Ordering::Acquire, fitting).is_ok();
+        let fits = self.shared.room.claimed.try_update(Ordering::AcqRel, Ordering::Acquire, fitting).is_ok();
         self.bytes += if fits { bytes } else { 0 };
         fits
     }

@@ -53,7 +53,7 @@ fn from_digits(text: &str) -> Result<Box<[u8]>, NoXid> {
     if !digits.len().is_multiple_of(2) {
         return Err(NoXid);
     }
-    Ok(digits.chunks_exact(2).map(|pair| (pair[0] << 4 | pair[1]) as u8).collect())
+    Ok(digits.as_chunks().0.iter().map(|[high, low]| (high << 4 | low) as u8).collect())
 }
 
 #[cfg(test)]

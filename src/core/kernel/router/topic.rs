@@ -143,7 +143,7 @@ fn remove_below<'w>(child: &mut Option<Arc<Node>>, words: impl Iterator<Item = &
 }
 
 /// Usual keys reach few nodes, and need no allocation.
-type Nodes<'t> = SmallVec<[&'t Node; 8]>;
+type Nodes<'t> = SmallVec<&'t Node, 8>;
 
 /// The nodes that the words so far can have reached, each once.
 #[derive(Default)]

@@ -38,7 +38,7 @@ impl<'a> SequenceSet<'a> {
 
     /// The first and last number of each range, in their encoded order.
     pub fn ranges(self) -> impl Iterator<Item = (u32, u32)> + 'a {
-        self.0.chunks_exact(RANGE).map(|range| {
+        self.0.as_chunks::<RANGE>().0.iter().map(|range| {
             let number = |at: usize| {
                 range[at..].first_chunk().map_or(0, |number: &[u8; 4]| u32::from_be_bytes(*number))
             };

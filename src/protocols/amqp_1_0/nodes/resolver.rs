@@ -159,7 +159,7 @@ impl Resolver {
 
     async fn belongs_to(&self, queue: &str, topic: &str, binding: &Binding) -> Result<bool, Refusal> {
         // If the topic is a whole exchange, a binding with any key will do.
-        let key = Some(&*binding.key).filter(|_| binding.source != topic);
+        let key = (binding.source != topic).then_some(&*binding.key);
         let names_topic = |it: &Argument| it.name == CREATED_FOR_TOPIC && it.value.as_text() == Some(topic);
         Ok(self.is_bound(&binding.source, queue, key).await?
             || self.is_bound(TOPICS, queue, Some(topic)).await?

@@ -123,7 +123,7 @@ impl Transaction {
         let is_one_entry = branch.is_none()
             && self.places.is_empty()
             && shares.keys().eq([&Some(Place::Group(self.decider))]);
-        let decider = Some(self.decider).filter(|_| !is_one_entry);
+        let decider = (!is_one_entry).then_some(self.decider);
         for (place, share) in shares.into_iter().filter_map(|(place, share)| Some((place?, share))) {
             self.send_part(&node.cluster, place, (connection.id(), session), share, decider);
         }

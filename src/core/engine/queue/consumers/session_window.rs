@@ -23,7 +23,7 @@ impl SessionWindow {
 
     fn take(&self) -> bool {
         let taken =
-            self.free.fetch_update(Ordering::AcqRel, Ordering::Acquire, |free| (free > 0).then(|| free - 1));
+            self.free.try_update(Ordering::AcqRel, Ordering::Acquire, |free| (free > 0).then(|| free - 1));
         taken.is_ok()
     }
 

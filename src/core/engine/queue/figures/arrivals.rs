@@ -23,8 +23,10 @@ pub(crate) struct Arrivals(Box<[Mark]>);
 impl Arrivals {
     /// Reads the result of [`Arrivals::summary`].
     pub(crate) fn from_summary(numbers: &[u64]) -> Arrivals {
-        let pairs = numbers.chunks_exact(2).take(MAX_MARKS);
-        Arrivals(pairs.map(|pair| Mark { next: Sequence(pair[0]), seconds: pair[1] as u32 }).collect())
+        let pairs = numbers.as_chunks().0.iter().take(MAX_MARKS);
+        Arrivals(
+            pairs.map(|&[next, seconds]| Mark { next: Sequence(next), seconds: seconds as u32 }).collect(),
+        )
     }
 
     /// The sequences and times of a few marks, including the one with the time `current`.

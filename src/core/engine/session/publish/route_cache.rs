@@ -168,10 +168,9 @@ fn hash_names(exchange: &str, key: &str) -> u32 {
 /// Multiply and rotate over eight bytes at a time: enough to spread keys over a table.
 fn hash_bytes(seed: u64, bytes: &[u8]) -> u64 {
     let step = |hash: u64, word: u64| (hash.rotate_left(5) ^ word).wrapping_mul(0x517C_C1B7_2722_0A95);
-    let mut chunks = bytes.chunks_exact(8);
     let mut hash = step(seed, bytes.len() as u64);
-    for chunk in &mut chunks {
-        hash = step(hash, u64::from_le_bytes(chunk.try_into().unwrap_or_default()));
+    for chunk in bytes.as_chunks().0 {
+        hash = step(hash, u64::from_le_bytes(*chunk));
     }
     let short = || bytes.iter().fold(0, |word, byte| word << 8 | u64::from(*byte));
     step(hash, bytes.last_chunk().map_or_else(short, |tail| u64::from_le_bytes(*tail)))

@@ -41,10 +41,7 @@ impl Header {
     pub(super) fn encode(self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         let numbers = [self.epoch, self.number, self.metadata_version, self.retain_from];
-        bytes
-            .chunks_exact_mut(8)
-            .zip(numbers)
-            .for_each(|(out, number)| out.copy_from_slice(&number.to_le_bytes()));
+        bytes.copy_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
         bytes
     }
 

@@ -354,7 +354,9 @@ impl GroupLog {
                 }
                 rest = [&data[..HEADER_BYTES], sections.tail].concat();
                 let pieces = rest.len() / PIECE_BYTES;
-                rest.chunks_exact(PIECE_BYTES)
+                rest.as_chunks::<PIECE_BYTES>()
+                    .0
+                    .iter()
                     .for_each(|piece| _ = self.put(kind::PIECE, &[Part::Slice(piece)]));
                 rest.drain(..pieces * PIECE_BYTES);
                 EntryRecord::Data { id, messages: stored.positions.len(), pieces }

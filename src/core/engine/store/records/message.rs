@@ -224,7 +224,7 @@ impl<'a> StoredMessage<'a> {
             length => Some(decode(fields.take(length)?).ok()?),
         };
         let parts = fields.take((front.parts as usize).checked_mul(8)?)?;
-        let parts = parts.chunks_exact(8).filter_map(|part| Fields(part).long()).collect();
+        let parts = parts.as_chunks::<8>().0.iter().filter_map(|part| Fields(part).long()).collect();
         let shared = if flags & SHARED == 0 { None } else { Some(fields.long()?) };
         Some(StoredMessage {
             sequence: front.sequence,

@@ -125,8 +125,7 @@ impl PriorityLevel {
     /// The next living entry behind `place`.
     pub(crate) fn next_live(&self, place: Place) -> Option<Place> {
         let mut index = place.index + 1;
-        for block in place.block..self.blocks.len() {
-            let entries = &self.blocks[block].entries;
+        for (block, Block { entries, .. }) in self.blocks.iter().enumerate().skip(place.block) {
             while let Some(entry) = entries.get(index) {
                 if entry.is_live() {
                     return Some(Place { block, index });

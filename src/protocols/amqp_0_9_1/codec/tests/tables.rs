@@ -210,7 +210,7 @@ fn nested(levels: usize, type_octet: u8) -> Vec<u8> {
 #[test]
 fn nesting_is_bounded() {
     let too_deep = DecodeError::TooDeep { maximum: DEPTH_MAX };
-    for type_octet in [b'F', b'A'] {
+    for type_octet in *b"FA" {
         assert!(Table::validate(&nested(DEPTH_MAX - 1, type_octet)).is_ok());
         for levels in [DEPTH_MAX, DEPTH_MAX + 1, 10_000] {
             assert_eq!(Table::validate(&nested(levels, type_octet)), Err(too_deep), "{levels} levels");

@@ -245,7 +245,6 @@ fn to_owned(publish: &Publish<'_>, route: &Route, body: Bytes) -> OwnedPublish {
         confirm,
         due,
         independent,
-        source: _,
         ..
     } = *publish;
     let routing_key = route.key.as_deref().unwrap_or(publish.message.routing_key);
