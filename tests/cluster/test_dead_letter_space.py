@@ -144,7 +144,7 @@ def test_a_retry_loop_continues_at_a_full_disk(members, count, size):
 
 @pytest.mark.parametrize(("messages", "size"), [(30, 8 * MIB), (10_000, 8000)])
 def test_dead_letters_wait_for_a_leader_whose_disk_is_fuller_than_their_source(members, messages, size):
-    nodes = start(*map(on_small_volume, members.planned(3), [1024, 1024, 512]))
+    nodes = start(*map(on_small_volume, members.planned(3), [1024, 1024, 512], strict=True))
     until(lambda: are_current(together(*nodes)), "the groups are founded")
     channel, small = nodes[0].channel(), nodes[2]
     queues = declare_subscribers(small.channel(), 4, arguments={"x-queue-type": "quorum"})

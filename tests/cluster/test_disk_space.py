@@ -205,7 +205,7 @@ def test_a_cluster_refuses_a_message_whose_copies_in_several_groups_do_not_fit(m
 
 
 def test_a_follower_refuses_entries_that_its_disk_has_no_room_for(members):
-    nodes = list(map(on_small_volume, members.planned(3), [1024, 1024, 256]))
+    nodes = list(map(on_small_volume, members.planned(3), [1024, 1024, 256], strict=True))
     # As a leader, the node would refuse the publish.
     nodes[2].section["leads"] = False
     start(*nodes)

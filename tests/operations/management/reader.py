@@ -54,7 +54,7 @@ def check_pip_install(*packages):
 CHECKED = {
     "cargo install --locked --path src/broker": check_cargo_install,
     "cargo xtask test": check_cargo_xtask_test,
-    "python3 -m pip install pika==1.4.4": lambda: check_pip_install("pika==1.4.4"),
+    "python3 -m pip install pika==1.5.2": lambda: check_pip_install("pika==1.5.2"),
     "python3 -m pip install paho-mqtt stomp.py": lambda: check_pip_install("paho-mqtt", "stomp.py"),
 }
 

@@ -4,5 +4,5 @@
 set -euo pipefail
 "$(dirname "$0")/helm.sh" "$1"
 go mod init fairlead.test/gitops
-go get sigs.k8s.io/cli-utils/pkg/kstatus/status@v0.37.2 github.com/yuin/gopher-lua@v1.1.1
+go get sigs.k8s.io/cli-utils/pkg/kstatus/status@v0.37.2 github.com/yuin/gopher-lua@v1.1.2
 go build sigs.k8s.io/cli-utils/pkg/kstatus/status github.com/yuin/gopher-lua

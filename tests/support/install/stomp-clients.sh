@@ -4,7 +4,7 @@
 set -euo pipefail
 
 python3 -m pip install --quiet --target python stomp.py==9.0.0
-npm install --prefix "$PWD" --no-audit --no-fund --no-package-lock @stomp/stompjs@7.5.0 ws@8.18.3
+npm install --prefix "$PWD" --no-audit --no-fund --no-package-lock @stomp/stompjs@7.5.0 ws@8.23.4
 
 dependency() {
     echo "<dependency><groupId>$1</groupId><artifactId>$2</artifactId><version>$3</version></dependency>"
@@ -18,12 +18,12 @@ cat > pom.xml <<END
   <version>1</version>
   <packaging>pom</packaging>
   <dependencies>
-    $(dependency org.springframework spring-websocket 7.1.0)
-    $(dependency org.springframework spring-messaging 7.1.0)
-    $(dependency org.springframework spring-webmvc 7.1.0)
-    $(dependency io.projectreactor.netty reactor-netty-http 1.3.0)
-    $(dependency org.apache.tomcat.embed tomcat-embed-websocket 11.0.14)
+    $(dependency org.springframework spring-websocket 7.1.1)
+    $(dependency org.springframework spring-messaging 7.1.1)
+    $(dependency org.springframework spring-webmvc 7.1.1)
+    $(dependency io.projectreactor.netty reactor-netty-http 1.4.1)
+    $(dependency org.apache.tomcat.embed tomcat-embed-websocket 11.0.30)
   </dependencies>
 </project>
 END
-mvn --quiet --batch-mode org.apache.maven.plugins:maven-dependency-plugin:3.7.1:copy-dependencies -DoutputDirectory=java
+mvn --quiet --batch-mode org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -DoutputDirectory=java

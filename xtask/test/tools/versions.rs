@@ -1,17 +1,17 @@
 //! The pinned versions of the programs and earlier releases that tests use.
 
 /// The version of axe-core, which checks the accessibility of the console.
-pub(super) const AXE: &str = "4.14.1";
+pub(super) const AXE: &str = "4.14.2";
 pub(super) const KEYCLOAK: &str = "26.4.7";
-pub(super) const OIDC_PROVIDER: &str = "8.8.1";
+pub(super) const OIDC_PROVIDER: &str = "9.17.0";
 /// The version of Testcontainers for Java.
 pub(super) const TESTCONTAINERS: &str = "2.0.5";
 /// The version of Spring AMQP.
-pub(super) const SPRING: &str = "4.2.0";
+pub(super) const SPRING: &str = "4.2.1";
 /// Apache Qpid's JMS client: the last one over AMQP 0-10, and that of MRG-M 2.
 pub(super) const JMS_CLIENTS: [&str; 2] = ["6.4.0", "0.18"];
 /// The version of Qpid JMS, the JMS client for AMQP 1.0.
-pub(super) const QPID_JMS: &str = "2.10.0";
+pub(super) const QPID_JMS: &str = "2.11.0";
 /// The RabbitMQ versions of the differential test.
 pub(super) const RABBITMQ: [&str; 2] = ["3.13.7", "4.2.5"];
 /// The version of `rabbitmqadmin` in Rust.

@@ -24,7 +24,7 @@ function fileName({ properties: { message_id, content_type = '', content_encodin
 /** @param {Named} queue @param {Api.Message} message */
 export async function downloadBody(queue, message) {
   const parts = [new Blob([bodyOf(message).data.slice()])];
-  for (let offset = parts[0].size; offset < message.payload_bytes; ) {
+  for (let offset = parts[0].size; offset < message.payload_bytes;) {
     announce(`Downloading: ${bytes(offset)} of ${bytes(message.payload_bytes)}`);
     const part = await (
       await respond(post(`${queueUrl(queue)}/body`, { id: message.id, offset, delayed: !!message.due_at }))

@@ -100,7 +100,7 @@ export async function openTransfer(operation, queues, filters, changed, title) {
     const reasons = new Set();
     for (const part of parts) {
       // A request is never aborted, because its count would be lost.
-      for (let /** @type {string | null | undefined} */ after; after !== null && !stop.aborted; ) {
+      for (let /** @type {string | null | undefined} */ after; after !== null && !stop.aborted;) {
         if (part.taken >= part.count()) break;
         /** @type {Api.Moved} */
         const result = await send(request(part, { paged: true, after }));
