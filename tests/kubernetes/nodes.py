@@ -43,7 +43,8 @@ def load_binary(binary, name, image, directory):
     """Loads an image that has a dynamically linked binary, with its libraries, in place of the program `name`."""
     root = directory / name
     for library in re.findall(r"(/\S+) \(0x", run("ldd", binary)):
-        target = root / "image" / library.lstrip("/")
+        # An image has no cache for the loader, which searches /lib on Debian.
+        target = root / "image" / (library.lstrip("/") if "/ld-" in library else "lib/" + library.rpartition("/")[2])
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(library, target)
     for empty in ("image/usr/bin", "image/var/lib", "data"):

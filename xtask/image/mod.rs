@@ -250,8 +250,10 @@ impl Program {
         // The libraries of a dynamically linked binary must not remain in the next image.
         let _absent = fs::remove_dir_all(&image);
         machine::copy(compiled, &binary)?;
-        for library in shared_libraries(&binary) {
-            machine::copy(Path::new(&library), &image.join(&library[1..]))?;
+        for (library, place) in
+            shared_libraries(&says("ldd", &[&binary.to_string_lossy()]).unwrap_or_default())
+        {
+            machine::copy(Path::new(library), &image.join(place))?;
         }
         for text in ["LICENSE", "NOTICE"] {
             machine::copy(&root.join(text), &image.join("usr/share/doc").join(self.name).join(text))?;
@@ -272,14 +274,28 @@ impl Program {
     }
 }
 
-/// The absolute paths of the libraries and the loader that a binary needs. A static binary needs none.
-fn shared_libraries(binary: &Path) -> Vec<String> {
-    let report = says("ldd", &[&binary.to_string_lossy()]).unwrap_or_default();
-    report.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned).collect()
+/// The libraries and the loader in a report of `ldd`, each with its place in an image. A static binary needs none.
+///
+/// An image has no cache for the loader, which therefore finds libraries only in the directory of the C library.
+fn shared_libraries(report: &str) -> Vec<(&str, String)> {
+    let files = || report.split_whitespace().filter(|word| word.starts_with('/'));
+    let directory = files().find_map(|file| file.strip_suffix("libc.so.6")).unwrap_or("/");
+    let place = |file: &str| match file.rsplit_once('/') {
+        Some((_, name)) if !name.starts_with("ld-") => format!("{}{name}", &directory[1..]),
+        _ => file[1..].to_owned(),
+    };
+    files().map(|file| (file, place(file))).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn the_library_of_another_compiler_goes_beside_the_c_library() {
+        let report = "libgcc_s.so.1 => /opt/lib/libgcc_s.so.1 (0x1)\nlibc.so.6 => /lib/c/libc.so.6 (0x2)\n/lib64/ld-a.so (0x3)";
+        let places: Vec<_> = super::shared_libraries(report).into_iter().map(|(_, place)| place).collect();
+        assert_eq!(places, ["lib/c/libgcc_s.so.1", "lib/c/libc.so.6", "lib64/ld-a.so"]);
+    }
+
     #[test]
     fn an_old_glibc_is_refused() {
         assert_eq!(
