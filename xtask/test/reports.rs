@@ -19,7 +19,7 @@ pub fn cargo(text: &str) -> Outcome {
     let mut binary = "";
     for line in text.lines() {
         if let Some(running) = line.trim_start().strip_prefix("Running ") {
-            // `unittests lib.rs (target/debug/deps/NAME-HASH)`
+            // `unittests lib.rs (DIRECTORY/NAME-HASH)`
             binary = running.rsplit(['/', '-']).nth(1).unwrap_or(running);
         } else if line.starts_with("test result:") {
             outcome
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn times_are_read() {
-        let text = "  Running unittests lib.rs (target/debug/deps/fairlead_sim-0a1b)\ntest result: ok. 1 passed; finished in 2.50s\n";
+        let text = "  Running unittests lib.rs (target/debug/build/fairlead-sim/0a1b/out/fairlead_sim-0a1b)\ntest result: ok. 1 passed; finished in 2.50s\n";
         assert_eq!(cargo(text).times, [(2.5, "fairlead_sim".to_owned())]);
         assert_eq!(
             pytest("1.25s setup    a.py::b[c d]\n").times,

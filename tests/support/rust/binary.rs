@@ -14,11 +14,20 @@ pub fn path() -> Result<PathBuf, String> {
     PATH.get_or_init(|| env::var_os("FAIRLEAD_BIN").map_or_else(build, |path| Ok(path.into()))).clone()
 }
 
+/// The directory `<target>/<profile>` in which this test or example was built.
+///
+/// # Errors
+/// The program has been moved out of it.
+pub fn profile_folder() -> Result<PathBuf, String> {
+    let this_test = env::current_exe().map_err(|error| format!("no path of this test: {error}"))?;
+    // The layout below that directory is internal to Cargo.
+    let folder = this_test.ancestors().find(|folder| folder.join("examples").is_dir());
+    Ok(folder.ok_or("this test lies in no target folder")?.to_owned())
+}
+
 /// Builds the broker in the profile and target folder that this test was built in.
 fn build() -> Result<PathBuf, String> {
-    let this_test = env::current_exe().map_err(|error| format!("no path of this test: {error}"))?;
-    // <target>/<profile>/deps/<test>, or <target>/<profile>/examples/<example>
-    let profile_folder = this_test.ancestors().nth(2).ok_or("this test lies in no target folder")?;
+    let profile_folder = profile_folder()?;
     let target_folder = profile_folder.parent().ok_or("this test lies in no target folder")?;
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")));

@@ -6,7 +6,7 @@ mod memory;
 
 use std::time::{Duration, Instant};
 
-pub use binary::path as binary;
+pub use binary::{path as binary, profile_folder};
 pub use broker::{Broker, StartError};
 pub use memory::MEMORY_LIMIT;
 
