@@ -127,7 +127,8 @@ class Node:
 
     def connect(self, **overrides):
         """A pika connection; it is closed, or given up, when the broker ends."""
-        parameters = pika.ConnectionParameters("127.0.0.1", self.port, **{"heartbeat": 0, **overrides})
+        defaults = {"heartbeat": 0, "max_inbound_message_body_size": pika.ConnectionParameters.MAX_INBOUND_MESSAGE_BODY_SIZE_LIMIT}
+        parameters = pika.ConnectionParameters("127.0.0.1", self.port, **defaults | overrides)
         connection = pika.BlockingConnection(parameters)
         self.connections.append(connection)
         return connection

@@ -7,7 +7,7 @@ import pika
 import pytest
 
 from support.raw import check_close
-from support.waiting import pump_until, until
+from support.waiting import pump, pump_until, until
 
 Message = namedtuple("Message", "method properties body")
 
@@ -104,7 +104,7 @@ class Inbox:
         """The bodies after two round trips to the queue: a delivery that was due has come with the second at the latest."""
         depth(self.channel, self.queue)
         depth(self.channel, self.queue)
-        self.channel.connection.process_data_events(time_limit=0)
+        pump(self.channel.connection)
         return self.bodies
 
 

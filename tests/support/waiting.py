@@ -2,7 +2,10 @@
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
+
+from pika.exceptions import ChannelClosedByBroker
 
 # The limit of one wait, in seconds. It only ends tests that have failed, so it is far longer than a busy machine needs.
 TIMEOUT = 60.0
@@ -28,9 +31,16 @@ def until(
     return found
 
 
+def pump(connection: Any, seconds: float = 0) -> None:
+    """Serves the callbacks of a pika BlockingConnection. A closed channel fails only its own next call."""
+    # pika raises every channel.close of the connection here, even one that a call has already raised.
+    with suppress(ChannelClosedByBroker):
+        connection.process_data_events(seconds)
+
+
 def pump_until(connection: Any, condition: Callable[[], Any], what: str = "the condition") -> Any:
     """`until`, serving the callbacks of a pika BlockingConnection between attempts."""
-    return until(condition, what, pause=0.02, idle=connection.process_data_events)
+    return until(condition, what, pause=0.02, idle=lambda seconds: pump(connection, seconds))
 
 
 def seconds_until(condition: Callable[[], Any], what: str = "the condition", deadline: float = TIMEOUT) -> float:

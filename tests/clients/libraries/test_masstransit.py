@@ -10,7 +10,7 @@ import time
 
 import pika
 import pytest
-from pika.compat import long
+from pika.data import LongLong
 
 from support.steps import get_one
 
@@ -40,7 +40,7 @@ def endpoint(channel, name, message=None, durable=True, arguments=None):
 def declare_topology(channel, arguments):
     """All, as each start of the applications does."""
     # The bus itself has a queue for answers, which goes a minute after it.
-    endpoint(channel, "shop_bus_x1", durable=False, arguments={"x-expires": long(60_000)})
+    endpoint(channel, "shop_bus_x1", durable=False, arguments={"x-expires": LongLong(60_000)})
     endpoint(channel, "ship-order", PLACED, arguments=arguments)
     endpoint(channel, "audit", EVENT, arguments=arguments)
     publisher(channel)
@@ -89,7 +89,7 @@ def test_delayed_redelivery(node):
     channel.basic_publish(PLACED, "", b"tea", PERSISTENT)
     for attempt in (1, 2):
         method, properties, body = get_one(channel, "ship-order", auto_ack=False)
-        properties.headers = (properties.headers or {}) | {"MT-Redelivery-Count": attempt, "x-delay": long(300)}
+        properties.headers = (properties.headers or {}) | {"MT-Redelivery-Count": attempt, "x-delay": LongLong(300)}
         sent = time.time()
         channel.basic_publish("ship-order_delay", "", body, properties)
         channel.basic_ack(method.delivery_tag)

@@ -8,7 +8,7 @@ import signal
 import time
 
 import pika
-from pika.compat import long
+from pika.data import LongLong
 
 from support.steps import get_one
 from support.streams import STREAM
@@ -27,7 +27,7 @@ def start_endpoint(channel, name):
     for number in range(LEVELS):
         here, below, higher_digits = level(number), level(number - 1), "*." * (LEVELS - 1 - number)
         channel.exchange_declare(here, "topic", durable=True)
-        channel.queue_declare(here, durable=True, arguments=safe | {"x-message-ttl": long(1000 << number), "x-dead-letter-exchange": below})
+        channel.queue_declare(here, durable=True, arguments=safe | {"x-message-ttl": LongLong(1000 << number), "x-dead-letter-exchange": below})
         channel.queue_bind(here, here, f"{higher_digits}1.#")
         channel.exchange_bind(below, here, f"{higher_digits}0.#")
     channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum"})

@@ -99,7 +99,6 @@ ROWS = {
         for kind, number in [(proton.byte, 7), (proton.ubyte, 7), (proton.short, -300), (proton.ushort, 60000), (proton.uint, 2**31), (ulong, 7)]
     },
     "large ulong": header(ulong(2**63), str(2**63), 2**63, senders=["1.0"]),
-    # pika sends no floating-point numbers, and rounds those that it receives.
     "double": header(2.0, 2, 2.0, senders=["1.0", "0-10"]),
     "float": header(proton.float32(2), 2, 2.0, senders=["1.0"]),
     "decimal": header(2.5, decimal.Decimal("2.5"), 2.5, senders=["0-9-1"]),

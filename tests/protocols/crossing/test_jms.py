@@ -50,8 +50,7 @@ def test_from_jms(today, jms, queue, kind):
     assert str(properties.timestamp) == sent["JMSTimestamp"][1]
     assert properties.user_id == "guest"
     assert method.routing_key == queue
-    # Floating point numbers come as such; pika makes whole ones of them.
-    expected = {name: int(value) if isinstance(value, float) else value for name, (value, _) in PROPERTIES.items()}
+    expected = {name: value for name, (value, _) in PROPERTIES.items()}
     assert {name: properties.headers[name] for name in PROPERTIES} == expected
 
 

@@ -44,7 +44,7 @@ TOLD_AS_PROPERTIES = {
 }
 SENT_AS_PROPERTIES = ["content encoding", "application id", "message id that is a text", "kind"]
 DAY = datetime.datetime(2023, 11, 14, 22, 13, 20, tzinfo=datetime.timezone.utc)
-# A header's value for pika, and for qpid.messaging. Of floating point numbers pika sends none, and reads whole ones.
+# A header's value for pika, and for qpid.messaging.
 HEADERS = {
     "nothing": (None, None),
     "true": (True, True),
@@ -206,7 +206,7 @@ def test_a_user_id_is_the_whole_name_of_its_user(make_node):
                         client.send("q", content=raw("x"), user_id=raw(user_id))
 
 
-@pytest.mark.parametrize(("frame_max", "size", "is_omitted"), [(4096, 6000, True), (4096, 3950, False), (131_072, 200_000, False)])
+@pytest.mark.parametrize(("frame_max", "size", "is_omitted"), [(8192, 10_000, True), (8192, 8046, False), (131_072, 200_000, False)])
 def test_a_header_is_omitted_only_if_it_exceeds_a_small_frame(node, messaging, queue, frame_max, size, is_omitted):
     trace = ["v" * (size // 4)] * 4
     messaging.send(queue, content=raw("x"), properties={"trace": trace, "kept": 1})

@@ -9,10 +9,16 @@ import pika
 from arguments import END, parse, parts, say, texts
 
 
+class Parameters(pika.ConnectionParameters):
+    """pika accepts bodies of 64 MiB by default, and no setting allows more than RabbitMQ's 512 MiB."""
+
+    DEFAULT_MAX_INBOUND_MESSAGE_BODY_SIZE = MAX_INBOUND_MESSAGE_BODY_SIZE_LIMIT = 1 << 32
+
+
 def connect():
     """A connection whose bodies may be long in coming."""
     host, port = os.environ["BROKER"].split(":")
-    return pika.BlockingConnection(pika.ConnectionParameters(host, int(port), heartbeat=0))
+    return pika.BlockingConnection(Parameters(host, int(port), heartbeat=0))
 
 
 def target(place):

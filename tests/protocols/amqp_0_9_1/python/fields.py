@@ -1,6 +1,6 @@
 """Field tables of AMQP 0-9-1 with every type spelled out.
 
-pika chooses a type for each Python value and reads floats as integers. These helpers write exactly the type that a
+pika chooses a type for each Python value. These helpers write exactly the type that a
 test names and read back (name, type, value), so that a broker which changes a type on the way is caught.
 """
 

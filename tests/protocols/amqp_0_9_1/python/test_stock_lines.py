@@ -12,7 +12,7 @@ LINES = "1 GOOG 616.47\n2 RHT 42.46\n3 VMW 78.25\n4 CSCO 23.29\n5 IBM 141.43\n"
 def run(address, *arguments):
     program = pathlib.Path(__file__).with_name("stock_lines.py")
     done = subprocess.run(
-        [sys.executable, program, *arguments],
+        [sys.executable, "-W", "ignore:BlockingConnection is deprecated", program, *arguments],
         env={"AMQP_URL": address.url},
         capture_output=True,
         text=True,
