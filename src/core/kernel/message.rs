@@ -380,6 +380,11 @@ pub trait HeadReader: Send + Sync {
             ..CommonProperties::default()
         }
     }
+    /// The exchange and routing key to which a consumer of another protocol must send its reply. It differs from
+    /// [`CommonProperties::reply_to`] if the property holds the address of a third protocol.
+    fn reply_route(&self, head: &[u8]) -> Option<(String, String)> {
+        self.common(head).reply_to
+    }
     /// A field for the filters of AMQP 1.0. A time is a number of milliseconds.
     fn field(&self, head: &[u8], field: Field<'_>) -> Option<Value> {
         match field {

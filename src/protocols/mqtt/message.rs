@@ -7,15 +7,17 @@ use crate::codec::primitives::Reader;
 use crate::codec::publish::Properties;
 use crate::fault::reason;
 use crate::owner::Position;
-use crate::topic::{put_topic, swapped};
+use crate::topic::swapped;
 use fairlead_amqp_0_9_1::codec::{Table, TableWriter, Value};
 use fairlead_amqp_0_9_1::spec::BasicProperties;
 use fairlead_amqp_0_9_1::translate::header_text;
 use fairlead_kernel::delay::{DELIVERY_DELAY, DELIVERY_TIME, EXCHANGE_DELAY};
 use fairlead_kernel::extensions::TRACE_HEADER;
+use fairlead_kernel::message::HeadReaders;
 use fairlead_kernel::properties::{LONG_CORRELATION_ID, MQTT_RETAIN as RETAIN, REPLY_TO_TOPIC};
 use fairlead_kernel::settings::deduplication::MOVED_FROM;
-use std::borrow::Cow;
+use fairlead_kernel::topology::TOPICS;
+use fairlead_kernel::{MessageView, Origin};
 use std::collections::BTreeSet;
 
 const OWN_PREFIX: &str = "x-mqtt-";
@@ -183,26 +185,29 @@ impl<'a> Head<'a> {
         Some(Position { series: u64::from_be_bytes(series), sequence: u64::from_be_bytes(sequence) })
     }
 
+    /// The routing key of the reply address of `message`, if that address is a topic. This head is the translation of
+    /// `message`, which omits a long address.
+    #[inline]
+    pub(crate) fn reply_key(&self, message: &MessageView<'_>, readers: &HeadReaders) -> Option<String> {
+        if message.origin == Origin::Amqp091 {
+            self.rest.as_ref()?.reply_to?;
+        }
+        let (exchange, key) = readers.of(message.origin).reply_route(message.head)?;
+        (exchange == TOPICS).then_some(key)
+    }
+
     /// Appends the properties for a subscriber with MQTT 5, without the expiry interval.
     #[inline]
-    pub(crate) fn put_properties(&self, out: &mut Vec<u8>) {
-        if let Some(head) = &self.rest {
-            put_properties(head, out);
+    pub(crate) fn put_properties(&self, reply_key: Option<&str>, out: &mut Vec<u8>) {
+        match &self.rest {
+            Some(head) => put_properties(head, reply_key, out),
+            None if reply_key.is_some() => put_properties(&BasicProperties::default(), reply_key, out),
+            None => {}
         }
     }
 }
 
-/// The routing key of a reply address that names a topic, in the form of another AMQP version or of STOMP.
-fn reply_key(address: &str) -> Option<Cow<'_, str>> {
-    if let Some(key) = address.strip_prefix("amq.topic/") {
-        return Some(key.into());
-    }
-    // STOMP's names are percent-encoded.
-    let encoded = address.strip_prefix("/topic/").or(address.strip_prefix("/exchange/amq.topic/"))?;
-    percent_encoding::percent_decode_str(encoded).decode_utf8().ok()
-}
-
-fn put_properties(head: &BasicProperties<'_>, out: &mut Vec<u8>) {
+fn put_properties(head: &BasicProperties<'_>, reply_key: Option<&str>, out: &mut Vec<u8>) {
     let headers = head.headers.unwrap_or_default();
     let bytes_of = |name| match headers.get(name)? {
         Value::LongString(bytes) | Value::Bytes(bytes) => Some(bytes),
@@ -215,11 +220,9 @@ fn put_properties(head: &BasicProperties<'_>, out: &mut Vec<u8>) {
             return exact.write(out);
         }
     }
-    let mut response_topic = Vec::new();
-    let key = headers.get(REPLY_TO_TOPIC).and_then(|value| value.as_str()).map(Cow::Borrowed);
-    if let Some(key) = key.or_else(|| reply_key(str::from_utf8(head.reply_to?).ok()?)) {
-        put_topic(&mut response_topic, &key);
-    }
+    let key = headers.get(REPLY_TO_TOPIC).and_then(|value| value.as_str()).or(reply_key);
+    // Replacing a wildcard, as in the topic of a delivery, would send the reply elsewhere.
+    let response_topic = key.map(swapped).filter(|topic| !topic.contains(['+', '#']));
     let texts: Vec<_> = headers
         .iter()
         .filter(|(name, _)| !is_reserved(name) && !OF_BRIDGES.contains(name))
@@ -228,7 +231,7 @@ fn put_properties(head: &BasicProperties<'_>, out: &mut Vec<u8>) {
     let properties = Properties {
         is_text: None,
         content_type: head.content_type.and_then(|bytes| str::from_utf8(bytes).ok()),
-        response_topic: str::from_utf8(&response_topic).ok().filter(|topic| !topic.is_empty()),
+        response_topic: response_topic.as_deref(),
         correlation_data: head.correlation_id.or_else(|| bytes_of(LONG_CORRELATION_ID)),
         user: texts.iter().map(|(name, text)| (*name, &**text)).collect(),
     };
@@ -262,7 +265,7 @@ mod tests {
                     (Marks { qos, retain, publisher }, Vec::new(), Vec::new(), Vec::new());
                 encode(marks, &properties, None, &mut head).unwrap();
                 properties.write(&mut sent);
-                Head::read(&head).put_properties(&mut received);
+                Head::read(&head).put_properties(None, &mut received);
                 assert_eq!(
                     (Head::read(&head).marks, Head::decode(&head).marks, received),
                     (marks, marks, sent)

@@ -66,11 +66,6 @@ impl<'a> Destination<'a> {
     }
 }
 
-/// Whether a reply address is a destination, and not the name of a queue.
-pub(crate) fn is_destination(text: &str) -> bool {
-    PREFIXES.iter().any(|prefix| text.starts_with(prefix))
-}
-
 pub(crate) fn put_encoded(out: &mut Vec<u8>, prefix: &str, name: &str) {
     out.extend_from_slice(prefix.as_bytes());
     utf8_percent_encode(name, ENCODED).for_each(|part| out.extend_from_slice(part.as_bytes()));
@@ -80,7 +75,7 @@ pub(crate) fn put_encoded(out: &mut Vec<u8>, prefix: &str, name: &str) {
 pub(crate) fn put_destination(out: &mut Vec<u8>, exchange: &str, key: &str) {
     match exchange {
         "" => put_encoded(out, "/queue/", key),
-        TOPIC_EXCHANGE => put_encoded(out, "/topic/", key),
+        TOPIC_EXCHANGE if !key.is_empty() => put_encoded(out, "/topic/", key),
         _ => {
             put_encoded(out, "/exchange/", exchange);
             put_encoded(out, if key.is_empty() { "" } else { "/" }, key);
@@ -185,7 +180,8 @@ mod tests {
 
     #[test]
     fn the_destination_of_a_delivery_has_the_same_route() {
-        for route in [("", "a/b:c"), ("amq.topic", "a.%2F\n"), ("x/y", ""), ("x", "é/ü")] {
+        for route in [("", "a/b:c"), ("amq.topic", "a.%2F\n"), ("amq.topic", ""), ("x/y", ""), ("x", "é/ü")]
+        {
             let mut text = Vec::new();
             put_destination(&mut text, route.0, route.1);
             assert_eq!(Destination::parse(str::from_utf8(&text).unwrap()).unwrap().route(), route);

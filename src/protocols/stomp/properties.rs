@@ -1,14 +1,14 @@
 //! Translates between the headers of SEND and MESSAGE, and the properties of AMQP 0-9-1.
 
 use crate::Fault;
-use crate::destination::{REPLY_PREFIX, is_destination, put_destination, put_encoded};
+use crate::destination::{REPLY_PREFIX, put_destination, put_encoded};
 use crate::frame::{Head, Writer, invalid_header, number};
 use fairlead_amqp_0_9_1::codec::TableWriter;
 use fairlead_amqp_0_9_1::spec::BasicProperties;
 use fairlead_amqp_0_9_1::translate::{delivered_properties, header_text};
 use fairlead_kernel::Origin;
 use fairlead_kernel::delay::{DELIVERY_DELAY, DELIVERY_TIME, EXCHANGE_DELAY};
-use fairlead_kernel::message::HeadReaders;
+use fairlead_kernel::message::{HeadReaders, MessageView};
 use fairlead_kernel::session::Delivery;
 use std::collections::BTreeSet;
 
@@ -80,13 +80,28 @@ pub(crate) fn encode(head: &Head<'_>, reply_to: Option<&str>, out: &mut Vec<u8>)
     Ok(())
 }
 
-/// The exchange and key of a reply address, unless it names a queue. AMQP 0-9-1 has only the ambiguous form `EXCHANGE/KEY`.
-fn reply_exchange(address: &str, delivery: &Delivery<'_>, readers: &HeadReaders) -> Option<(String, String)> {
-    let message = &delivery.message;
-    if message.origin == Origin::Amqp091 || !address.contains('/') {
-        return None;
-    }
-    readers.of(message.origin).common(message.head).reply_to.filter(|(exchange, _)| !exchange.is_empty())
+/// Writes the reply address as a destination. `text` is the property of AMQP 0-9-1, which is ambiguous or missing for
+/// a message of another protocol.
+fn write_reply_to(
+    frame: &mut Writer<'_>,
+    text: Option<&str>,
+    message: &MessageView<'_>,
+    readers: &HeadReaders,
+) {
+    let text = match message.origin {
+        Origin::Amqp091 if text.is_none() => return,
+        Origin::Amqp091 => text,
+        _ => None,
+    };
+    let route = readers.of(message.origin).reply_route(message.head);
+    let can_exist = |(exchange, key): &(String, String)| (1..=255).contains(&exchange.len().max(key.len()));
+    let Some((exchange, key)) = route.filter(can_exist) else { return };
+    match text {
+        // The publisher's own destination is kept, because `/queue/` also creates the queue.
+        Some(text) if text.starts_with('/') && text != key => frame.header("reply-to", text),
+        _ if exchange.is_empty() => frame.plain("reply-to", |out| put_encoded(out, REPLY_PREFIX, &key)),
+        _ => frame.plain("reply-to", |out| put_destination(out, &exchange, &key)),
+    };
 }
 
 /// Writes the properties of a delivery as headers. Values that are not text or numbers are left out.
@@ -120,15 +135,7 @@ pub(crate) fn write(frame: &mut Writer<'_>, delivery: &Delivery<'_>, readers: &H
             frame.number(name, value);
         }
     }
-    if let Some(address) = properties.reply_to.and_then(text).filter(|address| !address.is_empty()) {
-        if is_destination(address) {
-            frame.header("reply-to", address);
-        } else if let Some((exchange, key)) = reply_exchange(address, delivery, readers) {
-            frame.plain("reply-to", |out| put_destination(out, &exchange, &key));
-        } else {
-            frame.plain("reply-to", |out| put_encoded(out, REPLY_PREFIX, address));
-        }
-    }
+    write_reply_to(frame, properties.reply_to.and_then(text), &delivery.message, readers);
     for (name, value) in properties
         .headers
         .unwrap_or_default()

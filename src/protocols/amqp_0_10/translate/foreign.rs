@@ -39,12 +39,7 @@ pub(super) fn common(head: &[u8]) -> CommonProperties {
         content_type: text(message.content_type),
         content_encoding: text(message.content_encoding),
         correlation_id: bytes(message.correlation_id),
-        reply_to: message
-            .reply_to
-            .map(|it| {
-                (it.exchange.unwrap_or_default().to_owned(), it.routing_key.unwrap_or_default().to_owned())
-            })
-            .filter(|(exchange, key)| !exchange.is_empty() || !key.is_empty()),
+        reply_to: reply_route(&message),
         message_id,
         message_uuid,
         user_id: bytes(message.user_id),
@@ -56,6 +51,13 @@ pub(super) fn common(head: &[u8]) -> CommonProperties {
         time_to_live: delivery.ttl,
         headers,
     }
+}
+
+/// The exchange and routing key of `reply-to`, unless both are empty.
+pub(super) fn reply_route(message: &MessageProperties<'_>) -> Option<(String, String)> {
+    let ReplyTo { exchange, routing_key } = message.reply_to?;
+    let (exchange, key) = (exchange.unwrap_or_default(), routing_key.unwrap_or_default());
+    (!exchange.is_empty() || !key.is_empty()).then(|| (exchange.to_owned(), key.to_owned()))
 }
 
 /// Gives a JMS message of AMQP 1.0 the form in which the JMS client of AMQP 0-10 would have sent it.
@@ -106,6 +108,7 @@ pub(super) fn foreign_header(
     reader: &dyn HeadReader,
 ) {
     let mut common = reader.common(message.head);
+    common.reply_to = common.reply_to.and_then(|_| reader.reply_route(message.head));
     if message.origin == Origin::Amqp100 && common.headers.iter().any(|(name, _)| name == JMS_INTERFACE) {
         follow_jms_conventions(&mut common);
     }

@@ -2,7 +2,7 @@
 //! queue or exchange needs a header.
 
 use super::bodies::{ConvertedBody, structured_body};
-use super::foreign::{common, foreign_header};
+use super::foreign::{common, foreign_header, reply_route};
 use super::text_headers::{edited, edited_headers};
 use super::values::{to_properties, to_value};
 use crate::codec::writer::put_struct32;
@@ -146,6 +146,10 @@ impl HeadReader for Heads {
 
     fn common(&self, head: &[u8]) -> CommonProperties {
         common(head)
+    }
+
+    fn reply_route(&self, head: &[u8]) -> Option<(String, String)> {
+        reply_route(&message_properties(head))
     }
 
     fn body_kind(&self, message: &MessageView<'_>) -> BodyKind {

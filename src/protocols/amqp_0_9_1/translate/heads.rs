@@ -82,6 +82,10 @@ impl HeadReader for Heads {
         headers_of(head).map(super::history::history_of).unwrap_or_default()
     }
 
+    fn reply_route(&self, head: &[u8]) -> Option<(String, String)> {
+        super::replies::route(BasicProperties::decode(head).ok()?.reply_to?)
+    }
+
     fn common(&self, head: &[u8]) -> CommonProperties {
         super::foreign::common(head)
     }

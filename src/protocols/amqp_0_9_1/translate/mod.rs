@@ -22,6 +22,7 @@ mod managed;
 pub mod names;
 mod overlay;
 mod queues;
+mod replies;
 mod text_headers;
 mod values;
 

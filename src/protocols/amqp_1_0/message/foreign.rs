@@ -29,6 +29,7 @@ pub(super) fn translate(message: &MessageView<'_>, reader: &dyn HeadReader) -> (
     let correlation_id = encode_id(common.correlation_id, LONG_CORRELATION_ID, &mut common.headers);
     let reply_to = common
         .reply_to
+        .and_then(|_| reader.reply_route(message.head))
         .or_else(|| take_reply_topic(&mut common.headers))
         .map(|(exchange, key)| address_of(&exchange, &key));
     let mut changes = Changes::new(&[]);

@@ -109,13 +109,12 @@ impl HeadReader for Heads {
         let (header, properties) = (sections.read_header(), sections.read_properties());
         let text = |text: Option<&str>| text.filter(|text| !text.is_empty()).map(str::to_owned);
         let annotation = |name| sections.annotation(name).unwrap_or(Field::Null);
-        let replies_to_topic = matches!(annotation(names::JMS_REPLY_TO).as_integer(), Some(1 | 3));
         CommonProperties {
             content_type: text(properties.content_type)
                 .or_else(|| sections.has_string_body().then(|| "text/plain".to_owned())),
             content_encoding: text(properties.content_encoding),
             correlation_id: properties.correlation_id.and_then(id_bytes),
-            reply_to: text(properties.reply_to).map(|address| exchange_and_key(&address, replies_to_topic)),
+            reply_to: reply_route(&sections, &properties),
             message_id: properties.message_id.and_then(id_bytes),
             message_uuid: if let Some(Field::Uuid(id)) = properties.message_id.map(Encoded::value) {
                 Some(id)
@@ -131,6 +130,11 @@ impl HeadReader for Heads {
             time_to_live: time_to_live(&header).or_else(|| long_time_to_live(annotation(names::LONG_TTL))),
             headers: self.headers(head),
         }
+    }
+
+    fn reply_route(&self, head: &[u8]) -> Option<(String, String)> {
+        let sections = Sections::split(head);
+        reply_route(&sections, &sections.read_properties())
     }
 
     fn field(&self, head: &[u8], field: MessageField<'_>) -> Option<Value> {
@@ -207,6 +211,12 @@ fn property(properties: &Properties<'_>, name: &str) -> Option<Value> {
         "timestamp" => creation_time(properties).map(|time| Value::Timestamp(time / 1000)),
         _ => None,
     }
+}
+
+fn reply_route(sections: &Sections<'_>, properties: &Properties<'_>) -> Option<(String, String)> {
+    let address = properties.reply_to.filter(|address| !address.is_empty())?;
+    let kind = sections.annotation(names::JMS_REPLY_TO).and_then(|kind| kind.as_integer());
+    Some(exchange_and_key(address, matches!(kind, Some(1 | 3))))
 }
 
 fn creation_time(properties: &Properties<'_>) -> Option<u64> {

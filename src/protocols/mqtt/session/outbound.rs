@@ -300,7 +300,7 @@ impl Sender<'_> {
         let has_properties = self.state.replies.version == Version::V5;
         if has_properties {
             let start = scratch.len();
-            head.put_properties(scratch);
+            head.put_properties(head.reply_key(message, self.readers).as_deref(), scratch);
             correct_payload_format(&mut scratch[start..], message.body);
             if envelope.expires != Time(0) {
                 let seconds = envelope.expires.since(self.state.now).as_millis().div_ceil(1000).max(1);
