@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 /// The most bytes in the three frames of a small message that are neither names nor content.
 const FRAMES: usize = 64;
-/// The bytes that translated properties leave free in their frame for headers such as the delivery count.
+/// The bytes that shrunken properties leave free in their frame for headers such as the delivery count.
 const ADDED_HEADER_BYTES: usize = 256;
 /// The frame size of clients that do not ask for a smaller one.
 const USUAL_FRAME_MAX: u32 = 131_072;
@@ -37,6 +37,7 @@ impl Connection {
         if delivery.message.origin != Origin::Amqp091
             || is_annotated(&delivery.message)
             || delivery.sequence.stream_offset().is_some()
+            || delivery.message.head.len() + ADDED_HEADER_BYTES > self.frame_max as usize
         {
             return self.deliver_foreign(delivery, now, output);
         }
@@ -63,13 +64,12 @@ impl Connection {
         self.deliver_native(&Delivery { message, ..*delivery }, now, output);
     }
 
-    /// The size in bytes to which translated properties must shrink. `None` if they are delivered whole.
+    /// The size in bytes to which the properties must shrink. `None` if they are delivered whole.
     fn shrinking_target(&self, head: &[u8], delivery: &Delivery<'_>) -> Option<usize> {
         let may_shrink = match delivery.message.origin {
-            Origin::Amqp091 => false,
             // Some clients, such as pika, accept a longer frame than agreed, and their applications may need the
             // header. Only a client that has a small frame size is assumed to enforce it.
-            Origin::Amqp010 => self.frame_max < USUAL_FRAME_MAX,
+            Origin::Amqp091 | Origin::Amqp010 => self.frame_max < USUAL_FRAME_MAX,
             Origin::Amqp100 => true,
         };
         let available = payload_max(self.frame_max) - CONTENT_HEAD_SIZE;
