@@ -81,7 +81,7 @@ fn follow_jms_conventions(common: &mut CommonProperties) {
         && let Some(uuid) = id.strip_prefix(ID).and_then(parse_uuid)
     {
         common.message_uuid = Some(uuid);
-        common.headers.push((MESSAGE_ID.to_owned(), Value::text_or_bytes(id.clone())));
+        put_added(&mut common.headers, vec![(MESSAGE_ID.to_owned(), Value::text_or_bytes(id.clone()))]);
     }
 }
 
@@ -133,10 +133,10 @@ pub(super) fn foreign_header(
     delivery.put(out);
     let uuid = common.message_uuid.or_else(|| parse_uuid(common.message_id.as_deref()?));
     if let (None, Some(id)) = (uuid, common.message_id.take()) {
-        common.headers.push((MESSAGE_ID.to_owned(), Value::text_or_bytes(id)));
+        put_added(&mut common.headers, vec![(MESSAGE_ID.to_owned(), Value::text_or_bytes(id))]);
     }
     if let Some(kind) = common.kind.take() {
-        common.headers.push((KIND.to_owned(), Value::Text(kind)));
+        put_added(&mut common.headers, vec![(KIND.to_owned(), Value::Text(kind))]);
     }
     put_added(&mut common.headers, added);
     let headers = map_content(&common.headers);
