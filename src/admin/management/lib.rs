@@ -25,6 +25,7 @@
 //! - `peers`: requests to the HTTP APIs of other nodes.
 //! - `preview`: dry runs and confirmations of destructive actions.
 //! - `sessions`: logins of browsers.
+//! - `slow`: runs changes on blocking threads.
 //! - `answers`: errors and their HTTP responses.
 //! - `port`: connections, their limits, and the responses during startup.
 //! - `life`: whether the broker is about to shut down.
@@ -57,6 +58,7 @@ mod port;
 mod preview;
 mod routes;
 mod sessions;
+mod slow;
 mod snapshot;
 #[cfg(test)]
 mod tests;

@@ -3,6 +3,7 @@
 use crate::AppState;
 use crate::answers::{Answer, Fault};
 use crate::openapi::{Operation, Output};
+use crate::slow::spawn_slow;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, NoContent, Response};
 use fairlead_engine::access::Holder;
@@ -20,22 +21,22 @@ use std::sync::Arc;
 /// Carries out a command. One that has begun is finished and logged even if its client goes away meanwhile.
 pub(crate) async fn carry_out(state: &AppState, command: Command, by: Actor) -> Result<Outcome, Fault> {
     let administration = Arc::clone(&state.administration);
-    let done = tokio::task::spawn_blocking(move || administer(&administration, command, Some(&by)));
-    let done = done.await.map_err(|_| Fault::Ending)??;
-    Ok(done.on_disk().await?)
+    let done = spawn_slow(async move { administer_logged(&administration, command, Some(&by)).await });
+    Ok(done.await??.on_disk().await?)
 }
 
 /// Tries commands, and carries out all of them or none.
 pub(crate) async fn carry_out_all(state: &AppState, commands: Vec<Command>, by: Actor) -> Result<(), Fault> {
     let administration = Arc::clone(&state.administration);
-    let last = tokio::task::spawn_blocking(move || {
-        let mut trial = administration.trial();
+    let last = spawn_slow(async move {
+        let (mut trial, mut last) = (administration.trial(), None);
         commands.iter().try_for_each(|command| trial.try_out(command).map(drop))?;
-        commands
-            .into_iter()
-            .try_fold(None, |_, command| administer(&administration, command, Some(&by)).map(Some))
+        for command in commands {
+            last = Some(administer_logged(&administration, command, Some(&by)).await?);
+        }
+        Ok::<_, administration::Fault>(last)
     });
-    if let Some(last) = last.await.map_err(|_| Fault::Ending)?? {
+    if let Some(last) = last.await?? {
         last.on_disk().await?;
     }
     Ok(())
